@@ -1,6 +1,9 @@
 """Nodes lose their disks, the control plane dies, months go by: whole regions, each test its own."""
 
 import datetime
+import os
+import signal
+import threading
 import time
 
 import botocore.auth
@@ -237,26 +240,58 @@ def test_a_region_that_was_off_for_ninety_days_comes_up(region, monkeypatch):
     assert all_keys(data_nodes, "kept") == KEYS | {"later"}
 
 
+def cache_answer(elasticache, group, *words):
+    at = described(elasticache, group)["NodeGroups"][0]["PrimaryEndpoint"]
+    try:
+        with redis.Redis(at["Address"], at["Port"], decode_responses=True, socket_timeout=2) as cache:
+            return [cache.execute_command(*words)]
+    except redis.RedisError:
+        return None
+
+
 def test_a_cache_has_what_it_had_when_its_region_stopped(region):
     """Also where that is in the middle of a failover's last steps, without a replica."""
     elasticache = region.client("elasticache")
     group = make(elasticache, NumCacheClusters=2, AutomaticFailoverEnabled=True)
 
-    def answer(command, *words):
-        at = described(elasticache, group)["NodeGroups"][0]["PrimaryEndpoint"]
-        try:
-            with redis.Redis(at["Address"], at["Port"], decode_responses=True, socket_timeout=2) as cache:
-                return [cache.execute_command(command, *words)]
-        except redis.RedisError:
-            return None
-
     for n in ("1", "2", "3"):
         wait_for("a standby", lambda: region.run("chaos", "resume", f"cache-standby:{group}", check=False))
         region.chaos("kill", f"cache-primary:{group}")
-        assert wait_for("a write", lambda n=n: answer("SET", "n", n)) == [True]
+        assert wait_for("a write", lambda n=n: cache_answer(elasticache, group, "SET", "n", n)) == [True]
         region.down()
         region.up()
-        assert wait_for("an answer", lambda: answer("GET", "n")) == [n]
+        assert wait_for("an answer", lambda: cache_answer(elasticache, group, "GET", "n")) == [n]
+
+
+@pytest.mark.parametrize("fault", ["error", "crash"])
+def test_a_cache_that_failed_to_save_does_not_load_an_older_file(region, fault):
+    group = make(region.client("elasticache"), NumCacheClusters=1)
+
+    def answer(*words):
+        return wait_for("an answer", lambda: cache_answer(region.client("elasticache"), group, *words))[0]
+
+    answer("SET", "n", "old")
+    region.down()
+    region.up()
+    # More than a pipe holds.
+    assert answer("GETSET", "n", os.urandom(2 << 20)) == "old"
+    [dump], pid = region.root.rglob("dump.rdb"), answer("INFO")["process_id"]
+    # Redis saves to a file of this name first.
+    temporary = dump.with_name(f"temp-{pid}.rdb")
+
+    def kill_while_saving():
+        with temporary.open("rb"):
+            os.kill(pid, signal.SIGKILL)
+
+    if fault == "error":
+        temporary.mkdir()
+    else:
+        os.mkfifo(temporary)
+        temporary.chmod(0o666)
+        threading.Thread(target=kill_while_saving, daemon=True).start()
+    region.down()
+    region.up()
+    assert answer("GET", "n") is None
 
 
 @pytest.mark.parametrize("options", [("--expiry-delay", "3600")])

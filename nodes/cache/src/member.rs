@@ -296,15 +296,23 @@ impl Member {
         let record = self.known().ok().flatten().map(|(_, record)| record);
         if let Some(record) = &record {
             // The step that ended may have waited for an answer. Without a session the server isn't told to end, and saves nothing.
-            let _ = self.keep_session(record).await;
+            if let Err(why) = self.keep_session(record).await {
+                tracing::warn!(cache = self.key.0, why, "failed to reach a cache's server for shutdown");
+            }
         }
         let (session, server) = (self.session.take(), self.server.take());
         let saved = serde_json::to_vec(&Saved { generation }).unwrap_or_default();
         let saves = record.is_some_and(|record| record.is_kept);
         if let (Some(session), Some(server)) = (session, server) {
-            session.shut_down(saves).await;
-            server.ended().await;
-            if saves && let Err(e) = breakwater_identity::write_secret(&self.folder.join(STATE), &saved) {
+            let has_ended = if session.shut_down(saves).await {
+                server.ended().await
+            } else {
+                server.kill().await;
+                false
+            };
+            if saves && !has_ended {
+                tracing::warn!(cache = self.key.0, "failed to save a cache, this member will start empty");
+            } else if saves && let Err(e) = breakwater_identity::write_secret(&self.folder.join(STATE), &saved) {
                 tracing::warn!(cache = self.key.0, error = %e, "what a cache has can't be kept");
             }
         }

@@ -333,9 +333,10 @@ impl Session {
         Ok(Copy { connection, end, held: Vec::new(), is_whole: false })
     }
 
-    /// The server ends without an answer.
-    pub async fn shut_down(&self, saves: bool) {
-        let _ = self.ours("SHUTDOWN", &[if saves { "SAVE" } else { "NOSAVE" }]).await;
+    /// The server ends without an answer. False if it refuses because it failed to save: it then keeps running.
+    pub async fn shut_down(&self, saves: bool) -> bool {
+        let reply = self.ours("SHUTDOWN", &[if saves { "SAVE" } else { "NOSAVE" }]).await;
+        !reply.is_err_and(|why| why.contains("Errors trying to SHUTDOWN"))
     }
 }
 

@@ -102,10 +102,14 @@ impl Server {
         matches!(self.child.try_wait(), Ok(None))
     }
 
-    /// After it was told to end.
-    pub async fn ended(mut self) {
-        if tokio::time::timeout(STOP, self.child.wait()).await.is_err() {
-            self.kill().await;
+    /// After it was told to end. False where it had to be killed, or ended with an error: then it has saved nothing.
+    pub async fn ended(mut self) -> bool {
+        match tokio::time::timeout(STOP, self.child.wait()).await {
+            Ok(ended) => ended.is_ok_and(|status| status.success()),
+            Err(_) => {
+                self.kill().await;
+                false
+            }
         }
     }
 
