@@ -5,8 +5,8 @@ redis-benchmark, through the endpoint and straight to a Redis of its own, in tur
 of DAX that has the item, each as bytes that the official client has sent, over and over on 32 connections: as fast as answers
 come, and DAX also at the rate that DynamoDB has just reached, and at three times that.
 
-As fast as answers come, the median says how busy the cores are, and not what a request takes: the load itself needs about 10 µs
-of a core for each, so 32 that wait for each other take 0.3 ms with any server on the same two cores.
+As fast as answers come, 32 requests wait for each other in the load generator as well as in the server, so the median includes
+the generator's own cost. Both servers are measured with the generator on io_uring, and on epoll, which fixed rates use too.
 """
 
 import json
@@ -122,18 +122,17 @@ class Recorded(socket.socket):
         super().sendall(data, *more)
 
 
-def replay(address: tuple, first: bytes, request: bytes, rate: float | None = None) -> tuple[float, float]:
-    """Requests a second and the median's milliseconds, on all connections: at this rate, or as fast as answers come."""
+def replay(address: tuple, first: bytes, request: bytes, *options: str) -> tuple[float, float]:
+    """Requests a second and the median's milliseconds, on all connections. `options` are the load generator's."""
     with tempfile.TemporaryDirectory() as folder:
         files = {"--first": first, "--request": request}
         words = [REPLAY, "--server", f"{address[0]}:{address[1]}", "--holds", TEXT]
-        words += ["--connections", str(CLIENTS), "--requests", str(REQUESTS)]
-        words += ["--rate", str(rate)] if rate else []
+        words += ["--connections", str(CLIENTS), "--requests", str(REQUESTS), *options]
         for name, content in files.items():
             path = pathlib.Path(folder, name.strip("-"))
             path.write_bytes(content)
             words += [name, str(path)]
-        done = json.loads(subprocess.run(words, check=True, capture_output=True, text=True).stdout)
+        done = json.loads(subprocess.run(words, check=True, stdout=subprocess.PIPE, text=True).stdout)
     return done["rate"], done["p50_ms"]
 
 
@@ -166,7 +165,9 @@ def items(session: boto3.Session) -> dict:
     address = next(at for at, sent in Recorded.sent.items() if len(sent) > 3 and sent[-1] == sent[-2])
     sent = Recorded.sent[address]
     first = b"".join(sent[:sent.index(sent[-1])])
-    ways = {"DynamoDB": plain, "DAX": (address, first, sent[-1])}
+    hit = (address, first, sent[-1])
+    ways = {"DynamoDB": (*plain, "--io-uring"), "DAX": (*hit, "--io-uring"),
+            "DynamoDB, generator on epoll": plain, "DAX, generator on epoll": hit}
     paced = {"DAX at DynamoDB's rate": 1, "DAX at three times DynamoDB's rate": 3}
     measured = {way: [] for way in (*ways, *paced)}
     for _ in range(TURNS):
@@ -174,11 +175,12 @@ def items(session: boto3.Session) -> dict:
             measured[way].append(replay(*place))
         reached, _ = measured["DynamoDB"][-1]
         for way, times in paced.items():
-            measured[way].append(replay(*ways["DAX"], times * reached))
+            measured[way].append(replay(*hit, "--rate", str(times * reached)))
     figures = {}
     for way, rounds in measured.items():
         figures[way] = {"rate": statistics.median(r for r, _ in rounds), "p50_ms": statistics.median(ms for _, ms in rounds)}
-        print(f"| {way} | {figures[way]['rate']:.0f} | {figures[way]['p50_ms']:.2f} |", flush=True)
+        spread = f"{min(ms for _, ms in rounds):.2f} to {max(ms for _, ms in rounds):.2f}"
+        print(f"| {way} | {figures[way]['rate']:.0f} | {figures[way]['p50_ms']:.3f} ({spread}) |", flush=True)
     ratios = [dax / plain for (dax, _), (plain, _) in zip(measured["DAX"], measured["DynamoDB"], strict=True)]
     figures["ratio"] = statistics.median(ratios)
     print(f"DAX: {figures['ratio']:.2f} times the rate ({min(ratios):.1f} to {max(ratios):.1f})")

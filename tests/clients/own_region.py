@@ -98,11 +98,13 @@ class OwnRegion:
         port = (DYNAMODB if data_nodes_only else FRONT) + self.offset
         return self.client("dynamodb", endpoint or f"http://127.0.0.1:{port}")
 
-    def client(self, service, endpoint=None):
+    def session(self):
         credentials = (self.root / self.name / "operator/credentials").read_text()
         values = dict(line.split(" = ") for line in credentials.splitlines() if " = " in line)
-        session = boto3.Session(**values, region_name="us-east-1")
-        return session.client(
+        return boto3.Session(**values, region_name="us-east-1")
+
+    def client(self, service, endpoint=None):
+        return self.session().client(
             service,
             endpoint_url=endpoint or f"http://127.0.0.1:{FRONT + self.offset}",
             config=Config(retries={"total_max_attempts": 1}, read_timeout=20),

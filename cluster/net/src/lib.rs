@@ -78,8 +78,8 @@ fn cut_error() -> io::Error {
 
 /// A TCP connection that ends when its peer is cut off.
 #[derive(Debug)]
-pub struct Stream {
-    tcp: TcpStream,
+pub struct Stream<T = TcpStream> {
+    tcp: T,
     peer: IpAddr,
     changed: Pin<Box<tokio_changes::Changes>>,
 }
@@ -131,7 +131,7 @@ mod tokio_changes {
 impl Stream {
     fn new(tcp: TcpStream, peer: SocketAddr) -> io::Result<Self> {
         tcp.set_nodelay(true)?;
-        Ok(Stream { tcp, peer: peer.ip(), changed: Box::pin(tokio_changes::Changes::new()) })
+        Ok(Stream::over(tcp, peer.ip()))
     }
 
     /// A connection that another process accepted.
@@ -155,6 +155,13 @@ impl Stream {
         let mut byte = [0];
         Ok((self.tcp.peek(&mut byte).await? == 1).then_some(byte[0]))
     }
+}
+
+impl<T> Stream<T> {
+    /// Applies cuts to a connection that is read and written by other means than tokio's socket.
+    pub fn over(tcp: T, peer: IpAddr) -> Self {
+        Stream { tcp, peer, changed: Box::pin(tokio_changes::Changes::new()) }
+    }
 
     fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         self.changed.poll(cx);
@@ -162,7 +169,7 @@ impl Stream {
     }
 }
 
-impl AsyncRead for Stream {
+impl<T: AsyncRead + Unpin> AsyncRead for Stream<T> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if let Err(e) = self.check(cx) {
             return Poll::Ready(Err(e));
@@ -171,7 +178,7 @@ impl AsyncRead for Stream {
     }
 }
 
-impl AsyncWrite for Stream {
+impl<T: AsyncWrite + Unpin> AsyncWrite for Stream<T> {
     // Writers are always readers too here, so the read side's registration wakes the task on a cut.
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         if !cuts().allows(self.peer) {
@@ -196,7 +203,7 @@ impl AsyncWrite for Stream {
         Pin::new(&mut self.tcp).poll_write_vectored(cx, bufs)
     }
     fn is_write_vectored(&self) -> bool {
-        true
+        self.tcp.is_write_vectored()
     }
 }
 

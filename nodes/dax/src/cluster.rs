@@ -1,10 +1,9 @@
-//! A cluster's node on this host: its listener, its cache, and its way to DynamoDB.
+//! A cluster's node on this host: its cache and its way to DynamoDB.
 
 use crate::cache::Answers;
 use crate::control::Control;
 use crate::dynamodb::{DynamoDb, Failure, Role};
 use crate::lookups::Lists;
-use crate::session::Session;
 use crate::written::Followed;
 use breakwater_caches::dax::{Ask, ClusterRecord, Question, Told};
 use breakwater_dax::PlainGet;
@@ -12,7 +11,7 @@ use breakwater_identity::Credentials;
 use breakwater_items::{KeyAttribute, KeySchema, KeyType};
 use breakwater_meta::records::{NodeRecord, from_stored, node_key, to_stored};
 use breakwater_meta::{MetaClient, Mirror};
-use breakwater_net::Listener;
+use breakwater_ring::Workers;
 use breakwater_transport::Kind;
 use breakwater_types::{NodeName, SharedClock};
 use bytes::Bytes;
@@ -21,19 +20,16 @@ use parking_lot::RwLock;
 use quick_cache::DefaultHashBuilder;
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashMap};
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Mutex, Semaphore, watch};
+use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
-use tokio_rustls::TlsAcceptor;
 
 /// Clients keep keys of tables for a minute too.
 const SCHEMA_KEPT: Duration = Duration::from_secs(60);
 /// Credentials are replaced while they are good for so long.
 const RENEW_S: i64 = 600;
-const HANDSHAKE: Duration = Duration::from_secs(5);
-const PAUSE: Duration = Duration::from_millis(50);
 /// Before a role that couldn't be had is asked for again.
 const ROLE_PAUSE: Duration = Duration::from_secs(3);
 /// What another node may need to forget something; one that doesn't answer isn't asked for a while.
@@ -59,6 +55,8 @@ pub struct Host {
     pub certificate: Arc<Credentials>,
     pub cache_bytes: usize,
     pub connections_max: usize,
+    /// None without io_uring.
+    pub workers: Option<Workers>,
     /// Whether items that are written around DAX are forgotten.
     pub follows_tables: bool,
 }
@@ -153,47 +151,6 @@ impl Node {
         match keys {
             [] => self.items.clear(),
             keys => keys.iter().for_each(|key| self.items.forget(key)),
-        }
-    }
-
-    /// Takes connections until the cluster has no node here any more.
-    pub async fn serve(self: Arc<Self>) {
-        let (port, uses_tls) = {
-            let cluster = self.cluster.borrow();
-            (cluster.port(), cluster.uses_tls)
-        };
-        let listener = loop {
-            match Listener::bind(SocketAddr::new(self.host.address, port)).await {
-                Ok(listener) => break listener,
-                Err(e) => {
-                    tracing::warn!(port, error = %e, "a node of DAX can't be listened on");
-                    tokio::time::sleep(PAUSE * 20).await;
-                }
-            }
-        };
-        let places = Arc::new(Semaphore::new(self.host.connections_max));
-        loop {
-            let Ok(place) = places.clone().acquire_owned().await else { return };
-            let (stream, source) = match listener.accept().await {
-                Ok(accepted) => accepted,
-                Err(e) => {
-                    tracing::warn!(error = %e, "can't accept connections");
-                    tokio::time::sleep(PAUSE).await;
-                    continue;
-                }
-            };
-            let node = self.clone();
-            tokio::spawn(async move {
-                let _place = place;
-                if !uses_tls {
-                    return Session::new(node, source).run(stream).await;
-                }
-                let Ok(server) = node.host.certificate.front_server() else { return };
-                if let Ok(Ok(stream)) = tokio::time::timeout(HANDSHAKE, TlsAcceptor::from(server).accept(stream)).await
-                {
-                    Session::new(node, source).run(stream).await;
-                }
-            });
         }
     }
 

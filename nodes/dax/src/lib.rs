@@ -12,6 +12,7 @@ mod cache;
 mod cluster;
 mod control;
 mod dynamodb;
+mod listener;
 mod lookups;
 mod metrics;
 mod node;

@@ -3,6 +3,7 @@
 use crate::cluster::{Host, Node};
 use crate::control::Control;
 use crate::dynamodb::DynamoDb;
+use crate::listener;
 use crate::metrics::{self, CacheMetrics, Nodes};
 use crate::settings::Settings;
 use anyhow::{Context, Result};
@@ -12,6 +13,7 @@ use breakwater_meta::records::{NODES, from_message, from_stored, to_stored};
 use breakwater_metrics::{Courier, Minute, publish};
 use breakwater_newcomer::Newcomer;
 use breakwater_node::{Pages, Shutdown};
+use breakwater_ring::Workers;
 use breakwater_transport::{Handler, Inbound, Kind, Refusal};
 use breakwater_types::{NodeKind, NodeName};
 use bytes::Bytes;
@@ -47,6 +49,9 @@ pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
         () = shutdown.asked() => {}
     }
     pages.not_ready("stopping");
+    if let Some(workers) = &clusters.host.workers {
+        workers.stop().await;
+    }
     stop.send_replace(true);
     Ok(())
 }
@@ -68,6 +73,14 @@ impl Handler for NodesHandler {
             to_stored(&running).map(Bytes::from).map_err(|e| (Refusal::Failed, e))
         })
     }
+}
+
+async fn start_workers(settings: &Settings) -> Option<Workers> {
+    if !settings.io_uring {
+        return None;
+    }
+    let started = Workers::start(settings.common.threads).await;
+    started.inspect_err(|e| tracing::info!(error = %e, "io_uring is unavailable, serving clients with epoll")).ok()
 }
 
 async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<bool>) -> Result<Clusters> {
@@ -94,6 +107,7 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
         certificate: newcomer.certificate.clone(),
         cache_bytes: settings.cache_mb << 20,
         connections_max: settings.connections_max,
+        workers: start_workers(settings).await,
         follows_tables: settings.follow_tables,
     };
     let running = Nodes::default();
@@ -156,7 +170,7 @@ impl Clusters {
                         let node = Arc::new(Node::new(self.host.clone(), receiver));
                         self.running.lock().insert(id.clone(), node.clone());
                         let runs = async move {
-                            tokio::join!(node.clone().serve(), node.follow_tables());
+                            tokio::join!(listener::serve(node.clone()), node.follow_tables());
                         };
                         tasks.insert(id, (sender, tokio::spawn(runs)));
                     }

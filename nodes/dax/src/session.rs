@@ -23,6 +23,8 @@ use tokio::time::Instant;
 const FIRST_BYTES_MAX: usize = 64 << 10;
 /// Room for what a connection sends next.
 const READ_BYTES: usize = 4 << 10;
+/// How long the last replies may take to be sent when a session ends.
+const LINGER: Duration = Duration::from_secs(10);
 /// Clients sign again before.
 const RIGHTS_LAST: Duration = Duration::from_secs(300);
 /// What a client could do before it may go on with while no control node answers.
@@ -131,6 +133,12 @@ async fn ended(mut cluster: watch::Receiver<ClusterRecord>) {
     while cluster.changed().await.is_ok() {}
 }
 
+async fn send(stream: &mut (impl AsyncWrite + Unpin), reply: &[u8]) -> std::io::Result<()> {
+    stream.write_all(reply).await?;
+    // TLS keeps the end of a reply that didn't fit into the socket's buffer.
+    stream.flush().await
+}
+
 impl Session {
     pub fn new(node: Arc<Node>, source: SocketAddr) -> Self {
         let mut reader = MessageReader::default();
@@ -140,13 +148,18 @@ impl Session {
 
     /// Answers until the client leaves, or the cluster has no node here any more.
     pub async fn run<S: AsyncRead + AsyncWrite + Unpin>(mut self, mut stream: S) {
+        self.exchange(&mut stream).await;
+        let _ = tokio::time::timeout(LINGER, stream.shutdown()).await;
+    }
+
+    async fn exchange<S: AsyncRead + AsyncWrite + Unpin>(&mut self, stream: &mut S) {
         let gone = ended(self.node.cluster.clone());
         tokio::pin!(gone);
         let mut received = BytesMut::new();
         loop {
             if let Some((reply, bytes)) = self.remembered(&received) {
                 received.advance(bytes);
-                if stream.write_all(&reply).await.is_err() {
+                if send(stream, &reply).await.is_err() {
                     return;
                 }
                 continue;
@@ -155,7 +168,7 @@ impl Session {
                 Ok(Some((message, bytes))) => {
                     received.advance(bytes);
                     let Some(reply) = self.answer(message).await else { continue };
-                    if stream.write_all(&reply).await.is_err() {
+                    if send(stream, &reply).await.is_err() {
                         return;
                     }
                 }
@@ -172,7 +185,7 @@ impl Session {
                 Err(e) => {
                     // Where the next message begins isn't known any more.
                     if self.client.is_some() {
-                        let _ = stream.write_all(&Failure::from(e).reply()).await;
+                        let _ = send(stream, &Failure::from(e).reply()).await;
                     }
                     return;
                 }

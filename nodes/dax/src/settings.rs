@@ -11,6 +11,7 @@ pub struct Settings {
     pub cache_mb: usize,
     pub connections_max: usize,
     pub follow_tables: bool,
+    pub io_uring: bool,
 }
 
 impl Settings {
@@ -22,6 +23,7 @@ impl Settings {
             cache_mb: source.or("cache_mb", 256, "what a cluster's node keeps at most, in megabytes"),
             connections_max: source.or("connections_max", 4_096, "open connections of a cluster's node"),
             follow_tables: source.or("follow_tables", true, "forget items that are written around DAX"),
+            io_uring: source.or("io_uring", true, "serve clients with io_uring where the kernel allows it"),
             common,
         }
     }

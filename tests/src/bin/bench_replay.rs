@@ -1,16 +1,20 @@
 //! A part of `scripts/bench caches`: sends one request over and over, as an official client has sent it, and checks each answer.
-//! One thread for all connections: on two cores the server has the other one. It has no async runtime,
-//! which took 5 % of its CPU time.
+//! One thread for all connections: on two cores the server has the other one.
 
 use anyhow::{Context, Result, ensure};
+use breakwater_ring::Ring;
 use breakwater_tests::measure::cpu_us;
 use clap::Parser;
+use futures::TryStreamExt;
+use futures::stream::FuturesUnordered;
 use mio::{Events, Interest, Poll, Token};
 use serde_json::json;
+use std::cell::{Cell, RefCell};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 #[derive(Parser)]
 #[command(about = "The same request on many connections, one at a time on each")]
@@ -29,6 +33,9 @@ struct Args {
     /// Requests a second, of all connections. Without it each connection sends as soon as it has its answer.
     #[arg(long)]
     rate: Option<f64>,
+    /// Send and receive with io_uring instead of epoll, where it is available: the load then takes less CPU time.
+    #[arg(long, conflicts_with = "rate")]
+    io_uring: bool,
     /// What an answer has to have in it: an error is none.
     #[arg(long)]
     holds: String,
@@ -144,6 +151,91 @@ impl Connection {
     }
 }
 
+/// Returns the latency of each request.
+fn run_with_epoll(args: &Args, ready: Vec<TcpStream>, request: &[u8], expected: &Expected) -> Result<Vec<Duration>> {
+    let (mut poll, mut events) = (Poll::new()?, Events::with_capacity(args.connections));
+    let begun = Instant::now();
+    let mut connections = Vec::new();
+    for (number, stream) in ready.into_iter().enumerate() {
+        stream.set_nonblocking(true)?;
+        let mut stream = mio::net::TcpStream::from_std(stream);
+        poll.registry().register(&mut stream, Token(number), Interest::READABLE)?;
+        let schedule = args.rate.map(|rate| Schedule::new(begun, rate, number, args.connections));
+        let answer = vec![0; expected.length + 1];
+        connections.push(Connection { stream, schedule, waits: false, sent: begun, answer, length: 0 });
+    }
+    let (mut left, mut took) = (args.requests, Vec::with_capacity(args.requests));
+    let begun = Instant::now();
+    for connection in &mut connections {
+        left -= usize::from(left > 0 && connection.send(request, begun)?);
+    }
+    while took.len() < args.requests {
+        // Timers of the kernel are too coarse for a rate: this looks at the clock instead.
+        poll.poll(&mut events, args.rate.map(|_| Duration::ZERO).or(Some(ANSWERED)))?;
+        ensure!(args.rate.is_some() || !events.is_empty(), "the server doesn't answer");
+        for event in &events {
+            let connection = &mut connections[event.token().0];
+            if !connection.waits || !connection.receive(expected)? {
+                continue;
+            }
+            let now = Instant::now();
+            took.push(now.duration_since(connection.sent));
+            left -= usize::from(left > 0 && connection.send(request, now)?);
+        }
+        if args.rate.is_some() {
+            let now = Instant::now();
+            let is_late = |one: &Connection| one.waits && now.duration_since(one.sent) > ANSWERED;
+            ensure!(!connections.iter().any(is_late), "the server doesn't answer");
+            for connection in connections.iter_mut().filter(|connection| !connection.waits) {
+                left -= usize::from(left > 0 && connection.send(request, now)?);
+            }
+        }
+    }
+    Ok(took)
+}
+
+/// Returns the latency of each request, which includes the time that it waits for its batch to be submitted.
+fn run_on_ring(
+    ring: &Ring,
+    args: &Args,
+    ready: Vec<TcpStream>,
+    request: &[u8],
+    expected: &Expected,
+) -> Result<Vec<Duration>> {
+    let (left, took) = (Cell::new(args.requests), RefCell::new(Vec::with_capacity(args.requests)));
+    let repeat = async |stream: TcpStream| {
+        let (mut stream, mut answer, mut sent) = (ring.stream(stream)?, vec![0; expected.length], Instant::now());
+        while left.replace(left.get().saturating_sub(1)) > 0 {
+            stream.write_all(request).await?;
+            stream.read_exact(&mut answer).await?;
+            ensure!(answer.ends_with(&expected.end), "another answer than the first one");
+            let now = Instant::now();
+            took.borrow_mut().push(now.duration_since(sent));
+            sent = now;
+        }
+        Ok(())
+    };
+    let stalled = async {
+        loop {
+            let answered = took.borrow().len();
+            tokio::time::sleep(ANSWERED).await;
+            if took.borrow().len() == answered {
+                return;
+            }
+        }
+    };
+    let connections: FuturesUnordered<_> = ready.into_iter().map(repeat).collect();
+    let timers = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_time().build()?;
+    let _entered = timers.enter();
+    ring.block_on(async {
+        tokio::select! {
+            done = connections.try_collect::<()>() => done,
+            () = stalled => anyhow::bail!("the server doesn't answer"),
+        }
+    })??;
+    Ok(took.take())
+}
+
 fn main() -> Result<()> {
     let args = Args::parse();
     let read = |path: &PathBuf| std::fs::read(path).with_context(|| path.display().to_string());
@@ -156,48 +248,19 @@ fn main() -> Result<()> {
         ready.push(stream);
     }
     let expected = expected.context("no connections")?;
-    let (mut poll, mut events) = (Poll::new()?, Events::with_capacity(args.connections));
-    let begun = Instant::now();
-    let mut connections = Vec::new();
-    for (number, stream) in ready.into_iter().enumerate() {
-        stream.set_nonblocking(true)?;
-        let mut stream = mio::net::TcpStream::from_std(stream);
-        poll.registry().register(&mut stream, Token(number), Interest::READABLE)?;
-        let schedule = args.rate.map(|rate| Schedule::new(begun, rate, number, args.connections));
-        let answer = vec![0; expected.length + 1];
-        connections.push(Connection { stream, schedule, waits: false, sent: begun, answer, length: 0 });
-    }
     let cpu = || -> Vec<f64> {
         let all = args.pid.iter().copied().chain([std::process::id()]);
         all.map(|pid| cpu_us(pid).unwrap_or_default()).collect()
     };
-    let (mut left, mut took, before) = (args.requests, Vec::with_capacity(args.requests), cpu());
-    let begun = Instant::now();
-    for connection in &mut connections {
-        left -= usize::from(left > 0 && connection.send(&request, begun)?);
-    }
-    while took.len() < args.requests {
-        // Timers of the kernel are too coarse for a rate: this looks at the clock instead.
-        poll.poll(&mut events, args.rate.map(|_| Duration::ZERO).or(Some(ANSWERED)))?;
-        ensure!(args.rate.is_some() || !events.is_empty(), "the server doesn't answer");
-        for event in &events {
-            let connection = &mut connections[event.token().0];
-            if !connection.waits || !connection.receive(&expected)? {
-                continue;
-            }
-            let now = Instant::now();
-            took.push(now.duration_since(connection.sent));
-            left -= usize::from(left > 0 && connection.send(&request, now)?);
-        }
-        if args.rate.is_some() {
-            let now = Instant::now();
-            let is_late = |one: &Connection| one.waits && now.duration_since(one.sent) > ANSWERED;
-            ensure!(!connections.iter().any(is_late), "the server doesn't answer");
-            for connection in connections.iter_mut().filter(|connection| !connection.waits) {
-                left -= usize::from(left > 0 && connection.send(&request, now)?);
-            }
-        }
-    }
+    let ring = args
+        .io_uring
+        .then(Ring::new)
+        .and_then(|ring| ring.inspect_err(|e| eprintln!("io_uring is unavailable, using epoll: {e}")).ok());
+    let (before, begun) = (cpu(), Instant::now());
+    let mut took = match &ring {
+        Some(ring) => run_on_ring(ring, &args, ready, &request, &expected)?,
+        None => run_with_epoll(&args, ready, &request, &expected)?,
+    };
     let elapsed = begun.elapsed();
     took.sort_unstable();
     let at = |part: f64| took[(took.len() as f64 * part) as usize].as_secs_f64() * 1_000.0;
