@@ -24,6 +24,13 @@ help_if_asked() {
 
 as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi; }
 
+# apt-get fails at once if another one is running, and tests run in parallel. Ours are serialized by a lock on this file;
+# the timeout is for other installers, such as automatic updates.
+apt_get() {
+  as_root flock --close "$here/scripts/lib/common.sh" \
+    env DEBIAN_FRONTEND=noninteractive apt-get -y -qq -o DPkg::Lock::Timeout=600 "$@"
+}
+
 # Installs Debian packages that are missing.
 need_packages() {
   local package missing=()
@@ -33,8 +40,9 @@ need_packages() {
   [ ${#missing[@]} -eq 0 ] && return 0
   command -v apt-get >/dev/null || { say "please install: ${missing[*]}"; exit 1; }
   say "installing ${missing[*]}"
-  as_root apt-get update -qq
-  as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq "${missing[@]}" >/dev/null
+  # `set -e` doesn't apply inside a caller's `$(…)` or `||`.
+  apt_get update || exit
+  apt_get install "${missing[@]}" >/dev/null || exit
 }
 
 # Compiler, linker and Rust.

@@ -32,21 +32,24 @@ restart_docker() {
 }
 
 # Prints the path of an archive with a minimal Debian, which is made once and kept beside what is built.
-debian_archive() {
+debian_archive() (
   # shellcheck disable=SC2154
   local archive="$target/debian-bookworm.tar" folder
+  mkdir -p "$target"
+  # The tests of the package and of the image may ask at the same time. The lock ends with this subshell.
+  exec 8>"$archive.lock"
+  flock 8
   if [ ! -e "$archive" ]; then
     need_packages debootstrap
     say "making a minimal Debian with debootstrap"
     folder=$(mktemp -d)
     debootstrap --variant=minbase bookworm "$folder/root" >"$folder/log" || { tail -n 5 "$folder/log" >&2; return 1; }
-    mkdir -p "$target"
-    tar -C "$folder/root" --exclude='./var/cache/apt/archives/*.deb' --exclude='./var/lib/apt/lists/*' -cf "$archive.part" .
+    tar -C "$folder/root" --exclude='./var/cache/apt/archives/*.deb' --exclude='./var/lib/apt/lists/*' -cf "$archive.part" . || return 1
     mv "$archive.part" "$archive"
     rm -rf "$folder"
   fi
   echo "$archive"
-}
+)
 
 # Debian's image, or the same made here where none can be fetched.
 need_base_image() {
