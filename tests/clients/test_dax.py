@@ -2,6 +2,11 @@
 
 import decimal
 import json
+import os
+import pathlib
+import re
+import subprocess
+import sys
 import time
 
 import pytest
@@ -186,6 +191,24 @@ def test_items_are_answered_from_memory_until_they_are_written(dynamodb, through
     assert {value() for _ in range(20)} == {"3"}
     dynamodb.transact_write_items(TransactItems=[{"Delete": {"TableName": table, "Key": item}}])
     wait_for("they know that it is gone", lambda: "Item" not in through.get_item(TableName=table, Key=item))
+
+
+def test_the_program_of_the_manual_works_with_either_endpoint(dynamodb, dax, cluster):
+    page = (pathlib.Path(__file__).parents[2] / "docs/caches.md").read_text()
+    program = next(block for block in re.findall(r"```python\n(.*?)```", page, re.DOTALL) if "amazondax" in block)
+    dynamodb.create_table(
+        TableName="cities", BillingMode="PAY_PER_REQUEST", KeySchema=[{"AttributeName": "name", "KeyType": "HASH"}],
+        AttributeDefinitions=[{"AttributeName": "name", "AttributeType": "S"}])
+    try:
+        dynamodb.get_waiter("table_exists").wait(TableName="cities", WaiterConfig={"Delay": 0.1, "MaxAttempts": 300})
+        dynamodb.put_item(TableName="cities", Item={"name": {"S": "Lisbon"}, "country": {"S": "PT"}})
+        for url in (dynamodb.meta.endpoint_url, described(dax, cluster)["ClusterDiscoveryEndpoint"]["URL"]):
+            done = subprocess.run(
+                [sys.executable, "-c", program, "Lisbon"], env={**os.environ, "CITIES": url},
+                capture_output=True, text=True, timeout=60, check=False)
+            assert (done.returncode, done.stdout) == (0, "PT\n"), done.stderr
+    finally:
+        dynamodb.delete_table(TableName="cities")
 
 
 def test_clients_go_on_without_a_node(session, dax, cluster, table, key):

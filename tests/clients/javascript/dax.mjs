@@ -1,5 +1,6 @@
 // DAX's official client beside the plain one: only the way to the table differs.
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { after, before, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
@@ -82,4 +83,49 @@ for (const way of ["dynamodb", "dax"]) {
       (e) => [e.name, e.code].includes("ConditionalCheckFailedException"),
     );
   });
+
+  test(`transactions, batch reads, scans and deletions work through ${way}`, async () => {
+    const [client, TableName, pk] = [clients[way], name, `more-${way}`];
+    const Keys = [1, 2].map((sk) => ({ pk, sk }));
+    const items = Keys.map((key) => ({ ...key, text: `item ${key.sk}` }));
+    const TransactItems = items.map((Item) => ({ Put: { TableName, Item, ConditionExpression: "attribute_not_exists(pk)" } }));
+    await client.transactWrite({ TransactItems });
+    const read = await client.transactGet({ TransactItems: Keys.map((Key) => ({ Get: { TableName, Key } })) });
+    assert.deepEqual(read.Responses.map(({ Item }) => Item), items);
+    const batch = await client.batchGet({ RequestItems: { [name]: { Keys, ConsistentRead: true } } });
+    assert.deepEqual(batch.Responses[name].sort((a, b) => a.sk - b.sk), items);
+    assert.deepEqual((await client.delete({ TableName, Key: Keys[0], ReturnValues: "ALL_OLD" })).Attributes, items[0]);
+    await assert.rejects(client.transactWrite({ TransactItems }), (e) => [e.name, e.code].includes("TransactionCanceledException"));
+    const left = await client.scan({
+      TableName,
+      ConsistentRead: true,
+      FilterExpression: "pk = :pk",
+      ExpressionAttributeValues: { ":pk": pk },
+    });
+    assert.deepEqual(left.Items, [items[1]]);
+  });
 }
+
+test("the DAX client continues after a node is killed", async () => {
+  const chaos = (action) => execFileSync(process.env.BREAKWATER_BIN ?? "../../../target/release/breakwater", ["chaos", action, "dax-node-b1"]);
+  const [TableName, Key] = [name, { pk: "node-loss", sk: 1 }];
+  await clients.dax.put({ TableName, Item: Key });
+  chaos("kill");
+  try {
+    // Requests may fail until the client has dropped the node; then fifty in a row succeed.
+    const deadline = Date.now() + 60_000;
+    for (let successes = 0; successes < 50; ) {
+      const Item = { ...Key, successes };
+      try {
+        await clients.dax.put({ TableName, Item });
+        assert.deepEqual((await clients.dax.get({ TableName, Key, ConsistentRead: true })).Item, Item);
+        successes += 1;
+      } catch (e) {
+        if (e instanceof assert.AssertionError || Date.now() > deadline) throw e;
+        successes = 0;
+      }
+    }
+  } finally {
+    chaos("start");
+  }
+});
