@@ -106,6 +106,9 @@ for (const way of ["dynamodb", "dax"]) {
   });
 }
 
+// The client can leave a request pending when its node dies, with nothing that keeps Node.js running.
+const withTimeout = (request) => Promise.race([request, setTimeout(2000).then(() => Promise.reject(new Error("no answer")))]);
+
 test("the DAX client continues after a node is killed", async () => {
   const chaos = (action) => execFileSync(process.env.BREAKWATER_BIN ?? "../../../target/release/breakwater", ["chaos", action, "dax-node-b1"]);
   const [TableName, Key] = [name, { pk: "node-loss", sk: 1 }];
@@ -117,8 +120,8 @@ test("the DAX client continues after a node is killed", async () => {
     for (let successes = 0; successes < 50; ) {
       const Item = { ...Key, successes };
       try {
-        await clients.dax.put({ TableName, Item });
-        assert.deepEqual((await clients.dax.get({ TableName, Key, ConsistentRead: true })).Item, Item);
+        await withTimeout(clients.dax.put({ TableName, Item }));
+        assert.deepEqual((await withTimeout(clients.dax.get({ TableName, Key, ConsistentRead: true }))).Item, Item);
         successes += 1;
       } catch (e) {
         if (e instanceof assert.AssertionError || Date.now() > deadline) throw e;
