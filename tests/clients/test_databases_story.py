@@ -11,7 +11,7 @@ import time
 
 import pytest
 from calls import chaos
-from databases import PASSWORD, SOON
+from databases import PASSWORD, SOON, ask_again
 from identities import name
 from own_region import wait_for
 
@@ -81,7 +81,7 @@ def test_2_three_replicas_answer_reads_and_refuse_writes(shop):
         assert "read-only transaction" in shop.psql(replica, "DELETE FROM pgbench_accounts", check=False)
 
 
-def test_3_its_host_dies_under_load_and_it_goes_on(shop):
+def test_3_its_host_dies_under_load_and_it_goes_on(session, shop):
     standby = wait_for("a standby", lambda: shop.shown(shop.database).get("SecondaryAvailabilityZone"))
     host = f"sql-node-{shop.shown(shop.database)['AvailabilityZone'][-1]}1"
     load = subprocess.Popen(
@@ -96,10 +96,12 @@ def test_3_its_host_dies_under_load_and_it_goes_on(shop):
         # Each transaction is there whole.
         sums = "SELECT (SELECT sum(abalance) FROM pgbench_accounts) = (SELECT coalesce(sum(delta), 0) FROM pgbench_history)"
         assert shop.psql(shop.database, sums) == "t"
-        there = "SELECT to_regclass('after')"
-        wait_for("a replica follows the new primary", lambda: shop.psql(shop.replicas[0], there) == "after")
     finally:
         chaos("start", host)
+    # A replica takes no connections for a while if it was on that host, or was ahead of the standby and is copied again.
+    there = "SELECT to_regclass('after') IS NOT NULL"
+    for replica in shop.replicas:
+        wait_for(f"{replica} follows the new primary", lambda one=replica: ask_again(session, shop.client, one, there) == [(True,)])
 
 
 def test_4_a_replica_becomes_a_database_of_its_own(shop):

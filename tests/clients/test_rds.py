@@ -3,7 +3,7 @@
 import psycopg
 import pytest
 from calls import chaos, outcome
-from databases import PASSWORD, Writer, ask, available, create, delete, describe, has_standby, zones
+from databases import PASSWORD, Writer, ask, ask_again, available, create, delete, describe, has_standby, zones
 from identities import ONCE, Person, allow, name, policy
 from own_region import wait_for
 
@@ -114,14 +114,14 @@ def test_read_replicas_follow_refuse_writes_and_can_be_promoted(session, rds, in
         wait_for("the endpoint leads to the standby", lambda: server(session, rds, instance) not in (None, former))
         ask(session, rds, instance, "INSERT INTO read_here VALUES (4)")
         for one in (replica, further):
-            wait_for("the replica has it", lambda one=one: ask(session, rds, one, rows) == [(1,), (2,), (4,)])
+            wait_for("the replica has it", lambda one=one: ask_again(session, rds, one, rows) == [(1,), (2,), (4,)])
 
         rds.promote_read_replica(DBInstanceIdentifier=replica)
         wait_for("it is available", lambda: describe(rds, replica)["DBInstanceStatus"] == "available")
         assert "ReadReplicaSourceDBInstanceIdentifier" not in describe(rds, replica)
-        ask(session, rds, replica, "INSERT INTO read_here VALUES (5)")
+        ask_again(session, rds, replica, "INSERT INTO read_here VALUES (5)")
         assert (5,) not in ask(session, rds, instance, rows)
-        wait_for("the further one follows it", lambda: (5,) in ask(session, rds, further, rows))
+        wait_for("the further one follows it", lambda: (5,) in ask_again(session, rds, further, rows))
     finally:
         delete(rds, further)
         delete(rds, replica)

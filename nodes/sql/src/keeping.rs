@@ -2,7 +2,7 @@
 //! backups. Apart from the supervisor ([`crate::database`]), which must not wait for either.
 
 use crate::files::Primary;
-use crate::log::{SEGMENT_BYTES, settled};
+use crate::log::{SEGMENT_BYTES, names, settled};
 use crate::node::Host;
 use crate::pieces::BYTES;
 use crate::session::{Session, position};
@@ -206,8 +206,7 @@ impl Keeper {
         let written = row.first().and_then(|text| position(text.as_ref()?)).ok_or("not a position")?;
         let now = Mark { position: written, unix_ms: number(row.get(1))?, next: number(row.get(2)).ok() };
         let folder = self.files.join("pg_wal");
-        let entries = std::fs::read_dir(&folder).map_err(|e| e.to_string())?;
-        let files: Vec<String> = entries.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect();
+        let files = names(&folder)?;
         let sent = log.sent.get_or_insert_default();
         sent.retain(|file| files.contains(file));
         let due: Vec<String> = settled(&files, written).into_iter().filter(|file| !sent.contains(file)).collect();

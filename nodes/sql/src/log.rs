@@ -1,7 +1,9 @@
 //! The write-ahead log's files, by their names: which are whole, and which a server needs to go on from a backup.
 
+use crate::session::position;
 use std::collections::BTreeSet;
-use std::fmt;
+use std::path::Path;
+use std::{fmt, fs};
 
 pub const SEGMENT_BYTES: u64 = 16 << 20;
 /// The log's position has 32 bits in a segment's name above this many segments.
@@ -36,6 +38,30 @@ impl fmt::Display for Segment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:08X}{:08X}{:08X}", self.timeline, self.number / PER_LOG, self.number % PER_LOG)
     }
+}
+
+/// The names of the files in a log's folder.
+pub fn names(folder: &Path) -> Result<Vec<String>, String> {
+    let entries = fs::read_dir(folder).map_err(|e| e.to_string())?;
+    Ok(entries.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect())
+}
+
+/// The newest timeline, if a replica has fetched its history and none of its segments.
+pub fn pending_timeline(files: &[String]) -> Option<u32> {
+    let newest = files.iter().filter_map(|file| hex(file.strip_suffix(HISTORY)?)).max()?;
+    files.iter().filter_map(|file| Segment::parse(file)).all(|segment| segment.timeline < newest).then_some(newest)
+}
+
+/// The position at which a timeline branched from its parent.
+pub fn branch_point(folder: &Path, timeline: u32) -> Result<u64, String> {
+    let name = format!("{timeline:08X}{HISTORY}");
+    let history = fs::read_to_string(folder.join(&name)).map_err(|e| format!("{name}: {e}"))?;
+    last_branch(&history).ok_or_else(|| format!("{name} names no position"))
+}
+
+/// A history has a line for each ancestor: its timeline, where it was left, and why.
+fn last_branch(history: &str) -> Option<u64> {
+    history.lines().rev().find_map(|line| position(line.split('\t').nth(1)?))
 }
 
 /// Of a log's files those that won't change any more, older ones first: whole segments up to `written`, and what timelines
@@ -80,6 +106,19 @@ mod tests {
         for other in ["000000020000000100000100", "00000002.history", "0000000200000001000000FF.partial", "ä", ""] {
             assert_eq!(Segment::parse(other), None, "{other}");
         }
+    }
+
+    #[test]
+    fn a_timeline_is_pending_until_a_segment_of_it_arrives() {
+        let files = ["000000090000000000000003", "00000009.history", "0000000A.history", "0000000A0000000000000003"];
+        let files = files.map(str::to_owned);
+        assert_eq!([1, 2, 3, 4].map(|count| pending_timeline(&files[..count])), [None, None, Some(10), None]);
+    }
+
+    #[test]
+    fn a_timeline_begins_where_its_history_ends() {
+        let history = "1\t0/3000148\tno recovery target specified\n\n2\t1/A0\tno recovery target specified\n";
+        assert_eq!([history, "", "1\tx"].map(last_branch), [Some(0x1_0000_00A0), None, None]);
     }
 
     #[test]

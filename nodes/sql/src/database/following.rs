@@ -2,6 +2,7 @@
 
 use super::{CHECKPOINT, Database, FAILURES_MAX, QUERY, State, replica_name};
 use crate::files::Primary;
+use crate::log::{branch_point, names, pending_timeline};
 use crate::server::clean;
 use crate::session::position;
 use breakwater_engines::Programs;
@@ -107,13 +108,15 @@ impl Database {
                 self.former = None;
             } else if silent.elapsed() > APART {
                 tracing::warn!(database = self.id, "a replica can't follow its primary: it is copied anew");
-                self.end().await;
-                (self.silent, self.former) = (None, None);
-                self.keep(State { is_apart: true, ..self.state.clone() })?;
+                return self.discard().await;
             }
         }
         if record.source.is_none() {
             return Ok(());
+        }
+        if self.full.is_none() && self.has_diverged(&node, &source.id).await? {
+            tracing::warn!(database = self.id, "a read replica has diverged from its source: it is copied anew");
+            return self.discard().await;
         }
         if record.restarted != record.restarts {
             return self.restart(programs, revision, record, is_new).await;
@@ -123,6 +126,28 @@ impl Database {
             tracing::info!(database = self.id, "a read replica has begun to follow its source");
         }
         Ok(())
+    }
+
+    /// Whether it has replayed more of a former primary's log than its source has. PostgreSQL then keeps answering from that
+    /// state, and never changes to the source's timeline.
+    async fn has_diverged(&mut self, node: &NodeName, source: &str) -> Result<bool, String> {
+        let folder = self.files.join("pg_wal");
+        let Some(timeline) = pending_timeline(&names(&folder)?) else { return Ok(false) };
+        let replayed = position(&self.value("SELECT pg_last_wal_replay_lsn()", QUERY).await?);
+        // The position is one on the former timeline only if the new one is still pending after it was read.
+        if replayed <= Some(branch_point(&folder, timeline)?) || pending_timeline(&names(&folder)?) != Some(timeline) {
+            return Ok(false);
+        }
+        // Its files are kept while there is nothing to copy.
+        let report = self.host.region.report_of(node, source).await;
+        Ok(report.is_ok_and(|report| report.runs && report.receives == Some(timeline)))
+    }
+
+    /// Ends the server: the next step replaces its files with a copy.
+    async fn discard(&mut self) -> Result<(), String> {
+        self.end().await;
+        (self.silent, self.former) = (None, None);
+        self.keep(State { is_apart: true, ..self.state.clone() })
     }
 
     /// Notes what a replica receives.

@@ -1,0 +1,71 @@
+"""Read replicas that have more of the log than the standby when it takes over."""
+
+import contextlib
+import os
+import pathlib
+import signal
+
+from calls import chaos
+from databases import ask, ask_again, available, create, delete, has_standby, zones
+from identities import ONCE, name
+from own_region import wait_for
+
+HOSTS = pathlib.Path(os.environ["BREAKWATER_ROOT"], os.environ.get("BREAKWATER_NAME", "breakwater"), "hosts")
+ROWS = "SELECT what FROM written ORDER BY what"
+
+
+def host(zone):
+    return f"sql-node-{zone[-1]}1"
+
+
+def wal_receiver(zone, port):
+    """The process that receives the log for the server with this port."""
+    noted = (file.read_text().splitlines() for file in (HOSTS / host(zone)).glob("data/*/pg/postmaster.pid"))
+    [server] = [lines[0] for lines in noted if lines[3] == port]
+    for process in pathlib.Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            if f"\nPPid:\t{server}\n" in (process / "status").read_text() and b"walreceiver" in (process / "cmdline").read_bytes():
+                return int(process.name)
+    return None
+
+
+@contextlib.contextmanager
+def receiving_nothing(zone, port):
+    receiver = wait_for("the standby receives", lambda: wal_receiver(zone, port))
+    os.kill(receiver, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        # It ends before it reads what has arrived meanwhile.
+        os.kill(receiver, signal.SIGTERM)
+        os.kill(receiver, signal.SIGCONT)
+
+
+def test_replicas_that_are_ahead_of_the_new_primary_are_copied_again(session):
+    rds = session.client("rds", config=ONCE)
+    with contextlib.ExitStack() as undo:
+        instance = create(rds, MultiAZ=True)
+        undo.callback(delete, rds, instance)
+        ask(session, rds, instance, "CREATE TABLE written AS SELECT 'before' AS what")
+        [(port,)] = ask(session, rds, instance, "SHOW port")
+        _, standby = has_standby(rds, instance)
+        replica, further = name("replica"), name("further")
+        for one, source in ((replica, instance), (further, replica)):
+            rds.create_db_instance_read_replica(DBInstanceIdentifier=one, SourceDBInstanceIdentifier=source, AvailabilityZone=standby)
+            undo.callback(delete, rds, one)
+            available(rds, one)
+
+        primary, _ = has_standby(rds, instance)
+        with receiving_nothing(standby, port):
+            # A receiver that was stopped while reading reads on: the commit comes after its connection has timed out.
+            senders = "SELECT count(*) FROM pg_stat_replication"
+            wait_for("only the replica is connected", lambda: ask(session, rds, instance, senders) == [(1,)])
+            ask(session, rds, instance, "SET synchronous_commit = local; INSERT INTO written VALUES ('lost')")
+            wait_for("both replicas have it", lambda: ask(session, rds, further, ROWS) == [("before",), ("lost",)])
+            chaos("kill", host(primary))
+            undo.callback(chaos, "start", host(primary))
+        wait_for("the standby leads", lambda: zones(rds, instance)[0] == standby)
+        assert ask_again(session, rds, instance, ROWS) == [("before",)]
+        ask(session, rds, instance, "INSERT INTO written VALUES ('after')")
+        for one in (replica, further):
+            wait_for(f"{one} follows", lambda one=one: ask_again(session, rds, one, ROWS) == [("after",), ("before",)])
