@@ -84,12 +84,12 @@ def test_a_replica_takes_over_from_a_host_that_dies_or_hangs(elasticache, group)
     for fault, undo in (("kill", "start"), ("pause", "resume")):
         cache = connect(elasticache, group)
         replicas(cache, 2)
-        wait_for("a standby", lambda: has_standby(group))
         before = primary(elasticache, group)
         for n in range(100):
             cache.set(f"{fault}-{n}", "1")
         assert cache.wait(2, 3000) == 2
         host = f"cache-node-{before['PreferredAvailabilityZone'][-1]}1"
+        wait_for("a standby", lambda: has_standby(group))
         assert host in chaos(fault, f"cache-primary:{group}")
         try:
             written(cache, f"{fault}-after")
@@ -115,10 +115,11 @@ def test_a_planned_failover_loses_nothing(elasticache, group):
     cache = connect(elasticache, group)
     replicas(cache, 2)
     before, acknowledged = primary(elasticache, group)["CacheClusterId"], []
+    server = cache.info("server")["run_id"]
     wait_for("a replica has all", lambda: outcome(
         elasticache.test_failover, ReplicationGroupId=group, NodeGroupId="0001") != "InvalidReplicationGroupState")
     until = time.monotonic() + 30
-    while primary(elasticache, group)["CacheClusterId"] == before:
+    while described(elasticache, group)["Status"] != "available":
         assert time.monotonic() < until
         for n in range(50):
             try:
@@ -127,6 +128,7 @@ def test_a_planned_failover_loses_nothing(elasticache, group):
             except redis.RedisError:
                 break
     written(cache, "planned")
+    assert primary(elasticache, group)["CacheClusterId"] != before and cache.info("server")["run_id"] != server
     assert set(acknowledged) <= set(cache.keys("planned-*"))
 
 

@@ -134,7 +134,8 @@ impl Shown<'_> {
 
     pub fn status(&self) -> &'static str {
         let group = &self.servers.group;
-        let is_new = self.servers.engine == Engine::Redis && group.is_moving && group.generation == 1;
+        let is_moving = self.servers.engine == Engine::Redis && group.is_moving;
+        let is_new = is_moving && group.generation == 1;
         let is_growing = self.servers.members.iter().any(|member| self.member_status(member) == "creating");
         if self.servers.ends_after.is_some() {
             return "deleting";
@@ -146,7 +147,7 @@ impl Shown<'_> {
             (true, _) => "creating",
             (false, true) if self.set.grown_unix_ms == self.set.created_unix_ms => "creating",
             (false, true) => "modifying",
-            (false, false) if self.servers.wants.is_some() => "modifying",
+            (false, false) if self.servers.wants.is_some() || is_moving => "modifying",
             (false, false) => "available",
         }
     }
