@@ -20,8 +20,6 @@ PASSWORD, NAME = "secret99", "faults"
 FAULTS, PATIENCE = 5, 120
 # Of the first database's server, on its host.
 SERVER_PORT = 25_432
-# Replicas connect from there; so do those clients that the endpoint doesn't lead.
-TO_SERVERS = f"ip saddr 127.0.0.1 tcp dport {SERVER_PORT}-{SERVER_PORT + 200}"
 BREAKWATER = os.environ["BREAKWATER_BIN"]
 HOSTS = pathlib.Path(os.environ["BREAKWATER_ROOT"], os.environ["BREAKWATER_NAME"], "hosts")
 # Each host's databases are on a file system of their own, so that it alone can be full.
@@ -60,6 +58,12 @@ def pair() -> tuple[str, str] | None:
 def address(host: str) -> str:
     lines = (HOSTS / host / "node.toml").read_text().splitlines()
     return next(line for line in lines if line.startswith("address = ")).split('"')[1]
+
+
+def to_servers() -> str:
+    """Matches what replicas send, and the clients that the endpoint doesn't lead. Other regions' servers have the same ports."""
+    servers = ", ".join(address(host.name) for host in HOSTS.glob("sql-node-*"))
+    return f"ip saddr 127.0.0.1 ip daddr {{ {servers} }} tcp dport {SERVER_PORT}-{SERVER_PORT + 200}"
 
 
 @contextmanager
@@ -232,9 +236,9 @@ def faults(primary: str, standby: str, dice: random.Random) -> list[tuple[str, C
     ]
     if os.geteuid() == 0:
         all_faults += [
-            (f"servers don't hear each other for {long:.1f} s", lambda: cut(TO_SERVERS)),
+            (f"servers don't hear each other for {long:.1f} s", lambda: cut(to_servers())),
             (f"{one} is cut off for {long:.1f} s", lambda: cut(
-                f"ip daddr {away} ip saddr != {away}", f"ip saddr {away} ip daddr != {away}", TO_SERVERS)),
+                f"ip daddr {away} ip saddr != {away}", f"ip saddr {away} ip daddr != {away}", to_servers())),
         ]
     if HAS_DISKS:
         takes_more = dice.random() < 0.5
@@ -266,13 +270,14 @@ def run(seed: int) -> None:
 
 def find_out_a_standby_in_name_only() -> None:
     """Its primary acknowledges commits by itself, and dies before the standby has them."""
-    primary, _ = wait_for("a standby", pair)
     with writers("local") as all_of_them:
+        wait_for("writes", lambda: any(writer.acknowledged for writer in all_of_them))
         time.sleep(1)
+        primary, _ = wait_for("a standby", pair)
+        before = describe()["AvailabilityZone"]
         # Until the other one leads: the kernel would send it what the dead server had written to its connection.
-        with dropped(TO_SERVERS):
+        with dropped(to_servers()):
             time.sleep(0.3)
-            before = describe()["AvailabilityZone"]
             breakwater("chaos", "kill", primary)
             wait_for("the other one leads", lambda: describe()["AvailabilityZone"] != before)
             time.sleep(2)
