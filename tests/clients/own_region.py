@@ -127,6 +127,9 @@ class OwnRegion:
                         groups[group["what"]] = group
         return groups
 
+    def meta_leader(self):
+        return wait_for("a leader of the control store", lambda: self.groups().get("meta"))["leader"]
+
     def raft_id(self, host):
         return wait_for(f"an id of {host}", lambda: self.status()[host]["raft_id"])
 

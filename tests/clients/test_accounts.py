@@ -70,7 +70,7 @@ def test_a_temporary_account_begins_empty_and_is_deleted_with_all_that_it_holds(
     key = own["iam"].create_access_key(UserName="guest")["AccessKey"]
     own["cloudtrail"].create_trail(Name="audit", S3BucketName="logs")
     groups = lambda: sum(group["what"].startswith("table things ") for group in region.status()["dynamo-node-a1"]["groups"])
-    before = groups()
+    before = wait_for("its replica", groups)
     assert account in region.run("account", "delete", name)
     assert account not in region.run("account", "list").split()
     guest = {"aws_access_key_id": key["AccessKeyId"], "aws_secret_access_key": key["SecretAccessKey"]}

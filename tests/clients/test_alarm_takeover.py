@@ -44,7 +44,7 @@ def test_each_transition_is_told_in_spite_of_kills(own_region):
 
     for kill in range(KILLS):
         wanted, value = ("ALARM", 99.0) if kill % 2 == 0 else ("OK", 1.0)
-        leader = wait_for("somebody leads", lambda: own_region.groups().get("meta"))["leader"]
+        leader = own_region.meta_leader()
         # Just before alarms are evaluated again: every ten seconds.
         now = time.time()
         time.sleep(10 - now % 10)

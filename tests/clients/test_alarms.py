@@ -42,7 +42,7 @@ def put(cloudwatch, alarm, **more):
 
 
 def tell(cloudwatch, alarm, *values):
-    """Each for ten seconds, the last one for those that are over."""
+    """Each for ten seconds, the last one for the period that is running."""
     now = datetime.datetime.now(datetime.UTC)
     start = now.replace(second=now.second // 10 * 10, microsecond=0)
     cloudwatch.put_metric_data(Namespace=alarm, MetricData=[
@@ -61,7 +61,7 @@ def test_an_alarm_is_told_to_a_subscriber_and_kept_in_its_history(cloudwatch, sn
     put(cloudwatch, alarm, AlarmActions=[topic], OKActions=[topic], TreatMissingData="ignore", AlarmDescription="ä <b>")
     new = state(cloudwatch, alarm)
     assert (new["StateValue"], new["StateReason"]) == ("INSUFFICIENT_DATA", "Unchecked: Initial alarm creation")
-    tell(cloudwatch, alarm, 21, 21.5)
+    tell(cloudwatch, alarm, 21.5)
     now = until(lambda: state(cloudwatch, alarm), lambda now: now["StateValue"] == "ALARM", seconds=30)
     assert now["StateReason"].startswith("Threshold Crossed: 1 datapoint [21.5 (")
     assert now["StateReason"].endswith(")] was greater than the threshold (21.0).")

@@ -35,7 +35,7 @@ def test_another_leader_goes_on(own_region):
         return wait_for(call.__name__, done)[0]
 
     def kill_the_leader():
-        leader = own_region.groups()["meta"]["leader"]
+        leader = own_region.meta_leader()
         own_region.chaos("kill", leader)
         own_region.chaos("start", leader)
 

@@ -109,9 +109,9 @@ def test_a_replica_takes_over_from_a_host_that_dies_or_hangs(elasticache, group)
         cache = connect(elasticache, group)
         for n in range(100):
             cache.set(f"{fault}-{n}", "1")
-        standbys(group)
         for node in cache.get_primaries():
-            assert node.redis_connection.wait(1, 3000) == 1
+            wait_for("a replica has all", lambda node=node: node.redis_connection.wait(1, 500) == 1)
+        standbys(group)
         broken = chaos(fault, f"cache-primary:{group}-0001")
         host = next(word for word in broken.replace(",", " ").split() if word.startswith("cache-node-"))
         try:

@@ -432,7 +432,7 @@ def test_creation_continues_after_the_leader_is_killed():
 
         for part in (5, 15):
             wait_for("some resources", lambda part=part: done() >= part)
-            leader = leads()
+            leader = region.meta_leader()
             region.chaos("kill", leader)
             wait_for("another leader", lambda leader=leader: leads() not in (None, leader))
             region.chaos("start", leader)

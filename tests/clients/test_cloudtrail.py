@@ -319,10 +319,12 @@ def test_no_dead_node_takes_an_event_with_it_and_none_is_invented(region, trail)
         before = len(done)
         with concurrent.futures.ThreadPoolExecutor(8) as pool:
             workers = [pool.submit(work) for _ in range(8)]
-            wait_for("some changes", lambda: len(done) > before + 50)
-            region.chaos("kill", f"control-node-{zone}1")
-            wait_for("changes without it", lambda: len(done) > before + CALLS // 3 + 1)
-            stop.set()
+            try:
+                wait_for("some changes", lambda: len(done) > before + 50)
+                region.chaos("kill", f"control-node-{zone}1")
+                wait_for("changes without it", lambda: len(done) > before + CALLS // 3 + 1)
+            finally:
+                stop.set()
             for worker in workers:
                 worker.result()
         region.chaos("start", f"control-node-{zone}1")

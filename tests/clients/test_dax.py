@@ -117,11 +117,22 @@ def test_queries_and_scans_page_and_filter(db, table, key):
     for n in range(5):
         put(db, table, key, n, kind={"S": key}, even={"BOOL": n % 2 == 0})
     request = {"TableName": table, "KeyConditionExpression": "pk = :key AND sk >= :from",
-               "ExpressionAttributeValues": {":key": {"S": key}, ":from": {"N": "1"}}, "Limit": 3, "ScanIndexForward": False}
+               "ExpressionAttributeValues": {":key": {"S": key}, ":from": {"N": "1"}}, "Limit": 3, "ScanIndexForward": False,
+               "ConsistentRead": True}
     first = db.query(**request)
     assert [item["sk"]["N"] for item in first["Items"]] == ["4", "3", "2"]
     rest = db.query(**request, ExclusiveStartKey=first["LastEvaluatedKey"])
     assert [item["sk"]["N"] for item in rest["Items"]] == ["1"] and rest["Count"] == 1
+
+    # The same from the query cache. A replica may lag, and DAX keeps its page: each attempt is another query.
+    bounds = (f"0.{n}1" for n in range(1_000))
+
+    def pages():
+        cached = {**request, "ConsistentRead": False, "ExpressionAttributeValues": {":key": {"S": key}, ":from": {"N": next(bounds)}}}
+        starts = [{}, {"ExclusiveStartKey": first["LastEvaluatedKey"]}] * 4
+        return [db.query(**cached, **start)["Items"] for start in starts] == [first["Items"], rest["Items"]] * 4
+
+    wait_for("the same pages", pages)
     by_kind = {"TableName": table, "IndexName": "by-kind", "KeyConditionExpression": "kind = :key",
                "ExpressionAttributeValues": {":key": {"S": key}, ":yes": {"BOOL": True}}, "FilterExpression": "even = :yes",
                "ProjectionExpression": "sk"}
@@ -135,7 +146,8 @@ def test_queries_and_scans_page_and_filter(db, table, key):
 
     wait_for("the index has them", evens)
     scanned = db.scan(
-        TableName=table, FilterExpression="begins_with(pk, :key)", ExpressionAttributeValues={":key": {"S": key}}, Select="COUNT")
+        TableName=table, FilterExpression="begins_with(pk, :key)", ExpressionAttributeValues={":key": {"S": key}}, Select="COUNT",
+        ConsistentRead=True)
     assert scanned["Count"] == 5 and "Items" not in scanned
 
 

@@ -247,17 +247,21 @@ def test_stale_reads_can_be_had_on_purpose(dynamodb):
     lag = lambda ms: chaos("stale", name, str(ms))
     dynamodb.put_item(TableName=name, Item={**key, "n": {"N": "0"}})
     assert "lag by 400 ms on" in lag(400)
+    in_time = 0
     for n in range(1, 4):
+        sent = time.monotonic()
         dynamodb.put_item(TableName=name, Item={**key, "n": {"N": str(n)}})
-        written = time.monotonic()
         assert read(ConsistentRead=True) == str(n)
         # A replica may not have had the first item when its reads began to lag.
         before = [[str(n - 1)]] if n > 1 else [["0"], []]
-        assert [item["n"]["N"] for item in dynamodb.scan(TableName=name)["Items"]] in before
-        assert [read()] in before or n == 1 and read() is None
+        scanned, got = [item["n"]["N"] for item in dynamodb.scan(TableName=name)["Items"]], read()
+        if time.monotonic() < sent + 0.4:
+            in_time += 1
+            assert scanned in before and ([got] if got else []) in before
         while read() != str(n):
-            assert time.monotonic() < written + 30
-        assert time.monotonic() > written + 0.35
+            assert time.monotonic() < sent + 30
+        assert time.monotonic() > sent + 0.35
+    assert in_time, "no read was answered within the lag"
     lag(0)
     dynamodb.put_item(TableName=name, Item={**key, "n": {"N": "9"}})
     assert read() == "9"

@@ -249,7 +249,7 @@ def test_names_that_lead_nowhere(kms, key):
 def test_the_key_policy_and_iam_decide_together(kms, key, iam, person, account):
     hers, name = person.client("kms"), {"KeyId": key["KeyId"]}
     encrypt = lambda: outcome(hers.encrypt, Plaintext=b"x", **name)
-    assert encrypt() == "AccessDeniedException"
+    assert until(encrypt, lambda code: code != "UnrecognizedClientException", EVERYWHERE) == "AccessDeniedException"
     # The default policy leaves it to IAM.
     iam.put_user_policy(UserName=person.name, PolicyName="own", PolicyDocument=policy(allow("kms:Encrypt", key["Arn"])))
     until(encrypt, lambda code: code == "OK", EVERYWHERE)

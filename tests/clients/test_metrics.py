@@ -75,23 +75,24 @@ def statistics(cloudwatch, namespace, metric, *wanted, before=10, **more):
 def test_values_are_put_and_read_in_each_protocol(session, namespace, protocol):
     cloudwatch = client_of(session, protocol)
     at = minute(3)
+    later = at + datetime.timedelta(minutes=2)
     orders = {"MetricName": "Orders", "Dimensions": [{"Name": "Shop", "Value": "Köln <&>"}], "Unit": "Count"}
     cloudwatch.put_metric_data(Namespace=namespace, MetricData=[
         {**orders, "Timestamp": at, "Value": 3.5},
         {**orders, "Timestamp": at + datetime.timedelta(seconds=59), "Values": [1.0, 2.0], "Counts": [2.0, 1.0]},
-        {**orders, "Timestamp": minute(1), "StatisticValues": {"SampleCount": 2, "Sum": 10, "Minimum": 4, "Maximum": 6}},
+        {**orders, "Timestamp": later, "StatisticValues": {"SampleCount": 2, "Sum": 10, "Minimum": 4, "Maximum": 6}},
     ])
     found = statistics(cloudwatch, namespace, "Orders", "Sum", "SampleCount", "Minimum", "Maximum", "Average",
                        Dimensions=orders["Dimensions"])
     assert found[at] == {"Timestamp": at, "Unit": "Count", "Sum": 7.5, "SampleCount": 4.0, "Minimum": 1.0, "Maximum": 3.5,
                          "Average": 1.875}
-    assert (found[minute(1)]["Sum"], found[minute(1)]["Average"]) == (10.0, 5.0)
+    assert (found[later]["Sum"], found[later]["Average"]) == (10.0, 5.0)
     [metric] = cloudwatch.list_metrics(Namespace=namespace)["Metrics"]
     assert metric == {"Namespace": namespace, "MetricName": "Orders", "Dimensions": orders["Dimensions"]}
     [result] = cloudwatch.get_metric_data(
         MetricDataQueries=[{"Id": "a", "MetricStat": {"Metric": metric, "Period": 60, "Stat": "Sum"}}],
         StartTime=minute(10), EndTime=minute(-1), ScanBy="TimestampAscending")["MetricDataResults"]
-    assert (result["Label"], result["Timestamps"], result["Values"]) == ("Orders", [at, minute(1)], [7.5, 10.0])
+    assert (result["Label"], result["Timestamps"], result["Values"]) == ("Orders", [at, later], [7.5, 10.0])
     # Without its dimensions it is another metric.
     assert not cloudwatch.get_metric_statistics(
         Namespace=namespace, MetricName="Orders", StartTime=minute(10), EndTime=minute(-1), Period=60,
@@ -146,12 +147,13 @@ def test_expressions_are_computed_over_metrics_and_searches(cloudwatch, namespac
 
 
 def test_percentiles_units_and_seconds(cloudwatch, namespace):
+    at = minute(2)
     cloudwatch.put_metric_data(Namespace=namespace, MetricData=[
-        {"MetricName": "Latency", "Timestamp": minute(2), "Unit": "Milliseconds", "Values": [float(n) for n in range(1, 101)]},
-        {"MetricName": "Latency", "Timestamp": minute(2), "Unit": "Seconds", "Value": 7},
+        {"MetricName": "Latency", "Timestamp": at, "Unit": "Milliseconds", "Values": [float(n) for n in range(1, 101)]},
+        {"MetricName": "Latency", "Timestamp": at, "Unit": "Seconds", "Value": 7},
     ])
     found = statistics(cloudwatch, namespace, "Latency", "Sum", Unit="Milliseconds")
-    assert found[minute(2)]["Sum"] == 5050.0
+    assert found[at]["Sum"] == 5050.0
     points = cloudwatch.get_metric_statistics(
         Namespace=namespace, MetricName="Latency", StartTime=minute(5), EndTime=minute(-1), Period=60,
         ExtendedStatistics=["p50", "p99"])["Datapoints"]
@@ -205,9 +207,13 @@ def test_tables_and_hosts_tell_what_they_do(dynamodb, cloudwatch, hash_table):
     of_table = {"Namespace": "AWS/DynamoDB", "Dimensions": [{"Name": "TableName", "Value": hash_table}]}
     # Parts tell at the end of each minute.
     until(lambda: metrics(**of_table), lambda found: "ConsumedWriteCapacityUnits" in found, seconds=90)
-    found = statistics(cloudwatch, "AWS/DynamoDB", "ConsumedWriteCapacityUnits", "Sum", Dimensions=of_table["Dimensions"])
     until(lambda: metrics(Namespace="AWS/EC2"), lambda found: {"CPUUtilization", "NetworkIn"} <= found, seconds=90)
-    assert sum(point["Sum"] for point in found.values()) == 60.0
+
+    def consumed():
+        found = statistics(cloudwatch, "AWS/DynamoDB", "ConsumedWriteCapacityUnits", "Sum", Dimensions=of_table["Dimensions"])
+        return sum(point["Sum"] for point in found.values())
+    # The writes may be counted in two minutes.
+    assert until(consumed, lambda units: units >= 60, seconds=90) == 60.0
 
 
 def test_a_dashboard_is_kept_as_it_was_sent(cloudwatch):

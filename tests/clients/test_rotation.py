@@ -88,7 +88,7 @@ def test_a_secret_rotates_when_asked_and_on_schedule(region, secrets, function):
         secrets.rotate_secret(**name)
     assert "A previous rotation isn't complete" in error_of(info)[1]
     # The control node that works on it dies: another one goes on.
-    region.chaos("kill", "meta-leader")
+    region.chaos("kill", region.meta_leader())
     until(value, lambda now: now == "first+", 60)
     shown = until(lambda: secrets.describe_secret(**name), lambda shown: "LastRotatedDate" in shown, 60)
     assert shown["VersionIdsToStages"][begun] == ["AWSCURRENT"] and value(VersionStage="AWSPREVIOUS") == "first"

@@ -18,10 +18,11 @@ def own_region():
     region.remove()
 
 
-def test_no_acknowledged_object_is_lost_with_a_zone(own_region):
+def test_no_acknowledged_object_is_lost_with_a_zone(own_region, request):
     own_region.up()
     own_region.client("s3").create_bucket(Bucket="kept")
     kept, stop = {}, threading.Event()
+    request.addfinalizer(stop.set)
 
     def write(writer):
         s3, number = own_region.client("s3"), 0
@@ -41,7 +42,7 @@ def test_no_acknowledged_object_is_lost_with_a_zone(own_region):
         writer.start()
     wait_for("objects", lambda: len(kept) > 40)
     before = dict(kept)
-    leader = own_region.groups()["meta"]["leader"]
+    leader = own_region.meta_leader()
     zone = f"az-{leader[-2]}"
     own_region.chaos("kill", zone)
     wait_for("writes go on", lambda: len(kept) == WRITERS * 20 and all(None not in one for one in kept.values()))

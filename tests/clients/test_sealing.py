@@ -58,7 +58,8 @@ def test_a_sealed_region_starts_when_enough_operators_give_their_shares(region):
 
     region.down()
     up = begin(region, "up")
-    wait_for("a sealed kms-node", lambda: "is sealed" in why(region, KMS[1]))
+    # Shares go to the first one that answers.
+    wait_for("sealed kms-nodes", lambda: all("is sealed" in why(region, node) for node in KMS))
     wait_for("the reason", lambda: "opens the keys of its stores" in why(region, "control-node-a1"))
     code, told = unseal(region, [shares[4], shares[4].upper(), shares[1][:-1], shares[0]])
     assert code == 1 and "typed wrongly" in told

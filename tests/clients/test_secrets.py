@@ -149,7 +149,7 @@ def test_the_access_key_of_a_user_rotates_by_the_function_that_is_built_in(sessi
     stages = lambda: secrets.describe_secret(SecretId=secret["ARN"])["VersionIdsToStages"]
     for _ in range(2):
         secrets.rotate_secret(SecretId=secret["ARN"], RotationLambdaARN=function)
-        until(stages, lambda stages: ["AWSPENDING"] not in stages.values(), 30)
+        until(stages, lambda stages: not any("AWSPENDING" in one for one in stages.values()), 30)
         now = json.loads(value(secrets, secret))
         assert now.pop("note") == "kept" and now not in seen
         assert person.client("sts", now).get_caller_identity()["Arn"] == own

@@ -158,8 +158,9 @@ def test_a_roles_sessions_are_revoked_on_every_node_within_a_second(iam, session
         row = 0
         # The endpoint hands connections to several nodes in turn.
         while row < 8:
+            sent = time.monotonic()
             row = row + 1 if outcome(door.get_item, **key) == "AccessDeniedException" else 0
-            assert row or time.monotonic() < done + REVOKED, "a session outlived its revocation"
+            assert row or sent < done + REVOKED, "a session outlived its revocation"
     # A session that is made after it is good.
     def again():
         return outcome(person.client("dynamodb", session_of(own.assume_role(RoleArn=arn, RoleSessionName="visit"))).get_item, **key)

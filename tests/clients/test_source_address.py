@@ -92,7 +92,8 @@ def raw(keys, operation):
 @pytest.mark.parametrize("port", [FRONT, DYNAMODB])
 def test_policies_see_the_clients_address_through_the_edge(region, ann, port):
     published, operation = port + region.offset, ACTIONS[port]
-    wait_for("she is known", lambda: call(published, ann, operation, ABROAD)[0] == 200)
+    # The edge hands connections to the nodes in turn.
+    wait_for("every node knows her", lambda: all(call(published, ann, operation, ABROAD)[0] == 200 for _ in range(8)))
     for _ in range(6):
         assert call(published, ann, operation, ABROAD)[0] == 200
         status, answer = call(published, ann, operation, HOME)

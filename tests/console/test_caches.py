@@ -22,6 +22,15 @@ def group(request, session):
     elasticache.delete_replication_group(ReplicationGroupId=group)
 
 
+def fail_over(at, page, button):
+    """It is refused while no replica has everything."""
+    def accepted():
+        at.open(page)
+        at.press(button)
+        return "Try again in a moment" not in at.text("main")
+    wait_for("a failover", accepted)
+
+
 def test_a_cache_shows_its_hit_rate_and_fails_over(at, session, person, account, group):
     endpoint = group()["NodeGroups"][0]["PrimaryEndpoint"]
     cache = redis.Redis(endpoint["Address"], endpoint["Port"])
@@ -29,8 +38,8 @@ def test_a_cache_shows_its_hit_rate_and_fails_over(at, session, person, account,
     at.sign_in(account, person, page="caches")
     at.follow(group()["ReplicationGroupId"])
     assert at.text("#state") == "available" and "az-" in at.text("#members")
-    at.press("Fail over to a replica")
     shown = f"cache?name={group()['ReplicationGroupId']}"
+    fail_over(at, shown, "Fail over to a replica")
     wait_for("the failover's end", lambda: (at.open(shown), "Failover from primary node" in at.text("main"))[1])
 
     assert "in percent" in at.text("#hits")
@@ -52,7 +61,7 @@ def test_shards_are_shown_and_fail_over_one_by_one(at, person, account, group):
     at.sign_in(account, person, page=f"cache?name={name}")
     assert f"{endpoint['Address']}:{endpoint['Port']}" in at.text("main")
     assert "0002 has the slots 8192-16383" in at.text("#shards") and at.text("#members").count(name) == 4
-    at.press("Fail over shard 0002")
+    fail_over(at, f"cache?name={name}", "Fail over shard 0002")
     ended = f"Failover from primary node {name}-0002-001"
     wait_for("the failover's end", lambda: (at.open(f"cache?name={name}"), ended in at.text("main"))[1])
 

@@ -328,7 +328,8 @@ def test_a_password_that_has_to_be_changed_is_changed_first(at, iam, person, acc
 def test_guessing_is_limited_and_tells_nothing(at, iam, person, account, told):
     nobody = name("nobody")
     answers = {}
-    for user in (person, nobody):
+    # The person comes last: the lock ends after 30 seconds.
+    for user in (nobody, person):
         answers[user] = []
         for _ in range(6):
             at.sign_in(account, user, "Wrong-horse-1")

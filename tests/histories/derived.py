@@ -13,6 +13,7 @@ import threading
 import time
 import uuid
 from collections.abc import Callable
+from contextlib import suppress
 
 import boto3
 from botocore.client import BaseClient
@@ -48,14 +49,19 @@ def make(dynamodb: BaseClient) -> list[str]:
         keys = [{"AttributeName": key, "KeyType": "HASH"}]
         return {"IndexName": name, "KeySchema": keys, "Projection": {"ProjectionType": projection}}
 
-    dynamodb.create_table(
+    def create(**request: object) -> None:
+        # The client repeats a call whose answer was lost in a fault.
+        with suppress(dynamodb.exceptions.ResourceInUseException):
+            dynamodb.create_table(**request)
+
+    create(
         TableName=name,
         **key,
         AttributeDefinitions=[{"AttributeName": a, "AttributeType": t} for a, t in (("pk", "S"), ("last", "N"), ("who", "S"))],
         GlobalSecondaryIndexes=[index("by-last", "last", "ALL"), index("by-who", "who", "KEYS_ONLY")],
         StreamSpecification={"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"},
     )
-    dynamodb.create_table(TableName=plain, AttributeDefinitions=[{"AttributeName": "pk", "AttributeType": "S"}], **key)
+    create(TableName=plain, AttributeDefinitions=[{"AttributeName": "pk", "AttributeType": "S"}], **key)
     for table in (name, plain):
         dynamodb.get_waiter("table_exists").wait(TableName=table, WaiterConfig={"Delay": 0.1, "MaxAttempts": 600})
     return [name, plain]

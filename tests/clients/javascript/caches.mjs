@@ -27,6 +27,19 @@ async function available() {
   } while (group.Status !== "available");
 }
 
+async function failOver(shard) {
+  const until = Date.now() + 20_000;
+  for (;;) {
+    try {
+      return await elasticache.send(new TestFailoverCommand(shard));
+    } catch (error) {
+      // Its replica hasn't got everything yet.
+      if (error.name !== "InvalidReplicationGroupStateFault" || Date.now() > until) throw error;
+      await setTimeout(100);
+    }
+  }
+}
+
 const primary = () => group.NodeGroups[0].NodeGroupMembers[0].CacheClusterId;
 
 before(async () => {
@@ -65,7 +78,7 @@ test("commands, pipelines, scripts and messages work", async () => {
 test("a client goes on after a failover, and nothing is lost", async () => {
   const before = primary();
   for (let n = 0; n < 100; n += 1) await redis.set(`n${n}`, n);
-  await elasticache.send(new TestFailoverCommand({ ReplicationGroupId, NodeGroupId: "0001" }));
+  await failOver({ ReplicationGroupId, NodeGroupId: "0001" });
   const until = Date.now() + 20_000;
   while (primary() === before && Date.now() < until) await available();
   assert.notEqual(primary(), before);
@@ -93,17 +106,7 @@ test("a cluster's shards are found from one endpoint, and followed", async () =>
     const all = Array.from({ length: 100 }, (_, n) => `n${n}`);
     await Promise.all(all.map((key) => cluster.set(key, key)));
     assert.equal(cluster.nodes("master").length, 2);
-    const failover = new TestFailoverCommand({ ...shards, NodeGroupId: "0002" });
-    for (;;) {
-      try {
-        await elasticache.send(failover);
-        break;
-      } catch (error) {
-        // Its replica hasn't got everything yet.
-        assert.equal(error.name, "InvalidReplicationGroupStateFault");
-        await setTimeout(100);
-      }
-    }
+    await failOver({ ...shards, NodeGroupId: "0002" });
     const until = Date.now() + 5_000;
     while (Date.now() < until) {
       assert.deepEqual(await Promise.all(all.map((key) => cluster.get(key))), all);

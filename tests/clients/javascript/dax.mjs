@@ -76,6 +76,7 @@ for (const way of ["dynamodb", "dax"]) {
       TableName,
       KeyConditionExpression: "pk = :pk AND sk BETWEEN :a AND :b",
       ExpressionAttributeValues: { ":pk": pk, ":a": 2, ":b": 9 },
+      ConsistentRead: true,
     });
     assert.deepEqual(found.Items.map(({ sk }) => sk), [2, 3]);
     await assert.rejects(

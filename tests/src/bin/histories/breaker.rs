@@ -292,7 +292,7 @@ impl<'a> Breaker<'a> {
                 .find(|h| h.name != leading.host.name)
                 .context("there is no follower")?,
         };
-        let (pid, _) = self.process(host);
+        let pid = wait(POINT_MAX, || self.process(host).0);
         let pid = pid.with_context(|| format!("{} says no pid", host.name))?;
         self.region.driver.arm(host, plan)?;
         let since = Instant::now();
