@@ -618,7 +618,8 @@ def test_lists_come_in_pages(iam):
 
 def test_wrong_signatures_get_the_query_protocols_errors(session, person):
     wrong = {"AccessKeyId": person.key["AccessKeyId"], "SecretAccessKey": "x" * 40}
-    settles(person.client("iam", wrong).list_users, "SignatureDoesNotMatch")
+    first = until(lambda: outcome(person.client("iam", wrong).list_users), lambda code: code != "InvalidClientTokenId")
+    assert first == "SignatureDoesNotMatch"
     unknown = {"AccessKeyId": "AKIA" + "B" * 16, "SecretAccessKey": "x" * 40}
     assert outcome(person.client("sts", unknown).get_caller_identity) == "InvalidClientTokenId"
 

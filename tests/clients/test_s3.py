@@ -266,7 +266,8 @@ def test_policies_decide_who_may_read(session, s3, iam, bucket):
     person = Person(iam, session)
     own = person.client("s3")
     try:
-        settles(own.get_object, "AccessDenied", Bucket=bucket, Key="open/1")
+        first = until(lambda: outcome(own.get_object, Bucket=bucket, Key="open/1"), lambda code: code != "InvalidAccessKeyId")
+        assert first == "AccessDenied"
         arn = f"arn:aws:s3:::{bucket}"
         iam.put_user_policy(
             UserName=person.name, PolicyName="p", PolicyDocument=policy(allow("s3:GetObject", f"{arn}/open/*")))
