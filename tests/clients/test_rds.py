@@ -116,12 +116,14 @@ def test_read_replicas_follow_refuse_writes_and_can_be_promoted(session, rds, in
         for one in (replica, further):
             wait_for("the replica has it", lambda one=one: ask_again(session, rds, one, rows) == [(1,), (2,), (4,)])
 
+        started = ask(session, rds, further, "SELECT pg_postmaster_start_time()")
         rds.promote_read_replica(DBInstanceIdentifier=replica)
         wait_for("it is available", lambda: describe(rds, replica)["DBInstanceStatus"] == "available")
         assert "ReadReplicaSourceDBInstanceIdentifier" not in describe(rds, replica)
         ask_again(session, rds, replica, "INSERT INTO read_here VALUES (5)")
         assert (5,) not in ask(session, rds, instance, rows)
-        wait_for("the further one follows it", lambda: (5,) in ask_again(session, rds, further, rows))
+        wait_for("the further one follows it", lambda: (5,) in ask(session, rds, further, rows))
+        assert ask(session, rds, further, "SELECT pg_postmaster_start_time()") == started, "it needs no new copy"
     finally:
         delete(rds, further)
         delete(rds, replica)

@@ -22,12 +22,21 @@ fn make(path: &Path) -> io::Result<()> {
     }
 }
 
+fn free_bytes(folder: &Path) -> io::Result<u64> {
+    let disk = statvfs(folder)?;
+    Ok(disk.f_bavail * disk.f_frsize)
+}
+
+/// Whether so much more can be written without filling the disk.
+pub fn has_room(folder: &Path, bytes: u64) -> io::Result<bool> {
+    Ok(free_bytes(folder)?.saturating_sub(bytes) >= ENOUGH_BYTES)
+}
+
 /// Whether the disk with a database's folder is full. Then its ballast is removed, and made again once there is room.
 pub fn is_full(folder: &Path) -> io::Result<bool> {
     let path = folder.join("ballast");
     let has_ballast = fs::metadata(&path).is_ok_and(|found| found.len() == BALLAST_BYTES);
-    let disk = statvfs(folder)?;
-    let free = disk.f_bavail * disk.f_frsize;
+    let free = free_bytes(folder)?;
     if has_ballast && free < LOW_BYTES {
         fs::remove_file(&path)?;
         return Ok(true);

@@ -6,6 +6,7 @@
 //!   there is no standby, and makes one only once the standby has everything.
 //! - What was the primary of an earlier generation is ended at once, and becomes a replica by `pg_rewind` or by a new copy.
 
+mod copying;
 mod following;
 mod leading;
 mod roles;
@@ -131,6 +132,7 @@ pub async fn tend(host: Arc<Host>, id: &str, mut stopping: watch::Receiver<bool>
         full: None,
         host,
     };
+    database.remove_staging();
     let mut told = String::new();
     loop {
         let pause = tokio::select! {

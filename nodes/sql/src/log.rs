@@ -46,22 +46,24 @@ pub fn names(folder: &Path) -> Result<Vec<String>, String> {
     Ok(entries.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect())
 }
 
-/// The newest timeline, if a replica has fetched its history and none of its segments.
-pub fn pending_timeline(files: &[String]) -> Option<u32> {
+/// A replica's own timeline and the newest one, if it has fetched that one's history and none of its segments.
+pub fn pending_timeline(files: &[String]) -> Option<(u32, u32)> {
     let newest = files.iter().filter_map(|file| hex(file.strip_suffix(HISTORY)?)).max()?;
-    files.iter().filter_map(|file| Segment::parse(file)).all(|segment| segment.timeline < newest).then_some(newest)
+    let own = files.iter().filter_map(|file| Some(Segment::parse(file)?.timeline)).max()?;
+    (own < newest).then_some((own, newest))
 }
 
-/// The position at which a timeline branched from its parent.
-pub fn branch_point(folder: &Path, timeline: u32) -> Result<u64, String> {
+/// The position at which a timeline's history leaves an ancestor. None if it is no ancestor.
+pub fn branch_point(folder: &Path, timeline: u32, ancestor: u32) -> Result<Option<u64>, String> {
     let name = format!("{timeline:08X}{HISTORY}");
     let history = fs::read_to_string(folder.join(&name)).map_err(|e| format!("{name}: {e}"))?;
-    last_branch(&history).ok_or_else(|| format!("{name} names no position"))
+    Ok(left_at(&history, ancestor))
 }
 
 /// A history has a line for each ancestor: its timeline, where it was left, and why.
-fn last_branch(history: &str) -> Option<u64> {
-    history.lines().rev().find_map(|line| position(line.split('\t').nth(1)?))
+fn left_at(history: &str, ancestor: u32) -> Option<u64> {
+    let start = format!("{ancestor}\t");
+    history.lines().find_map(|line| position(line.strip_prefix(&start)?.split('\t').next()?))
 }
 
 /// Of a log's files those that won't change any more, older ones first: whole segments up to `written`, and what timelines
@@ -112,13 +114,14 @@ mod tests {
     fn a_timeline_is_pending_until_a_segment_of_it_arrives() {
         let files = ["000000090000000000000003", "00000009.history", "0000000A.history", "0000000A0000000000000003"];
         let files = files.map(str::to_owned);
-        assert_eq!([1, 2, 3, 4].map(|count| pending_timeline(&files[..count])), [None, None, Some(10), None]);
+        assert_eq!([1, 2, 3, 4].map(|count| pending_timeline(&files[..count])), [None, None, Some((9, 10)), None]);
     }
 
     #[test]
-    fn a_timeline_begins_where_its_history_ends() {
+    fn a_history_says_where_each_ancestor_was_left() {
         let history = "1\t0/3000148\tno recovery target specified\n\n2\t1/A0\tno recovery target specified\n";
-        assert_eq!([history, "", "1\tx"].map(last_branch), [Some(0x1_0000_00A0), None, None]);
+        assert_eq!([1, 2, 3].map(|one| left_at(history, one)), [Some(0x300_0148), Some(0x1_0000_00A0), None]);
+        assert_eq!(left_at("1\tx", 1), None);
     }
 
     #[test]

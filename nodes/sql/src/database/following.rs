@@ -3,19 +3,15 @@
 use super::{CHECKPOINT, Database, FAILURES_MAX, QUERY, State, replica_name};
 use crate::files::Primary;
 use crate::log::{branch_point, names, pending_timeline};
-use crate::server::clean;
 use crate::session::position;
 use breakwater_engines::Programs;
 use breakwater_sql::{DatabaseRecord, Question, Role};
 use breakwater_types::NodeName;
-use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// A replica that hears nothing for so long, though its primary runs, may have written what that one hasn't.
 const APART: Duration = Duration::from_secs(20);
-const COPY: Duration = Duration::from_secs(3_600);
 /// A replica with less of them than its primary has stops following it. With PostgreSQL's defaults.
 pub(super) const BOUNDS: [(&str, u32); 3] =
     [("max_connections", 100), ("max_worker_processes", 8), ("max_locks_per_transaction", 64)];
@@ -72,7 +68,7 @@ impl Database {
         if needed != self.state.bounds {
             self.keep(State { bounds: needed, ..self.state.clone() })?;
         }
-        let mut wanted = self.wanted(record, None, Some(primary));
+        let mut wanted = self.wanted(record, None, Some(primary.clone()));
         wanted
             .settings
             .extend(BOUNDS.iter().zip(needed).map(|((name, _), bound)| ((*name).to_owned(), bound.to_string())));
@@ -116,7 +112,14 @@ impl Database {
         }
         if self.full.is_none() && self.has_diverged(&node, &source.id).await? {
             tracing::warn!(database = self.id, "a read replica has diverged from its source: it is copied anew");
-            return self.discard().await;
+            if !self.has_room_for_copy().await? {
+                return self.discard().await;
+            }
+            // If the source is lost meanwhile, the replica still has its data, and can be promoted.
+            self.fetch(programs, &primary).await?;
+            self.discard().await?;
+            self.install()?;
+            return self.keep(State { generation, bounds: needed, ..State::default() });
         }
         if record.restarted != record.restarts {
             return self.restart(programs, revision, record, is_new).await;
@@ -132,10 +135,11 @@ impl Database {
     /// state, and never changes to the source's timeline.
     async fn has_diverged(&mut self, node: &NodeName, source: &str) -> Result<bool, String> {
         let folder = self.files.join("pg_wal");
-        let Some(timeline) = pending_timeline(&names(&folder)?) else { return Ok(false) };
+        let Some((own, timeline)) = pending_timeline(&names(&folder)?) else { return Ok(false) };
         let replayed = position(&self.value("SELECT pg_last_wal_replay_lsn()", QUERY).await?);
+        let is_past = branch_point(&folder, timeline, own)?.is_some_and(|branch| replayed > Some(branch));
         // The position is one on the former timeline only if the new one is still pending after it was read.
-        if replayed <= Some(branch_point(&folder, timeline)?) || pending_timeline(&names(&folder)?) != Some(timeline) {
+        if !is_past || pending_timeline(&names(&folder)?) != Some((own, timeline)) {
             return Ok(false);
         }
         // Its files are kept while there is nothing to copy.
@@ -143,7 +147,7 @@ impl Database {
         Ok(report.is_ok_and(|report| report.runs && report.receives == Some(timeline)))
     }
 
-    /// Ends the server: the next step replaces its files with a copy.
+    /// Ends the server, and marks its files as to be replaced with a copy.
     async fn discard(&mut self) -> Result<(), String> {
         self.end().await;
         (self.silent, self.former) = (None, None);
@@ -173,67 +177,6 @@ impl Database {
             (report.role, report.generation, report.runs) = (Role::Replica, generation, true);
             (report.receives, report.flushed, report.problem) = (timeline, flushed, None);
         });
-        Ok(())
-    }
-
-    /// Removes files that are to be replaced: a full disk has no room for both, nor for what `pg_rewind` writes.
-    async fn make_room(&mut self, record: &DatabaseRecord) -> Result<(), String> {
-        self.end().await;
-        self.keep(State { is_apart: true, can_rewind: false, ..self.state.clone() })?;
-        let (files, port) = (self.files.clone(), record.port());
-        let remove = move || {
-            clean(&files, port);
-            if files.exists() { fs::remove_dir_all(&files) } else { Ok(()) }
-        };
-        let removed = tokio::task::spawn_blocking(remove).await.map_err(|e| e.to_string())?;
-        removed.map_err(|e| e.to_string())?;
-        Err("its disk is full: there is no room for a copy".to_owned())
-    }
-
-    /// Makes this host's files those of the primary, from what is there where that is possible.
-    async fn copy(&mut self, programs: &Programs, record: &DatabaseRecord, primary: &Primary) -> Result<(), String> {
-        self.end().await;
-        let failed = |e: std::io::Error| e.to_string();
-        let (files, port) = (self.files.clone(), record.port());
-        tokio::task::spawn_blocking(move || clean(&files, port)).await.map_err(|e| e.to_string())?;
-        // A replica's can't be: to do it, its server is started once as a primary, which writes what its source doesn't have.
-        if self.state.can_rewind {
-            // Interrupted, it leaves files of no use.
-            self.keep(State { can_rewind: false, ..self.state.clone() })?;
-            programs.certify(&self.files, &self.host.identity).map_err(failed)?;
-            let source = |here: &str| format!("{} dbname=postgres", primary.conninfo(here));
-            let arguments =
-                |here: &str| vec!["-D".to_owned(), here.to_owned(), "--source-server".to_owned(), source(here)];
-            match programs.run(&self.files, "pg_rewind", arguments, COPY).await {
-                Ok(_) => {
-                    self.wanted = None;
-                    tracing::info!(database = self.id, "a former primary was rewound to its successor");
-                    return Ok(());
-                }
-                Err(why) => tracing::info!(database = self.id, why, "a former primary can't be rewound: it is copied"),
-            }
-        }
-        // The certificate lies in the folder that the copy goes to, which has to be empty: in one beside it.
-        let _ = fs::remove_dir_all(&self.files);
-        fs::create_dir_all(self.files.join("data")).map_err(failed)?;
-        for path in [self.files.clone(), self.files.join("data")] {
-            // PostgreSQL refuses others.
-            fs::set_permissions(&path, fs::Permissions::from_mode(0o700)).map_err(failed)?;
-            programs.own(&path).map_err(failed)?;
-        }
-        programs.certify(&self.files, &self.host.identity).map_err(failed)?;
-        let arguments = |here: &str| {
-            let fixed = ["-X", "stream", "-c", "fast", "-D"].map(str::to_owned);
-            let target = [format!("{here}/data"), "-d".to_owned(), primary.conninfo(here)];
-            fixed.into_iter().chain(target).collect()
-        };
-        programs.run(&self.files, "pg_basebackup", arguments, COPY).await?;
-        let part = self.folder.join("copy");
-        let _ = fs::remove_dir_all(&part);
-        fs::rename(self.files.join("data"), &part).map_err(failed)?;
-        fs::remove_dir_all(&self.files).map_err(failed)?;
-        fs::rename(&part, &self.files).map_err(failed)?;
-        self.wanted = None;
         Ok(())
     }
 }
