@@ -101,7 +101,7 @@ def test_3_its_host_dies_under_load_and_it_goes_on(session, shop):
     # A replica takes no connections for a while if it was on that host, or was ahead of the standby and is copied again.
     there = "SELECT to_regclass('after') IS NOT NULL"
     for replica in shop.replicas:
-        wait_for(f"{replica} follows the new primary", lambda one=replica: ask_again(session, shop.client, one, there) == [(True,)])
+        wait_for(f"{replica} follows", lambda one=replica: ask_again(session, shop.client, one, there) == [(True,)])
 
 
 def test_4_a_replica_becomes_a_database_of_its_own(shop):

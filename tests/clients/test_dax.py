@@ -128,7 +128,8 @@ def test_queries_and_scans_page_and_filter(db, table, key):
     bounds = (f"0.{n}1" for n in range(1_000))
 
     def pages():
-        cached = {**request, "ConsistentRead": False, "ExpressionAttributeValues": {":key": {"S": key}, ":from": {"N": next(bounds)}}}
+        values = {":key": {"S": key}, ":from": {"N": next(bounds)}}
+        cached = {**request, "ConsistentRead": False, "ExpressionAttributeValues": values}
         starts = [{}, {"ExclusiveStartKey": first["LastEvaluatedKey"]}] * 4
         return [db.query(**cached, **start)["Items"] for start in starts] == [first["Items"], rest["Items"]] * 4
 

@@ -20,7 +20,8 @@ def host(zone):
 
 def folder_of(zone, port):
     """Of the database whose server has this port."""
-    [found] = [file for file in (HOSTS / host(zone)).glob("data/*/pg/postmaster.pid") if file.read_text().splitlines()[3:4] == [port]]
+    files = (HOSTS / host(zone)).glob("data/*/pg/postmaster.pid")
+    [found] = [file for file in files if file.read_text().splitlines()[3:4] == [port]]
     return found.parents[1]
 
 
@@ -34,7 +35,8 @@ def wal_receiver(zone, port):
     server = (folder_of(zone, port) / "pg/postmaster.pid").read_text().splitlines()[0]
     for process in pathlib.Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
-            if f"\nPPid:\t{server}\n" in (process / "status").read_text() and b"walreceiver" in (process / "cmdline").read_bytes():
+            is_child = f"\nPPid:\t{server}\n" in (process / "status").read_text()
+            if is_child and b"walreceiver" in (process / "cmdline").read_bytes():
                 return int(process.name)
     return None
 
@@ -61,7 +63,8 @@ def test_replicas_that_are_ahead_of_the_new_primary_are_copied_again_or_keep_the
         _, standby = has_standby(rds, instance)
         replica, further, stranded, folders = name("replica"), name("further"), name("stranded"), {}
         for one, source in ((replica, instance), (further, replica), (stranded, instance)):
-            rds.create_db_instance_read_replica(DBInstanceIdentifier=one, SourceDBInstanceIdentifier=source, AvailabilityZone=standby)
+            rds.create_db_instance_read_replica(
+                DBInstanceIdentifier=one, SourceDBInstanceIdentifier=source, AvailabilityZone=standby)
             undo.callback(delete, rds, one)
             available(rds, one)
             folders[one] = folder_of(standby, ask(session, rds, one, "SHOW port")[0][0])
