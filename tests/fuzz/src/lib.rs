@@ -23,6 +23,7 @@ pub struct Target {
 }
 
 pub const TARGETS: &[Target] = &[
+    Target { name: "dax", run: breakwater_dax::fuzz::run },
     Target { name: "expression", run: expressions::run },
     Target { name: "form", run: access::form },
     Target { name: "jwt", run: federation::jwt },
