@@ -2,7 +2,7 @@
 
 use crate::kind::Kind;
 use crate::resources::{Resources, Tags};
-use breakwater_aws::{Access, Arn, AwsError, Call, ConditionKeys, Operation, Plane};
+use breakwater_aws::{Access, Arn, AwsError, Call, ConditionKeys, Operation, Part, Plane};
 use breakwater_resources::{Tag, request_tags};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, Deserializer};
@@ -53,15 +53,17 @@ pub trait OnResource: 'static {
     ) -> impl Future<Output = Result<Value, AwsError>> + Send;
 }
 
-/// A request, with the tags that the resource has.
+/// A request, with the tags that its resources have.
 pub struct Asked<R> {
     tags: Tags,
+    /// Of [`OnResource::makes`].
+    other_tags: Tags,
     request: R,
 }
 
 impl<'de, R: Deserialize<'de>> Deserialize<'de> for Asked<R> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        R::deserialize(deserializer).map(|request| Asked { tags: Tags::new(), request })
+        R::deserialize(deserializer).map(|request| Asked { tags: Tags::new(), other_tags: Tags::new(), request })
     }
 }
 
@@ -69,6 +71,16 @@ pub struct On<T>(PhantomData<T>);
 
 fn kind_of<T: OnResource>(named: &str) -> Kind {
     Kind::of(T::Context::KINDS, named).filter(|_| T::ANY_KIND).unwrap_or(T::KIND)
+}
+
+fn conditions<T: OnResource>(request: &T::Request, resource_tags: &Tags, keys: &mut ConditionKeys) {
+    request_tags(keys, T::tags(request));
+    if let Some(names) = T::tag_keys(request) {
+        keys.set_many("aws:TagKeys", names.to_vec());
+    }
+    for (name, value) in resource_tags {
+        keys.set(format!("aws:ResourceTag/{name}"), value.as_str());
+    }
 }
 
 impl<T: OnResource> Operation for On<T> {
@@ -86,17 +98,26 @@ impl<T: OnResource> Operation for On<T> {
     async fn prepare(ctx: &Arc<T::Context>, call: &Call, asked: &mut Self::Request) -> Result<(), AwsError> {
         let named = T::named(&asked.request);
         asked.tags = ctx.tags(call, kind_of::<T>(named), named).await?.unwrap_or_default();
+        if let Some((kind, name)) = T::makes(&asked.request) {
+            asked.other_tags = ctx.tags(call, kind, name).await?.unwrap_or_default();
+        }
         Ok(())
     }
 
     fn conditions(_ctx: &T::Context, _call: &Call, asked: &Self::Request, keys: &mut ConditionKeys) {
-        request_tags(keys, T::tags(&asked.request));
-        if let Some(names) = T::tag_keys(&asked.request) {
-            keys.set_many("aws:TagKeys", names.to_vec());
-        }
-        for (name, value) in &asked.tags {
-            keys.set(format!("aws:ResourceTag/{name}"), value.as_str());
-        }
+        conditions::<T>(&asked.request, &asked.tags, keys);
+    }
+
+    /// The other resource is authorized with its own tags.
+    fn parts<'r>(_ctx: &T::Context, call: &Call, asked: &'r Self::Request) -> Vec<Part<'r>> {
+        let part = |(kind, name): (Kind, &str)| Part {
+            action: T::ACTION,
+            resource: kind.arn(&call.scope, name),
+            conditions: Box::new(|keys| conditions::<T>(&asked.request, &asked.other_tags, keys)),
+            policy: None,
+            owner: None,
+        };
+        T::makes(&asked.request).map(part).into_iter().collect()
     }
 
     fn further_grants(_ctx: &T::Context, call: &Call, asked: &Self::Request) -> Vec<(&'static str, Arn)> {
@@ -105,8 +126,7 @@ impl<T: OnResource> Operation for On<T> {
 
     fn resources(_ctx: &T::Context, call: &Call, asked: &Self::Request) -> Vec<Arn> {
         let named = T::named(&asked.request);
-        let made = T::makes(&asked.request).map(|(kind, name)| kind.arn(&call.scope, name));
-        std::iter::once(kind_of::<T>(named).arn(&call.scope, named)).chain(made).collect()
+        vec![kind_of::<T>(named).arn(&call.scope, named)]
     }
 
     async fn handle(ctx: &Arc<T::Context>, call: &Call, asked: Self::Request) -> Result<Value, AwsError> {
