@@ -192,6 +192,13 @@ def test_tokens_need_tls_and_can_be_changed(session, elasticache):
         ReplicationGroupId=group, RemoveUserGroups=True, AuthToken=TOKEN, AuthTokenUpdateStrategy="ROTATE", ApplyImmediately=True)
     wait_for("the change", lambda: works(TOKEN))
     assert works(OTHER) and not works(None)
+    # The same again, as a retry. The new node type shows when the server has the change.
+    elasticache.modify_replication_group(
+        ReplicationGroupId=group, AuthToken=TOKEN, AuthTokenUpdateStrategy="ROTATE", CacheNodeType="cache.t3.small",
+        ApplyImmediately=True)
+    cache = connect(elasticache, group, ssl=True, ssl_ca_certs=bundle, password=TOKEN)
+    wait_for("the change", lambda: cache.info("memory")["maxmemory"] > 1 << 29)
+    assert works(OTHER)
     elasticache.delete_replication_group(ReplicationGroupId=group)
 
 
@@ -217,6 +224,9 @@ def test_parameters_reach_the_servers(elasticache):
     assert change("maxmemory-policy", "some") == change("dir", "/") == "InvalidParameterValue"
     change("maxmemory-policy", "allkeys-lfu")
     wait_for("the server has it", lambda: cache.info("memory")["maxmemory_policy"] == "allkeys-lfu")
+    three_quarters = cache.info("memory")["maxmemory"]
+    change("reserved-memory-percent", "50")
+    wait_for("half of its memory", lambda: cache.info("memory")["maxmemory"] == three_quarters // 3 * 2)
     in_use = outcome(elasticache.delete_cache_parameter_group, CacheParameterGroupName=parameters)
     assert in_use == "InvalidCacheParameterGroupState"
     elasticache.delete_cache_cluster(CacheClusterId=cluster)
@@ -240,6 +250,12 @@ def test_memcached_says_which_nodes_it_has(elasticache):
     assert second.get("a") is None, "nodes have nothing in common"
     copied = outcome(elasticache.create_snapshot, CacheClusterId=cluster, SnapshotName=name("s"))
     assert copied == "SnapshotFeatureNotSupportedFault"
+
+    elasticache.modify_cache_cluster(
+        CacheClusterId=cluster, NumCacheNodes=1, CacheNodeIdsToRemove=["0001"], ApplyImmediately=True)
+    assert [(node["CacheNodeId"], node["Endpoint"]["Port"]) for node in shown()["CacheNodes"]] == [("0002", ports[1])]
+    for node, wanted in (("0001", "CacheNodeNotFound"), ("0002", "OK")):
+        assert outcome(elasticache.reboot_cache_cluster, CacheClusterId=cluster, CacheNodeIdsToReboot=[node]) == wanted
     elasticache.delete_cache_cluster(CacheClusterId=cluster)
 
 
@@ -274,6 +290,28 @@ def test_policies_hold_for_groups_by_their_tags(iam, session, elasticache, group
             settles(client.modify_replication_group, wanted, **change)
     finally:
         person.remove()
+
+
+def test_a_denial_by_tag_holds_for_the_source_of_a_snapshot(iam, session, elasticache, group):
+    person = Person(iam, session)
+    try:
+        arn = described(elasticache, group)["ARN"]
+        elasticache.add_tags_to_resource(ResourceName=arn, Tags=[{"Key": "env", "Value": "prod"}])
+        denial = {**allow("*", "*", Condition={"StringEquals": {"aws:ResourceTag/env": "prod"}}), "Effect": "Deny"}
+        iam.put_user_policy(UserName=person.name, PolicyName="caches", PolicyDocument=policy(allow("elasticache:*", "*"), denial))
+        create_snapshot = person.client("elasticache").create_snapshot
+        settles(create_snapshot, "ReplicationGroupNotFoundFault", SnapshotName=name("s"), ReplicationGroupId="none")
+        for source in {"ReplicationGroupId": group}, {"CacheClusterId": primary(elasticache, group)["CacheClusterId"]}:
+            assert outcome(create_snapshot, SnapshotName=name("s"), **source) == "AccessDenied"
+    finally:
+        person.remove()
+
+
+def test_only_existing_members_lead_to_the_tags_of_their_group(elasticache, group):
+    clusters = described(elasticache, group)["ARN"].split(":replicationgroup:")[0] + ":cluster:"
+    for member, wanted in ((primary(elasticache, group)["CacheClusterId"], "OK"), (f"{group}-999", "CacheClusterNotFound")):
+        assert outcome(elasticache.list_tags_for_resource, ResourceName=clusters + member) == wanted
+        assert outcome(elasticache.remove_tags_from_resource, ResourceName=clusters + member, TagKeys=["none"]) == wanted
 
 
 def test_the_programs_of_the_manual_work(session, elasticache, group, tmp_path):

@@ -151,6 +151,11 @@ impl CacheRecord {
         }
     }
 
+    /// A member's CacheNodeId, which stays when others are removed. A member of a replication group is a cache cluster with one node.
+    pub fn node_id(&self, n: u8) -> String {
+        format!("{:04}", if self.is_set { 1 } else { n })
+    }
+
     /// The number of its node group; without cluster mode there is one.
     pub fn node_group(&self) -> u16 {
         self.shard.as_ref().map_or(1, |shard| shard.n)

@@ -124,9 +124,10 @@ async fn measure(host: &Host, record: &CacheRecord, n: u8) -> Result<(u32, Vec<f
 fn report(minute: &Minute, record: &CacheRecord, n: u8, process: u32, values: &[f64]) {
     let Some((account, _)) = owner(&record.owner) else { return };
     let member = record.member_name(n);
-    // CloudWatch has each value for the member, and for its only node.
+    // CloudWatch has each value for the cache cluster, and for its node.
+    let node = record.node_id(n);
     let sets: [&[(&str, &str)]; 2] =
-        [&[("CacheClusterId", &member)], &[("CacheClusterId", &member), ("CacheNodeId", "0001")]];
+        [&[("CacheClusterId", &member)], &[("CacheClusterId", &member), ("CacheNodeId", &node)]];
     for dimensions in sets {
         let metric = |metric: &str| MetricName::new(&account, "AWS/ElastiCache", metric, dimensions);
         for ((name, .., reported), value) in MEASURES.iter().zip(values) {

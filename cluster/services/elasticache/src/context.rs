@@ -92,11 +92,11 @@ impl Resources for Context {
             "usergroup" => Box::pin(self.tags_as::<UserGroupRecord>(call, named)),
             _ => Box::pin(async move {
                 // A member has the tags of its group.
-                let mut tags = self.tags_as::<Cluster>(call, named).await?;
-                for group in groups_of(named) {
-                    if tags.is_none() {
-                        tags = self.tags_as::<ReplicationGroup>(call, &group).await?;
-                    }
+                let tags = self.tags_as::<Cluster>(call, named).await?;
+                if tags.is_none()
+                    && let Some(group) = self.named_by_member(call, named).await?
+                {
+                    return self.tags_as::<ReplicationGroup>(call, &group).await;
                 }
                 Ok(tags)
             }),
@@ -146,10 +146,12 @@ impl Context {
         Ok(Group { set, shards })
     }
 
-    /// The group that a member's name belongs to, where there is one.
+    /// The name of the group that has this member, even if the group is being deleted.
     pub async fn named_by_member(&self, call: &Call, member: &str) -> Result<Option<String>, AwsError> {
         for name in groups_of(member) {
-            if self.resource::<ReplicationGroup>(call, &name).await?.is_some() {
+            if self.resource::<ReplicationGroup>(call, &name).await?.is_some()
+                && self.group_with(call, &name, true).await?.place_of(member).is_some()
+            {
                 return Ok(Some(name));
             }
         }

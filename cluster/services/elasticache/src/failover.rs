@@ -62,13 +62,14 @@ pub struct RebootRequest {
 pub struct RebootCacheCluster;
 
 impl RebootRequest {
-    fn restart(&self, members: &mut [Member]) -> Result<(), AwsError> {
+    /// `only`: the member of a replication group that is the cache cluster.
+    fn restart(&self, servers: &mut CacheRecord, only: Option<u8>) -> Result<(), AwsError> {
         for id in &self.cache_node_ids_to_reboot {
-            let place = id.parse::<usize>().ok().and_then(|n| n.checked_sub(1));
-            let member = place.and_then(|place| members.get_mut(place));
-            member
-                .ok_or_else(|| AwsError::new("CacheNodeNotFound", 404, format!("CacheNode not found: {id}")))?
-                .restarts += 1;
+            let is_named = |member: &Member| only.is_none_or(|n| n == member.n) && servers.node_id(member.n) == *id;
+            let place = servers.members.iter().position(is_named);
+            let place =
+                place.ok_or_else(|| AwsError::new("CacheNodeNotFound", 404, format!("CacheNode not found: {id}")))?;
+            servers.members[place].restarts += 1;
         }
         Ok(())
     }
@@ -94,11 +95,10 @@ impl OnResource for RebootCacheCluster {
                     let found = ctx.group_with_member(call, named).await?;
                     let (Group { set, mut shards }, place, n) = found.ok_or_else(missing)?;
                     let mut servers = shards.swap_remove(place);
-                    let member = servers.record.members.iter_mut().find(|member| member.n == n).ok_or_else(missing)?;
-                    request.restart(std::slice::from_mut(member))?;
-                    let member = member.clone();
+                    request.restart(&mut servers.record, Some(n))?;
+                    let member = servers.record.member(n).ok_or_else(missing)?;
                     let one = Shown { ctx, scope: &call.scope, set: &set.record.0, servers: &servers.record };
-                    let answer = rebooting(one.cluster(Some(&member), true));
+                    let answer = rebooting(one.cluster(Some(member), true));
                     Ok(Change {
                         compares: vec![set.unchanged(), servers.unchanged()],
                         ops: vec![servers.put()?],
@@ -109,7 +109,7 @@ impl OnResource for RebootCacheCluster {
         }
         ctx.commit(call, || async {
             let Set { mut set, mut servers } = ctx.cluster(call, named).await?;
-            request.restart(&mut servers.record.members)?;
+            request.restart(&mut servers.record, None)?;
             // What waited for it.
             servers.record.settings = settings(ctx, call, &set.record.0).await?.0;
             set.record.0.has_pending = false;

@@ -1,7 +1,6 @@
 //! ModifyReplicationGroup, ModifyCacheCluster.
 
 use crate::groups::check_failover;
-use crate::node_types::memory_bytes;
 use crate::parameter_groups::settings;
 use crate::prelude::*;
 use crate::request::{default_user, hashed, snapshot_days};
@@ -78,8 +77,8 @@ impl Common {
             set.parameter_group = if name.starts_with("default.") { String::new() } else { name };
         }
         if self.cache_parameter_group_name.is_some() || self.cache_node_type.is_some() {
-            let (settings, reserved) = settings(ctx, call, set).await?;
-            servers.memory_bytes = memory_bytes(&set.node_type)? / 100 * (100 - reserved);
+            let (settings, memory_bytes) = settings(ctx, call, set).await?;
+            servers.memory_bytes = memory_bytes;
             if servers.engine == Engine::Redis {
                 servers.settings = settings;
             } else {
@@ -103,6 +102,8 @@ impl Common {
         let known = servers.users.first().map(|user| user.passwords.clone()).unwrap_or_default();
         let passwords = match self.auth_token_update_strategy.as_deref().unwrap_or("ROTATE") {
             "SET" => vec![new],
+            // A repeated request must not push the previous token out.
+            "ROTATE" if known.last() == Some(&new) => known,
             "ROTATE" => known.into_iter().rev().take(TOKENS_MAX - 1).rev().chain([new]).collect(),
             "DELETE" => known.into_iter().filter(|known| *known != new).collect(),
             other => return Err(invalid_parameter(format!("Invalid AuthTokenUpdateStrategy: {other}"))),
@@ -241,18 +242,12 @@ impl ClusterRequest {
             servers.members = chosen.0;
             set.grown_unix_ms = ctx.clock.unix_ms();
         } else {
-            // Nodes are named by their places.
-            let named = |place: usize| self.cache_node_ids_to_remove.contains(&format!("{:04}", place + 1));
-            if self.cache_node_ids_to_remove.len() != has - wished
-                || (0..has).filter(|n| named(*n)).count() != has - wished
-            {
+            let stays = |member: &&Member| !self.cache_node_ids_to_remove.contains(&servers.node_id(member.n));
+            let left: Vec<Member> = servers.members.iter().filter(stays).cloned().collect();
+            if self.cache_node_ids_to_remove.len() != has - wished || left.len() != wished {
                 return Err(invalid_combination("CacheNodeIdsToRemove must name as many nodes as are to be removed."));
             }
-            let mut place = 0;
-            servers.members.retain(|_| {
-                place += 1;
-                !named(place - 1)
-            });
+            servers.members = left;
         }
         servers.version += 1;
         Ok(())

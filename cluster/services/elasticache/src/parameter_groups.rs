@@ -1,5 +1,6 @@
 //! Cache parameter groups: an engine's parameters with values of one's own.
 
+use crate::node_types::memory_bytes;
 use crate::parameters::{self, CLUSTER_ENABLED, Parameter, RESERVED};
 use crate::prelude::*;
 use crate::request::name;
@@ -85,7 +86,7 @@ pub async fn is_for_cluster_mode(ctx: &Context, call: &Call, named: &str) -> Res
     find(ctx, call, named).await.map(|group| group.has_cluster_mode())
 }
 
-/// What a server of the cache is told, and how many percent of its memory aren't for keys and values.
+/// What a server of the cache is told, and how many bytes it has for keys and values.
 pub async fn settings(ctx: &Context, call: &Call, set: &CacheSet) -> Result<(Vec<(String, String)>, u64), AwsError> {
     let group = find(ctx, call, &set.parameter_group()).await?;
     if group.family != family(set.engine, &set.version) {
@@ -107,7 +108,8 @@ pub async fn settings(ctx: &Context, call: &Call, set: &CacheSet) -> Result<(Vec
     let all = parameters::all(set.engine);
     let reserved = all.iter().find(|parameter| parameter.name == RESERVED).and_then(|p| value(p).parse().ok());
     let told = all.iter().filter(|parameter| ![RESERVED, CLUSTER_ENABLED].contains(&parameter.name));
-    Ok((told.map(|parameter| (parameter.name.to_owned(), value(parameter))).collect(), reserved.unwrap_or(0)))
+    let memory_bytes = memory_bytes(&set.node_type)? / 100 * (100 - reserved.unwrap_or(0_u64));
+    Ok((told.map(|parameter| (parameter.name.to_owned(), value(parameter))).collect(), memory_bytes))
 }
 
 #[derive(Deserialize)]
@@ -205,8 +207,8 @@ async fn change(ctx: &Context, call: &Call, named: &str, edit: EditValues<'_>) -
     .await?;
     let name = name_of(named);
     for (kind, set, servers) in ctx.all(call).await?.into_iter().filter(|(_, set, _)| set.parameter_group == name) {
-        let (settings, _) = settings(ctx, call, &set).await?;
-        if settings == servers.settings {
+        let (settings, memory_bytes) = settings(ctx, call, &set).await?;
+        if settings == servers.settings && memory_bytes == servers.memory_bytes {
             continue;
         }
         let (at, owner) = (servers::key(&servers.id), kind.key(&call.scope, &set.name));
@@ -222,6 +224,7 @@ async fn change(ctx: &Context, call: &Call, named: &str, edit: EditValues<'_>) -
             let found = ctx.store().find::<CacheRecord>(call, at.clone()).await?;
             let Some(mut found) = found else { return Ok(nothing) };
             found.record.settings.clone_from(&settings);
+            found.record.memory_bytes = memory_bytes;
             Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer: () })
         };
         ctx.store().note(call, plan).await?;

@@ -196,7 +196,8 @@ impl Wish {
         };
         let node_type = self.cache_node_type.or_else(|| seeded.map(|snapshot| snapshot.node_type));
         let node_type = node_type.ok_or_else(|| invalid_parameter("The parameter CacheNodeType must be provided."))?;
-        let memory_bytes = memory_bytes(&node_type)?;
+        // An unknown type is refused before hosts are asked.
+        memory_bytes(&node_type)?;
         let chosen = ctx.hosts.choose(engine, self.engine_version.as_deref(), new.count, &[], &new.zones).await?;
         let (members, version) = chosen;
         let subnet_group = match self.cache_subnet_group_name.as_deref() {
@@ -242,7 +243,7 @@ impl Wish {
             }
             set.parameter_group.clear();
         }
-        let (settings, reserved) = settings(ctx, call, &set).await?;
+        let (settings, memory_bytes) = settings(ctx, call, &set).await?;
         let servers = CacheRecord {
             id: set.id.clone(),
             number: 0,
@@ -253,7 +254,7 @@ impl Wish {
             version: 1,
             group: Group::new(members.first().map_or(1, |member| member.n)),
             members,
-            memory_bytes: memory_bytes / 100 * (100 - reserved),
+            memory_bytes,
             settings,
             users: if engine == Engine::Redis { vec![default_user(passwords.into_iter().collect())] } else { vec![] },
             uses_tls: self.transit_encryption_enabled == Some(true),

@@ -297,9 +297,9 @@ impl Shown<'_> {
             shown["ConfigurationEndpoint"] = self.endpoint(0);
         }
         if with_nodes {
-            let node = |(place, member): (usize, &&Member)| {
+            let node = |member: &&Member| {
                 json!({
-                    "CacheNodeId": format!("{:04}", place + 1),
+                    "CacheNodeId": servers.node_id(member.n),
                     "CacheNodeStatus": self.member_status(member),
                     "CacheNodeCreateTime": seconds(set.created_unix_ms),
                     "Endpoint": self.endpoint(member.n.into()),
@@ -307,7 +307,7 @@ impl Shown<'_> {
                     "CustomerAvailabilityZone": self.zone(member),
                 })
             };
-            shown["CacheNodes"] = members.iter().enumerate().map(node).collect();
+            shown["CacheNodes"] = members.iter().map(node).collect();
         }
         shown
     }
