@@ -271,6 +271,41 @@ def test_shards_come_and_go_with_their_keys(elasticache):
         elasticache.delete_replication_group(ReplicationGroupId=group)
 
 
+def test_moved_keys_stay_visible_when_their_former_shard_fails_over(elasticache):
+    group = make(elasticache, NumNodeGroups=1, ReplicasPerNodeGroup=1, ClusterMode="enabled")
+    try:
+        cache = connect(elasticache, group)
+        # Two slots that move together, in this order. The second takes long enough for a failover.
+        first, second = (next(f"{{{n}}}" for n in range(1 << 20) if cache.keyslot(str(n)) == slot) for slot in (8_192, 8_193))
+        cache.set(first, "1")
+        for part in range(20):
+            cache.eval("for n = 1, 20000 do redis.call('SET', KEYS[1] .. n, '') end", 1, f"{second}{part}-")
+        former = cache.get_node_from_key(first)
+        wait_for("a standby", lambda: has_standby(f"{group}-0001"))
+        replica = wait_for("a replica", lambda: connect(elasticache, group).get_replicas())[0]
+
+        def on(node):
+            """The reply of this server itself, or the class of its redirection."""
+            try:
+                with redis.Redis(node.host, node.port, decode_responses=True, retry=Retry(ConstantBackoff(0), 0)) as server:
+                    return server.get(first)
+            except redis.RedisError as e:
+                return type(e)
+
+        elasticache.modify_replication_group_shard_configuration(
+            ReplicationGroupId=group, NodeGroupCount=2, ApplyImmediately=True)
+        wait_for("the first slot has moved", lambda: on(former) is redis.exceptions.AskError)
+        wait_for("a failover", lambda: outcome(elasticache.test_failover, ReplicationGroupId=group, NodeGroupId="0001") == "OK")
+        until = time.monotonic() + 60
+        while (reply := on(replica)) is not redis.exceptions.AskError:
+            assert reply is not None, "the new primary says that the key doesn't exist"
+            assert time.monotonic() < until
+        available(elasticache, group)
+        assert connect(elasticache, group).get(first) == "1"
+    finally:
+        elasticache.delete_replication_group(ReplicationGroupId=group)
+
+
 def test_changes_reach_every_shard_or_are_refused(elasticache, group):
     def change(**more):
         return outcome(elasticache.modify_replication_group, ReplicationGroupId=group, ApplyImmediately=True, **more)

@@ -295,6 +295,34 @@ def test_a_cache_that_failed_to_save_does_not_load_an_older_file(region, fault):
 
 
 @pytest.mark.parametrize("options", [("--expiry-delay", "3600")])
+def test_a_primary_does_not_hand_over_to_a_replica_that_is_stopping(region):
+    elasticache = region.client("elasticache")
+    group = make(elasticache, NumCacheClusters=2, AutomaticFailoverEnabled=True)
+    wait_for("a standby", lambda: region.run("chaos", "resume", f"cache-standby:{group}", check=False))
+    primary, replica = described(elasticache, group)["NodeGroups"][0]["NodeGroupMembers"]
+    primary_host, replica_host = (f"cache-node-{one['PreferredAvailabilityZone'][-1]}1" for one in (primary, replica))
+    with redis.Redis(replica["ReadEndpoint"]["Address"], replica["ReadEndpoint"]["Port"]) as server:
+        pid = server.info()["process_id"]
+    # The replica's save blocks until this pipe is opened.
+    [configuration] = region.root.glob(f"*/hosts/{replica_host}/**/redis.conf")
+    temporary = configuration.with_name(f"temp-{pid}.rdb")
+    os.mkfifo(temporary)
+    temporary.chmod(0o666)
+    stopping = threading.Thread(target=region.chaos, args=("stop", replica_host))
+    stopping.start()
+    try:
+        wait_for("the replica saves", lambda: any(
+            "Saving the final RDB" in log.read_text() for log in region.root.glob(f"*/hosts/{replica_host}/log/*-[12].log")))
+        assert wait_for("a write", lambda: cache_answer(elasticache, group, "SET", "n", "1")) == [True]
+        region.chaos("stop", primary_host)
+    finally:
+        with temporary.open("rb") as saved:
+            saved.read()
+        stopping.join()
+    region.up()
+    assert wait_for("an answer", lambda: cache_answer(elasticache, group, "GET", "n")) == ["1"]
+
+
 def test_expired_items_stay_for_as_long_as_the_region_was_told(region):
     client = region.dynamodb()
     create(client, "sessions")

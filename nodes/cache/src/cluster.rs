@@ -4,7 +4,7 @@
 //! its host name and its port without TLS, which is what Redis gives to clients that come through a socket of the host.
 
 use crate::door::Gate;
-use crate::redis::Session;
+use crate::redis::{Session, our_name};
 use breakwater_caches::servers::{CacheRecord, MEMBER, Published};
 use breakwater_caches::shards::{Range, Shard, each, parse, server_id, shown};
 use std::collections::BTreeSet;
@@ -183,6 +183,16 @@ impl Session {
         self.set_slots(slots, &[&["IMPORTING", from]]).await
     }
 
+    /// Tells the server that `from` has these slots, except for its own. Redis doesn't update the owner of a slot that it is importing:
+    /// after a failover of the source the slot would have none, and its keys would be refused.
+    pub async fn correct_owner(&self, slots: &[u16], from: &str) -> Result<(), String> {
+        let known = self.cluster().await?;
+        let correct = known.iter().filter(|one| one.is_me || one.id == from);
+        let correct: BTreeSet<u16> = correct.flat_map(|one| each(&one.slots)).collect();
+        let wrong: Vec<u16> = slots.iter().copied().filter(|slot| !correct.contains(slot)).collect();
+        self.set_slots(&wrong, &[&["NODE", from]]).await
+    }
+
     /// Clients that ask for keys which are gone already are sent to the server `to`.
     pub async fn export(&self, slots: &[u16], to: &str) -> Result<(), String> {
         self.set_slots(slots, &[&["MIGRATING", to]]).await
@@ -200,7 +210,7 @@ impl Session {
             return Ok(false);
         }
         let (command, address, port, limit) =
-            (self.name_of("MIGRATE"), to.address.to_string(), to.port.to_string(), MOVE_MAX.as_millis().to_string());
+            (our_name("MIGRATE"), to.address.to_string(), to.port.to_string(), MOVE_MAX.as_millis().to_string());
         // An attempt before may have left copies there.
         let words = [&command, &address, &port, "", "0", &limit, "REPLACE", "AUTH2", MEMBER, secret, "KEYS"];
         let words: Vec<&[u8]> =

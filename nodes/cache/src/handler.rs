@@ -41,7 +41,10 @@ impl EnginesHandler {
         let session = Session::open(&leading.folder, &record.secret).await?;
         match have_come {
             true => session.claim(&server_id(shard, key.1), slots, Some(from), &leading.gate).await,
-            false => session.import(slots, from).await,
+            false => {
+                session.import(slots, from).await?;
+                session.correct_owner(slots, from).await
+            }
         }
     }
 }

@@ -228,7 +228,8 @@ impl Member {
         }
     }
 
-    /// A server that runs and doesn't answer is ended: another member can do better.
+    /// A server that runs and doesn't answer is ended if another member has a copy. The only copy is kept: its server may just be
+    /// busy, or paused by a client.
     async fn keep_session(&mut self, record: &CacheRecord) -> Result<(), String> {
         match &self.session {
             Some(session) if session.is_lost().await => {}
@@ -238,7 +239,7 @@ impl Member {
             Ok(session) => (self.session, self.failures) = (Some(session), 0),
             Err(why) => {
                 self.failures += 1;
-                if self.failures >= FAILURES_MAX {
+                if self.failures >= FAILURES_MAX && self.has_copy_elsewhere(record).await {
                     self.end().await;
                 }
                 return Err(format!("the server doesn't answer: {why}"));
@@ -254,6 +255,10 @@ impl Member {
         (self.server, self.session, self.leave, self.told) = (None, None, None, None);
         self.failures = 0;
         self.role = Role::Nothing;
+        self.clear_report();
+    }
+
+    fn clear_report(&self) {
         self.report(|report| *report = Report { id: report.id.clone(), n: report.n, ..Report::default() });
     }
 
@@ -288,7 +293,11 @@ impl Member {
                 gate.close();
                 *generation
             }
-            Role::Follows { generation, .. } => *generation,
+            Role::Follows { generation, .. } => {
+                // Saving takes a while, during which it must not be chosen to take over.
+                self.clear_report();
+                *generation
+            }
         };
         if matches!(self.role, Role::Leads { .. }) && self.hand_over().await {
             return self.end().await;

@@ -2,6 +2,7 @@
 
 use crate::server::dial;
 use breakwater_caches::servers::{CacheRecord, MEMBER, User};
+use std::io;
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -18,7 +19,8 @@ const PATIENCE: Duration = Duration::from_secs(2);
 const COPY_BEGINS: Duration = Duration::from_secs(60);
 const READ_BYTES: usize = 256 << 10;
 
-/// Commands that clients don't have: for them they don't exist. The cache-node knows their other names.
+/// Commands that clients don't have. They are renamed, so that they are unknown commands as at AWS, and denied to all users:
+/// the new names are no secret, because SLOWLOG and MONITOR show them.
 const OURS: [&str; 12] = [
     "BGREWRITEAOF",
     "BGSAVE",
@@ -60,8 +62,9 @@ repl-timeout 5
 repl-ping-replica-period 1
 ";
 
-fn our_name(command: &str, secret: &str) -> String {
-    format!("{command}.{secret}")
+/// What a command is called that clients don't have.
+pub fn our_name(command: &str) -> String {
+    format!("{command}.INTERNAL")
 }
 
 /// A user's rules, as `ACL SETUSER` and the configuration have them.
@@ -73,6 +76,7 @@ fn rules(user: &User) -> Vec<String> {
     }
     rules.extend(user.access.split_whitespace().map(str::to_owned));
     rules.extend(DENIED.split_whitespace().map(str::to_owned));
+    rules.extend(OURS.map(|command| format!("-{command}")));
     rules
 }
 
@@ -108,7 +112,7 @@ pub fn config(record: &CacheRecord, n: u8, address: IpAddr, here: &str) -> Strin
     set("masterauth", &record.secret);
     text.push_str(COMMON);
     for command in OURS {
-        text.push_str(&format!("rename-command {command} {}\n", our_name(command, &record.secret)));
+        text.push_str(&format!("rename-command {command} {}\n", our_name(command)));
     }
     text.push_str(&format!("user {MEMBER} on >{} ~* &* +@all\n", record.secret));
     // Others are told to the server that runs: one that it can't make must not keep it from starting.
@@ -117,9 +121,8 @@ pub fn config(record: &CacheRecord, n: u8, address: IpAddr, here: &str) -> Strin
 
 /// The cache-node's own connection to a server.
 pub struct Session {
-    /// None once an answer has been missed: what comes next belongs to another command.
+    /// None once it is closed, or a reply has been missed: what comes next belongs to another command.
     connection: Mutex<Option<BufReader<UnixStream>>>,
-    secret: String,
 }
 
 /// All that a server has, as it saves it, while it goes on.
@@ -175,41 +178,44 @@ fn texts(parts: Vec<Vec<u8>>) -> Texts {
     parts.iter().map(|part| String::from_utf8_lossy(part).into_owned()).collect()
 }
 
-/// As [`Texts`], where they may be keys or values.
-async fn parts(connection: &mut BufReader<UnixStream>) -> Result<Vec<Vec<u8>>, String> {
-    let failed = |e: std::io::Error| e.to_string();
+/// As [`Texts`], where they may be keys or values, or the server's error.
+type Reply = Result<Vec<Vec<u8>>, String>;
+
+/// Reads one reply. After an `io::Error` the connection can't be used any more.
+async fn read_reply(connection: &mut BufReader<UnixStream>) -> io::Result<Reply> {
     let (mut texts, mut left) = (Vec::new(), 1_u64);
     while left > 0 {
         left -= 1;
         let mut line = String::new();
-        connection.read_line(&mut line).await.map_err(failed)?;
+        connection.read_line(&mut line).await?;
         let (Some(kind), text) = (line.chars().next(), line.get(1..).unwrap_or_default().trim_end()) else {
-            return Err("the server has closed the connection".to_owned());
+            return Err(io::Error::other("the server has closed the connection"));
         };
-        let count = || text.parse::<i64>().map_err(|_| format!("not an answer: {line:?}"));
+        let malformed = || io::Error::other(format!("not an answer: {line:?}"));
+        let count = || text.parse::<i64>().map_err(|_| malformed());
         match kind {
             '+' | ':' => texts.push(text.as_bytes().to_vec()),
-            '-' => return Err(text.to_owned()),
+            '-' => return Ok(Err(text.to_owned())),
             // None where it is negative.
             '*' => left += u64::try_from(count()?).unwrap_or_default(),
             '$' => {
                 let Ok(bytes) = usize::try_from(count()?) else { continue };
                 let mut value = vec![0; bytes + 2];
-                connection.read_exact(&mut value).await.map_err(failed)?;
+                connection.read_exact(&mut value).await?;
                 value.truncate(bytes);
                 texts.push(value);
             }
-            _ => return Err(format!("not an answer: {line:?}")),
+            _ => return Err(malformed()),
         }
     }
-    Ok(texts)
+    Ok(Ok(texts))
 }
 
 impl Session {
     pub async fn open(folder: &Path, secret: &str) -> Result<Session, String> {
         let stream = tokio::time::timeout(PATIENCE, dial(folder, SOCKET)).await;
         let stream = stream.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
-        let session = Session { connection: Mutex::new(Some(BufReader::new(stream))), secret: secret.to_owned() };
+        let session = Session { connection: Mutex::new(Some(BufReader::new(stream))) };
         session.ask(&["AUTH", MEMBER, secret], PATIENCE).await?;
         Ok(session)
     }
@@ -224,41 +230,32 @@ impl Session {
     }
 
     /// Words and answers may be keys, which are any bytes.
-    pub async fn ask_parts(&self, words: &[impl AsRef<[u8]>], limit: Duration) -> Result<Vec<Vec<u8>>, String> {
-        let mut held = self.connection.lock().await;
-        let mut connection = held.take().ok_or("the connection to the server is lost")?;
-        let asked = async {
-            connection.get_mut().write_all(&encode(words)).await.map_err(|e| e.to_string())?;
-            parts(&mut connection).await
-        };
-        let answered = tokio::time::timeout(limit, asked).await;
-        let answered = answered.map_err(|_| "the server doesn't answer in time".to_owned())?;
-        *held = Some(connection);
-        answered
+    pub async fn ask_parts(&self, words: &[impl AsRef<[u8]>], limit: Duration) -> Reply {
+        self.exchange(&encode(words), 1, limit).await
     }
 
     /// Commands that the server does one after another, without waiting for the answers between them. The first error counts.
     pub async fn all(&self, commands: &[Vec<&str>]) -> Result<(), String> {
+        let bytes: Vec<u8> = commands.iter().flat_map(|words| encode(words)).collect();
+        self.exchange(&bytes, commands.len(), PATIENCE).await.map(|_| ())
+    }
+
+    /// Sends `count` commands. Returns the first error, or else the last reply.
+    async fn exchange(&self, commands: &[u8], count: usize, limit: Duration) -> Reply {
         let mut held = self.connection.lock().await;
         let mut connection = held.take().ok_or("the connection to the server is lost")?;
         let asked = async {
-            let bytes: Vec<u8> = commands.iter().flat_map(|words| encode(words)).collect();
-            connection.get_mut().write_all(&bytes).await.map_err(|e| e.to_string())?;
-            let mut outcome = Ok(());
-            for _ in commands {
-                outcome = outcome.and(parts(&mut connection).await.map(|_| ()));
+            connection.get_mut().write_all(commands).await?;
+            let mut outcome = Ok(Vec::new());
+            for _ in 0..count {
+                outcome = outcome.and(read_reply(&mut connection).await?);
             }
-            outcome
+            io::Result::Ok(outcome)
         };
-        let answered = tokio::time::timeout(PATIENCE, asked).await;
-        let answered = answered.map_err(|_| "the server doesn't answer in time".to_owned())?;
+        let answered = tokio::time::timeout(limit, asked).await;
+        let reply = answered.map_err(|_| "the server doesn't answer in time")?.map_err(|e| e.to_string())?;
         *held = Some(connection);
-        answered
-    }
-
-    /// What a command is called that clients don't have.
-    pub fn name_of(&self, command: &str) -> String {
-        our_name(command, &self.secret)
+        reply
     }
 
     pub async fn command(&self, words: &[&str]) -> Result<Texts, String> {
@@ -267,7 +264,7 @@ impl Session {
 
     /// One of those that clients don't have.
     async fn ours(&self, command: &str, words: &[&str]) -> Result<Texts, String> {
-        let name = self.name_of(command);
+        let name = our_name(command);
         let words: Vec<&str> = std::iter::once(name.as_str()).chain(words.iter().copied()).collect();
         self.ask(&words, PATIENCE).await
     }
@@ -309,10 +306,9 @@ impl Session {
     /// As a replica gets it, so that nothing is written to this host's disk.
     pub async fn copy(self) -> Result<Copy, String> {
         self.ask(&["REPLCONF", "capa", "eof"], PATIENCE).await?;
-        let Session { connection, secret } = self;
-        let mut connection = connection.into_inner().ok_or("the connection to the server is lost")?;
+        let mut connection = self.connection.into_inner().ok_or("the connection to the server is lost")?;
         let begins = async {
-            let words = encode(&[our_name("SYNC", &secret)]);
+            let words = encode(&[our_name("SYNC")]);
             connection.get_mut().write_all(&words).await.map_err(|e| e.to_string())?;
             loop {
                 let mut line = String::new();
@@ -363,7 +359,7 @@ mod tests {
     }
 
     async fn answer(connection: &mut BufReader<UnixStream>) -> Result<Texts, String> {
-        parts(connection).await.map(texts)
+        read_reply(connection).await.map_err(|e| e.to_string())?.map(texts)
     }
 
     #[tokio::test]
@@ -378,6 +374,17 @@ mod tests {
         assert_eq!(answer(&mut ours).await, Ok(vec![]));
         assert!(answer(&mut ours).await.is_err() && answer(&mut ours).await.is_err());
         assert_eq!(encode(&["SET", "a b"]), b"*2\r\n$3\r\nSET\r\n$3\r\na b\r\n");
+    }
+
+    #[tokio::test]
+    async fn a_session_survives_an_error_reply_but_not_a_closed_connection() {
+        let (ours, mut theirs) = UnixStream::pair().unwrap();
+        let session = Session { connection: Mutex::new(Some(BufReader::new(ours))) };
+        theirs.write_all(b"-ERR first\r\n-ERR second\r\n+PONG\r\n").await.unwrap();
+        assert_eq!(session.all(&[vec!["A"], vec!["B"]]).await, Err("ERR first".to_owned()));
+        assert_eq!(session.command(&["PING"]).await, Ok(vec!["PONG".to_owned()]));
+        drop(theirs);
+        assert!(session.command(&["PING"]).await.is_err() && session.is_lost().await);
     }
 
     #[tokio::test]

@@ -46,6 +46,7 @@ impl Member {
                 }
                 self.start_redis(record).await?;
                 self.await_cluster(record).await;
+                self.resume_export(record).await;
                 self.leads(generation);
             }
         }
@@ -101,6 +102,21 @@ impl Member {
             (n, Some(report.unwrap_or_default()))
         };
         join_all(others.map(|member| ask(member.n, &member.host))).await
+    }
+
+    /// Those of the other members that follow this generation.
+    async fn followers(&self, record: &CacheRecord, generation: u64) -> Vec<(u8, Option<Report>)> {
+        let mut others = self.others(record).await;
+        others.retain(|(_, report)| report.as_ref().is_some_and(|report| report.generation == generation));
+        others
+    }
+
+    pub(super) async fn has_copy_elsewhere(&self, record: &CacheRecord) -> bool {
+        self.others(record)
+            .await
+            .into_iter()
+            .filter_map(|(_, report)| report)
+            .any(|report| report.runs && report.is_whole)
     }
 
     /// The replica that has most of what this member wrote.
@@ -169,7 +185,12 @@ impl Member {
         }
         match &record.shard {
             None => self.session()?.lead().await?,
-            Some(shard) => self.take_over(shard).await?,
+            Some(shard) => {
+                // Its readers could write as soon as it has the slots.
+                self.let_in(None);
+                self.take_over(shard).await?;
+                self.resume_export(record).await;
+            }
         }
         self.leads(generation);
         tracing::info!(cache = self.key.0, generation, member = self.key.1, "this member leads a cache");
@@ -211,9 +232,7 @@ impl Member {
             drop(leave);
             gate.allow_until(u64::MAX);
         }
-        let others = if record.members.len() > 1 { self.others(record).await } else { Vec::new() };
-        let follows = others.iter().filter(|(_, report)| report.as_ref().is_some_and(|r| r.generation == generation));
-        let follows: Vec<(u8, Option<Report>)> = follows.cloned().collect();
+        let follows = self.followers(record, generation).await;
         let wanted = record
             .wants
             .filter(|n| follows.iter().any(|(other, r)| other == n && r.as_ref().is_some_and(|r| r.is_whole)));
@@ -244,7 +263,9 @@ impl Member {
     /// Of a host that stops: the replica that has most takes over, if there is one.
     pub(super) async fn hand_over(&mut self) -> bool {
         let Ok(Some((revision, record))) = self.known() else { return false };
-        let Some(primary) = Self::successor(&self.others(&record).await) else { return false };
+        // A replica of an earlier generation lacks what was written since.
+        let followers = self.followers(&record, record.group.generation).await;
+        let Some(primary) = Self::successor(&followers) else { return false };
         let group = Group { generation: record.group.generation + 1, primary, standby: None, is_moving: true };
         if !self.write(revision, &record, group).await.is_ok_and(|done| done) {
             return false;

@@ -37,6 +37,26 @@ impl Member {
         Ok(())
     }
 
+    /// Before a new primary lets clients in. Redis neither replicates nor saves which slots are migrating: keys that the former
+    /// primary has already moved would seem not to exist, and could be created a second time.
+    pub(super) async fn resume_export(&self, record: &CacheRecord) {
+        let resumed = async {
+            let Some(shard) = &record.shard else { return Ok(()) };
+            let Some((to, _, slots)) = self.next_slots(shard, &record.leaving_slots())? else { return Ok(()) };
+            let Some(to_shard) = &to.shard else { return Ok(()) };
+            self.session()?.export(&slots, &server_id(to_shard, to.group.primary)).await
+        };
+        // Refused while the server doesn't know the other shard's primary, which it learns only once it leads.
+        if let Err(why) = resumed.await {
+            tracing::warn!(
+                cache = self.key.0,
+                member = self.key.1,
+                why,
+                "failed to resume a slot migration, will retry"
+            );
+        }
+    }
+
     /// False where nothing can be given now.
     async fn give_some(&mut self, gate: &Arc<Gate>, until: Instant) -> Result<bool, String> {
         let Some((revision, record)) = self.known()? else { return Ok(false) };
