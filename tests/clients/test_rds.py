@@ -4,7 +4,7 @@ import psycopg
 import pytest
 from calls import chaos, outcome
 from databases import PASSWORD, Writer, ask, ask_again, available, create, delete, describe, has_standby, zones
-from identities import ONCE, Person, allow, name, policy
+from identities import ONCE, Person, allow, name, policy, settles
 from own_region import wait_for
 
 
@@ -182,6 +182,20 @@ def test_policies_decide_who_may_change_an_instance(session, rds, iam, instance)
         wait_for("the policy holds", lambda: outcome(client.describe_db_instances, DBInstanceIdentifier=instance) == "OK")
         assert outcome(client.reboot_db_instance, DBInstanceIdentifier=instance) == "AccessDenied"
     finally:
+        person.remove()
+
+
+def test_a_denial_by_tag_holds_for_the_source_of_a_read_replica(session, rds, iam, instance):
+    arn, person = describe(rds, instance)["DBInstanceArn"], Person(iam, session)
+    try:
+        rds.add_tags_to_resource(ResourceName=arn, Tags=[{"Key": "env", "Value": "prod"}])
+        denial = {**allow("*", "*", Condition={"StringEquals": {"aws:ResourceTag/env": "prod"}}), "Effect": "Deny"}
+        iam.put_user_policy(UserName=person.name, PolicyName="rds", PolicyDocument=policy(allow("rds:*", "*"), denial))
+        create_replica = person.client("rds").create_db_instance_read_replica
+        settles(create_replica, "DBInstanceNotFound", DBInstanceIdentifier=name("r"), SourceDBInstanceIdentifier="none")
+        assert outcome(create_replica, DBInstanceIdentifier=name("r"), SourceDBInstanceIdentifier=instance) == "AccessDenied"
+    finally:
+        rds.remove_tags_from_resource(ResourceName=arn, TagKeys=["env"])
         person.remove()
 
 

@@ -57,7 +57,7 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     entry::<On<tags::AddTagsToResource>>(),
     entry::<On<snapshots::CopyDBSnapshot>>(),
     entry::<instances::CreateDBInstance>(),
-    entry::<replicas::CreateDBInstanceReadReplica>(),
+    entry::<On<replicas::CreateDBInstanceReadReplica>>(),
     entry::<On<parameter_groups::CreateDBParameterGroup>>(),
     entry::<On<snapshots::CreateDBSnapshot>>(),
     entry::<On<subnet_groups::CreateDBSubnetGroup>>(),

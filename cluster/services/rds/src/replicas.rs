@@ -45,43 +45,43 @@ pub struct CreateRequest {
 
 pub struct CreateDBInstanceReadReplica;
 
-impl Operation for CreateDBInstanceReadReplica {
-    type Context = Context;
-    type Request = CreateRequest;
-    type Response = Value;
-    const NAME: &'static str = "CreateDBInstanceReadReplica";
-    const ACTION: &'static str = "rds:CreateDBInstanceReadReplica";
-    const ACCESS: Access = Access::Write;
-    const PLANE: Plane = Plane::Control;
-    const RESOURCE_TYPE: &'static str = "db";
-    const CONDITION_KEYS: &'static [&'static str] = CONDITION_KEYS;
-    const FURTHER_ACTIONS: &'static [&'static str] = &["rds:AddTagsToResource"];
-
-    fn validate(_call: &Call, request: &CreateRequest) -> Result<(), AwsError> {
-        parameters::name("DBInstanceIdentifier", &request.name)?;
-        request.wishes.check()?;
-        request.further.check_copy()?;
-        if request.wishes.multi_az == Some(true) {
+impl CreateRequest {
+    fn check(&self) -> Result<(), AwsError> {
+        parameters::name("DBInstanceIdentifier", &self.name)?;
+        self.wishes.check()?;
+        self.further.check_copy()?;
+        if self.wishes.multi_az == Some(true) {
             return Err(invalid_combination(
                 "Read replicas with a standby (MultiAZ) aren't available in this region yet.",
             ));
         }
-        add_tags(&mut BTreeMap::new(), request.tags.as_deref().unwrap_or_default())
+        add_tags(&mut BTreeMap::new(), self.tags.as_deref().unwrap_or_default())
+    }
+}
+
+impl OnResource for CreateDBInstanceReadReplica {
+    on_resource!(CreateDBInstanceReadReplica, CreateRequest, Access::Write, INSTANCE);
+    const FURTHER_ACTIONS: &'static [&'static str] = &["rds:AddTagsToResource"];
+
+    fn named(request: &CreateRequest) -> &str {
+        &request.name
     }
 
-    fn conditions(_ctx: &Context, _call: &Call, request: &CreateRequest, keys: &mut ConditionKeys) {
-        request_tags(keys, request.tags.as_deref());
+    fn makes(request: &CreateRequest) -> Option<(Kind, &str)> {
+        Some((INSTANCE, &request.source))
     }
 
-    fn further_actions(request: &CreateRequest) -> Vec<&'static str> {
-        tagging("rds:AddTagsToResource", request.tags.as_deref())
+    fn tags(request: &CreateRequest) -> Option<&[Tag]> {
+        request.tags.as_deref()
     }
 
-    fn resources(_ctx: &Context, call: &Call, request: &CreateRequest) -> Vec<Arn> {
-        [&request.name, &request.source].map(|name| arn_of(&call.scope, name)).to_vec()
+    fn further(call: &Call, request: &CreateRequest) -> Vec<(&'static str, Arn)> {
+        let actions = tagging("rds:AddTagsToResource", request.tags.as_deref());
+        actions.into_iter().map(|action| (action, arn_of(&call.scope, &request.name))).collect()
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
+        request.check()?;
         if ctx.instance(call, &request.name).await?.is_some() {
             return Err(already_exists());
         }
