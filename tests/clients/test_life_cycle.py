@@ -294,7 +294,6 @@ def test_a_cache_that_failed_to_save_does_not_load_an_older_file(region, fault):
     assert answer("GET", "n") is None
 
 
-@pytest.mark.parametrize("options", [("--expiry-delay", "3600")])
 def test_a_primary_does_not_hand_over_to_a_replica_that_is_stopping(region):
     elasticache = region.client("elasticache")
     group = make(elasticache, NumCacheClusters=2, AutomaticFailoverEnabled=True)
@@ -323,6 +322,7 @@ def test_a_primary_does_not_hand_over_to_a_replica_that_is_stopping(region):
     assert wait_for("an answer", lambda: cache_answer(elasticache, group, "GET", "n")) == ["1"]
 
 
+@pytest.mark.parametrize("options", [("--expiry-delay", "3600")])
 def test_expired_items_stay_for_as_long_as_the_region_was_told(region):
     client = region.dynamodb()
     create(client, "sessions")
