@@ -185,7 +185,7 @@ def test_policies_decide_who_may_change_an_instance(session, rds, iam, instance)
         person.remove()
 
 
-def test_a_denial_by_tag_holds_for_the_source_of_a_read_replica(session, rds, iam, instance):
+def test_a_denial_by_tag_holds_for_descriptions_and_the_source_of_a_read_replica(session, rds, iam, instance):
     arn, person = describe(rds, instance)["DBInstanceArn"], Person(iam, session)
     try:
         rds.add_tags_to_resource(ResourceName=arn, Tags=[{"Key": "env", "Value": "prod"}])
@@ -194,6 +194,9 @@ def test_a_denial_by_tag_holds_for_the_source_of_a_read_replica(session, rds, ia
         create_replica = person.client("rds").create_db_instance_read_replica
         settles(create_replica, "DBInstanceNotFound", DBInstanceIdentifier=name("r"), SourceDBInstanceIdentifier="none")
         assert outcome(create_replica, DBInstanceIdentifier=name("r"), SourceDBInstanceIdentifier=instance) == "AccessDenied"
+        describe_instances = person.client("rds").describe_db_instances
+        assert outcome(describe_instances, DBInstanceIdentifier=instance) == "AccessDenied"
+        assert outcome(describe_instances, DBInstanceIdentifier="none") == "DBInstanceNotFound"
     finally:
         rds.remove_tags_from_resource(ResourceName=arn, TagKeys=["env"])
         person.remove()

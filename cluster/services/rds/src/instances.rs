@@ -312,26 +312,16 @@ impl DescribeDBInstances {
     }
 }
 
-impl Operation for DescribeDBInstances {
-    type Context = Context;
-    type Request = DescribeRequest;
-    type Response = Value;
-    const NAME: &'static str = "DescribeDBInstances";
-    const ACTION: &'static str = "rds:DescribeDBInstances";
-    const ACCESS: Access = Access::List;
-    const PLANE: Plane = Plane::Control;
-    const RESOURCE_TYPE: &'static str = "db";
+impl OnResource for DescribeDBInstances {
+    on_resource!(DescribeDBInstances, DescribeRequest, Access::List, INSTANCE);
 
-    fn validate(_call: &Call, request: &DescribeRequest) -> Result<(), AwsError> {
-        let known = ["db-cluster-id", "db-instance-id", "dbi-resource-id", "domain", "engine"];
-        parameters::known_filters(&request.filters, &known)
-    }
-
-    fn resources(_ctx: &Context, call: &Call, request: &DescribeRequest) -> Vec<Arn> {
-        vec![arn_of(&call.scope, request.name.as_deref().unwrap_or("*"))]
+    fn named(request: &DescribeRequest) -> &str {
+        request.name.as_deref().unwrap_or("*")
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DescribeRequest) -> Result<Value, AwsError> {
+        let known = ["db-cluster-id", "db-instance-id", "dbi-resource-id", "domain", "engine"];
+        parameters::known_filters(&request.filters, &known)?;
         let until = Instant::now() + NEWS_MAX;
         let (chosen, databases) = loop {
             let chosen = Self::chosen(ctx, call, &request).await?;

@@ -68,7 +68,7 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     entry::<On<subnet_groups::DeleteDBSubnetGroup>>(),
     entry::<On<subscriptions::DeleteEventSubscription>>(),
     entry::<engines::DescribeDBEngineVersions>(),
-    entry::<instances::DescribeDBInstances>(),
+    entry::<On<instances::DescribeDBInstances>>(),
     entry::<On<logs::DescribeDBLogFiles>>(),
     entry::<On<parameter_groups::DescribeDBParameterGroups>>(),
     entry::<On<parameter_groups::DescribeDBParameters>>(),
