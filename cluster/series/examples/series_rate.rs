@@ -1,6 +1,6 @@
 //! What the group of metrics takes and needs: three nodes in one process, with real disks, Raft and mTLS.
 //!
-//!     cargo run --release -p breakwater-series --example rate -- [SECONDS] [FOLDER]
+//!     cargo run --release -p breakwater-series --example series_rate -- [SECONDS] [FOLDER]
 
 use anyhow::{Result, anyhow, ensure};
 use breakwater_consensus::{Groups, raft_id_of};
