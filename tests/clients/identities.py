@@ -7,11 +7,11 @@ import struct
 import time
 import uuid
 
-import boto3
 from botocore import UNSIGNED
 from botocore.config import Config
 from calls import outcome
 from own_region import DYNAMODB, FRONT
+from sessions import new_session
 
 # One attempt: what AWS would hide by repeating must not be hidden here.
 ONCE = Config(retries={"total_max_attempts": 1}, read_timeout=20)
@@ -53,7 +53,7 @@ class Person:
     def own_session(self, key=None):
         """For clients that aren't boto3's."""
         key = key or self.key
-        return boto3.Session(
+        return new_session(
             aws_access_key_id=key["AccessKeyId"], aws_secret_access_key=key["SecretAccessKey"],
             aws_session_token=key.get("SessionToken"), region_name=self.session.region_name)
 

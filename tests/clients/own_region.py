@@ -10,8 +10,8 @@ import subprocess
 import tempfile
 import time
 
-import boto3
 from botocore.config import Config
+from sessions import new_session
 
 HERE = pathlib.Path(__file__).resolve().parents[2]
 BREAKWATER = os.environ.get("BREAKWATER_BIN", str(HERE / "target/release/breakwater"))
@@ -101,7 +101,7 @@ class OwnRegion:
     def session(self):
         credentials = (self.root / self.name / "operator/credentials").read_text()
         values = dict(line.split(" = ") for line in credentials.splitlines() if " = " in line)
-        return boto3.Session(**values, region_name="us-east-1")
+        return new_session(**values)
 
     def client(self, service, endpoint=None):
         return self.session().client(

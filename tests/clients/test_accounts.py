@@ -4,11 +4,11 @@ import configparser
 import json
 import stat
 
-import boto3
 import pytest
 from calls import outcome
 from identities import ONCE
 from own_region import DYNAMODB, FRONT, OwnRegion, create, wait_for
+from sessions import new_session
 
 FIRST, OTHER = "111122223333", "444455556666"
 
@@ -34,7 +34,7 @@ def secret_of(region, name):
 
 
 def client(region, service, credentials, port=FRONT):
-    return boto3.Session(**credentials, region_name="us-east-1").client(
+    return new_session(**credentials).client(
         service, endpoint_url=f"http://127.0.0.1:{port + region.offset}", config=ONCE
     )
 

@@ -10,7 +10,6 @@ import urllib.parse
 import urllib.request
 import uuid
 
-import boto3
 import pytest
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
@@ -20,6 +19,7 @@ from botocore.exceptions import ClientError
 from calls import error_of, outcome
 from identities import ONCE
 from own_region import DYNAMODB, FRONT, OwnRegion, create, wait_for
+from sessions import new_session
 
 FIRST, OTHER = "111122223333", "444455556666"
 CALLS = 1_000
@@ -39,7 +39,7 @@ def keys_of(region, profile=None):
 
 
 def client(region, service, keys=None, port=FRONT):
-    return boto3.Session(**(keys or keys_of(region)), region_name="us-east-1").client(
+    return new_session(**(keys or keys_of(region))).client(
         service, endpoint_url=f"http://127.0.0.1:{port + region.offset}", config=ONCE
     )
 
@@ -351,7 +351,7 @@ def test_a_data_node_spools_while_no_control_node_is_there(region, trail):
     region.chaos("kill", "control-node")
     try:
         agent = "spooled-" + uuid.uuid4().hex[:8]
-        alone = boto3.Session(**keys_of(region), region_name="us-east-1").client(
+        alone = new_session(**keys_of(region)).client(
             "dynamodb", endpoint_url=f"http://127.0.0.1:{DYNAMODB + region.offset}",
             config=ONCE.merge(Config(user_agent_extra=agent)))
         for _ in range(5):

@@ -8,8 +8,7 @@ from botocore.exceptions import ClientError
 from calls import error_of, outcome, until
 from identities import ONCE, Person, allow, name, policy, settles
 from own_region import FRONT, OwnRegion, retried
-
-import boto3
+from sessions import new_session
 
 GOOD = "Correct-horse-1"
 
@@ -27,7 +26,7 @@ def region():
 def session(region):
     credentials = (region.root / region.name / "operator/credentials").read_text()
     values = dict(line.split(" = ") for line in credentials.splitlines() if " = " in line)
-    session = boto3.Session(**values, region_name="us-east-1")
+    session = new_session(**values)
     client = session.client
     session.client = lambda service, **more: client(
         service, **{"endpoint_url": f"http://127.0.0.1:{FRONT + region.offset}", "config": ONCE, **more})

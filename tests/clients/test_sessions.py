@@ -11,6 +11,7 @@ from botocore.exceptions import ClientError
 from calls import error_of, outcome, until
 from identities import ONCE, Person, allow, name, policy, remove_role, role_for, session_of, settles, trust
 from own_region import FRONT, OwnRegion, create, retried, wait_for
+from sessions import new_session
 
 # A second while all nodes are healthy; more for a machine that is busy with a build.
 REVOKED = 1 if not os.environ.get("BREAKWATER_BUSY") else 15
@@ -240,7 +241,7 @@ def test_tokens_are_sealed_with_a_new_key_that_every_node_knows(rotating_region)
         line.split(" = ") for line in
         (region.root / region.name / "operator/credentials").read_text().splitlines() if " = " in line)
     front = f"http://127.0.0.1:{FRONT + region.offset}"
-    sts = boto3.Session(**credentials, region_name="us-east-1").client("sts", endpoint_url=front, config=ONCE)
+    sts = new_session(**credentials).client("sts", endpoint_url=front, config=ONCE)
     nodes = [node for node in region.status() if node.startswith("dynamo-node")]
 
     def opens(token, endpoint):

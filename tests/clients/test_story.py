@@ -18,6 +18,7 @@ from botocore.exceptions import ClientError
 from calls import error_of, outcome
 from identities import Device
 from own_region import FRONT, OwnRegion, wait_for
+from sessions import new_session
 
 US, PARTNER = "111122223333", "444455556666"
 LETTERS = f"arn:aws:dynamodb:us-east-1:{US}:table/letters"
@@ -46,7 +47,7 @@ class Keys:
         return cls(region, values["aws_access_key_id"], values["aws_secret_access_key"])
 
     def client(self, service):
-        session = boto3.Session(self.id, self.secret, self.token, region_name="us-east-1")
+        session = new_session(self.id, self.secret, self.token)
         once = Config(retries={"total_max_attempts": 1}, read_timeout=20)
         return session.client(service, endpoint_url=self.endpoint, config=once)
 

@@ -29,6 +29,7 @@ from botocore.exceptions import ClientError
 from calls import outcome
 from identities import ONCE
 from own_region import DYNAMODB, FRONT, OwnRegion, create, wait_for
+from sessions import new_session
 
 ACCOUNT = "111122223333"
 AWS = pathlib.Path(sys.executable).with_name("aws")
@@ -51,7 +52,7 @@ def region():
 def client(region, service, port=FRONT):
     where = region.root / region.name / "operator/credentials"
     keys = dict(line.split(" = ") for line in where.read_text().splitlines() if " = " in line)
-    return boto3.Session(**keys, region_name="us-east-1").client(
+    return new_session(**keys).client(
         service, endpoint_url=f"http://127.0.0.1:{port + region.offset}", config=ONCE
     )
 
