@@ -60,12 +60,22 @@ def browser(*more):
     return driver, directory
 
 
-@pytest.fixture
-def driver():
+@pytest.fixture(scope="session")
+def chromium():
+    """One for all tests: starting it takes more CPU time than most of them."""
     driver, directory = browser()
     yield driver
     driver.quit()
     shutil.rmtree(directory, ignore_errors=True)
+
+
+@pytest.fixture
+def driver(chromium):
+    """An empty page, without the cookies and log entries of earlier tests."""
+    chromium.get("about:blank")
+    chromium.execute_cdp_cmd("Network.clearBrowserCookies", {})
+    chromium.get_log("browser")
+    return chromium
 
 
 @pytest.fixture
