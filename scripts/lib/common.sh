@@ -3,7 +3,8 @@ set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 export PATH="$HOME/.cargo/bin:$PATH"
 target="${CARGO_TARGET_DIR:-$here/target}"
-bin="$target/release"
+# BREAKWATER_PREBUILT names a folder of binaries that are used as they are: nothing is compiled.
+bin="${BREAKWATER_PREBUILT:-$target/release}"
 export BREAKWATER_ROOT="${BREAKWATER_ROOT:-$here/.region}"
 # Commands that messages suggest are those of the scripts.
 export BREAKWATER_SCRIPTS=scripts
@@ -23,6 +24,11 @@ help_if_asked() {
 }
 
 as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi; }
+
+# Asks for a password only on a terminal.
+can_be_root() {
+  [ "$(id -u)" = 0 ] || { command -v sudo >/dev/null && { sudo -n true 2>/dev/null || { [ -t 0 ] && sudo true; }; }; }
+}
 
 # apt-get fails at once if another one is running, and tests run in parallel. Ours are serialized by a lock on this file;
 # the timeout is for other installers, such as automatic updates.
@@ -45,8 +51,39 @@ need_packages() {
   apt_get install "${missing[@]}" >/dev/null || exit
 }
 
+# Installs PostgreSQL, Redis and memcached where nodes don't find them. Nodes start servers of their own, so the packages' system
+# services are neither started nor enabled. Fails, with a message that names what is missing, if they can't be installed.
+need_engines() {
+  local missing=()
+  compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || missing+=(postgresql)
+  [ -x /usr/bin/redis-server ] || missing+=(redis-server)
+  [ -x /usr/bin/memcached ] || missing+=(memcached)
+  [ ${#missing[@]} -gt 0 ] || return 0
+  local reason
+  if [ -n "${BREAKWATER_NO_ENGINES:-}" ]; then
+    reason="BREAKWATER_NO_ENGINES is set"
+  elif ! command -v apt-get >/dev/null; then
+    reason="this system has no apt-get"
+  else
+    say "installing ${missing[*]}, without their system services"
+    if ! can_be_root; then
+      reason="installing needs root or sudo"
+    else
+      # One unreachable source fails the update, although the others may have the packages.
+      apt_get update || true
+      apt_get install --no-install-recommends --no-remove \
+        -o "DPkg::Path=$here/scripts/lib/without-services:/usr/sbin:/usr/bin:/sbin:/bin" "${missing[@]}" >/dev/null && return 0
+      reason="apt-get failed"
+    fi
+  fi
+  say "not installed: ${missing[*]} ($reason). Databases and caches of these engines can't be created until they are installed."
+  return 1
+}
+
 # Compiler, linker and Rust.
 need_rust() {
+  # Other systems have other packages: there, the programs are enough.
+  if ! command -v apt-get >/dev/null && command -v cc >/dev/null && command -v cargo >/dev/null; then return 0; fi
   need_packages gcc libc6-dev curl ca-certificates
   if ! command -v cargo >/dev/null; then
     say "installing Rust"
@@ -55,6 +92,7 @@ need_rust() {
 }
 
 build() {
+  [ -z "${BREAKWATER_PREBUILT:-}" ] || return 0
   need_rust
   [ -d "$bin" ] || say "building; this first time it takes about ten minutes on two cores"
   (cd "$here" && cargo build --release "$@")
