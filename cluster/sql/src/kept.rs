@@ -1,6 +1,7 @@
 //! What control nodes keep of databases: backups, and the logs that servers have written. Both come in pieces, which have names;
 //! what a piece contains, only sql-nodes know.
 
+use crate::Restore;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -12,6 +13,8 @@ pub const ARCHIVES: &[u8] = b"engines/sql-archives/";
 pub const PIECE_BYTES_MAX: usize = 8 << 20;
 /// Of one answer.
 pub const NAMES_MAX: usize = 1_000;
+/// The prefix of an automated snapshot's name, which is the last part of its key.
+pub const AUTOMATED: &str = "rds:";
 
 pub fn backup_key(id: &str) -> Vec<u8> {
     [BACKUPS, id.as_bytes()].concat()
@@ -40,6 +43,10 @@ pub struct BackupRecord {
     pub state: BackupState,
     /// The keys of what it belongs to: without any of them it is deleted.
     pub owners: Vec<Vec<u8>>,
+    /// The earlier backup and the time from which this one is built. Without it, the running server is copied. Set from format 8 on.
+    pub as_of: Option<Restore>,
+    /// The archived log has a gap after this backup, which can be rolled forward only this far. Set from format 8 on.
+    pub log_ends: Option<ArchiveRecord>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,6 +70,17 @@ pub struct WholeBackup {
 }
 
 impl BackupRecord {
+    /// Whether it was created for an automated snapshot. Only those are rolled forward with the archived log.
+    pub fn is_automated(&self) -> bool {
+        let name = self.owners.first().and_then(|key| key.rsplit(|byte| *byte == b'/').next());
+        name.is_some_and(|name| name.starts_with(AUTOMATED.as_bytes()))
+    }
+
+    /// Whether restores to the present can start from it, now or once it is complete.
+    pub fn is_current_base(&self) -> bool {
+        self.is_automated() && self.log_ends.is_none() && !matches!(self.state, BackupState::Failed(_))
+    }
+
     pub fn whole(&self) -> Option<&WholeBackup> {
         match &self.state {
             BackupState::Whole(whole) => Some(whole),

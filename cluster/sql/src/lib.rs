@@ -2,11 +2,13 @@
 //!
 //! This crate must not: know AWS's API, or how a PostgreSQL server is run.
 
+mod fault;
 mod kept;
 
+pub use fault::{Fault, FaultKind, INCOMPATIBLE_PARAMETERS};
 pub use kept::{
-    ARCHIVES, ArchiveRecord, BACKUPS, BackupRecord, BackupState, Keep, Kept, NAMES_MAX, PIECE_BYTES_MAX, WholeBackup,
-    archive_key, backup_key, backup_pieces, log_pieces,
+    ARCHIVES, AUTOMATED, ArchiveRecord, BACKUPS, BackupRecord, BackupState, Keep, Kept, NAMES_MAX, PIECE_BYTES_MAX,
+    WholeBackup, archive_key, backup_key, backup_pieces, log_pieces,
 };
 
 use breakwater_failover::Group;
@@ -72,6 +74,8 @@ pub struct DatabaseRecord {
     pub secret: Option<String>,
     /// The disk of its primary's host is: it takes no writes.
     pub is_full: bool,
+    /// Set from format 8 on.
+    pub fault: Option<Fault>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -147,6 +151,10 @@ pub enum Question {
         from: Option<u64>,
         lines_max: usize,
     },
+    /// Commits an empty transaction on a primary, at which a restore to the returned time stops. From format 8 on.
+    MarkTime {
+        id: String,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -180,6 +188,8 @@ pub enum Answer {
     Verifier(Option<String>),
     /// None where there is no such file.
     LogPortion(Option<LogPortion>),
+    /// Unix milliseconds, by the clock of the primary's host.
+    Time(i64),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -15,7 +15,7 @@ pub fn start(
     sns: Arc<breakwater_sns::Context>,
     secrets: Arc<breakwater_secretsmanager::Context>,
 ) -> (Arc<rds::Context>, rds::KeepHandler) {
-    let Parts { transport, meta, nodes, clock, blobs, guard, .. } = parts.clone();
+    let Parts { transport, meta, nodes, clock, blobs, guard, formats, .. } = parts.clone();
     let verifier = Verifier::new(parts.region.as_str(), parts.keys.clone(), clock.clone());
     let databases = Mirror::start(meta.clone(), PREFIX.to_vec());
     let hosts = Arc::new(rds::Hosts { transport, nodes, databases });
@@ -23,7 +23,7 @@ pub fn start(
     let tokens =
         rds::Tokens { verifier, authorizer: guard, hosts: hosts.clone(), first_port: endpoint.1, clock: clock.clone() };
     let handler = rds::KeepHandler(blobs.clone(), tokens);
-    let context = Arc::new(rds::Context { meta, clock, hosts, endpoint, blobs, sns, secrets });
+    let context = Arc::new(rds::Context { meta, clock, hosts, endpoint, blobs, sns, secrets, formats });
     // Set once, at start.
     let _ = context.secrets.databases.set(Arc::new(rds::Credentials(context.clone())));
     tokio::spawn(rds::keep(context.clone(), parts.leads()));

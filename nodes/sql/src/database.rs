@@ -10,9 +10,13 @@ mod copying;
 mod following;
 mod leading;
 mod roles;
+mod starting;
 
+use crate::backoff::Backoff;
+use crate::backup::remove_scratch;
 use crate::ballast;
-use crate::files::{Primary, Wanted, configure};
+use crate::diagnosis::RunLog;
+use crate::files::{Primary, Wanted};
 use crate::keeping::Keeping;
 use crate::node::Host;
 use crate::server::{Server, clean};
@@ -23,7 +27,6 @@ use breakwater_types::NodeName;
 use following::BOUNDS;
 use serde::{Deserialize, Serialize};
 use std::fs;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,7 +40,8 @@ const LOG_BYTES_MAX: u64 = 16 << 20;
 /// After a step that failed.
 const PAUSE: Duration = Duration::from_secs(1);
 const QUERY: Duration = Duration::from_secs(3);
-const START: Duration = Duration::from_secs(60);
+/// The SQLSTATE `cannot_connect_now`: the server is replaying its log.
+const STARTS: &str = "57P03";
 const TOOL: Duration = Duration::from_secs(60);
 const CHECKPOINT: Duration = Duration::from_secs(60);
 /// A standby whose disk is full too, as where hosts share one, has said so by then, and doesn't take over.
@@ -101,6 +105,15 @@ struct Database {
     started: [u32; BOUNDS.len()],
     /// Since when the disk has no room for what is written. A primary takes no writes then, and a replica isn't the standby.
     full: Option<Instant>,
+    run_log: RunLog,
+    /// Of copies and restores. It is reset when a replica streams steadily.
+    backoff: Backoff,
+    /// A replica's WAL receiver process, and since when it streams.
+    receiver: Option<(String, Instant)>,
+    /// The position that a replica has replayed.
+    replayed: Option<u64>,
+    /// Of a replica that takes no queries: the segment that it replays, and since when.
+    stall: Option<(Option<String>, Instant)>,
 }
 
 /// Looks after a database until it is gone, or this node stops.
@@ -130,9 +143,15 @@ pub async fn tend(host: Arc<Host>, id: &str, mut stopping: watch::Receiver<bool>
         keeping: None,
         started: Default::default(),
         full: None,
+        run_log: RunLog::default(),
+        backoff: Backoff::default(),
+        receiver: None,
+        replayed: None,
+        stall: None,
         host,
     };
     database.remove_staging();
+    remove_scratch(&database.folder);
     let mut told = String::new();
     loop {
         let pause = tokio::select! {
@@ -208,6 +227,7 @@ impl Database {
         if !leads && self.state.leads {
             // At once: somebody else leads, or is about to.
             self.end().await;
+            self.verifier.clear();
             self.keep(State { leads: false, is_apart: true, can_rewind: true, ..self.state.clone() })?;
         }
         self.shorten_log();
@@ -290,6 +310,7 @@ impl Database {
         }
         self.end().await;
         clean(&self.files, 0);
+        remove_scratch(&self.folder);
         if self.folder.exists() {
             fs::remove_dir_all(&self.folder).map_err(|e| e.to_string())?;
         }
@@ -346,45 +367,6 @@ impl Database {
         let rows = self.ask(sql, limit).await?;
         let value = rows.into_iter().next().and_then(|row| row.into_iter().next().flatten());
         value.ok_or_else(|| "the server answers nothing".to_owned())
-    }
-
-    /// Starts the server, or has it read its settings, where these are other ones than before.
-    async fn run(&mut self, programs: &Programs, wanted: Wanted) -> Result<(), String> {
-        let failed = |e: std::io::Error| format!("its files can't be written: {e}");
-        let is_new = programs.certify(&self.files, &self.host.identity).map_err(failed)?;
-        if is_new || self.wanted.as_ref() != Some(&wanted) {
-            configure(programs, &self.files, &wanted).map_err(failed)?;
-            if let Some(server) = &self.server {
-                server.reload();
-            }
-            self.wanted = Some(wanted.clone());
-        }
-        if self.server.is_some() {
-            return Ok(());
-        }
-        let files = self.files.clone();
-        tokio::task::spawn_blocking(move || clean(&files, wanted.port)).await.map_err(|e| e.to_string())?;
-        let (log, address) = (self.log(), SocketAddr::new(wanted.address, wanted.port));
-        self.server = Some(Server::start(programs, &self.files, Some(address), &log)?);
-        (self.ended, self.session) = (None, None);
-        let limit = Instant::now() + START;
-        loop {
-            let answer = self.ask("SELECT 1", QUERY).await;
-            if answer.is_ok() {
-                break;
-            }
-            self.note_end().await;
-            if self.server.is_none() {
-                return Err(format!("the server doesn't start: {} says why", log.display()));
-            }
-            // A copy takes queries once it has what was written while it was made.
-            if Instant::now() > limit {
-                return Err("the server starts, and takes no queries yet".to_owned());
-            }
-            tokio::time::sleep(EVERY / 10).await;
-        }
-        self.report(|report| (report.runs, report.problem) = (true, None));
-        Ok(())
     }
 
     fn wanted(&self, record: &DatabaseRecord, standby: Option<String>, primary: Option<Primary>) -> Wanted {

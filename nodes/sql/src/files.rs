@@ -75,6 +75,8 @@ pub struct Primary {
     pub port: u16,
     /// What the replica is called there.
     pub name: String,
+    /// Only a standby's connection times out within seconds, for failovers. On a busy host that would abort other streams.
+    pub is_standby: bool,
 }
 
 /// A value ends with its line, whatever stands in quotes.
@@ -84,10 +86,21 @@ fn quoted(value: &str) -> String {
 }
 
 impl Primary {
+    /// The same primary, with the timeouts that suit a copy.
+    pub fn for_copy(&self) -> Primary {
+        Primary { is_standby: false, ..self.clone() }
+    }
+
     /// For PostgreSQL's programs, which find the certificate in the folder `here`.
     pub fn conninfo(&self, here: &str) -> String {
+        let timeouts = match self.is_standby {
+            true => "connect_timeout=3",
+            false => {
+                "connect_timeout=20 options=-cwal_sender_timeout=60s keepalives_idle=20 keepalives_interval=10 keepalives_count=4"
+            }
+        };
         format!(
-            "host={} port={} user={SUPERUSER} application_name={} connect_timeout=3 sslmode=verify-ca sslrootcert={here}/ca.crt \
+            "host={} port={} user={SUPERUSER} application_name={} {timeouts} sslmode=verify-ca sslrootcert={here}/ca.crt \
              sslcert={here}/server.crt sslkey={here}/server.key",
             self.address, self.port, self.name
         )
@@ -129,13 +142,20 @@ impl Wanted {
         set("synchronous_standby_names", &standby.unwrap_or_default());
         if let Some(primary) = &self.primary {
             set("primary_conninfo", &primary.conninfo(here));
+            if !primary.is_standby {
+                set("wal_receiver_timeout", "20s");
+            }
         }
         if let Some(recovery) = &self.recovery {
             // Nobody connects before it is what it is to be.
             set("listen_addresses", "");
             // It would refuse to go on where its source had a parameter higher.
             set("hot_standby", "off");
-            set("restore_command", &format!("test -f {LOG}/%f && cp {LOG}/%f \"%p\""));
+            // A status above 125 aborts the recovery. A lower one, as from a full disk, would pass for the end of the log.
+            set("restore_command", &format!("test -f {LOG}/%f || exit 1; cp {LOG}/%f \"%p\" || exit 255"));
+            // No replica needs the replayed segments, and they would become part of a snapshot.
+            set("wal_keep_size", "0");
+            set("wal_recycle", "off");
             set("recovery_target_action", "promote");
             if let Some(until) = &recovery.until {
                 set("recovery_target_time", until);

@@ -26,7 +26,7 @@ impl Handler for EnginesHandler {
                 },
                 Question::Reports => {
                     let reports = self.0.reports.lock().values().cloned().collect();
-                    Answer::Reports { reports, versions: self.0.programs.keys().cloned().collect() }
+                    Answer::Reports { reports, versions: self.0.versions() }
                 }
                 Question::Checkpoint { id } => match self.0.checkpoint(&id).await {
                     Ok(()) => Answer::Done,
@@ -35,6 +35,10 @@ impl Handler for EnginesHandler {
                 Question::Archive { id } => match self.0.archive(&id).await {
                     Ok(kept) => Answer::Archived(kept),
                     Err(why) => Answer::Failed(why),
+                },
+                Question::MarkTime { id } => match self.0.mark_time(&id).await {
+                    Ok(unix_ms) => Answer::Time(unix_ms),
+                    Err(error) => Answer::Failed(error),
                 },
                 Question::Verifier { id, user } => match self.0.verifier(&id, &user).await {
                     Ok(found) => Answer::Verifier(found),

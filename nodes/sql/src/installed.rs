@@ -1,11 +1,17 @@
 //! PostgreSQL's versions on this host. Its programs refuse to run as root: then they run as the user `postgres`.
 
+use crate::node::Host;
 use breakwater_engines::{Programs, User};
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 const USER: &str = "postgres";
+/// They come in two packages, and a version counts only when both are installed.
+const REQUIRED: [&str; 4] = ["postgres", "initdb", "pg_basebackup", "pg_rewind"];
+const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// As `15.18`, of `postgres (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)`.
 fn version_of(bin: &Path) -> Option<String> {
@@ -14,15 +20,59 @@ fn version_of(bin: &Path) -> Option<String> {
     text.split_whitespace().nth(2).map(str::to_owned)
 }
 
-/// Those under a folder as Debian's `/usr/lib/postgresql`, by version.
-pub fn installed(root: &Path) -> BTreeMap<String, Programs> {
-    let Ok(user) = User::to_run_as(USER).inspect_err(|why| tracing::warn!(why, "no databases on this host")) else {
-        return BTreeMap::new();
-    };
-    let folders = fs::read_dir(root).into_iter().flatten().flatten();
-    let named = folders.filter_map(|folder| {
-        let bin = folder.path().join("bin");
-        version_of(&bin).map(|version| (version, Programs::new(bin, user)))
-    });
-    named.collect()
+/// The versions under a folder such as Debian's `/usr/lib/postgresql`.
+pub struct Installed {
+    root: PathBuf,
+    /// By the folder of the programs and the server's modification time, so that each is run only once.
+    versions: BTreeMap<(PathBuf, SystemTime), String>,
+    has_warned: bool,
+}
+
+impl Installed {
+    pub fn new(root: PathBuf) -> Self {
+        Installed { root, versions: BTreeMap::new(), has_warned: false }
+    }
+
+    /// The programs that can be run now, by version.
+    pub fn scan(&mut self) -> BTreeMap<String, Programs> {
+        let bins = fs::read_dir(&self.root).into_iter().flatten().flatten().map(|folder| folder.path().join("bin"));
+        let complete = bins.filter(|bin| REQUIRED.iter().all(|program| bin.join(program).exists()));
+        let versions = complete.filter_map(|bin| {
+            let modified = fs::metadata(bin.join("postgres")).and_then(|file| file.modified()).ok()?;
+            let key = (bin, modified);
+            let version = self.versions.get(&key).cloned().or_else(|| version_of(&key.0))?;
+            Some((key, version))
+        });
+        self.versions = versions.collect();
+        match User::to_run_as(USER) {
+            Ok(user) => {
+                let versions = self.versions.iter();
+                versions.map(|((bin, _), version)| (version.clone(), Programs::new(bin.clone(), user))).collect()
+            }
+            Err(error) => {
+                if !std::mem::replace(&mut self.has_warned, true) {
+                    tracing::warn!(error, "this host runs no databases until PostgreSQL is installed");
+                }
+                BTreeMap::new()
+            }
+        }
+    }
+
+    /// Picks up versions that are installed or upgraded while the node runs.
+    pub async fn watch(mut self, host: Arc<Host>) {
+        loop {
+            tokio::time::sleep(SCAN_INTERVAL).await;
+            let Ok((found, installed)) = tokio::task::spawn_blocking(move || (self.scan(), self)).await else { return };
+            self = installed;
+            let mut programs = host.programs.lock();
+            // None is removed: an upgrade of its packages hides a version for a moment, and its servers still need supervision.
+            for (version, new) in found {
+                if !programs.contains_key(&version) {
+                    tracing::info!(version, "found a newly installed PostgreSQL");
+                    programs.retain(|_, old| old.bin() != new.bin());
+                    programs.insert(version, new);
+                }
+            }
+        }
+    }
 }

@@ -1,23 +1,19 @@
 //! What the host of a primary does so that its database can be restored: it hands the log's files to control nodes, and makes
-//! backups. Apart from the supervisor ([`crate::database`]), which must not wait for either.
+//! backups ([`crate::backup`]). Apart from the supervisor ([`crate::database`]), which must not wait for either.
 
-use crate::files::Primary;
-use crate::log::{SEGMENT_BYTES, names, settled};
+use crate::log::{SEGMENT_BYTES, Segment, complete_segments, first_missing, names, settled};
 use crate::node::Host;
-use crate::pieces::BYTES;
+use crate::pieces::read_piece;
 use crate::session::{Session, position};
 use breakwater_engines::Programs;
-use breakwater_meta::records::to_stored;
-use breakwater_meta::{Compare, Op, Txn};
-use breakwater_sql::{
-    ArchiveRecord, BackupRecord, BackupState, WholeBackup, archive_key, backup_key, backup_pieces, log_pieces,
-};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use breakwater_meta::records::{from_stored, to_stored};
+use breakwater_meta::{Op, Txn};
+use breakwater_sql::{ArchiveRecord, BackupRecord, archive_key, log_pieces};
+use breakwater_types::formats::RECOVERY;
+use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
-use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
@@ -30,7 +26,6 @@ const LAG_MS_MAX: i64 = 300_000;
 const FIRST_LAG_MS_MAX: i64 = 10_000;
 /// How often it is told up to when a database can be restored.
 const TOLD_EVERY_MS: i64 = 30_000;
-const ATTEMPTS_MAX: u32 = 5;
 /// Marks of when what was written: a day's.
 const MARKS_MAX: usize = 50_000;
 /// Keeps the log's files until they are handed over.
@@ -70,9 +65,10 @@ struct Log {
     marks: VecDeque<Mark>,
     /// All that was written up to here is kept elsewhere.
     until: Option<Mark>,
-    told_unix_ms: i64,
-    /// Whether anybody knows a time that the database can be restored to.
-    is_known: bool,
+    /// The numbers of all archived segments.
+    segments: BTreeSet<u64>,
+    /// The latest restorable time, as the control store has it.
+    published: Option<ArchiveRecord>,
 }
 
 impl Log {
@@ -98,15 +94,8 @@ impl Log {
     }
 }
 
-fn number<T: std::str::FromStr>(value: Option<&Option<String>>) -> Result<T, String> {
+pub fn number<T: std::str::FromStr>(value: Option<&Option<String>>) -> Result<T, String> {
     value.and_then(Option::as_ref).and_then(|text| text.parse().ok()).ok_or_else(|| "not a number".to_owned())
-}
-
-/// A piece, shorter only at the end.
-async fn read_piece(from: &mut (impl AsyncRead + Unpin)) -> std::io::Result<Vec<u8>> {
-    let mut piece = Vec::with_capacity(BYTES);
-    from.take(BYTES as u64).read_to_end(&mut piece).await?;
-    Ok(piece)
 }
 
 impl Keeper {
@@ -133,19 +122,6 @@ impl Keeper {
                 () = self.host.archive_wanted.notified() => {}
                 () = tokio::time::sleep(EVERY) => {}
             }
-        }
-    }
-
-    async fn make_backups(self: Arc<Self>) {
-        let mut attempts = BTreeMap::new();
-        let mut changed = self.host.region.backups.changed();
-        loop {
-            for (revision, backup) in self.host.region.wanted_backups(&self.id) {
-                if let Err(why) = self.back_up(&mut attempts, revision, backup).await {
-                    tracing::warn!(database = self.id, why, "a database isn't backed up yet");
-                }
-            }
-            let _ = tokio::time::timeout(EVERY, changed.changed()).await;
         }
     }
 
@@ -177,25 +153,25 @@ impl Keeper {
 
     async fn archive(&self, log: &mut Log) -> Result<(), String> {
         let prefix = log_pieces(&self.id);
-        if log.sent.is_none() {
-            // One that fell too far behind keeps nothing any more.
-            let lost = format!(
-                "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
-                 WHERE slot_name = '{SLOT}' AND restart_lsn IS NULL"
-            );
-            self.ask(log, &lost).await?;
+        // One that fell too far behind keeps nothing any more.
+        let lost = format!(
+            "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
+             WHERE slot_name = '{SLOT}' AND restart_lsn IS NULL"
+        );
+        if !self.ask(log, &lost).await?.is_empty() || log.sent.is_none() {
             let slot = format!(
                 "SELECT pg_create_physical_replication_slot('{SLOT}', true)
                  WHERE NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = '{SLOT}')"
             );
             self.ask(log, &slot).await?;
             let names = self.host.region.piece_names(&prefix).await?;
+            log.segments = complete_segments(&names);
             // The last piece of each comes last.
             let whole = names.iter().filter_map(|name| crate::log::file_of(name));
             let whole = whole.filter(|(file, number)| *number > 0 || file.ends_with(".history"));
             log.sent = Some(whole.map(|(file, _)| file.to_owned()).collect());
-            let told = self.host.region.meta.get(&archive_key(&self.id), Instant::now() + WRITE).await;
-            log.is_known = told.map_err(|e| e.to_string())?.is_some();
+            let entry = self.host.region.meta.get(&archive_key(&self.id), Instant::now() + WRITE).await;
+            log.published = entry.map_err(|e| e.to_string())?.map(|entry| from_stored(&entry.value)).transpose()?;
         }
         // Transactions first: one that begins meanwhile counts as later.
         let now = "WITH at AS MATERIALIZED (SELECT pg_current_snapshot() AS seen)
@@ -217,9 +193,14 @@ impl Keeper {
                 if piece.is_empty() {
                     break;
                 }
+                // Once the slot is invalid, the server may rename the open file and write a later segment into it.
+                if !folder.join(file).exists() {
+                    return Err(format!("{file} was removed while it was archived"));
+                }
                 self.host.region.put_piece(format!("{prefix}{file}.{number}"), piece).await?;
             }
             log.sent.get_or_insert_default().insert(file.clone());
+            log.segments.extend(Segment::parse(file).map(|segment| segment.number));
         }
         let whole = written - written % SEGMENT_BYTES;
         if !due.is_empty() {
@@ -230,109 +211,43 @@ impl Keeper {
             );
             self.ask(log, &advance).await?;
         }
+        let restorable_from = self.check_continuity(log, whole).await?;
         self.host.archived.lock().insert(self.id.clone(), whole);
         log.mark(now, whole);
-        let first_backup = if log.is_known { None } else { self.host.region.first_backup_unix_ms(&self.id) };
-        if log.is_late(now, first_backup.is_some()) {
+        let published = log.published.as_ref().map(|published| published.until_unix_ms);
+        let is_restorable = restorable_from.is_some() && published >= restorable_from;
+        if log.is_late(now, restorable_from.is_some() && !is_restorable) {
             self.ask(log, "SELECT pg_switch_wal()").await?;
         }
-        let Some(until) = log.until.filter(|until| until.unix_ms - log.told_unix_ms >= TOLD_EVERY_MS) else {
-            return Ok(());
-        };
-        // A database can't be restored to a time before.
-        if !log.is_known && first_backup.is_none_or(|ended| until.unix_ms < ended) {
-            return Ok(());
-        }
-        let record = to_stored(&ArchiveRecord { until_unix_ms: until.unix_ms, position: until.position.min(whole) })?;
-        let txn = Txn { success: vec![Op::put(archive_key(&self.id), record)], ..Txn::default() };
+        let Some(from) = restorable_from else { return Ok(()) };
+        let due = published.filter(|_| is_restorable).map_or(from, |published| published + TOLD_EVERY_MS);
+        let Some(until) = log.until.filter(|until| until.unix_ms >= due) else { return Ok(()) };
+        let record = ArchiveRecord { until_unix_ms: until.unix_ms, position: until.position.min(whole) };
+        let txn = Txn { success: vec![Op::put(archive_key(&self.id), to_stored(&record)?)], ..Txn::default() };
         self.host.region.meta.txn(txn, Instant::now() + WRITE).await.map_err(|e| e.to_string())?;
-        (log.told_unix_ms, log.is_known) = (until.unix_ms, true);
+        log.published = Some(record);
         Ok(())
     }
 
-    async fn back_up(
-        &self,
-        attempts: &mut BTreeMap<String, u32>,
-        revision: u64,
-        backup: BackupRecord,
-    ) -> Result<(), String> {
-        let state = match self.copy_out(&backup.id).await {
-            Ok(whole) => {
-                tracing::info!(database = self.id, backup = backup.id, bytes = whole.bytes, "a database was backed up");
-                BackupState::Whole(whole)
+    /// Marks the backups after which the archive, complete up to the position `end`, has a gap; a control node then requests a
+    /// new one. Returns the earliest time from which the database can be rolled forward to `end`.
+    async fn check_continuity(&self, log: &Log, end: u64) -> Result<Option<i64>, String> {
+        let mut restorable_from = Vec::new();
+        for (revision, backup) in self.host.region.backups_of(&self.id) {
+            let Some(base) = backup.whole().filter(|_| backup.is_current_base()) else { continue };
+            let Some(first) = Segment::parse(&base.log_from) else { continue };
+            let gap = first_missing(&log.segments, first.number) * SEGMENT_BYTES;
+            if gap >= end {
+                restorable_from.push(base.ended_unix_ms);
+            } else if self.host.region.formats.active() >= RECOVERY {
+                tracing::error!(database = self.id, backup = backup.id, "WAL was removed before it was archived");
+                let is_valid = |at: &ArchiveRecord| at.position <= gap && at.until_unix_ms >= base.ended_unix_ms;
+                let backup_only = ArchiveRecord { until_unix_ms: base.ended_unix_ms, position: 0 };
+                let log_ends = Some(log.published.clone().filter(is_valid).unwrap_or(backup_only));
+                self.write_backup(revision, &BackupRecord { log_ends, ..backup }).await?;
             }
-            Err(why) => {
-                let attempts = attempts.entry(backup.id.clone()).or_default();
-                *attempts += 1;
-                if *attempts < ATTEMPTS_MAX {
-                    return Err(why);
-                }
-                tracing::error!(database = self.id, backup = backup.id, why, "a database can't be backed up");
-                BackupState::Failed(why)
-            }
-        };
-        let key = backup_key(&backup.id);
-        let value = to_stored(&BackupRecord { state, ..backup })?;
-        // Deleted meanwhile, it stays so.
-        let compares = vec![Compare::ModRevision(key.clone(), revision)];
-        let txn = Txn { compares, success: vec![Op::put(key, value)], failure: vec![] };
-        self.host.region.meta.txn(txn, Instant::now() + WRITE).await.map(|_| ()).map_err(|e| e.to_string())
-    }
-
-    /// All of the server's files, with the log that they need to be whole.
-    async fn copy_out(&self, backup: &str) -> Result<WholeBackup, String> {
-        let failed = |e: std::io::Error| format!("pg_basebackup: {e}");
-        let session = Session::open(&self.files, self.port, "postgres").await?;
-        // Until the session ends, the server keeps the log from here on.
-        let slot = format!("backup_{:016x}", rand::random::<u64>());
-        session.ask(&format!("SELECT pg_create_physical_replication_slot('{slot}', true, true)"), QUERY).await?;
-        let rows = session.ask("SELECT pg_walfile_name(pg_current_wal_lsn())", QUERY).await?;
-        let log_from = rows.into_iter().flatten().flatten().next().ok_or("the server answers nothing")?;
-        // Those of an attempt before may be others.
-        let pieces = format!("{}{:08x}-", backup_pieces(backup), rand::random::<u32>());
-
-        let (mut command, here) = self.programs.command(&self.files, "pg_basebackup");
-        let own = Primary { address: self.host.address, port: self.port, name: "backup".to_owned() };
-        command.args([
-            "-D",
-            "-",
-            "-F",
-            "tar",
-            "-X",
-            "fetch",
-            "-c",
-            "fast",
-            "--no-manifest",
-            "-d",
-            &own.conninfo(&here),
-        ]);
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command.kill_on_drop(true).current_dir("/").env("LC_ALL", "C").spawn().map_err(failed)?;
-        let (Some(mut output), Some(mut errors)) = (child.stdout.take(), child.stderr.take()) else {
-            return Err("pg_basebackup has no output".to_owned());
-        };
-        let told = tokio::spawn(async move {
-            let mut told = String::new();
-            let _ = errors.read_to_string(&mut told).await;
-            told
-        });
-        let (mut count, mut bytes) = (0_u32, 0_u64);
-        loop {
-            let piece = read_piece(&mut output).await.map_err(failed)?;
-            if piece.is_empty() {
-                break;
-            }
-            bytes += piece.len() as u64;
-            self.host.region.put_piece(format!("{pieces}{count:06}"), piece).await?;
-            count += 1;
         }
-        if !child.wait().await.map_err(failed)?.success() {
-            let told = told.await.unwrap_or_default();
-            return Err(format!("pg_basebackup: {}", told.lines().last().unwrap_or("no reason given")));
-        }
-        let rows = session.ask("SELECT (extract(epoch FROM clock_timestamp()) * 1000)::bigint", QUERY).await?;
-        let ended_unix_ms = number(rows.first().and_then(|row| row.first()))?;
-        Ok(WholeBackup { pieces, count, bytes, log_from, ended_unix_ms })
+        Ok(restorable_from.into_iter().min())
     }
 }
 

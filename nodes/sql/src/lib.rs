@@ -5,8 +5,11 @@
 //!
 //! Start reading at [`database`].
 
+mod backoff;
+mod backup;
 mod ballast;
 mod database;
+mod diagnosis;
 mod files;
 mod handler;
 mod installed;

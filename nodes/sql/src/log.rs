@@ -89,6 +89,18 @@ pub fn is_needed(file: &str, from: Segment) -> bool {
     Segment::parse(file).is_none_or(|segment| segment.number >= from.number)
 }
 
+/// The numbers of the segments that are complete in a list of pieces. A segment has two, which are stored in order.
+pub fn complete_segments(pieces: &[String]) -> BTreeSet<u64> {
+    let last_pieces = pieces.iter().filter_map(|piece| file_of(piece)).filter(|(_, number)| *number > 0);
+    last_pieces.filter_map(|(file, _)| Some(Segment::parse(file)?.number)).collect()
+}
+
+/// The first segment from one on that isn't there.
+pub fn first_missing(segments: &BTreeSet<u64>, from: u64) -> u64 {
+    let present = segments.range(from..).zip(from..).take_while(|(number, expected)| **number == *expected);
+    from + present.count() as u64
+}
+
 /// Pieces of a file: its name and a number.
 pub fn file_of(piece: &str) -> Option<(&str, u32)> {
     let (file, number) = piece.rsplit_once('.')?;
@@ -122,6 +134,14 @@ mod tests {
         let history = "1\t0/3000148\tno recovery target specified\n\n2\t1/A0\tno recovery target specified\n";
         assert_eq!([1, 2, 3].map(|one| left_at(history, one)), [Some(0x300_0148), Some(0x1_0000_00A0), None]);
         assert_eq!(left_at("1\tx", 1), None);
+    }
+
+    #[test]
+    fn a_hole_in_the_log_is_found() {
+        let pieces = [(3, 0), (3, 1), (4, 0), (4, 1), (5, 0), (6, 0), (6, 1)];
+        let pieces = pieces.map(|(number, piece)| format!("{}.{piece}", Segment { number, timeline: 1 }));
+        let segments = complete_segments(&pieces);
+        assert_eq!([2, 3, 5, 6, 9].map(|from| first_missing(&segments, from)), [2, 5, 5, 7, 9]);
     }
 
     #[test]

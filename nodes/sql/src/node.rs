@@ -2,7 +2,7 @@
 
 use crate::database;
 use crate::handler::EnginesHandler;
-use crate::installed::installed;
+use crate::installed::Installed;
 use crate::logins;
 use crate::metrics::{self, Measured, ServerMetrics};
 use crate::parameters;
@@ -20,7 +20,7 @@ use breakwater_transport::Kind;
 use breakwater_types::NodeKind;
 use parking_lot::Mutex;
 use serde_json::json;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -41,7 +41,9 @@ pub struct Host {
     pub identity: PathBuf,
     pub log: PathBuf,
     /// By PostgreSQL's version.
-    pub programs: BTreeMap<String, Programs>,
+    pub programs: Mutex<BTreeMap<String, Programs>>,
+    /// The databases of which a read replica on this host is taking a copy.
+    pub copying: Mutex<BTreeSet<String>>,
     pub reports: Mutex<BTreeMap<String, Report>>,
     /// Up to where the log of each database is kept by control nodes.
     pub archived: Mutex<BTreeMap<String, u64>>,
@@ -61,7 +63,12 @@ impl Host {
     /// Of the same major version: a server may have got a newer minor one with the host's packages.
     pub fn programs(&self, version: &str) -> Option<Programs> {
         let major = |version: &str| version.split('.').next().map(str::to_owned);
-        self.programs.iter().find(|(has, _)| major(has) == major(version)).map(|(_, programs)| programs.clone())
+        let all = self.programs.lock();
+        all.iter().find(|(has, _)| major(has) == major(version)).map(|(_, programs)| programs.clone())
+    }
+
+    pub fn versions(&self) -> Vec<String> {
+        self.programs.lock().keys().cloned().collect()
     }
 
     pub async fn parameters(&self, version: &str) -> Result<Vec<Parameter>, String> {
@@ -100,13 +107,20 @@ impl Host {
         session.ask("CHECKPOINT", CHECKPOINT_MAX).await.map(|_| ())
     }
 
+    /// Returns the present time, and commits a transaction after it. A restore to that time stops at this commit, which shows
+    /// that no log is missing, and precedes whatever isn't transactional, such as the removal of files by `DROP DATABASE`.
+    pub async fn mark_time(&self, id: &str) -> Result<i64, String> {
+        let session = self.session(id).await?;
+        let mark =
+            "SELECT ceil(extract(epoch FROM clock_timestamp()) * 1000)::bigint, pg_current_xact_id(), pg_sleep(0.002)";
+        let rows = session.ask(mark, CHECKPOINT_MAX).await?;
+        rows.first().and_then(|row| row.first()?.as_ref()?.parse().ok()).ok_or_else(|| "not a time".to_owned())
+    }
+
     /// Returns when all that was written before is kept by control nodes.
     pub async fn archive(&self, id: &str) -> Result<ArchiveRecord, String> {
+        let now = self.mark_time(id).await?;
         let session = self.session(id).await?;
-        // Whoever restores it as it was before finds a transaction behind that time, and knows that nothing is missing.
-        let now = session.ask("SELECT (extract(epoch FROM clock_timestamp()) * 1000)::bigint", CHECKPOINT_MAX).await?;
-        let now = now.first().and_then(|row| row.first()?.as_ref()?.parse().ok()).ok_or("not a time")?;
-        session.ask("SELECT pg_current_xact_id()", CHECKPOINT_MAX).await?;
         let rows = session.ask("SELECT pg_switch_wal()", CHECKPOINT_MAX).await?;
         let end = rows.first().and_then(|row| position(row.first()?.as_ref()?)).ok_or("not a position")?;
         let limit = Instant::now() + ARCHIVE_MAX;
@@ -152,13 +166,15 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
     for mirror in [&region.databases.mirror, &region.backups, &region.peers.nodes] {
         mirror.filled(Instant::now() + START_MAX).await;
     }
+    let mut installed = Installed::new(settings.postgresql.clone());
     let host = Arc::new(Host {
         region,
         address: common.address,
         data: common.data_dir.clone(),
         identity: common.identity_dir.clone(),
         log: common.run_dir.with_file_name("log"),
-        programs: installed(&settings.postgresql),
+        programs: Mutex::new(installed.scan()),
+        copying: Mutex::default(),
         reports: Mutex::default(),
         archived: Mutex::default(),
         measured: Mutex::default(),
@@ -167,13 +183,14 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
     });
     pages.set_status({
         let host = host.clone();
-        move || json!({"databases": &*host.reports.lock(), "postgresql": host.programs.keys().collect::<Vec<_>>()})
+        move || json!({"databases": &*host.reports.lock(), "postgresql": host.versions()})
     });
     let callers = [NodeKind::Control, NodeKind::Sql];
     transport.register(Kind::Engines, &callers, Arc::new(EnginesHandler(host.clone())));
     pages.register(|registry| registry.register_collector(Box::new(ServerMetrics(host.clone()))));
     let minute = Arc::new(Minute::default());
     publish(Courier::new(transport, newcomer.control.clone()), common.clock(), minute.clone());
+    tokio::spawn(installed.watch(host.clone()));
     tokio::spawn(metrics::run(host.clone(), minute));
     let logins = Listener::bind(common.at(logins::PORT)).await.context("port for tokens")?;
     tokio::spawn(logins::run(host.clone(), logins));

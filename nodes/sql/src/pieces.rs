@@ -8,10 +8,19 @@ use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use std::io::{Read, Write};
 use std::time::Duration;
+use tokio::io::AsyncRead;
 
 /// What a piece has before it is compressed.
 pub const BYTES: usize = breakwater_sql::PIECE_BYTES_MAX;
 const PATIENCE: Duration = Duration::from_secs(30);
+
+/// A piece, shorter only at the end.
+pub async fn read_piece(from: &mut (impl AsyncRead + Unpin)) -> std::io::Result<Vec<u8>> {
+    use tokio::io::AsyncReadExt;
+    let mut piece = Vec::with_capacity(BYTES);
+    from.take(BYTES as u64).read_to_end(&mut piece).await?;
+    Ok(piece)
+}
 
 fn pack(data: &[u8]) -> std::io::Result<Vec<u8>> {
     let mut packer = GzEncoder::new(Vec::with_capacity(data.len() / 4), Compression::fast());

@@ -2,12 +2,12 @@
 
 use breakwater_engines::{Peers, Records};
 use breakwater_meta::records::from_stored;
-use breakwater_meta::{MetaClient, Mirror};
+use breakwater_meta::{MetaClient, Mirror, formats};
 use breakwater_sql::{
     Answer, BACKUPS, BackupRecord, BackupState, DatabaseRecord, PREFIX, Question, Report, backup_key,
 };
 use breakwater_transport::Transport;
-use breakwater_types::NodeName;
+use breakwater_types::{Formats, NodeName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,11 +20,15 @@ pub struct Region {
     pub databases: Records<DatabaseRecord>,
     pub backups: Arc<Mirror>,
     pub peers: Peers,
+    pub formats: Arc<Formats>,
 }
 
 impl Region {
     pub fn new(transport: Arc<Transport>, meta: MetaClient, control: Vec<NodeName>) -> Self {
+        let active = Arc::new(Formats::default());
+        formats::follow(Mirror::start(meta.clone(), formats::FORMATS.to_vec()), active.clone());
         Region {
+            formats: active,
             me: transport.name().clone(),
             control,
             databases: Records::new(meta.clone(), PREFIX),
@@ -38,20 +42,20 @@ impl Region {
         self.backups.get(&backup_key(id)).map(|entry| from_stored(&entry.value)).transpose()
     }
 
-    /// Those of a database that are still to be made, with their revisions.
-    pub fn wanted_backups(&self, database: &str) -> Vec<(u64, BackupRecord)> {
+    /// A database's backups, with their revisions.
+    pub fn backups_of(&self, database: &str) -> Vec<(u64, BackupRecord)> {
         let all = self.backups.scan_prefix(BACKUPS);
-        let records = all.iter().filter_map(|entry| Some((entry.mod_revision, from_stored(&entry.value).ok()?)));
-        let is_wanted = |backup: &BackupRecord| backup.database == database && backup.state == BackupState::Wanted;
-        records.filter(|(_, backup)| is_wanted(backup)).collect()
+        let records =
+            all.iter().filter_map(|entry| Some((entry.mod_revision, from_stored::<BackupRecord>(&entry.value).ok()?)));
+        records.filter(|(_, backup)| backup.database == database).collect()
     }
 
-    /// When the first of a database's backups had ended.
-    pub fn first_backup_unix_ms(&self, database: &str) -> Option<i64> {
-        let all = self.backups.scan_prefix(BACKUPS);
-        let records = all.iter().filter_map(|entry| from_stored::<BackupRecord>(&entry.value).ok());
-        let its = records.filter(|backup| backup.database == database);
-        its.filter_map(|backup| Some(backup.whole()?.ended_unix_ms)).min()
+    /// The ids of those that are still to be made, oldest request first.
+    pub fn wanted_backups(&self, database: &str) -> Vec<String> {
+        let mut all = self.backups_of(database);
+        all.retain(|(_, backup)| backup.state == BackupState::Wanted);
+        all.sort_by_key(|(revision, _)| *revision);
+        all.into_iter().map(|(_, backup)| backup.id).collect()
     }
 
     /// Those that have a server on this host.

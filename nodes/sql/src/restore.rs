@@ -1,16 +1,17 @@
 //! Makes a database's files from a backup, and from what was written after it up to a time.
 
+use crate::ballast;
+use crate::diagnosis::{RunLog, fatal_error};
 use crate::files::{Recovery, Wanted, configure};
-use crate::log::{SEGMENT_BYTES, Segment, file_of, is_needed};
+use crate::log::{SEGMENT_BYTES, Segment, complete_segments, file_of, first_missing, is_needed};
 use crate::node::Host;
 use crate::server::Server;
 use crate::session::Session;
 use breakwater_engines::Programs;
 use breakwater_sql::{DatabaseRecord, Restore, RestoreLog, WholeBackup, log_pieces};
 use breakwater_types::rfc3339;
-use std::collections::BTreeSet;
 use std::fs;
-use std::io::{Read, Seek, SeekFrom, Write};
+use std::io::{Seek, SeekFrom, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Stdio;
@@ -61,24 +62,6 @@ fn write_sparse(path: &Path, data: &[u8]) -> std::io::Result<()> {
         }
     }
     file.set_len(at + data.len() as u64)
-}
-
-/// The first segment that isn't there, of those from one on that a server needs to get to a position.
-fn missing(numbers: &BTreeSet<u64>, from: u64, end: u64) -> Option<u64> {
-    let last = end.div_ceil(SEGMENT_BYTES).max(numbers.last().map_or(0, |last| last + 1));
-    (from..last).find(|number| !numbers.contains(number))
-}
-
-/// The end of a text file.
-fn tail(path: &Path) -> String {
-    let read = || -> std::io::Result<Vec<u8>> {
-        let mut file = fs::File::open(path)?;
-        let length = file.metadata()?.len();
-        file.seek(SeekFrom::Start(length.saturating_sub(4_096)))?;
-        let mut end = Vec::new();
-        file.read_to_end(&mut end).map(|_| end)
-    };
-    String::from_utf8_lossy(&read().unwrap_or_default()).into_owned()
 }
 
 pub struct Job<'a> {
@@ -138,11 +121,18 @@ impl Job<'_> {
         let folder = self.files.join(LOG);
         fs::create_dir_all(&folder)?;
         self.programs.own(&folder)?;
-        let (prefix, mut numbers) = (log_pieces(&log.database), BTreeSet::new());
+        let prefix = log_pieces(&log.database);
+        let names = self.host.region.piece_names(&prefix).await?;
+        // With a part missing the server would stop there, and take that for the end.
+        let missing = first_missing(&complete_segments(&names), from.number);
+        if missing < log.end.div_ceil(SEGMENT_BYTES) {
+            return Err(Failure::Ever(format!("segment {missing} of the log isn't kept")));
+        }
+        let is_usable =
+            |file: &str| is_needed(file, from) && Segment::parse(file).is_none_or(|one| one.number < missing);
         // In the order of their numbers.
-        for name in self.host.region.piece_names(&prefix).await? {
-            let Some((file, _)) = file_of(&name).filter(|(file, _)| is_needed(file, from)) else { continue };
-            numbers.extend(Segment::parse(file).map(|segment| segment.number));
+        for name in names {
+            let Some((file, _)) = file_of(&name).filter(|(file, _)| is_usable(file)) else { continue };
             let path = folder.join(file);
             let piece = self.host.region.piece(format!("{prefix}{name}")).await?;
             let to = path.clone();
@@ -150,11 +140,7 @@ impl Job<'_> {
             written.map_err(|e| e.to_string())??;
             self.programs.own(&path)?;
         }
-        // With a part missing the server would stop there, and take that for the end.
-        match missing(&numbers, from.number, log.end) {
-            Some(number) => Err(Failure::Ever(format!("segment {number} of the log isn't kept"))),
-            None => Ok(()),
-        }
+        Ok(())
     }
 
     /// Has a server go through the log, which it leaves as a primary.
@@ -168,11 +154,13 @@ impl Job<'_> {
                 standby: None,
                 primary: None,
                 recovery: Some(Recovery { until: until.clone() }),
-                settings: record.settings.clone(),
+                // The user's settings could keep the server from starting, and can be corrected only after the restore.
+                settings: Vec::new(),
                 tokens: None,
             };
             self.programs.certify(self.files, &host.identity)?;
             configure(self.programs, self.files, &wanted)?;
+            let log = RunLog::begin(self.log);
             let mut server = Server::start(self.programs, self.files, None, self.log)?;
             loop {
                 tokio::time::sleep(EVERY).await;
@@ -185,12 +173,14 @@ impl Job<'_> {
                     return Ok(());
                 }
             }
+            let log = log.tail();
+            if log.contains("No space left on device") || !ballast::has_room(self.files, 0)? {
+                return Err(Failure::Now("the disk is full".to_owned()));
+            }
             // All that is kept is older: then all of it is wanted.
-            if until.take().is_none() || !tail(self.log).contains(ENDED_BEFORE) {
-                return Err(Failure::Ever(format!(
-                    "the server ends while it restores: {} says why",
-                    self.log.display()
-                )));
+            if until.take().is_none() || !log.contains(ENDED_BEFORE) {
+                let error = fatal_error(&log).unwrap_or("no reason given");
+                return Err(Failure::Ever(format!("the server exited during recovery: {error}")));
             }
         }
     }
@@ -208,16 +198,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hole_in_the_log_is_found() {
-        let numbers = BTreeSet::from([3, 4, 6]);
-        assert_eq!(missing(&numbers, 3, 5 * SEGMENT_BYTES), Some(5));
-        assert_eq!(missing(&BTreeSet::from([3, 4]), 3, 5 * SEGMENT_BYTES), None);
-        assert_eq!(missing(&BTreeSet::from([3, 4]), 3, 5 * SEGMENT_BYTES + 1), Some(5));
-        assert_eq!(missing(&BTreeSet::from([4]), 3, 0), Some(3));
-        assert_eq!(missing(&BTreeSet::new(), 3, 3 * SEGMENT_BYTES), None);
-    }
-
-    #[test]
     fn times_are_postgresqls() {
         assert_eq!(time(1_765_000_000_007), "2025-12-06 05:46:40.007+00");
     }
@@ -230,7 +210,6 @@ mod tests {
             write_sparse(&path, piece).unwrap();
         }
         assert_eq!(fs::read(&path).unwrap(), [&first[..], &[0; 5], b"end"].concat());
-        assert!(tail(&path).ends_with("end"));
         fs::remove_file(path).unwrap();
     }
 }

@@ -96,6 +96,15 @@ impl Server {
         matches!(self.child.try_wait(), Ok(None))
     }
 
+    /// The title of the process that replays the log, which names the segment that it has reached.
+    pub fn recovery_title(&self) -> Option<String> {
+        let titles =
+            children(self.pid).into_iter().filter_map(|pid| fs::read_to_string(format!("/proc/{pid}/cmdline")).ok());
+        let mut startup = titles.filter(|title| title.starts_with("postgres: startup"));
+        // The words before the segment alternate while it waits.
+        startup.next()?.split(['\0', ' ']).rfind(|word| !word.is_empty()).map(str::to_owned)
+    }
+
     pub fn reload(&self) {
         send(self.pid, Signal::HUP);
     }

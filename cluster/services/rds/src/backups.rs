@@ -2,25 +2,29 @@
 //! instance keeps them, and nothing kept of what is deleted.
 
 use crate::context::Context;
+use crate::keeper::event_ops;
 use crate::kept;
 use crate::record::InstanceRecord;
-use crate::snapshots::{SnapshotRecord, first_backup};
+use crate::snapshots::{SnapshotRecord, automated_name, snapshot, writes};
 use breakwater_blobs::BlobError;
 use breakwater_build::boxed;
 use breakwater_meta::records::{from_stored, to_stored};
-use breakwater_meta::{Compare, Entry, MetaError, Op, RangeRequest, Txn, prefix_end};
+use breakwater_meta::{Compare, Entry, MetaError, Mirror, Op, RangeRequest, Txn, prefix_end};
 use breakwater_resources::{Scan, forget_events};
 use breakwater_sql::{
     BACKUPS, BackupRecord, BackupState, DatabaseRecord, PREFIX, WholeBackup, archive_key, backup_pieces, log_pieces,
 };
 use breakwater_tagged::window_began;
-use breakwater_types::Scope;
+use breakwater_types::{Scope, rfc3339};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
 const EVERY: Duration = Duration::from_secs(60);
+/// How often the mirrors are checked for a database that needs a new base backup at once.
+const GAP_INTERVAL: Duration = Duration::from_secs(2);
+const MINUTE_MS: i64 = 60_000;
 /// Looks at all names of what is kept of logs are rare: there are many.
 const TRIMS_EVERY: u64 = 60;
 const ATTEMPT: Duration = Duration::from_secs(10);
@@ -38,14 +42,41 @@ fn expired(mut ended: Vec<i64>, days: u32, now_unix_ms: i64) -> BTreeSet<i64> {
 /// Runs on every control node; the one that leads acts.
 #[boxed]
 pub async fn keep_backups(ctx: Arc<Context>, leads: Arc<dyn Fn() -> bool + Send + Sync>) {
+    let backups = Mirror::start(ctx.meta.clone(), BACKUPS.to_vec());
     for round in 0_u64.. {
-        tokio::time::sleep(EVERY).await;
+        let next = Instant::now() + EVERY;
+        while Instant::now() < next {
+            tokio::time::sleep(GAP_INTERVAL).await;
+            if leads()
+                && has_open_gap(&ctx, &backups)
+                && let Err(error) = async { ctx.schedule(&ctx.seen().await?).await }.await
+            {
+                tracing::warn!(%error, "failed to schedule a base backup, will retry");
+            }
+        }
         if leads()
             && let Err(why) = ctx.look_after_backups(round % TRIMS_EVERY == 0).await
         {
             tracing::warn!(why, "backups of databases could not be looked after; it is tried again");
         }
     }
+}
+
+fn takes_backups(database: &DatabaseRecord) -> bool {
+    let is_ending = database.is_deleted || database.ends_after.is_some();
+    database.is_archived && !is_ending && !database.is_stopped && !database.group.is_moving
+}
+
+/// Whether the archived log of some database has a gap after all of its backups.
+fn has_open_gap(ctx: &Context, backups: &Mirror) -> bool {
+    let entries = backups.scan_prefix(BACKUPS);
+    let all: Vec<BackupRecord> = entries.iter().filter_map(|entry| from_stored(&entry.value).ok()).collect();
+    let covered: BTreeSet<_> = all.iter().filter(|one| one.is_current_base()).map(|one| &one.database).collect();
+    let mut cut_off = all.iter().filter(|one| one.log_ends.is_some() && !covered.contains(&one.database));
+    cut_off.any(|backup| {
+        let entry = ctx.hosts.databases.get(&breakwater_sql::key(&backup.database));
+        entry.and_then(|entry| from_stored(&entry.value).ok()).is_some_and(|database| takes_backups(&database))
+    })
 }
 
 struct Snapshot {
@@ -127,6 +158,12 @@ impl Context {
                 needed.extend(restore.log.map(|log| log.database));
             }
         }
+        for entry in self.entries(BACKUPS).await? {
+            let record: BackupRecord = from_stored(&entry.value).map_err(MetaError::Invalid)?;
+            if let Some(from) = record.as_of.filter(|_| record.state == BackupState::Wanted) {
+                needed.extend([from.backup, record.database]);
+            }
+        }
         Ok(needed)
     }
 
@@ -145,17 +182,28 @@ impl Context {
         let now = self.clock.unix_ms();
         for (scope, entry, instance) in &seen.instances {
             let Some(database) = seen.databases.get(&instance.id) else { continue };
-            if !database.is_archived || instance.is_deleted || database.is_stopped || database.group.is_moving {
+            if instance.is_deleted || !takes_backups(database) {
                 continue;
             }
-            let its = seen.snapshots.iter().filter(|(_, one)| one.record.is_automated);
-            let newest =
-                its.filter(|(_, one)| one.record.database_id == instance.id).map(|(_, one)| one.record.created_unix_ms);
-            if newest.max().is_some_and(|newest| newest >= window_began(&instance.backup_window, now)) {
+            let automated = || seen.snapshots.iter().filter(|(_, one)| one.record.is_automated);
+            let its = automated().map(|(_, one)| &one.record).filter(|one| one.database_id == instance.id);
+            let its: Vec<_> = its.filter_map(|one| Some((one, &seen.backups.get(&one.backup)?.1))).collect();
+            let usable = its.iter().filter(|(_, backup)| backup.is_current_base());
+            let newest = usable.map(|(one, _)| one.created_unix_ms).max();
+            if newest.is_some_and(|newest| newest >= window_began(&instance.backup_window, now)) {
                 continue;
             }
-            let writes = first_backup(scope, now, instance, database).map_err(|e| MetaError::Invalid(e.to_string()))?;
-            self.apply(vec![Compare::ModRevision(entry.key.to_vec(), entry.mod_revision)], writes).await?;
+            // Names have a resolution of one minute, and an earlier snapshot must not be overwritten.
+            let is_free = |name: &String| !automated().any(|(at, one)| at == scope && one.record.name == *name);
+            let mut names = (0..60).map(|minutes| automated_name(&instance.name, now + minutes * MINUTE_MS));
+            let Some(name) = names.find(is_free) else { continue };
+            let (snapshot, backup) = snapshot(scope, name, now, instance, database);
+            let mut ops = writes(scope, &snapshot, &backup).map_err(|e| MetaError::Invalid(e.to_string()))?;
+            let last = its.iter().max_by_key(|(one, _)| one.created_unix_ms).filter(|_| newest.is_none());
+            if let Some(message) = last.and_then(|(_, backup)| replacement_message(backup)) {
+                ops.extend(event_ops(self, scope, &instance.name, ("backup", message)).await?);
+            }
+            self.apply(vec![Compare::ModRevision(entry.key.to_vec(), entry.mod_revision)], ops).await?;
         }
         Ok(())
     }
@@ -170,7 +218,10 @@ impl Context {
             let days = instance.map_or(0, |(_, _, instance)| instance.backup_days);
             let its = seen.snapshots.iter().filter(|(_, one)| one.record.is_automated && one.record.database_id == *id);
             let expired = expired(its.filter_map(|(_, one)| ended(one)).collect(), days, now);
-            let is_old = days == 0 || ended(snapshot).is_some_and(|ended| expired.contains(&ended));
+            let backup = seen.backups.get(&snapshot.record.backup);
+            // `schedule` has replaced it.
+            let is_failed = backup.is_some_and(|(_, backup)| matches!(backup.state, BackupState::Failed(_)));
+            let is_old = days == 0 || is_failed || ended(snapshot).is_some_and(|ended| expired.contains(&ended));
             if is_old && !needed.contains(&snapshot.record.backup) {
                 self.remove(&snapshot.entry).await?;
                 gone.insert(snapshot.entry.key.to_vec());
@@ -252,6 +303,18 @@ impl Context {
     async fn has(&self, key: &[u8]) -> Result<bool, MetaError> {
         Ok(self.meta.get(key, Instant::now() + ATTEMPT).await?.is_some())
     }
+}
+
+/// Why an automated backup is followed by another one outside the backup window.
+fn replacement_message(backup: &BackupRecord) -> Option<String> {
+    if let BackupState::Failed(error) = &backup.state {
+        return Some(format!("The automated backup failed, and is retried: {error}"));
+    }
+    let until = rfc3339(backup.log_ends.as_ref()?.until_unix_ms.div_euclid(1_000));
+    Some(format!(
+        "Part of the transaction log was removed before it was archived. A new backup has started; times between {until} and \
+         its end can't be restored."
+    ))
 }
 
 fn not_known(e: MetaError) -> BlobError {

@@ -11,7 +11,7 @@ use breakwater_meta::{Compare, MetaClient, Op};
 use breakwater_resources::{Found, put};
 use breakwater_sql::{ARCHIVES, ArchiveRecord, DATABASES_MAX, DatabaseRecord, PREFIX, key, number_key};
 use breakwater_tagged::Resources as _;
-use breakwater_types::SharedClock;
+use breakwater_types::{Formats, SharedClock};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,6 +28,7 @@ pub struct Context {
     pub sns: Arc<breakwater_sns::Context>,
     /// Where master passwords are kept.
     pub secrets: Arc<breakwater_secretsmanager::Context>,
+    pub formats: Arc<Formats>,
 }
 
 /// An instance and its database, each as it was read.
@@ -37,6 +38,18 @@ pub struct Instance {
 }
 
 impl Instance {
+    /// As [`Instance::available`], but also in the states that a modification or a reboot may have to end.
+    pub fn repairable(self) -> Result<(Found<InstanceRecord>, Found<DatabaseRecord>), AwsError> {
+        let needs_repair =
+            |its: &DatabaseRecord| its.is_broken || !its.is_stopped && (its.is_full || its.fault.is_some());
+        match self.database {
+            Some(database) if needs_repair(&database.record) && !self.instance.record.is_deleted => {
+                Ok((self.instance, database))
+            }
+            database => Instance { instance: self.instance, database }.available(),
+        }
+    }
+
     /// Both, unless somebody has asked for their end, or they aren't whole yet.
     pub fn available(self) -> Result<(Found<InstanceRecord>, Found<DatabaseRecord>), AwsError> {
         let status = status(&self.instance.record, self.database.as_ref().map(|found| &found.record));

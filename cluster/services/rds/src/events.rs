@@ -1,5 +1,6 @@
 //! What has happened to instances, for DescribeEvents. The control node that leads sees it in their databases' records.
 
+use crate::health;
 use crate::prelude::*;
 use breakwater_resources::{EventRecord, Period, seconds};
 use breakwater_types::Scope;
@@ -50,6 +51,13 @@ pub fn between(before: &DatabaseRecord, now: &DatabaseRecord, after_ms: Option<u
         (true, false) => all.push(("low storage", format!("The disk of {} has room.", is.primary))),
         _ => {}
     }
+    let kind = |record: &DatabaseRecord| record.fault.as_ref().map(|fault| fault.kind);
+    if kind(before) != kind(now) && !now.is_stopped {
+        all.extend(now.fault.as_ref().map(health::event).or_else(|| health::recovery_event(kind(before)?)));
+    }
+    if before.wants_another && !now.wants_another && !moved && now.restarts > before.restarts {
+        all.push(("failover", "There is no standby to fail over to: the DB instance is rebooted in place.".to_owned()));
+    }
     // It may have been asked for and done since the last look.
     if before.restarted != now.restarted && now.restarted == now.restarts {
         all.push(("availability", "DB instance restarted.".to_owned()));
@@ -58,7 +66,10 @@ pub fn between(before: &DatabaseRecord, now: &DatabaseRecord, after_ms: Option<u
         all.push(("notification", "DB instance stopped.".to_owned()));
     }
     if !before.is_broken && now.is_broken {
-        all.push(("failure", "The instance can't be restored.".to_owned()));
+        all.push((
+            "failure",
+            "The instance can't be restored. Delete it, and restore another snapshot or time.".to_owned(),
+        ));
     }
     if !before.is_deleted && now.is_deleted {
         all.push(("deletion", "DB instance deleted.".to_owned()));
@@ -153,6 +164,7 @@ mod tests {
             takes_tokens: false,
             secret: None,
             is_full: false,
+            fault: None,
         };
         let with = |group| DatabaseRecord { group, ..new.clone() };
         let created = with(new.group.settled());

@@ -243,6 +243,7 @@ impl Operation for CreateDBInstance {
             takes_tokens: request.further.iam == Some(true),
             secret,
             is_full: false,
+            fault: None,
         };
         ctx.create(call, &instance, &database, &kept).await
     }

@@ -3,16 +3,18 @@
 use crate::backups::is_kept;
 use crate::context::Context;
 use crate::events::{between, owner_of};
+use crate::health::{Debounce, Server, observe};
 use crate::hosts::Host;
 use crate::record::InstanceRecord;
 use crate::subscriptions::{Told, notices};
 use breakwater_build::boxed;
-use breakwater_failover::{Again, Decision, Heard, Seen, decide};
+use breakwater_failover::{Again, Decision, Group, Heard, Seen, decide};
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Compare, Entry, MetaError, Op, Txn};
 use breakwater_resources::event;
-use breakwater_sql::{DatabaseRecord, PREFIX, Role, backup_key, number_key};
-use breakwater_types::NodeName;
+use breakwater_sql::{DatabaseRecord, FaultKind, PREFIX, Role, backup_key, number_key};
+use breakwater_types::formats::RECOVERY;
+use breakwater_types::{NodeName, Scope};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,12 +32,23 @@ const OWNERS_EVERY: Duration = Duration::from_secs(60);
 #[derive(Default)]
 struct Known {
     heard: Heard<NodeName, Host>,
+    /// When the hosts were last polled.
+    polled: Option<std::time::Instant>,
     decided: BTreeMap<String, Again>,
+    faults: BTreeMap<String, Debounce>,
     /// How each database was, and since when it moves to another primary.
     databases: BTreeMap<String, (DatabaseRecord, Option<Instant>)>,
 }
 
 impl Known {
+    /// None until the host has had time to respond.
+    fn server(&self, node: &NodeName, id: &str) -> Option<Server<'_>> {
+        match self.heard.lately(self.polled?, node) {
+            Ok(host) => Some(Server::Reported(host.reports.iter().find(|report| report.id == id))),
+            Err(is_unreachable) => is_unreachable.then_some(Server::Unreachable),
+        }
+    }
+
     fn seen(&self, now: Instant, node: &NodeName, record: &DatabaseRecord) -> Option<Seen> {
         self.heard.seen(now.into_std(), node, |host| {
             let report = host.reports.iter().find(|report| report.id == record.id && report.runs);
@@ -69,7 +82,7 @@ pub async fn keep(ctx: Arc<Context>, leads: Arc<dyn Fn() -> bool + Send + Sync>)
             continue;
         }
         let answers = ctx.hosts.all().await.into_iter().map(|host| (host.node.clone(), host));
-        known.heard.note(std::time::Instant::now(), answers);
+        known.heard.note(*known.polled.insert(std::time::Instant::now()), answers);
         let looks_for_owners = owners.elapsed() > OWNERS_EVERY;
         if looks_for_owners {
             owners = Instant::now();
@@ -87,6 +100,20 @@ pub async fn keep(ctx: Arc<Context>, leads: Arc<dyn Fn() -> bool + Send + Sync>)
     }
 }
 
+/// The writes that record an event and publish it to its subscriptions.
+pub async fn event_ops(
+    ctx: &Context,
+    scope: &Scope,
+    instance: &str,
+    (category, message): (&str, String),
+) -> Result<Vec<Op>, MetaError> {
+    let at = ctx.clock.unix_ms();
+    let of = Told { scope, instance, category, message: &message, at_unix_ms: at };
+    let mut ops = notices(&ctx.meta, &ctx.sns, &of, Instant::now() + ATTEMPT).await?;
+    ops.push(event("rds", scope, at, instance, (category, message)).map_err(|e| MetaError::Invalid(e.to_string()))?);
+    Ok(ops)
+}
+
 /// Notes what has happened to a database since the last look.
 async fn tell(ctx: &Context, all: &mut Known, record: &DatabaseRecord) -> Result<(), MetaError> {
     let known = all.databases.get(&record.id);
@@ -97,14 +124,10 @@ async fn tell(ctx: &Context, all: &mut Known, record: &DatabaseRecord) -> Result
     let now_moving = record.group.is_moving.then(|| since.unwrap_or_else(Instant::now));
     let took = since.map(|since| since.elapsed().as_millis());
     let told = known.map(|(before, _)| between(before, record, took)).unwrap_or_default();
-    let at = ctx.clock.unix_ms();
     if let Some((scope, instance)) = owner_of(&record.owner) {
         let mut success = Vec::new();
-        for (category, message) in told {
-            let of = Told { scope: &scope, instance, category, message: &message, at_unix_ms: at };
-            success.extend(notices(&ctx.meta, &ctx.sns, &of, Instant::now() + ATTEMPT).await?);
-            let event = event("rds", &scope, at, instance, (category, message));
-            success.push(event.map_err(|e| MetaError::Invalid(e.to_string()))?);
+        for event in told {
+            success.extend(event_ops(ctx, &scope, instance, event).await?);
         }
         if !success.is_empty() {
             ctx.meta.txn(Txn { success, ..Txn::default() }, Instant::now() + ATTEMPT).await?;
@@ -159,6 +182,7 @@ async fn tend(
                 ops.extend(ctx.secrets.disown(&scope, secret, Instant::now() + ATTEMPT).await?);
             }
             change(ctx, entry, ops).await?;
+            known.faults.remove(&record.id);
         }
         return Ok(());
     }
@@ -176,32 +200,59 @@ async fn tend(
             return end(ctx, entry, record, is_whole).await;
         }
     }
-    if record.is_stopped {
-        return Ok(());
-    }
-    let Some(standby) = &record.group.standby else { return Ok(()) };
-    let now = Instant::now();
-    let seen = known.seen(now, &record.group.primary, &record).zip(known.seen(now, standby, &record));
-    let Some((primary, other)) = seen else { return Ok(()) };
-    let decision = decide(&record.group, primary, other, record.wants_another);
-    let is_starting = record.restarted != record.restarts;
-    let again = known.decided.entry(record.id.clone()).or_default();
-    let decision = again.settled(decision, if is_starting { STARTING_MIN } else { 1 });
-    let (group, what) = match decision {
-        Decision::Stay => return Ok(()),
-        Decision::DropStandby => (record.group.alone(), "a database goes on without its standby"),
-        Decision::Promote => match record.group.moving() {
-            Some(group) => (group, "a standby takes over"),
-            None => return Ok(()),
-        },
+    let changed = match next_group(known, &record) {
+        Some((group, what)) => {
+            record.wants_another &= !group.is_moving;
+            record.group = group;
+            what
+        }
+        None if ctx.formats.active() >= RECOVERY && update_fault(known, &mut record) => "a database's health changed",
+        None => return Ok(()),
     };
-    if group.is_moving {
-        record.wants_another = false;
-    }
-    record.group = group;
     if change(ctx, entry, write(&record)?).await? {
         let (generation, primary) = (record.group.generation, record.group.primary.to_string());
-        tracing::info!(database = record.id, generation, primary, what);
+        let fault = record.fault.as_ref().map(|fault| fault.reason.as_str());
+        tracing::info!(database = record.id, generation, primary, fault, what = changed);
     }
     Ok(())
+}
+
+/// The group after a failover or the loss of its standby, with a line for the log.
+fn next_group(known: &mut Known, record: &DatabaseRecord) -> Option<(Group<NodeName>, &'static str)> {
+    let standby = record.group.standby.as_ref().filter(|_| !record.is_stopped)?;
+    let now = Instant::now();
+    let (primary, other) = known.seen(now, &record.group.primary, record).zip(known.seen(now, standby, record))?;
+    let is_starting = record.restarted != record.restarts;
+    // After a failover the standby would be rebooted with the same parameters.
+    let rejected = known.server(&record.group.primary, &record.id).and_then(Server::rejected_parameters);
+    let decision = match is_starting && rejected.is_some() {
+        true => Decision::Stay,
+        false => decide(&record.group, primary, other, record.wants_another),
+    };
+    let again = known.decided.entry(record.id.clone()).or_default();
+    match again.settled(decision, if is_starting { STARTING_MIN } else { 1 }) {
+        Decision::Stay => None,
+        Decision::DropStandby => Some((record.group.alone(), "a database goes on without its standby")),
+        Decision::Promote => Some((record.group.moving()?, "a standby takes over")),
+    }
+}
+
+/// Returns whether the record changed.
+fn update_fault(known: &mut Known, record: &mut DatabaseRecord) -> bool {
+    if record.nodes.iter().any(|node| known.server(node, &record.id).is_none()) {
+        return false;
+    }
+    let server = |node: &NodeName| known.server(node, &record.id).unwrap_or(Server::Unreachable);
+    let observed = if record.is_stopped || record.is_broken { None } else { observe(record, server) };
+    let debounce = known.faults.entry(record.id.clone()).or_default();
+    let fault = debounce.next(std::time::Instant::now(), record.fault.as_ref(), observed);
+    let is_changed = fault != record.fault;
+    record.fault = fault;
+    // A forced failover would otherwise wait, as `rebooting`, for a standby that may never return.
+    let has_no_standby = record.fault.as_ref().is_some_and(|fault| fault.kind == FaultKind::NoStandby);
+    if has_no_standby && record.wants_another && !record.is_full {
+        (record.wants_another, record.restarts) = (false, record.restarts + 1);
+        return true;
+    }
+    is_changed
 }

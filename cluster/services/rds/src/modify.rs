@@ -4,8 +4,10 @@ use crate::instances::{Wishes, both_passwords};
 use crate::parameters::{CREATE_SECRET, Further};
 use crate::passwords::verifier;
 use crate::prelude::*;
+use crate::shapes::status;
 use crate::snapshots::first_backup;
 use breakwater_meta::Op;
+use breakwater_sql::FaultKind;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -17,6 +19,25 @@ pub struct ModifyRequest {
     wishes: Wishes,
     #[serde(flatten)]
     further: Further,
+}
+
+impl ModifyRequest {
+    /// While the primary is down, the other host may have the only good copy; and a new copy has no password to change yet.
+    fn check_state(&self, instance: &InstanceRecord, database: &DatabaseRecord) -> Result<(), AwsError> {
+        let status = status(instance, Some(database));
+        let has_primary = matches!(status, "available" | "storage-full")
+            || database.fault.as_ref().is_some_and(|fault| fault.kind == FaultKind::NoStandby);
+        let changes_hosts = self.wishes.multi_az.is_some_and(|multi_az| multi_az != instance.multi_az);
+        let changes_password =
+            self.wishes.master_user_password.is_some() || self.further.manages_password == Some(true);
+        if changes_hosts && !has_primary || changes_password && database.group.is_moving {
+            let name = &instance.name;
+            return Err(invalid_state(format!(
+                "MultiAZ and the master password of {name} can't be changed: it is {status}."
+            )));
+        }
+        Ok(())
+    }
 }
 
 pub struct ModifyDBInstance;
@@ -47,8 +68,9 @@ impl OnResource for ModifyDBInstance {
         }
         let verifier = wishes.master_user_password.as_deref().map(verifier);
         ctx.commit(call, || async {
-            let (mut instance, mut database) = ctx.named(call, &request.name).await?.available()?;
+            let (mut instance, mut database) = ctx.named(call, &request.name).await?.repairable()?;
             let (record, its) = (&mut instance.record, &mut database.record);
+            request.check_state(record, its)?;
             if let Some(version) = request.engine_version.as_deref().filter(|version| !its.version.starts_with(version))
             {
                 return Err(invalid_combination(format!("Cannot upgrade postgres from {} to {version}", its.version)));
@@ -75,7 +97,7 @@ impl OnResource for ModifyDBInstance {
                             "Read replicas with a standby (MultiAZ) aren't available in this region yet.",
                         ));
                     }
-                    let (more, _) = ctx.hosts.choose(Some(&its.version), 1, None, &its.nodes).await?;
+                    let (more, _) = ctx.hosts.choose(its.version.split('.').next(), 1, None, &its.nodes).await?;
                     its.nodes.extend(more);
                 }
                 Some(false) => {
@@ -169,7 +191,13 @@ impl OnResource for RebootDBInstance {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: RebootRequest) -> Result<Value, AwsError> {
         ctx.commit(call, || async {
-            let (mut instance, mut database) = ctx.named(call, &request.name).await?.available()?;
+            let (mut instance, mut database) = ctx.named(call, &request.name).await?.repairable()?;
+            if database.record.is_broken {
+                return Err(invalid_state(format!(
+                    "Instance {} couldn't be restored: delete it.",
+                    instance.record.name
+                )));
+            }
             if instance.record.has_pending {
                 let version = database.record.version.clone();
                 database.record.settings =

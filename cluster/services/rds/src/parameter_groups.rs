@@ -4,7 +4,7 @@
 use crate::parameters::{self, Further};
 use crate::prelude::*;
 use breakwater_meta::Compare;
-use breakwater_sql::{Answer, Parameter, Question};
+use breakwater_sql::{Answer, FaultKind, Parameter, Question};
 use breakwater_types::Scope;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -154,16 +154,21 @@ impl Context {
     async fn pass_on(
         &self,
         call: &Call,
-        group: &str,
+        group: &ParameterGroupRecord,
         changes: &[(String, Option<Set>)],
         compares: &mut Vec<Compare>,
         ops: &mut Vec<breakwater_meta::Op>,
     ) -> Result<(), AwsError> {
-        for member in self.all(call).await?.iter().filter(|instance| instance.parameter_group == group) {
+        for member in self.all(call).await?.iter().filter(|instance| instance.parameter_group == group.name) {
             let found = self.named(call, &member.name).await?;
             let (mut instance, Some(mut database)) = (found.instance, found.database) else { continue };
-            database.record.settings = changed(&database.record.settings, changes);
-            instance.record.has_pending |= changes.iter().any(|(_, set)| matches!(set, Some((_, true))));
+            if database.record.fault.as_ref().is_some_and(|fault| fault.kind == FaultKind::IncompatibleParameters) {
+                // The server is down, so its next start is the reboot that static parameters wait for.
+                (database.record.settings, instance.record.has_pending) = (group.settings(), false);
+            } else {
+                database.record.settings = changed(&database.record.settings, changes);
+                instance.record.has_pending |= changes.iter().any(|(_, set)| matches!(set, Some((_, true))));
+            }
             compares.extend([instance.unchanged(), database.unchanged()]);
             ops.extend([instance.put()?, database.put()?]);
         }
@@ -279,7 +284,7 @@ impl ModifyRequest {
                 }
             }
             let (mut compares, mut ops) = (vec![found.unchanged()], vec![found.put()?]);
-            ctx.pass_on(call, &found.record.name, &changes, &mut compares, &mut ops).await?;
+            ctx.pass_on(call, &found.record, &changes, &mut compares, &mut ops).await?;
             Ok(Change { compares, ops, answer: json!({"DBParameterGroupName": found.record.name}) })
         })
         .await

@@ -108,7 +108,7 @@ impl OnResource for CreateDBInstanceReadReplica {
         }
         // Its files are those of its source.
         let zone = request.availability_zone.as_deref();
-        let (nodes, _) = ctx.hosts.choose(Some(&its.version), 1, zone, &[]).await?;
+        let (nodes, _) = ctx.hosts.choose(its.version.split('.').next(), 1, zone, &[]).await?;
         let primary = nodes.first().cloned().ok_or_else(|| AwsError::internal("no host was chosen"))?;
         let mut instance = InstanceRecord {
             class: source.class.clone(),
@@ -141,6 +141,7 @@ impl OnResource for CreateDBInstanceReadReplica {
             takes_tokens: request.further.iam.unwrap_or(its.takes_tokens),
             secret: None,
             is_full: false,
+            fault: None,
             ..its
         };
         ctx.create(call, &instance, &database, &[]).await

@@ -85,6 +85,7 @@ impl Target {
             takes_tokens: self.further.iam == Some(true),
             secret: None,
             is_full: false,
+            fault: None,
         };
         ctx.create(call, &instance, &database, &[]).await
     }
@@ -148,15 +149,22 @@ pub struct ToTimeRequest {
 }
 
 /// Of an instance's automated backups the last one that had ended at that time.
-fn base(
-    snapshots: Vec<SnapshotRecord>,
+pub fn base(
+    snapshots: &[SnapshotRecord],
     backups: &BTreeMap<String, BackupRecord>,
     database: &str,
     at_unix_ms: i64,
 ) -> Option<SnapshotRecord> {
     let ended = |snapshot: &SnapshotRecord| Some(backups.get(&snapshot.backup)?.whole()?.ended_unix_ms);
-    let its = snapshots.into_iter().filter(|snapshot| snapshot.is_automated && snapshot.database_id == database);
-    its.filter(|snapshot| ended(snapshot).is_some_and(|ended| ended <= at_unix_ms)).max_by_key(ended)
+    let its = snapshots.iter().filter(|snapshot| snapshot.is_automated && snapshot.database_id == database);
+    its.filter(|snapshot| ended(snapshot).is_some_and(|ended| ended <= at_unix_ms))
+        .max_by_key(|snapshot| ended(snapshot))
+        .cloned()
+}
+
+/// How far a backup can be rolled forward, if a gap in the archived log limits that.
+fn limit(backups: &BTreeMap<String, BackupRecord>, snapshot: &SnapshotRecord) -> Option<ArchiveRecord> {
+    backups.get(&snapshot.backup)?.log_ends.clone()
 }
 
 pub struct RestoreDBInstanceToPointInTime;
@@ -207,7 +215,11 @@ impl OnResource for RestoreDBInstanceToPointInTime {
             }
         };
         let kept = kept.ok_or_else(|| invalid_state("Nothing is kept of the instance's log yet."))?;
-        let latest = kept.until_unix_ms;
+        let backups: Vec<BackupRecord> = ctx.store().all(call, breakwater_sql::BACKUPS).await?;
+        let backups = backups.into_iter().map(|backup| (backup.id.clone(), backup)).collect();
+        let snapshots: Vec<SnapshotRecord> = ctx.list(call).await?;
+        let newest = base(&snapshots, &backups, &database.record.id, kept.until_unix_ms);
+        let latest = newest.and_then(|newest| limit(&backups, &newest)).as_ref().unwrap_or(&kept).until_unix_ms;
         let at = asked.unwrap_or(latest);
         if at > latest {
             return Err(invalid_parameter(format!(
@@ -215,13 +227,18 @@ impl OnResource for RestoreDBInstanceToPointInTime {
                 rfc3339(latest.div_euclid(1_000))
             )));
         }
-        let backups: Vec<BackupRecord> = ctx.store().all(call, breakwater_sql::BACKUPS).await?;
-        let backups = backups.into_iter().map(|backup| (backup.id.clone(), backup)).collect();
-        let Some(base) = base(ctx.list(call).await?, &backups, &database.record.id, at) else {
+        let Some(base) = base(&snapshots, &backups, &database.record.id, at) else {
             return Err(invalid_parameter(
                 "The specified instance cannot be restored to a time before its first backup had ended.",
             ));
         };
+        let kept = limit(&backups, &base).unwrap_or(kept);
+        if at > kept.until_unix_ms {
+            return Err(invalid_parameter(format!(
+                "The specified instance cannot be restored to that time: its log is missing from {} until its next backup.",
+                rfc3339(kept.until_unix_ms.div_euclid(1_000))
+            )));
+        }
         let log = RestoreLog { database: database.record.id.clone(), until_unix_ms: at, end: kept.position };
         let restore = Restore { backup: base.backup.clone(), log: Some(log) };
         // What isn't data is the instance's of today.

@@ -1,11 +1,12 @@
 //! Instances as answers have them, and RDS's errors.
 
 use crate::context::Context;
+use crate::health::status_infos;
 use crate::record::InstanceRecord;
 use crate::subnet_groups::SubnetGroupRecord;
 use breakwater_aws::AwsError;
 use breakwater_resources::seconds;
-use breakwater_sql::DatabaseRecord;
+use breakwater_sql::{DatabaseRecord, FaultKind};
 use breakwater_tagged::listed;
 use breakwater_types::Scope;
 use serde_json::{Value, json};
@@ -51,12 +52,16 @@ pub fn status(instance: &InstanceRecord, database: Option<&DatabaseRecord>) -> &
     let Some(database) = database.filter(|database| !database.is_deleted && !instance.is_deleted) else {
         return "deleting";
     };
+    let fault = database.fault.as_ref().map(|fault| fault.kind);
     match &database.group {
         _ if database.is_broken => "incompatible-restore",
         _ if database.is_stopped => "stopped",
+        _ if fault == Some(FaultKind::IncompatibleParameters) => "incompatible-parameters",
+        _ if fault == Some(FaultKind::Failed) && !database.is_full => "failed",
         group if group.is_moving && group.generation == 1 => "creating",
         group if group.is_moving => "modifying",
         _ if database.is_full => "storage-full",
+        _ if fault == Some(FaultKind::Down) => "rebooting",
         _ if database.restarted != database.restarts || database.wants_another => "rebooting",
         _ => "available",
     }
@@ -128,6 +133,10 @@ pub fn description(
     }
     let Some(database) = database else { return shown };
     shown["MasterUsername"] = database.master.name.as_str().into();
+    let infos = status_infos(database);
+    if !infos.is_empty() {
+        shown["StatusInfos"] = infos.into();
+    }
     if let Some(secret) = &database.secret {
         shown["MasterUserSecret"] = json!({"SecretArn": secret, "SecretStatus": "active"});
     }

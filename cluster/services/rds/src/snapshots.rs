@@ -5,7 +5,7 @@ use crate::parameters;
 use crate::prelude::*;
 use breakwater_meta::{Compare, Op};
 use breakwater_resources::{Found, seconds};
-use breakwater_sql::{BackupRecord, BackupState, Master, backup_key};
+use breakwater_sql::{AUTOMATED, BackupRecord, BackupState, Master, Restore, backup_key};
 use breakwater_tagged::{listed, name_with_time};
 use breakwater_types::Scope;
 use serde::Serialize;
@@ -13,8 +13,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// What automated ones' names begin with.
-pub const AUTOMATED: &str = "rds:";
 /// A question about one that is being made is answered when it is whole, or after so long.
 const NEWS_MAX: Duration = Duration::from_secs(6);
 const NEWS_EVERY: Duration = Duration::from_millis(200);
@@ -64,6 +62,8 @@ pub fn snapshot(
         database: database.id.clone(),
         state: BackupState::Wanted,
         owners: vec![SNAPSHOT.key(scope, &name)],
+        as_of: None,
+        log_ends: None,
     };
     let snapshot = SnapshotRecord {
         is_automated: name.starts_with(AUTOMATED),
@@ -235,17 +235,27 @@ impl OnResource for CreateDBSnapshot {
         let name = parameters::name("DBSnapshotIdentifier", &request.name)?;
         let mut tags = BTreeMap::new();
         add_tags(&mut tags, &request.tags)?;
-        ctx.commit(call, || async {
+        let (_, database) = ctx.named(call, &request.instance).await?.available()?;
+        let as_of = ctx.mark_snapshot_time(call, &database.record).await?;
+        let plan = || async {
             let (instance, database) = ctx.named(call, &request.instance).await?.available()?;
             if instance.record.source.is_some() {
                 return Err(invalid_state("Snapshots of read replicas aren't available in this region yet."));
             }
             let planned = ctx.plan_snapshot(call, &name, Some(&tags), &instance.record, &database.record).await?;
-            let (snapshot, backup, is_new, ops) = planned;
+            let (snapshot, mut backup, is_new, _) = planned;
+            // The instance may have been replaced by one of the same name.
+            let is_its_log = |from: &Restore| from.log.as_ref().is_some_and(|log| log.database == backup.database);
+            backup.as_of = as_of.clone().filter(is_its_log);
             let answer = json!({"DBSnapshot": shown(&call.scope, &snapshot, Some(&backup))});
+            let ops = writes(&call.scope, &snapshot, &backup)?;
             Ok(Change { compares: vec![instance.unchanged(), is_new], ops, answer })
-        })
-        .await
+        };
+        let response = ctx.commit(call, plan).await?;
+        if as_of.is_none() {
+            ctx.wait_for_copy(call, &name).await;
+        }
+        Ok(response)
     }
 }
 

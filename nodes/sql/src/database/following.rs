@@ -1,17 +1,26 @@
 //! A replica: the standby, or a read replica.
 
-use super::{CHECKPOINT, Database, FAILURES_MAX, QUERY, State, replica_name};
-use crate::files::Primary;
+use super::{Database, FAILURES_MAX, QUERY, STARTS, State, replica_name};
+use crate::backoff::Backoff;
+use crate::diagnosis::is_wal_removed;
+use crate::files::{Primary, Wanted};
 use crate::log::{branch_point, names, pending_timeline};
 use crate::session::position;
 use breakwater_engines::Programs;
-use breakwater_sql::{DatabaseRecord, Question, Role};
+use breakwater_sql::{DatabaseRecord, INCOMPATIBLE_PARAMETERS, Role};
 use breakwater_types::NodeName;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// A replica that hears nothing for so long, though its primary runs, may have written what that one hasn't.
 const APART: Duration = Duration::from_secs(20);
+/// A WAL receiver counts as streaming from its start, also one that the source is about to refuse. That one doesn't live so long.
+const STEADY: Duration = Duration::from_secs(3);
+/// A replica that neither takes queries nor replays for so long is reported as down.
+const STALL_REPORT: Duration = Duration::from_secs(10);
+/// After so long it is restarted, or copied again if it never became consistent.
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
+const WAL_REMOVED: &str = "needs WAL that its source has removed";
 /// A replica with less of them than its primary has stops following it. With PostgreSQL's defaults.
 pub(super) const BOUNDS: [(&str, u32); 3] =
     [("max_connections", 100), ("max_worker_processes", 8), ("max_locks_per_transaction", 64)];
@@ -43,7 +52,7 @@ impl Database {
         let generation = source.group.generation;
         let own = if record.source.is_some() { format!("{}_", record.id) } else { String::new() };
         let name = format!("{own}{}", replica_name(generation, &self.host.region.me));
-        let primary = Primary { address, port: source.port(), name };
+        let primary = Primary { address, port: source.port(), name, is_standby: record.source.is_none() };
         Ok(Some((node, source, primary)))
     }
 
@@ -55,44 +64,31 @@ impl Database {
     ) -> Result<(), String> {
         let Some((node, source, primary)) = self.primary(record)? else { return self.listen().await };
         let generation = source.group.generation;
-        if self.state.generation == 0 || self.state.is_apart {
-            let question = Question::Checkpoint { id: source.id.clone() };
-            self.host.region.ask(&node, &question, CHECKPOINT).await?;
-            if self.full.is_some() {
-                return self.make_room(record).await;
-            }
-            self.copy(programs, record, &primary).await?;
-            self.keep(State { generation, ..State::default() })?;
+        let needs_copy = self.state.generation == 0 || self.state.is_apart;
+        if needs_copy && !self.seed(programs, record, (&source, &primary)).await? {
+            return Ok(());
         }
         let needed = highest(self.state.bounds, highest(bounds(&record.settings), bounds(&source.settings)));
         if needed != self.state.bounds {
             self.keep(State { bounds: needed, ..self.state.clone() })?;
         }
-        let mut wanted = self.wanted(record, None, Some(primary.clone()));
-        wanted
-            .settings
-            .extend(BOUNDS.iter().zip(needed).map(|((name, _), bound)| ((*name).to_owned(), bound.to_string())));
+        let wanted = self.replica_settings(record, primary.clone());
         if self.server.is_some() && self.started != needed {
             self.stop().await;
         }
         let is_new = self.server.is_none();
         self.started = needed;
-        if let Err(why) = self.run(programs, wanted).await {
-            // Without room it says nothing of the files.
-            self.failures += u32::from(self.full.is_none());
-            if self.failures == FAILURES_MAX {
-                tracing::warn!(database = self.id, "a replica's files are of no use: it is copied anew");
-                self.failures = 0;
-                self.keep(State { is_apart: true, ..self.state.clone() })?;
-            }
-            return Err(why);
+        if let Err(error) = self.run(programs, wanted).await {
+            return self.repair(record, &source, error).await;
         }
         self.failures = 0;
         if self.state.generation != generation {
             self.keep(State { generation, ..self.state.clone() })?;
             self.former = self.received.0;
         }
-        self.listen().await?;
+        if let Err(error) = self.listen().await {
+            return self.repair(record, &source, error).await;
+        }
         if let Some(silent) = self.silent.filter(|silent| silent.elapsed() > APART / 4 && self.full.is_none()) {
             let report = self.host.region.report_of(&node, &source.id).await;
             let timeline = report.as_ref().ok().and_then(|report| report.receives);
@@ -102,24 +98,20 @@ impl Database {
             } else if self.former.is_some() && timeline == self.former {
                 // The same primary leads again, and writes on.
                 self.former = None;
+            } else if is_wal_removed(&self.run_log.tail()) {
+                self.reseed(programs, record, (&source, &primary), WAL_REMOVED).await?;
             } else if silent.elapsed() > APART {
-                tracing::warn!(database = self.id, "a replica can't follow its primary: it is copied anew");
-                return self.discard().await;
+                self.reseed(programs, record, (&source, &primary), "can't follow its source").await?;
+            }
+            if self.server.is_none() {
+                return Ok(());
             }
         }
         if record.source.is_none() {
             return Ok(());
         }
         if self.full.is_none() && self.has_diverged(&node, &source.id).await? {
-            tracing::warn!(database = self.id, "a read replica has diverged from its source: it is copied anew");
-            if !self.has_room_for_copy().await? {
-                return self.discard().await;
-            }
-            // If the source is lost meanwhile, the replica still has its data, and can be promoted.
-            self.fetch(programs, &primary).await?;
-            self.discard().await?;
-            self.install()?;
-            return self.keep(State { generation, bounds: needed, ..State::default() });
+            return self.reseed(programs, record, (&source, &primary), "has diverged from its source").await;
         }
         if record.restarted != record.restarts {
             return self.restart(programs, revision, record, is_new).await;
@@ -129,6 +121,55 @@ impl Database {
             tracing::info!(database = self.id, "a read replica has begun to follow its source");
         }
         Ok(())
+    }
+
+    /// The settings of a server in recovery, which needs limits at least as high as its primaries had.
+    pub(super) fn replica_settings(&self, record: &DatabaseRecord, primary: Primary) -> Wanted {
+        let mut wanted = self.wanted(record, None, Some(primary));
+        let limits = BOUNDS.iter().zip(highest(self.state.bounds, bounds(&record.settings)));
+        wanted.settings.extend(limits.map(|((name, _), bound)| ((*name).to_owned(), bound.to_string())));
+        wanted
+    }
+
+    /// Decides what to do about a replica that doesn't start or takes no queries.
+    async fn repair(&mut self, record: &DatabaseRecord, source: &DatabaseRecord, error: String) -> Result<(), String> {
+        // Neither says anything about the files.
+        if self.full.is_some() || error.starts_with(INCOMPATIBLE_PARAMETERS) {
+            self.report(|report| report.receives = None);
+            return Err(error);
+        }
+        let reason = match &self.server {
+            None => {
+                self.failures += 1;
+                (self.failures >= FAILURES_MAX).then_some("doesn't start")
+            }
+            Some(server) => {
+                let segment = server.recovery_title();
+                let since = self
+                    .stall
+                    .take()
+                    .filter(|(before, _)| *before == segment)
+                    .map_or_else(Instant::now, |(_, since)| since);
+                self.stall = Some((segment, since));
+                if since.elapsed() > STALL_REPORT {
+                    // No commit may wait for it.
+                    self.report(|report| (report.runs, report.receives) = (false, None));
+                }
+                let is_stalled = since.elapsed() > STALL_TIMEOUT;
+                if is_stalled && !error.starts_with(STARTS) {
+                    self.end().await;
+                    return Err(format!("the server doesn't respond, and is restarted: {error}"));
+                }
+                let lacks_wal = error.starts_with(STARTS) && is_wal_removed(&self.run_log.tail());
+                lacks_wal.then_some(WAL_REMOVED).or(is_stalled.then_some("doesn't become consistent"))
+            }
+        };
+        let Some(reason) = reason else { return Err(error) };
+        // Its files are kept while there is nothing to copy.
+        match self.host.region.report_of(&source.group.primary, &source.id).await {
+            Ok(report) if report.runs => self.discard(record, reason).await,
+            _ => Err(error),
+        }
     }
 
     /// Whether it has replayed more of a former primary's log than its source has. PostgreSQL then keeps answering from that
@@ -147,35 +188,42 @@ impl Database {
         Ok(report.is_ok_and(|report| report.runs && report.receives == Some(timeline)))
     }
 
-    /// Ends the server, and marks its files as to be replaced with a copy.
-    async fn discard(&mut self) -> Result<(), String> {
-        self.end().await;
-        (self.silent, self.former) = (None, None);
-        self.keep(State { is_apart: true, ..self.state.clone() })
-    }
-
     /// Notes what a replica receives.
     async fn listen(&mut self) -> Result<(), String> {
         if self.server.is_none() {
             return Ok(());
         }
-        let rows = self
-            .ask("SELECT status, received_tli, coalesce(flushed_lsn, '0/0') FROM pg_stat_wal_receiver", QUERY)
-            .await?;
+        let query = "SELECT status, received_tli, coalesce(flushed_lsn, '0/0'), pid, pg_last_wal_replay_lsn()
+                     FROM (SELECT) AS server LEFT JOIN pg_stat_wal_receiver ON true";
+        let rows = self.ask(query, QUERY).await?;
+        self.stall = None;
         let receives = rows.first().filter(|row| row[0].as_deref() == Some("streaming"));
         let timeline: Option<u32> = receives.and_then(|row| row[1].as_ref()?.parse().ok());
         let flushed = receives.and_then(|row| position(row[2].as_ref()?)).unwrap_or_default();
         let generation = self.state.generation;
-        let gets_more = timeline.is_some() && (timeline != self.former || flushed > self.received.1);
-        self.silent = if gets_more { None } else { self.silent.or(Some(Instant::now())) };
+        let pid = receives.and_then(|row| row[3].clone());
+        let same = self.receiver.take().filter(|(before, _)| Some(before) == pid.as_ref());
+        self.receiver = same.or_else(|| Some((pid?, Instant::now())));
+        let is_steady = self.receiver.as_ref().is_some_and(|(_, since)| since.elapsed() > STEADY);
+        let gets_more = timeline.is_some() && (flushed > self.received.1 || is_steady && timeline != self.former);
+        let replayed = rows.first().and_then(|row| position(row[4].as_ref()?));
+        // A replica connects only after it has replayed the log that it has.
+        let is_replaying = std::mem::replace(&mut self.replayed, replayed) != replayed;
+        let silent = self.silent.filter(|_| !is_replaying).unwrap_or_else(Instant::now);
+        self.silent = (!gets_more).then_some(silent);
+        if gets_more && is_steady {
+            self.backoff = Backoff::default();
+        }
         if timeline.is_some() {
             self.received = (timeline, flushed.max(self.received.1));
         }
-        // Soon it won't: no write may wait for it.
-        let timeline = timeline.filter(|_| self.full.is_none());
+        // No commit may wait for a replica whose disk is full, or which its source keeps refusing.
+        let is_refused = !is_steady && is_wal_removed(&self.run_log.tail());
+        let timeline = timeline.filter(|_| self.full.is_none() && !is_refused);
         self.report(|report| {
             (report.role, report.generation, report.runs) = (Role::Replica, generation, true);
-            (report.receives, report.flushed, report.problem) = (timeline, flushed, None);
+            (report.receives, report.flushed) = (timeline, flushed);
+            report.problem = self.full.map(|_| "the disk is full".to_owned());
         });
         Ok(())
     }

@@ -1,13 +1,14 @@
 //! A primary: made new or from a backup, promoted, and given a standby.
 
-use super::{CHECKPOINT, Database, EVERY, FAILURES_MAX, QUERY, State, TOOL, replica_name};
+use super::{CHECKPOINT, Database, EVERY, FAILURES_MAX, QUERY, STARTS, State, TOOL, replica_name};
 use crate::files::Primary;
 use crate::keeping::Keeper;
 use crate::restore::{self, Failure};
+use crate::server::clean;
 use crate::session::{SUPERUSER, position};
 use breakwater_engines::Programs;
 use breakwater_failover::Group;
-use breakwater_sql::{DatabaseRecord, Report, Role};
+use breakwater_sql::{DatabaseRecord, Report, Restore, Role};
 use breakwater_types::NodeName;
 use std::fs;
 use std::time::Duration;
@@ -19,8 +20,6 @@ const FIRST_STANDBY: Duration = Duration::from_secs(60);
 const GRACE: Duration = Duration::from_millis(2_500);
 /// What a standby may need to have everything; longer, and writes that wait for it go on without it.
 const PAIRING: Duration = Duration::from_secs(10);
-/// `cannot_connect_now`.
-const STARTS: &str = "57P03";
 const PROMOTION: Duration = Duration::from_secs(30);
 
 impl Database {
@@ -35,22 +34,10 @@ impl Database {
             if generation != 1 || !is_moving {
                 return Err("this host is to lead, and has no copy".to_owned());
             }
+            self.require_room()?;
             match &record.restore {
                 None => self.create(programs).await?,
-                Some(restore) => {
-                    let (files, log) = (&self.files, &self.log());
-                    let restore = restore::Job { host: &self.host, programs, files, log, record, restore };
-                    match restore.run().await {
-                        Ok(()) => self.keep(State { leads: true, generation: 1, ..State::default() })?,
-                        Err(Failure::Now(why)) => return Err(format!("it can't be restored yet: {why}")),
-                        Err(Failure::Ever(why)) => {
-                            tracing::error!(database = self.id, why, "a database can't be restored");
-                            let broken = DatabaseRecord { is_broken: true, ..record.clone() };
-                            return self.write(revision, &broken).await.map(|_| ());
-                        }
-                    }
-                    tracing::info!(database = self.id, "a database was restored");
-                }
+                Some(restore) => return self.restore(programs, revision, record, restore).await,
             }
         }
         if !self.state.leads {
@@ -68,7 +55,10 @@ impl Database {
         let timeline = match self.timeline().await {
             Ok(timeline) => timeline,
             // It goes through its log, which may take long.
-            Err(why) if why.starts_with(STARTS) => return Err(format!("the server doesn't take queries yet: {why}")),
+            Err(why) if why.starts_with(STARTS) => {
+                self.report(|report| report.problem = None);
+                return Ok(());
+            }
             // It may be busy, or start its processes anew after one has crashed. On a full disk that fails, and meanwhile its standby,
             // which doesn't hear it, would be given up.
             Err(why) if self.failures + 1 < FAILURES_MAX && (self.full.is_none() || record.group.standby.is_none()) => {
@@ -123,6 +113,41 @@ impl Database {
         timeline.parse().map_err(|_| "a timeline isn't a number".to_owned())
     }
 
+    async fn restore(
+        &mut self,
+        programs: &Programs,
+        revision: u64,
+        record: &DatabaseRecord,
+        restore: &Restore,
+    ) -> Result<(), String> {
+        if !self.backoff.is_due() {
+            return Ok(());
+        }
+        self.report(|report| report.problem = None);
+        let (files, log) = (&self.files, &self.log());
+        let job = restore::Job { host: &self.host, programs, files, log, record, restore };
+        let outcome = self.unless_superseded(record, record, job.run()).await;
+        let failure = match outcome {
+            Ok(Ok(())) => {
+                tracing::info!(database = self.id, "a database was restored");
+                return self.keep(State { leads: true, generation: 1, ..State::default() });
+            }
+            Ok(Err(failure)) => failure,
+            Err(cancelled) => Failure::Now(cancelled),
+        };
+        // The files are of no use, and may be what fills the disk.
+        clean(&self.files, record.port());
+        let _ = fs::remove_dir_all(&self.files);
+        self.backoff.attempted();
+        match failure {
+            Failure::Now(why) => Err(format!("it can't be restored yet: {why}")),
+            Failure::Ever(why) => {
+                tracing::error!(database = self.id, why, "a database can't be restored");
+                self.write(revision, &DatabaseRecord { is_broken: true, ..record.clone() }).await.map(drop)
+            }
+        }
+    }
+
     /// A new, empty database.
     async fn create(&mut self, programs: &Programs) -> Result<(), String> {
         let failed = |e: std::io::Error| e.to_string();
@@ -152,12 +177,18 @@ impl Database {
         let generation = record.group.generation;
         if self.server.is_none() {
             // It follows nobody, and is to become a primary from where it is.
-            let nobody = Primary { address: self.host.address, port: record.port(), name: "nobody".to_owned() };
-            self.run(programs, self.wanted(record, None, Some(nobody))).await?;
+            let nobody = Primary {
+                address: self.host.address,
+                port: record.port(),
+                name: "nobody".to_owned(),
+                is_standby: true,
+            };
+            self.run(programs, self.replica_settings(record, nobody)).await?;
         }
-        let in_recovery = self.value("SELECT pg_is_in_recovery()", QUERY).await?;
-        if in_recovery == "t" {
-            self.value("SELECT pg_promote(true, 25)", PROMOTION).await?;
+        // The request stands when the wait ends. The server must keep its standby's settings until it has replayed everything.
+        let promote = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_promote(true, 5) ELSE true END";
+        if self.value(promote, PROMOTION).await? != "t" {
+            return Err("the server is still replaying its log before its promotion".to_owned());
         }
         self.keep(State { leads: true, generation, ..State::default() })?;
         // Until then `pg_rewind` takes others for replicas of this server that have nothing more than it.

@@ -1,7 +1,7 @@
 //! The master user, and what it may do.
 
 use super::{Database, QUERY, TOOL};
-use crate::session::{name, quoted};
+use crate::session::{SUPERUSER, name, quoted};
 use breakwater_sql::DatabaseRecord;
 
 /// The master user has RDS's rights. Roles that reach the server's files and programs can't be granted by it: a superuser's alone
@@ -18,7 +18,36 @@ GRANT rds_replication, rds_password TO rds_superuser WITH ADMIN OPTION;
 GRANT SET ON PARAMETER session_replication_role, log_min_duration_statement TO rds_superuser;
 ";
 
+/// Identifies a password that was set through the API: by its database, and by its salt, which is no secret.
+fn password_marker(record: &DatabaseRecord) -> String {
+    format!("{} {}", record.id, record.master.verifier.split('$').nth(1).unwrap_or_default())
+}
+
+/// Whether the record has a password that the server never had. Otherwise the server's own stays: a user may have changed it.
+fn has_new_password(applied: &str, marker: &str, is_restored: bool) -> bool {
+    match (applied.split_once(' '), marker.split_once(' ')) {
+        // A promoted replica's record has the password from the time of its creation, and its data has the current one.
+        (Some((applied_to, old)), Some((id, new))) => old != new && (applied_to == id || is_restored),
+        _ => true,
+    }
+}
+
 impl Database {
+    /// The marker is a comment on the superuser, which users can't change. It commits with the password, and so reaches standbys,
+    /// replicas and backups with it.
+    async fn set_password(&mut self, record: &DatabaseRecord) -> Result<(), String> {
+        let find = format!("SELECT coalesce(shobj_description('{SUPERUSER}'::regrole, 'pg_authid'), '')");
+        let (applied, marker) = (self.value(&find, QUERY).await?, password_marker(record));
+        if applied == marker {
+            return Ok(());
+        }
+        let mut sql = format!("COMMENT ON ROLE {SUPERUSER} IS {};", quoted(&marker));
+        if has_new_password(&applied, &marker, record.restore.is_some()) {
+            sql += &format!("ALTER ROLE {} PASSWORD {}", name(&record.master.name), quoted(&record.master.verifier));
+        }
+        self.ask(&sql, QUERY).await.map(drop)
+    }
+
     /// The master user and its rights. All of it may be there already.
     pub(super) async fn administer(&mut self, record: &DatabaseRecord) -> Result<(), String> {
         let master = &record.master;
@@ -27,11 +56,14 @@ impl Database {
         }
         let find = format!("SELECT count(*) FROM pg_roles WHERE rolname = {}", quoted(&master.name));
         if self.value(&find, QUERY).await? == "0" {
-            let create = format!("CREATE ROLE {} LOGIN CREATEDB CREATEROLE IN ROLE rds_superuser", name(&master.name));
+            let create = format!(
+                "CREATE ROLE {} LOGIN CREATEDB CREATEROLE PASSWORD {} IN ROLE rds_superuser",
+                name(&master.name),
+                quoted(&master.verifier)
+            );
             self.ask(&create, QUERY).await?;
         }
-        let password = format!("ALTER ROLE {} PASSWORD {}", name(&master.name), quoted(&master.verifier));
-        self.ask(&password, QUERY).await?;
+        self.set_password(record).await?;
         let Some(database) = &record.database else { return Ok(()) };
         let find = format!("SELECT count(*) FROM pg_database WHERE datname = {}", quoted(database));
         // Dropped later, it stays so.
@@ -41,5 +73,19 @@ impl Database {
             self.ask(&create, TOOL).await?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_is_set_only_if_the_api_has_changed_it() {
+        assert!(has_new_password("", "db-A 1", false), "a new database, or one of an earlier build");
+        assert!(has_new_password("db-A 1", "db-A 2", false));
+        assert!(!has_new_password("db-A 2", "db-B 1", false), "a promoted replica");
+        assert!(!has_new_password("db-A 1", "db-B 1", true), "a restored snapshot");
+        assert!(has_new_password("db-A 1", "db-B 2", true), "a restore to a time before the last change");
     }
 }

@@ -1,0 +1,250 @@
+//! Derives each database's [`Fault`] from its hosts' reports, and words it for events, descriptions and the region's status.
+
+use crate::context::Context;
+use crate::events::owner_of;
+use breakwater_meta::records::from_stored;
+use breakwater_sql::{DatabaseRecord, Fault, FaultKind, INCOMPATIBLE_PARAMETERS, PREFIX, Report};
+use breakwater_types::NodeName;
+use serde_json::{Value, json};
+use std::time::{Duration, Instant};
+
+/// Failovers, reboots and busy hosts cause shorter outages, which aren't faults.
+const FAULT_DELAY: Duration = Duration::from_secs(10);
+/// Clients' waiters give up at the status `failed`, so a host that is only restarting must not cause it.
+const FAILED_DELAY: Duration = Duration::from_secs(300);
+
+/// What one poll shows of a host's server.
+#[derive(Clone, Copy)]
+pub enum Server<'r> {
+    Unreachable,
+    /// None if the host has no report on this database yet.
+    Reported(Option<&'r Report>),
+}
+
+impl<'r> Server<'r> {
+    fn running(self) -> Option<&'r Report> {
+        match self {
+            Server::Reported(report) => report.filter(|report| report.runs),
+            Server::Unreachable => None,
+        }
+    }
+
+    /// None for a server that is making progress: starting, replaying its log, or being copied.
+    fn problem(self, node: &NodeName) -> Option<String> {
+        match self {
+            Server::Unreachable => Some(format!("host {node} is unreachable")),
+            Server::Reported(report) => report?.problem.as_ref().map(|problem| format!("on {node}, {problem}")),
+        }
+    }
+
+    /// PostgreSQL's error, if the parameters keep the server from starting.
+    pub fn rejected_parameters(self) -> Option<&'r str> {
+        let Server::Reported(Some(report)) = self else { return None };
+        report.problem.as_ref().filter(|_| !report.runs)?.strip_prefix(INCOMPATIBLE_PARAMETERS)
+    }
+}
+
+fn is_creating(record: &DatabaseRecord) -> bool {
+    record.group.is_moving && record.group.generation == 1
+}
+
+fn lacks_standby(record: &DatabaseRecord) -> bool {
+    record.nodes.len() > 1 && record.group.standby.is_none() && !record.group.is_moving
+}
+
+/// The fault that one poll shows. `Failed` here means that it becomes so if it lasts.
+pub fn observe<'r>(record: &DatabaseRecord, server: impl Fn(&NodeName) -> Server<'r>) -> Option<Fault> {
+    let node = &record.group.primary;
+    let primary = server(node);
+    let fault = |kind, reason| Some(Fault { kind, reason });
+    if let Some(error) = primary.rejected_parameters() {
+        return fault(FaultKind::IncompatibleParameters, error.to_owned());
+    }
+    let Some(report) = primary.running() else {
+        return match (primary.problem(node), is_creating(record)) {
+            (Some(problem), false) => fault(FaultKind::Failed, problem),
+            (Some(problem), true) => fault(FaultKind::Down, problem),
+            (None, false) => fault(FaultKind::Down, format!("the server on {node} is recovering")),
+            // The next attempt is running; whether it fares better isn't known yet.
+            (None, true) => record.fault.clone().filter(|fault| fault.kind == FaultKind::Down),
+        };
+    };
+    if record.source.is_some() && report.receives.is_none() && !is_creating(record) {
+        let reason = primary.problem(node).unwrap_or_else(|| "it receives nothing from its source".to_owned());
+        return fault(FaultKind::NotReplicating, reason);
+    }
+    let other = record.nodes.iter().find(|other| *other != node).filter(|_| lacks_standby(record))?;
+    let reason = server(other).problem(other).unwrap_or_else(|| format!("the copy on {other} is catching up"));
+    fault(FaultKind::NoStandby, reason)
+}
+
+/// Turns observations into the fault to store, so that short outages cause neither writes nor events.
+#[derive(Default)]
+pub struct Debounce {
+    /// The kind that is being observed, and since when.
+    observed: Option<(FaultKind, Instant)>,
+    changed: Option<Instant>,
+}
+
+impl Debounce {
+    pub fn next(&mut self, now: Instant, stored: Option<&Fault>, observed: Option<Fault>) -> Option<Fault> {
+        let Some(mut fault) = observed else {
+            self.observed = None;
+            return None;
+        };
+        let is_outage = |kind| matches!(kind, FaultKind::Down | FaultKind::Failed);
+        let continues = |kind| kind == fault.kind || is_outage(kind) && is_outage(fault.kind);
+        let since = self.observed.filter(|(kind, _)| continues(*kind)).map_or(now, |(_, since)| since);
+        self.observed = Some((fault.kind, since));
+        let (lasted, stored_kind) = (now.duration_since(since), stored.map(|stored| stored.kind));
+        if fault.kind == FaultKind::Failed && lasted < FAILED_DELAY && stored_kind != Some(FaultKind::Failed) {
+            fault.kind = FaultKind::Down;
+        }
+        if lasted < FAULT_DELAY && fault.kind != FaultKind::IncompatibleParameters {
+            // A server that runs again must not stay down in its record until a lesser fault has lasted.
+            let is_running = !is_outage(fault.kind);
+            let is_stale = |stored: &&Fault| is_running && stored.kind != fault.kind;
+            return stored.filter(|stored| !is_stale(stored)).cloned();
+        }
+        let is_recent = self.changed.is_some_and(|changed| now.duration_since(changed) < FAULT_DELAY);
+        if stored_kind == Some(fault.kind) && is_recent {
+            return stored.cloned();
+        }
+        if stored != Some(&fault) {
+            self.changed = Some(now);
+        }
+        Some(fault)
+    }
+}
+
+/// The category and text of a fault's event: what is wrong, and what the user can do.
+pub fn event(fault: &Fault) -> (&'static str, String) {
+    let reason = &fault.reason;
+    match fault.kind {
+        FaultKind::Down => (
+            "recovery",
+            format!("The DB instance is down: {reason}. It starts by itself as soon as its host can run it."),
+        ),
+        FaultKind::Failed => (
+            "failure",
+            format!(
+                "The DB instance has failed: {reason}. Repair or start its host, or restore the instance to a point in time \
+                 or from a snapshot. A read replica can be deleted and created again."
+            ),
+        ),
+        FaultKind::IncompatibleParameters => (
+            "failure",
+            format!(
+                "The DB instance doesn't start with its parameters: {reason}. Correct its parameter group, or assign \
+                 another one."
+            ),
+        ),
+        FaultKind::NoStandby => (
+            "availability",
+            format!(
+                "The DB instance has no standby and can't fail over: {reason}. The standby returns by itself. If its host \
+                 is lost for good, turn MultiAZ off and on to get a standby in another zone."
+            ),
+        ),
+        FaultKind::NotReplicating => (
+            "read replica",
+            format!(
+                "Replication has stopped: {reason}. It resumes by itself when the source and the replica's host are well."
+            ),
+        ),
+    }
+}
+
+/// The event for a fault that has ended. A new standby has an event of its own.
+pub fn recovery_event(kind: FaultKind) -> Option<(&'static str, String)> {
+    match kind {
+        FaultKind::Down | FaultKind::Failed | FaultKind::IncompatibleParameters => {
+            Some(("recovery", "Recovery of the DB instance is complete.".to_owned()))
+        }
+        FaultKind::NotReplicating => Some(("read replica", "Replication for the read replica resumed.".to_owned())),
+        FaultKind::NoStandby => None,
+    }
+}
+
+/// `StatusInfos` of an instance's description. AWS has only the type "read replication".
+pub fn status_infos(record: &DatabaseRecord) -> Vec<Value> {
+    let error = |kind: &str, message: String| json!({"StatusType": kind, "Normal": false, "Status": "error", "Message": message});
+    let is_replica = record.source.is_some();
+    match &record.fault {
+        _ if record.is_stopped || record.is_deleted => vec![],
+        Some(fault) if is_replica => vec![error("read replication", event(fault).1)],
+        Some(fault) if fault.kind == FaultKind::NoStandby => vec![error("standby", event(fault).1)],
+        Some(fault) => vec![error("instance", event(fault).1)],
+        None if lacks_standby(record) => vec![error("standby", "The DB instance has no standby.".to_owned())],
+        None if is_replica && !is_creating(record) => {
+            vec![json!({"StatusType": "read replication", "Normal": true, "Status": "replicating"})]
+        }
+        None => vec![],
+    }
+}
+
+/// The predicate of a sentence about a database that is down or has fewer copies than it should.
+fn degradation(record: &DatabaseRecord) -> Option<String> {
+    if record.is_deleted || record.is_stopped || is_creating(record) {
+        return None;
+    }
+    let Some(Fault { kind, reason }) = &record.fault else {
+        return match record {
+            _ if record.is_full => Some(format!("takes no writes: the disk of {} is full", record.group.primary)),
+            _ if record.group.is_moving && record.nodes.len() > 1 => Some("is failing over".to_owned()),
+            _ => lacks_standby(record).then(|| "has no standby".to_owned()),
+        };
+    };
+    Some(match kind {
+        FaultKind::Down | FaultKind::Failed => format!("is down: {reason}"),
+        FaultKind::IncompatibleParameters => format!("doesn't start with its parameters: {reason}"),
+        FaultKind::NoStandby => format!("has no standby: {reason}"),
+        FaultKind::NotReplicating => format!("is a read replica that doesn't replicate: {reason}"),
+    })
+}
+
+/// One sentence for each database that is down, lacks its standby, or doesn't replicate. Reads only this node's mirror.
+pub fn degraded(ctx: &Context) -> Vec<String> {
+    let entries = ctx.hosts.databases.scan_prefix(PREFIX);
+    let sentences = entries.iter().filter_map(|entry| {
+        let record: DatabaseRecord = from_stored(&entry.value).ok()?;
+        let (scope, name) = owner_of(&record.owner)?;
+        Some(format!("Database {name} of account {} {}.", scope.account, degradation(&record)?))
+    });
+    sentences.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn fault(kind: FaultKind) -> Fault {
+        Fault { kind, reason: "a reason".to_owned() }
+    }
+
+    /// The stored kind after each observation, which is made at the given second.
+    fn stored_kinds(stored: Option<FaultKind>, observations: &[(u64, Option<FaultKind>)]) -> Vec<Option<FaultKind>> {
+        let (start, mut debounce, mut stored) = (Instant::now(), Debounce::default(), stored.map(fault));
+        let kinds = observations.iter().map(|(second, kind)| {
+            stored = debounce.next(start + Duration::from_secs(*second), stored.as_ref(), kind.map(fault));
+            stored.as_ref().map(|fault| fault.kind)
+        });
+        kinds.collect()
+    }
+
+    #[test]
+    fn an_outage_is_a_fault_only_if_it_lasts_and_a_failure_only_after_minutes() {
+        let (down, failed) = (Some(FaultKind::Down), Some(FaultKind::Failed));
+        assert_eq!(stored_kinds(None, &[(0, failed), (9, failed), (10, None), (11, failed)]), [None; 4]);
+        let observations = [(0, down), (10, failed), (299, failed), (300, failed), (301, down), (302, None)];
+        assert_eq!(stored_kinds(None, &observations), [None, down, down, failed, down, None]);
+        assert_eq!(stored_kinds(None, &[(0, down), (900, down)]), [None, down], "a long recovery is no failure");
+    }
+
+    #[test]
+    fn a_new_leader_keeps_a_fault_until_the_server_runs() {
+        let (failed, alone) = (Some(FaultKind::Failed), Some(FaultKind::NoStandby));
+        let observations = [(0, failed), (20, failed), (21, alone), (31, alone)];
+        assert_eq!(stored_kinds(failed, &observations), [failed, failed, None, alone]);
+    }
+}

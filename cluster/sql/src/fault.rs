@@ -1,0 +1,27 @@
+//! What is wrong with a database. The control store's leader derives it from the hosts' reports.
+
+use serde::{Deserialize, Serialize};
+
+/// The prefix of [`crate::Report::problem`] when the database's parameters keep its server from starting. A report can't have
+/// a field for this, because earlier builds must be able to read it.
+pub const INCOMPATIBLE_PARAMETERS: &str = "the server doesn't start with its parameters: ";
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fault {
+    pub kind: FaultKind,
+    /// A clause for users, such as "host sql-node-a1 is unreachable".
+    pub reason: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FaultKind {
+    /// The server behind the endpoint isn't running.
+    Down,
+    /// The server has been down for minutes without progress. Its host keeps retrying.
+    Failed,
+    IncompatibleParameters,
+    /// A database with two hosts has no standby that is in sync.
+    NoStandby,
+    /// A read replica serves queries, but receives nothing from its source.
+    NotReplicating,
+}
