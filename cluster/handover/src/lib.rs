@@ -60,6 +60,12 @@ impl Given {
     }
 }
 
+impl AsFd for Given {
+    fn as_fd(&self) -> std::os::fd::BorrowedFd<'_> {
+        self.client.as_fd()
+    }
+}
+
 /// Passes a connection to the receiver with this name. Returns the connection with the error if that fails.
 #[boxed]
 pub async fn give(name: &str, client: TcpStream) -> Result<Given, (io::Error, TcpStream)> {

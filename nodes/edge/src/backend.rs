@@ -1,6 +1,9 @@
-//! Front doors and whether they are alive: asked every 400 ms.
+//! Front doors, and the probes that tell whether they are alive.
 
+use crate::liveness::{HUNG_MIN, Liveness, Observation, Reported, evaluate};
 use breakwater_node::Named;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
@@ -9,40 +12,99 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
-const EVERY: Duration = Duration::from_millis(400);
-const PATIENCE: Duration = Duration::from_millis(400);
-/// A front door is dead after so many questions without an answer.
-const MISSES: u32 = 2;
+const PROBE_INTERVAL: Duration = Duration::from_millis(400);
+/// After a refused probe, so that a front door is used soon after it starts.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// Probes overlap: a late response still shows that the front door is alive.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often liveness is evaluated while a response is outstanding.
+const EVALUATE_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a delay counts as recent.
+const DELAY_WINDOW: Duration = Duration::from_secs(10);
 const HEAD_BYTES_MAX: usize = 2_048;
 const QUESTION: &[u8] = b"GET /_breakwater/health HTTP/1.1\r\nHost: edge\r\nConnection: close\r\n\r\n";
 
 pub struct Backend {
     pub name: String,
     pub address: SocketAddr,
-    /// Whether it takes new connections.
-    open_door: watch::Sender<bool>,
-    /// When it dies, the connections that were forwarded to it are cut.
-    alive: watch::Sender<bool>,
+    liveness: watch::Sender<Liveness>,
+    probes: Mutex<Probes>,
+    /// A connection attempt has failed since the last response.
+    is_suspect: AtomicBool,
     pub open: AtomicUsize,
     /// It takes from this edge whose connections are; a build of before doesn't, and would read HTTP in it.
     reads_proxy_header: AtomicBool,
 }
 
-impl Backend {
-    pub fn alive(&self) -> watch::Receiver<bool> {
-        self.alive.subscribe()
+#[derive(Default)]
+struct Probes {
+    reported: Reported,
+    /// When the probe behind `reported` was sent.
+    reported_sent: Option<Instant>,
+    /// When the first probe since the last response was sent.
+    waiting_since: Option<Instant>,
+    /// The longest recent silence, and when it ended.
+    delay: Option<(Duration, Instant)>,
+}
+
+impl Probes {
+    fn observe(&self, now: Instant) -> Observation {
+        let silence = self.waiting_since.map_or(Duration::ZERO, |since| now.saturating_duration_since(since));
+        let recent = self.delay.filter(|(_, ended)| now < *ended + DELAY_WINDOW);
+        Observation {
+            reported: self.reported,
+            silence,
+            recent_delay: recent.map_or(Duration::ZERO, |(delay, _)| delay),
+        }
     }
+
+    /// Records the end of a probe. `is_ready` is None if its connection failed.
+    fn finish(&mut self, sent: Instant, is_ready: Option<bool>, now: Instant) {
+        let Observation { silence, recent_delay, .. } = self.observe(now);
+        if silence >= recent_delay {
+            self.delay = Some((silence, now));
+        }
+        self.waiting_since = None;
+        if self.reported_sent.is_some_and(|newer| newer > sent) {
+            return;
+        }
+        self.reported_sent = Some(sent);
+        self.reported = match (is_ready, self.reported) {
+            (Some(true), _) => Reported::Ready,
+            // A stopping front door closes its port before its last requests have finished.
+            (Some(false), _) | (None, Reported::NotReady) => Reported::NotReady,
+            (None, _) => Reported::Down,
+        };
+    }
+}
+
+impl Backend {
     pub fn reads_proxy_header(&self) -> bool {
         self.reads_proxy_header.load(Ordering::Relaxed)
     }
+
     pub fn takes_connections(&self) -> bool {
-        *self.open_door.borrow()
+        *self.liveness.borrow() == Liveness::Accepting
     }
-    /// It refused a connection, or didn't take it in time: no new ones until it answers a question again. Whether it
-    /// is dead, for those that are open, the questions decide.
+
+    /// Makes this the last choice for new connections until it responds to a probe.
     pub fn suspect(&self) {
-        self.open_door.send_replace(false);
+        self.is_suspect.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns when a connection to this front door has to be closed, so that the client's retry reaches another one. `idle`
+    /// tells how long no data has passed on the connection.
+    pub async fn lost(&self, idle: impl Fn() -> Duration) {
+        let mut liveness = self.liveness.subscribe();
+        loop {
+            let failed = liveness.wait_for(|now| matches!(now, Liveness::Hung | Liveness::Down)).await.map(|now| *now);
+            if !matches!(failed, Ok(Liveness::Hung)) || idle() >= HUNG_MIN {
+                return;
+            }
+            tokio::time::sleep(EVALUATE_INTERVAL).await;
+        }
     }
 }
 
@@ -77,38 +139,34 @@ impl Health {
     }
 }
 
-async fn watch_one(backend: Arc<Backend>) {
-    let mut missed = 0;
-    // It said that it isn't ready: then it closes its door in order, and answers what it has.
-    let mut stopping = false;
+async fn probe(backends: Arc<Backends>, backend: Arc<Backend>) {
+    let mut outstanding = FuturesUnordered::new();
+    let (address, mut next) = (backend.address, Instant::now());
     loop {
-        let answer = tokio::time::timeout(PATIENCE, ask(backend.address)).await;
-        match answer {
-            Ok(Ok(Health { ready, reads_proxy_header })) => {
-                missed = 0;
-                // Before its door is opened.
-                backend.reads_proxy_header.store(reads_proxy_header, Ordering::Relaxed);
-                stopping = !ready;
-                // One that says that it isn't ready may be stopping in order: it finishes what it has.
-                backend.open_door.send_replace(ready);
-                if ready {
-                    backend.alive.send_if_modified(|alive| !std::mem::replace(alive, true));
-                }
-            }
-            Ok(Err(_)) | Err(_) => {
-                missed += 1;
-                backend.open_door.send_replace(false);
-                // A refusal is certain, silence only the second time.
-                let refused = answer.is_ok() && !stopping;
-                let gone = (refused || (answer.is_err() && missed >= MISSES))
-                    && backend.alive.send_if_modified(|alive| std::mem::replace(alive, false));
-                if gone {
-                    tracing::warn!(backend = backend.name, "front door is gone");
-                }
-            }
+        let now = Instant::now();
+        if now >= next {
+            next = now + PROBE_INTERVAL;
+            backend.probes.lock().waiting_since.get_or_insert(now);
+            outstanding.push(async move { (now, tokio::time::timeout(PROBE_TIMEOUT, ask(address)).await) });
         }
-        let pause = if missed > 0 { EVERY / 8 } else { EVERY };
-        tokio::time::sleep(pause).await;
+        let wake = if outstanding.is_empty() { next } else { next.min(now + EVALUATE_INTERVAL) };
+        tokio::select! {
+            biased;
+            Some((sent, result)) = outstanding.next() => match result {
+                Ok(Ok(health)) => {
+                    backend.reads_proxy_header.store(health.reads_proxy_header, Ordering::Relaxed);
+                    backend.is_suspect.store(false, Ordering::Relaxed);
+                    backend.probes.lock().finish(sent, Some(health.ready), Instant::now());
+                }
+                Ok(Err(_)) => {
+                    next = next.min(Instant::now() + RETRY_DELAY);
+                    backend.probes.lock().finish(sent, None, Instant::now());
+                }
+                Err(_timeout) => {}
+            },
+            () = tokio::time::sleep_until(wake) => {}
+        }
+        backends.evaluate();
     }
 }
 
@@ -120,25 +178,40 @@ impl Backends {
                 Arc::new(Backend {
                     name: n.name.to_string(),
                     address: n.address,
-                    open_door: watch::Sender::new(false),
-                    alive: watch::Sender::new(false),
+                    liveness: watch::Sender::new(Liveness::Down),
+                    probes: Mutex::default(),
+                    is_suspect: AtomicBool::new(false),
                     open: AtomicUsize::new(0),
                     reads_proxy_header: AtomicBool::new(false),
                 })
             })
             .collect();
-        for backend in &all {
-            tokio::spawn(watch_one(backend.clone()));
+        let backends = Arc::new(Backends { all, turn: Mutex::new(0) });
+        for backend in &backends.all {
+            tokio::spawn(probe(backends.clone(), backend.clone()));
         }
-        Arc::new(Backends { all, turn: Mutex::new(0) })
+        backends
+    }
+
+    fn evaluate(&self) {
+        // Held so that an older evaluation cannot overwrite a newer one.
+        let _exclusive = self.turn.lock();
+        let now = Instant::now();
+        let observed: Vec<Observation> = self.all.iter().map(|b| b.probes.lock().observe(now)).collect();
+        for (index, backend) in self.all.iter().enumerate() {
+            let new = evaluate(&observed, index);
+            let changed = backend.liveness.send_if_modified(|old| std::mem::replace(old, new) != new);
+            if changed && matches!(new, Liveness::Hung | Liveness::Down) {
+                tracing::warn!(backend = backend.name, state = ?new, "front door is gone");
+            }
+        }
     }
 
     pub fn any_alive(&self) -> bool {
         self.all.iter().any(|b| b.takes_connections())
     }
 
-    /// Those that are alive, the one with the fewest connections first, in turn where several have as few; then,
-    /// because a question may just have been lost, the others.
+    /// The front doors that take connections: the one with the fewest first, in turn where several have as few.
     pub fn order(&self) -> Vec<Arc<Backend>> {
         let turn = {
             let mut turn = self.turn.lock();
@@ -146,9 +219,11 @@ impl Backends {
             *turn
         };
         let n = self.all.len().max(1);
-        let mut order: Vec<(usize, &Arc<Backend>)> =
-            self.all.iter().enumerate().map(|(i, b)| ((i + turn) % n, b)).collect();
-        order.sort_by_key(|(place, b)| (!b.takes_connections(), b.open.load(Ordering::Relaxed), *place));
+        let accepting = self.all.iter().enumerate().filter(|(_, b)| b.takes_connections());
+        let mut order: Vec<(usize, &Arc<Backend>)> = accepting.map(|(i, b)| ((i + turn) % n, b)).collect();
+        order.sort_by_cached_key(|(place, b)| {
+            (b.is_suspect.load(Ordering::Relaxed), b.open.load(Ordering::Relaxed), *place)
+        });
         order.into_iter().map(|(_, b)| b.clone()).collect()
     }
 
@@ -156,7 +231,8 @@ impl Backends {
         self.all
             .iter()
             .map(|b| {
-                json!({"name": b.name, "alive": *b.alive.borrow(), "takes_connections": b.takes_connections(),
+                let alive = matches!(*b.liveness.borrow(), Liveness::Accepting | Liveness::Alive);
+                json!({"name": b.name, "alive": alive, "takes_connections": b.takes_connections(),
                        "open": b.open.load(Ordering::Relaxed)})
             })
             .collect()

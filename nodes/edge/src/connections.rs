@@ -70,7 +70,7 @@ impl Activity {
         self.spoke_last.load(Ordering::Relaxed) == HANDED_OVER
     }
 
-    fn silent_since(&self) -> Instant {
+    pub fn silent_since(&self) -> Instant {
         self.begun + Duration::from_millis(self.last_ms.load(Ordering::Relaxed))
     }
 

@@ -191,8 +191,8 @@ async fn forward(client: Stream, mut route: watch::Receiver<Route>) {
     // Also where the endpoint is gone.
     let moved = async { drop(route.wait_for(|route| route.generation != generation).await) };
     match way {
-        Way::Given(given, to) => {
-            supervise(given, source.ip(), to, moved).await;
+        Way::Given(mut given, to) => {
+            supervise(&mut given, source.ip(), to, moved).await;
         }
         Way::Copied(mut client, mut server) => tokio::select! {
             ended = tokio::io::copy_bidirectional_with_sizes(&mut client, &mut server, BUFFER_BYTES, BUFFER_BYTES) => {

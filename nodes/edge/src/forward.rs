@@ -2,7 +2,7 @@
 
 use crate::backend::{Backend, Backends};
 use crate::connections::{Activity, Connections, Full, Place};
-use crate::handover::{hand_over, supervise};
+use crate::handover::{hand_over, idle, supervise};
 use breakwater_handover::Given;
 use breakwater_net::{Listener, Stream};
 use prometheus_client::metrics::counter::Counter;
@@ -10,6 +10,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use std::io;
 use std::net::{SocketAddr, TcpStream};
+use std::os::fd::{AsFd, AsRawFd};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -168,7 +169,7 @@ impl Forwarder {
                     Ok(Ok(server)) if backend.takes_connections() => {
                         return Some((Way::Copied(Stream::from_tcp(client).ok()?, server), open));
                     }
-                    // It takes connections though it doesn't answer questions: starting, or paused.
+                    // It has stopped taking connections meanwhile.
                     Ok(Ok(_)) => {}
                     Ok(Err(_)) | Err(_) => backend.suspect(),
                 }
@@ -202,14 +203,12 @@ impl Forwarder {
             return;
         };
         let backend = &open.0;
-        let mut alive = backend.alive();
-        // The client's own retry finds another front door.
-        let died = async { drop(alive.wait_for(|alive| !*alive).await) };
         match way {
-            Way::Given(given) => {
+            Way::Given(mut given) => {
                 self.metrics.forwarded.inc();
+                let socket = given.as_fd().as_raw_fd();
                 tokio::select! {
-                    closed = supervise(given, source.ip(), backend.address.ip(), died) => {
+                    closed = supervise(&mut given, source.ip(), backend.address.ip(), backend.lost(|| idle(socket))) => {
                         self.metrics.cut.inc_by(closed.into());
                     }
                     // The connection stays open: the front door doesn't need this node for it.
@@ -225,7 +224,7 @@ impl Forwarder {
                 self.metrics.forwarded.inc();
                 tokio::select! {
                     () = relay(client, server, self.stopping.clone(), &place.activity) => {}
-                    () = died => {
+                    () = backend.lost(|| place.activity.silent_since().elapsed()) => {
                         self.metrics.cut.inc();
                     }
                 }

@@ -4,6 +4,8 @@ use breakwater_handover::{Given, give, name};
 use breakwater_net::cuts;
 use std::future::Future;
 use std::net::{IpAddr, SocketAddr, TcpStream, UdpSocket};
+use std::os::fd::RawFd;
+use std::time::Duration;
 
 /// Hands a connection over to the server at this address. Returns the connection if the server can't take it.
 pub async fn hand_over(server: SocketAddr, client: TcpStream) -> Result<Given, TcpStream> {
@@ -17,7 +19,7 @@ pub async fn hand_over(server: SocketAddr, client: TcpStream) -> Result<Given, T
 
 /// Returns when the connection has ended. Closes it when `must_end` resolves, or when the client or the server is cut off, and
 /// then returns true.
-pub async fn supervise(mut given: Given, client: IpAddr, server: IpAddr, must_end: impl Future<Output = ()>) -> bool {
+pub async fn supervise(given: &mut Given, client: IpAddr, server: IpAddr, must_end: impl Future<Output = ()>) -> bool {
     tokio::select! {
         () = given.ended() => return false,
         () = must_end => {}
@@ -26,4 +28,41 @@ pub async fn supervise(mut given: Given, client: IpAddr, server: IpAddr, must_en
     }
     given.end();
     true
+}
+
+/// How long no data has passed on a TCP socket in either direction. Only the kernel knows this of a connection that was handed
+/// over. The maximum if it cannot be read.
+#[allow(unsafe_code)]
+pub fn idle(socket: RawFd) -> Duration {
+    // SAFETY: `tcp_info` consists of integers, for which zero is valid.
+    let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
+    let mut length = size_of::<libc::tcp_info>() as libc::socklen_t;
+    // SAFETY: the kernel writes at most `length` bytes to `info`, and reports an invalid descriptor as an error.
+    let result =
+        unsafe { libc::getsockopt(socket, libc::IPPROTO_TCP, libc::TCP_INFO, (&raw mut info).cast(), &raw mut length) };
+    match result {
+        0 => Duration::from_millis(info.tcpi_last_data_sent.min(info.tcpi_last_data_recv).into()),
+        _ => Duration::MAX,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Write;
+    use std::net::TcpListener;
+    use std::os::fd::AsRawFd;
+    use std::time::Instant;
+
+    #[test]
+    fn idle_time_starts_again_when_data_is_sent() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        std::thread::sleep(Duration::from_millis(300));
+        assert!(idle(client.as_raw_fd()) >= Duration::from_millis(250));
+        let before = Instant::now();
+        client.write_all(b"x").unwrap();
+        // The kernel counts in ticks.
+        assert!(idle(client.as_raw_fd()) <= before.elapsed() + Duration::from_millis(50));
+    }
 }

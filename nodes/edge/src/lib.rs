@@ -5,6 +5,7 @@ mod connections;
 mod databases;
 mod forward;
 mod handover;
+mod liveness;
 
 use backend::Backends;
 use breakwater_node::{Common, Named, Pages, Source, run, settings};
