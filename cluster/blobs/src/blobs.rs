@@ -2,6 +2,7 @@
 
 use crate::catalogue::Catalogue;
 use crate::chunks::Chunks;
+use crate::in_use::InUse;
 use crate::model::CATALOGUE;
 use crate::peers::Peers;
 use crate::placement::{Holder, Layout};
@@ -16,7 +17,7 @@ use breakwater_transport::{Kind, Transport};
 use breakwater_types::{Formats, NodeKind, NodeName, SharedClock};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
@@ -25,8 +26,12 @@ const CALLERS: &[NodeKind] = &[NodeKind::Control];
 
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// A chunk that no blob names is removed when it has been so for so long: far longer than [`PUT_MAX`](crate::PUT_MAX).
+    /// A chunk is removed when, for so long, no blob has named it and no node has been writing or reading it.
+    pub collect_unused_after: Duration,
+    /// A chunk that no blob has named for so long is removed in any case: far longer than [`PUT_MAX`](crate::PUT_MAX).
     pub collect_after: Duration,
+    /// The free disk space that chunks never use. By default a tenth of the disk, between 96 MiB and 1 GiB.
+    pub reserve_bytes: Option<u64>,
     /// Every chunk is read once in so long at least.
     pub scrub_every: Duration,
     /// How often what is missing here is looked for, and what is too much.
@@ -36,7 +41,9 @@ pub struct Settings {
 impl Default for Settings {
     fn default() -> Self {
         Settings {
+            collect_unused_after: Duration::from_secs(10),
             collect_after: Duration::from_secs(3_600),
+            reserve_bytes: None,
             scrub_every: Duration::from_secs(7 * 86_400),
             look_every: Duration::from_secs(5),
         }
@@ -49,7 +56,8 @@ pub struct Parts {
     pub meta: MetaClient,
     /// Of [`breakwater_meta::records::NODES`].
     pub nodes: Arc<Mirror>,
-    /// All nodes of the region that hold chunks: today its control nodes. One that isn't among them only uses theirs.
+    /// All nodes of the region that hold chunks: its control nodes. Only these may put blobs, since garbage collection
+    /// asks no other node which chunks it is writing.
     pub holders: Vec<NodeName>,
     pub formats: Arc<Formats>,
     pub clock: SharedClock,
@@ -72,14 +80,23 @@ pub struct Blobs {
     pub(crate) room: Arc<Semaphore>,
     /// Copies that should be here, and aren't, or are damaged; as of the last look.
     pub(crate) missing: AtomicU64,
+    /// Those of `missing` that are not just the last copies of recent puts.
+    pub(crate) overdue: AtomicU64,
+    pub(crate) in_use: Arc<InUse>,
     nodes: Arc<Mirror>,
-    holders: Vec<NodeName>,
+    pub(crate) holders: Vec<NodeName>,
 }
 
 /// Chunks whose key is lost with the store's header can't be read by anybody: they are put aside, and copied again from the
 /// other holders, rather than the whole node be kept from starting.
-fn open(dir: &Path, disk: Arc<dyn Disk>, provider: &dyn KeyProvider, now: i64) -> Result<Chunks, StorageError> {
-    let e = match Chunks::open(dir, disk.clone(), provider) {
+fn open(
+    dir: &Path,
+    disk: Arc<dyn Disk>,
+    provider: &dyn KeyProvider,
+    now: i64,
+    reserve: Option<u64>,
+) -> Result<Chunks, StorageError> {
+    let e = match Chunks::open(dir, disk.clone(), provider, reserve) {
         Err(e) if e.is_corrupt() => e,
         opened => return opened,
     };
@@ -88,7 +105,7 @@ fn open(dir: &Path, disk: Arc<dyn Disk>, provider: &dyn KeyProvider, now: i64) -
     let failed =
         |source| StorageError::Io { doing: format!("putting {} aside", dir.display()), source: Arc::new(source) };
     disk.rename(dir, &aside).map_err(failed)?;
-    Chunks::open(dir, disk, provider)
+    Chunks::open(dir, disk, provider, reserve)
 }
 
 impl Blobs {
@@ -97,8 +114,8 @@ impl Blobs {
     #[boxed]
     pub async fn start(parts: Parts, settings: Settings) -> Result<Arc<Blobs>, StorageError> {
         let Parts { transport, meta, nodes, holders, formats, clock, dir, disk, provider } = parts;
-        let now = clock.unix_ms();
-        let opened = tokio::task::spawn_blocking(move || open(&dir, disk, &*provider, now)).await;
+        let (now, reserve) = (clock.unix_ms(), settings.reserve_bytes);
+        let opened = tokio::task::spawn_blocking(move || open(&dir, disk, &*provider, now, reserve)).await;
         let chunks = Arc::new(opened.map_err(|e| StorageError::Stopped { reason: e.to_string() })??);
         let blobs = Arc::new(Blobs {
             catalogue: Catalogue::new(Mirror::start(meta.clone(), CATALOGUE.to_vec())),
@@ -110,17 +127,32 @@ impl Blobs {
             chunks: chunks.clone(),
             room: Arc::new(Semaphore::new(PUT_ROOM as usize)),
             missing: AtomicU64::new(0),
+            overdue: AtomicU64::new(0),
+            in_use: Arc::default(),
             nodes,
             holders,
         });
         if blobs.holders.len() < 2 {
             tracing::warn!("the region has one control node: what it keeps in blobs is stored once, in one zone");
         }
-        transport.register(Kind::Blobs, CALLERS, Arc::new(Service(chunks)));
+        transport.register(Kind::Blobs, CALLERS, Arc::new(Service(chunks, blobs.in_use.clone())));
         tokio::spawn(repair::run(Arc::downgrade(&blobs)));
         tokio::spawn(collect::run(Arc::downgrade(&blobs)));
         tokio::spawn(scrub::run(Arc::downgrade(&blobs)));
         Ok(blobs)
+    }
+
+    /// The error after which this node stores no more chunks until it restarts.
+    pub fn failure(&self) -> Option<StorageError> {
+        self.chunks.failure()
+    }
+
+    /// Describes what an operator has to know about this node's chunks.
+    pub fn problems(&self) -> Vec<String> {
+        let overdue = self.overdue.load(Ordering::Relaxed);
+        let missing = (overdue > 0).then(|| format!("lacks its copy of {overdue} chunks of objects or backups"));
+        let full = "has no disk space for objects and backups; delete some, or free space on its disk";
+        missing.into_iter().chain((!self.chunks.has_space()).then(|| full.to_owned())).collect()
     }
 
     pub(crate) fn me(&self) -> &NodeName {

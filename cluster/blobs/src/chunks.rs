@@ -1,6 +1,7 @@
 //! The chunks that this node holds.
 
 use crate::model::{CHUNK_BYTES_MAX, ChunkId, ChunkRef, Digest};
+use crate::reserve::Reserve;
 use breakwater_storage::{Disk, KeyProvider, SealedFiles, StorageError};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -49,6 +50,7 @@ pub(crate) struct Counts {
 
 pub(crate) struct Chunks {
     files: SealedFiles,
+    reserve: Reserve,
     held: Mutex<Held>,
     places: Semaphore,
     disk: Arc<Semaphore>,
@@ -64,6 +66,8 @@ pub(crate) enum StoreError {
     Malformed(String),
     #[error("{0}")]
     Busy(String),
+    #[error("only the disk's reserve for the control store is free")]
+    NoSpace,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,7 +84,12 @@ pub(crate) fn sha256(data: &[u8]) -> Digest {
 
 impl Chunks {
     /// Blocks.
-    pub(crate) fn open(dir: &Path, disk: Arc<dyn Disk>, provider: &dyn KeyProvider) -> Result<Chunks, StorageError> {
+    pub(crate) fn open(
+        dir: &Path,
+        disk: Arc<dyn Disk>,
+        provider: &dyn KeyProvider,
+        reserve_bytes: Option<u64>,
+    ) -> Result<Chunks, StorageError> {
         let files = SealedFiles::open(dir, disk, provider)?;
         let mut held = Held::default();
         for (name, bytes) in files.list()? {
@@ -91,6 +100,7 @@ impl Chunks {
         }
         Ok(Chunks {
             files,
+            reserve: Reserve::new(dir, reserve_bytes),
             held: Mutex::new(held),
             places: Semaphore::new(PLACES),
             disk: Arc::new(Semaphore::new(DISK_TOGETHER)),
@@ -138,9 +148,25 @@ impl Chunks {
                 Err(StoreError::Malformed("there is another one of this name".to_owned()))
             };
         }
+        self.write_file(id, data)
+    }
+
+    fn write_file(&self, id: ChunkId, data: &[u8]) -> Result<(), StoreError> {
+        if !self.reserve.allows(data.len()) {
+            return Err(StoreError::NoSpace);
+        }
         self.files.write(&id.to_string(), data).map_err(|e| StoreError::Busy(e.to_string()))?;
         self.held.lock().insert(id, data.len() as u64);
         Ok(())
+    }
+
+    /// Whether another chunk of the largest size fits.
+    pub(crate) fn has_space(&self) -> bool {
+        self.reserve.allows(CHUNK_BYTES_MAX)
+    }
+
+    pub(crate) fn failure(&self) -> Option<StorageError> {
+        self.files.failure()
     }
 
     /// Puts a copy that has the catalogue's checksum in the place of whatever is here.
@@ -149,9 +175,7 @@ impl Chunks {
             if sha256(&data) != chunk.sha256 {
                 return Err("the copy's checksum is another".to_owned());
             }
-            chunks.files.write(&chunk.id.to_string(), &data).map_err(|e| e.to_string())?;
-            chunks.held.lock().insert(chunk.id, data.len() as u64);
-            Ok(())
+            chunks.write_file(chunk.id, &data).map_err(|e| e.to_string())
         });
         replaced.await?
     }

@@ -13,7 +13,7 @@ pub fn deletion(key: &str) -> Op {
 }
 
 impl Blobs {
-    /// Whether there was one. Its chunks are removed by their holders when nobody can be reading them any more.
+    /// Whether there was one. Its chunks are removed by their holders as soon as no node is reading them.
     #[boxed]
     pub async fn delete(&self, key: &str, deadline: Instant) -> Result<bool, BlobError> {
         check_key(key)?;

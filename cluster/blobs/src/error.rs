@@ -16,6 +16,9 @@ pub enum BlobError {
     /// Nothing was done, or nothing could be read, for now: it may be tried again.
     #[error("not applied: {0}")]
     NotApplied(String),
+    /// Too few zones have disk space above their reserve. Nothing was done; a retry succeeds after space is freed.
+    #[error("no space: {0}")]
+    NoSpace(String),
     /// It may or may not have been done. A put of the same contents under the same key tells.
     #[error("outcome unknown: {0}")]
     Unknown(String),

@@ -3,24 +3,33 @@
 use crate::blobs::Blobs;
 use crate::chunks::sha256;
 use crate::error::BlobError;
+use crate::in_use::{InUse, Pin};
 use crate::model::{Blob, BlobInfo, ChunkRef, catalogue_key, check_key};
 use crate::peers::Fetched;
 use breakwater_build::boxed;
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt, TryStreamExt};
 use std::ops::Range;
+use std::sync::Arc;
 use tokio::time::Instant;
 
 /// Chunks that are read at the same time.
 const TOGETHER: usize = 4;
 
-/// Names the chunks of a blob.
-pub struct OpenBlob(Vec<ChunkRef>);
+/// Names the chunks of a blob, and keeps them readable for up to an hour if the blob is deleted.
+pub struct OpenBlob {
+    chunks: Vec<ChunkRef>,
+    _pin: Pin,
+}
 
 impl OpenBlob {
+    fn new(chunks: Vec<ChunkRef>, in_use: &Arc<InUse>) -> Self {
+        OpenBlob { _pin: in_use.pin(&chunks), chunks }
+    }
+
     fn first(&self, range: &Range<u64>) -> Option<(ChunkRef, Range<usize>)> {
         let mut begins = 0;
-        for chunk in &self.0 {
+        for chunk in &self.chunks {
             let ends = begins + u64::from(chunk.bytes);
             if range.start < ends.min(range.end) {
                 let within = |at: u64| (at.min(ends) - begins) as usize;
@@ -42,6 +51,7 @@ impl Blobs {
         let Some(entry) = found.map_err(|e| BlobError::NotApplied(e.to_string()))? else { return Ok(None) };
         let blob = Blob::from_stored(&entry.value)
             .map_err(|why| BlobError::NotApplied(format!("the blob's entry can't be read: {why}")))?;
+        let _pin = self.in_use.pin(&blob.chunks);
         let reads = blob.chunks.clone().into_iter().map(|chunk| self.read_chunk(chunk, deadline));
         let chunks: Vec<Bytes> = futures::stream::iter(reads).buffered(TOGETHER).try_collect().await?;
         let joined = tokio::task::spawn_blocking(move || {
@@ -56,7 +66,7 @@ impl Blobs {
         Ok(Some((blob.info(key), content)))
     }
 
-    /// For reading parts of a blob. What is deleted meanwhile can still be read, for as long as its chunks are kept.
+    /// For reading parts of a blob. What is deleted meanwhile can still be read.
     #[boxed]
     pub async fn open(&self, key: &str, deadline: Instant) -> Result<Option<OpenBlob>, BlobError> {
         check_key(key)?;
@@ -64,7 +74,25 @@ impl Blobs {
         let Some(entry) = found.map_err(|e| BlobError::NotApplied(e.to_string()))? else { return Ok(None) };
         let blob = Blob::from_stored(&entry.value)
             .map_err(|why| BlobError::NotApplied(format!("the blob's entry can't be read: {why}")))?;
-        Ok(Some(OpenBlob(blob.chunks)))
+        Ok(Some(OpenBlob::new(blob.chunks, &self.in_use)))
+    }
+
+    /// Opens the blobs of a record that the caller has just read, mostly without requests to the control store. None if one of
+    /// them is missing; one that was deleted a moment ago may still open.
+    #[boxed]
+    pub async fn open_all(&self, keys: &[&str], deadline: Instant) -> Result<Option<Vec<OpenBlob>>, BlobError> {
+        let mut opened = Vec::with_capacity(keys.len());
+        for key in keys {
+            let mirrored = self.catalogue.mirror.get(&catalogue_key(key));
+            match mirrored.and_then(|entry| Blob::from_stored(&entry.value).ok()) {
+                Some(blob) => opened.push(OpenBlob::new(blob.chunks, &self.in_use)),
+                None => match self.open(key, deadline).await? {
+                    Some(blob) => opened.push(blob),
+                    None => return Ok(None),
+                },
+            }
+        }
+        Ok(Some(opened))
     }
 
     /// The bytes of a range that lie in the chunk where it begins. Empty at the blob's end.
@@ -94,8 +122,8 @@ mod tests {
 
     #[test]
     fn a_range_is_read_chunk_by_chunk() {
-        let blob =
-            OpenBlob([3, 4, 1].map(|bytes| ChunkRef { id: ChunkId(bytes.into()), bytes, sha256: [0; 32] }).into());
+        let chunks = [3, 4, 1].map(|bytes| ChunkRef { id: ChunkId(bytes.into()), bytes, sha256: [0; 32] });
+        let blob = OpenBlob::new(chunks.into(), &Arc::default());
         let first = |range: Range<u64>| blob.first(&range).map(|(chunk, within)| (chunk.bytes, within));
         assert_eq!(first(0..8), Some((3, 0..3)));
         assert_eq!(first(1..2), Some((3, 1..2)));

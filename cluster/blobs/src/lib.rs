@@ -14,8 +14,9 @@
 //! - A catalogued blob's chunks were synced in two zones (where there are two) before it was catalogued.
 //! - A chunk is never changed, and its name never used twice; a holder replaces its copy only by one that has the
 //!   catalogue's checksum.
-//! - A holder removes a chunk only when the control store, asked linearizably, names it in no blob, and this has been so
-//!   for longer ([`Settings::collect_after`]) than a put may take ([`PUT_MAX`]).
+//! - A holder removes a chunk only when the control store, asked linearizably, names it in no blob, and no put can still
+//!   name it (`collect.rs`).
+//! - Chunks never use the disk's reserve ([`Settings::reserve_bytes`]).
 //! - What `get` returns has the checksums that it was put with.
 //!
 //! Start reading at [`Blobs::put`]; [`placement`] is who holds what, [`upkeep`] the pure part of what is done behind the
@@ -28,6 +29,7 @@ mod collect;
 mod delete;
 mod error;
 mod get;
+mod in_use;
 mod list;
 mod metrics;
 mod model;
@@ -35,6 +37,7 @@ mod peers;
 mod placement;
 mod put;
 mod repair;
+mod reserve;
 mod scrub;
 mod service;
 mod upkeep;

@@ -1,8 +1,9 @@
 //! Asking holders, this node itself among them.
 
 use crate::chunks::sha256;
-use crate::model::ChunkRef;
-use crate::wire::{Reply, Request, decode, encode};
+use crate::error::BlobError;
+use crate::model::{ChunkId, ChunkRef};
+use crate::wire::{IN_USE_IDS_MAX, Reply, Request, decode, encode};
 use breakwater_transport::{Kind, Transport};
 use breakwater_types::NodeName;
 use bytes::Bytes;
@@ -39,15 +40,28 @@ impl Peers {
         chunk: ChunkRef,
         data: Bytes,
         deadline: Instant,
-    ) -> Result<(), String> {
+    ) -> Result<(), BlobError> {
         let request = Request::Store { id: chunk.id, sha256: chunk.sha256, data };
         match self.ask(node, &request, deadline).await {
             Ok(Reply::Stored) => Ok(()),
-            Ok(Reply::Busy(why)) | Err(why) => Err(format!("{node}: {why}")),
-            Ok(Reply::Chunk(_) | Reply::Missing | Reply::Damaged) => {
-                Err(format!("{node}: an answer to another question"))
+            Ok(Reply::Busy(why)) | Err(why) => Err(BlobError::NotApplied(format!("{node}: {why}"))),
+            Ok(Reply::NoSpace) => Err(BlobError::NoSpace(node.to_string())),
+            Ok(Reply::Chunk(_) | Reply::Missing | Reply::Damaged | Reply::InUse(_)) => {
+                Err(BlobError::NotApplied(format!("{node}: an answer to another question")))
             }
         }
+    }
+
+    /// Returns those of `ids` that the node is writing or reading. None if it is unreachable, or too old to know the request.
+    pub(crate) async fn in_use(&self, node: &NodeName, ids: &[ChunkId]) -> Option<Vec<ChunkId>> {
+        let mut in_use = Vec::new();
+        for batch in ids.chunks(IN_USE_IDS_MAX) {
+            match self.ask(node, &Request::InUse(batch.to_vec()), Instant::now() + ATTEMPT).await {
+                Ok(Reply::InUse(ids)) => in_use.extend(ids),
+                _ => return None,
+            }
+        }
+        Some(in_use)
     }
 
     pub(crate) async fn fetch(&self, node: &NodeName, chunk: ChunkRef, deadline: Instant) -> Fetched {
@@ -63,7 +77,9 @@ impl Peers {
             }
             Ok(Reply::Missing) => Fetched::Not(format!("{node} hasn't got it")),
             Ok(Reply::Damaged) => Fetched::Not(format!("{node}'s copy is damaged")),
-            Ok(Reply::Stored) => Fetched::Not(format!("{node}: an answer to another question")),
+            Ok(Reply::Stored | Reply::NoSpace | Reply::InUse(_)) => {
+                Fetched::Not(format!("{node}: an answer to another question"))
+            }
             Ok(Reply::Busy(why)) | Err(why) => Fetched::Unreachable(format!("{node}: {why}")),
         }
     }

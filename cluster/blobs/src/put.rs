@@ -3,6 +3,7 @@
 use crate::blobs::Blobs;
 use crate::chunks::sha256;
 use crate::error::BlobError;
+use crate::in_use::Pin;
 use crate::model::{Also, Blob, BlobInfo, CHUNK_BYTES_MAX, ChunkId, ChunkRef, catalogue_key, check_key, check_put};
 use crate::placement::Layout;
 use breakwater_build::boxed;
@@ -28,6 +29,25 @@ const TOGETHER: usize = 4;
 
 /// A chunk with its contents. A slice of the blob's, not a copy.
 type Piece = (ChunkRef, Bytes);
+
+/// Keeps the chunks of a put pinned. If the put times out or is cancelled while its transaction may still commit, they stay
+/// pinned for [`PUT_MAX`] longer.
+struct PutPin {
+    pin: Option<Pin>,
+    is_in_doubt: bool,
+}
+
+impl Drop for PutPin {
+    fn drop(&mut self) {
+        if let (true, Ok(runtime)) = (self.is_in_doubt, tokio::runtime::Handle::try_current()) {
+            let pin = self.pin.take();
+            runtime.spawn(async move {
+                tokio::time::sleep(PUT_MAX).await;
+                drop(pin);
+            });
+        }
+    }
+}
 
 /// Blocks: hashing 64 MiB twice takes a while.
 fn cut(content: &Bytes) -> (Vec<Piece>, [u8; 32]) {
@@ -69,10 +89,14 @@ impl Blobs {
         if let Some(entry) = there.map_err(|e| BlobError::NotApplied(e.to_string()))? {
             return same(key, &entry.value, &sha256);
         }
-        let chunks = pieces.iter().map(|(chunk, _)| *chunk).collect();
+        let chunks: Vec<ChunkRef> = pieces.iter().map(|(chunk, _)| *chunk).collect();
+        let mut pin = PutPin { pin: Some(self.in_use.pin(&chunks)), is_in_doubt: false };
         self.spread(pieces, &Arc::new(room), deadline).await?;
         let blob = Blob { bytes, sha256, created_unix_ms: self.clock.unix_ms(), metadata, chunks };
-        self.enter(key, &blob, also, deadline).await
+        pin.is_in_doubt = true;
+        let entered = self.enter(key, &blob, also, deadline).await;
+        pin.is_in_doubt = matches!(entered, Err(BlobError::Unknown(_)));
+        entered
     }
 
     async fn room(&self, bytes: usize, deadline: Instant) -> Result<OwnedSemaphorePermit, BlobError> {
@@ -115,15 +139,21 @@ impl Blobs {
                     let stored = peers.store(&holder.name, chunk, data, deadline).await;
                     stored.map(|()| holder.zone)
                 });
-                async { copy.await.unwrap_or_else(|e| Err(e.to_string())) }
+                async { copy.await.unwrap_or_else(|e| Err(BlobError::NotApplied(e.to_string()))) }
             })
             .collect();
         let mut zones: BTreeSet<Option<Zone>> = BTreeSet::new();
-        let mut why = Vec::new();
+        let (mut why, mut full) = (Vec::new(), Vec::new());
         while zones.len() < layout.zones_needed() {
             match copies.next().await {
                 Some(Ok(zone)) => drop(zones.insert(zone)),
-                Some(Err(e)) => why.push(e),
+                Some(Err(BlobError::NoSpace(node))) => full.push(node),
+                Some(Err(BlobError::NotApplied(e))) => why.push(e),
+                Some(Err(e)) => why.push(e.to_string()),
+                None if !full.is_empty() => {
+                    full.sort();
+                    return Err(BlobError::NoSpace(format!("the disk is full on {}", full.join(", "))));
+                }
                 None => {
                     let (got, needed) = (zones.len(), layout.zones_needed());
                     let why = format!("a chunk is in {got} zones of the {needed} that it needs: {}", why.join("; "));

@@ -39,12 +39,15 @@ async fn look(blobs: &Arc<Blobs>, missing_since: &mut Since) {
     // A put answers before the last copy is made: what has just been named may be on its way.
     let due = missing_since.seen_for(blobs.settings.look_every, Instant::now(), &missing);
     todo.extend(due.iter().filter_map(|id| view.chunks.get(id)));
-    if todo.is_empty() {
+    blobs.overdue.store(todo.len() as u64, Ordering::Relaxed);
+    // Without space, every chunk would be fetched only to be dropped.
+    if todo.is_empty() || !blobs.chunks.has_space() {
         return;
     }
     let count = todo.len();
     let repairs = futures::stream::iter(todo).map(|chunk| repair(blobs, chunk)).buffer_unordered(TOGETHER);
     let failures: Vec<String> = repairs.filter_map(|done| async { done.err() }).collect().await;
+    blobs.overdue.store(failures.len() as u64, Ordering::Relaxed);
     match failures.first() {
         Some(why) => {
             tracing::warn!(copies = count, failed = failures.len(), why, "copies of chunks can't be repaired for now");

@@ -1,13 +1,14 @@
 //! A holder's side: keeps chunks for other nodes and gives them out.
 
 use crate::chunks::{Chunks, Read, StoreError};
+use crate::in_use::InUse;
 use crate::wire::{Reply, Request, decode, encode};
 use breakwater_transport::{Handler, Inbound, Refusal};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use std::sync::Arc;
 
-pub(crate) struct Service(pub(crate) Arc<Chunks>);
+pub(crate) struct Service(pub(crate) Arc<Chunks>, pub(crate) Arc<InUse>);
 
 impl Handler for Service {
     fn handle(self: Arc<Self>, call: Inbound) -> BoxFuture<'static, Result<Bytes, (Refusal, String)>> {
@@ -20,7 +21,9 @@ impl Handler for Service {
                     Ok(()) => Reply::Stored,
                     Err(e @ StoreError::Malformed(_)) => return Err((Refusal::Malformed, e.to_string())),
                     Err(StoreError::Busy(why)) => Reply::Busy(why),
+                    Err(StoreError::NoSpace) => Reply::NoSpace,
                 },
+                Request::InUse(ids) => Reply::InUse(self.1.among(ids)),
                 Request::Fetch(chunk) => match self.0.read(chunk).await {
                     Read::Whole(data) => Reply::Chunk(data),
                     Read::Missing => Reply::Missing,

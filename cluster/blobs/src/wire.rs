@@ -8,10 +8,19 @@ use serde::{Deserialize, Serialize};
 /// A chunk and what is around it.
 const MESSAGE_BYTES_MAX: usize = CHUNK_BYTES_MAX + 1_024;
 
+/// An id takes up to 19 bytes, so these fit into one message.
+pub(crate) const IN_USE_IDS_MAX: usize = 50_000;
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Request {
-    Store { id: ChunkId, sha256: Digest, data: Bytes },
+    Store {
+        id: ChunkId,
+        sha256: Digest,
+        data: Bytes,
+    },
     Fetch(ChunkRef),
+    /// Which of these chunks is the node writing or reading? At most [`IN_USE_IDS_MAX`].
+    InUse(Vec<ChunkId>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +33,9 @@ pub(crate) enum Reply {
     Damaged,
     /// Not now.
     Busy(String),
+    /// Storing the chunk would use the disk's reserve.
+    NoSpace,
+    InUse(Vec<ChunkId>),
 }
 
 pub(crate) fn encode<T: Serialize>(message: &T) -> Result<Bytes, String> {

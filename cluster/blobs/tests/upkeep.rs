@@ -191,3 +191,68 @@ async fn what_no_blob_names_stays_for_as_long_as_a_put_may_take() -> Result<()> 
     region.stop().await;
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleted_chunks_are_collected_early_unless_they_are_being_read() -> Result<()> {
+    let settings = Settings { collect_unused_after: Duration::from_millis(200), ..quick() };
+    let region = filled(&settings, 2).await?;
+    let [a, b, c] = &region.nodes[..] else { unreachable!() };
+    put(a, "other", 2, 100).await?;
+    let reading = b.blobs().open("k", patience()).await?.expect("it exists");
+    assert!(a.blobs().delete("k", patience()).await?);
+    assert!(a.blobs().delete("other", patience()).await?);
+    // A restart doesn't make a holder wait for the long period.
+    c.stop_blobs();
+    c.start_blobs(&settings).await;
+    for node in &region.nodes {
+        node.holds(2).await;
+    }
+    assert_eq!(b.blobs().read(&reading, 0..100, patience()).await?, content(1, 100));
+    drop(reading);
+    for node in &region.nodes {
+        node.holds(0).await;
+    }
+    region.stop().await;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unreachable_holder_delays_only_chunks_that_were_never_named() -> Result<()> {
+    let settings = Settings { collect_unused_after: Duration::from_millis(200), ..quick() };
+    let region = filled(&settings, 2).await?;
+    let [a, b, c] = &region.nodes[..] else { unreachable!() };
+    // Replacing a lost copy takes several passes, in which the collector sees the chunks named.
+    a.wipe_blobs().await;
+    a.start_blobs(&settings).await;
+    a.holds(2).await;
+    b.stop_blobs();
+    c.stop_blobs();
+    assert!(put(a, "failed", 3, 100).await.is_err());
+    a.holds(3).await;
+    assert!(a.blobs().delete("k", patience()).await?);
+    a.holds(1).await;
+    region.stop().await;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn chunks_leave_the_reserve_free() -> Result<()> {
+    let full = Settings { reserve_bytes: Some(u64::MAX), ..quick() };
+    let region = Region::start(ZONES, &quick()).await?;
+    let [a, b, c] = &region.nodes[..] else { unreachable!() };
+    b.stop_blobs();
+    b.start_blobs(&full).await;
+    put(a, "two zones", 1, 100).await?;
+    until("the missing copy to be reported", async || (b.blobs().problems().len() == 2).then_some(())).await;
+    assert!(b.chunk_files().is_empty());
+    c.stop_blobs();
+    c.start_blobs(&full).await;
+    let refused = BlobError::NoSpace(format!("the disk is full on {}, {}", b.name, c.name));
+    assert_eq!(put(a, "one zone", 2, 100).await, Err(refused));
+    b.stop_blobs();
+    b.start_blobs(&quick()).await;
+    b.holds(1).await;
+    assert_eq!(b.blobs().problems(), Vec::<String>::new());
+    region.stop().await;
+    Ok(())
+}

@@ -30,5 +30,6 @@ pub async fn start(
         disk: settings.power_loss.disk(),
         provider,
     };
-    Blobs::start(parts, Default::default()).await.context("the blobs' chunks on this node")
+    let settings = breakwater_blobs::Settings { reserve_bytes: settings.disk_reserve_bytes, ..Default::default() };
+    Blobs::start(parts, settings).await.context("the blobs' chunks on this node")
 }

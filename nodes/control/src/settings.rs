@@ -42,6 +42,8 @@ pub struct Settings {
     pub audit_bytes_max: u64,
     /// Of metrics; the oldest become coarser, then go.
     pub metrics_bytes_max: u64,
+    /// The free disk space that objects and backups never use. None: a share of the disk.
+    pub disk_reserve_bytes: Option<u64>,
     pub session_key_period_s: u32,
     /// How often tables follow the state of their KMS keys.
     pub table_keys_every: Duration,
@@ -96,6 +98,8 @@ impl Settings {
             trail_stragglers: Duration::from_millis(stragglers_ms),
             audit_bytes_max: source.or("audit_bytes_max", 8 << 30, "bytes of audit events that are kept at most"),
             metrics_bytes_max: source.or("metrics_bytes_max", 4 << 30, "bytes of metrics that are kept at most"),
+            disk_reserve_bytes: source
+                .optional("disk_reserve_bytes", "free disk space that objects and backups never use"),
             front_port,
             front_names,
             join_port,

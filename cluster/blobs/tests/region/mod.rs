@@ -33,7 +33,8 @@ pub fn patience() -> Instant {
 
 /// Looks soon after something happened, and never gives up early.
 pub fn quick() -> Settings {
-    Settings { look_every: Duration::from_millis(30), ..Settings::default() }
+    let usual = Settings::default();
+    Settings { look_every: Duration::from_millis(30), collect_unused_after: usual.collect_after, ..usual }
 }
 
 pub async fn until<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {

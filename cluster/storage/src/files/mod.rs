@@ -104,6 +104,11 @@ impl SealedFiles {
         })
     }
 
+    /// The error after which the store rejects all writes until it is opened again.
+    pub fn failure(&self) -> Option<StorageError> {
+        self.failed.read().clone()
+    }
+
     fn write_temporary(&self, path: &Path, sealed: &[u8]) -> Result<(), StorageError> {
         let failed = |e| StorageError::io(format!("writing {}", path.display()), e);
         faults::point("files.before_write")?;

@@ -26,7 +26,7 @@ pub(super) fn error_code(e: &BlobError) -> Option<&'static str> {
     match e {
         // Somebody else has changed the trail, or delivers it: nothing failed.
         BlobError::CompareFailed => None,
-        BlobError::NotApplied(_) | BlobError::Unknown(_) => Some("ServiceUnavailable"),
+        BlobError::NotApplied(_) | BlobError::NoSpace(_) | BlobError::Unknown(_) => Some("ServiceUnavailable"),
         BlobError::Invalid(_) => Some("InvalidRequest"),
         BlobError::Exists => Some("OperationAborted"),
         BlobError::Damaged(_) => Some("InternalError"),
