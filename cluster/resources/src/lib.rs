@@ -3,6 +3,7 @@
 //!
 //! This crate must not: know a service's records or its wording.
 
+pub mod crash_guard;
 mod events;
 mod page;
 mod scan;
