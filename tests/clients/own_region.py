@@ -62,7 +62,7 @@ class OwnRegion:
         self.settings = ""
         self.environment = {}
 
-    def run(self, *words, check=True):
+    def process(self, *words):
         environment = {
             **os.environ,
             **self.environment,
@@ -72,7 +72,10 @@ class OwnRegion:
             "AWS_CONFIG_FILE": str(self.directory / "config"),
             "AWS_SHARED_CREDENTIALS_FILE": str(self.directory / "credentials"),
         }
-        done = subprocess.run([BREAKWATER, *words], timeout=180, env=environment, capture_output=True, text=True)
+        return subprocess.run([BREAKWATER, *words], timeout=180, env=environment, capture_output=True, text=True)
+
+    def run(self, *words, check=True):
+        done = self.process(*words)
         if check and done.returncode != 0:
             taken = listeners() if "in use" in done.stderr else ""
             raise AssertionError(f"{words}: {done.stderr}\n{taken}(kept in {self.directory})")
@@ -89,6 +92,19 @@ class OwnRegion:
 
     def status(self):
         return {h["name"]: h for h in json.loads(self.run("status", "--json", check=False))["hosts"]}
+
+    def problems(self):
+        return json.loads(self.run("status", "--json", check=False)).get("problems", [])
+
+    def is_whole(self):
+        """Whether `status` exits with 0: every host is ready, and everything has all its copies."""
+        return self.process("status").returncode == 0
+
+    def wait_whole(self):
+        try:
+            wait_for("status exits with 0", self.is_whole)
+        except AssertionError as error:
+            raise AssertionError(f"{error}\n{self.table()}") from None
 
     def table(self):
         """What people see."""

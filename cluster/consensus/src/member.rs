@@ -41,6 +41,7 @@ pub struct Place {
 }
 
 /// A node's durable parts.
+#[derive(Clone)]
 pub struct Member {
     pub raft_id: RaftNodeId,
     /// 1 for a node's first disk.
@@ -118,6 +119,12 @@ pub enum FirstId {
 }
 
 impl Member {
+    /// The error that stopped the log or the store, such as a full disk. Only opening them again tells what is on the disk,
+    /// so the node has to restart.
+    pub fn failure(&self) -> Option<breakwater_storage::StorageError> {
+        self.log.failure().or_else(|| self.store.failure())
+    }
+
     pub(crate) fn open(place: &Place) -> Result<Member, OpenError> {
         let Place { name, data_dir, identity_dir, keys, first, engine, power_loss } = place;
         rebuild::finish(data_dir)?;

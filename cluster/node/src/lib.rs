@@ -6,6 +6,7 @@
 
 mod callers;
 mod config;
+pub mod disk;
 mod pages;
 mod process;
 mod shutdown;
@@ -19,6 +20,7 @@ pub use shutdown::Shutdown;
 pub use source::{ConfigError, Named, Setting, Source};
 
 use std::future::Future;
+use std::io::Write;
 use std::process::ExitCode;
 
 /// Reads the settings or says what is wrong with them; `None` and an exit code where the process should end.
@@ -75,7 +77,8 @@ where
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => {
             tracing::error!(error = %format!("{e:#}"), "{program} ends");
-            eprintln!("{program}: {e:#}");
+            // `eprintln!` would panic if the log's disk is full.
+            let _ = writeln!(std::io::stderr(), "{program}: {e:#}");
             ExitCode::FAILURE
         }
     };

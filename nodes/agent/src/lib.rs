@@ -50,8 +50,12 @@ pub fn main() -> ExitCode {
         let service = Arc::new(Service::new(service, &common.run_dir));
         pages.register(|registry| service.register(registry));
         pages.set_status({
-            let service = service.clone();
-            move || service.status()
+            let (service, data_dir) = (service.clone(), common.data_dir.clone());
+            move || {
+                let mut status = service.status();
+                status["problems"] = Vec::from_iter(breakwater_node::disk::full(&data_dir)).into();
+                status
+            }
         });
         for (path, action) in [("/services/stop", false), ("/services/start", true)] {
             let service = service.clone();

@@ -9,6 +9,7 @@ use prometheus_client::registry::Registry;
 use rustix::process::{Pid, Signal};
 use serde_json::{Value, json};
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
@@ -73,6 +74,14 @@ fn resident_bytes(pid: u32) -> Option<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let line = status.lines().find(|line| line.starts_with("VmRSS:"))?;
     Some(line.split_whitespace().nth(1)?.parse::<u64>().ok()? * 1_024)
+}
+
+/// Overwrites a line without truncating the file first: on a full disk the freed block might not be available again.
+fn write_in_place(path: &Path, line: &str) -> std::io::Result<()> {
+    let line = format!("{line}\n");
+    let file = fs::OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
+    file.write_all_at(line.as_bytes(), 0)?;
+    file.set_len(line.len() as u64)
 }
 
 fn send(pid: u32, signal: Signal) {
@@ -140,7 +149,10 @@ impl Service {
             .spawn()
             .with_context(|| self.settings.program.display().to_string())?;
         if let Some((pid, at)) = child.id().and_then(|pid| Some((pid, started(pid)?))) {
-            fs::write(&self.pid_file, format!("{pid} {at}\n"))?;
+            // The service is running, so it has to be supervised even if the disk is full.
+            if let Err(e) = write_in_place(&self.pid_file, &format!("{pid} {at}")) {
+                tracing::warn!(error = %e, pid, "failed to write the service's pid file");
+            }
             self.state.lock().pid = Some(pid);
         }
         self.up.set(1);

@@ -12,6 +12,7 @@ mod databases;
 mod dax;
 mod door;
 mod engines;
+mod health;
 mod instances;
 mod join;
 mod key_services;

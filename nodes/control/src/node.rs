@@ -1,6 +1,7 @@
 //! Builds a control node, runs it, and ends it in order.
 
 use crate::engines::{self, EnginesHandler};
+use crate::health::Health;
 use crate::join::MetaLedger;
 use crate::key_services::KeyServices;
 use crate::members;
@@ -37,7 +38,8 @@ use breakwater_meta::formats;
 use breakwater_meta::records::{self, NodeRecord};
 use breakwater_meta::{MetaClient, MetaMachine, MetaService, Mirror, MirrorMetrics, Op, Txn};
 use breakwater_net::Listener;
-use breakwater_node::{Pages, Shutdown};
+use breakwater_node::{Pages, Shutdown, disk};
+use breakwater_resources::crash_guard;
 use breakwater_series::{MetricsService, SeriesMetrics};
 use breakwater_signatures::SecretKeys;
 use breakwater_transport::{Kind, Transport};
@@ -64,7 +66,16 @@ const START_MAX: Duration = Duration::from_secs(3_600);
 const OTHERS_WAIT: Duration = Duration::from_secs(5);
 const FORMAT_EVERY: Duration = Duration::from_secs(1);
 
+/// Runs the node until it is stopped, or until its storage fails.
 pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
+    let health = Arc::new(Health::default());
+    tokio::select! {
+        stopped = serve(settings, shutdown, health.clone()) => stopped,
+        error = disk::failed(|| health.storage_failure()) => Err(error),
+    }
+}
+
+async fn serve(settings: Settings, shutdown: Shutdown, health: Arc<Health>) -> Result<()> {
     if let Some(how) = dynamodb::BROKEN.or(breakwater_storage::BROKEN) {
         tracing::error!(how, "this node is broken on purpose: it loses data or answers wrongly");
     }
@@ -74,6 +85,10 @@ pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
     breakwater_net::set_source(common.address);
     pages.serve(common.at(common.metrics_port)).await.context("metrics port")?;
     pages.serve_admin(&common.run_dir.join("control-node.sock")).context("admin socket")?;
+    tokio::select! {
+        () = disk::wait_for_space(&common.data_dir, &pages) => {}
+        () = shutdown.asked() => return Ok(()),
+    }
 
     let joining = Joining {
         dir: common.identity_dir.clone(),
@@ -142,6 +157,7 @@ pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
         opened = Member::open_or_rebuild(place, &work_without_me, &tell) => opened?,
         () = shutdown.asked() => return Ok(()),
     };
+    health.member.get_or_init(|| member.clone());
     let groups = Groups::open(
         member.raft_id,
         transport.clone(),
@@ -167,7 +183,7 @@ pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
     // Known later.
     let endpoints_known: Arc<OnceLock<Endpoints>> = Arc::default();
     pages.set_status({
-        let endpoints = endpoints_known.clone();
+        let (endpoints, health) = (endpoints_known.clone(), health.clone());
         let (groups, raft_id, data_dir) = (groups.clone(), member.raft_id, common.data_dir.clone());
         move || {
             let name = |id| match id {
@@ -178,6 +194,7 @@ pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
             let mut status = dynamodb::node::status_of(&groups, |id| name(id).to_owned());
             status["raft_id"] = raft_id.into();
             status["rebuilding"] = is_rebuilding(&data_dir).into();
+            health.describe(&mut status);
             if let Some((rds, dax, caches)) = endpoints.get() {
                 let mut routes = rds.hosts.routes(rds.endpoint.1);
                 routes.extend(dax.hosts.routes(dax.endpoint.1));
@@ -201,6 +218,7 @@ pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
     let sealing_keys = Mirror::start(meta.clone(), session_keys::PREFIX.to_vec());
     let keys_known = session_keys::Keeper::rotation(meta.clone());
     let identities = Mirror::start(meta.clone(), breakwater_guard::records::PREFIX.to_vec());
+    let crashes = Mirror::start(meta.clone(), crash_guard::PREFIX.to_vec());
     let start = async {
         pages.not_ready("waits for a quorum of control nodes");
         let root = credentials::load_first(&common.identity_dir, &meta, &clock, Instant::now() + START_MAX).await?;
@@ -219,7 +237,7 @@ pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
         session_keys::make_first(&meta, Instant::now() + START_MAX).await?;
         // A control node that lags behind may have filled them: nobody may be refused, or let in, because of that.
         let now = meta.revision(Instant::now() + START_MAX).await?;
-        for mirror in [&access_keys, &identities, &known_formats, &sealing_keys, &keys_known] {
+        for mirror in [&access_keys, &identities, &known_formats, &sealing_keys, &keys_known, &crashes] {
             let shown = mirror.wait_for(now, Instant::now() + START_MAX).await;
             anyhow::ensure!(shown, "the control store's contents didn't arrive");
         }
@@ -231,6 +249,8 @@ pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
         () = shutdown.asked() => return Ok(()),
     };
 
+    let markers = common.run_dir.join("running-tasks");
+    crash_guard::start(&markers, meta.clone(), crashes, clock.clone(), format.clone()).context("markers of tasks")?;
     let keys = Arc::new(SecretKeys::new(credentials::read(&access_keys)));
     tokio::spawn(credentials::follow(access_keys.clone(), keys.clone()));
     session_keys::Keeper {
@@ -350,6 +370,7 @@ pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
     transport.register(Kind::Instance, &[NodeKind::Agent], Arc::new(hosts));
     let blobs =
         blobs::start(&settings, store_keys, &transport, &meta, front.context().nodes.clone(), format.clone()).await?;
+    health.blobs.get_or_init(|| blobs.clone());
     cloudtrail::exports::serve(&pages, &blobs);
     let kms = kms::start(&transport, &meta, front.context().nodes.clone(), &common.zone, &common.region, &clock);
     tables_under_keys(&front.context(), &kms.keys, &transport, &meta_group, settings.table_keys_every);

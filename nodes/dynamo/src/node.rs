@@ -17,14 +17,14 @@ use breakwater_meta::records::{self, NodeRecord};
 use breakwater_meta::{MetaClient, Mirror, MirrorMetrics, Op, Txn};
 use breakwater_metrics::{Courier, Minute, publish};
 use breakwater_net::Listener;
-use breakwater_node::{Pages, Shutdown};
+use breakwater_node::{Pages, Shutdown, disk};
 use breakwater_signatures::DerivedKeys;
 use breakwater_storage::Engine;
 use breakwater_transport::Transport;
 use breakwater_types::{Formats, NodeKind, NodeName, Scope, SharedClock};
 use serde_json::json;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -45,7 +45,16 @@ const CONTROL_STORE_WAIT: Duration = Duration::from_secs(1);
 /// How long a node that never heard of trails waits for them before it serves.
 const TRAILS_WAIT: Duration = Duration::from_secs(10);
 
+/// Runs the node until it is stopped, or until its storage fails.
 pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
+    let opened: OnceLock<Member> = OnceLock::new();
+    tokio::select! {
+        stopped = serve(settings, shutdown, &opened) => stopped,
+        error = disk::failed(|| opened.get()?.failure()) => Err(error),
+    }
+}
+
+async fn serve(settings: Settings, shutdown: Shutdown, opened: &OnceLock<Member>) -> Result<()> {
     let pages = Pages::new(json!({"name": settings.common.name, "kind": "dynamo", "zone": settings.common.zone}));
     if let Some(how) = breakwater_dynamodb::BROKEN.or(breakwater_storage::BROKEN) {
         tracing::error!(how, "this node is broken on purpose: it loses data or answers wrongly");
@@ -58,7 +67,7 @@ pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
     pages.serve(common.at(common.metrics_port)).await.context("metrics port")?;
     pages.serve_admin(&common.run_dir.join("dynamo-node.sock")).context("admin socket")?;
     let node = tokio::select! {
-        started = start(&settings, &pages) => started?,
+        started = start(&settings, &pages, opened) => started?,
         () = shutdown.asked() => return Ok(()),
     };
     tracing::info!(front = %node.server.local_addr(), "ready");
@@ -78,8 +87,9 @@ struct Running {
     stop: tokio::sync::watch::Sender<bool>,
 }
 
-async fn start(settings: &Settings, pages: &Pages) -> Result<Running> {
+async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) -> Result<Running> {
     let common = settings.common.clone();
+    disk::wait_for_space(&common.data_dir, pages).await;
     let clock = common.clock();
     let joining = Joining {
         dir: common.identity_dir.clone(),
@@ -130,6 +140,7 @@ async fn start(settings: &Settings, pages: &Pages) -> Result<Running> {
         move || work_without_me(settings.clone(), transport.clone(), meta.clone())
     };
     let member = Member::open_or_rebuild(place, &work_without_me, &|why| pages.not_ready(why)).await?;
+    opened.get_or_init(|| member.clone());
     forget_earlier(&common.identity_dir)?;
     let groups = Groups::open(
         member.raft_id,

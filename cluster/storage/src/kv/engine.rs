@@ -26,6 +26,11 @@ pub trait Engine: Send + Sync + 'static {
         false
     }
 
+    /// The error after which the store rejects all writes until it is opened again.
+    fn failure(&self) -> Option<StorageError> {
+        None
+    }
+
     /// Everything written before the call is durable on return.
     fn sync(&self) -> Result<(), StorageError>;
 

@@ -195,6 +195,10 @@ impl Engine for Sealed {
         self.inner.is_congested()
     }
 
+    fn failure(&self) -> Option<StorageError> {
+        self.check().err()
+    }
+
     fn sync(&self) -> Result<(), StorageError> {
         let mut syncs = self.syncs.lock();
         // One that runs already may have begun before the caller's last write.
