@@ -1,5 +1,7 @@
 //! What every host says of itself, as a table.
 
+mod problems;
+
 use crate::hosts::{AGENT_PORT, METRICS_PORT};
 use crate::{Condition, Region, pages};
 use serde::{Deserialize, Serialize};
@@ -41,13 +43,23 @@ pub struct HostStatus {
     /// Its store was damaged, and it is still copying from its peers: another host must not be stopped now.
     #[serde(default)]
     pub rebuilding: bool,
+    /// What the node and its agent report of this host. [`Status::problems`] includes them.
+    #[serde(skip)]
+    problems: Vec<String>,
+    /// What a control node reports of the whole region.
+    #[serde(skip)]
+    region_problems: Vec<String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Status {
     pub hosts: Vec<HostStatus>,
+    /// One sentence for everything that has too few copies or needs an operator. Meaningful only when all hosts were queried.
+    #[serde(default)]
+    pub problems: Vec<String>,
 }
 
+const ROWS_MAX: usize = 40;
 const TIMEOUT: Duration = Duration::from_millis(700);
 
 impl Status {
@@ -67,7 +79,7 @@ impl Status {
                 })
                 .collect()
         });
-        Status { hosts }
+        Status::of(hosts)
     }
 
     /// `(host, group)` of all leaders of groups whose description begins so.
@@ -120,29 +132,24 @@ impl Status {
                 reason.as_deref().unwrap_or("")
             );
         }
-        let is_up = |name: &str| self.hosts.iter().any(|host| host.name == name && host.is_reached());
-        let mut groups: Vec<(&str, &str, u64, String)> = self
-            .hosts
-            .iter()
-            .flat_map(|h| h.groups.iter().map(move |g| (h, g)))
-            .filter_map(|(h, g)| {
-                let leader = g["leader"].as_str().unwrap_or("nobody");
-                let members = if leader == h.name { members(g, is_up) } else { String::new() };
-                Some((g["what"].as_str()?, leader, g["term"].as_u64()?, members))
-            })
-            .collect();
-        // The newest term knows best who leads, and its leader who follows.
-        groups.sort_by_key(|(what, _, term, members)| (*what, std::cmp::Reverse((*term, !members.is_empty()))));
-        groups.dedup_by_key(|(what, ..)| *what);
+        let groups = problems::groups(&self.hosts);
         if !groups.is_empty() {
             let _ = writeln!(out, "\n{:<42} {:<18} {:<16} TERM", "GROUP", "LEADER", "HEALTHY");
-            for (what, leader, term, members) in groups.iter().take(40) {
-                // Who is gone leads nobody, though no other has been elected yet.
-                let leader = if is_up(leader) { leader } else { "nobody" };
-                let _ = writeln!(out, "{what:<42} {leader:<18} {members:<16} {term}");
+            for group in groups.iter().take(ROWS_MAX) {
+                let leader = group.leader.unwrap_or("nobody");
+                let _ = writeln!(out, "{:<42} {leader:<18} {:<16} {}", group.name, group.members(), group.term);
             }
-            if groups.len() > 40 {
-                let _ = writeln!(out, "… and {} more", groups.len() - 40);
+            if groups.len() > ROWS_MAX {
+                let _ = writeln!(out, "… and {} more", groups.len() - ROWS_MAX);
+            }
+        }
+        if !self.problems.is_empty() {
+            let _ = writeln!(out, "\nPROBLEMS");
+            for problem in self.problems.iter().take(ROWS_MAX) {
+                let _ = writeln!(out, "- {problem}");
+            }
+            if self.problems.len() > ROWS_MAX {
+                let _ = writeln!(out, "… and {} more", self.problems.len() - ROWS_MAX);
             }
         }
         out
@@ -181,25 +188,6 @@ impl HostStatus {
     }
 }
 
-/// `3/3`: voters that are well and voters; `+1` that learns. Of a group that rests only the number.
-fn members(group: &Value, is_up: impl Fn(&str) -> bool) -> String {
-    let members = group["members"].as_array().map_or(&[][..], Vec::as_slice);
-    let voters = members.iter().filter(|m| m["voter"] == true);
-    // A leader notices only after a while that one is gone.
-    let is_well = |m: &&Value| m["healthy"] == true && m["node"].as_str().is_some_and(&is_up);
-    let healthy = voters.clone().filter(is_well).count();
-    let all = voters.clone().count();
-    let mut text = if voters.clone().any(|m| m["healthy"].is_null()) {
-        format!("{all}, at rest")
-    } else {
-        format!("{healthy}/{all}")
-    };
-    if members.len() > all {
-        let _ = write!(text, " +{} learns", members.len() - all);
-    }
-    text
-}
-
 /// More than a watch takes that has nothing to tell.
 const OLD_MS: u64 = 15_000;
 
@@ -229,7 +217,10 @@ fn ask(region: &Region, host: &crate::Host) -> HostStatus {
         control_store: None,
         format: None,
         rebuilding: false,
+        problems: Vec::new(),
+        region_problems: Vec::new(),
     };
+    let texts = |list: &Value| Vec::<String>::deserialize(list).unwrap_or_default();
     let page = |port, path: &str| {
         let (_, body) = pages::get(region.driver.page(host, port)?, path, TIMEOUT).ok()?;
         serde_json::from_str::<Value>(&body).ok()
@@ -246,6 +237,8 @@ fn ask(region: &Region, host: &crate::Host) -> HostStatus {
             status.control_store = node.get("control_store").cloned();
             status.format = node["format"].as_u64();
             status.rebuilding = node["rebuilding"] == true;
+            status.problems = texts(&node["problems"]);
+            status.region_problems = texts(&node["region_problems"]);
             status.groups = node["groups"].as_array().cloned().unwrap_or_default();
         }
         None if status.up => status.reason = Some("no answer".to_owned()),
@@ -253,6 +246,7 @@ fn ask(region: &Region, host: &crate::Host) -> HostStatus {
     }
     match page(AGENT_PORT, "/status") {
         Some(agent) => {
+            status.problems.extend(texts(&agent["problems"]));
             status.agent_pid = agent["pid"].as_u64();
             status.restarts = agent["restarts"].as_u64();
             status.last_exit = agent["last_exit"].as_str().map(str::to_owned);
@@ -296,6 +290,8 @@ mod tests {
             control_store: None,
             format: None,
             rebuilding: false,
+            problems: Vec::new(),
+            region_problems: Vec::new(),
         }
     }
 
@@ -305,7 +301,7 @@ mod tests {
 
     #[test]
     fn who_is_gone_neither_leads_nor_counts_as_healthy() {
-        let mut status = Status { hosts: ["a", "b", "c"].map(|name| host(name, "a")).into() };
+        let mut status = Status::of(["a", "b", "c"].map(|name| host(name, "a")).into());
         assert!(row(&status.table(), "meta").contains("3/3"));
         status.hosts[1].condition = Some(Condition::new("cut", "cut off"));
         assert!(row(&status.table(), "meta").contains("2/3"));
@@ -313,6 +309,30 @@ mod tests {
         status.hosts[0] = HostStatus { up: false, ready: false, pid: None, groups: Vec::new(), ..host("a", "a") };
         assert!(row(&status.table(), "meta").contains("nobody"));
         assert!(row(&status.table(), "a").contains("down"));
+    }
+
+    #[test]
+    fn a_resting_group_counts_only_replicas_that_run_with_their_data() {
+        let resting = |name: &str| {
+            let mut host = host(name, "a");
+            host.groups[0]["role"] = "resting".into();
+            for member in host.groups[0]["members"].as_array_mut().unwrap() {
+                member["healthy"] = Value::Null;
+            }
+            host
+        };
+        let with = |c: HostStatus| Status::of(vec![resting("a"), resting("b"), c]);
+        let healthy = with(resting("c"));
+        assert!(row(&healthy.table(), "meta").contains("3, at rest") && healthy.problems.is_empty());
+        let mut stopped = resting("c");
+        stopped.groups[0]["role"] = "stopped".into();
+        let down = HostStatus { pid: None, groups: Vec::new(), ..resting("c") };
+        let wiped = HostStatus { raft_id: Some(9), ..resting("c") };
+        for c in [stopped, down, wiped] {
+            let status = with(c);
+            assert!(row(&status.table(), "meta").contains("2/3"));
+            assert_eq!(status.problems, ["meta has 2 of 3 replicas; down or behind: c"]);
+        }
     }
 
     #[test]

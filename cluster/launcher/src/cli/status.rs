@@ -2,13 +2,27 @@
 
 use super::Which;
 use super::output::print;
-use crate::{HostStatus, Status};
+use crate::{HostStatus, Region, Status};
 use anyhow::Result;
 use clap::Args;
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+/// An election, or a follower that falls behind for a moment, is over within this time and isn't reported.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+
+fn settled(region: &Region) -> Status {
+    let deadline = Instant::now() + SETTLE_TIMEOUT;
+    loop {
+        let status = Status::gather(region);
+        if status.problems.is_empty() || !status.hosts.iter().all(HostStatus::is_well) || Instant::now() > deadline {
+            return status;
+        }
+        std::thread::sleep(RETRY_DELAY);
+    }
+}
 
 #[derive(Args)]
 pub struct ShowStatus {
@@ -24,7 +38,7 @@ impl ShowStatus {
     pub fn run(&self, which: &Which) -> Result<ExitCode> {
         let region = which.existing()?;
         loop {
-            let status = Status::gather(&region);
+            let status = if self.watch { Status::gather(&region) } else { settled(&region) };
             if self.json {
                 print(&serde_json::to_string(&status)?)?;
             } else if self.watch {
@@ -33,7 +47,7 @@ impl ShowStatus {
                 print(&status.table())?;
             }
             if !self.watch {
-                let well = status.hosts.iter().all(HostStatus::is_well);
+                let well = status.hosts.iter().all(HostStatus::is_well) && status.problems.is_empty();
                 return Ok(if well { ExitCode::SUCCESS } else { ExitCode::FAILURE });
             }
             std::thread::sleep(WATCH_INTERVAL);
