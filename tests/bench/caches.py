@@ -18,7 +18,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from typing import ClassVar
+from typing import Any, ClassVar
 
 import boto3
 import redis
@@ -95,7 +95,7 @@ def endpoint(elasticache: BaseClient) -> dict:
         plain = subprocess.Popen(words, stdout=subprocess.DEVNULL)
         try:
             time.sleep(0.5)
-            rates = {way: {"SET": [], "GET": []} for way in ("endpoint", "straight")}
+            rates: dict[str, dict[str, list[float]]] = {way: {"SET": [], "GET": []} for way in ("endpoint", "straight")}
             for _ in range(TURNS):
                 for way, where in (("endpoint", (at["Address"], at["Port"])), ("straight", ("127.0.0.1", PLAIN_PORT))):
                     for what, rate in redis_benchmark(*where).items():
@@ -117,7 +117,7 @@ class Recorded(socket.socket):
 
     sent: ClassVar[dict[tuple, list[bytes]]] = {}
 
-    def sendall(self, data: bytes, *more: int) -> None:
+    def sendall(self, data: Any, *more: int) -> None:
         self.sent.setdefault(self.getpeername(), []).append(bytes(data))
         super().sendall(data, *more)
 
@@ -126,7 +126,7 @@ def replay(address: tuple, first: bytes, request: bytes, *options: str) -> tuple
     """Requests a second and the median's milliseconds, on all connections. `options` are the load generator's."""
     with tempfile.TemporaryDirectory() as folder:
         files = {"--first": first, "--request": request}
-        words = [REPLAY, "--server", f"{address[0]}:{address[1]}", "--holds", TEXT]
+        words = [str(REPLAY), "--server", f"{address[0]}:{address[1]}", "--holds", TEXT]
         words += ["--connections", str(CLIENTS), "--requests", str(REQUESTS), *options]
         for name, content in files.items():
             path = pathlib.Path(folder, name.strip("-"))
@@ -157,7 +157,7 @@ def items(session: boto3.Session) -> dict:
     head = "".join(f"{name}: {value}\r\n" for name, value in {"Host": f"{host}:{port}", **text}.items())
     plain = ((host, int(port)), b"", f"POST / HTTP/1.1\r\n{head}\r\n".encode() + body)
 
-    socket.socket = Recorded
+    socket.socket = Recorded  # type: ignore[misc]
     url = cluster["ClusterDiscoveryEndpoint"]["URL"]
     with AmazonDaxClient(session, region_name=session.region_name, endpoint_url=url) as client:
         for _ in range(3):
@@ -166,17 +166,18 @@ def items(session: boto3.Session) -> dict:
     sent = Recorded.sent[address]
     first = b"".join(sent[:sent.index(sent[-1])])
     hit = (address, first, sent[-1])
-    ways = {"DynamoDB": (*plain, "--io-uring"), "DAX": (*hit, "--io-uring"),
-            "DynamoDB, generator on epoll": plain, "DAX, generator on epoll": hit}
+    ways: dict[str, tuple] = {
+        "DynamoDB": (*plain, "--io-uring"), "DAX": (*hit, "--io-uring"),
+        "DynamoDB, generator on epoll": plain, "DAX, generator on epoll": hit}
     paced = {"DAX at DynamoDB's rate": 1, "DAX at three times DynamoDB's rate": 3}
-    measured = {way: [] for way in (*ways, *paced)}
+    measured: dict[str, list[tuple[float, float]]] = {way: [] for way in (*ways, *paced)}
     for _ in range(TURNS):
         for way, place in ways.items():
             measured[way].append(replay(*place))
         reached, _ = measured["DynamoDB"][-1]
         for way, times in paced.items():
             measured[way].append(replay(*hit, "--rate", str(times * reached)))
-    figures = {}
+    figures: dict[str, Any] = {}
     for way, rounds in measured.items():
         figures[way] = {"rate": statistics.median(r for r, _ in rounds), "p50_ms": statistics.median(ms for _, ms in rounds)}
         spread = f"{min(ms for _, ms in rounds):.2f} to {max(ms for _, ms in rounds):.2f}"

@@ -28,7 +28,8 @@ class Writer(threading.Thread):
     def __init__(self, place: dict, first: int) -> None:
         super().__init__(daemon=True)
         self.place, self.number, self.stopping = place, first, threading.Event()
-        self.done, self.acknowledged = [], []
+        self.done: list[tuple[float, float]] = []
+        self.acknowledged: list[int] = []
 
     def run(self) -> None:
         connection = None
@@ -103,7 +104,7 @@ def endpoint(rds: BaseClient, place: dict) -> dict:
     pgbench(*ways["straight"], "-i", "-q", "-s", "10")
     ratios = {}
     for what, words in (("read-write", []), ("select-only", ["-S"])):
-        rates = {way: [] for way in ways}
+        rates: dict[str, list[float]] = {way: [] for way in ways}
         for n in range(ROUNDS):
             # Each goes first as often: writes leave work for the transactions after them.
             for way, where in sorted(ways.items(), reverse=n % 2 == 0):

@@ -2,6 +2,7 @@
 
 import contextlib
 import email.header
+import email.message
 import http.server
 import json
 import socketserver
@@ -17,7 +18,8 @@ class Subscriber:
     """Takes what is sent to it. `answers` are statuses for its first messages, by their path."""
 
     def __init__(self) -> None:
-        self.got, self.answers = [], {}
+        self.got: list[Any] = []
+        self.answers: dict[str, list[int]] = {}
         subscriber = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
@@ -67,6 +69,8 @@ class MailServer(socketserver.ThreadingTCPServer):
     allow_reuse_address = daemon_threads = True
 
     class RequestHandlerClass(socketserver.StreamRequestHandler):
+        server: "MailServer"
+
         def handle(self) -> None:
             self.wfile.write(b"220 hi\r\n")
             while line := self.rfile.readline().decode().strip():
@@ -78,7 +82,7 @@ class MailServer(socketserver.ThreadingTCPServer):
 
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), self.RequestHandlerClass)
-        self.kept = []
+        self.kept: list[email.message.Message] = []
 
     @classmethod
     @contextlib.contextmanager

@@ -14,6 +14,7 @@ import time
 import uuid
 from collections.abc import Callable
 from contextlib import suppress
+from typing import Any
 
 import boto3
 from botocore.client import BaseClient
@@ -141,9 +142,10 @@ def patiently(call: Callable[..., dict], seconds: int = 60, **arguments: object)
             time.sleep(0.2)
 
 
-def scan(dynamodb: BaseClient, **arguments: object) -> dict[str, list[Item]]:
+def scan(dynamodb: BaseClient, **arguments: Any) -> dict[str, list[Item]]:
     """By key; an index may wrongly have several entries of one."""
-    items, start = {}, {}
+    items: dict[str, list[Item]] = {}
+    start: dict[str, Any] = {}
     while True:
         page = patiently(dynamodb.scan, **arguments, **start)
         for item in page["Items"]:
@@ -187,7 +189,7 @@ def check(dynamodb: BaseClient, streams: BaseClient, tables: list[str], history:
     """What is wrong."""
     # Transactions whose coordinator died are finished within a second; this is a round over all of them.
     time.sleep(3)
-    wrong = []
+    wrong: list[str | None] = []
     for key in KEYS:
         # What nothing is derived from, so that the lists stay.
         touch = {"TableName": table_of(tables, key), "Key": {"pk": {"S": key}}, "UpdateExpression": "REMOVE absent"}

@@ -66,7 +66,7 @@ def answers(server: Server) -> bool:
 def bare(folder: pathlib.Path) -> Iterator[Server]:
     server = Server("127.0.0.1", free_port())
     folder.mkdir(parents=True)
-    words = ["redis-server", "--bind", server.host, "--port", str(server.port), "--save", "", "--dir", folder]
+    words = ["redis-server", "--bind", server.host, "--port", str(server.port), "--save", "", "--dir", str(folder)]
     with subprocess.Popen(words, stdout=subprocess.DEVNULL) as process:
         try:
             wait_for("the bare server", lambda: answers(server))
@@ -86,7 +86,7 @@ def cache(region: OwnRegion, elasticache: BaseClient) -> Iterator[Server]:
         at = described(elasticache, group)["NodeGroups"][0]["PrimaryEndpoint"]
         configuration = configurations().pop().read_text()
         server = Server(at["Address"], at["Port"], dict(re.findall(r"^rename-command (\S+) (\S+)$", configuration, re.MULTILINE)))
-        user, password = re.search(r"^user (\S+) on >(\S+)", configuration, re.MULTILINE).groups()
+        user, password = re.findall(r"^user (\S+) on >(\S+)", configuration, re.MULTILINE)[0]
         wait_for("the cache", lambda: answers(server))
         with redis.Redis(server.host, server.port, username=user, password=password) as client:
             client.execute_command("ACL", "SETUSER", "default", "+@all")
