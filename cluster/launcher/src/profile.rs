@@ -60,7 +60,20 @@ fn rewrite(path: &Path, sections: &[Section]) -> Result<()> {
     write_file(path, |old| sections.iter().fold(old, |text, section| with_section(&text, section)))
 }
 
+/// Serializes changes of `path` until the returned file is dropped. The lock is on another file, since a rename replaces `path`.
+fn lock(path: &Path) -> std::io::Result<fs::File> {
+    if let Some(dir) = path.parent() {
+        fs::create_dir_all(dir)?;
+    }
+    let path = path.with_extension("breakwater-lock");
+    let file = fs::OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path)?;
+    file.lock()?;
+    Ok(file)
+}
+
 fn write_file(path: &Path, change: impl FnOnce(String) -> String) -> Result<()> {
+    let failed = || format!("can't write the AWS profile to {}", path.display());
+    let _lock = lock(path).with_context(failed)?;
     let old = match fs::read_to_string(path) {
         Ok(text) => text,
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => String::new(),
@@ -69,15 +82,12 @@ fn write_file(path: &Path, change: impl FnOnce(String) -> String) -> Result<()> 
     let new = change(old);
     let part = path.with_extension("breakwater-part");
     let write = || {
-        if let Some(dir) = path.parent() {
-            fs::create_dir_all(dir)?;
-        }
         let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&part)?;
         file.write_all(new.as_bytes())?;
         file.sync_all()?;
         fs::rename(&part, path)
     };
-    write().with_context(|| format!("can't write the AWS profile to {}", path.display()))
+    write().with_context(failed)
 }
 
 /// Where a profile's clients find the region.
@@ -138,6 +148,21 @@ pub fn remove(name: &str) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn concurrent_writers_lose_no_profile() {
+        let folder = std::env::temp_dir().join(format!("breakwater-profiles-{}", std::process::id()));
+        let path = folder.join("config");
+        std::thread::scope(|scope| {
+            for n in 0..16 {
+                let path = &path;
+                scope.spawn(move || rewrite(path, &[(format!("[p{n}]"), vec![format!("n = {n}")])]).unwrap());
+            }
+        });
+        let text = fs::read_to_string(&path).unwrap();
+        assert!((0..16).all(|n| text.contains(&format!("[p{n}]\nn = {n}\n"))), "{text}");
+        fs::remove_dir_all(folder).unwrap();
+    }
 
     #[test]
     fn other_profiles_stay_and_ours_is_replaced() {
