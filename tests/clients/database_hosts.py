@@ -1,0 +1,88 @@
+"""The hosts' side of RDS instances, for tests that bring faults to their servers."""
+
+import contextlib
+import os
+import pathlib
+import signal
+from collections.abc import Iterator
+from typing import Any
+
+import psycopg
+from calls import chaos
+from databases import describe
+from own_region import wait_for
+
+HOSTS = pathlib.Path(os.environ["BREAKWATER_ROOT"], os.environ.get("BREAKWATER_NAME", "breakwater"), "hosts")
+
+
+def host_in(zone: str) -> str:
+    return f"sql-node-{zone[-1]}1"
+
+
+@contextlib.contextmanager
+def killed(zone: str) -> Iterator[None]:
+    chaos("kill", host_in(zone))
+    try:
+        yield
+    finally:
+        chaos("start", host_in(zone))
+
+
+@contextlib.contextmanager
+def paused(pid: int) -> Iterator[None]:
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGCONT)
+
+
+def parent_of(pid: int | str) -> int:
+    return int(pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
+
+
+class Server:
+    """An instance's PostgreSQL server in one zone; by default, the one behind its endpoint."""
+
+    def __init__(self, rds: Any, instance: str, zone: str | None = None) -> None:
+        description = describe(rds, instance)
+        self.id: str = description["DbiResourceId"]
+        self.host = HOSTS / host_in(zone or description["AvailabilityZone"])
+        self.files = self.host / "data" / self.id / "pg"
+
+    def pid(self) -> int:
+        return int((self.files / "postmaster.pid").read_text().splitlines()[0])
+
+    def log(self) -> str:
+        return (self.host / "log" / f"{self.id}.log").read_text()
+
+    def node_log(self) -> list[str]:
+        """What the sql-node has logged about this database."""
+        return [line for line in (self.host / "log/sql-node.log").read_text().splitlines() if self.id in line]
+
+    def execute(self, *statements: str) -> list[Any]:
+        """Runs statements as the superuser, and returns the last one's rows."""
+        port = (self.files / "postmaster.pid").read_text().splitlines()[3]
+        # The folder's path is too long for a socket's address.
+        folder = os.open(self.files / "pg_stat_tmp", os.O_RDONLY)
+        try:
+            with psycopg.connect(
+                    host=f"/proc/self/fd/{folder}", port=port, user="rdsadmin", dbname="postgres", autocommit=True) as connection:
+                cursors = [connection.execute(statement) for statement in statements]
+                return cursors[-1].fetchall() if cursors[-1].description else []
+        finally:
+            os.close(folder)
+
+    def remove_wal(self) -> None:
+        """Writes until the present WAL segment is removed. Small limits stand in for the gigabytes that this usually takes."""
+        [(segment,)] = self.execute(
+            "ALTER SYSTEM SET wal_keep_size = 0", "ALTER SYSTEM SET max_slot_wal_keep_size = '16MB'", "SELECT pg_reload_conf()",
+            "SELECT pg_current_xact_id()", "SELECT pg_walfile_name(pg_current_wal_insert_lsn())")
+
+        def is_removed() -> bool:
+            self.execute("SELECT pg_current_xact_id()", "SELECT pg_switch_wal()", "CHECKPOINT")
+            return not (self.files / "pg_wal" / segment).exists()
+
+        wait_for("the segment is removed", is_removed)
+        self.execute("ALTER SYSTEM RESET ALL", "SELECT pg_reload_conf()")

@@ -1,0 +1,297 @@
+"""RDS: every state of an instance, its standby and its replicas has a way back, and says what is wrong meanwhile."""
+
+import contextlib
+import datetime
+import os
+import pathlib
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import psycopg
+import pytest
+from calls import outcome
+from database_hosts import Server, host_in, killed, parent_of, paused
+from databases import PASSWORD, SOON, ask, ask_again, available, create, delete, describe, has_standby, place, zones
+from identities import ONCE, name
+from own_region import OwnRegion, wait_for
+
+LONG = os.environ.get("BREAKWATER_LONG") == "1"
+
+
+@pytest.fixture(scope="module")
+def rds(session):
+    return session.client("rds", config=ONCE)
+
+
+@pytest.fixture
+def undo():
+    with contextlib.ExitStack() as stack:
+        yield stack
+
+
+@pytest.fixture(scope="module")
+def pair(rds):
+    instance = create(rds, MultiAZ=True)
+    yield instance
+    delete(rds, instance)
+
+
+@pytest.fixture(scope="module")
+def single(rds):
+    instance = create(rds)
+    yield instance
+    delete(rds, instance)
+
+
+def status(rds, instance):
+    return describe(rds, instance)["DBInstanceStatus"]
+
+
+def errors(rds, instance):
+    return {info["StatusType"]: info["Message"] for info in describe(rds, instance).get("StatusInfos", []) if not info["Normal"]}
+
+
+def wait_for_event(rds, instance, text):
+    def matching():
+        events = rds.describe_events(SourceType="db-instance", SourceIdentifier=instance)["Events"]
+        return [event["Message"] for event in events if text in event["Message"]]
+
+    return wait_for(f"an event with {text!r}", matching)[-1]
+
+
+def add_replica(rds, undo, source, **more):
+    replica = name("replica")
+    rds.create_db_instance_read_replica(DBInstanceIdentifier=replica, SourceDBInstanceIdentifier=source, **more)
+    undo.callback(delete, rds, replica)
+    return replica
+
+
+def fail_over(rds, instance):
+    primary, standby = has_standby(rds, instance)
+    rds.reboot_db_instance(DBInstanceIdentifier=instance, ForceFailover=True)
+    wait_for("the roles are swapped", lambda: zones(rds, instance) == (standby, primary))
+
+
+def logs_in(session, rds, instance, password):
+    try:
+        return ask(session, rds, instance, "SELECT 1", password=password) == [(1,)]
+    except psycopg.OperationalError:
+        return False
+
+
+def now():
+    return datetime.datetime.now(datetime.UTC)
+
+
+def restorable_until(rds, instance):
+    return wait_for("a restorable time", lambda: describe(rds, instance).get("LatestRestorableTime"))
+
+
+def test_a_password_that_sql_has_set_survives_failover_and_promotion(session, rds, pair, undo):
+    replica = available(rds, add_replica(rds, undo, pair))
+    rds.modify_db_instance(DBInstanceIdentifier=pair, MasterUserPassword="by-the-api")
+    try:
+        wait_for("the API's password holds", lambda: logs_in(session, rds, pair, "by-the-api"))
+        ask(session, rds, pair, "ALTER ROLE app PASSWORD 'by-sql'", password="by-the-api")
+        fail_over(rds, pair)
+        wait_for("the replica has it", lambda: logs_in(session, rds, replica, "by-sql"))
+        rds.promote_read_replica(DBInstanceIdentifier=replica, BackupRetentionPeriod=0)
+        for instance in (pair, available(rds, replica)):
+            wait_for("the password has stayed", lambda instance=instance: logs_in(session, rds, instance, "by-sql"))
+            assert not logs_in(session, rds, instance, "by-the-api") and not logs_in(session, rds, instance, PASSWORD)
+    finally:
+        rds.modify_db_instance(DBInstanceIdentifier=available(rds, pair), MasterUserPassword=PASSWORD)
+        wait_for("the API can still set one", lambda: logs_in(session, rds, pair, PASSWORD))
+
+
+@pytest.mark.no_retry
+def test_a_standby_that_replays_for_long_is_promoted_when_it_is_done(session, rds, pair):
+    primary, standby = has_standby(rds, pair)
+    server = Server(rds, pair, standby)
+    [(startup,)] = server.execute("SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'")
+    pid, [(timeline,)] = server.pid(), server.execute("SELECT received_tli FROM pg_stat_wal_receiver")
+    with contextlib.ExitStack() as outage:
+        with paused(startup):
+            ask(session, rds, pair, "CREATE TABLE unreplayed AS SELECT 1 AS n")
+            outage.enter_context(killed(primary))
+            wait_for("the promotion is requested", (server.files / "promote").exists)
+            # The fault lasts longer than the 25 s that one wait for a promotion used to have.
+            end = time.monotonic() + 27
+            while time.monotonic() < end:
+                assert status(rds, pair) == "modifying"
+                time.sleep(0.5)
+        available(rds, pair)
+        ask_again(session, rds, pair, "INSERT INTO unreplayed VALUES (2)")
+        assert ask(session, rds, pair, "SELECT n FROM unreplayed ORDER BY n") == [(1,), (2,)]
+        assert (server.pid(), server.execute("SELECT timeline_id FROM pg_control_checkpoint()")) == (pid, [(timeline + 1,)])
+    assert has_standby(rds, pair) == (standby, primary)
+
+
+@pytest.mark.no_retry
+def test_a_former_primary_and_a_replica_whose_wal_is_gone_are_copied_again(session, rds, pair, undo):
+    primary, standby = has_standby(rds, pair)
+    replica = available(rds, add_replica(rds, undo, pair, AvailabilityZone=primary))
+    with killed(primary):
+        wait_for("the failover", lambda: zones(rds, pair)[0] == standby and status(rds, pair) == "available")
+        ask_again(session, rds, pair, "CREATE TABLE missed AS SELECT 1 AS n")
+        if LONG:
+            ask(session, rds, pair, "CREATE TABLE big AS SELECT repeat('x', 1000) FROM generate_series(1, 700000)")
+        Server(rds, pair).remove_wal()
+    assert has_standby(rds, pair) == (standby, primary)
+    tables = "SELECT 1 FROM pg_tables WHERE tablename = 'missed'"
+    wait_for("the replica has caught up", lambda: ask_again(session, rds, replica, tables))
+    for instance in (pair, replica):
+        assert "has already been removed" in Server(rds, instance, primary).log(), "the fault has missed its aim"
+        wait_for("nothing is wrong", lambda instance=instance: not errors(rds, instance))
+    with killed(standby):
+        assert ask_again(session, rds, pair, "SELECT n FROM missed") == [(1,)]
+
+
+def test_instances_say_what_a_dead_host_took_and_can_still_be_changed(session, rds, pair, undo):
+    primary, standby = has_standby(rds, pair)
+    stranded = create(rds, AvailabilityZone=standby, DeletionProtection=True)
+    undo.callback(delete, rds, stranded)
+    undo.callback(rds.modify_db_instance, DBInstanceIdentifier=stranded, DeletionProtection=False)
+    replica = available(rds, add_replica(rds, undo, stranded, AvailabilityZone=primary))
+    with killed(standby):
+        wait_for("the standby is dropped", lambda: zones(rds, pair) == (primary, None))
+        assert "no standby" in errors(rds, pair).get("standby", "")
+        wait_for_event(rds, pair, f"has no standby and can't fail over: host {host_in(standby)} is unreachable")
+        assert "is unreachable" in wait_for_event(rds, stranded, "is down")
+        assert status(rds, stranded) == "rebooting" and "is unreachable" in errors(rds, stranded)["instance"]
+        rds.modify_db_instance(DBInstanceIdentifier=stranded, DeletionProtection=False)
+        assert outcome(rds.modify_db_instance, DBInstanceIdentifier=stranded, MultiAZ=True) == "InvalidDBInstanceState"
+        wait_for_event(rds, replica, "Replication has stopped")
+        assert status(rds, replica) == "available" and "read replication" in errors(rds, replica)
+        # A failover that can't happen must not leave the instance `rebooting`.
+        rds.reboot_db_instance(DBInstanceIdentifier=pair, ForceFailover=True)
+        wait_for_event(rds, pair, "rebooted in place")
+        available(rds, pair)
+    for instance in (stranded, replica, pair):
+        wait_for("nothing is wrong", lambda instance=instance: not errors(rds, available(rds, instance)))
+    wait_for_event(rds, stranded, "Recovery of the DB instance is complete")
+    assert ask(session, rds, stranded, "SELECT 1") == [(1,)]
+
+
+def test_parameters_that_keep_a_server_from_starting_can_be_corrected(session, rds, undo):
+    group, family = name("group"), rds.describe_db_engine_versions()["DBEngineVersions"][0]["DBParameterGroupFamily"]
+    rds.create_db_parameter_group(DBParameterGroupName=group, DBParameterGroupFamily=family, Description="for a test")
+    undo.callback(rds.delete_db_parameter_group, DBParameterGroupName=group)
+    instance = create(rds, DBParameterGroupName=group, MultiAZ=True, BackupRetentionPeriod=0)
+    undo.callback(delete, rds, instance)
+    before = has_standby(rds, instance)
+    ask(session, rds, instance, "CREATE TABLE kept AS SELECT 1 AS n")
+
+    def change(parameter, value):
+        wish = {"ParameterName": parameter, "ParameterValue": value, "ApplyMethod": "pending-reboot"}
+        rds.modify_db_parameter_group(DBParameterGroupName=group, Parameters=[wish])
+
+    def break_with(parameter, value):
+        change(parameter, value)
+        rds.reboot_db_instance(DBInstanceIdentifier=instance)
+        wait_for("incompatible-parameters", lambda: status(rds, instance) == "incompatible-parameters")
+
+    def wait_for_repair():
+        wait_for("it is repaired", lambda: status(rds, instance) == "available")
+        assert ask_again(session, rds, instance, "SELECT n FROM kept") == [(1,)]
+        assert has_standby(rds, instance) == before
+
+    # A kernel that grants any allocation would let the server fill the machine's memory with one terabyte of buffers.
+    if pathlib.Path("/proc/sys/vm/overcommit_memory").read_text().strip() != "1":
+        break_with("shared_buffers", "134217728")
+        assert "shared memory" in wait_for_event(rds, instance, "Correct its parameter group")
+        change("shared_buffers", "2048")
+        wait_for_repair()
+        assert ask(session, rds, instance, "SHOW shared_buffers") == [("16MB",)]
+    break_with("max_connections", "2")
+    rds.reboot_db_instance(DBInstanceIdentifier=instance)
+    rds.modify_db_instance(DBInstanceIdentifier=instance, DBParameterGroupName=f"default.{family}")
+    wait_for_repair()
+
+
+def test_replicas_that_are_created_at_once_are_copied_in_turn(session, rds, single, undo):
+    ask(session, rds, single, "CREATE TABLE copied AS SELECT 1 AS n")
+    source, count = Server(rds, single), 15 if LONG else 3
+    restorable_until(rds, single)
+    source.execute("ALTER SYSTEM SET log_replication_commands = on", "SELECT pg_reload_conf()")
+    [(checkpointer,)] = source.execute("SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'")
+    more = {} if LONG else {"AvailabilityZone": describe(rds, single)["AvailabilityZone"]}
+    running = "SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query ~ '^(CHECKPOINT|BASE_BACKUP)'"
+    # Each copy starts with a checkpoint, so none can finish before all have been requested.
+    with paused(checkpointer), ThreadPoolExecutor(count) as pool:
+        replicas = list(pool.map(lambda _: add_replica(rds, undo, single, **more), range(count)))
+        wait_for("a copy starts", lambda: source.execute(running) != [(0,)])
+        # Describing an instance that is being created waits for some seconds, in which the other copies could start.
+        assert status(rds, replicas[-1]) == "creating"
+        [(copies,)] = source.execute(running)
+    assert copies <= (3 if LONG else 1), "at most one copy for each host"
+    for replica in replicas:
+        assert ask(session, rds, available(rds, replica), "SELECT n FROM copied") == [(1,)]
+    assert source.log().count("replication command: BASE_BACKUP") == count
+
+
+@pytest.mark.no_retry
+def test_a_snapshot_has_the_state_at_its_call_and_is_copied_once(session, rds, single, undo):
+    restorable_until(rds, single)
+    ask(session, rds, single, "CREATE TABLE dropped AS SELECT generate_series(1, 10) AS n")
+    server, snapshot, restored = Server(rds, single), name("snapshot"), name("restored")
+    [(checkpointer,)] = server.execute("SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'")
+    # As with a large database, no copy of the running server can finish before the table is dropped.
+    with paused(checkpointer):
+        rds.create_db_snapshot(DBInstanceIdentifier=single, DBSnapshotIdentifier=snapshot)
+        returned = now()
+        ask(session, rds, single, "DROP TABLE dropped; CREATE TABLE later (n integer)")
+    rds.get_waiter("db_snapshot_available").wait(DBSnapshotIdentifier=snapshot, WaiterConfig=SOON)
+    undo.callback(rds.delete_db_snapshot, DBSnapshotIdentifier=snapshot)
+    rds.restore_db_instance_from_db_snapshot(DBInstanceIdentifier=restored, DBSnapshotIdentifier=snapshot)
+    undo.callback(delete, rds, restored)
+    assert ask(session, rds, available(rds, restored), "SELECT count(*), to_regclass('later') FROM dropped") == [(10, None)]
+    assert rds.describe_db_snapshots(DBSnapshotIdentifier=snapshot)["DBSnapshots"][0]["SnapshotCreateTime"] <= returned
+    snapshots = rds.describe_db_snapshots(DBInstanceIdentifier=single)["DBSnapshots"]
+    assert sum("a database was backed up" in line for line in server.node_log()) == len(snapshots)
+    assert not (server.files.parent / "snapshot").exists()
+
+
+@pytest.mark.no_retry
+def test_a_gap_in_the_archive_starts_a_backup_and_is_not_offered(session, rds, single, undo):
+    def restore(**when):
+        restored = name("restored")
+        rds.restore_db_instance_to_point_in_time(SourceDBInstanceIdentifier=single, TargetDBInstanceIdentifier=restored, **when)
+        undo.callback(delete, rds, restored)
+        return restored
+
+    def backups():
+        snapshots = rds.describe_db_snapshots(DBInstanceIdentifier=single, SnapshotType="automated")["DBSnapshots"]
+        return sum(snapshot["Status"] == "available" for snapshot in snapshots)
+
+    before, count, server = restorable_until(rds, single), backups(), Server(rds, single)
+    with psycopg.connect(**place(session, rds, single)) as connection, paused(parent_of(server.pid())):
+        connection.execute("CREATE TABLE in_the_gap AS SELECT 1 AS n")
+        lost = now()
+        server.remove_wal()
+        assert server.execute("SELECT wal_status FROM pg_replication_slots") == [("lost",)]
+    wait_for("a new backup", lambda: backups() > count)
+    wait_for_event(rds, single, "removed before it was archived")
+    assert outcome(restore, RestoreTime=lost) == "InvalidParameterValue"
+    wait_for("later times are offered", lambda: restorable_until(rds, single) > lost)
+    earlier, latest = restore(RestoreTime=before), restore(RestoreTime=restorable_until(rds, single))
+    assert ask(session, rds, available(rds, earlier), "SELECT to_regclass('in_the_gap')") == [(None,)]
+    assert ask(session, rds, available(rds, latest), "SELECT n FROM in_the_gap") == [(1,)]
+    assert server.execute("SELECT slot_name, wal_status FROM pg_replication_slots") == [("archive", "reserved")]
+
+
+def test_postgresql_that_is_installed_later_is_used_without_a_restart(undo):
+    region = OwnRegion()
+    undo.callback(region.remove)
+    versions = region.directory / "postgresql"
+    # The user that runs the servers has to reach their programs.
+    region.directory.chmod(0o755)
+    region.settings = f'sql-node: postgresql = "{versions}"'
+    region.up()
+    rds = region.client("rds")
+    assert outcome(create, rds=rds) == "InsufficientDBInstanceCapacity"
+    versions.symlink_to("/usr/lib/postgresql")
+    wait_for("a version is offered", lambda: rds.describe_db_engine_versions()["DBEngineVersions"])
+    endpoint = describe(rds, create(rds, BackupRetentionPeriod=0))["Endpoint"]
+    with psycopg.connect(f"postgresql://app:{PASSWORD}@{endpoint['Address']}:{endpoint['Port']}/shop") as connection:
+        assert connection.execute("SELECT 1").fetchall() == [(1,)]
