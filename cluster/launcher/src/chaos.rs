@@ -171,6 +171,28 @@ pub fn targets<'a>(region: &'a Region, target: &str) -> Result<Vec<&'a Host>> {
     Ok(found)
 }
 
+/// Whether the target is a role, which another host may have after a fault.
+pub fn is_role(target: &str) -> bool {
+    target == "meta-leader" || target.contains(':')
+}
+
+/// Why `start`, `resume` or `heal` has nothing to undo on a host; none for other actions, or if the host may have the fault.
+pub fn nothing_to_undo(region: &Region, action: Action, host: &Host) -> Option<&'static str> {
+    match action {
+        Action::Start => region.driver.is_up(host).then_some("it is running"),
+        Action::Resume => {
+            let is_paused = region.driver.condition(host).is_some_and(|condition| condition.state == "paused");
+            (!is_paused).then_some("it isn't paused")
+        }
+        Action::Heal => {
+            let status = Status::gather_from(region, &[host]).hosts.pop()?;
+            // A node that doesn't respond may be cut off.
+            (status.pid.is_some() && status.condition.is_none()).then_some("it isn't cut off")
+        }
+        _ => None,
+    }
+}
+
 /// Those of the hosts to which the action does something, and those which it skips, as nothing of them runs.
 pub fn split_down<'a>(region: &Region, action: Action, hosts: &[&'a Host]) -> (Vec<&'a Host>, Vec<&'a Host>) {
     let does = |host: &&Host| region.driver.bears_down(action) || !region.driver.is_down(host);

@@ -12,6 +12,7 @@ pub mod chaos;
 pub mod cli;
 mod containers;
 mod data_folder;
+mod fault_records;
 mod hints;
 mod hosts;
 mod last_error;

@@ -2,8 +2,8 @@
 
 use super::Which;
 use super::output::say;
-use crate::Region;
 use crate::chaos::{self, Action};
+use crate::{Host, Region, fault_records};
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use clap::builder::PossibleValue;
@@ -19,7 +19,8 @@ pub struct Chaos {
     #[arg(value_parser = actions())]
     action: String,
     /// Zone (az-b), host (dynamo-node-b1), kind of host (control-node), leader (meta-leader, dynamodb-leader:TABLE,
-    /// dynamodb-leader:TABLE/PARTITION) or all. The table for stale; none for random.
+    /// dynamodb-leader:TABLE/PARTITION) or all. The table for stale; none for random. For start, resume and heal, a role
+    /// means the hosts that were hit under that role.
     target: Option<String>,
     /// For stale: how many milliseconds reads lag; 0 ends it.
     ms: Option<u64>,
@@ -87,16 +88,45 @@ fn act(region: &Region, word: &str, target: Option<&str>) -> Result<()> {
     let action = Action::parse(word).with_context(|| format!("{word:?} is not an action"))?;
     let example = || region.hints.command(&format!("chaos {word} az-b"));
     let target = target.with_context(|| format!("what to {word}? As {}", example()))?;
-    let (hosts, down) = chaos::split_down(region, action, &chaos::targets(region, target)?);
-    if hosts.is_empty() && matches!(action, Action::Cut | Action::Isolate) {
+    let (hosts, down) = chaos::split_down(region, action, &resolve(region, action, target)?);
+    if hosts.is_empty() && matches!(action, Action::Pause | Action::Cut | Action::Isolate) {
         bail!("{target} is down: {} starts it", region.hints.command(&format!("chaos start {target}")));
     }
     for host in &down {
         say(&format!("skipped {}: it is down", host.name));
     }
-    chaos::act(region, action, &hosts)?;
+    let (mut affected, mut unaffected) = (Vec::new(), Vec::new());
     for host in hosts {
+        match chaos::nothing_to_undo(region, action, host) {
+            None => affected.push(host),
+            Some(reason) => {
+                say(&format!("skipped {}: {reason}", host.name));
+                unaffected.push(host);
+            }
+        }
+    }
+    if let Some(undo) = action.undo().filter(|_| chaos::is_role(target)) {
+        affected.iter().try_for_each(|host| fault_records::add(region, host, undo, target))?;
+    }
+    chaos::act(region, action, &affected)?;
+    if action == Action::Heal {
+        // An agent stays cut off when its node restarts, which the node's status doesn't show.
+        chaos::act(region, action, &unaffected)?;
+    }
+    affected.iter().chain(&unaffected).for_each(|host| fault_records::clear(region, host, action));
+    // A named host is in the requested state now. With a role, the user may have meant another host.
+    if affected.is_empty() && chaos::is_role(target) {
+        bail!("nothing to {word} for {target}: {} shows the state of each host", region.hints.command("status"));
+    }
+    for host in affected {
         say(&format!("{} {}", action.word(), host.name));
     }
     Ok(())
+}
+
+/// A role moves to another host when its host fails. So the end of a fault goes to the hosts that had the role when it began.
+fn resolve<'a>(region: &'a Region, action: Action, target: &str) -> Result<Vec<&'a Host>> {
+    let mut faulty = fault_records::hosts(region, action, target);
+    faulty.retain(|host| chaos::nothing_to_undo(region, action, host).is_none());
+    if faulty.is_empty() { chaos::targets(region, target) } else { Ok(faulty) }
 }
