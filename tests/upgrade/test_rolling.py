@@ -10,6 +10,7 @@ import threading
 import time
 
 import boto3
+import psycopg
 import pytest
 from botocore.config import Config
 
@@ -44,9 +45,41 @@ def replace(host, settings):
     wait_until(f"{host} isn't ready again", lambda: hosts()[host]["ready"])
 
 
+def upgrade(*words):
+    return subprocess.run([BREAKWATER, "upgrade", *words], check=False, timeout=900, capture_output=True, text=True)
+
+
+def interrupt_upgrade(host):
+    """Kills an upgrade while it replaces this host."""
+    with subprocess.Popen([BREAKWATER, "upgrade"], stdout=subprocess.PIPE, text=True) as process:
+        try:
+            assert any(line.split() == ["replacing", "edge"] for line in process.stdout)
+            assert "another upgrade" in upgrade().stderr
+            assert any(line.split() == ["replacing", host] for line in process.stdout)
+        finally:
+            process.kill()
+
+
+def pids():
+    return {name: host["agent_pid"] for name, host in hosts().items()}
+
+
 def formats():
     """The active format as each data node that runs knows it."""
     return {name: host["format"] for name, host in hosts().items() if name.startswith("dynamo") and host["ready"]}
+
+
+def create_database(rds):
+    """A Multi-AZ database with one row. Returns its URL."""
+    rds.create_db_instance(
+        DBInstanceIdentifier="rolling", Engine="postgres", DBInstanceClass="db.t3.micro", AllocatedStorage=20,
+        MasterUsername="app", MasterUserPassword="secret99", DBName="shop", MultiAZ=True)
+    rds.get_waiter("db_instance_available").wait(DBInstanceIdentifier="rolling", WaiterConfig={"Delay": 1, "MaxAttempts": 180})
+    endpoint = rds.describe_db_instances()["DBInstances"][0]["Endpoint"]
+    url = f"postgresql://app:secret99@{endpoint['Address']}:{endpoint['Port']}/shop"
+    with psycopg.connect(url) as connection:
+        connection.execute("CREATE TABLE kept AS SELECT 42 AS n")
+    return url
 
 
 def described(client, trail):
@@ -128,19 +161,43 @@ def test_nodes_are_replaced_under_load_and_no_client_sees_an_error():
     client.get_waiter("table_exists").wait(TableName="rolling", WaiterConfig={"Delay": 1})
     [previous] = set(formats().values())
 
-    # kms-nodes and the edge store nothing.
+    rds = session.client("rds")
+    database = create_database(rds)
+
     nodes = sorted(name for name in hosts() if name.startswith(("control", "dynamo")))
+    before = pids()
     with Load(session, "rolling") as load:
         load.goes_on()
-        for host in [*nodes[:-1], "edge"]:
-            replace(host, NEW)
-            load.goes_on()
-            print(f"{host}: replaced")
-        # All but one read the new format: nobody may write it yet.
+        # Cache-nodes are the last to be replaced. They go on reading the previous format.
+        run(NEW, "up", "--unset", "previous_format", "--set", "cache-node:previous_format=true")
+        interrupt_upgrade("control-node-b1")
+        load.goes_on()
+        first = pids()
+
+        # While one host hangs, no further one is stopped.
+        run(NEW, "chaos", "pause", "dax-node-a1")
+        refused = upgrade("--timeout", "3")
+        run(NEW, "chaos", "resume", "dax-node-a1")
+        assert refused.returncode == 1 and "dax-node-a1" in refused.stderr, refused
+        # The host at which the first upgrade was interrupted is started again.
+        assert len([name for name, pid in pids().items() if pid != first[name]]) <= 1
+
+        mixed = upgrade()
+        assert mixed.returncode == 1 and "cache-node-a1, cache-node-b1, cache-node-c1" in mixed.stderr, mixed
+        after = pids()
+        assert [name for name in before if after[name] in (before[name], None)] == []
+        assert (after["edge"], after["control-node-a1"]) == (first["edge"], first["control-node-a1"])
+        # Not all read the new format: nobody may write it yet.
         assert set(formats().values()) == {previous}
         load.goes_on()
-        replace(nodes[-1], NEW)
-        wait_until("the new format isn't active", lambda: set(formats().values()) == {previous + 1})
+
+        run(NEW, "up", "--unset", "previous_format")
+        finished = upgrade()
+        assert finished.returncode == 0 and "(3 replaced)" in finished.stdout, finished
+        assert set(formats().values()) == {previous + 1}
+        assert "(0 replaced)" in upgrade().stdout
+        with psycopg.connect(database) as connection:
+            assert connection.execute("SELECT n FROM kept").fetchall() == [(42,)]
         # Calls leave events.
         trail = session.client("cloudtrail")
         wait_until("no event comes", lambda: described(client, trail))

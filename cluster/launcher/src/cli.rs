@@ -6,12 +6,14 @@ mod down;
 mod generate;
 mod host_profile;
 mod init;
+mod input;
 mod kms;
 mod logs;
 mod output;
 mod status;
 mod trail_files;
 mod up;
+mod upgrade;
 
 use crate::{Region, Settings, default_root, find_programs};
 use anyhow::{Context, Result};
@@ -47,6 +49,8 @@ struct Which {
 enum Command {
     /// Starts the region, or those of its hosts that aren't running.
     Up(up::Up),
+    /// Restarts, one at a time, the hosts that run another build or other settings, until the newest format is active.
+    Upgrade(upgrade::Upgrade),
     /// Stops the region. Its data is kept.
     Down(down::Down),
     /// Shows hosts, zones, roles and leaders. Exits with 1 if a host isn't well.
@@ -111,6 +115,7 @@ pub fn main() -> ExitCode {
 fn run(Cli { which, command }: Cli) -> Result<ExitCode> {
     match command {
         Command::Up(command) => command.run(&which)?,
+        Command::Upgrade(command) => command.run(&which)?,
         Command::Down(command) => command.run(&which)?,
         Command::Status(command) => return command.run(&which),
         Command::Logs(command) => command.run(&which)?,

@@ -18,6 +18,7 @@ mod hosts;
 mod last_error;
 mod logs;
 mod names;
+mod node_settings;
 mod pages;
 mod pid_file;
 mod processes;
@@ -28,6 +29,7 @@ mod region;
 mod start_options;
 mod status;
 mod trail_files;
+mod upgrade;
 mod validation;
 mod waiting;
 

@@ -5,23 +5,27 @@ use crate::data_folder::ROOT;
 use crate::hints::{Hints, SCRIPTS};
 use crate::hosts::{Host, Layout, Place, Settings, agent_toml, node_toml};
 use crate::last_error::last_error;
+use crate::node_settings::NodeSettings;
 use crate::pages::{self, AdminError};
 use crate::pid_file::{running, started, stat};
-use crate::region::{Condition, Driver, create_folder};
+use crate::region::{Condition, Driver, create_folder, write_private};
 use crate::{admin_key, pid_file, programs};
 use anyhow::{Context, Result, bail};
 use breakwater_types::NodeKind;
 use rustix::process::{Pid, Signal};
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 const AGENT_PID: &str = "agent.pid";
 const NODE_PID: &str = "node.pid";
 /// How the host was ended from here.
 const NOTE: &str = "ended";
+/// Identifies the agent's process and the program files that it was started with.
+const BUILD: &str = "build";
 
 /// The launcher's variables, which nodes would read as settings of theirs.
 const OWN_VARIABLES: [&str; 4] = ["BREAKWATER_NAME", ROOT, "BREAKWATER_NODE_SETTINGS", SCRIPTS];
@@ -195,14 +199,40 @@ impl Processes {
         for sub in ["log", "run", "data", "identity"] {
             create_folder(&dir.join(sub))?;
         }
-        let extra = match host.kind {
+        // Settings may contain secrets.
+        write_private(&dir.join("node.toml"), self.node_config(host)?.as_bytes())?;
+        fs::write(dir.join("agent.toml"), agent_toml(&self.settings, &self.hosts, host, &self.layout(&dir))?)?;
+        Ok(())
+    }
+
+    fn layout<'a>(&'a self, dir: &'a Path) -> Layout<'a> {
+        Layout { dir, place: Place::Processes, binaries: &self.binaries, extra: "" }
+    }
+
+    /// The text of the host's `node.toml`.
+    fn node_config(&self, host: &Host) -> Result<String> {
+        let generated = node_toml(&self.settings, &self.hosts, host, &self.layout(&host.dir(&self.root)))?;
+        let temporary = match host.kind {
             NodeKind::Edge => String::new(),
             kind => settings_of(&self.extra, kind),
         };
-        let layout = Layout { dir: &dir, place: Place::Processes, binaries: &self.binaries, extra: &extra };
-        fs::write(dir.join("node.toml"), node_toml(&self.settings, &self.hosts, host, &layout)?)?;
-        fs::write(dir.join("agent.toml"), agent_toml(&self.settings, &self.hosts, host, &layout)?)?;
-        Ok(())
+        Ok(NodeSettings::load(&self.root)?.merge(host.kind, &generated, &temporary))
+    }
+
+    /// Changes when a program of the host is replaced. The executable of a running process can't be used for that: kms-nodes
+    /// hide theirs from other processes.
+    fn build(&self, host: &Host) -> String {
+        let identify = |program: &str| {
+            let file = fs::metadata(self.binaries.join(program)).ok();
+            format!("{program} {:?}\n", file.map(|file| (file.ino(), file.len(), file.mtime(), file.mtime_nsec())))
+        };
+        format!("{}\n{}{}", self.binaries.display(), identify(programs::AGENT), identify(host.kind.binary()))
+    }
+
+    /// The content of the file [`BUILD`]. With the agent's pid in it, a start by a release that doesn't write the file
+    /// invalidates it.
+    fn build_record(&self, host: &Host, build: &str) -> String {
+        fs::read_to_string(self.run_dir(host).join(AGENT_PID)).unwrap_or_default() + build
     }
 }
 
@@ -241,8 +271,18 @@ impl Driver for Processes {
             command.env_remove(name);
         });
         command.arg("--config").arg(dir.join("agent.toml")).stdout(log.try_clone()?).stderr(log).process_group(0);
+        let build = self.build(host);
         pid_file::start(command, &self.run_dir(host).join(AGENT_PID))
-            .with_context(|| format!("starting the agent of {}", host.name))
+            .with_context(|| format!("starting the agent of {}", host.name))?;
+        let file = self.run_dir(host).join(BUILD);
+        fs::write(&file, self.build_record(host, &build)).with_context(|| file.display().to_string())
+    }
+
+    fn is_current(&self, host: &Host) -> Result<bool> {
+        let has = |file: PathBuf, text: String| fs::read_to_string(file).is_ok_and(|stored| stored == text);
+        Ok(running(&self.run_dir(host).join(AGENT_PID)).is_some()
+            && has(self.run_dir(host).join(BUILD), self.build_record(host, &self.build(host)))
+            && has(host.dir(&self.root).join("node.toml"), self.node_config(host)?))
     }
 
     fn ports_must_be_free(&self, host: &Host) -> Result<()> {

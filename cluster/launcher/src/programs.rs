@@ -1,5 +1,6 @@
 //! Where the programs of hosts are.
 
+use crate::Host;
 use anyhow::{Context, Result, bail};
 use std::path::{Path, PathBuf};
 
@@ -30,4 +31,13 @@ pub(crate) fn must_be_there(folder: &Path) -> Result<()> {
         );
     }
     Ok(())
+}
+
+/// Fails if the program of one of these hosts is missing, so that an upgrade stops no host that it can't start.
+pub(crate) fn all_must_be_there(folder: &Path, hosts: &[Host]) -> Result<()> {
+    must_be_there(folder)?;
+    match hosts.iter().map(|host| host.kind.binary()).find(|program| !folder.join(program).is_file()) {
+        Some(program) => bail!("{program} is missing in {}", folder.display()),
+        None => Ok(()),
+    }
 }

@@ -52,6 +52,10 @@ pub trait Driver: Send + Sync {
     /// Removes all that a host stores, which must not be running. Its identity and its settings stay.
     fn wipe(&self, host: &Host) -> Result<()>;
     fn is_up(&self, host: &Host) -> bool;
+    /// Whether the host runs with the programs and settings that a start would give it now.
+    fn is_current(&self, host: &Host) -> Result<bool> {
+        Ok(self.is_up(host))
+    }
     /// Whether nothing of the host runs.
     fn is_down(&self, host: &Host) -> bool;
     /// The last error in the log of what has ended.
@@ -111,8 +115,9 @@ pub(crate) fn create_folder(path: &Path) -> Result<()> {
 }
 
 /// By a rename, so that readers never find a part of it.
-fn write_private(path: &Path, bytes: &[u8]) -> Result<()> {
-    let part = path.with_extension("part");
+pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> Result<()> {
+    // Two commands may write the same file at once.
+    let part = path.with_extension(format!("part-{}", std::process::id()));
     let write = || {
         let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&part)?;
         file.write_all(bytes)?;

@@ -2,7 +2,7 @@
 
 use super::Which;
 use super::output::say;
-use crate::Settings;
+use crate::{Settings, upgrade};
 use anyhow::{Context, Result};
 use clap::Args;
 
@@ -21,6 +21,7 @@ impl Down {
             region.must_exist()?;
         }
         region.stop(&mut |line| say(&format!("  {line}")))?;
+        upgrade::discard_progress(&region);
         if !self.wipe {
             say("The region is down.");
             return Ok(());

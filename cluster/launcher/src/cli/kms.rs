@@ -1,15 +1,16 @@
 //! `breakwater kms`.
 
 use super::Which;
+use super::input::hidden_line;
 use super::output::{print, say};
 use crate::{Host, Region};
 use anyhow::{Result, bail};
 use breakwater_identity::{forget_unseal_key, seal_by_shares};
 use breakwater_types::NodeKind;
 use clap::Subcommand;
-use rustix::termios::{LocalModes, OptionalActions, isatty, tcgetattr, tcsetattr};
+use rustix::termios::isatty;
 use serde_json::json;
-use std::io::{self, BufRead};
+use std::io;
 
 #[derive(Subcommand)]
 pub enum Kms {
@@ -64,23 +65,6 @@ fn seal(region: &Region, threshold: u8, shares: u8) -> Result<()> {
         region.hints.command("kms unseal")
     ));
     Ok(())
-}
-
-/// A line that isn't shown while it is typed.
-fn hidden_line() -> Result<Option<String>> {
-    let input = io::stdin();
-    let shown = if isatty(&input) { tcgetattr(&input).ok() } else { None };
-    if let Some(shown) = &shown {
-        let mut hidden = shown.clone();
-        hidden.local_modes.remove(LocalModes::ECHO);
-        tcsetattr(&input, OptionalActions::Now, &hidden)?;
-    }
-    let mut line = String::new();
-    let read = input.lock().read_line(&mut line);
-    if let Some(shown) = &shown {
-        tcsetattr(&input, OptionalActions::Now, shown)?;
-    }
-    Ok((read? > 0).then_some(line))
 }
 
 fn unseal(region: &Region) -> Result<()> {

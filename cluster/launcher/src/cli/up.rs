@@ -1,14 +1,18 @@
 //! `breakwater up`.
 
 use super::Which;
+use super::input::hidden_line;
 use super::output::say;
+use crate::node_settings::{Change, NodeSettings};
 use crate::programs::is_installed;
-use crate::{AdminKey, Region, StartOptions, names};
-use anyhow::{Context, Result};
+use crate::{AdminKey, Region, StartOptions, find_programs, names};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 use std::time::{Duration, Instant};
 
 const READY_MAX: Duration = Duration::from_secs(60);
+
+const STORED_SETTINGS: &str = "Settings that stay with the region";
 
 /// The manual page breaks lines of more than 70 characters.
 const ENVIRONMENT: &str = "\
@@ -25,9 +29,29 @@ Environment:
 pub struct Up {
     #[command(flatten)]
     options: StartOptions,
+    /// Stores a setting of nodes with the region, as smtp=127.0.0.1:25. It applies to each kind of node that has it, or to
+    /// one: control-node:log=debug. KEY=- reads a secret value from the standard input.
+    #[arg(long, value_name = "[KIND:]KEY=VALUE", help_heading = STORED_SETTINGS)]
+    set: Vec<String>,
+    /// Removes a setting that --set has stored.
+    #[arg(long, value_name = "[KIND:]KEY", help_heading = STORED_SETTINGS)]
+    unset: Vec<String>,
 }
 
 impl Up {
+    fn changes(&self) -> Result<Vec<Change>> {
+        let removals = self.unset.iter().map(|name| Change::unset(name));
+        let assignments = self.set.iter().map(|assignment| {
+            let (name, value) = assignment.split_once('=').context("--set takes KEY=VALUE or KIND:KEY=VALUE")?;
+            if value != "-" {
+                return Change::set(name, value);
+            }
+            let line = hidden_line()?.context("--set KEY=- found no line in the standard input")?;
+            Change::set(name, line.trim_end_matches(['\r', '\n']))
+        });
+        removals.chain(assignments).collect()
+    }
+
     pub fn run(&self, which: &Which) -> Result<()> {
         let began = Instant::now();
         let region = which.open(self.options.settings(&which.name))?;
@@ -35,7 +59,9 @@ impl Up {
         region.must_have(&self.options)?;
         let key = AdminKey::from_environment()?;
         region.must_have_key(key.as_ref())?;
+        let changes = self.changes()?;
         if which.docker {
+            ensure!(changes.is_empty(), "containers take their settings from the environment in docker-compose.yml");
             region.must_exist().context("docker compose up -d starts the containers")?;
         } else {
             if !region.is_kept() {
@@ -44,7 +70,12 @@ impl Up {
             names::sockets_must_fit(&region)?;
             // Before the settings of a first start are kept: another offset may be chosen then.
             region.ports_must_be_free()?;
+            // A refused setting must not leave a new region behind.
+            NodeSettings::load(&region.root)?.with_changes(&region, &find_programs()?, &changes)?;
             region.initialise(key)?;
+            if !changes.is_empty() {
+                store_settings(&region, &changes, &mut tell)?;
+            }
         }
         if let Some(note) = note_on_node_settings(&region, which.docker) {
             tell(&note);
@@ -56,6 +87,21 @@ impl Up {
         say(&welcome(&region, began.elapsed()));
         Ok(())
     }
+}
+
+fn store_settings(region: &Region, changes: &[Change], report: &mut dyn FnMut(&str)) -> Result<()> {
+    NodeSettings::update(region, &find_programs()?, changes)?;
+    let mut outdated = 0;
+    for host in region.hosts.iter().filter(|host| !region.driver.is_down(host)) {
+        outdated += usize::from(!region.driver.is_current(host)?);
+    }
+    if outdated > 0 {
+        let upgrade = region.hints.command("upgrade");
+        report(&format!(
+            "{outdated} hosts still run with previous settings or programs: {upgrade} restarts them one at a time"
+        ));
+    }
+    Ok(())
 }
 
 fn welcome(region: &Region, took: Duration) -> String {

@@ -1,0 +1,38 @@
+//! `breakwater upgrade`.
+
+use super::Which;
+use super::output::say;
+use crate::upgrade;
+use anyhow::{Result, ensure};
+use breakwater_types::formats::NEWEST;
+use clap::{Args, value_parser};
+use std::time::Duration;
+
+#[derive(Args)]
+pub struct Upgrade {
+    /// How long to wait for the region after each host, and for the new format at the end.
+    #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = value_parser!(u32).range(1..))]
+    timeout: u32,
+    /// Continue an upgrade that has stopped at a group, a database or a cache that doesn't recover.
+    #[arg(long)]
+    ignore_current_problems: bool,
+}
+
+impl Upgrade {
+    pub fn run(&self, which: &Which) -> Result<()> {
+        ensure!(
+            !which.docker,
+            "containers run the programs of their image: build it, then `docker compose up -d --no-deps HOST` for one host \
+             at a time, the edge first"
+        );
+        let region = which.existing()?;
+        let timeout = Duration::from_secs(self.timeout.into());
+        let replaced =
+            upgrade::run(&region, timeout, self.ignore_current_problems, &mut |line| say(&format!("  {line}")))?;
+        say(&format!(
+            "All {} hosts are up to date ({replaced} replaced). Format {NEWEST} is active.",
+            region.hosts.len()
+        ));
+        Ok(())
+    }
+}
