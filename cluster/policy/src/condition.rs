@@ -1,8 +1,9 @@
 //! Condition blocks: an operator, a key, and the values that it is compared with.
 
+use crate::budget::Budget;
 use crate::context::{Context, Value};
 use crate::json::Json;
-use crate::pattern::{ALLOCATION, ArnPattern, Pattern, Reading};
+use crate::pattern::{ALLOCATION, ArnPattern, CutArn, Pattern, Reading};
 use base64::Engine as _;
 use std::net::IpAddr;
 use time::OffsetDateTime;
@@ -229,12 +230,16 @@ impl Condition {
     }
 
     /// One value of the request and one of the policy, before any `Not`.
-    fn compare(&self, given: &str, operand: &Operand, context: &Context) -> bool {
+    fn compare(&self, given: &str, operand: &Operand, context: &Context, budget: &Budget) -> bool {
+        // Text patterns count their own steps; the other operands parse the whole value.
+        if !budget.spend(if matches!(operand, Operand::Text(_)) { 1 } else { 1 + given.len() }) {
+            return false;
+        }
         match operand {
             Operand::Text(pattern) if self.comparison == Comparison::TextInAnyCase => {
-                pattern.equals_in_any_case(given, context)
+                pattern.equals_in_any_case(given, context, budget)
             }
-            Operand::Text(pattern) => pattern.matches(given, context),
+            Operand::Text(pattern) => pattern.matches_within(given, context, budget),
             Operand::Number(wanted) => number(given).is_some_and(|n| self.order.holds(n.partial_cmp(wanted))),
             Operand::Date(wanted) => date(given).is_some_and(|d| self.order.holds(Some(d.cmp(wanted)))),
             Operand::Bool(wanted) => given.to_ascii_lowercase().parse() == Ok(*wanted),
@@ -242,16 +247,17 @@ impl Condition {
                 base64::engine::general_purpose::STANDARD.decode(given).is_ok_and(|bytes| bytes == *wanted)
             }
             Operand::Net(net, bits) => given.parse().is_ok_and(|address| within(address, *net, *bits)),
-            Operand::Arn(pattern) => pattern.matches(given, context),
+            Operand::Arn(pattern) => pattern.matches_cut(&CutArn::new(given), context, budget),
         }
     }
 
     /// One value of the request against all of the policy: any of them, or with `Not` none of them.
-    fn value_holds(&self, given: &str, context: &Context) -> bool {
-        self.operands.iter().any(|operand| self.compare(given, operand, context)) != self.negated
+    fn value_holds(&self, given: &str, context: &Context, budget: &Budget) -> bool {
+        !budget.is_exhausted()
+            && self.operands.iter().any(|operand| self.compare(given, operand, context, budget)) != self.negated
     }
 
-    pub(crate) fn holds(&self, context: &Context) -> bool {
+    pub(crate) fn holds(&self, context: &Context, budget: &Budget) -> bool {
         let given = context.get(&self.key);
         if self.comparison == Comparison::Null {
             return self.operands.contains(&Operand::Bool(given.is_none()));
@@ -266,11 +272,11 @@ impl Condition {
             };
         }
         match self.set {
-            Some(Set::ForAll) => values.iter().all(|v| self.value_holds(v, context)),
-            Some(Set::ForAny) => values.iter().any(|v| self.value_holds(v, context)),
+            Some(Set::ForAll) => values.iter().all(|v| self.value_holds(v, context, budget)),
+            Some(Set::ForAny) => values.iter().any(|v| self.value_holds(v, context, budget)),
             // A key of many values without a qualifier: one that fits is enough, and with `Not` one is too many.
-            None if self.negated => values.iter().all(|v| self.value_holds(v, context)),
-            None => values.iter().any(|v| self.value_holds(v, context)),
+            None if self.negated => values.iter().all(|v| self.value_holds(v, context, budget)),
+            None => values.iter().any(|v| self.value_holds(v, context, budget)),
         }
     }
 }
@@ -291,7 +297,7 @@ mod tests {
 
     fn holds(operator: &str, wanted: &[&str], given: &[&str]) -> bool {
         let values = Json::List(wanted.iter().map(|w| Json::Text((*w).to_owned())).collect());
-        Condition::parse(operator, "k:k", &values, true).unwrap().holds(&context("K:k", given))
+        Condition::parse(operator, "k:k", &values, true).unwrap().holds(&context("K:k", given), &Budget::new())
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! From policies to a decision, as AWS documents its evaluation.
 
+use crate::budget::Budget;
 use crate::context::Context;
 use crate::document::{Effect, Policy, Statement};
 use crate::pattern::CutArn;
@@ -97,24 +98,34 @@ impl Decision<'_> {
 struct Asking<'a> {
     question: &'a Question<'a>,
     resource: CutArn<'a>,
+    budget: Budget,
 }
 
 impl<'a> Asking<'a> {
     fn new(question: &'a Question<'a>) -> Self {
-        Asking { question, resource: CutArn::new(question.resource) }
+        Asking { question, resource: CutArn::new(question.resource), budget: Budget::new() }
     }
 }
 
 impl Statement {
     /// How near it comes to naming the caller, if it applies at all.
     fn applies(&self, asking: &Asking<'_>) -> Option<Reach> {
-        let Question { caller, action, context, .. } = asking.question;
-        let acts = self.actions.any.iter().any(|a| a.matches(action, context)) != self.actions.not;
+        let reach = self.evaluate(asking);
+        match asking.budget.is_exhausted() {
+            // The result is unknown, and must not grant access.
+            true => (self.effect == Effect::Deny).then_some(Reach::Exact),
+            false => reach,
+        }
+    }
+
+    fn evaluate(&self, asking: &Asking<'_>) -> Option<Reach> {
+        let (Question { caller, action, context, .. }, budget) = (asking.question, &asking.budget);
+        let acts = self.actions.any.iter().any(|a| a.matches_within(action, context, budget)) != self.actions.not;
         if !acts {
             return None;
         }
         if let Some(resources) = &self.resources
-            && resources.any.iter().any(|r| r.matches_cut(&asking.resource, context)) == resources.not
+            && resources.any.iter().any(|r| r.matches_cut(&asking.resource, context, budget)) == resources.not
         {
             return None;
         }
@@ -122,7 +133,7 @@ impl Statement {
             None => Reach::Exact,
             Some(principals) => principals.reach(caller)?,
         };
-        self.conditions.iter().all(|condition| condition.holds(context)).then_some(reach)
+        self.conditions.iter().all(|condition| condition.holds(context, budget)).then_some(reach)
     }
 }
 

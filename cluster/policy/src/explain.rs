@@ -1,11 +1,12 @@
 //! What people ask about policies without asking for a decision: where a statement stands, which condition keys it looks
 //! at, which services it opens.
 
+use crate::budget::Budget;
 use crate::context::Context;
 use crate::decide::{Place, Question, Sources};
 use crate::document::{Effect, Policy, Statement};
 use crate::json::Json;
-use crate::pattern::ArnPattern;
+use crate::pattern::{ArnPattern, CutArn};
 use std::collections::HashSet;
 use std::ops::Range;
 
@@ -19,11 +20,13 @@ impl Statement {
 
     /// Whether it is about this action and resource, whatever its conditions say. A variable without a value is taken as
     /// one that could fit.
-    fn concerns(&self, question: &Question<'_>) -> bool {
+    fn concerns(&self, question: &Question<'_>, budget: &Budget) -> bool {
         let Question { action, resource, context, .. } = question;
-        let acts = self.actions.any.iter().any(|a| a.matches(action, context)) != self.actions.not;
-        let fits =
-            |r: &ArnPattern| r.variables(false).any(|key| context.get(key).is_none()) || r.matches(resource, context);
+        let resource = CutArn::new(resource);
+        let acts = self.actions.any.iter().any(|a| a.matches_within(action, context, budget)) != self.actions.not;
+        let fits = |r: &ArnPattern| {
+            r.variables(false).any(|key| context.get(key).is_none()) || r.matches_cut(&resource, context, budget)
+        };
         acts && self.resources.as_ref().is_none_or(|clause| clause.any.iter().any(fits) != clause.not)
     }
 }
@@ -60,7 +63,8 @@ pub fn missing_keys(question: &Question<'_>, sources: &Sources<'_>) -> Vec<Strin
     let layers = [sources.identity, boundary, sources.session.unwrap_or_default(), resource];
     let statements = layers.into_iter().flatten().flat_map(|named| &named.policy.statements);
     let given: HashSet<String> = question.context.keys().map(str::to_ascii_lowercase).collect();
-    let keys = context_keys(statements.filter(|statement| statement.concerns(question))).into_iter();
+    let budget = Budget::new();
+    let keys = context_keys(statements.filter(|statement| statement.concerns(question, &budget))).into_iter();
     keys.filter(|key| !given.contains(&key.to_ascii_lowercase())).map(str::to_owned).collect()
 }
 

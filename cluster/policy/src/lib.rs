@@ -3,10 +3,12 @@
 //! This crate must not: know a service's operations, or where policies are kept; look at anything but what it is given.
 //!
 //! Invariants: a document that can't be read as a whole is refused, never read in part; a statement that denies and
-//! matches always wins; what isn't allowed is denied; a variable without a value matches nothing.
+//! matches always wins; what isn't allowed is denied; a variable without a value matches nothing; a statement
+//! that takes too much work to evaluate applies if it denies, and doesn't if it allows.
 //!
 //! Start reading at [`Policy::parse`] and [`decide`].
 
+mod budget;
 mod condition;
 mod context;
 mod decide;

@@ -1,5 +1,6 @@
 //! Texts with wildcards and variables: what actions, resources and conditions are compared with.
 
+use crate::budget::Budget;
 use crate::context::Context;
 use std::borrow::Cow;
 
@@ -213,19 +214,25 @@ impl Pattern {
         Pattern::new(vec![Part::Signs(vec![Sign::Many])], false)
     }
 
-    /// Nothing where a variable has no value.
-    fn signs(&self, context: &Context) -> Option<Cow<'_, [Sign]>> {
+    /// Nothing where a variable has no value, or where the values have more than `bytes_max` together: then the pattern is longer
+    /// than the text.
+    fn signs(&self, context: &Context, bytes_max: usize, budget: &Budget) -> Option<Cow<'_, [Sign]>> {
         match self.parts.as_slice() {
             [] => return Some(Cow::Borrowed(&[])),
             [Part::Signs(signs)] => return Some(Cow::Borrowed(signs)),
             _ => {}
         }
-        let mut all = Vec::new();
+        let (mut all, mut bytes_left) = (Vec::new(), bytes_max);
         for part in &self.parts {
             match part {
-                Part::Signs(signs) => all.extend_from_slice(signs),
+                Part::Signs(signs) => {
+                    budget.spend(signs.len()).then_some(())?;
+                    all.extend_from_slice(signs);
+                }
                 Part::Variable { key, default } => {
                     let value = context.get(key).and_then(|v| v.single()).or(default.as_deref())?;
+                    bytes_left = bytes_left.checked_sub(value.len())?;
+                    budget.spend(key.len() + value.len()).then_some(())?;
                     // Whatever signs it has, they stand for themselves: a user called `*` is not everybody.
                     all.extend(value.bytes().map(Sign::Byte));
                 }
@@ -235,20 +242,28 @@ impl Pattern {
     }
 
     pub(crate) fn matches(&self, text: &str, context: &Context) -> bool {
+        self.matches_within(text, context, &Budget::new())
+    }
+
+    pub(crate) fn matches_within(&self, text: &str, context: &Context, budget: &Budget) -> bool {
         let Some((start, rest)) = text.as_bytes().split_at_checked(self.prefix.len()) else { return false };
         let begins = if self.folded { start.eq_ignore_ascii_case(&self.prefix) } else { start == self.prefix };
         if !begins || self.exact {
             return begins && rest.is_empty();
         }
-        match self.signs(context) {
-            Some(signs) => glob(&signs[self.prefix.len()..], rest, self.folded),
+        match self.signs(context, text.len(), budget) {
+            Some(signs) => glob(&signs[self.prefix.len()..], rest, self.folded, budget),
             None => false,
         }
     }
 
     /// As text, without case, for what compares no wildcards.
-    pub(crate) fn equals_in_any_case(&self, text: &str, context: &Context) -> bool {
-        let Some(signs) = self.signs(context) else { return false };
+    pub(crate) fn equals_in_any_case(&self, text: &str, context: &Context, budget: &Budget) -> bool {
+        // In lower case a text has between a third and one and a half times its bytes.
+        let Some(signs) = self.signs(context, 5 * text.len(), budget) else { return false };
+        if !budget.spend(signs.len() + text.len()) {
+            return false;
+        }
         let bytes: Option<Vec<u8>> =
             signs.iter().map(|s| if let Sign::Byte(b) = s { Some(*b) } else { None }).collect();
         let literal = bytes.and_then(|b| String::from_utf8(b).ok());
@@ -258,7 +273,7 @@ impl Pattern {
 
 /// Linear but for the last star, to which it goes back: at most text times pattern. Stars that stay within their segment
 /// are gone back to first: what they can't reach, the last one that reaches further may.
-fn glob(signs: &[Sign], text: &[u8], folded: bool) -> bool {
+fn glob(signs: &[Sign], text: &[u8], folded: bool, budget: &Budget) -> bool {
     let character_end = |mut at: usize| {
         at += 1;
         while text.get(at).is_some_and(|b| b & 0b1100_0000 == 0b1000_0000) {
@@ -270,6 +285,9 @@ fn glob(signs: &[Sign], text: &[u8], folded: bool) -> bool {
     let mut star: Option<(usize, usize)> = None;
     let mut star_within: Option<(usize, usize)> = None;
     loop {
+        if !budget.spend(1) {
+            return false;
+        }
         let stepped = match (signs.get(sign), text.get(at)) {
             (None, None) => return true,
             (Some(Sign::Many), _) => {
@@ -409,14 +427,17 @@ impl ArnPattern {
         size_of::<ArnPattern>() + self.patterns().iter().map(Pattern::bytes).sum::<usize>() + whole
     }
 
+    #[cfg(test)]
     pub(crate) fn matches(&self, arn: &str, context: &Context) -> bool {
-        self.matches_cut(&CutArn::new(arn), context)
+        self.matches_cut(&CutArn::new(arn), context, &Budget::new())
     }
 
-    pub(crate) fn matches_cut(&self, arn: &CutArn<'_>, context: &Context) -> bool {
+    pub(crate) fn matches_cut(&self, arn: &CutArn<'_>, context: &Context, budget: &Budget) -> bool {
         let by_segment = |segments: &[Pattern]| {
             let given = arn.segments.as_ref();
-            given.is_some_and(|given| segments.iter().zip(given).all(|(one, given)| one.matches(given, context)))
+            given.is_some_and(|given| {
+                segments.iter().zip(given).all(|(one, given)| one.matches_within(given, context, budget))
+            })
         };
         match self {
             ArnPattern::Everything => true,
@@ -424,16 +445,20 @@ impl ArnPattern {
             // A star that reaches over a colon takes one that the pattern doesn't have.
             ArnPattern::Across { segments, whole, colons } => {
                 by_segment(segments)
-                    || arn.colons > *colons && arn.segments.is_some() && whole.matches(arn.whole, context)
+                    || arn.colons > *colons
+                        && arn.segments.is_some()
+                        && whole.matches_within(arn.whole, context, budget)
             }
             ArnPattern::Uncut { whole, reaches, completed } => {
-                let (Some(signs), Some(given)) = (whole.signs(context), &arn.segments) else { return false };
+                let (Some(signs), Some(given)) = (whole.signs(context, arn.whole.len(), budget), &arn.segments) else {
+                    return false;
+                };
                 let is_colon = |sign: &Sign| *sign == Sign::Byte(b':');
                 let colons = signs.iter().filter(|sign| is_colon(sign)).count();
                 let mut pieces = signs.splitn(SEGMENTS, is_colon).zip(given);
                 (*completed || colons + 1 >= SEGMENTS)
-                    && pieces.all(|(signs, given)| glob(signs, given.as_bytes(), false))
-                    || *reaches && arn.colons > colons && glob(&signs, arn.whole.as_bytes(), false)
+                    && pieces.all(|(signs, given)| glob(signs, given.as_bytes(), false, budget))
+                    || *reaches && arn.colons > colons && glob(&signs, arn.whole.as_bytes(), false, budget)
             }
         }
     }
@@ -643,7 +668,7 @@ mod tests {
             }).collect();
             let text: Vec<char> = text.chars().collect();
             let whole: String = text.iter().collect();
-            prop_assert_eq!(glob(&signs, whole.as_bytes(), false), by_definition(&signs, &text));
+            prop_assert_eq!(glob(&signs, whole.as_bytes(), false, &Budget::new()), by_definition(&signs, &text));
         }
 
         #[test]
