@@ -222,6 +222,8 @@ pub enum Problem {
     ConflictingPaths { one: String, two: String },
     #[error("KeyConditionExpressions must only contain one condition per key")]
     RepeatedKeyCondition,
+    #[error("The expression attribute names and values that are used repeatedly exceed the maximum size of {0} bytes")]
+    RepeatedSubstitutionsTooLarge(usize),
 }
 
 /// Why a compiled update can't be done on the item at hand. A ValidationException too, but found by the leader.
@@ -235,7 +237,7 @@ pub enum EvaluationError {
     InvalidPath,
     #[error("Type mismatch for attribute to update")]
     TypeMismatch,
-    /// The sum or difference is no DynamoDB number; the text is the number's own error.
+    /// The sum or difference is no DynamoDB number, or the item would be too large; the text is that error's own.
     #[error("{0}")]
     Number(String),
 }

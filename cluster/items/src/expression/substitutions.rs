@@ -3,10 +3,13 @@
 use std::collections::BTreeMap;
 
 use super::error::{ExpressionError, ExpressionKind, Placeholders, Problem};
+use crate::size::value_size;
 use crate::value::AttributeValue;
 
 /// AWS's bound on a placeholder's length, in bytes.
 const MAX_PLACEHOLDER_BYTES: usize = 255;
+/// Each use of a placeholder copies its name or value. This bounds the copies after the first, at AWS's size for all substitutions.
+const MAX_REPEATED_BYTES: usize = 2 << 20;
 
 #[derive(Debug)]
 struct Substitution<T> {
@@ -19,6 +22,7 @@ struct Substitution<T> {
 pub struct Substitutions {
     names: Option<BTreeMap<String, Substitution<String>>>,
     values: Option<BTreeMap<String, Substitution<AttributeValue>>>,
+    repeated_bytes: usize,
 }
 
 impl Substitutions {
@@ -35,7 +39,7 @@ impl Substitutions {
             }
         }
         let values = values.map(|values| checked(values, Placeholders::Values, ':')).transpose()?;
-        Ok(Substitutions { names, values })
+        Ok(Substitutions { names, values, repeated_bytes: 0 })
     }
 
     /// Refuses what no expression has used.
@@ -45,11 +49,13 @@ impl Substitutions {
     }
 
     pub(super) fn name(&mut self, placeholder: &str) -> Result<String, Problem> {
-        lookup(&mut self.names, placeholder).ok_or_else(|| Problem::UndefinedName(placeholder.to_owned()))
+        lookup(&mut self.names, placeholder, &mut self.repeated_bytes, String::len)?
+            .ok_or_else(|| Problem::UndefinedName(placeholder.to_owned()))
     }
 
     pub(super) fn value(&mut self, placeholder: &str) -> Result<AttributeValue, Problem> {
-        lookup(&mut self.values, placeholder).ok_or_else(|| Problem::UndefinedValue(placeholder.to_owned()))
+        lookup(&mut self.values, placeholder, &mut self.repeated_bytes, value_size)?
+            .ok_or_else(|| Problem::UndefinedValue(placeholder.to_owned()))
     }
 }
 
@@ -75,10 +81,21 @@ fn checked<T>(
     Ok(checked)
 }
 
-fn lookup<T: Clone>(map: &mut Option<BTreeMap<String, Substitution<T>>>, placeholder: &str) -> Option<T> {
-    let substitution = map.as_mut()?.get_mut(placeholder)?;
+fn lookup<T: Clone>(
+    map: &mut Option<BTreeMap<String, Substitution<T>>>,
+    placeholder: &str,
+    repeated_bytes: &mut usize,
+    size: fn(&T) -> usize,
+) -> Result<Option<T>, Problem> {
+    let Some(substitution) = map.as_mut().and_then(|map| map.get_mut(placeholder)) else { return Ok(None) };
+    if substitution.used && *repeated_bytes <= MAX_REPEATED_BYTES {
+        *repeated_bytes += size(&substitution.value);
+    }
+    if *repeated_bytes > MAX_REPEATED_BYTES {
+        return Err(Problem::RepeatedSubstitutionsTooLarge(MAX_REPEATED_BYTES));
+    }
     substitution.used = true;
-    Some(substitution.value.clone())
+    Ok(Some(substitution.value.clone()))
 }
 
 fn refuse_unused<T>(

@@ -9,7 +9,11 @@ use super::error::{EvaluationError, ExpressionError};
 use super::path::{Path, Step, step_into};
 use super::projection::project_paths;
 use crate::schema::KeySchema;
+use crate::size::{ITEM_BYTES_MAX, SizeError, value_size};
 use crate::value::{AttributeValue, Item};
+
+/// What the operands of one update may copy from the item. With more, the result is certain to be too large for an item.
+const COPIED_BYTES_MAX: usize = 2 * ITEM_BYTES_MAX;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum SetOperand {
@@ -108,8 +112,9 @@ impl Update {
     /// The caller checks the size, the nesting and the index keys of the result.
     pub fn apply(&self, item: &mut Item, existed: bool) -> Result<UpdatedPaths, EvaluationError> {
         let mut changes = Vec::with_capacity(self.actions.len());
+        let mut copied_bytes = 0;
         for action in &self.actions {
-            if let Some(change) = self.plan(action, item, existed)? {
+            if let Some(change) = self.plan(action, item, existed, &mut copied_bytes)? {
                 changes.push(change);
             }
         }
@@ -122,6 +127,7 @@ impl Update {
         action: &'u Action,
         item: &Item,
         existed: bool,
+        copied_bytes: &mut usize,
     ) -> Result<Option<Change<'u>>, EvaluationError> {
         let path = action.path();
         if !has_place(path, item) {
@@ -132,7 +138,7 @@ impl Update {
         let mismatch = if self.legacy { EvaluationError::TypeMismatch } else { EvaluationError::IncorrectOperandType };
         let old = path.resolve(item);
         Ok(match action {
-            Action::Set(_, value) => Some(Change::Put(path, value.evaluate(item)?)),
+            Action::Set(_, value) => Some(Change::Put(path, value.evaluate(item, copied_bytes)?)),
             Action::Remove(_) => old.map(|_| Change::Remove(path)),
             Action::Add(_, addend) => Some(Change::Put(path, add(old, addend, self.legacy, mismatch)?)),
             Action::Delete(_, members) => match old {
@@ -147,11 +153,11 @@ impl Update {
 }
 
 impl SetValue {
-    fn evaluate(&self, item: &Item) -> Result<AttributeValue, EvaluationError> {
+    fn evaluate(&self, item: &Item, copied_bytes: &mut usize) -> Result<AttributeValue, EvaluationError> {
         let (left, right) = match self {
-            SetValue::Operand(operand) => return operand.evaluate(item),
+            SetValue::Operand(operand) => return operand.evaluate(item, copied_bytes),
             SetValue::Sum(left, right) | SetValue::Difference(left, right) => {
-                (left.evaluate(item)?, right.evaluate(item)?)
+                (left.evaluate(item, copied_bytes)?, right.evaluate(item, copied_bytes)?)
             }
         };
         let (AttributeValue::N(left), AttributeValue::N(right)) = (left, right) else {
@@ -165,22 +171,33 @@ impl SetValue {
     }
 }
 
+fn copy(value: &AttributeValue, copied_bytes: &mut usize) -> Result<AttributeValue, EvaluationError> {
+    *copied_bytes += value_size(value);
+    match *copied_bytes > COPIED_BYTES_MAX {
+        // Not a variant of its own: nodes of earlier releases could not decode one.
+        true => Err(EvaluationError::Number(SizeError::ItemToUpdate.to_string())),
+        false => Ok(value.clone()),
+    }
+}
+
 impl SetOperand {
-    fn evaluate(&self, item: &Item) -> Result<AttributeValue, EvaluationError> {
+    fn evaluate(&self, item: &Item, copied_bytes: &mut usize) -> Result<AttributeValue, EvaluationError> {
         match self {
-            SetOperand::Path(path) => path.resolve(item).cloned().ok_or(EvaluationError::MissingAttribute),
+            SetOperand::Path(path) => copy(path.resolve(item).ok_or(EvaluationError::MissingAttribute)?, copied_bytes),
             SetOperand::Value(value) => Ok(value.clone()),
             SetOperand::IfNotExists(path, default) => match path.resolve(item) {
-                Some(value) => Ok(value.clone()),
-                None => default.evaluate(item),
+                Some(value) => copy(value, copied_bytes),
+                None => default.evaluate(item, copied_bytes),
             },
-            SetOperand::ListAppend(first, second) => match (first.evaluate(item)?, second.evaluate(item)?) {
-                (AttributeValue::L(mut first), AttributeValue::L(second)) => {
-                    first.extend(second);
-                    Ok(AttributeValue::L(first))
+            SetOperand::ListAppend(first, second) => {
+                match (first.evaluate(item, copied_bytes)?, second.evaluate(item, copied_bytes)?) {
+                    (AttributeValue::L(mut first), AttributeValue::L(second)) => {
+                        first.extend(second);
+                        Ok(AttributeValue::L(first))
+                    }
+                    _ => Err(EvaluationError::IncorrectOperandType),
                 }
-                _ => Err(EvaluationError::IncorrectOperandType),
-            },
+            }
         }
     }
 }
