@@ -26,7 +26,9 @@ impl Operation for DescribeEndpoints {
     }
 
     async fn handle(_ctx: &Arc<Context>, call: &Call, _request: Request) -> Result<Value, AwsError> {
-        let address = format!("dynamodb.{}.amazonaws.com", call.scope.region);
+        // Clients with endpoint discovery send their requests to this address, so it is the one that they have reached us at.
+        let address = call.audit.as_ref().and_then(|event| event.host.as_deref());
+        let address = address.ok_or_else(|| AwsError::validation("DescribeEndpoints requires a Host header"))?;
         Ok(json!({"Endpoints": [{"Address": address, "CachePeriodInMinutes": 1_440}]}))
     }
 }
