@@ -2,10 +2,11 @@
 
 use crate::on_secret::{CONDITION_KEYS, policy_of, right};
 use crate::prelude::*;
+use crate::record::secrets_prefix;
 use crate::secrets::{Filter, invalid_token};
 use breakwater_aws::{Decisions, Part};
 use breakwater_keys::Key;
-use breakwater_resources::Page;
+use breakwater_tagged::{ListQuery, list};
 
 const IDS_MAX: usize = 20;
 
@@ -75,13 +76,20 @@ impl Operation for BatchGetSecretValue {
                 }
             }
             (None, Some(filters)) => {
-                let all = ctx.all(call, filters).await?;
-                let all = all.into_iter().filter(|secret| secret.record.deleted_unix_ms.is_none());
-                let named = all.map(|secret| (secret.record.name.clone(), secret));
+                let matches = |record: &SecretRecord| {
+                    record.deleted_unix_ms.is_none() && filters.iter().all(|filter| filter.matches(record))
+                };
                 let limit = request.max_results.unwrap_or(IDS_MAX).min(IDS_MAX);
-                let page = Page::of(named.collect(), request.next_token.as_deref(), limit).ok_or_else(invalid_token)?;
+                let query = ListQuery {
+                    prefix: &secrets_prefix(&call.scope),
+                    name_prefix: "",
+                    token: request.next_token.as_deref(),
+                    limit,
+                };
+                let page = list(ctx.store(), call, query, matches).await?.ok_or_else(invalid_token)?;
                 request.next = page.next;
-                for secret in page.items {
+                for record in page.items {
+                    let secret = Secret { scope: (*call.scope).clone(), arn: record.arn(&call.scope), record };
                     request.found.push((secret.arn.clone(), ctx.readable(call, secret).await));
                 }
             }

@@ -322,10 +322,11 @@ pub struct Filter {
 
 impl Filter {
     /// Any of its values is enough; one behind `!` must not be there.
-    fn matches(&self, secret: &SecretRecord) -> bool {
-        let begins = |text: &str, value: &str| text.to_lowercase().starts_with(&value.to_lowercase());
+    pub fn matches(&self, secret: &SecretRecord) -> bool {
         let words = |text: &str, value: &str| {
-            text.split(|c: char| !c.is_alphanumeric()).any(|word| begins(word, value)) || begins(text, value)
+            let value = value.to_lowercase();
+            let begins = |text: &str| text.to_lowercase().starts_with(&value);
+            text.split(|c: char| !c.is_alphanumeric()).any(begins) || begins(text)
         };
         let has = |value: &str| {
             let description = secret.description.as_deref().unwrap_or_default();
@@ -400,16 +401,17 @@ impl Operation for ListSecrets {
             shown.reverse();
         }
         let rotations = ctx.store().all::<RotationRecord>(call, &rotations_prefix(&call.scope)).await?;
-        let placed = shown.iter().enumerate().map(|(n, secret)| {
-            let mut shown = described(secret, "SecretVersionsToStages");
-            if let Some(rotation) = rotations.iter().find(|rotation| rotation.secret == secret.record.id) {
-                rotation.show(&mut shown);
-            }
-            (format!("{n:08}"), shown)
-        });
-        let page = Page::of(placed.collect(), request.next_token.as_deref(), request.max_results.unwrap_or(100));
+        let numbered = shown.into_iter().enumerate().map(|(n, secret)| (format!("{n:08}"), secret));
+        let page = Page::of(numbered.collect(), request.next_token.as_deref(), request.max_results.unwrap_or(100));
         let page = page.ok_or_else(invalid_token)?;
-        let mut answer = json!({"SecretList": page.items});
+        let describe = |secret: &&Secret| {
+            let mut description = described(secret, "SecretVersionsToStages");
+            if let Some(rotation) = rotations.iter().find(|rotation| rotation.secret == secret.record.id) {
+                rotation.show(&mut description);
+            }
+            description
+        };
+        let mut answer = json!({"SecretList": page.items.iter().map(describe).collect::<Value>()});
         if let Some(next) = page.next {
             answer["NextToken"] = next.into();
         }

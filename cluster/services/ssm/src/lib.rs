@@ -8,6 +8,7 @@ mod prelude;
 
 pub use context::Context;
 pub use parameters::keep;
+pub use parameters::put::must_match;
 
 use breakwater_aws::{OperationEntry, Protocol, Service, entry};
 use parameters::{describe, get, labels, put, remove, tags};

@@ -2,8 +2,11 @@
 
 use super::record::parameters_prefix;
 use crate::prelude::*;
+use breakwater_tagged::{ListQuery, list};
 
 const PAGE_MAX: usize = 50;
+/// Enough for one filter of each key and of each of a parameter's 50 tags.
+const FILTERS_MAX: usize = 100;
 
 pub fn invalid_token() -> AwsError {
     AwsError::client("InvalidNextToken", "The specified token isn't valid.")
@@ -49,6 +52,13 @@ pub struct Filter {
     key: String,
     option: Option<String>,
     values: Option<Vec<String>>,
+}
+
+pub fn check_count(filters: &[Filter]) -> Result<(), AwsError> {
+    match filters.len() > FILTERS_MAX {
+        true => Err(AwsError::validation(format!("A request can have at most {FILTERS_MAX} filters."))),
+        false => Ok(()),
+    }
 }
 
 impl Filter {
@@ -129,19 +139,24 @@ impl Operation for DescribeParameters {
             let option = (older.key == "Name").then(|| "BeginsWith".to_owned());
             Filter { key: older.key, option, values: Some(older.values) }
         }));
+        check_count(&filters)?;
         filters.iter().try_for_each(Filter::must_be_known)?;
         let now = ctx.clock.unix_s();
-        let all = ctx.store().all::<ParameterRecord>(call, &parameters_prefix(&call.scope)).await?;
-        let all =
-            all.into_iter().filter(|record| !record.is_over(now) && filters.iter().all(|one| one.matches(record)));
-        let shown = all.map(|record| {
-            let mut shown = metadata(&record, &record.newest);
-            shown["ARN"] = super::arn(&call.scope, &record.name).into();
-            (record.name, shown)
-        });
+        let matches = |record: &ParameterRecord| !record.is_over(now) && filters.iter().all(|one| one.matches(record));
         let limit = request.max_results.unwrap_or(PAGE_MAX).min(PAGE_MAX);
-        let page = Page::of(shown.collect(), request.next_token.as_deref(), limit).ok_or_else(invalid_token)?;
-        let mut answer = json!({"Parameters": page.items});
+        let query = ListQuery {
+            prefix: &parameters_prefix(&call.scope),
+            name_prefix: "",
+            token: request.next_token.as_deref(),
+            limit,
+        };
+        let page = list(ctx.store(), call, query, matches).await?.ok_or_else(invalid_token)?;
+        let describe = |record: &ParameterRecord| {
+            let mut description = metadata(record, &record.newest);
+            description["ARN"] = super::arn(&call.scope, &record.name).into();
+            description
+        };
+        let mut answer = json!({"Parameters": page.items.iter().map(describe).collect::<Value>()});
         if let Some(next) = page.next {
             answer["NextToken"] = next.into();
         }

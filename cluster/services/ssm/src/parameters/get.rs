@@ -4,6 +4,7 @@ use super::record::{parameters_prefix, version_key, versions_prefix};
 use super::{arn, invalid_key, right};
 use crate::prelude::*;
 use breakwater_keys::Key;
+use breakwater_tagged::{ListQuery, list};
 
 const PAGE_MAX: usize = 10;
 const HISTORY_MAX: usize = 50;
@@ -221,7 +222,7 @@ impl Operation for GetParametersByPath {
         }
         let path = format!("{}/", request.path.trim_end_matches('/'));
         let filters = request.parameter_filters.as_deref().unwrap_or_default();
-        let prefix = [&parameters_prefix(&call.scope)[..], path.as_bytes()].concat();
+        super::describe::check_count(filters)?;
         let now = ctx.clock.unix_s();
         let below = |record: &ParameterRecord| {
             let rest = record.name.strip_prefix(&path).unwrap_or_default();
@@ -229,11 +230,14 @@ impl Operation for GetParametersByPath {
                 && (request.recursive == Some(true) || !rest.contains('/'))
                 && filters.iter().all(|filter| filter.matches(record))
         };
-        let all = ctx.store().all::<ParameterRecord>(call, &prefix).await?;
-        let all = all.into_iter().filter(below).map(|record| (record.name.clone(), record));
         let limit = request.max_results.unwrap_or(PAGE_MAX).min(PAGE_MAX);
-        let page = Page::of(all.collect(), request.next_token.as_deref(), limit);
-        let page = page.ok_or_else(super::describe::invalid_token)?;
+        let query = ListQuery {
+            prefix: &parameters_prefix(&call.scope),
+            name_prefix: &path,
+            token: request.next_token.as_deref(),
+            limit,
+        };
+        let page = list(ctx.store(), call, query, below).await?.ok_or_else(super::describe::invalid_token)?;
         request.next = page.next;
         request.found = (page.items.into_iter())
             .map(|record| Selected { version: record.newest.clone(), record, selector: None, key: None })

@@ -102,7 +102,8 @@ fn expiration(policies: &str) -> Result<Option<i64>, AwsError> {
     Ok(end)
 }
 
-fn must_match(pattern: &str, value: &str) -> Result<(), AwsError> {
+/// Checks a value against an AllowedPattern. Matching doesn't backtrack: it takes at most the compiled size times the value's length.
+pub fn must_match(pattern: &str, value: &str) -> Result<(), AwsError> {
     let pattern_error = |e: regex::Error| {
         AwsError::client(
             "InvalidAllowedPatternException",
