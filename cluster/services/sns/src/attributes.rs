@@ -9,6 +9,8 @@ use crate::undelivered;
 use breakwater_policy::{Policy, Use};
 use breakwater_types::Scope;
 
+/// AWS's limit for a filter policy, the largest of the attributes.
+const VALUE_BYTES_MAX: usize = 256 << 10;
 const DISPLAY_CHARS_MAX: usize = 100;
 const CONTENT_TYPE: &str = "text/plain; charset=UTF-8";
 const ACTIONS: [&str; 8] = [
@@ -81,8 +83,17 @@ pub fn delivery(topic: Option<&Topic>, subscription: &Subscription) -> (Retries,
     own.or_else(of_topic).unwrap_or_else(|| (Retries::default(), CONTENT_TYPE.to_owned()))
 }
 
+/// Checked before a value is parsed. Larger values that earlier releases stored are still used.
+fn check_size(name: &str, value: &str) -> Result<(), AwsError> {
+    match value.len() > VALUE_BYTES_MAX {
+        true => Err(reason(format!("{name}: the value has more than {VALUE_BYTES_MAX} bytes"))),
+        false => Ok(()),
+    }
+}
+
 /// Empty values take an attribute away.
 pub fn set_topic(topic: &mut Topic, name: &str, value: &str) -> Result<(), AwsError> {
+    check_size(name, value)?;
     match name {
         _ if value.is_empty() && name != "DisplayName" => {
             topic.attributes.remove(name);
@@ -159,6 +170,7 @@ pub fn filter(subscription: &Subscription) -> Result<Option<(Filter, bool)>, Str
 }
 
 pub fn set_subscription(subscription: &mut Subscription, name: &str, value: &str) -> Result<(), AwsError> {
+    check_size(name, value)?;
     if value.is_empty() || (name, value) == ("FilterPolicy", "{}") {
         subscription.attributes.remove(name);
         if name == "FilterPolicy" {

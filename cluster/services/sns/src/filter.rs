@@ -1,13 +1,17 @@
 //! Filter policies: which messages a subscription gets. A decision about JSON, without anything around it.
 
 use serde_json::{Map, Number, Value};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::net::IpAddr;
 
 const KEYS_MAX: usize = 5;
 const COMBINATIONS_MAX: usize = 150;
 const WILDCARDS_MAX: usize = 3;
+/// Of matching one message against all filter policies of its topic. A step is one short value tested against one rule.
+const STEPS_MAX: usize = 50_000_000;
+const BYTES_PER_STEP: usize = 16;
 const OR: &str = "$or";
+const TOO_COMPLEX: &str = "Filter policy is too complex";
 
 /// All keys must match, and of each key one value.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,13 +26,13 @@ enum Clause {
 
 #[derive(Clone, Debug, PartialEq)]
 enum Rule {
-    Is(Value),
+    OneOf(ValueSet),
     Prefix(String),
     Suffix(String),
     IgnoreCase(String),
-    Wildcard(String),
-    /// None of these.
-    Not(Vec<Rule>),
+    /// The parts between the stars.
+    Wildcard(Vec<String>),
+    Not(Box<Rule>),
     Numeric(Vec<(Comparison, f64)>),
     Exists(bool),
     Cidr(IpAddr, u32),
@@ -41,6 +45,55 @@ enum Comparison {
     LessOrEqual,
     Greater,
     GreaterOrEqual,
+}
+
+/// Values that are looked up in constant time: AWS doesn't limit the length of an `anything-but` list.
+#[derive(Clone, Debug, Default, PartialEq)]
+struct ValueSet {
+    numbers: HashSet<u64>,
+    others: HashSet<Value>,
+}
+
+/// The same for all spellings of a number, such as `100` and `1e2`, or `0` and `-0`.
+fn number_bits(value: &Value) -> Option<u64> {
+    value.as_f64().map(|number| (number + 0.0).to_bits())
+}
+
+impl ValueSet {
+    fn of<'v>(values: impl IntoIterator<Item = &'v Value>) -> ValueSet {
+        let mut set = ValueSet::default();
+        for value in values {
+            match number_bits(value) {
+                Some(bits) => set.numbers.insert(bits),
+                None => set.others.insert(value.clone()),
+            };
+        }
+        set
+    }
+
+    fn contains(&self, value: &Value) -> bool {
+        number_bits(value).map_or_else(|| self.others.contains(value), |bits| self.numbers.contains(&bits))
+    }
+}
+
+/// The steps that are left for matching one message.
+pub struct Budget(usize);
+
+/// The message and the filter policies are too large to be matched against each other.
+#[derive(Debug, PartialEq, Eq)]
+pub struct BudgetExceeded;
+
+impl Default for Budget {
+    fn default() -> Budget {
+        Budget(STEPS_MAX)
+    }
+}
+
+impl Budget {
+    fn spend(&mut self, steps: usize) -> Result<(), BudgetExceeded> {
+        self.0 = self.0.checked_sub(steps).ok_or(BudgetExceeded)?;
+        Ok(())
+    }
 }
 
 type Read<T> = Result<T, String>;
@@ -90,24 +143,24 @@ fn operator(name: &str, value: &Value) -> Read<Rule> {
             if pattern.matches('*').count() > WILDCARDS_MAX || pattern.contains("**") {
                 return Err(format!("A wildcard has at most {WILDCARDS_MAX} `*`, none beside another"));
             }
-            Rule::Wildcard(pattern)
+            Rule::Wildcard(pattern.split('*').map(str::to_owned).collect())
         }
         "numeric" => Rule::Numeric(numeric(value)?),
         "exists" => Rule::Exists(value.as_bool().ok_or("exists match pattern must be either true or false.")?),
         "cidr" => cidr(value)?,
-        "anything-but" => Rule::Not(match value {
-            Value::Array(all) if !all.is_empty() => all.iter().map(|one| Rule::Is(one.clone())).collect(),
+        "anything-but" => Rule::Not(Box::new(match value {
+            Value::Array(all) if !all.is_empty() => Rule::OneOf(ValueSet::of(all)),
             Value::Object(inner) => match inner.iter().next() {
                 Some((name, value))
                     if inner.len() == 1 && ["prefix", "suffix", "wildcard"].contains(&name.as_str()) =>
                 {
-                    vec![operator(name, value)?]
+                    operator(name, value)?
                 }
                 _ => return Err("Unsupported anything-but pattern".to_owned()),
             },
-            Value::String(_) | Value::Number(_) => vec![Rule::Is(value.clone())],
+            Value::String(_) | Value::Number(_) => Rule::OneOf(ValueSet::of([value])),
             _ => return Err("Inside anything-but list, either start|null|boolean is not supported.".to_owned()),
-        }),
+        })),
         _ => return Err(format!("Unrecognized match type {name}")),
     })
 }
@@ -119,39 +172,69 @@ fn rule(value: &Value) -> Read<Rule> {
             _ => Err("Only one key allowed in match expression".to_owned()),
         },
         Value::Array(_) => Err("Match value must be String, number, true, false, or null".to_owned()),
-        _ => Ok(Rule::Is(value.clone())),
+        _ => Ok(Rule::OneOf(ValueSet::of([value]))),
     }
 }
 
-fn clauses(object: &Map<String, Value>, path: &[String], nests: bool) -> Read<Vec<Clause>> {
-    let mut all = Vec::new();
-    for (key, value) in object {
-        // A dot stands for a level.
-        let levels = if nests { key.split('.').map(str::to_owned).collect() } else { vec![key.clone()] };
-        let here = [path, &levels].concat();
-        match value {
-            Value::Array(values) if key == OR && values.len() > 1 && values.iter().all(Value::is_object) => {
-                let branch = |value: &Value| clauses(value.as_object().unwrap_or(&Map::new()), path, nests).map(Filter);
-                all.push(Clause::Any(values.iter().map(branch).collect::<Read<_>>()?));
+/// Checks the limits while it reads, so that nothing is built for a policy that exceeds them.
+struct Reader<'p> {
+    nests: bool,
+    /// The levels above the object that is being read.
+    path: Vec<&'p str>,
+    keys: usize,
+}
+
+impl<'p> Reader<'p> {
+    /// Recurses as deep as the JSON, which its parser limits to 128 levels.
+    fn clauses(&mut self, object: &'p Map<String, Value>) -> Read<Vec<Clause>> {
+        let (mut all, depth) = (Vec::new(), self.path.len());
+        for (key, value) in object {
+            match value {
+                Value::Array(values) if key == OR && values.len() > 1 && values.iter().all(Value::is_object) => {
+                    let branches = values.iter().filter_map(Value::as_object);
+                    all.push(Clause::Any(
+                        branches.map(|branch| self.clauses(branch).map(Filter)).collect::<Read<_>>()?,
+                    ));
+                }
+                Value::Array(values) if values.is_empty() => return Err("Empty arrays are not allowed".to_owned()),
+                Value::Array(values) => {
+                    self.descend(key)?;
+                    all.push(self.key(values)?);
+                }
+                Value::Object(inner) if self.nests => {
+                    self.descend(key)?;
+                    all.extend(self.clauses(inner)?);
+                }
+                Value::Object(_) => {
+                    return Err(
+                        "Filter policy scope MessageAttributes does not support nested filter policy".to_owned()
+                    );
+                }
+                _ => return Err(format!("\"{key}\" must be an object or an array")),
             }
-            Value::Array(values) if values.is_empty() => return Err("Empty arrays are not allowed".to_owned()),
-            Value::Array(values) => all.push(Clause::Key(here, values.iter().map(rule).collect::<Read<_>>()?)),
-            Value::Object(inner) if nests => all.extend(clauses(inner, &here, nests)?),
-            Value::Object(_) => {
-                return Err("Filter policy scope MessageAttributes does not support nested filter policy".to_owned());
-            }
-            _ => return Err(format!("\"{key}\" must be an object or an array")),
+            self.path.truncate(depth);
         }
+        if all.is_empty() { Err("Empty objects are not allowed".to_owned()) } else { Ok(all) }
     }
-    if all.is_empty() { Err("Empty objects are not allowed".to_owned()) } else { Ok(all) }
-}
 
-fn keys(filter: &Filter) -> usize {
-    let of = |clause: &Clause| match clause {
-        Clause::Key(..) => 1,
-        Clause::Any(branches) => branches.iter().map(keys).sum(),
-    };
-    filter.0.iter().map(of).sum()
+    /// In a policy for message bodies, a dot separates two levels. Each level counts as a combination.
+    fn descend(&mut self, key: &'p str) -> Read<()> {
+        let nests = self.nests;
+        self.path.extend(key.split(|c| nests && c == '.').take(COMBINATIONS_MAX + 1));
+        if self.path.len() > COMBINATIONS_MAX { Err(TOO_COMPLEX.to_owned()) } else { Ok(()) }
+    }
+
+    fn key(&mut self, values: &[Value]) -> Read<Clause> {
+        self.keys += 1;
+        if self.keys > KEYS_MAX {
+            return Err(format!("Filter policy can not have more than {KEYS_MAX} keys"));
+        }
+        if values.len() > COMBINATIONS_MAX {
+            return Err(TOO_COMPLEX.to_owned());
+        }
+        let rules = values.iter().map(rule).collect::<Read<_>>()?;
+        Ok(Clause::Key(self.path.iter().map(|level| (*level).to_owned()).collect(), rules))
+    }
 }
 
 /// The values of each key times its depth, multiplied; branches add up.
@@ -163,17 +246,19 @@ fn combinations(filter: &Filter) -> usize {
     filter.0.iter().map(of).fold(1, usize::saturating_mul)
 }
 
-fn matches_wildcard(pattern: &str, text: &str) -> bool {
-    let mut parts = pattern.split('*');
-    let first = parts.next().unwrap_or_default();
-    let Some(mut rest) = text.strip_prefix(first) else { return false };
-    let parts: Vec<&str> = parts.collect();
+fn matches_wildcard(parts: &[String], text: &str) -> bool {
+    let Some((first, parts)) = parts.split_first() else { return false };
+    let Some(mut rest) = text.strip_prefix(first.as_str()) else { return false };
     let Some((last, middle)) = parts.split_last() else { return rest.is_empty() };
     for part in middle {
-        let Some(at) = rest.find(part) else { return false };
+        // A search first prepares the whole part, however short the text is.
+        if part.len() > rest.len() {
+            return false;
+        }
+        let Some(at) = rest.find(part.as_str()) else { return false };
         rest = &rest[at + part.len()..];
     }
-    rest.ends_with(last)
+    rest.ends_with(last.as_str())
 }
 
 fn in_network(text: &str, network: IpAddr, bits: u32) -> bool {
@@ -185,23 +270,16 @@ fn in_network(text: &str, network: IpAddr, bits: u32) -> bool {
     }
 }
 
-fn same(one: &Value, other: &Value) -> bool {
-    match (one.as_f64(), other.as_f64()) {
-        (Some(one), Some(other)) => one == other,
-        _ => one == other,
-    }
-}
-
 impl Rule {
     fn takes(&self, value: &Value) -> bool {
         let text = value.as_str();
         match self {
-            Rule::Is(wanted) => same(wanted, value),
+            Rule::OneOf(set) => set.contains(value),
             Rule::Prefix(prefix) => text.is_some_and(|text| text.starts_with(prefix)),
             Rule::Suffix(suffix) => text.is_some_and(|text| text.ends_with(suffix)),
             Rule::IgnoreCase(wanted) => text.is_some_and(|text| text.to_lowercase() == *wanted),
             Rule::Wildcard(pattern) => text.is_some_and(|text| matches_wildcard(pattern, text)),
-            Rule::Not(others) => !others.iter().any(|other| other.takes(value)),
+            Rule::Not(rule) => !rule.takes(value),
             Rule::Numeric(all) => value.as_f64().is_some_and(|value| {
                 all.iter().all(|(comparison, bound)| match comparison {
                     Comparison::Equal => value == *bound,
@@ -217,17 +295,60 @@ impl Rule {
     }
 }
 
-/// The values at a path, through lists too.
-fn values<'v>(value: &'v Value, path: &[String], found: &mut Vec<&'v Value>) {
+/// The steps that it takes to test a value against one rule.
+fn steps(value: &Value) -> usize {
+    1 + match value {
+        Value::Null | Value::Bool(_) => 0,
+        Value::Number(number) => number.as_str().len() / BYTES_PER_STEP,
+        Value::String(text) => text.len() / BYTES_PER_STEP,
+        Value::Array(all) => all.iter().map(steps).sum(),
+        Value::Object(object) => object.iter().map(|(key, value)| key.len() / BYTES_PER_STEP + steps(value)).sum(),
+    }
+}
+
+/// The values at a path, through lists too. Recurses as deep as the message's JSON, which its parser limits to 128 levels.
+fn values<'v>(
+    value: &'v Value,
+    path: &[String],
+    found: &mut Vec<&'v Value>,
+    budget: &mut Budget,
+) -> Result<(), BudgetExceeded> {
+    budget.spend(1)?;
     match (value, path.split_first()) {
-        (Value::Array(all), _) => all.iter().for_each(|one| values(one, path, found)),
+        (Value::Array(all), _) => all.iter().try_for_each(|one| values(one, path, found, budget))?,
         (Value::Object(object), Some((first, rest))) => {
+            budget.spend(first.len() / BYTES_PER_STEP)?;
             if let Some(inner) = object.get(first) {
-                values(inner, rest, found);
+                values(inner, rest, found, budget)?;
             }
         }
         (_, None) => found.push(value),
         _ => {}
+    }
+    Ok(())
+}
+
+impl Clause {
+    fn takes(&self, message: &Value, budget: &mut Budget) -> Result<bool, BudgetExceeded> {
+        match self {
+            Clause::Any(branches) => {
+                for branch in branches {
+                    if branch.takes(message, budget)? {
+                        return Ok(true);
+                    }
+                }
+                Ok(false)
+            }
+            Clause::Key(path, rules) => {
+                let mut found = Vec::new();
+                values(message, path, &mut found, budget)?;
+                if found.is_empty() {
+                    return Ok(rules.contains(&Rule::Exists(false)));
+                }
+                budget.spend(rules.len() * found.iter().copied().map(steps).sum::<usize>())?;
+                Ok(found.iter().any(|value| rules.iter().any(|rule| rule.takes(value))))
+            }
+        }
     }
 }
 
@@ -236,28 +357,20 @@ impl Filter {
     pub fn read(document: &str, nests: bool) -> Read<Filter> {
         let value: Value = serde_json::from_str(document).map_err(|_| "failed to parse JSON.".to_owned())?;
         let object = value.as_object().ok_or("Filter policy must be a JSON object")?;
-        let filter = Filter(clauses(object, &[], nests)?);
-        if keys(&filter) > KEYS_MAX {
-            return Err(format!("Filter policy can not have more than {KEYS_MAX} keys"));
-        }
+        let filter = Filter(Reader { nests, path: Vec::new(), keys: 0 }.clauses(object)?);
         match combinations(&filter) > COMBINATIONS_MAX {
-            true => Err("Filter policy is too complex".to_owned()),
+            true => Err(TOO_COMPLEX.to_owned()),
             false => Ok(filter),
         }
     }
 
-    pub fn takes(&self, message: &Value) -> bool {
-        self.0.iter().all(|clause| match clause {
-            Clause::Any(branches) => branches.iter().any(|branch| branch.takes(message)),
-            Clause::Key(path, rules) => {
-                let mut found = Vec::new();
-                values(message, path, &mut found);
-                match found.is_empty() {
-                    true => rules.contains(&Rule::Exists(false)),
-                    false => found.iter().any(|value| rules.iter().any(|rule| rule.takes(value))),
-                }
+    pub fn takes(&self, message: &Value, budget: &mut Budget) -> Result<bool, BudgetExceeded> {
+        for clause in &self.0 {
+            if !clause.takes(message, budget)? {
+                return Ok(false);
             }
-        })
+        }
+        Ok(true)
     }
 }
 
@@ -277,98 +390,4 @@ pub fn of_attributes(attributes: &BTreeMap<String, (String, String)>) -> Value {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use proptest::prelude::*;
-    use serde_json::json;
-
-    fn takes(policy: &Value, message: &Value) -> bool {
-        Filter::read(&policy.to_string(), true).unwrap().takes(message)
-    }
-
-    #[test]
-    fn each_operator_matches_what_aws_says() {
-        for (rule, yes, no) in [
-            (json!("a"), json!("a"), json!("b")),
-            (json!(100), json!(100.0), json!("100")),
-            (json!(null), json!(null), json!(false)),
-            (json!({"prefix": "ab"}), json!("abc"), json!("cab")),
-            (json!({"suffix": ".png"}), json!("a.png"), json!("a.pngx")),
-            (json!({"equals-ignore-case": "Ab"}), json!("aB"), json!("abc")),
-            (json!({"wildcard": "a*c*"}), json!("abcd"), json!("xabc")),
-            (json!({"wildcard": "*/x"}), json!("a/b/x"), json!("a/xb")),
-            (json!({"anything-but": ["a", 1]}), json!("b"), json!(1)),
-            (json!({"anything-but": {"prefix": "a"}}), json!("ba"), json!("ab")),
-            (json!({"numeric": [">", 0, "<=", 9]}), json!(9), json!(0)),
-            (json!({"exists": true}), json!(""), json!([])),
-            (json!({"cidr": "10.1.0.0/16"}), json!("10.1.2.3"), json!("10.2.0.1")),
-        ] {
-            let policy = json!({"k": [rule]});
-            assert!(takes(&policy, &json!({"k": yes})), "{policy} {yes}");
-            assert!(!takes(&policy, &json!({"k": no})), "{policy} {no}");
-        }
-    }
-
-    #[test]
-    fn keys_nest_and_branches_are_alternatives() {
-        let policy = json!({"a.b": ["x"], "$or": [{"c": [1]}, {"d": [{"exists": false}]}]});
-        assert!(takes(&policy, &json!({"a": {"b": "x"}, "c": 1, "d": 1})));
-        assert!(takes(&policy, &json!({"a": [{"b": "y"}, {"b": "x"}], "c": 2})));
-        assert!(!takes(&policy, &json!({"a": {"b": "x"}, "c": 2, "d": 1})));
-    }
-
-    #[test]
-    fn what_cannot_be_meant_is_refused() {
-        let refused = |policy: Value, nests| Filter::read(&policy.to_string(), nests).unwrap_err();
-        for policy in [
-            json!([]),
-            json!({}),
-            json!({"k": []}),
-            json!({"k": "a"}),
-            json!({"k": [{"suffix": null}]}),
-            json!({"k": [{"none": 1}]}),
-            json!({"k": [["a"]]}),
-            json!({"k": [{"cidr": "10.0.0.0/33"}]}),
-            json!({"k": [{"numeric": [">"]}]}),
-            json!({"a": [1], "b": [1], "c": [1], "d": [1], "e": [1], "f": [1]}),
-            json!({"k": (0..151).collect::<Vec<_>>()}),
-        ] {
-            refused(policy, true);
-        }
-        assert_eq!(refused(json!({"k": []}), false), "Empty arrays are not allowed");
-        assert!(refused(json!({"k": {"l": ["a"]}}), false).contains("does not support nested"));
-    }
-
-    #[test]
-    fn attributes_of_other_types_are_not_seen() {
-        let attribute = |kind: &str, value: &str| (kind.to_owned(), value.to_owned());
-        let all = BTreeMap::from([
-            ("n".to_owned(), attribute("Number", "1")),
-            ("s".to_owned(), attribute("String", "1")),
-            ("l".to_owned(), attribute("String.Array", "[\"a\", 2]")),
-            ("b".to_owned(), attribute("Binary", "AA==")),
-        ]);
-        assert_eq!(of_attributes(&all), json!({"l": ["a", 2], "n": 1, "s": "1"}));
-    }
-
-    proptest! {
-        #[test]
-        fn any_text_is_read_or_refused(text in r#"(\{|\}|\[|\]|:|,|"\$or"|"a"|"prefix"|"numeric"|"=",|1|null| ){0,30}"#, nests: bool) {
-            if let Ok(filter) = Filter::read(&text, nests) {
-                filter.takes(&json!({"a": "b"}));
-            }
-        }
-
-        #[test]
-        fn a_wildcard_matches_as_a_search_would(pattern in "[ab*]{0,6}", text in "[ab]{0,8}") {
-            fn slow(pattern: &[u8], text: &[u8]) -> bool {
-                match pattern.split_first() {
-                    None => text.is_empty(),
-                    Some((b'*', rest)) => (0..=text.len()).any(|n| slow(rest, &text[n..])),
-                    Some((byte, rest)) => text.first() == Some(byte) && slow(rest, &text[1..]),
-                }
-            }
-            prop_assert_eq!(matches_wildcard(&pattern, &text), slow(pattern.as_bytes(), text.as_bytes()));
-        }
-    }
-}
+mod tests;

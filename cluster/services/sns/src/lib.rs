@@ -11,7 +11,7 @@ mod context;
 mod delivery;
 mod envelope;
 mod fifo;
-mod filter;
+pub mod filter;
 mod http;
 mod limits;
 mod load;

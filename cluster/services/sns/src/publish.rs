@@ -2,9 +2,10 @@
 
 use crate::attributes::filter;
 use crate::fifo::{self, Next};
-use crate::filter::of_attributes;
+use crate::filter::{Budget, BudgetExceeded, of_attributes};
 use crate::prelude::*;
 use crate::record::{Delivery, Kind, Message, delivery_key, message_key};
+use std::cell::LazyCell;
 use uuid::Uuid;
 
 const BYTES_MAX: usize = 256 << 10;
@@ -114,31 +115,26 @@ impl Published {
     }
 }
 
-/// Whether a subscription gets a message.
-pub fn is_for(subscription: &Subscription, message: &Message) -> bool {
-    if !subscription.is_confirmed {
-        return false;
-    }
-    match filter(subscription) {
-        Ok(None) => true,
-        // A body that isn't JSON matches nothing; so does a message without attributes.
-        Ok(Some((filter, true))) => message
-            .texts
-            .get("default")
-            .and_then(|text| serde_json::from_str::<Value>(text).ok())
-            .is_some_and(|body| body.is_object() && filter.takes(&body)),
-        Ok(Some((filter, false))) => {
-            !message.attributes.is_empty() && filter.takes(&of_attributes(&message.attributes))
-        }
-        Err(_) => false,
-    }
-}
-
 /// The writes that store a message and its deliveries. None if no subscriber gets the message.
 pub fn deliveries(subscriptions: &[Subscription], message: &Message) -> Result<Vec<Op>, AwsError> {
-    let mut ops = Vec::new();
-    for subscription in subscriptions.iter().filter(|subscription| is_for(subscription, message)) {
-        ops.push(put(delivery_key(&message.id, &subscription.id), &Delivery::of(subscription))?);
+    // Each is parsed once for all filter policies. A body that isn't a JSON object matches nothing; so does a message without attributes.
+    let body = LazyCell::new(|| serde_json::from_str(message.texts.get("default")?).ok().filter(Value::is_object));
+    let attributes = LazyCell::new(|| (!message.attributes.is_empty()).then(|| of_attributes(&message.attributes)));
+    let (mut ops, mut budget) = (Vec::new(), Budget::default());
+    for subscription in subscriptions.iter().filter(|subscription| subscription.is_confirmed) {
+        let matches = match filter(subscription) {
+            Ok(None) => Ok(true),
+            Ok(Some((filter, of_body))) => {
+                let value = if of_body { &*body } else { &*attributes };
+                value.as_ref().map_or(Ok(false), |value| filter.takes(value, &mut budget))
+            }
+            Err(_) => Ok(false),
+        };
+        let too_large =
+            "Message Reason: the message has too many values to be matched against the topic's filter policies";
+        if matches.map_err(|BudgetExceeded| invalid(too_large))? {
+            ops.push(put(delivery_key(&message.id, &subscription.id), &Delivery::of(subscription))?);
+        }
     }
     if !ops.is_empty() {
         ops.push(put(message_key(&message.id), message)?);

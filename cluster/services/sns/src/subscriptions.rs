@@ -6,8 +6,10 @@ use crate::http;
 use crate::mail::is_address;
 use crate::prelude::*;
 use crate::record::{Delivery, Kind, Message, delivery_key, message_key};
-use crate::topics::{ListRequest, listed};
+use crate::topics::{ListRequest, PAGE, listed};
 use crate::undelivered;
+use breakwater_resources::{Blob, Page};
+use breakwater_tagged::{ListQuery, list};
 use breakwater_types::Scope;
 use uuid::Uuid;
 
@@ -271,17 +273,41 @@ impl OnTopic for SetSubscriptionAttributes {
     }
 }
 
-fn shown(scope: &Scope, subscription: Subscription) -> (String, Value) {
+fn describe(scope: &Scope, subscription: &Subscription) -> Value {
     let place = Place(scope);
     let arn = place.subscription_arn(&subscription.topic, &subscription.id);
-    let shown = json!({
+    json!({
         "SubscriptionArn": if subscription.is_confirmed { arn.as_str() } else { "PendingConfirmation" },
         "Owner": scope.account.as_str(),
         "Protocol": subscription.protocol,
         "Endpoint": subscription.endpoint,
         "TopicArn": place.topic_arn(&subscription.topic),
+    })
+}
+
+/// A token holds the ARN of the page's last subscription, as in earlier releases: another node may get the next request.
+async fn list_subscriptions(
+    ctx: &Context,
+    call: &Call,
+    name_prefix: &str,
+    token: Option<&str>,
+) -> Result<Value, AwsError> {
+    let place = Place(&call.scope);
+    let name_token = |token: &str| {
+        let arn = String::from_utf8(Blob::read(token)?.0).ok()?;
+        Some(Blob::text(arn.strip_prefix(&place.topic_arn(""))?.replace(':', "/").as_bytes()))
+    };
+    let token = match token.map(name_token) {
+        Some(None) => return listed("Subscriptions", None),
+        token => token.flatten(),
+    };
+    let query = ListQuery { prefix: &place.all_subscriptions(), name_prefix, token: token.as_deref(), limit: PAGE };
+    let page = list(ctx.store(), call, query, |_: &Subscription| true).await?.map(|page| {
+        let last = page.next.and(page.items.last());
+        let next = last.map(|last| Blob::text(place.subscription_arn(&last.topic, &last.id).as_bytes()));
+        Page { items: page.items.iter().map(|one| describe(&call.scope, one)).collect(), next }
     });
-    (arn, shown)
+    listed("Subscriptions", page)
 }
 
 #[derive(Deserialize)]
@@ -302,8 +328,7 @@ impl OnTopic for ListSubscriptionsByTopic {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ByTopicRequest) -> Result<Value, AwsError> {
         let topic = ctx.topic(call, &request.topic_arn).await?.record;
-        let all = ctx.subscriptions(call, &topic.name).await?.into_iter().map(|one| shown(&call.scope, one));
-        listed("Subscriptions", all.collect(), request.next_token.as_deref())
+        list_subscriptions(ctx, call, &format!("{}/", topic.name), request.next_token.as_deref()).await
     }
 }
 
@@ -324,8 +349,6 @@ impl Operation for ListSubscriptions {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ListRequest) -> Result<Value, AwsError> {
-        let all: Vec<Subscription> = ctx.store().all(call, &Place(&call.scope).all_subscriptions()).await?;
-        let all = all.into_iter().map(|one| shown(&call.scope, one));
-        listed("Subscriptions", all.collect(), request.next_token.as_deref())
+        list_subscriptions(ctx, call, "", request.next_token.as_deref()).await
     }
 }

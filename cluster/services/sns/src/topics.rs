@@ -6,7 +6,7 @@ use crate::prelude::*;
 use crate::record::deduplication;
 use breakwater_meta::prefix_end;
 use breakwater_resources::Page;
-use breakwater_tagged::add_tags;
+use breakwater_tagged::{ListQuery, add_tags, list};
 
 const NAME_CHARS_MAX: usize = 256;
 pub const PAGE: usize = 100;
@@ -170,8 +170,9 @@ pub struct ListRequest {
     pub next_token: Option<String>,
 }
 
-pub fn listed(member: &str, all: Vec<(String, Value)>, token: Option<&str>) -> Result<Value, AwsError> {
-    let page = Page::of(all, token, PAGE).ok_or_else(|| invalid("NextToken Reason: Invalid token"))?;
+/// The response with a page of a list. There is no page for an invalid token.
+pub fn listed(member: &str, page: Option<Page<Value>>) -> Result<Value, AwsError> {
+    let page = page.ok_or_else(|| invalid("NextToken Reason: Invalid token"))?;
     let mut answer = json!({});
     answer[member] = page.items.into();
     if let Some(next) = page.next {
@@ -198,9 +199,10 @@ impl Operation for ListTopics {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ListRequest) -> Result<Value, AwsError> {
         let place = Place(&call.scope);
-        let all: Vec<Topic> = ctx.store().all(call, &place.topics()).await?;
-        let shown =
-            all.into_iter().map(|topic| (topic.name.clone(), json!({"TopicArn": place.topic_arn(&topic.name)})));
-        listed("Topics", shown.collect(), request.next_token.as_deref())
+        let query =
+            ListQuery { prefix: &place.topics(), name_prefix: "", token: request.next_token.as_deref(), limit: PAGE };
+        let page = list(ctx.store(), call, query, |_: &Topic| true).await?;
+        let describe = |topic: &Topic| json!({"TopicArn": place.topic_arn(&topic.name)});
+        listed("Topics", page.map(|page| Page { items: page.items.iter().map(describe).collect(), next: page.next }))
     }
 }

@@ -1,0 +1,113 @@
+use super::*;
+use proptest::prelude::*;
+use serde_json::json;
+
+fn takes(policy: &Value, message: &Value) -> bool {
+    Filter::read(&policy.to_string(), true).unwrap().takes(message, &mut Budget::default()).unwrap()
+}
+
+#[test]
+fn each_operator_matches_what_aws_says() {
+    for (rule, yes, no) in [
+        (json!("a"), json!("a"), json!("b")),
+        (json!(100), json!(100.0), json!("100")),
+        (json!(null), json!(null), json!(false)),
+        (json!({"prefix": "ab"}), json!("abc"), json!("cab")),
+        (json!({"suffix": ".png"}), json!("a.png"), json!("a.pngx")),
+        (json!({"equals-ignore-case": "Ab"}), json!("aB"), json!("abc")),
+        (json!({"wildcard": "a*c*"}), json!("abcd"), json!("xabc")),
+        (json!({"wildcard": "*/x"}), json!("a/b/x"), json!("a/xb")),
+        (json!({"anything-but": ["a", 1]}), json!("b"), json!(1)),
+        (json!({"anything-but": {"prefix": "a"}}), json!("ba"), json!("ab")),
+        (json!({"numeric": [">", 0, "<=", 9]}), json!(9), json!(0)),
+        (json!({"exists": true}), json!(""), json!([])),
+        (json!({"cidr": "10.1.0.0/16"}), json!("10.1.2.3"), json!("10.2.0.1")),
+    ] {
+        let policy = json!({"k": [rule]});
+        assert!(takes(&policy, &json!({"k": yes})), "{policy} {yes}");
+        assert!(!takes(&policy, &json!({"k": no})), "{policy} {no}");
+    }
+}
+
+#[test]
+fn keys_nest_and_branches_are_alternatives() {
+    let policy = json!({"a.b": ["x"], "$or": [{"c": [1]}, {"d": [{"exists": false}]}]});
+    assert!(takes(&policy, &json!({"a": {"b": "x"}, "c": 1, "d": 1})));
+    assert!(takes(&policy, &json!({"a": [{"b": "y"}, {"b": "x"}], "c": 2})));
+    assert!(!takes(&policy, &json!({"a": {"b": "x"}, "c": 2, "d": 1})));
+}
+
+#[test]
+fn what_cannot_be_meant_is_refused() {
+    let refused = |policy: Value, nests| Filter::read(&policy.to_string(), nests).unwrap_err();
+    for policy in [
+        json!([]),
+        json!({}),
+        json!({"k": []}),
+        json!({"k": "a"}),
+        json!({"k": [{"suffix": null}]}),
+        json!({"k": [{"none": 1}]}),
+        json!({"k": [["a"]]}),
+        json!({"k": [{"cidr": "10.0.0.0/33"}]}),
+        json!({"k": [{"numeric": [">"]}]}),
+        json!({"a": [1], "b": [1], "c": [1], "d": [1], "e": [1], "f": [1]}),
+        json!({"k": (0..151).collect::<Vec<_>>()}),
+    ] {
+        refused(policy, true);
+    }
+    assert_eq!(refused(json!({"k": []}), false), "Empty arrays are not allowed");
+    assert!(refused(json!({"k": {"l": ["a"]}}), false).contains("does not support nested"));
+}
+
+#[test]
+fn limits_are_checked_before_paths_are_copied() {
+    let children: Map<String, Value> = (0..2_000).map(|n| (n.to_string(), json!([1]))).collect();
+    let read = |policy: Value| Filter::read(&policy.to_string(), true);
+    assert_eq!(read(json!({".".repeat(10_000): children})), Err(TOO_COMPLEX.to_owned()));
+    assert!(read(json!({"k".repeat(100_000): children})).unwrap_err().contains("more than 5 keys"));
+    assert!(read(json!({".".repeat(149): [1]})).is_ok());
+}
+
+#[test]
+fn a_long_list_of_exceptions_takes_one_step_for_each_value() {
+    let numbers: Vec<u32> = (0..30_000).collect();
+    let filter = Filter::read(&json!({"k": [{"anything-but": numbers}]}).to_string(), true).unwrap();
+    let message = json!({"k": numbers});
+    assert_eq!(filter.takes(&message, &mut Budget(61_000)), Ok(false));
+    assert_eq!(filter.takes(&message, &mut Budget(59_000)), Err(BudgetExceeded));
+    assert!(takes(&json!({"k": [0]}), &json!({"k": -0.0})));
+}
+
+#[test]
+fn attributes_of_other_types_are_not_seen() {
+    let attribute = |kind: &str, value: &str| (kind.to_owned(), value.to_owned());
+    let all = BTreeMap::from([
+        ("n".to_owned(), attribute("Number", "1")),
+        ("s".to_owned(), attribute("String", "1")),
+        ("l".to_owned(), attribute("String.Array", "[\"a\", 2]")),
+        ("b".to_owned(), attribute("Binary", "AA==")),
+    ]);
+    assert_eq!(of_attributes(&all), json!({"l": ["a", 2], "n": 1, "s": "1"}));
+}
+
+proptest! {
+    #[test]
+    fn any_text_is_read_or_refused(text in r#"(\{|\}|\[|\]|:|,|"\$or"|"a"|"prefix"|"numeric"|"=",|1|null| ){0,30}"#, nests: bool) {
+        if let Ok(filter) = Filter::read(&text, nests) {
+            filter.takes(&json!({"a": "b"}), &mut Budget::default()).unwrap();
+        }
+    }
+
+    #[test]
+    fn a_wildcard_matches_as_a_search_would(pattern in "[ab*]{0,6}", text in "[ab]{0,8}") {
+        fn slow(pattern: &[u8], text: &[u8]) -> bool {
+            match pattern.split_first() {
+                None => text.is_empty(),
+                Some((b'*', rest)) => (0..=text.len()).any(|n| slow(rest, &text[n..])),
+                Some((byte, rest)) => text.first() == Some(byte) && slow(rest, &text[1..]),
+            }
+        }
+        let parts: Vec<String> = pattern.split('*').map(str::to_owned).collect();
+        prop_assert_eq!(matches_wildcard(&parts, &text), slow(pattern.as_bytes(), text.as_bytes()));
+    }
+}
