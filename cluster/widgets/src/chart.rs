@@ -76,7 +76,7 @@ impl Chart {
                         }
                     }
                     @for (n, line) in self.lines.iter().enumerate() {
-                        path.line class={"colour-" (n % COLOURS)} d=(path(line)) { title { (line.label) } }
+                        path class={"line colour-" (n % COLOURS)} d=(path(line)) { title { (line.label) } }
                     }
                 }
                 @if self.lines.is_empty() { p.faint { "No values in this time." } }

@@ -12,6 +12,12 @@ const LINE: f64 = 18.0;
 const LEGEND_MAX: usize = 8;
 /// More can't be told apart.
 const LINES_MAX: usize = 100;
+/// Pixels that lines may cover, counting each pass over a pixel. The time to draw them grows with it.
+const STROKE_PIXELS_MAX: f64 = 30e6;
+/// Starting a piece of a line takes about as long as drawing this many pixels.
+const PIECE_PIXELS: f64 = 50.0;
+/// Of a title or a label. The width doesn't bound them, because some characters have none.
+const CHARS_MAX: usize = 1_000;
 /// Those of the console.
 const COLOURS: [(u8, u8, u8); 8] = [
     (0x2f, 0x7f, 0xd0),
@@ -124,7 +130,7 @@ impl Canvas<'_> {
         let (font, more) = (self.font.as_scaled(PxScale::from(size)), f64::from(self.width("…", size)));
         // Where the text has to end if it doesn't fit, and how wide it is.
         let (mut cut, mut end, mut so_far) = (String::new(), 0, 0.0);
-        for c in text.chars().filter(|c| !c.is_control()) {
+        for c in text.chars().take(CHARS_MAX).filter(|c| !c.is_control()) {
             if so_far + more <= width {
                 end = cut.len();
             }
@@ -153,6 +159,25 @@ fn thinned(points: impl Iterator<Item = (f64, f64)>) -> Vec<(f64, f64)> {
         thin.extend(ends.into_iter().flatten());
     }
     thin
+}
+
+impl Chart {
+    /// Whether [`png`] would take too long to draw it in this size.
+    pub fn is_too_dense(&self, (width, height): (u32, u32)) -> bool {
+        let margins = Margins { left: 0.0, right: 0.0, top: 0.0, bottom: 0.0 };
+        let frame = Frame::of(self, (f64::from(width), f64::from(height)), margins);
+        let pixels = |piece: &[(f64, f64)]| {
+            let points = thinned(piece.iter().map(|(at, value)| (frame.x(*at), frame.y(*value))));
+            PIECE_PIXELS
+                + points
+                    .windows(2)
+                    .map(|pair| (pair[1].1 - pair[0].1).abs())
+                    .filter(|length| length.is_finite())
+                    .sum::<f64>()
+        };
+        self.lines.iter().take(LINES_MAX).flat_map(|line| self.pieces(line)).map(pixels).sum::<f64>()
+            > STROKE_PIXELS_MAX
+    }
 }
 
 /// The picture, of this many pixels, with its title above and its legend below.
@@ -212,6 +237,22 @@ pub fn png(chart: &Chart, (width, height): (u32, u32), theme: Theme) -> Result<V
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn many_tall_zigzags_are_too_dense() {
+        let zigzag =
+            |_| Line { label: String::new(), points: (0..4_000).map(|n| (f64::from(n), f64::from(n % 2))).collect() };
+        let chart = |count: usize| Chart {
+            title: String::new(),
+            from_s: 0.0,
+            to_s: 4_000.0,
+            lines: (0..count).map(zigzag).collect(),
+            marks: vec![],
+            period_s: 1.0,
+        };
+        assert!(chart(100).is_too_dense((2_000, 2_000)));
+        assert!(!chart(20).is_too_dense((600, 400)));
+    }
 
     #[test]
     fn pictures_of_all_sizes_have_what_they_show() {

@@ -10,6 +10,22 @@ fn list<'a>(value: &'a Value, member: &str) -> &'a [Value] {
 pub const METRICS_MAX: usize = 100;
 /// Of a metric: its namespace and name, and 30 dimensions with their values.
 const WORDS_MAX: usize = 62;
+/// One more than the longest value that a metric can have, so that a longer text is still invalid after it has been cut.
+const WORD_CHARS_MAX: usize = 1_025;
+
+/// What one metric says may be copied into all others, so its length is bounded.
+fn cut(word: &str) -> String {
+    word.chars().take(WORD_CHARS_MAX).collect()
+}
+
+/// A statistic or a period, of bounded size like a word. Other values become `false`, which is neither.
+fn scalar(value: &Value) -> Value {
+    match value {
+        Value::String(text) => cut(text).into(),
+        Value::Number(number) if number.as_str().len() <= WORD_CHARS_MAX => value.clone(),
+        _ => false.into(),
+    }
+}
 
 /// A widget's metrics as queries: `.` repeats what the one above has in its place, `...` all of it but the last.
 pub fn queries(properties: &Value) -> Vec<Value> {
@@ -18,8 +34,9 @@ pub fn queries(properties: &Value) -> Vec<Value> {
         let (words, options): (Vec<&Value>, Vec<&Value>) =
             metric.as_array().into_iter().flatten().partition(|one| one.is_string());
         let options = options.first().copied().unwrap_or(&Value::Null);
-        let of =
-            |member: &str| [&options[member], &properties[member]].into_iter().find(|value| !value.is_null()).cloned();
+        let of = |member: &str| {
+            [&options[member], &properties[member]].into_iter().find(|value| !value.is_null()).map(scalar)
+        };
         let id = options["id"].as_str().map_or_else(|| format!("w{n}"), str::to_owned);
         let is_shown = options["visible"] != false;
         let period = of("period").unwrap_or(60.into());
@@ -37,7 +54,7 @@ pub fn queries(properties: &Value) -> Vec<Value> {
                 "..." if at == 0 => {
                     parts.extend(above.iter().take(above.len().saturating_sub(words.len() - 1)).cloned())
                 }
-                _ => parts.push(word.to_owned()),
+                _ => parts.push(cut(word)),
             }
         }
         let dimensions = parts.get(2..).unwrap_or_default().chunks_exact(2);
@@ -107,6 +124,15 @@ mod tests {
         assert_eq!(metric(1)["Dimensions"], json!([{"Name": "InstanceId", "Value": "i-1"}]));
         assert_eq!((text(metric(2), "MetricName"), &metric(2)["Dimensions"][0]["Value"]), ("NetworkIn", &json!("i-2")));
         assert_eq!((text(&all[2], "Label"), text(&all[3], "Expression")), ("second", "a * 2"));
+    }
+
+    #[test]
+    fn large_values_are_not_copied_into_every_query() {
+        let mut metrics = vec![json!([".", "."]); 100];
+        metrics[0] = json!(["n".repeat(100_000), "m"]);
+        let all = queries(&json!({"stat": vec![0; 100_000], "period": "6".repeat(100_000), "metrics": metrics}));
+        assert_eq!(all.len(), 100);
+        assert!(all.iter().all(|query| query.to_string().len() < 3_000));
     }
 
     #[test]

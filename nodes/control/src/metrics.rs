@@ -31,6 +31,7 @@ pub fn start(
         inlet: Inlet::start(Courier::new(parts.transport.clone(), control)),
         series,
         sns,
+        computations: Arc::new(tokio::sync::Semaphore::new(cloudwatch::COMPUTATIONS_MAX)),
     });
     tokio::spawn(cloudwatch::watch(context.clone(), parts.leads()));
     context

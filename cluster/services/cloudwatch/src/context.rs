@@ -10,10 +10,13 @@ use breakwater_storage::StorageError;
 use breakwater_types::{AccountId, SharedClock};
 use std::future::Future;
 use std::time::Duration;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 const PATIENCE: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(20);
+/// Requests that compute metrics at the same time on one node. Each can hold the memory of a [`crate::math::Budget`].
+pub const COMPUTATIONS_MAX: usize = 8;
 
 pub struct Context {
     pub meta: MetaClient,
@@ -23,6 +26,8 @@ pub struct Context {
     /// Of alarms: [`crate::alarms::record::ALARMS`].
     pub alarms: Arc<Mirror>,
     pub sns: Arc<breakwater_sns::Context>,
+    /// With [`COMPUTATIONS_MAX`] permits.
+    pub computations: Arc<Semaphore>,
 }
 
 pub fn invalid(message: impl Into<String>) -> AwsError {
@@ -108,6 +113,21 @@ impl Context {
     ) -> Result<T, AwsError> {
         let reader = self.reader(&call.scope.account).await?;
         answered(tokio::task::spawn_blocking(move || question(&reader)).await)
+    }
+
+    /// Like [`Context::ask`], for work that may need much memory: it waits for its turn.
+    pub async fn compute<T: Send + 'static>(
+        &self,
+        call: &Call,
+        work: impl FnOnce(&Reader) -> Result<T, AwsError> + Send + 'static,
+    ) -> Result<T, AwsError> {
+        let permit = self.computations.clone().acquire_owned().await.map_err(AwsError::internal)?;
+        // The thread holds the permit, because it goes on after the call has timed out.
+        self.ask(call, move |reader| {
+            let _permit = permit;
+            work(reader)
+        })
+        .await
     }
 
     #[boxed]

@@ -2,12 +2,14 @@
 
 use crate::prelude::*;
 use breakwater_meta::Compare;
-use breakwater_resources::{Page, seconds, tagging};
-use breakwater_tagged::add_tags;
+use breakwater_resources::{seconds, tagging};
+use breakwater_tagged::{ListQuery, add_tags, list};
 use breakwater_types::Scope;
 
 const NAME_CHARS_MAX: usize = 255;
 const WIDGETS_MAX: usize = 500;
+/// A record of the control store can't hold more.
+const BODY_BYTES_MAX: usize = breakwater_meta::VALUE_BYTES_MAX;
 const PAGE: usize = 100;
 const KINDS: [&str; 6] = ["metric", "text", "alarm", "log", "explorer", "custom"];
 
@@ -51,6 +53,10 @@ struct Checked {
 fn check(body: &str) -> Checked {
     let said = |path: String, message: &str| json!({"DataPath": path, "Message": message});
     let mut found = Checked { errors: vec![], warnings: vec![] };
+    if body.len() > BODY_BYTES_MAX {
+        found.errors.push(said(String::new(), &format!("Should NOT be longer than {BODY_BYTES_MAX} bytes")));
+        return found;
+    }
     let Ok(body) = serde_json::from_str::<Value>(body) else {
         found.errors.push(said(String::new(), "The field DashboardBody must be a valid JSON object"));
         return found;
@@ -66,7 +72,7 @@ fn check(body: &str) -> Checked {
     if widgets.len() > WIDGETS_MAX {
         found.errors.push(said("/widgets".to_owned(), "Should NOT have more than 500 items"));
     }
-    for (n, widget) in widgets.iter().enumerate() {
+    for (n, widget) in widgets.iter().enumerate().take(WIDGETS_MAX) {
         let at = |rest: &str| format!("/widgets/{n}{rest}");
         match widget["type"].as_str() {
             None => found.errors.push(said(at(""), "Should have property type")),
@@ -189,17 +195,16 @@ impl Operation for ListDashboards {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ListRequest) -> Result<Value, AwsError> {
-        let mut all: Vec<Dashboard> = ctx.store().all(call, &prefix(&call.scope)).await?;
-        let wanted = request.dashboard_name_prefix.unwrap_or_default();
-        all.retain(|dashboard| dashboard.name.starts_with(&wanted));
-        let shown = |dashboard: Dashboard| {
-            let entry = json!({"DashboardName": dashboard.name, "DashboardArn": arn(&call.scope, &dashboard.name),
-                "LastModified": seconds(dashboard.changed_unix_ms), "Size": dashboard.body.len()});
-            (dashboard.name, entry)
-        };
-        let page = Page::of(all.into_iter().map(shown).collect(), request.next_token.as_deref(), PAGE);
+        let name_prefix = request.dashboard_name_prefix.as_deref().unwrap_or_default();
+        let query =
+            ListQuery { prefix: &prefix(&call.scope), name_prefix, token: request.next_token.as_deref(), limit: PAGE };
+        let page = list(ctx.store(), call, query, |_: &Dashboard| true).await?;
         let page = page.ok_or_else(|| invalid("Invalid nextToken"))?;
-        Ok(json!({"DashboardEntries": page.items, "NextToken": page.next}))
+        let describe = |dashboard: &Dashboard| {
+            json!({"DashboardName": dashboard.name, "DashboardArn": arn(&call.scope, &dashboard.name),
+                "LastModified": seconds(dashboard.changed_unix_ms), "Size": dashboard.body.len()})
+        };
+        Ok(json!({"DashboardEntries": page.items.iter().map(describe).collect::<Value>(), "NextToken": page.next}))
     }
 }
 

@@ -1,21 +1,21 @@
 //! GetMetricData: metrics, and what is computed of them.
 
 use crate::context::Reader;
-use crate::math::{self, Expression, Line, Value as Computed};
+use crate::math::{self, Budget, Expression, Line, Scope, Value as Computed};
 use crate::metric::{Metric, unit};
 use crate::period::{Window, check};
 use crate::prelude::*;
 use crate::search::Search;
 use crate::statistic::Statistic;
-use breakwater_metrics::{MetricName, Unit};
+use breakwater_metrics::{MetricName, Stats, Unit};
 use breakwater_resources::Blob;
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::collections::HashMap;
+use std::ops::Range;
 
 const QUERIES_MAX: usize = 500;
+const ID_CHARS_MAX: usize = 255;
 const POINTS_MAX: usize = 100_800;
-/// Expressions that are computed for each other.
-const CHAIN_MAX: usize = 20;
 /// Of one search.
 const FOUND_MAX: usize = 500;
 /// Each looks at all names.
@@ -92,7 +92,9 @@ fn refused(message: String) -> AwsError {
 }
 
 fn is_id(id: &str) -> bool {
-    id.starts_with(|c: char| c.is_ascii_lowercase()) && id.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+    id.len() <= ID_CHARS_MAX
+        && id.starts_with(|c: char| c.is_ascii_lowercase())
+        && id.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
 }
 
 impl Queries {
@@ -139,15 +141,7 @@ impl Queries {
                     query.period.map(check).transpose()?;
                     let wrong = |why: &str| refused(format!("Error in expression '{}': {why}", query.id));
                     let expression = math::parse(text).ok_or_else(|| wrong("Invalid syntax"))?;
-                    let mut unknown = None;
-                    expression.visit(&mut |part| {
-                        if let Expression::Id(id) = part
-                            && !ids.contains(id)
-                        {
-                            unknown.get_or_insert_with(|| id.clone());
-                        }
-                    });
-                    if let Some(id) = unknown {
+                    if let Some(id) = expression.ids().into_iter().find(|id| !ids.contains(*id)) {
                         return Err(wrong(&format!("the metric or expression '{id}' doesn't exist")));
                     }
                     Asked::Math(expression)
@@ -166,139 +160,126 @@ impl Queries {
     }
 
     /// The series of all queries that are returned, in their order. Blocks.
-    pub fn run(&self, reader: &Reader) -> Result<Vec<Found>, AwsError> {
-        let mut lines = Lines::new();
-        // One question for all that have the same period.
-        let mut by_period: BTreeMap<i64, Vec<usize>> = BTreeMap::new();
-        for (at, (query, asked)) in self.all.iter().enumerate() {
-            if matches!(asked, Asked::Stat { .. }) {
-                by_period.entry(query.period_s()).or_default().push(at);
-            }
-        }
-        for (period_s, places) in by_period {
-            let window = Window::new(self.start_s, self.end_s, period_s, reader.now_s);
-            let asked: Vec<(&Query, &MetricName, Statistic, Option<Unit>)> = places
-                .iter()
-                .filter_map(|at| match &self.all[*at] {
-                    (query, Asked::Stat { metric, statistic, unit }) => Some((query, metric, *statistic, *unit)),
-                    _ => None,
-                })
-                .collect();
-            let metrics: Vec<MetricName> = asked.iter().map(|(_, metric, _, _)| (*metric).clone()).collect();
-            for ((query, metric, statistic, unit), periods) in asked.iter().zip(window.read(reader, &metrics)?) {
-                let mut messages = vec![];
-                if unit.is_none() && periods.len() > 1 {
-                    let units: Vec<&str> = periods.keys().map(|unit| unit.name()).collect();
-                    messages.push(("MultipleUnits", format!("Multiple units returned: '[{}]'", units.join(", "))));
-                }
-                let of_unit = match unit {
-                    Some(unit) => periods.get(unit),
-                    None => periods.values().next(),
-                };
-                let points = of_unit.into_iter().flatten().filter_map(|(at, stats)| Some((*at, statistic.of(stats)?)));
-                let line = Line { label: metric.name.clone(), period_s, points: points.collect() };
-                lines.insert(&query.id, (line, messages));
-            }
-        }
-        let scope =
-            Evaluation { queries: self, reader, lines: &lines, done: RefCell::default(), searches: Cell::default() };
-        let mut all = Vec::new();
+    pub fn run(&self, reader: &Reader, budget: &Budget) -> Result<Vec<Found>, AwsError> {
+        let (mut lines, mut messages) = (self.read_metrics(reader, budget)?, HashMap::new());
+        let period_s = self.all.iter().map(|(query, _)| query.period_s()).min().unwrap_or(60).max(1);
+        let window = Window::new(self.start_s, self.end_s, period_s, reader.now_s);
+        let source = StoredMetrics { queries: self, reader, window, searches: Cell::default() };
+        let mut scope = Scope::new(&source, budget);
         for (query, asked) in &self.all {
-            if !query.is_returned() {
-                continue;
-            }
             match asked {
                 Asked::Stat { .. } => {
-                    let (line, messages) = lines.get(query.id.as_str()).cloned().unwrap_or_default();
-                    all.push(Found { id: query.id.clone(), line, messages });
+                    let (line, of_line) = lines.remove(query.id.as_str()).unwrap_or_default();
+                    scope.add_metric(&query.id, line);
+                    messages.insert(&query.id, of_line);
                 }
-                Asked::Math(_) => {
-                    let wrong = |why| refused(format!("Error in expression '{}': {why}", query.id));
-                    let (found, is_list) = match scope.find_by(&query.id).map_err(wrong)? {
-                        Computed::Series(line) => (vec![line], false),
-                        Computed::List(lines) => (lines, true),
-                        Computed::Number(_) | Computed::Text(_) => {
-                            return Err(wrong("the result must be a time series".to_owned()));
-                        }
-                    };
-                    for mut line in found {
-                        if !is_list {
-                            line.label.clone_from(&query.id);
-                        }
-                        all.push(Found { id: query.id.clone(), line, messages: vec![] });
-                    }
-                }
+                Asked::Math(expression) => scope.add_expression(&query.id, expression),
             }
         }
-        self.label(&mut all);
+        let returned = || self.all.iter().map(|(query, _)| query).filter(|query| query.is_returned());
+        let wrong = |query: &Query, reason: &str| refused(format!("Error in expression '{}': {reason}", query.id));
+        for query in returned() {
+            scope.compute(&query.id).map_err(|reason| wrong(query, &reason))?;
+        }
+        let mut all = Vec::new();
+        for query in returned() {
+            let (lines, label) = match scope.take(&query.id) {
+                Some(Computed::Series(line)) => (vec![line], Some(self.label(query))),
+                Some(Computed::List(lines)) => (lines, query.label.clone()),
+                _ => return Err(wrong(query, "the result must be a time series")),
+            };
+            for mut line in lines {
+                if let Some(label) = &label {
+                    budget
+                        .reserve(Line::size_of(label, 0) - Line::size_of("", 0))
+                        .map_err(|reason| wrong(query, &reason))?;
+                    line.label.clone_from(label);
+                }
+                let messages = messages.remove(&query.id).unwrap_or_default();
+                all.push(Found { id: query.id.clone(), line, messages });
+            }
+        }
         Ok(all)
     }
 
-    /// Metrics of the same name also have their statistic and period, where these differ.
-    fn label(&self, all: &mut [Found]) {
-        let stats: HashMap<&str, &MetricStat> =
-            self.all.iter().filter_map(|(query, _)| Some((query.id.as_str(), query.metric_stat.as_ref()?))).collect();
-        let of_name = |name: &str| stats.values().filter(|stat| stat.metric.metric_name == name).collect::<Vec<_>>();
-        for found in all.iter_mut() {
-            let query = self.all.iter().find(|(query, _)| query.id == found.id).map(|(query, _)| query);
-            if let Some(label) = query.and_then(|query| query.label.as_ref()) {
-                found.line.label.clone_from(label);
-            } else if let Some(stat) = stats.get(found.id.as_str()) {
-                let same = of_name(&stat.metric.metric_name);
-                if same.iter().any(|other| other.stat != stat.stat) {
-                    found.line.label = format!("{} {}", found.line.label, stat.stat);
-                }
-                if same.iter().any(|other| other.period != stat.period) {
-                    found.line.label = format!("{} {}", found.line.label, stat.period);
-                }
+    /// Reads each metric once for each period, however many queries name it.
+    fn read_metrics(&self, reader: &Reader, budget: &Budget) -> Result<Lines<'_>, AwsError> {
+        let mut by_period: BTreeMap<i64, BTreeMap<&MetricName, Vec<_>>> = BTreeMap::new();
+        for (query, asked) in &self.all {
+            if let Asked::Stat { metric, statistic, unit } = asked {
+                let of_period = by_period.entry(query.period_s()).or_default();
+                of_period.entry(metric).or_default().push((query.id.as_str(), *statistic, *unit));
             }
         }
+        let mut lines = Lines::new();
+        for (period_s, queries) in by_period {
+            let metrics: Vec<MetricName> = queries.keys().copied().cloned().collect();
+            let window = Window::new(self.start_s, self.end_s, period_s, reader.now_s);
+            window.for_each(reader, &metrics, budget, &mut |metric, periods| {
+                for (id, statistic, unit) in &queries[metric] {
+                    let mut messages = vec![];
+                    if unit.is_none() && periods.len() > 1 {
+                        let units: Vec<&str> = periods.keys().map(|unit| unit.name()).collect();
+                        messages.push(("MultipleUnits", format!("Multiple units returned: '[{}]'", units.join(", "))));
+                    }
+                    let of_unit = match unit {
+                        Some(unit) => periods.get(unit),
+                        None => periods.values().next(),
+                    };
+                    lines.insert(*id, (line(metric.name.clone(), period_s, of_unit, *statistic, budget)?, messages));
+                }
+                Ok(())
+            })?;
+        }
+        Ok(lines)
+    }
+
+    /// Of a query that returns one series. Metrics of the same name also have their statistic and period, where these differ.
+    fn label(&self, query: &Query) -> String {
+        let (None, Some(stat)) = (&query.label, &query.metric_stat) else {
+            return query.label.as_ref().unwrap_or(&query.id).clone();
+        };
+        let mut label = stat.metric.metric_name.clone();
+        let stats = self.all.iter().filter_map(|(query, _)| query.metric_stat.as_ref());
+        let same: Vec<&MetricStat> = stats.filter(|other| other.metric.metric_name == label).collect();
+        if same.iter().any(|other| other.stat != stat.stat) {
+            label = format!("{label} {}", stat.stat);
+        }
+        if same.iter().any(|other| other.period != stat.period) {
+            label = format!("{label} {}", stat.period);
+        }
+        label
     }
 }
 
-struct Evaluation<'q> {
+fn line(
+    label: String,
+    period_s: i64,
+    periods: Option<&BTreeMap<i64, Stats>>,
+    statistic: Statistic,
+    budget: &Budget,
+) -> Result<Line, String> {
+    budget.reserve(Line::size_of(&label, periods.map_or(0, BTreeMap::len)))?;
+    let points = periods.into_iter().flatten().filter_map(|(at, stats)| Some((*at, statistic.of(stats)?)));
+    Ok(Line { label, period_s, points: points.collect() })
+}
+
+struct StoredMetrics<'q> {
     queries: &'q Queries,
     reader: &'q Reader,
-    lines: &'q Lines<'q>,
-    /// None while one is being computed: then it names itself.
-    done: RefCell<HashMap<String, Option<Computed>>>,
+    /// With the shortest period of the queries.
+    window: Window,
     searches: Cell<usize>,
 }
 
-impl Evaluation<'_> {
-    fn find_by(&self, id: &str) -> Result<Computed, String> {
-        if let Some((line, _)) = self.lines.get(id) {
-            return Ok(Computed::Series(line.clone()));
-        }
-        match self.done.borrow().get(id) {
-            Some(Some(value)) => return Ok(value.clone()),
-            Some(None) => return Err(format!("'{id}' is computed from itself")),
-            None => {}
-        }
-        if self.done.borrow().values().filter(|value| value.is_none()).count() > CHAIN_MAX {
-            return Err("too many expressions depend on each other".to_owned());
-        }
-        let query = self.queries.all.iter().find(|(query, _)| query.id == id);
-        let Some((_, Asked::Math(expression))) = query else { return Err(format!("'{id}' doesn't exist")) };
-        self.done.borrow_mut().insert(id.to_owned(), None);
-        let value = math::evaluate(expression, self)?;
-        self.done.borrow_mut().insert(id.to_owned(), Some(value.clone()));
-        Ok(value)
-    }
-}
-
-impl math::Scope for Evaluation<'_> {
-    fn find(&self, id: &str) -> Result<Computed, String> {
-        self.find_by(id)
-    }
-
-    fn metrics(&self, part: Option<&str>) -> Result<Vec<Line>, String> {
-        let stats = self.queries.all.iter().filter(|(query, _)| query.metric_stat.is_some());
-        let named = stats.filter(|(query, _)| part.is_none_or(|part| query.id.contains(part)));
-        Ok(named.filter_map(|(query, _)| self.lines.get(query.id.as_str()).map(|(line, _)| line.clone())).collect())
-    }
-
-    fn search(&self, expression: &str, statistic: &str, period_s: Option<i64>) -> Result<Vec<Line>, String> {
+impl math::Source for StoredMetrics<'_> {
+    fn search(
+        &self,
+        expression: &str,
+        statistic: &str,
+        period_s: Option<i64>,
+        budget: &Budget,
+    ) -> Result<Vec<Line>, String> {
         self.searches.set(self.searches.get() + 1);
         if self.searches.get() > SEARCHES_MAX {
             return Err(format!("a request has at most {SEARCHES_MAX} searches"));
@@ -308,31 +289,29 @@ impl math::Scope for Evaluation<'_> {
         let period_s = period_s.unwrap_or(300);
         check(period_s).map_err(|e| e.message.into_owned())?;
         let window = Window::new(self.queries.start_s, self.queries.end_s, period_s, self.reader.now_s);
-        let accepts = |metric: &MetricName| search.accepts(metric);
+        // Past the budget every name is accepted, which ends the scan at its limit.
+        let accepts = |metric: &MetricName| budget.spend(search.steps(metric)).is_err() || search.accepts(metric);
         let found =
             self.reader.list(search.namespace.as_deref(), None, FOUND_MAX, &accepts).map_err(|e| e.to_string())?;
-        let periods = window.read(self.reader, &found.names).map_err(|e| e.to_string())?;
+        budget.spend(0)?;
         let is_one_name = found.names.windows(2).all(|pair| pair[0].name == pair[1].name);
-        let lines = found.names.iter().zip(periods).map(|(metric, periods)| {
+        let mut lines = Vec::new();
+        let read = window.for_each(self.reader, &found.names, budget, &mut |metric, periods| {
             let mut words: Vec<&str> = metric.dimensions.iter().map(|(_, value)| value.as_str()).collect();
             if !is_one_name || words.is_empty() {
                 words.push(&metric.name);
             }
-            let points = periods.values().next().into_iter().flatten();
-            let points = points.filter_map(|(at, stats)| Some((*at, statistic.of(stats)?))).collect();
-            Line { label: words.join(" "), period_s, points }
+            lines.push(line(words.join(" "), period_s, periods.values().next(), statistic, budget)?);
+            Ok(())
         });
-        let mut lines: Vec<Line> = lines.filter(|line| !line.points.is_empty()).collect();
+        read.map_err(|e| e.to_string())?;
+        lines.retain(|line| !line.points.is_empty());
         lines.sort_by(|a, b| a.label.cmp(&b.label));
         Ok(lines)
     }
 
-    fn times(&self) -> (Vec<i64>, i64) {
-        let periods = self.queries.all.iter().map(|(query, _)| query.period_s());
-        let period_s = periods.min().unwrap_or(60).max(1);
-        let window = Window::new(self.queries.start_s, self.queries.end_s, period_s, self.reader.now_s);
-        let times = (window.start_s..window.end_s).step_by(usize::try_from(period_s).unwrap_or(60));
-        (times.take(POINTS_MAX).collect(), period_s)
+    fn times(&self) -> (Range<i64>, i64) {
+        (self.window.start_s..self.window.end_s, self.window.period_s)
     }
 }
 
@@ -373,10 +352,10 @@ impl Operation for GetMetricData {
         let (passed, most) =
             (passed(request.next_token.as_ref())?, request.max_datapoints.unwrap_or(POINTS_MAX).clamp(1, POINTS_MAX));
         let is_ascending = request.scan_by.as_deref() == Some("TimestampAscending");
-        ctx.ask(call, move |reader| {
+        ctx.compute(call, move |reader| {
             let (mut skip, mut room, mut next) = (passed, most, None);
             let mut results = Vec::new();
-            for found in queries.run(reader)? {
+            for found in queries.run(reader, &Budget::for_request())? {
                 let count = found.line.points.len();
                 if skip > 0 && skip >= count {
                     skip -= count;

@@ -11,7 +11,7 @@ mod dashboards;
 mod get_metric_data;
 mod get_metric_statistics;
 mod list_metrics;
-mod math;
+pub mod math;
 mod metric;
 mod period;
 mod prelude;
@@ -20,9 +20,11 @@ mod search;
 mod statistic;
 mod widget_image;
 
-pub use alarms::record::ALARMS;
+pub use alarms::record::{ALARMS, State};
+pub use alarms::rule::Rule;
 pub use alarms::watch::watch;
-pub use context::Context;
+pub use context::{COMPUTATIONS_MAX, Context};
+pub use search::Search;
 
 use breakwater_aws::{OperationEntry, Protocol, Service, entry};
 

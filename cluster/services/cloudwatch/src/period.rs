@@ -1,11 +1,16 @@
 //! Points of a series, put together by period.
 
 use crate::context::Reader;
+use crate::math::Budget;
 use crate::prelude::*;
 use breakwater_metrics::{MetricName, Stats, Unit};
 use breakwater_series::{FIVE_MINUTES_DAYS, MINUTES_DAYS, Point, Range, SECONDS_S};
 
 const DAY_S: i64 = 86_400;
+/// Times are clamped to this distance from 1970, some 30,000 years, so that their differences can't overflow.
+const TIME_MAX_S: i64 = 1 << 40;
+/// Series that are read at once.
+const BATCH: usize = 100;
 
 /// What is read of some series: whole periods, counted from the start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +33,7 @@ pub fn check(period_s: i64) -> Result<(), AwsError> {
 impl Window {
     /// From `start_s` rounded down to what is kept of that time.
     pub fn new(start_s: i64, end_s: i64, period_s: i64, now_s: i64) -> Window {
+        let [start_s, end_s] = [start_s, end_s].map(|at| at.clamp(-TIME_MAX_S, TIME_MAX_S));
         let age_s = now_s - start_s;
         let step_s = if period_s < 60 {
             period_s
@@ -60,6 +66,26 @@ impl Window {
         let oldest_s = self.oldest_s(reader.now_s);
         let found = reader.read(metrics, self.range(oldest_s, reader.now_s)).map_err(AwsError::internal)?;
         Ok(found.into_iter().map(|points| self.collect(points, oldest_s)).collect())
+    }
+
+    /// Reads like [`Window::read`], but in batches that count against the budget, and passes each series on.
+    pub fn for_each(
+        self,
+        reader: &Reader,
+        metrics: &[MetricName],
+        budget: &Budget,
+        each: &mut dyn FnMut(&MetricName, &Periods) -> Result<(), String>,
+    ) -> Result<(), AwsError> {
+        let oldest_s = self.oldest_s(reader.now_s);
+        let refused = |reason| AwsError::validation(format!("Error in reading metrics: {reason}"));
+        for batch in metrics.chunks(BATCH) {
+            let series = reader.read(batch, self.range(oldest_s, reader.now_s)).map_err(AwsError::internal)?;
+            for (metric, points) in batch.iter().zip(series) {
+                budget.spend(points.len()).map_err(refused)?;
+                each(metric, &self.collect(points, oldest_s)).map_err(refused)?;
+            }
+        }
+        Ok(())
     }
 
     /// The part of the window that can have values: reading takes time for each hour of it.

@@ -1,7 +1,8 @@
 //! Search expressions, as `{AWS/EC2,InstanceId} MetricName="CPUUtilization" NOT test`.
 
 use breakwater_metrics::MetricName;
-use std::collections::BTreeSet;
+use std::cell::RefCell;
+use std::collections::{BTreeSet, HashMap};
 
 const CHARS_MAX: usize = 1_024;
 const DEPTH_MAX: usize = 30;
@@ -12,6 +13,9 @@ pub struct Search {
     /// Exactly these names of dimensions.
     dimensions: Option<BTreeSet<String>>,
     terms: Option<Term>,
+    /// How many terms are in quotes, and how many aren't.
+    exact_terms: usize,
+    partial_terms: usize,
 }
 
 #[derive(Debug, PartialEq)]
@@ -19,7 +23,7 @@ enum Term {
     Any(Vec<Term>),
     All(Vec<Term>),
     Not(Box<Term>),
-    /// `property=` before it, if any; whether it is in quotes.
+    /// `property=` before it, if any; whether it is in quotes. A text without quotes is in lower case.
     Text {
         property: Option<String>,
         text: String,
@@ -68,15 +72,20 @@ fn tokens(name: &str) -> BTreeSet<String> {
     all
 }
 
+/// The tokens of a metric's names and values, which are computed once for all terms.
+type TokenCache<'m> = RefCell<HashMap<&'m str, BTreeSet<String>>>;
+
 impl Term {
-    fn accepts(&self, metric: &MetricName) -> bool {
+    fn accepts<'m>(&self, metric: &'m MetricName, cache: &TokenCache<'m>) -> bool {
         match self {
-            Term::Any(all) => all.iter().any(|term| term.accepts(metric)),
-            Term::All(all) => all.iter().all(|term| term.accepts(metric)),
-            Term::Not(term) => !term.accepts(metric),
+            Term::Any(all) => all.iter().any(|term| term.accepts(metric, cache)),
+            Term::All(all) => all.iter().all(|term| term.accepts(metric, cache)),
+            Term::Not(term) => !term.accepts(metric, cache),
             Term::Text { property, text, is_exact } => {
-                let fits =
-                    |value: &str| if *is_exact { value == text } else { tokens(value).contains(&text.to_lowercase()) };
+                let fits = |value: &'m str| match is_exact {
+                    true => value == text,
+                    false => cache.borrow_mut().entry(value).or_insert_with(|| tokens(value)).contains(text),
+                };
                 let dimension =
                     |wanted: &str| metric.dimensions.iter().any(|(name, value)| name == wanted && fits(value));
                 match property.as_deref() {
@@ -112,25 +121,45 @@ impl Search {
             let others: BTreeSet<String> = names.collect();
             dimensions = Some(others).filter(|others| !others.is_empty());
         }
-        let mut words = Words { rest, depth: 0 };
+        let mut words = Words { rest, depth: 0, exact_terms: 0, partial_terms: 0 };
         let terms = if rest.trim().is_empty() { None } else { Some(words.any().ok_or_else(malformed)?) };
         match words.rest.trim().is_empty() || terms.is_none() {
-            true => Ok(Search { namespace, dimensions, terms }),
+            true => Ok(Search {
+                namespace,
+                dimensions,
+                terms,
+                exact_terms: words.exact_terms,
+                partial_terms: words.partial_terms,
+            }),
             false => Err(malformed()),
         }
+    }
+
+    /// What [`Search::accepts`] takes for this metric, in steps of a [`crate::math::Budget`].
+    pub fn steps(&self, metric: &MetricName) -> usize {
+        let texts = 1 + metric.dimensions.len();
+        // Each partial term hashes every text, after they have been cut into tokens once.
+        let partial = if self.partial_terms == 0 {
+            0
+        } else {
+            metric.bytes() * (16 + self.partial_terms) / 16 + self.partial_terms * texts
+        };
+        texts + self.exact_terms * texts / 4 + partial
     }
 
     pub fn accepts(&self, metric: &MetricName) -> bool {
         let names = || metric.dimensions.iter().map(|(name, _)| name.clone()).collect::<BTreeSet<String>>();
         self.namespace.as_ref().is_none_or(|namespace| *namespace == metric.namespace)
             && self.dimensions.as_ref().is_none_or(|wanted| *wanted == names())
-            && self.terms.as_ref().is_none_or(|terms| terms.accepts(metric))
+            && self.terms.as_ref().is_none_or(|terms| terms.accepts(metric, &TokenCache::default()))
     }
 }
 
 struct Words<'t> {
     rest: &'t str,
     depth: usize,
+    exact_terms: usize,
+    partial_terms: usize,
 }
 
 impl Words<'_> {
@@ -192,10 +221,15 @@ impl Words<'_> {
             Some(rest) => {
                 self.rest = rest;
                 let (text, is_exact) = self.text()?;
-                Some(Term::Text { property: Some(first), text, is_exact })
+                Some(self.term(Some(first), text, is_exact))
             }
-            None => Some(Term::Text { property: None, text: first, is_exact }),
+            None => Some(self.term(None, first, is_exact)),
         }
+    }
+
+    fn term(&mut self, property: Option<String>, text: String, is_exact: bool) -> Term {
+        *(if is_exact { &mut self.exact_terms } else { &mut self.partial_terms }) += 1;
+        Term::Text { property, text: if is_exact { text } else { text.to_lowercase() }, is_exact }
     }
 
     fn text(&mut self) -> Option<(String, bool)> {

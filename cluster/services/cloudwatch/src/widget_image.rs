@@ -1,6 +1,7 @@
 //! GetMetricWidgetImage: a metric widget of a dashboard as a picture.
 
 use crate::get_metric_data::{Queries, Query};
+use crate::math::Budget;
 use crate::prelude::*;
 use breakwater_resources::Blob;
 use breakwater_widgets::{Chart, Line, METRICS_MAX, Theme, hours, marks, period_s, png, queries};
@@ -10,6 +11,7 @@ use time::format_description::well_known::Rfc3339;
 const WIDTH: u64 = 600;
 const HEIGHT: u64 = 400;
 const PIXELS_MAX: u64 = 2_000;
+const WIDGET_BYTES_MAX: usize = 1 << 20;
 const HOURS: f64 = 3.0;
 
 #[derive(Deserialize)]
@@ -53,6 +55,9 @@ impl Operation for GetMetricWidgetImage {
                 "OutputFormat must be png: the bare image/png isn't available in this region yet",
             ));
         }
+        if request.metric_widget.len() > WIDGET_BYTES_MAX {
+            return Err(refused(&format!("it has more than {WIDGET_BYTES_MAX} bytes")));
+        }
         let widget: Value = serde_json::from_str(&request.metric_widget).map_err(|e| refused(&e.to_string()))?;
         let size = (pixels(&widget, "width", WIDTH)?, pixels(&widget, "height", HEIGHT)?);
         let now = ctx.now_s();
@@ -69,8 +74,8 @@ impl Operation for GetMetricWidgetImage {
         let asked: Vec<Query> = serde_json::from_value(asked.into()).map_err(|e| refused(&e.to_string()))?;
         let asked = Queries::read(&call.scope.account, asked, start, end)?;
         let theme = if widget["theme"] == "dark" { Theme::Dark } else { Theme::Light };
-        let image = ctx.ask(call, move |reader| {
-            let lines = asked.run(reader)?.into_iter().map(|found| Line {
+        let image = ctx.compute(call, move |reader| {
+            let lines = asked.run(reader, &Budget::for_request())?.into_iter().map(|found| Line {
                 label: found.line.label,
                 points: found.line.points.into_iter().map(|(at, value)| (at as f64, value)).collect(),
             });
@@ -82,6 +87,11 @@ impl Operation for GetMetricWidgetImage {
                 marks: marks(&widget),
                 period_s,
             };
+            if chart.is_too_dense(size) {
+                return Err(refused(
+                    "its lines are too dense to draw. Use fewer metrics, a longer period or a smaller height",
+                ));
+            }
             png(&chart, size, theme).map_err(AwsError::internal)
         });
         Ok(json!({"MetricWidgetImage": Blob::text(&image.await?)}))

@@ -2,11 +2,11 @@
 
 use super::composite;
 use super::history::configured;
-use super::put::parents;
 use super::record::{ALARMS, Alarm, State, arn, key, prefix};
 use super::transition::{New, Stored, transit};
 use crate::prelude::*;
 use serde::de::IgnoredAny;
+use std::collections::BTreeSet;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -42,8 +42,10 @@ impl Operation for DeleteAlarms {
             }
             let now = ctx.clock.unix_ms();
             let mut change = Change { compares: vec![], ops: vec![], answer: json!({}) };
+            let remaining = all.iter().filter(|alarm| !names.contains(&alarm.name));
+            let in_use: BTreeSet<String> = remaining.flat_map(composite::children).collect();
             for alarm in doomed {
-                if parents(&all, &alarm.name).iter().any(|parent| !names.contains(&parent.name)) {
+                if in_use.contains(&alarm.name) {
                     let why = format!("Cannot delete {} as there are composite alarm(s) depending on it.", alarm.name);
                     return Err(AwsError::validation(why));
                 }

@@ -1,6 +1,7 @@
 //! The states of composite alarms, from those of their children.
 
-use super::record::{Alarm, State, name_of};
+use super::order::children_first;
+use super::record::{Alarm, State, key, name_of};
 use super::rule::Rule;
 use super::transition::{New, Stored};
 use crate::prelude::*;
@@ -20,37 +21,44 @@ fn time(unix_ms: i64) -> String {
 
 pub fn find<'a>(all: &'a All, of: &Alarm, named: &str) -> Option<&'a Stored> {
     let name = name_of(&of.scope, named)?;
-    all.get(&super::record::key(&of.scope, name))
+    all.get(&key(&of.scope, name))
 }
 
-pub fn rule(alarm: &Alarm) -> Option<Rule> {
+fn rule(alarm: &Alarm) -> Option<Rule> {
+    alarm.is_composite.then_some(())?;
     Rule::read(&alarm.read().ok()?.alarm_rule?).ok()
 }
 
-/// Whether an alarm depends on itself: then it isn't evaluated.
-fn is_circular(all: &All, alarm: &Alarm) -> bool {
-    let (mut seen, mut next) = (BTreeSet::new(), vec![alarm]);
-    while let Some(one) = next.pop() {
-        let Some(rule) = rule(one) else { continue };
-        for child in rule.children().into_iter().filter_map(|name| find(all, one, name)) {
-            if child.alarm.name == alarm.name {
-                return true;
-            }
-            if child.alarm.is_composite && seen.insert(&child.alarm.name) {
-                next.push(&child.alarm);
-            }
-        }
-    }
-    false
+/// The names of the alarms in its rule.
+pub fn children(alarm: &Alarm) -> Vec<String> {
+    let Some(rule) = rule(alarm) else { return vec![] };
+    rule.children().into_iter().filter_map(|child| name_of(&alarm.scope, child)).map(str::to_owned).collect()
+}
+
+/// The keys of all composite alarms, children first, so that a change passes through a chain of them in one pass. Each has its
+/// rule, except those that depend on themselves: they aren't evaluated.
+pub fn in_order(all: &All) -> Vec<(Vec<u8>, Option<Rule>)> {
+    let composites: Vec<(&Vec<u8>, &Stored)> = all.iter().filter(|(_, stored)| stored.alarm.is_composite).collect();
+    let mut rules: Vec<Option<Rule>> = composites.iter().map(|(_, stored)| rule(&stored.alarm)).collect();
+    let children = composites.iter().zip(&rules).map(|((_, parent), rule)| {
+        let scope = &parent.alarm.scope;
+        let index = |child: &str| {
+            let wanted = key(scope, name_of(scope, child)?);
+            composites.binary_search_by(|(key, _)| (*key).cmp(&wanted)).ok()
+        };
+        rule.iter().flat_map(Rule::children).filter_map(index).collect()
+    });
+    let order = children_first(&children.collect::<Vec<_>>());
+    let acyclic: BTreeSet<usize> = order.iter().copied().collect();
+    let cyclic = (0..composites.len()).filter(|n| !acyclic.contains(n)).map(|n| (composites[n].0.clone(), None));
+    order.into_iter().map(|n| (composites[n].0.clone(), rules[n].take())).chain(cyclic).collect()
 }
 
 /// Its new state, if that is another one.
-pub fn judge(all: &All, stored: &Stored) -> Option<New> {
-    let alarm = &stored.alarm;
-    let rule = rule(alarm)?;
+pub fn judge(all: &All, alarm: &Alarm, rule: &Rule) -> Option<New> {
     let state_of = |name: &str| find(all, alarm, name).map(|child| child.alarm.state);
     let state = if rule.holds(&state_of) { State::Alarm } else { State::Ok };
-    if state == alarm.state || is_circular(all, alarm) {
+    if state == alarm.state {
         return None;
     }
     let children = rule.children();
@@ -96,8 +104,8 @@ mod tests {
     }
 
     fn judged(all: &All, name: &str) -> Option<(State, String)> {
-        let stored = all.values().find(|stored| stored.alarm.name == name).unwrap();
-        judge(all, stored).map(|new| (new.state, new.reason))
+        let (key, rule) = in_order(all).into_iter().find(|(key, _)| all[key].alarm.name == name).unwrap();
+        judge(all, &all[&key].alarm, &rule?).map(|new| (new.state, new.reason))
     }
 
     #[test]

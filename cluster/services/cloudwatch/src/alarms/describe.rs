@@ -1,11 +1,10 @@
 //! DescribeAlarms and DescribeAlarmsForMetric.
 
-use super::put::parents;
-use super::record::{Alarm, State, name_of, prefix};
-use super::rule::Rule;
+use super::composite;
+use super::record::{Alarm, State, key, prefix};
 use crate::metric::{Dimension, named};
 use crate::prelude::*;
-use breakwater_resources::Page;
+use breakwater_tagged::{ListQuery, list};
 
 const PAGE: usize = 50;
 
@@ -40,7 +39,6 @@ impl Request {
         };
         is_type
             && (self.alarm_names.is_empty() || self.alarm_names.contains(&alarm.name))
-            && self.alarm_name_prefix.as_ref().is_none_or(|prefix| alarm.name.starts_with(prefix.as_str()))
             && self.state_value.is_none_or(|state| state == alarm.state)
             && self.action_prefix.as_ref().is_none_or(has_action)
     }
@@ -57,20 +55,25 @@ impl Operation for DescribeAlarms {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-        let mut all: Vec<Alarm> = ctx.store().all(call, &prefix(&call.scope)).await?;
-        if let Some(name) = &request.children_of_alarm_name {
-            let parent = all.iter().find(|alarm| alarm.name == *name).and_then(|parent| parent.read().ok());
-            let rule = parent.and_then(|parent| Rule::read(&parent.alarm_rule?).ok());
-            let children = rule.as_ref().map(Rule::children).unwrap_or_default();
-            let names: Vec<&str> = children.into_iter().filter_map(|child| name_of(&call.scope, child)).collect();
-            all.retain(|alarm| names.contains(&alarm.name.as_str()));
-        }
-        if let Some(name) = &request.parents_of_alarm_name {
-            all = parents(&all, name).into_iter().cloned().collect();
-        }
-        all.retain(|alarm| request.accepts(alarm));
-        let all = all.into_iter().map(|alarm| (alarm.name.clone(), alarm)).collect();
-        let page = Page::of(all, request.next_token.as_deref(), request.max_records.unwrap_or(PAGE));
+        let children = match &request.children_of_alarm_name {
+            Some(name) => {
+                let parent = ctx.store().find::<Alarm>(call, key(&call.scope, name)).await?;
+                Some(parent.map(|parent| composite::children(&parent.record)).unwrap_or_default())
+            }
+            None => None,
+        };
+        let accepts = |alarm: &Alarm| {
+            request.accepts(alarm)
+                && children.as_ref().is_none_or(|names| names.contains(&alarm.name))
+                && request.parents_of_alarm_name.as_ref().is_none_or(|name| composite::children(alarm).contains(name))
+        };
+        let query = ListQuery {
+            prefix: &prefix(&call.scope),
+            name_prefix: request.alarm_name_prefix.as_deref().unwrap_or_default(),
+            token: request.next_token.as_deref(),
+            limit: request.max_records.unwrap_or(PAGE),
+        };
+        let page = list(ctx.store(), call, query, accepts).await?;
         let page = page.ok_or_else(|| AwsError::client("InvalidNextToken", "The next token specified is invalid."))?;
         let of = |is_composite: bool| {
             page.items.iter().filter(|alarm| alarm.is_composite == is_composite).map(Alarm::shown).collect::<Vec<_>>()

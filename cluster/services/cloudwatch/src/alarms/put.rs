@@ -1,6 +1,5 @@
 //! PutMetricAlarm and PutCompositeAlarm.
 
-use super::composite;
 use super::evaluate::{Comparison, Missing};
 use super::history::configured;
 use super::record::{Alarm, Definition, State, arn, key, name_of, prefix};
@@ -234,13 +233,4 @@ impl PutCompositeAlarm {
         }
         Ok(())
     }
-}
-
-/// Composite alarms whose rule names this one.
-pub fn parents<'a>(all: &'a [Alarm], name: &str) -> Vec<&'a Alarm> {
-    let has = |alarm: &&Alarm| {
-        let rule = composite::rule(alarm);
-        rule.is_some_and(|rule| rule.children().iter().any(|child| name_of(&alarm.scope, child) == Some(name)))
-    };
-    all.iter().filter(has).collect()
 }

@@ -4,10 +4,11 @@ use super::composite::{self, All};
 use super::evaluate::Condition;
 use super::history::{Item, KEPT_MS};
 use super::reason::{Seen, data, reason};
-use super::record::{ALARMS, Alarm, Definition, HISTORY};
+use super::record::{ALARMS, Alarm, Definition, HISTORY, State};
 use super::transition::{New, Stored, transit, wait};
 use crate::context::{Context, Reader};
 use crate::get_metric_data::Queries;
+use crate::math::Budget;
 use crate::metric::{named, unit};
 use crate::period::Window;
 use crate::statistic::Statistic;
@@ -47,7 +48,13 @@ fn period_s(definition: &Definition) -> i64 {
 }
 
 /// What the evaluation of a metric alarm sees, up to a time.
-fn see(reader: &Reader, definition: &Definition, condition: &Condition, end_s: i64) -> Result<Seen, AwsError> {
+fn see(
+    reader: &Reader,
+    definition: &Definition,
+    condition: &Condition,
+    end_s: i64,
+    budget: &Budget,
+) -> Result<Seen, AwsError> {
     let period_s = period_s(definition);
     let count = condition.range(period_s);
     let start_s = end_s - period_s * i64::try_from(count).unwrap_or(1);
@@ -70,7 +77,7 @@ fn see(reader: &Reader, definition: &Definition, condition: &Condition, end_s: i
         }
     } else {
         let queries = Queries::read(&reader.account, definition.metrics.clone(), start_s, end_s)?;
-        let found = queries.run(reader)?;
+        let found = queries.run(reader, budget)?;
         values.extend(found.into_iter().flat_map(|found| found.line.points).map(|(at, value)| (at, (value, 1.0))));
     }
     let starts = (1..=count).map(|k| end_s - period_s * i64::try_from(k).unwrap_or(1));
@@ -92,7 +99,15 @@ fn judge(reader: &Reader, alarm: &Alarm) -> Result<Option<New>, AwsError> {
     let definition = alarm.read().map_err(AwsError::internal)?;
     let condition = Condition::of(&definition).ok_or_else(|| AwsError::internal("an alarm without a condition"))?;
     let step_s = if period_s(&definition) < MINUTE_S { period_s(&definition) } else { MINUTE_S };
-    let seen = see(reader, &definition, &condition, reader.now_s - reader.now_s.rem_euclid(step_s))?;
+    let budget = Budget::for_alarm();
+    let seen = match see(reader, &definition, &condition, reader.now_s - reader.now_s.rem_euclid(step_s), &budget) {
+        // A retry would fail too, so the owner must see that the alarm doesn't work.
+        Err(e) if budget.is_exceeded() => {
+            let (state, reason) = (State::InsufficientData, format!("Insufficient Data: {}.", e.message));
+            return Ok((state != alarm.state).then(|| New { state, reason, reason_data: String::new() }));
+        }
+        seen => seen?,
+    };
     let Some(state) = condition.state(&seen.values()) else { return Ok(None) };
     if state == alarm.state || has_too_few(&definition, &seen) {
         return Ok(None);
@@ -127,7 +142,7 @@ pub async fn watch(ctx: Arc<Context>, leads: Arc<dyn Fn() -> bool + Send + Sync>
             .collect();
         evaluated.retain(|key, _| all.contains_key(key));
         metrics(&ctx, &all, &mut evaluated).await;
-        composites(&ctx, &all).await;
+        composites(&ctx, all).await;
         if tidied.elapsed() > TIDY_EVERY {
             forget(&ctx).await;
             tidied = Instant::now();
@@ -182,15 +197,28 @@ async fn metrics(ctx: &Arc<Context>, all: &All, evaluated: &mut HashMap<Vec<u8>,
     }
 }
 
-async fn composites(ctx: &Arc<Context>, all: &All) {
-    for stored in all.values().filter(|stored| stored.alarm.is_composite) {
-        let is_suppressed = composite::is_suppressed(all, &stored.alarm);
-        let done = match composite::judge(all, stored) {
-            Some(new) => transit(ctx, stored, new, is_suppressed).await.map(|_| ()),
-            None => wait(ctx, stored, is_suppressed).await,
+async fn composites(ctx: &Arc<Context>, mut all: All) {
+    for (key, rule) in composite::in_order(&all) {
+        let Some(stored) = all.get(&key) else { continue };
+        let is_suppressed = composite::is_suppressed(&all, &stored.alarm);
+        let written = match rule.and_then(|rule| composite::judge(&all, &stored.alarm, &rule)) {
+            Some(new) => {
+                let state = new.state;
+                transit(ctx, stored, new, is_suppressed).await.map(|is_written| is_written.then_some(state))
+            }
+            None => wait(ctx, stored, is_suppressed).await.map(|()| None),
         };
-        if let Err(e) = done {
-            tracing::warn!(alarm = stored.alarm.name, error = %e, "a composite alarm keeps its state for now");
+        match written {
+            // Its parents come later in this pass.
+            Ok(Some(state)) => {
+                if let Some(Stored { alarm, .. }) = all.get_mut(&key) {
+                    (alarm.state, alarm.transitioned_unix_ms) = (state, ctx.clock.unix_ms());
+                }
+            }
+            Ok(None) => {}
+            Err(e) => {
+                tracing::warn!(alarm = stored.alarm.name, error = %e, "failed to update composite alarm, will retry")
+            }
         }
     }
 }

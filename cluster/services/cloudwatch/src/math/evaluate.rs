@@ -2,7 +2,12 @@
 
 use super::functions;
 use super::parse::{Expression, Operator};
+use super::scope::Scope;
 use std::collections::BTreeMap;
+
+/// A series counts as this many points more than it has, for its allocations and its part of a response.
+const LINE_POINTS: usize = 64;
+const POINT_BYTES: usize = 16;
 
 /// A series with its label.
 #[derive(Clone, Debug, PartialEq, Default)]
@@ -20,26 +25,48 @@ pub enum Value {
     Text(String),
 }
 
-/// What an expression can name.
-pub trait Scope {
-    /// Another query's result.
-    fn find(&self, id: &str) -> Result<Value, String>;
-    /// All series whose ids have this text in them; without one, all.
-    fn metrics(&self, part: Option<&str>) -> Result<Vec<Line>, String>;
-    /// What SEARCH finds.
-    fn search(&self, expression: &str, statistic: &str, period_s: Option<i64>) -> Result<Vec<Line>, String>;
-    /// The times of a series that is made of a number.
-    fn times(&self) -> (Vec<i64>, i64);
+impl Line {
+    /// Its memory, in points.
+    pub fn size(&self) -> usize {
+        Line::size_of(&self.label, self.points.len())
+    }
+
+    pub fn size_of(label: &str, points: usize) -> usize {
+        LINE_POINTS + label.len() / POINT_BYTES + points
+    }
 }
 
-pub fn evaluate(expression: &Expression, scope: &dyn Scope) -> Result<Value, String> {
-    match expression {
-        Expression::Number(number) => Ok(Value::Number(*number)),
-        Expression::Text(text) => Ok(Value::Text(text.clone())),
-        Expression::Id(id) => scope.find(id),
-        Expression::Negative(inner) => combine(Operator::Subtract, Value::Number(0.0), evaluate(inner, scope)?),
-        Expression::Binary(operator, left, right) => {
-            combine(*operator, evaluate(left, scope)?, evaluate(right, scope)?)
+impl Value {
+    /// Its memory, in points.
+    pub fn size(&self) -> usize {
+        match self {
+            Value::Number(_) => 1,
+            Value::Series(line) => line.size(),
+            Value::List(lines) => 1 + lines.iter().map(Line::size).sum::<usize>(),
+            Value::Text(text) => 1 + text.len() / POINT_BYTES,
+        }
+    }
+}
+
+/// Each step reserves the size of its result before it computes it. On return, only the value itself remains reserved.
+pub(super) fn evaluate(expression: &Expression, scope: &Scope<'_>) -> Result<Value, String> {
+    let (budget, before) = (scope.budget, scope.budget.reserved());
+    let apply = |operator, left: Value, right: Value| {
+        budget.reserve(combined_size(&left, &right))?;
+        combine(operator, left, right).inspect(|value| budget.release_to(before + value.size()))
+    };
+    budget.spend(1)?;
+    let value = match expression {
+        Expression::Number(number) => Value::Number(*number),
+        Expression::Text(text) => Value::Text(text.clone()),
+        Expression::Id(id) => scope.find(id)?,
+        Expression::Negative(inner) => apply(Operator::Subtract, Value::Number(0.0), evaluate(inner, scope)?)?,
+        Expression::Chain(first, rest) => {
+            let mut left = evaluate(first, scope)?;
+            for (operator, right) in rest {
+                left = apply(*operator, left, evaluate(right, scope)?)?;
+            }
+            left
         }
         Expression::List(all) => {
             let mut lines = Vec::new();
@@ -50,13 +77,27 @@ pub fn evaluate(expression: &Expression, scope: &dyn Scope) -> Result<Value, Str
                     Value::Number(_) | Value::Text(_) => return Err("an array has only metrics".to_owned()),
                 }
             }
-            Ok(Value::List(lines))
+            Value::List(lines)
         }
         Expression::Call(name, arguments) => {
             let arguments =
                 arguments.iter().map(|argument| evaluate(argument, scope)).collect::<Result<Vec<_>, _>>()?;
-            functions::call(name, arguments, scope)
+            // Functions that return more than they are given reserve that themselves.
+            budget.reserve(arguments.iter().map(Value::size).sum())?;
+            functions::call(name, arguments, scope)?
         }
+    };
+    budget.release_to(before + value.size());
+    Ok(value)
+}
+
+/// An upper bound on the size of what [`combine`] returns.
+fn combined_size(left: &Value, right: &Value) -> usize {
+    match (left, right) {
+        (Value::List(lines), Value::Series(line)) | (Value::Series(line), Value::List(lines)) => {
+            lines.iter().map(|other| other.size() + line.size()).sum()
+        }
+        _ => left.size() + right.size(),
     }
 }
 

@@ -1,7 +1,8 @@
 //! The functions of metric math.
 
-use super::evaluate::{Line, Scope, Value, combine, each};
+use super::evaluate::{Line, Value, combine, each};
 use super::parse::Operator;
+use super::scope::Scope;
 use std::collections::BTreeMap;
 use time::OffsetDateTime;
 
@@ -163,7 +164,7 @@ fn choose(condition: Value, then: Value, otherwise: Option<Value>) -> Answer {
 
 /// `SORT(metrics, AVG | MIN | MAX | SUM, ASC | DESC, limit)`.
 fn sort(of: &mut Arguments) -> Answer {
-    let (mut lines, by, order) = (of.lines()?, of.text()?, of.text()?);
+    let (lines, by, order) = (of.lines()?, of.text()?, of.text()?);
     let key = |line: &Line| {
         let values: Vec<f64> = line.points.values().copied().collect();
         match by.as_str() {
@@ -176,7 +177,9 @@ fn sort(of: &mut Arguments) -> Answer {
     if !["AVG", "MIN", "MAX", "SUM"].contains(&by.as_str()) || !["ASC", "DESC"].contains(&order.as_str()) {
         return Err(of.wrong());
     }
-    lines.sort_by(|a, b| key(a).total_cmp(&key(b)));
+    let mut keyed: Vec<(f64, Line)> = lines.into_iter().map(|line| (key(&line), line)).collect();
+    keyed.sort_by(|(a, _), (b, _)| a.total_cmp(b));
+    let mut lines: Vec<Line> = keyed.into_iter().map(|(_, line)| line).collect();
     if order == "DESC" {
         lines.reverse();
     }
@@ -187,7 +190,7 @@ fn sort(of: &mut Arguments) -> Answer {
     Ok(Value::List(lines))
 }
 
-pub(super) fn call(name: &str, arguments: Vec<Value>, scope: &dyn Scope) -> Answer {
+pub(super) fn call(name: &str, arguments: Vec<Value>, scope: &Scope<'_>) -> Answer {
     let mut of = Arguments { function: name.to_owned(), rest: arguments.into_iter() };
     let answer = match name {
         "ABS" => of.each(f64::abs),
@@ -231,7 +234,7 @@ pub(super) fn call(name: &str, arguments: Vec<Value>, scope: &dyn Scope) -> Answ
         }
         "FILL" => {
             let (lines, with) = (of.next()?, of.next()?);
-            let (times, _) = scope.times();
+            let (times, _) = scope.times(if let Value::List(lines) = &lines { lines.len() } else { 1 })?;
             let filled = |line: Line| Ok::<_, String>(Line { points: fill(&line, &with, &times)?, ..line });
             match lines {
                 Value::Series(line) => filled(line).map(Value::Series),
@@ -242,10 +245,10 @@ pub(super) fn call(name: &str, arguments: Vec<Value>, scope: &dyn Scope) -> Answ
         "REMOVE_EMPTY" => {
             of.lines().map(|lines| Value::List(lines.into_iter().filter(|line| !line.points.is_empty()).collect()))
         }
-        "TIME_SERIES" => of.number().map(|number| {
-            let (times, period_s) = scope.times();
+        "TIME_SERIES" => of.number().and_then(|number| {
+            let (times, period_s) = scope.times(1)?;
             let points = times.into_iter().map(|at| (at, number)).collect();
-            Value::Series(Line { label: String::new(), period_s, points })
+            Ok(Value::Series(Line { label: String::new(), period_s, points }))
         }),
         "SLICE" => {
             let (lines, from) = (of.lines()?, of.number()?.max(0.0) as usize);
@@ -269,7 +272,7 @@ pub(super) fn call(name: &str, arguments: Vec<Value>, scope: &dyn Scope) -> Answ
             let (expression, statistic) = (of.text()?, of.text()?);
             let period_s =
                 of.rest.next().map(|period| if let Value::Number(s) = period { Ok(s as i64) } else { Err(of.wrong()) });
-            scope.search(&expression, &statistic, period_s.transpose()?).map(Value::List)
+            scope.source.search(&expression, &statistic, period_s.transpose()?, scope.budget).map(Value::List)
         }
         "NOT" => {
             let value = of.next()?;
@@ -285,37 +288,21 @@ pub(super) fn call(name: &str, arguments: Vec<Value>, scope: &dyn Scope) -> Answ
 
 #[cfg(test)]
 mod tests {
-    use super::super::{evaluate, parse};
+    use super::super::evaluate::evaluate;
+    use super::super::scope::tests::Minutes;
+    use super::super::{Budget, parse};
     use super::*;
-
-    struct Fixed;
 
     fn line(label: &str, points: &[(i64, f64)]) -> Line {
         Line { label: label.to_owned(), period_s: 60, points: points.iter().copied().collect() }
     }
 
-    impl Scope for Fixed {
-        fn find(&self, id: &str) -> Result<Value, String> {
-            Ok(Value::Series(match id {
-                "a" => line("a", &[(0, 1.0), (60, 2.0), (120, 3.0)]),
-                "b" => line("b", &[(0, 10.0), (120, 0.0)]),
-                _ => return Err(format!("{id} is unknown")),
-            }))
-        }
-        fn metrics(&self, part: Option<&str>) -> Result<Vec<Line>, String> {
-            let all = ["a", "b"].into_iter().filter(|id| part.is_none_or(|part| id.contains(part)));
-            all.map(|id| if let Value::Series(line) = self.find(id)? { Ok(line) } else { Err(String::new()) }).collect()
-        }
-        fn search(&self, _: &str, _: &str, _: Option<i64>) -> Result<Vec<Line>, String> {
-            Ok(vec![])
-        }
-        fn times(&self) -> (Vec<i64>, i64) {
-            (vec![0, 60, 120], 60)
-        }
-    }
-
     fn value(text: &str) -> Answer {
-        evaluate(&parse(text).unwrap(), &Fixed)
+        let budget = Budget::for_request();
+        let mut scope = Scope::new(&Minutes(3), &budget);
+        scope.add_metric("a", line("a", &[(0, 1.0), (60, 2.0), (120, 3.0)]));
+        scope.add_metric("b", line("b", &[(0, 10.0), (120, 0.0)]));
+        evaluate(&parse(text).unwrap(), &scope)
     }
 
     #[test]

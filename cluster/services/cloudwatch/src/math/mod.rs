@@ -1,8 +1,12 @@
-//! Metric math: [`parse`] reads an expression, [`evaluate`] computes it over series.
+//! Metric math: [`parse`] reads an expression, and a [`Scope`] computes expressions over series within a [`Budget`].
 
+mod budget;
 mod evaluate;
 mod functions;
 mod parse;
+mod scope;
 
-pub use evaluate::{Line, Scope, Value, evaluate};
+pub use budget::Budget;
+pub use evaluate::{Line, Value};
 pub use parse::{Expression, parse};
+pub use scope::{Scope, Source};

@@ -1,6 +1,8 @@
 //! The syntax of metric math.
 
-/// Parentheses and calls in each other.
+/// AWS's limit. Widgets aren't checked against the API's model, which has it too.
+const CHARS_MAX: usize = 2_048;
+/// Parentheses and calls in each other. It bounds the depth of the tree, and so of every recursion over it.
 const DEPTH_MAX: usize = 50;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -10,7 +12,8 @@ pub enum Expression {
     /// Another query's id.
     Id(String),
     Negative(Box<Expression>),
-    Binary(Operator, Box<Expression>, Box<Expression>),
+    /// Operators that are applied from left to right. It is a list, so that `a+1+1+1` doesn't make the tree deeper.
+    Chain(Box<Expression>, Vec<(Operator, Expression)>),
     /// A function's name is in capitals.
     Call(String, Vec<Expression>),
     List(Vec<Expression>),
@@ -53,23 +56,25 @@ const OPERATORS: &[(&str, Operator, u8)] = &[
 ];
 
 impl Expression {
-    /// The ids that it names, and its calls of SEARCH and METRICS.
-    pub fn visit<'e>(&'e self, seen: &mut dyn FnMut(&'e Expression)) {
-        seen(self);
+    /// The ids that it refers to.
+    pub fn ids(&self) -> Vec<&str> {
         match self {
-            Expression::Number(_) | Expression::Text(_) | Expression::Id(_) => {}
-            Expression::Negative(inner) => inner.visit(seen),
-            Expression::Binary(_, left, right) => {
-                left.visit(seen);
-                right.visit(seen);
+            Expression::Number(_) | Expression::Text(_) => vec![],
+            Expression::Id(id) => vec![id],
+            Expression::Negative(inner) => inner.ids(),
+            Expression::Chain(first, rest) => {
+                first.ids().into_iter().chain(rest.iter().flat_map(|(_, operand)| operand.ids())).collect()
             }
-            Expression::Call(_, all) | Expression::List(all) => all.iter().for_each(|one| one.visit(seen)),
+            Expression::Call(_, all) | Expression::List(all) => all.iter().flat_map(Expression::ids).collect(),
         }
     }
 }
 
 /// None where it isn't an expression.
 pub fn parse(text: &str) -> Option<Expression> {
+    if text.chars().count() > CHARS_MAX {
+        return None;
+    }
     let mut parser = Parser { rest: text, depth: 0 };
     let expression = parser.binary(0)?;
     parser.space();
@@ -123,13 +128,12 @@ impl<'t> Parser<'t> {
         if self.depth > DEPTH_MAX {
             return None;
         }
-        let mut left = self.unary()?;
+        let (first, mut rest) = (self.unary()?, Vec::new());
         while let Some((operator, binds)) = self.operator(binds_at_least) {
-            let right = self.binary(binds + 1)?;
-            left = Expression::Binary(operator, Box::new(left), Box::new(right));
+            rest.push((operator, self.binary(binds + 1)?));
         }
         self.depth -= 1;
-        Some(left)
+        Some(if rest.is_empty() { first } else { Expression::Chain(Box::new(first), rest) })
     }
 
     fn unary(&mut self) -> Option<Expression> {
@@ -222,10 +226,10 @@ mod tests {
             Expression::Text(text) => format!("'{text}'"),
             Expression::Id(id) => id.clone(),
             Expression::Negative(inner) => format!("-{}", shown(inner)),
-            Expression::Binary(operator, left, right) => {
+            Expression::Chain(first, rest) => rest.iter().fold(shown(first), |left, (operator, right)| {
                 let sign = OPERATORS.iter().find(|(_, known, _)| known == operator).unwrap().0;
-                format!("({}{sign}{})", shown(left), shown(right))
-            }
+                format!("({left}{sign}{})", shown(right))
+            }),
             Expression::Call(name, all) => format!("{name}({})", all.iter().map(shown).collect::<Vec<_>>().join(",")),
             Expression::List(all) => format!("[{}]", all.iter().map(shown).collect::<Vec<_>>().join(",")),
         }
