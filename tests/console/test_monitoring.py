@@ -7,11 +7,19 @@ import pytest
 from conftest import ONCE
 from identities import name
 from own_region import wait_for
+from selenium.webdriver.common.by import By
 
 
 @pytest.fixture
 def cloudwatch(session):
     return session.client("cloudwatch", config=ONCE)
+
+
+def css(at, selector, name):
+    """The computed value of a property, for each element."""
+    elements = at.driver.find_elements(By.CSS_SELECTOR, selector)
+    script = "return arguments[0].map(one => getComputedStyle(one).getPropertyValue(arguments[1]))"
+    return at.driver.execute_script(script, elements, name)
 
 
 def test_alarms_dashboards_and_metrics_are_drawn(at, cloudwatch, person, account):
@@ -37,6 +45,10 @@ def test_alarms_dashboards_and_metrics_are_drawn(at, cloudwatch, person, account
         assert at.text(".prose") == "<b>Orders</b>"
         assert at.text(".chart figcaption") == "Orders of Köln"
         assert at.text(".legend").split("\n") == ["<Köln> 20", "twice 40"]
+        lines, legend = css(at, ".chart path", "stroke"), css(at, ".legend li", "color")
+        assert lines == legend and len(set(lines)) == 2
+        # The text is 24 columns wide, and the chart has the default of 6.
+        assert css(at, ".widgets .card", "grid-column-start") == ["span 6", "span 2"]
         at.open(f"metrics?name={namespace}")
         assert (at.text(".chart figcaption"), at.text(".legend")) == ("Orders", "<Köln> 20")
     finally:

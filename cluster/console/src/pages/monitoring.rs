@@ -9,6 +9,10 @@ const SECTION: &str = "monitoring";
 const HOUR_S: f64 = 3_600.0;
 const CHARTS_MAX: usize = 24;
 const PAGES_MAX: usize = 8;
+/// Widgets of a dashboard that are read and drawn at the same time.
+const CONCURRENCY_MAX: usize = 8;
+/// When a dashboard's drawings exceed this size, its remaining widgets are left out.
+const DRAWN_BYTES_MAX: usize = 16 << 20;
 /// Endings of names of what is counted: its sum means something, and its average doesn't.
 const COUNTED: [&str; 9] =
     ["Units", "Requests", "Hits", "Misses", "Evictions", "NewConnections", "NetworkIn", "NetworkOut", "Reclaimed"];
@@ -259,15 +263,27 @@ pub async fn dashboard(visitor: &Visitor<'_>) -> Reply {
     let hours = body["start"].as_str().and_then(hours).unwrap_or(3.0);
     let mut all: Vec<&Value> = list(&body, "widgets").iter().collect();
     all.sort_by_key(|widget| (widget["y"].as_i64(), widget["x"].as_i64()));
-    let drawn = futures::future::join_all(all.iter().map(|one| widget(visitor, one, hours))).await;
+    let (mut drawn, mut bytes) = (Vec::new(), 0);
+    for batch in all.chunks(CONCURRENCY_MAX) {
+        if bytes > DRAWN_BYTES_MAX {
+            break;
+        }
+        let batch = futures::future::join_all(batch.iter().map(|one| widget(visitor, one, hours))).await;
+        bytes += batch.iter().flatten().map(|markup| markup.0.len()).sum::<usize>();
+        drawn.extend(batch);
+    }
     let content = html! {
         div.widgets {
             @for (widget, drawn) in all.iter().zip(&drawn) {
                 // In thirds of the page, of which AWS's grid has 24 columns.
-                div.card class=(match widget["width"].as_i64().unwrap_or(6) { ..=8 => "third", 9..=16 => "half", _ => "whole" }) {
+                @let width = match widget["width"].as_i64().unwrap_or(6) { ..=8 => "third", 9..=16 => "half", _ => "whole" };
+                div class={"card " (width)} {
                     @match drawn { Ok(drawn) => (drawn), Err(e) => p.notice.failed { (layout::words(e)) } }
                 }
             }
+        }
+        @if drawn.len() < all.len() {
+            p.notice.failed { "This dashboard is too large for one page: " (all.len() - drawn.len()) " widgets are left out." }
         }
     };
     page(visitor, name, SECTION, &content).again()
