@@ -23,6 +23,7 @@ mod targets;
 pub use context::{Context, Region};
 pub use keeper::keep;
 pub use record::PREFIX;
+pub use schedule::Schedule;
 
 use breakwater_aws::{OperationEntry, Protocol, Service, entry};
 

@@ -44,6 +44,9 @@ fn field(text: &str, (first, last, names): (u16, u16, &[&str])) -> Option<Option
         }
         all.extend((from..=to).step_by(step));
     }
+    // Ranges may overlap, and the list is searched for each minute.
+    all.sort_unstable();
+    all.dedup();
     Some(Some(all))
 }
 
