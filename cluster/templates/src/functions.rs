@@ -1,12 +1,12 @@
 //! Evaluates the intrinsic functions.
 
+use crate::budget::{Budget, STEP_BYTES};
 use crate::scalars::text;
 use crate::sub::{Part, parts};
-use crate::{Template, TemplateError, Values, fault};
+use crate::{Resource, Template, TemplateError, Values, fault};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Map, Value};
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::ops::Deref;
 
 const FUNCTIONS: [&str; 15] = [
     "Fn::And",
@@ -25,14 +25,10 @@ const FUNCTIONS: [&str; 15] = [
     "Fn::Sub",
     "Ref",
 ];
-/// The limit of nested values and conditions.
-const DEPTH_MAX: usize = 200;
-/// The limit of all evaluated values: nested functions can grow exponentially.
-const BYTES_MAX: usize = 4 << 20;
+/// The nesting limit of evaluated properties. They are stored as JSON, whose parser reads 127 levels.
+const PROPERTIES_DEPTH_MAX: usize = 120;
 const NO_CONDITION: &str =
     "Template format error: Conditions can only be boolean operations on parameters and other conditions";
-/// The overhead of a value.
-const VALUE_BYTES: usize = 16;
 
 /// Everything that functions can refer to outside of the template.
 pub trait Known {
@@ -47,54 +43,56 @@ pub struct Scope<'a> {
     template: &'a Template,
     parameters: &'a Values,
     known: &'a dyn Known,
-    /// Evaluated conditions; `None` while one is being evaluated.
-    held: RefCell<BTreeMap<String, Option<bool>>>,
-    depth: Cell<usize>,
-    /// What is left of [`BYTES_MAX`].
-    left: Cell<usize>,
+    budget: ScopeBudget<'a>,
+}
+
+enum ScopeBudget<'a> {
+    Own(Budget),
+    Shared(&'a Budget),
+}
+
+impl Deref for ScopeBudget<'_> {
+    type Target = Budget;
+
+    fn deref(&self) -> &Budget {
+        match self {
+            ScopeBudget::Own(budget) => budget,
+            ScopeBudget::Shared(budget) => budget,
+        }
+    }
 }
 
 type Resolved = Result<Value, TemplateError>;
 
 impl<'a> Scope<'a> {
     pub fn new(template: &'a Template, parameters: &'a Values, known: &'a dyn Known) -> Self {
-        Scope {
-            template,
-            parameters,
-            known,
-            held: RefCell::default(),
-            depth: Cell::default(),
-            left: Cell::new(BYTES_MAX),
-        }
+        Scope { template, parameters, known, budget: ScopeBudget::Own(Budget::default()) }
     }
 
-    fn deeper<T>(&self, step: impl FnOnce() -> Result<T, TemplateError>) -> Result<T, TemplateError> {
-        if self.depth.get() == DEPTH_MAX {
-            return fault("Template error: the template's functions are nested too deeply");
-        }
-        self.depth.set(self.depth.get() + 1);
-        let outcome = step();
-        self.depth.set(self.depth.get() - 1);
-        outcome
+    /// A scope that continues an evaluation of the same template with the same parameters.
+    pub fn with_budget(
+        template: &'a Template,
+        parameters: &'a Values,
+        known: &'a dyn Known,
+        budget: &'a Budget,
+    ) -> Self {
+        Scope { template, parameters, known, budget: ScopeBudget::Shared(budget) }
     }
 
-    /// Subtracts the size of a value from the limit.
-    fn count(&self, value: &Value) -> Result<(), TemplateError> {
-        let text = value.as_str().map_or(0, str::len);
-        match self.left.get().checked_sub(text + VALUE_BYTES) {
-            Some(left) => self.left.set(left),
-            None => return fault(format!("Template error: the template's values have more than {BYTES_MAX} bytes")),
-        }
-        match value {
-            Value::Array(values) => values.iter().try_for_each(|value| self.count(value)),
-            Value::Object(members) => members.values().try_for_each(|value| self.count(value)),
-            _ => Ok(()),
-        }
+    fn copy(&self, value: &Value) -> Resolved {
+        self.budget.reserve_copy(value)?;
+        Ok(value.clone())
+    }
+
+    /// Accounts for a value from outside of the template, whose size its source limits.
+    fn counted(&self, value: Value) -> Resolved {
+        self.budget.reserve_copy(&value)?;
+        Ok(value)
     }
 
     /// Evaluates the functions in a value. `None` stands for `AWS::NoValue`: the member is omitted.
     pub fn resolve(&self, value: &Value) -> Result<Option<Value>, TemplateError> {
-        self.deeper(|| self.resolve_here(value))
+        self.budget.step(|| self.resolve_here(value))
     }
 
     fn resolve_here(&self, value: &Value) -> Result<Option<Value>, TemplateError> {
@@ -103,20 +101,15 @@ impl<'a> Scope<'a> {
                 let all = values.iter().map(|value| self.resolve(value)).collect::<Result<Vec<_>, _>>()?;
                 Ok(Some(all.into_iter().flatten().collect()))
             }
-            Value::Object(members) => {
-                if let (1, Some((name, argument))) = (members.len(), members.iter().next())
-                    && (name == "Ref" || name.starts_with("Fn::"))
-                {
-                    let given = self.function(name, argument)?;
-                    given.iter().try_for_each(|value| self.count(value))?;
-                    return Ok(given);
-                }
-                Ok(Some(Value::Object(self.members(members)?)))
-            }
-            _ => {
-                self.count(value)?;
-                Ok(Some(value.clone()))
-            }
+            Value::Object(members) => self.object(members),
+            _ => self.copy(value).map(Some),
+        }
+    }
+
+    fn object(&self, members: &Map<String, Value>) -> Result<Option<Value>, TemplateError> {
+        match (members.len(), members.iter().next()) {
+            (1, Some((name, argument))) if name == "Ref" || name.starts_with("Fn::") => self.function(name, argument),
+            _ => Ok(Some(Value::Object(self.members(members)?))),
         }
     }
 
@@ -124,10 +117,22 @@ impl<'a> Scope<'a> {
         let mut resolved = Map::new();
         for (name, value) in members {
             if let Some(value) = self.resolve(value)? {
+                self.budget.reserve(name.len())?;
                 resolved.insert(name.clone(), value);
             }
         }
         Ok(resolved)
+    }
+
+    /// Evaluates the `Properties` of a resource, which may be a function as a whole.
+    pub fn properties(&self, resource: &Resource) -> Result<Map<String, Value>, TemplateError> {
+        let refuse = |why: &str| fault(format!("Template error: the properties of {} {why}", resource.name));
+        match self.object(&resource.properties)? {
+            None => Ok(Map::new()),
+            Some(value) if is_deeper(&value, PROPERTIES_DEPTH_MAX) => refuse("are nested too deeply"),
+            Some(Value::Object(properties)) => Ok(properties),
+            Some(_) => refuse("must be an object"),
+        }
     }
 
     /// Evaluates a condition; true if there is none.
@@ -136,7 +141,7 @@ impl<'a> Scope<'a> {
     }
 
     fn condition(&self, name: &str) -> Result<bool, TemplateError> {
-        match self.held.borrow().get(name) {
+        match self.budget.conditions.borrow().get(name) {
             Some(Some(holds)) => return Ok(*holds),
             Some(None) => return fault(format!("Template error: circular dependency of condition {name}")),
             None => {}
@@ -144,14 +149,18 @@ impl<'a> Scope<'a> {
         let Some(value) = self.template.conditions.get(name) else {
             return fault(format!("Template error: unresolved condition dependency {name}"));
         };
-        self.held.borrow_mut().insert(name.to_owned(), None);
-        let holds = self.test(value)?;
-        self.held.borrow_mut().insert(name.to_owned(), Some(holds));
-        Ok(holds)
+        self.budget.conditions.borrow_mut().insert(name.to_owned(), None);
+        let holds = self.test(value);
+        let mut conditions = self.budget.conditions.borrow_mut();
+        match holds {
+            Ok(holds) => conditions.insert(name.to_owned(), Some(holds)),
+            Err(_) => conditions.remove(name),
+        };
+        holds
     }
 
     fn test(&self, value: &Value) -> Result<bool, TemplateError> {
-        self.deeper(|| self.test_here(value))
+        self.budget.step(|| self.test_here(value))
     }
 
     fn test_here(&self, value: &Value) -> Result<bool, TemplateError> {
@@ -175,8 +184,11 @@ impl<'a> Scope<'a> {
         if name == "AWS::NoValue" {
             return Ok(None);
         }
-        match self.parameters.get(name).cloned().or_else(|| self.known.reference(name)) {
-            Some(value) => Ok(Some(value)),
+        if let Some(value) = self.parameters.get(name) {
+            return self.copy(value).map(Some);
+        }
+        match self.known.reference(name) {
+            Some(value) => self.counted(value).map(Some),
             None => fault(format!("Template error: instance of Ref references undefined resource {name}")),
         }
     }
@@ -189,7 +201,7 @@ impl<'a> Scope<'a> {
                 return self.resolve(if self.condition(condition)? { yes } else { no });
             }
             ("Fn::GetAtt", Value::String(text), _) => match text.split_once('.') {
-                Some((resource, attribute)) => self.known.attribute(resource, attribute)?,
+                Some((resource, attribute)) => self.counted(self.known.attribute(resource, attribute)?)?,
                 None => {
                     return fault(
                         "Template error: every Fn::GetAtt object requires two non-empty parameters, the resource name and the resource attribute",
@@ -197,32 +209,37 @@ impl<'a> Scope<'a> {
                 }
             },
             ("Fn::GetAtt", _, [Value::String(resource), attribute]) => {
-                self.known.attribute(resource, &self.text(attribute, name)?)?
+                self.counted(self.known.attribute(resource, &self.text(attribute, name)?)?)?
             }
             ("Fn::Sub", Value::String(text), _) => self.sub(text, &Map::new())?,
             ("Fn::Sub", _, [Value::String(text), Value::Object(given)]) => self.sub(text, &self.members(given)?)?,
             ("Fn::Join", _, [delimiter, parts]) => self.join(delimiter, parts)?,
             ("Fn::Split", _, [delimiter, whole]) => {
                 let (delimiter, whole) = (self.text(delimiter, name)?, self.text(whole, name)?);
+                self.budget.reserve(whole.len() + whole.split(&*delimiter).count() * STEP_BYTES)?;
                 whole.split(&*delimiter).collect()
             }
             ("Fn::Select", _, [index, values]) => self.select(index, values)?,
             ("Fn::FindInMap", _, [map, first, second]) => {
                 let [map, first, second] = [self.text(map, name)?, self.text(first, name)?, self.text(second, name)?];
-                let found = self.template.mappings.get(&map).and_then(|map| map.get(&first)?.get(&second)).cloned();
+                let found = self.template.mappings.get(&map).and_then(|map| map.get(&first)?.get(&second));
                 match found {
-                    Some(found) => found,
+                    Some(found) => self.copy(found)?,
                     None => {
                         return fault(format!("Template error: Unable to get mapping for {map}::{first}::{second}"));
                     }
                 }
             }
-            ("Fn::Base64", whole, _) => BASE64_STANDARD.encode(self.text(whole, name)?).into(),
-            ("Fn::GetAZs", _, _) => self.known.zones().into(),
+            ("Fn::Base64", whole, _) => {
+                let whole = self.text(whole, name)?;
+                self.budget.reserve(whole.len().div_ceil(3) * 4)?;
+                BASE64_STANDARD.encode(whole).into()
+            }
+            ("Fn::GetAZs", _, _) => self.counted(self.known.zones().into())?,
             ("Fn::ImportValue", export, _) => {
                 let export = self.text(export, name)?;
                 match self.known.import(&export) {
-                    Some(value) => value.into(),
+                    Some(value) => self.counted(value.into())?,
                     None => return fault(format!("No export named {export} found.")),
                 }
             }
@@ -251,6 +268,7 @@ impl<'a> Scope<'a> {
     }
 
     fn sub(&self, whole: &str, given: &Map<String, Value>) -> Resolved {
+        self.budget.reserve(whole.len())?;
         let mut out = String::new();
         for part in parts(whole)? {
             let name = match part {
@@ -261,15 +279,12 @@ impl<'a> Scope<'a> {
                 Part::Name(name) => name,
             };
             let value = match (given.get(name), name.split_once('.')) {
-                (Some(value), _) => Some(value.clone()),
-                (None, Some((resource, attribute))) => Some(self.known.attribute(resource, attribute)?),
+                (Some(value), _) => Some(self.copy(value)?),
+                (None, Some((resource, attribute))) => Some(self.counted(self.known.attribute(resource, attribute)?)?),
                 (None, None) => self.reference(name)?,
             };
             match value.as_ref().and_then(text) {
-                Some(text) if out.len() + text.len() <= BYTES_MAX => out.push_str(&text),
-                Some(_) => {
-                    return fault(format!("Template error: the template's values have more than {BYTES_MAX} bytes"));
-                }
+                Some(text) => out.push_str(&text),
                 None => return fault(format!("Template error: Fn::Sub expects a string for {name}")),
             }
         }
@@ -282,7 +297,12 @@ impl<'a> Scope<'a> {
             _ => None,
         };
         match all {
-            Some(all) => Ok(all.join(delimiter.as_str().unwrap_or_default()).into()),
+            Some(all) => {
+                let delimiter = delimiter.as_str().unwrap_or_default();
+                self.budget.reserve(delimiter.len().saturating_mul(all.len().saturating_sub(1)))?;
+                self.budget.reserve(all.iter().map(String::len).sum())?;
+                Ok(all.join(delimiter).into())
+            }
             None => fault(
                 "Template error: every Fn::Join object requires two parameters, (1) a string delimiter and (2) a list of strings to \
                  be joined or a function that returns a list of strings (such as Fn::GetAZs) to be joined.",
@@ -292,15 +312,24 @@ impl<'a> Scope<'a> {
 
     fn select(&self, index: &Value, values: &Value) -> Resolved {
         let index = self.text(index, "Fn::Select")?;
-        let Some(Value::Array(values)) = self.resolve(values)? else {
+        let Some(Value::Array(mut values)) = self.resolve(values)? else {
             return fault(
                 "Template error: Fn::Select requires a list argument with two elements: an integer index and a list",
             );
         };
-        match index.parse::<usize>().ok().and_then(|at| values.get(at)) {
-            Some(value) => Ok(value.clone()),
+        match index.parse::<usize>().ok().and_then(|at| values.get_mut(at)) {
+            Some(value) => Ok(value.take()),
             None => fault(format!("Template error: Fn::Select cannot select nonexistent value at index {index}")),
         }
+    }
+}
+
+fn is_deeper(value: &Value, levels: usize) -> bool {
+    match value {
+        Value::Array(_) | Value::Object(_) if levels == 0 => true,
+        Value::Array(values) => values.iter().any(|value| is_deeper(value, levels - 1)),
+        Value::Object(members) => members.values().any(|value| is_deeper(value, levels - 1)),
+        _ => false,
     }
 }
 
@@ -393,7 +422,7 @@ mod tests {
         for _ in 0..40 {
             value = format!("!Sub ['${{a}}${{a}}', {{a: {value}}}]");
         }
-        assert_eq!(outcome(&value).unwrap_err(), "Template error: the template's values have more than 4194304 bytes");
+        assert_eq!(outcome(&value).unwrap_err(), "Template error: the template's values have more than 16777216 bytes");
     }
 
     #[test]

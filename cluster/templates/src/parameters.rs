@@ -1,13 +1,10 @@
 //! The parameters of a template, and the validation of their values.
 
-use crate::scalars::text;
+use crate::patterns::{Matcher, PatternError};
+use crate::scalars::{flag, text};
 use crate::{Template, TemplateError, fault};
-use regex::RegexBuilder;
 use serde_json::Value;
-use std::collections::BTreeMap;
-
-/// The size limit of a compiled `AllowedPattern`.
-const PATTERN_BYTES_MAX: usize = 1 << 20;
+use std::collections::{BTreeMap, BTreeSet};
 
 const VALUE_BYTES_MAX: usize = 4_096;
 
@@ -53,7 +50,8 @@ impl Parameter {
         Ok(Parameter {
             name: name.to_owned(),
             default: member("Default"),
-            no_echo: member("NoEcho").is_some_and(|flag| flag == "true"),
+            // A value that is no boolean hides the parameter too.
+            no_echo: members.get("NoEcho").is_some_and(|value| flag(value) != Some(false)),
             description: member("Description"),
             allowed: members
                 .get("AllowedValues")
@@ -77,7 +75,7 @@ impl Parameter {
         self.kind.starts_with("AWS::SSM::Parameter::Value<")
     }
 
-    fn check(&self, given: &str) -> Result<(), TemplateError> {
+    fn check(&self, given: &str, matcher: &mut Matcher) -> Result<(), TemplateError> {
         let name = &self.name;
         let refuse = |why: String| {
             fault(
@@ -90,7 +88,8 @@ impl Parameter {
             return fault(format!("Parameter '{name}' must have at most {VALUE_BYTES_MAX} bytes"));
         }
         let parts: Vec<&str> = if self.is_list() { given.split(',').map(str::trim).collect() } else { vec![given] };
-        if !self.allowed.is_empty() && !parts.iter().all(|part| self.allowed.iter().any(|allowed| allowed == part)) {
+        let allowed: BTreeSet<&str> = self.allowed.iter().map(String::as_str).collect();
+        if !allowed.is_empty() && !parts.iter().all(|part| allowed.contains(part)) {
             return refuse(format!("Parameter '{name}' must be one of AllowedValues"));
         }
         let is_number = matches!(self.kind.as_str(), "Number" | "List<Number>");
@@ -99,18 +98,17 @@ impl Parameter {
         }
         for (bound, limit) in &self.bounds {
             let why = match *bound {
-                "AllowedPattern" => {
-                    let pattern = RegexBuilder::new(&format!("^(?:{limit})$")).size_limit(PATTERN_BYTES_MAX).build();
-                    let Ok(pattern) = pattern else {
-                        return fault(format!(
-                            "Template error: AllowedPattern of parameter {name} is no regular expression."
-                        ));
-                    };
-                    if parts.iter().all(|part| pattern.is_match(part)) {
-                        continue;
+                "AllowedPattern" => match matcher.matches(limit, &parts) {
+                    Ok(true) => continue,
+                    Ok(false) => format!("must match pattern {limit}"),
+                    Err(e) => {
+                        let why = match e {
+                            PatternError::Invalid => "is no regular expression",
+                            PatternError::TooComplex => "is too complex",
+                        };
+                        return fault(format!("Template error: AllowedPattern of parameter {name} {why}."));
                     }
-                    format!("must match pattern {limit}")
-                }
+                },
                 bound => {
                     let most = limit.parse::<f64>().unwrap_or_default();
                     let chars = |part: &str| part.chars().count() as f64;
@@ -148,6 +146,12 @@ impl Parameter {
 }
 
 impl Template {
+    /// Adds defaults to values that were validated before.
+    pub fn with_defaults(&self, given: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+        let value = |parameter: &Parameter| given.get(&parameter.name).or(parameter.default.as_ref()).cloned();
+        self.parameters.iter().filter_map(|parameter| Some((parameter.name.clone(), value(parameter)?))).collect()
+    }
+
     /// Validates the given values, and adds defaults.
     pub fn parameters_of(&self, given: &BTreeMap<String, String>) -> Result<BTreeMap<String, String>, TemplateError> {
         let is_known = |name: &&String| self.parameters.iter().any(|parameter| parameter.name == **name);
@@ -155,11 +159,11 @@ impl Template {
         if !unknown.is_empty() {
             return fault(format!("Parameters: [{}] do not exist in the template", unknown.join(", ")));
         }
-        let (mut all, mut missing) = (BTreeMap::new(), Vec::new());
+        let (mut all, mut missing, mut matcher) = (BTreeMap::new(), Vec::new(), Matcher::default());
         for parameter in &self.parameters {
             match given.get(&parameter.name).or(parameter.default.as_ref()) {
                 Some(text) => {
-                    parameter.check(text)?;
+                    parameter.check(text, &mut matcher)?;
                     all.insert(parameter.name.clone(), text.clone());
                 }
                 None => missing.push(parameter.name.as_str()),

@@ -1,4 +1,4 @@
-//! Conversion of scalars to strings.
+//! Conversion of scalars to strings and booleans.
 
 use serde_json::Value;
 
@@ -9,5 +9,16 @@ pub fn text(value: &Value) -> Option<String> {
         Value::Number(number) => Some(number.to_string()),
         Value::Bool(flag) => Some(flag.to_string()),
         Value::Null | Value::Array(_) | Value::Object(_) => None,
+    }
+}
+
+/// A boolean in any spelling of YAML 1.1, which AWS uses; `None` for other values.
+pub fn flag(value: &Value) -> Option<bool> {
+    let is_one_of = |text: &str, words: [&str; 3]| words.iter().any(|word| text.eq_ignore_ascii_case(word));
+    match value {
+        Value::Bool(flag) => Some(*flag),
+        Value::String(text) if is_one_of(text, ["true", "yes", "on"]) => Some(true),
+        Value::String(text) if is_one_of(text, ["false", "no", "off"]) => Some(false),
+        _ => None,
     }
 }

@@ -29,6 +29,44 @@ const MAXIMA: [(&str, &str, usize); 4] = [
     ("Mappings", "mappings", 200),
 ];
 const POLICIES: [&str; 4] = ["Delete", "Retain", "RetainExceptOnCreate", "Snapshot"];
+/// The members that the entries of a section may have: section, name in messages, members.
+const MEMBERS: [(&str, &str, &[&str]); 3] = [
+    (
+        "Parameters",
+        "parameter",
+        &[
+            "AllowedPattern",
+            "AllowedValues",
+            "ConstraintDescription",
+            "Default",
+            "Description",
+            "MaxLength",
+            "MaxValue",
+            "MinLength",
+            "MinValue",
+            "NoEcho",
+            "Type",
+        ],
+    ),
+    (
+        "Resources",
+        "resource",
+        &[
+            "Condition",
+            "CreationPolicy",
+            "DeletionPolicy",
+            "DependsOn",
+            "Description",
+            "Metadata",
+            "Properties",
+            "Type",
+            "UpdatePolicy",
+            "UpdateReplacePolicy",
+            "Version",
+        ],
+    ),
+    ("Outputs", "output", &["Condition", "Description", "Export", "Value"]),
+];
 const DESCRIPTION_BYTES_MAX: usize = 1_024;
 /// The pseudo parameters.
 pub(crate) const PSEUDO: [&str; 8] = [
@@ -82,8 +120,24 @@ pub struct Template {
 }
 
 impl Template {
+    /// Reads a new template.
     pub fn read(body: &str) -> Result<Template, TemplateError> {
-        let mut members = document::read(body)?;
+        let members = document::read(body)?;
+        let checked = check_members(&members);
+        let template = Template::of(members)?;
+        // Macros define members of their own.
+        if template.transforms.is_empty() {
+            checked?;
+        }
+        Ok(template)
+    }
+
+    /// Reads the template of an existing stack. Earlier releases accepted unknown members, such as `Deletionpolicy`.
+    pub fn read_stored(body: &str) -> Result<Template, TemplateError> {
+        Template::of(document::read(body)?)
+    }
+
+    fn of(mut members: Map<String, Value>) -> Result<Template, TemplateError> {
         let unknown: Vec<&str> = members.keys().map(String::as_str).filter(|name| !SECTIONS.contains(name)).collect();
         if !unknown.is_empty() {
             return fault(format!("Invalid template property or properties [{}]", unknown.join(", ")));
@@ -191,24 +245,47 @@ impl Template {
 
     /// The logical ids in an order that respects the dependencies.
     pub fn order(&self) -> Result<Vec<String>, TemplateError> {
-        let (mut order, mut left) = (Vec::new(), self.resources.keys().collect::<Vec<_>>());
-        let mut done = BTreeSet::new();
-        while !left.is_empty() {
-            let is_ready = |name: &&String| {
-                let needs = self.resources[*name].needs.iter().chain(self.implied(name));
-                needs.filter(|need| self.resources.contains_key(*need)).all(|need| done.contains(need))
-            };
-            let (ready, waiting): (Vec<&String>, Vec<&String>) = left.into_iter().partition(is_ready);
+        // Kahn's algorithm, one level at a time: within a level, resources are sorted by name.
+        let (mut waiting, mut dependents) = (BTreeMap::new(), BTreeMap::<&str, Vec<&str>>::new());
+        for (name, resource) in &self.resources {
+            let needs = resource.needs.iter().chain(self.implied(name));
+            let needs: Vec<&String> = needs.filter(|need| self.resources.contains_key(*need)).collect();
+            needs.iter().for_each(|need| dependents.entry(need.as_str()).or_default().push(name));
+            waiting.insert(name.as_str(), needs.len());
+        }
+        let mut order = Vec::new();
+        while !waiting.is_empty() {
+            let ready: Vec<&str> = waiting.iter().filter(|(_, needs)| **needs == 0).map(|(name, _)| *name).collect();
             if ready.is_empty() {
-                let circle: Vec<&str> = waiting.into_iter().map(String::as_str).collect();
-                return fault(format!("Circular dependency between resources: [{}]", circle.join(", ")));
+                let circle = Vec::from_iter(waiting.into_keys()).join(", ");
+                return fault(format!("Circular dependency between resources: [{circle}]"));
             }
-            done.extend(ready.iter().copied());
-            order.extend(ready.into_iter().cloned());
-            left = waiting;
+            for name in ready {
+                waiting.remove(name);
+                for dependent in dependents.remove(name).unwrap_or_default() {
+                    waiting.entry(dependent).and_modify(|needs| *needs -= 1);
+                }
+                order.push(name.to_owned());
+            }
         }
         Ok(order)
     }
+}
+
+/// Refuses misspelt members, which would otherwise be ignored.
+fn check_members(sections: &Map<String, Value>) -> Result<(), TemplateError> {
+    for (section, what, allowed) in MEMBERS {
+        let entries = sections.get(section).and_then(Value::as_object).into_iter().flat_map(Map::values);
+        for (name, value) in entries.filter_map(Value::as_object).flatten() {
+            if !allowed.contains(&name.as_str()) {
+                return fault(format!("Invalid template {what} property '{name}'"));
+            }
+            if name == "Condition" && !value.is_string() {
+                return fault("Template format error: Every Condition member must be a string.");
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Null values are allowed in `Metadata` only.

@@ -25,6 +25,7 @@ pub(crate) fn read(text: &str) -> Result<Value, TemplateError> {
     for event in Parser::new_from_str(text) {
         let (event, span) = event.map_err(|e| malformed(&e))?;
         let complete = match event {
+            Event::SequenceStart(..) | Event::MappingStart(..) if open.len() == DEPTH_MAX => return too_deep(),
             Event::Scalar(text, style, _, tag) => {
                 let is_key = matches!(open.last(), Some(Open { content: Content::Map(_, None), .. }));
                 let plain = style == ScalarStyle::Plain && !is_key && tag.is_none();
@@ -57,9 +58,6 @@ pub(crate) fn read(text: &str) -> Result<Value, TemplateError> {
             }
             _ => continue,
         };
-        if open.len() > DEPTH_MAX {
-            return fault("Template format error: the template is nested too deeply.");
-        }
         match open.last_mut().map(|open| &mut open.content) {
             None => document = Some(complete),
             Some(Content::List(values)) => values.push(complete),
@@ -78,6 +76,10 @@ pub(crate) fn read(text: &str) -> Result<Value, TemplateError> {
         }
     }
     Ok(document.unwrap_or_default())
+}
+
+pub(crate) fn too_deep<T>() -> Result<T, TemplateError> {
+    fault(format!("Template format error: the template is nested too deeply, in more than {DEPTH_MAX} levels."))
 }
 
 fn malformed(e: &ScanError) -> TemplateError {
