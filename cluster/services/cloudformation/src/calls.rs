@@ -4,6 +4,7 @@ use crate::context::Region;
 use crate::dynamic;
 use crate::kinds::Kind;
 use crate::prelude::*;
+use crate::properties::quote;
 use breakwater_aws::Principal;
 use breakwater_protocols::{Kind as ShapeKind, Model};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -53,6 +54,10 @@ impl Calls {
                 .check(&request)
                 .map_err(|violations| AwsError::client("ValidationException", violations.to_string()))?;
         }
+        // IAM's handlers take numbers as the Query protocol sends them.
+        if kind.service == "iam" {
+            quote(&mut request);
+        }
         self.ask(kind.service, operation, request).await
     }
 }
@@ -70,7 +75,7 @@ pub fn reason(kind: &Kind, e: &AwsError) -> String {
 
 /// Converts strings to numbers and booleans, and the reverse, as the model requires. Drops members that the model doesn't
 /// have: they are properties that the operation doesn't take.
-fn fit(model: &Model, kind: &ShapeKind, value: &mut Value) {
+pub fn fit(model: &Model, kind: &ShapeKind, value: &mut Value) {
     match (kind, &mut *value) {
         (ShapeKind::Structure(structure), Value::Object(members)) => {
             members.retain(|name, value| !value.is_null() && structure.member(name).is_some());
@@ -86,8 +91,8 @@ fn fit(model: &Model, kind: &ShapeKind, value: &mut Value) {
         (ShapeKind::Map { value: member, .. }, Value::Object(members)) => {
             members.values_mut().for_each(|value| fit(model, &model.shape(member.shape).kind, value));
         }
-        (ShapeKind::Boolean, Value::String(text)) => {
-            if let Ok(flag) = text.to_lowercase().parse::<bool>() {
+        (ShapeKind::Boolean, Value::String(_)) => {
+            if let Some(flag) = breakwater_templates::flag(value) {
                 *value = flag.into();
             }
         }

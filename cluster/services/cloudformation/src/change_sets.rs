@@ -40,6 +40,14 @@ fn key(stack: &Stack, name: &str) -> Vec<u8> {
     [&change_sets_prefix(&stack.scope, &stack.id)[..], name.as_bytes()].concat()
 }
 
+/// A change set is obsolete once another operation has begun: its template would undo that operation.
+fn execution_status<'s>(stack: &Stack, set: &'s ChangeSet) -> &'s str {
+    match set.execution.as_str() {
+        "AVAILABLE" if set.created_unix_ms < stack.begun_unix_ms => "OBSOLETE",
+        status => status,
+    }
+}
+
 async fn create(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
     let (name, set_name) = (&request.stack_name, &request.change_set_name);
     let makes = match request.change_set_type.as_deref() {
@@ -82,7 +90,8 @@ async fn create(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Resu
             id: Uuid::new_v4().to_string(),
             plan,
             description: request.description.clone(),
-            created_unix_ms: ctx.clock.unix_ms(),
+            // The clock of the node that began the last operation may be ahead.
+            created_unix_ms: ctx.clock.unix_ms().max(stack.begun_unix_ms),
             status: word("CREATE_COMPLETE", "FAILED"),
             reason: word("", NO_CHANGES),
             execution: word("AVAILABLE", "UNAVAILABLE"),
@@ -93,7 +102,7 @@ async fn create(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Resu
         match ctx.store().find::<ChangeSet>(call, at.clone()).await? {
             None => compares.push(Compare::Absent(at.clone())),
             // The aws CLI names change sets after the current second, so two deployments can use the same name.
-            Some(found) if found.record.execution != "AVAILABLE" => compares.push(found.unchanged()),
+            Some(found) if execution_status(&stack, &found.record) != "AVAILABLE" => compares.push(found.unchanged()),
             Some(_) => {
                 let message = format!("ChangeSet {set_name} already exists for stack {name}");
                 return Err(AwsError::client("AlreadyExistsException", message));
@@ -163,7 +172,8 @@ async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut Request) -> Resu
 fn summary(call: &Call, stack: &Stack, set: &ChangeSet) -> Value {
     json!({
         "ChangeSetName": set.name, "ChangeSetId": arn(call, set), "StackId": stack.arn(), "StackName": stack.name,
-        "Description": set.description, "CreationTime": seconds(set.created_unix_ms), "ExecutionStatus": set.execution,
+        "Description": set.description, "CreationTime": seconds(set.created_unix_ms),
+        "ExecutionStatus": execution_status(stack, set),
         "Status": set.status, "StatusReason": Some(&set.reason).filter(|reason| !reason.is_empty()),
         "IncludeNestedStacks": false,
     })
@@ -185,11 +195,11 @@ async fn describe(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<V
 async fn execute(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
     ctx.commit(call, || async {
         let (mut stack, mut set) = find(ctx, call, &request.change_set_name, request.stack_name.as_deref()).await?;
-        if set.record.execution != "AVAILABLE" {
+        let status = execution_status(&stack.record, &set.record);
+        if status != "AVAILABLE" {
             let message = format!(
-                "ChangeSet [{}] cannot be executed in its current execution status of [{}]",
-                arn(call, &set.record),
-                set.record.execution
+                "ChangeSet [{}] cannot be executed in its current execution status of [{status}]",
+                arn(call, &set.record)
             );
             return Err(AwsError::client("InvalidChangeSetStatus", message));
         }

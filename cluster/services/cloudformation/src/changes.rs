@@ -1,18 +1,19 @@
 //! Compares a stack with a new template and parameters, for change sets and for updates without changes.
 
 use crate::calls::Calls;
+use crate::comparison::Comparison;
 use crate::context::wrong;
-use crate::environment::{Environment, RegionState, texts, values};
+use crate::environment::{Environment, PLACEHOLDER, RegionState, mirrored, texts, values};
+use crate::kinds::Effect;
 use crate::prelude::*;
 use crate::record::Plan;
 use crate::{kinds, outputs};
-use breakwater_templates::{Resource, Scope, Template, TemplateError};
-use std::collections::BTreeSet;
+use breakwater_templates::{Scope, Template, TemplateError};
 
 pub struct Forecast {
     /// The changes of resources, as DescribeChangeSet returns them.
     pub changes: Vec<Value>,
-    /// Whether tags, outputs, deletion policies or replacement policies change.
+    /// Whether tags, outputs, deletion policies, replacement policies or only the spelling of properties change.
     is_other: bool,
 }
 
@@ -40,8 +41,8 @@ fn compare(
     template: &Template,
     parameters: &breakwater_templates::Values,
 ) -> Result<Forecast, TemplateError> {
-    let outside = RegionState::look(ctx, &stack.scope);
-    let known = Environment { stack, outside: &outside, is_forecast: true };
+    let outside = RegionState::of(ctx, &mirrored(ctx, &stack.scope));
+    let known = Environment::forecast(stack, &outside);
     let scope = Scope::new(template, parameters, &known);
     let (mut changes, mut stays, mut is_other) = (Vec::new(), Vec::new(), plan.tags != stack.plan.tags);
     for name in template.order()? {
@@ -49,11 +50,23 @@ fn compare(
         if !scope.holds(resource.condition.as_deref())? {
             continue;
         }
-        let new = scope.members(&resource.properties)?;
+        let new = scope.properties(resource)?;
         match stack.made(&name) {
             None => changes.push(change("Add", &name, "", &resource.kind, None)),
             Some(made) => {
-                changes.extend(modified(made, resource, &new));
+                let Some(kind) = kinds::find(&made.kind).filter(|_| made.kind == resource.kind) else {
+                    return Err(TemplateError(format!(
+                        "Update of resource type is not permitted. The new template modifies resource type of the following \
+                         resources: [{name}]"
+                    )));
+                };
+                let old = made.properties();
+                let comparison = Comparison::new(kind, &old, &new);
+                if comparison.is_replacement() {
+                    known.replaced.borrow_mut().insert(name.clone());
+                }
+                changes.extend(modified(made, &comparison, &new));
+                is_other |= old != new;
                 let policies = (resource.deletion_policy.as_deref(), resource.replace_policy.as_deref());
                 is_other |= (policies.0.unwrap_or_default(), policies.1.unwrap_or_default())
                     != (made.deletion_policy.as_str(), made.replace_policy.as_str());
@@ -67,34 +80,38 @@ fn compare(
     Ok(Forecast { changes, is_other })
 }
 
-fn modified(made: &StackResource, resource: &Resource, new: &Map<String, Value>) -> Option<Value> {
-    let old = made.properties();
-    if made.kind == resource.kind && old == *new {
+fn modified(made: &StackResource, comparison: &Comparison, new: &Map<String, Value>) -> Option<Value> {
+    if comparison.changes.is_empty() {
         return None;
     }
-    let same = kinds::find(&resource.kind).filter(|_| made.kind == resource.kind);
-    let is_replaced = same.is_none_or(|kind| kind.is_replaced(&old, new));
-    let names: BTreeSet<&String> =
-        old.keys().chain(new.keys()).filter(|name| old.get(*name) != new.get(*name)).collect();
-    let detail = |name: &&String| {
-        let recreated = if is_replaced { "Conditionally" } else { "Never" };
+    // The value refers to a resource that the update creates.
+    let is_dynamic = |name: &str| new.get(name).is_some_and(|value| value.to_string().contains(PLACEHOLDER));
+    let detail = |(name, effect): &(String, Effect)| {
+        let recreated = if *effect == Effect::Replacement { "Always" } else { "Never" };
+        let (evaluation, source) =
+            if is_dynamic(name) { ("Dynamic", "ResourceReference") } else { ("Static", "DirectModification") };
         json!({"Target": {"Attribute": "Properties", "Name": name, "RequiresRecreation": recreated},
-            "Evaluation": "Static", "ChangeSource": "DirectModification"})
+            "Evaluation": evaluation, "ChangeSource": source})
     };
-    let mut modified = change("Modify", &made.logical, &made.physical, &resource.kind, Some(is_replaced));
+    let replacement = match comparison.is_replacement() {
+        true if comparison.with(Effect::Replacement).all(is_dynamic) => "Conditional",
+        true => "True",
+        false => "False",
+    };
+    let mut modified = change("Modify", &made.logical, &made.physical, &made.kind, Some(replacement));
     modified["ResourceChange"]["Scope"] = json!(["Properties"]);
-    modified["ResourceChange"]["Details"] = names.iter().map(detail).collect();
+    modified["ResourceChange"]["Details"] = comparison.changes.iter().map(detail).collect();
     Some(modified)
 }
 
-fn change(action: &str, logical: &str, physical: &str, kind: &str, is_replaced: Option<bool>) -> Value {
+fn change(action: &str, logical: &str, physical: &str, kind: &str, replacement: Option<&str>) -> Value {
     let mut change =
         json!({"Action": action, "LogicalResourceId": logical, "ResourceType": kind, "Scope": [], "Details": []});
     if !physical.is_empty() {
         change["PhysicalResourceId"] = physical.into();
     }
-    if let Some(is_replaced) = is_replaced {
-        change["Replacement"] = if is_replaced { "True" } else { "False" }.into();
+    if let Some(replacement) = replacement {
+        change["Replacement"] = replacement.into();
     }
     json!({"Type": "Resource", "ResourceChange": change})
 }

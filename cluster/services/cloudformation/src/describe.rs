@@ -29,8 +29,8 @@ impl OfStack for Request {
 
 /// The parameters of a response, with `NoEcho` values masked.
 pub fn parameters(template: &str, given: &BTreeMap<String, String>) -> Vec<Value> {
-    let Ok(template) = Template::read(template) else { return Vec::new() };
-    let Ok(texts) = template.parameters_of(given) else { return Vec::new() };
+    let Ok(template) = Template::read_stored(template) else { return Vec::new() };
+    let texts = template.with_defaults(given);
     let shown = template.parameters.iter().filter_map(|parameter| {
         let value = if parameter.no_echo { "****" } else { texts.get(&parameter.name)? };
         Some(json!({"ParameterKey": parameter.name, "ParameterValue": value}))

@@ -2,40 +2,47 @@
 
 use crate::calls::Calls;
 use crate::prelude::*;
-use futures::future::BoxFuture;
 
-const BEGIN: &str = "{{resolve:";
+pub const BEGIN: &str = "{{resolve:";
 const END: &str = "}}";
+/// The limit of different references in one request. AWS allows as many in a template.
+const REFERENCES_MAX: usize = 60;
+/// The limit of all values that references add to one request.
+const BYTES_MAX: usize = 1 << 20;
 
 /// Resolves the references in all strings of a request.
-pub fn resolve<'a>(calls: &'a Calls, value: &'a mut Value) -> BoxFuture<'a, Result<(), String>> {
-    Box::pin(async move {
+pub async fn resolve(calls: &Calls, request: &mut Value) -> Result<(), String> {
+    let (mut resolved, mut bytes) = (BTreeMap::<String, String>::new(), 0);
+    let mut pending = vec![request];
+    while let Some(value) = pending.pop() {
         match value {
             Value::String(text) if text.contains(BEGIN) => {
                 let (mut out, mut rest) = (String::new(), text.as_str());
                 while let Some((before, after)) = rest.split_once(BEGIN) {
                     let Some((reference, after)) = after.split_once(END) else { break };
+                    if !resolved.contains_key(reference) {
+                        if resolved.len() == REFERENCES_MAX {
+                            return Err(format!("A resource can have at most {REFERENCES_MAX} dynamic references."));
+                        }
+                        resolved.insert(reference.to_owned(), look(calls, reference).await?);
+                    }
+                    bytes += resolved[reference].len();
+                    if bytes > BYTES_MAX {
+                        return Err(format!("The values of dynamic references have more than {BYTES_MAX} bytes."));
+                    }
                     out.push_str(before);
-                    out.push_str(&look(calls, reference).await?);
+                    out.push_str(&resolved[reference]);
                     rest = after;
                 }
                 out.push_str(rest);
                 *text = out;
             }
-            Value::Array(values) => {
-                for value in values {
-                    resolve(calls, value).await?;
-                }
-            }
-            Value::Object(members) => {
-                for value in members.values_mut() {
-                    resolve(calls, value).await?;
-                }
-            }
+            Value::Array(values) => pending.extend(values),
+            Value::Object(members) => pending.extend(members.values_mut()),
             _ => {}
         }
-        Ok(())
-    })
+    }
+    Ok(())
 }
 
 async fn look(calls: &Calls, reference: &str) -> Result<String, String> {

@@ -2,48 +2,85 @@
 
 use crate::calls::Calls;
 use crate::context::Context;
-use crate::record::{Plan, Stack, stacks_prefix};
+use crate::record::{Plan, Stack, StackResource, stacks_prefix};
 use breakwater_meta::records::from_stored;
 use breakwater_templates::{Known, Template, TemplateError};
 use breakwater_types::Scope;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The start of the placeholder for a value that a forecast doesn't know.
+pub const PLACEHOLDER: &str = "(known after it is made: ";
 
 pub struct Environment<'a> {
-    pub stack: &'a Stack,
-    pub outside: &'a RegionState,
+    stack: &'a Stack,
+    outside: &'a RegionState,
     /// Whether resources that don't exist yet resolve to a placeholder, for change sets.
-    pub is_forecast: bool,
+    is_forecast: bool,
+    /// The resources that a forecast replaces. They resolve to a placeholder too.
+    pub replaced: RefCell<BTreeSet<String>>,
+    /// The exports that were asked for.
+    pub imported: RefCell<BTreeSet<String>>,
 }
 
 /// The exports of all stacks, and the availability zones.
 pub struct RegionState {
-    /// The value and the exporting stack of each export.
-    exports: BTreeMap<String, (String, String)>,
+    exports: BTreeMap<String, Export>,
     zones: Vec<String>,
 }
 
+struct Export {
+    value: String,
+    stack: String,
+    /// Whether its stack is being deleted, so that it can no longer be imported.
+    is_deleting: bool,
+}
+
+/// The stacks of an account in this node's mirror.
+pub fn mirrored(ctx: &Context, scope: &Scope) -> Vec<Stack> {
+    let entries = ctx.known.scan_prefix(&stacks_prefix(scope));
+    entries.iter().filter_map(|entry| from_stored::<Stack>(&entry.value).ok()).collect()
+}
+
 impl RegionState {
-    pub fn look(ctx: &Context, scope: &Scope) -> RegionState {
-        let stacks = ctx.known.scan_prefix(&stacks_prefix(scope));
-        let stacks = stacks.iter().filter_map(|entry| from_stored::<Stack>(&entry.value).ok());
-        let of = |stack: Stack| {
-            let name = stack.name;
-            stack.outputs.into_iter().filter_map(move |output| Some((output.export?, (output.value, name.clone()))))
-        };
-        RegionState { exports: stacks.flat_map(of).collect(), zones: ctx.region.zones() }
+    pub fn of(ctx: &Context, stacks: &[Stack]) -> RegionState {
+        let mut exports = BTreeMap::new();
+        for stack in stacks {
+            for output in &stack.outputs {
+                let Some(name) = &output.export else { continue };
+                let is_deleting = stack.status == "DELETE_IN_PROGRESS";
+                exports.insert(
+                    name.clone(),
+                    Export { value: output.value.clone(), stack: stack.name.clone(), is_deleting },
+                );
+            }
+        }
+        RegionState { exports, zones: ctx.region.zones() }
     }
 
     /// The name of another stack that has this export.
     pub fn exporter<'o>(&'o self, export: &'o str, own: &Stack) -> Option<(&'o str, &'o str)> {
-        let (_, stack) = self.exports.get(export)?;
+        let stack = &self.exports.get(export)?.stack;
         (*stack != own.name).then_some((export, stack.as_str()))
     }
 }
 
-impl Environment<'_> {
+impl<'a> Environment<'a> {
+    pub fn new(stack: &'a Stack, outside: &'a RegionState) -> Self {
+        Environment { stack, outside, is_forecast: false, replaced: RefCell::default(), imported: RefCell::default() }
+    }
+
+    pub fn forecast(stack: &'a Stack, outside: &'a RegionState) -> Self {
+        Environment { is_forecast: true, ..Environment::new(stack, outside) }
+    }
+
+    fn resource(&self, logical: &str) -> Option<&StackResource> {
+        self.stack.made(logical).filter(|_| !self.replaced.borrow().contains(logical))
+    }
+
     fn unknown(&self, template_value: String) -> Option<Value> {
-        self.is_forecast.then(|| json!(format!("(known after it is made: {template_value})")))
+        self.is_forecast.then(|| json!(format!("{PLACEHOLDER}{template_value})")))
     }
 }
 
@@ -58,7 +95,7 @@ impl Known for Environment<'_> {
             "AWS::Partition" => "aws".into(),
             "AWS::URLSuffix" => "amazonaws.com".into(),
             "AWS::NotificationARNs" => json!([]),
-            _ => match stack.made(name).filter(|made| !made.physical.is_empty()) {
+            _ => match self.resource(name).filter(|made| !made.physical.is_empty()) {
                 Some(made) => made.physical.as_str().into(),
                 None => return self.unknown(name.to_owned()),
             },
@@ -66,7 +103,7 @@ impl Known for Environment<'_> {
     }
 
     fn attribute(&self, resource: &str, attribute: &str) -> Result<Value, TemplateError> {
-        let made = self.stack.made(resource);
+        let made = self.resource(resource);
         let known = made.and_then(|made| made.attribute(attribute));
         known.or_else(|| self.unknown(format!("{resource}.{attribute}"))).ok_or_else(|| {
             let kind = made.map_or("that isn't made", |made| made.kind.as_str());
@@ -75,7 +112,8 @@ impl Known for Environment<'_> {
     }
 
     fn import(&self, export: &str) -> Option<String> {
-        self.outside.exports.get(export).map(|(value, _)| value.clone())
+        self.imported.borrow_mut().insert(export.to_owned());
+        self.outside.exports.get(export).filter(|export| !export.is_deleting).map(|export| export.value.clone())
     }
 
     fn zones(&self) -> Vec<String> {
@@ -85,7 +123,7 @@ impl Known for Environment<'_> {
 
 /// The parameters of a template, with the values of SSM parameters looked up.
 pub async fn texts(calls: &Calls, template: &Template, plan: &Plan) -> Result<BTreeMap<String, String>, TemplateError> {
-    let mut texts = template.parameters_of(&plan.parameters)?;
+    let mut texts = template.with_defaults(&plan.parameters);
     for parameter in template.parameters.iter().filter(|parameter| parameter.is_of_ssm()) {
         let Some(text) = texts.get_mut(&parameter.name) else { continue };
         let answer = calls.ask("ssm", "GetParameter", json!({"Name": text})).await.map_err(|e| {

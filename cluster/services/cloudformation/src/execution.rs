@@ -4,13 +4,14 @@
 //! executed is checked first, or is idempotent.
 
 use crate::calls::Calls;
-use crate::environment::{Environment, RegionState, texts, values};
+use crate::environment::{Environment, RegionState, mirrored, texts, values};
 use crate::prelude::*;
+use crate::record::Output;
 use crate::stacks::end;
-use crate::{outputs, secrets};
+use crate::{imports, outputs, secrets};
 use breakwater_meta::Txn;
 use breakwater_meta::records::from_stored;
-use breakwater_templates::{Scope, Template, TemplateError};
+use breakwater_templates::{Budget, Scope, Template, TemplateError};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -74,6 +75,10 @@ impl Execution {
     pub fn is_over(&self) -> bool {
         let known = self.ctx.known.get(&self.key);
         !(self.leads)() || known.is_some_and(|entry| entry.mod_revision > self.revision)
+    }
+
+    pub fn is_rollback(&self) -> bool {
+        self.stack.status == "UPDATE_ROLLBACK_IN_PROGRESS"
     }
 
     /// Stores the stack together with its events.
@@ -187,22 +192,22 @@ impl Execution {
 
     /// Creates and updates resources as the template requires. Removed ones are only marked, and deleted during the cleanup.
     async fn build(&mut self) -> Result<(), Stop> {
-        let template = Template::read(&self.stack.plan.template)?;
+        let template = Template::read_stored(&self.stack.plan.template)?;
         let texts = texts(&self.calls, &template, &self.stack.plan).await?;
         let parameters = values(&template, &texts);
-        let outside = RegionState::look(&self.ctx, &self.stack.scope);
+        let outside = RegionState::of(&self.ctx, &mirrored(&self.ctx, &self.stack.scope));
         self.stack.description.clone_from(&template.description);
         let order = template.order()?;
-        let (mut wanted, mut bytes) = (Vec::new(), 0);
+        let (mut wanted, mut bytes, budget) = (Vec::new(), 0, Budget::default());
         for name in &order {
             let resource = &template.resources[name];
             let properties = {
-                let known = Environment { stack: &self.stack, outside: &outside, is_forecast: false };
-                let scope = Scope::new(&template, &parameters, &known);
+                let known = Environment::new(&self.stack, &outside);
+                let scope = Scope::with_budget(&template, &parameters, &known, &budget);
                 if !scope.holds(resource.condition.as_deref())? {
                     continue;
                 }
-                scope.members(&resource.properties)?
+                scope.properties(resource)?
             };
             bytes += Value::Object(properties.clone()).to_string().len();
             if bytes > PROPERTIES_BYTES_MAX {
@@ -218,14 +223,36 @@ impl Execution {
         let place = |made: &StackResource| order.iter().position(|name| *name == made.logical);
         self.stack.resources.sort_by_key(|made| (!made.is_former, place(made)));
         let outputs = {
-            let known = Environment { stack: &self.stack, outside: &outside, is_forecast: false };
-            outputs::of(&template, &Scope::new(&template, &parameters, &known))?
+            let known = Environment::new(&self.stack, &outside);
+            outputs::of(&template, &Scope::with_budget(&template, &parameters, &known, &budget))?
         };
         let taken = outputs.iter().filter_map(|output| outside.exporter(output.export.as_ref()?, &self.stack)).next();
         if let Some((export, stack)) = taken {
             return Err(Stop::Failed(format!("Export with name {export} is already exported by stack {stack}.")));
         }
+        if !self.is_rollback() {
+            self.check_exports(&outputs).await?;
+        }
         self.stack.outputs = outputs;
         Ok(())
+    }
+
+    /// Refuses to remove or change an export that another stack imports.
+    async fn check_exports(&self, outputs: &[Output]) -> Result<(), Stop> {
+        let value =
+            |export: &String| outputs.iter().find(|new| new.export.as_ref() == Some(export)).map(|new| &new.value);
+        let exports = self.stack.outputs.iter().filter_map(|old| Some((old.export.as_ref()?, &old.value)));
+        let changed: Vec<&String> =
+            exports.filter(|(export, old)| value(export) != Some(*old)).map(|(export, _)| export).collect();
+        if changed.is_empty() {
+            return Ok(());
+        }
+        match imports::first_in_use(&self.ctx, &mirrored(&self.ctx, &self.stack.scope), &self.stack, &changed).await {
+            None => Ok(()),
+            Some((export, importer)) => {
+                let verb = if value(&export).is_some() { "updated" } else { "deleted" };
+                Err(Stop::Failed(format!("Export {export} cannot be {verb} as it is in use by {importer}")))
+            }
+        }
     }
 }

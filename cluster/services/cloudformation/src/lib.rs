@@ -5,12 +5,13 @@
 //!
 //! This crate must not: know other services but by their operations ([`Region`]).
 //!
-//! Start reading at [`record`], then [`execution`].
+//! Start reading at [`record`], then [`execution`]; [`comparison`] decides what an update does.
 
 mod caller;
 mod calls;
 mod change_sets;
 mod changes;
+mod comparison;
 mod context;
 mod describe;
 mod dynamic;
@@ -18,18 +19,22 @@ mod environment;
 mod events;
 mod execution;
 mod exports;
+mod imports;
 mod keeper;
 mod kinds;
 mod outputs;
 mod prelude;
+mod properties;
 mod provisioning;
 mod record;
 mod remote;
 mod removal;
 mod request;
+mod schema;
 mod secrets;
 mod stacks;
 mod templates;
+mod updating;
 
 pub use context::{Context, Region};
 pub use keeper::keep;

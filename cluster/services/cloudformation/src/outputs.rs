@@ -24,11 +24,11 @@ pub fn of(template: &Template, scope: &Scope<'_>) -> Result<Vec<Output>, Templat
         let Some(value) = resolved(&output.value)? else {
             return Err(TemplateError(format!("Template format error: Output {} is malformed.", output.name)));
         };
-        bytes += output.name.len() + value.len();
+        let export = output.export.as_ref().map(resolved).transpose()?.flatten();
+        bytes += output.name.len() + value.len() + export.as_ref().map_or(0, String::len);
         if bytes > BYTES_MAX {
             return Err(TemplateError(format!("Template error: the outputs have more than {BYTES_MAX} bytes")));
         }
-        let export = output.export.as_ref().map(resolved).transpose()?.flatten();
         all.push(Output { name: output.name.clone(), value, description: output.description.clone(), export });
     }
     Ok(all)

@@ -1,9 +1,11 @@
-//! Creates and updates the resources of a stack.
+//! Creates and replaces the resources of a stack.
 
 use crate::calls::{is_missing, reason};
+use crate::comparison::{Comparison, notice, refusal};
 use crate::execution::{Execution, Stop};
 use crate::kinds::{self, Id, Kind, Naming};
 use crate::prelude::*;
+use crate::properties::Interpreted;
 use breakwater_templates::Resource;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -27,18 +29,25 @@ impl Execution {
         let at = self.stack.resources.iter().position(|made| made.logical == resource.name && !made.is_former);
         let deletion_policy = resource.deletion_policy.clone().unwrap_or_default();
         let replace_policy = resource.replace_policy.clone().unwrap_or_default();
+        let is_rollback = self.is_rollback();
         if let Some(at) = at {
             let made = &mut self.stack.resources[at];
             made.deletion_policy.clone_from(&deletion_policy);
             made.replace_policy.clone_from(&replace_policy);
-            let old = made.properties();
             match made.status.as_str() {
                 _ if made.kind != resource.kind => {}
                 "CREATE_IN_PROGRESS" => return self.create(at, kind, properties, true).await,
                 "CREATE_FAILED" => {}
-                _ if kind.is_replaced(&old, &properties) => {}
-                status if old == properties && status.ends_with("_COMPLETE") => return Ok(()),
-                _ => return self.update(at, kind, &old, properties).await,
+                status => {
+                    let comparison = Comparison::new(kind, &made.properties(), &properties);
+                    if comparison.changes.is_empty() && status.ends_with("_COMPLETE") {
+                        made.properties = Value::Object(properties).to_string();
+                        return Ok(());
+                    }
+                    if is_rollback || !comparison.is_replacement() {
+                        return self.update(at, kind, comparison, properties).await;
+                    }
+                }
             }
             made.is_former = true;
         }
@@ -61,7 +70,7 @@ impl Execution {
     }
 
     /// Records the failure of a resource, and returns the stack's status reason.
-    async fn fail(&mut self, at: usize, verb: &str, why: String) -> Result<(), Stop> {
+    pub async fn fail(&mut self, at: usize, verb: &str, why: String) -> Result<(), Stop> {
         let logical = self.stack.resources[at].logical.clone();
         self.note(at, &format!("{}_FAILED", verb.to_uppercase()), why).await?;
         Err(Stop::Failed(format!("The following resource(s) failed to {verb}: [{logical}].")))
@@ -77,9 +86,15 @@ impl Execution {
         &mut self,
         at: usize,
         kind: &'static Kind,
-        mut properties: Map<String, Value>,
+        given: Map<String, Value>,
         is_begun: bool,
     ) -> Result<(), Stop> {
+        let given = Interpreted::new(kind, &given);
+        if let Some(why) = refusal(&self.stack.resources[at].logical, given.findings.iter()) {
+            return self.fail(at, "create", why).await;
+        }
+        let notice = notice(&given, std::iter::empty());
+        let mut properties = given.effective;
         let name = self.name(at, kind, &properties);
         if let Some(naming) = &kind.naming {
             properties.insert(naming.property.to_owned(), name.clone().into());
@@ -103,7 +118,7 @@ impl Execution {
         match self.make(at, kind, &name, properties, is_begun).await {
             Ok(attributes) => {
                 self.stack.resources[at].attributes = attributes.to_string();
-                self.note(at, "CREATE_COMPLETE", "").await
+                self.note(at, "CREATE_COMPLETE", notice).await
             }
             Err(Stop::Failed(why)) => self.fail(at, "create", why).await,
             Err(stop) => Err(stop),
@@ -164,47 +179,6 @@ impl Execution {
         self.ready(kind, &id).await
     }
 
-    async fn update(
-        &mut self,
-        at: usize,
-        kind: &'static Kind,
-        old: &Map<String, Value>,
-        properties: Map<String, Value>,
-    ) -> Result<(), Stop> {
-        // While a failed update is rolled back, some of what has to be removed may never have been created.
-        let is_undone = self.stack.resources[at].status == "UPDATE_FAILED";
-        if let Some(name) = kind.refused(old, &properties) {
-            let why = format!("Updates to the property {name} are not supported in this region.");
-            return self.fail(at, "update", why).await;
-        }
-        self.note(at, "UPDATE_IN_PROGRESS", "").await?;
-        let id = self.stack.resources[at].physical.clone();
-        let outcome = self.change(kind, &id, (kind.update)(&id, old, &properties), is_undone).await;
-        if let Err(Stop::Again) = outcome {
-            return Err(Stop::Again);
-        }
-        // Also after a failure, so that the rollback undoes the partial update.
-        self.stack.resources[at].properties = Value::Object(properties).to_string();
-        match outcome {
-            Ok(shown) => {
-                self.stack.resources[at].attributes = shown.to_string();
-                self.note(at, "UPDATE_COMPLETE", "").await
-            }
-            Err(Stop::Failed(why)) => self.fail(at, "update", why).await,
-            Err(stop) => Err(stop),
-        }
-    }
-
-    async fn change(&self, kind: &Kind, id: &str, steps: Vec<kinds::Step>, is_undone: bool) -> Result<Value, Stop> {
-        for (operation, request) in steps {
-            match self.calls.make(kind, operation, request).await {
-                Err(e) if !(is_undone && is_missing(&e)) => return Err(Stop::Failed(reason(kind, &e))),
-                _ => drop(self.ready(kind, id).await?),
-            }
-        }
-        self.ready(kind, id).await
-    }
-
     /// The description of a resource; `None` if it doesn't exist, or if its type has no such operation.
     pub async fn look(&self, kind: &Kind, id: &str) -> Result<Option<Value>, AwsError> {
         let Some((operation, request)) = (kind.find)(id) else { return Ok(None) };
@@ -216,7 +190,7 @@ impl Execution {
     }
 
     /// Waits until a resource is ready, and returns its attributes.
-    async fn ready(&self, kind: &Kind, id: &str) -> Result<Value, Stop> {
+    pub async fn ready(&self, kind: &Kind, id: &str) -> Result<Value, Stop> {
         let begun = Instant::now();
         if (kind.find)(id).is_none() {
             return Ok((kind.attributes)(id, &Value::Null));
@@ -240,15 +214,17 @@ impl Execution {
         let given =
             kind.naming.as_ref().and_then(|naming| breakwater_templates::text(properties.get(naming.property)?));
         let most = Naming { property: "", chars_max: 255, is_lower: false };
-        given.unwrap_or_else(|| new_name(&self.stack.name, made, kind.naming.as_ref().unwrap_or(&most)))
+        // SNS requires the suffix.
+        let suffix = if kinds::is_set(properties, "FifoTopic") { ".fifo" } else { "" };
+        given.unwrap_or_else(|| new_name(&self.stack.name, made, kind.naming.as_ref().unwrap_or(&most), suffix))
     }
 }
 
 /// Stack names and logical ids are ASCII.
-fn new_name(stack: &str, made: &StackResource, naming: &Naming) -> String {
-    let room = naming.chars_max.saturating_sub(made.suffix.len() + 1);
+fn new_name(stack: &str, made: &StackResource, naming: &Naming, suffix: &str) -> String {
+    let room = naming.chars_max.saturating_sub(made.suffix.len() + suffix.len() + 1);
     let begin: String = format!("{stack}-{}", made.logical).chars().take(room).collect();
-    let name = format!("{}-{}", begin.trim_end_matches('-'), made.suffix);
+    let name = format!("{}-{}{suffix}", begin.trim_end_matches('-'), made.suffix);
     match (naming.is_lower, naming.property) {
         // KMS requires the prefix.
         (_, "AliasName") => format!("alias/{name}"),

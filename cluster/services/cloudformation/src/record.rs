@@ -17,7 +17,7 @@ pub const DELETED: &str = "cloudformation/deleted/";
 pub struct Plan {
     /// The unmodified text.
     pub template: String,
-    /// Without defaults.
+    /// Without the defaults of this template.
     pub parameters: BTreeMap<String, String>,
     pub tags: BTreeMap<String, String>,
     pub capabilities: Vec<String>,

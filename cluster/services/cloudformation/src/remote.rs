@@ -42,7 +42,7 @@ pub async fn template(ctx: &Context, call: &Call, url: &str) -> Result<String, A
     if contents.len() > BYTES_MAX {
         return Err(invalid(format!("Template may not exceed {BYTES_MAX} bytes in size.")));
     }
-    String::from_utf8(contents).map_err(|_| invalid("Template format error: unsupported structure."))
+    breakwater_templates::decode(contents).map_err(crate::context::wrong)
 }
 
 #[cfg(test)]

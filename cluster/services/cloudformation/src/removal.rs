@@ -4,6 +4,7 @@ use crate::calls::{is_missing, reason};
 use crate::execution::{Execution, Stop};
 use crate::kinds::{self, Kind};
 use crate::prelude::*;
+use crate::properties::Interpreted;
 use crate::provisioning::{LOOK, READY};
 use tokio::time::Instant;
 
@@ -64,7 +65,8 @@ impl Execution {
     async fn delete(&self, at: usize, kind: &'static Kind) -> Result<(), Stop> {
         let made = &self.stack.resources[at];
         let failed = |e: AwsError| Stop::Failed(reason(kind, &e));
-        let mut properties = made.properties();
+        let effective = |resource: &StackResource| Interpreted::new(kind, &resource.properties()).effective;
+        let mut properties = effective(made);
         let id = match (made.physical.is_empty(), self.planned_id(at, kind, &properties)) {
             (false, _) => made.physical.clone(),
             // The previous leader may have created it without recording its id.
@@ -78,7 +80,7 @@ impl Execution {
             properties.entry(naming.property).or_insert_with(|| id.clone().into());
         }
         for other in self.others(made) {
-            (kind.keep)(&mut properties, &other.properties());
+            (kind.keep)(&mut properties, &effective(other));
         }
         let snapshot = self.last_snapshot(made, kind, &properties);
         for (operation, request) in (kind.delete)(&id, &properties, snapshot.as_deref()) {
@@ -102,7 +104,7 @@ impl Execution {
 
     /// The name of the final snapshot. As in AWS, databases have one by default, but not when their creation is rolled back.
     fn last_snapshot(&self, made: &StackResource, kind: &Kind, properties: &Map<String, Value>) -> Option<String> {
-        let is_database = kind.service == "rds" && !properties.contains_key("SourceDBInstanceIdentifier");
+        let is_database = kind.service == "rds" && !kinds::has(properties, "SourceDBInstanceIdentifier");
         let policy = self.policy(made);
         let is_wanted = policy == "Snapshot" || (policy.is_empty() && is_database);
         let was_used = !self.stack.status.starts_with("ROLLBACK_");

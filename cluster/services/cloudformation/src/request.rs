@@ -34,6 +34,14 @@ pub struct Source {
     tags: Option<Vec<Tag>>,
     #[serde(rename = "RoleARN")]
     role_arn: Option<String>,
+    stack_policy_body: Option<String>,
+    #[serde(rename = "StackPolicyURL")]
+    stack_policy_url: Option<String>,
+    stack_policy_during_update_body: Option<String>,
+    #[serde(rename = "StackPolicyDuringUpdateURL")]
+    stack_policy_during_update_url: Option<String>,
+    #[serde(default)]
+    resource_types: Vec<String>,
 }
 
 /// The template of a request, or of the object that it names.
@@ -56,6 +64,8 @@ pub fn capabilities(template: &Template) -> (Vec<&'static str>, Vec<&str>) {
         ["RoleName", "UserName", "GroupName", "InstanceProfileName", "ManagedPolicyName"]
             .iter()
             .any(|name| properties.contains_key(*name))
+            // A function in place of the properties may give a name.
+            || properties.contains_key("Fn::If")
     };
     let (kinds, named): (BTreeSet<&str>, Vec<bool>) =
         of_iam.map(|resource| (resource.kind.as_str(), is_named(&resource.properties))).unzip();
@@ -67,7 +77,44 @@ pub fn capabilities(template: &Template) -> (Vec<&'static str>, Vec<&str>) {
     (needed, kinds.into_iter().collect())
 }
 
+/// Whether a stack policy allows every update, as the absence of one does.
+fn allows_everything(policy: &str) -> bool {
+    let policy: Value = serde_json::from_str(policy).unwrap_or_default();
+    let is = |value: &Value, word: &str| value == word || *value == json!([word]);
+    let allows = |statement: &Value| {
+        statement["Effect"] == "Allow"
+            && is(&statement["Action"], "Update:*")
+            && is(&statement["Resource"], "*")
+            && statement.get("Condition").is_none()
+    };
+    policy["Statement"].as_array().is_some_and(|all| !all.is_empty() && all.iter().all(allows))
+}
+
 impl Source {
+    /// Refuses protections that this region lacks, and resources that the request itself excludes.
+    fn check_protections(&self, template: &Template) -> Result<(), AwsError> {
+        let mut policies = self.stack_policy_body.iter().chain(&self.stack_policy_during_update_body);
+        let has_url = self.stack_policy_url.is_some() || self.stack_policy_during_update_url.is_some();
+        if has_url || !policies.all(|policy| allows_everything(policy)) {
+            return Err(invalid("Stack policies are not supported in this region."));
+        }
+        for resource in template.resources.values() {
+            let kind = &resource.kind;
+            let has_snapshots = kinds::find(kind).is_some_and(|kind| kind.has_snapshots);
+            if resource.deletion_policy.as_deref() == Some("Snapshot") && !has_snapshots {
+                return Err(invalid(format!(
+                    "Template error: resource type {kind} does not support deletion policy Snapshot"
+                )));
+            }
+            let covers =
+                |pattern: &String| pattern.strip_suffix('*').map_or(pattern == kind, |start| kind.starts_with(start));
+            if !self.resource_types.is_empty() && !self.resource_types.iter().any(covers) {
+                return Err(invalid(format!("Resource type {kind} is not allowed by parameter ResourceTypes")));
+            }
+        }
+        Ok(())
+    }
+
     /// Validates the request, and returns the new input of the stack with its parsed template.
     pub async fn plan(&self, ctx: &Context, call: &Call, current: Option<&Plan>) -> Result<(Plan, Template), AwsError> {
         if let Some(role) = &self.role_arn {
@@ -87,6 +134,7 @@ impl Source {
             let unknown = Vec::from_iter(unknown).join(", ");
             return Err(invalid(format!("Template format error: Unrecognized resource types: [{unknown}]")));
         }
+        self.check_protections(&template)?;
         let (needed, _) = capabilities(&template);
         let is_given = |needed: &&str| {
             self.capabilities
@@ -97,12 +145,18 @@ impl Source {
             let message = format!("Requires capabilities : [{}]", needed.join(", "));
             return Err(AwsError::client("InsufficientCapabilitiesException", message));
         }
+        // The values in use include the defaults of the current template, which the new one may change.
+        let in_use =
+            |current: &Plan| Some(Template::read_stored(&current.template).ok()?.with_defaults(&current.parameters));
+        let previous = current.and_then(in_use).unwrap_or_default();
+        let declared: BTreeSet<&String> = template.parameters.iter().map(|parameter| &parameter.name).collect();
         let mut parameters = BTreeMap::new();
         for parameter in &self.parameters {
             let Some(name) = &parameter.parameter_key else { continue };
             let value = match parameter.use_previous_value {
-                // None: the default applies.
-                true => current.and_then(|current| current.parameters.get(name)).cloned(),
+                true if !declared.contains(name) => None,
+                // None: the parameter is new, and its default applies.
+                true => previous.get(name).cloned(),
                 false => Some(parameter.parameter_value.clone().unwrap_or_default()),
             };
             parameters.extend(value.map(|value| (name.clone(), value)));

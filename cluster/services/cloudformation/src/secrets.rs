@@ -7,13 +7,27 @@ use breakwater_templates::Template;
 use serde_json::{Map, Value, json};
 
 const HIDDEN: &str = "****";
+/// Each secret costs one search of every text. A longer list is only masked as a whole.
+const ELEMENTS_MAX: usize = 16;
 
 /// The values of parameters with `NoEcho`.
 pub fn of(plan: &Plan) -> Vec<String> {
-    let Ok(template) = Template::read(&plan.template) else { return Vec::new() };
-    let Ok(texts) = template.parameters_of(&plan.parameters) else { return Vec::new() };
+    let Ok(template) = Template::read_stored(&plan.template) else { return Vec::new() };
+    let texts = template.with_defaults(&plan.parameters);
     let hidden = template.parameters.iter().filter(|parameter| parameter.no_echo);
-    hidden.filter_map(|parameter| texts.get(&parameter.name).cloned()).filter(|text| !text.is_empty()).collect()
+    let mut secrets = Vec::new();
+    for (parameter, text) in hidden.filter_map(|parameter| Some((parameter, texts.get(&parameter.name)?))) {
+        // The elements of a list are used one by one.
+        match parameter.value(text) {
+            Value::Array(elements) if elements.len() <= ELEMENTS_MAX => {
+                secrets.extend(elements.iter().filter_map(breakwater_templates::text));
+            }
+            _ => {}
+        }
+        secrets.push(text.clone());
+    }
+    secrets.retain(|text| !text.is_empty());
+    secrets
 }
 
 /// The properties as JSON, with these secrets and members that AWS's model marks as sensitive replaced.
@@ -41,7 +55,20 @@ fn unmarked(kind: &str, name: &str, value: Value) -> Value {
 
 /// A text with these secrets replaced: errors of services can repeat a value.
 pub fn masked(secrets: &[String], text: String) -> String {
-    secrets.iter().fold(text, |text, secret| if text.contains(secret) { text.replace(secret, HIDDEN) } else { text })
+    // One pass: to replace one secret after another would replace the mask itself, again and again, if a secret is `*`.
+    let mut is_secret = vec![false; text.len()];
+    for (at, secret) in secrets.iter().flat_map(|secret| text.match_indices(secret.as_str())) {
+        is_secret[at..at + secret.len()].fill(true);
+    }
+    let mut out = String::new();
+    for (at, c) in text.char_indices() {
+        match is_secret[at] {
+            false => out.push(c),
+            true if at > 0 && is_secret[at - 1] => {}
+            true => out.push_str(HIDDEN),
+        }
+    }
+    out
 }
 
 fn hide(secrets: &[String], value: &mut Value) {
@@ -56,6 +83,12 @@ fn hide(secrets: &[String], value: &mut Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn masks_do_not_grow_with_the_number_of_secrets() {
+        assert_eq!(masked(&vec!["*".to_owned(); 200], "ä*b".to_owned()), "ä****b");
+        assert_eq!(masked(&["ab".to_owned(), "abcd".to_owned()], "-abcd-".to_owned()), "-****-");
+    }
 
     #[test]
     fn passwords_are_in_no_event() {

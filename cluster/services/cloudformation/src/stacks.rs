@@ -3,6 +3,7 @@
 use crate::caller::Caller;
 use crate::calls::Calls;
 use crate::changes::forecast;
+use crate::imports;
 use crate::prelude::*;
 use crate::record::{Plan, change_sets_prefix, deleted_key, stack_key};
 use crate::request::Source;
@@ -187,6 +188,18 @@ async fn delete(ctx: &Arc<Context>, call: &Call, request: DeleteRequest) -> Resu
         }
         if !request.retain_resources.is_empty() && stack.status != "DELETE_FAILED" {
             return Err(invalid("RetainResources can only be specified for a stack in DELETE_FAILED state."));
+        }
+        let exports: Vec<&String> = stack.outputs.iter().filter_map(|output| output.export.as_ref()).collect();
+        let stacks = if exports.is_empty() { Vec::new() } else { ctx.stacks(call).await? };
+        if let Some((export, importer)) = imports::first_in_use(ctx, &stacks, stack, &exports).await {
+            // As at AWS, the request succeeds, and the stack returns to its status with the reason.
+            let (status, reason) = ("DELETE_IN_PROGRESS".to_owned(), "User Initiated".to_owned());
+            let mut canceled = Stack { status, reason, token: request.client_request_token.clone(), ..stack.clone() };
+            let begun = canceled.event(now - 1)?;
+            stack.reason = format!("Export {export} cannot be deleted as it is in use by {importer}");
+            (canceled.status, canceled.reason) = (stack.status.clone(), stack.reason.clone());
+            let ops = vec![begun, canceled.event(now)?, found.put()?];
+            return Ok(Change { compares: vec![found.unchanged()], ops, answer: json!({}) });
         }
         stack.retained.clone_from(&request.retain_resources);
         stack.token.clone_from(&request.client_request_token);

@@ -67,11 +67,13 @@ async fn validate(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<V
 }
 
 async fn summarize(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-    let text = match &request.stack_name {
-        Some(stack) => ctx.stack(call, stack).await?.record.plan.template,
-        None => request::body(ctx, call, request.template_body.as_ref(), request.template_url.as_ref()).await?,
+    let template = match &request.stack_name {
+        Some(stack) => Template::read_stored(&ctx.stack(call, stack).await?.record.plan.template),
+        None => Template::read(
+            &request::body(ctx, call, request.template_body.as_ref(), request.template_url.as_ref()).await?,
+        ),
     };
-    let template = Template::read(&text).map_err(wrong)?;
+    let template = template.map_err(wrong)?;
     let parameters = template.parameters.iter().map(|parameter| {
         json!({"ParameterKey": parameter.name, "DefaultValue": parameter.default, "ParameterType": parameter.kind,
             "NoEcho": parameter.no_echo, "Description": parameter.description,

@@ -2,6 +2,84 @@
 
 use super::*;
 
+const PARAMETERS: &str = "CacheParameterGroupName";
+
+/// What both kinds of cache can modify.
+const MODIFIABLE: [&str; 8] = [
+    "AutoMinorVersionUpgrade",
+    "CacheNodeType",
+    PARAMETERS,
+    "EngineVersion",
+    "PreferredMaintenanceWindow",
+    "SnapshotRetentionLimit",
+    "SnapshotWindow",
+    "TransitEncryptionEnabled",
+];
+
+fn defaults(properties: &Properties) -> Value {
+    let is_memcached = properties.get("Engine").is_some_and(|engine| engine == "memcached");
+    let shards = properties.get("NumNodeGroups").and_then(breakwater_templates::text);
+    let has_shards = shards.is_some_and(|count| count != "1") || list(properties, "NodeGroupConfiguration").len() > 1;
+    json!({"AZMode": "single-az", "AutoMinorVersionUpgrade": true, "CacheSubnetGroupName": "default",
+        "ClusterMode": if has_shards { "enabled" } else { "disabled" }, "DataTieringEnabled": false, "Durability": "disabled",
+        "Engine": "redis", "IpDiscovery": "ipv4", "MultiAZEnabled": false, "NetworkType": "ipv4", "NumCacheClusters": 1,
+        "Port": if is_memcached { 11_211 } else { 6_379 }, "PreferredMaintenanceWindow": "sun:05:00-sun:06:00",
+        "SnapshotRetentionLimit": 0, "SnapshotWindow": "03:00-04:00", "TransitEncryptionEnabled": false,
+        "TransitEncryptionMode": "required"})
+}
+
+/// The default parameter group is that of the same family.
+fn removed_parameter_group(update: &Update<'_>) -> Option<Step> {
+    let group = update.old.canonical.get(PARAMETERS).filter(|_| update.is_removed(PARAMETERS))?;
+    Some(("DescribeCacheParameterGroups", json!({PARAMETERS: group})))
+}
+
+fn common_changes(update: &Update<'_>) -> Properties {
+    let mut changes = update.changes(&MODIFIABLE);
+    if let Some(family) = update.response["CacheParameterGroups"][0]["CacheParameterGroupFamily"].as_str() {
+        let mode = if update.found["ClusterEnabled"] == true { ".cluster.on" } else { "" };
+        changes.insert(PARAMETERS.to_owned(), format!("default.{family}{mode}").into());
+    }
+    changes
+}
+
+fn update_group(update: &Update<'_>) -> Vec<Step> {
+    let mut changes = common_changes(update);
+    let names =
+        ["AuthToken", "AutomaticFailoverEnabled", "MultiAZEnabled", "PrimaryClusterId", "ReplicationGroupDescription"];
+    changes.extend(update.changes(&names));
+    if changes.contains_key("AuthToken") {
+        // With the default, ROTATE, a token that is no longer in the template would stay valid.
+        changes.insert("AuthTokenUpdateStrategy".to_owned(), "SET".into());
+    }
+    if update.differs("UserGroupIds") {
+        let is_attached = |id: &&Value| update.found["UserGroupIds"].as_array().is_some_and(|all| all.contains(id));
+        let added: Vec<&Value> = update.added("UserGroupIds").into_iter().filter(|id| !is_attached(id)).collect();
+        changes.insert("UserGroupIdsToAdd".to_owned(), json!(added));
+        changes.insert("UserGroupIdsToRemove".to_owned(), json!(update.removed("UserGroupIds")));
+    }
+    Vec::from_iter(modify(
+        "ModifyReplicationGroup",
+        changes,
+        json!({"ReplicationGroupId": update.id, "ApplyImmediately": true}),
+    ))
+}
+
+fn update_cluster(update: &Update<'_>) -> Vec<Step> {
+    let mut changes = common_changes(update);
+    if let Some(count) = update.change("NumCacheNodes") {
+        let nodes = update.found["CacheNodes"].as_array().into_iter().flatten();
+        let surplus = nodes.skip(count.as_u64().map_or(usize::MAX, |count| count as usize));
+        changes.insert("CacheNodeIdsToRemove".to_owned(), surplus.map(|node| node["CacheNodeId"].clone()).collect());
+        changes.insert("NumCacheNodes".to_owned(), count.clone());
+    }
+    Vec::from_iter(modify(
+        "ModifyCacheCluster",
+        changes,
+        json!({"CacheClusterId": update.id, "ApplyImmediately": true}),
+    ))
+}
+
 pub const REPLICATION_GROUP: Kind = Kind {
     name: "AWS::ElastiCache::ReplicationGroup",
     service: "elasticache",
@@ -21,19 +99,24 @@ pub const REPLICATION_GROUP: Kind = Kind {
             "ReaderEndPoint.Address": reader["Address"], "ReaderEndPoint.Port": port(reader),
             "ConfigurationEndPoint.Address": whole["Address"], "ConfigurationEndPoint.Port": port(whole)})
     },
-    replaced_by: &[
-        "AtRestEncryptionEnabled",
-        "CacheSubnetGroupName",
+    defaults,
+    refused: &["CacheSecurityGroupNames", "Durability", "SecurityGroupIds"],
+    ignored: &["IpDiscovery", "LogDeliveryConfigurations", "NotificationTopicArn", "SnapshottingClusterId"],
+    fixed: &[
+        "ClusterMode",
         "Engine",
-        "KmsKeyId",
-        "Port",
-        "ReplicationGroupId",
+        "NumCacheClusters",
+        "NumNodeGroups",
+        "ReplicasPerNodeGroup",
+        "Tags",
+        "TransitEncryptionMode",
     ],
-    fixed: &["NumCacheClusters", "NumNodeGroups", "PreferredCacheClusterAZs", "ReplicasPerNodeGroup", "Tags"],
-    update: |id, _, new| {
-        let more = json!({"ReplicationGroupId": id, "ApplyImmediately": true});
-        vec![("ModifyReplicationGroup", renamed(new, &[], more))]
+    // A token can be changed, and can give way to a user group.
+    effect: |name, _, new| {
+        (name == "AuthToken" && (has(new, name) || has(new, "UserGroupIds"))).then_some(Effect::InPlace)
     },
+    lookup: removed_parameter_group,
+    update: update_group,
     delete: |id, _, snapshot| {
         vec![("DeleteReplicationGroup", json!({"ReplicationGroupId": id, "FinalSnapshotIdentifier": snapshot}))]
     },
@@ -59,11 +142,12 @@ pub const CLUSTER: Kind = Kind {
         json!({"RedisEndpoint.Address": node["Address"], "RedisEndpoint.Port": port(node),
             "ConfigurationEndpoint.Address": whole["Address"], "ConfigurationEndpoint.Port": port(whole)})
     },
-    replaced_by: &["CacheSubnetGroupName", "ClusterName", "Engine", "Port"],
-    fixed: &["AZMode", "PreferredAvailabilityZone", "PreferredAvailabilityZones", "Tags"],
-    update: |id, _, new| {
-        vec![("ModifyCacheCluster", renamed(new, &[], json!({"CacheClusterId": id, "ApplyImmediately": true})))]
-    },
+    defaults,
+    refused: &["CacheSecurityGroupNames", "VpcSecurityGroupIds"],
+    ignored: &["AZMode", "IpDiscovery", "LogDeliveryConfigurations", "NotificationTopicArn"],
+    fixed: &["PreferredAvailabilityZone", "Tags"],
+    lookup: removed_parameter_group,
+    update: update_cluster,
     delete: |id, _, snapshot| {
         vec![("DeleteCacheCluster", json!({"CacheClusterId": id, "FinalSnapshotIdentifier": snapshot}))]
     },
@@ -85,24 +169,24 @@ pub const SUBNET_GROUP: Kind = Kind {
     },
     find: |id| Some(("DescribeCacheSubnetGroups", json!({"CacheSubnetGroupName": id}))),
     found: "/CacheSubnetGroups/0",
-    replaced_by: &["CacheSubnetGroupName"],
     fixed: &["Tags"],
-    update: |id, _, new| {
+    update: |update| {
         let names = [("Description", "CacheSubnetGroupDescription")];
-        vec![("ModifyCacheSubnetGroup", renamed(new, &names, json!({"CacheSubnetGroupName": id})))]
+        vec![(
+            "ModifyCacheSubnetGroup",
+            renamed(&update.changes(&["Description", "SubnetIds"]), &names, json!({"CacheSubnetGroupName": update.id})),
+        )]
     },
     delete: |id, _, _| vec![("DeleteCacheSubnetGroup", json!({"CacheSubnetGroupName": id}))],
     ..NOTHING
 };
 
-fn settings(id: &str, properties: &Properties) -> Vec<Step> {
-    let all = properties.get("Properties").and_then(Value::as_object).into_iter().flatten();
-    let all: Vec<Value> = all.map(|(name, value)| json!({"ParameterName": name, "ParameterValue": value})).collect();
+/// Sets or resets parameters. Those that are reset have the value null.
+fn settings(operation: &'static str, id: &str, parameters: Properties) -> Vec<Step> {
+    let all: Vec<Value> =
+        parameters.into_iter().map(|(name, value)| json!({"ParameterName": name, "ParameterValue": value})).collect();
     // The limit of one request.
-    let some = |some: &[Value]| {
-        ("ModifyCacheParameterGroup", json!({"CacheParameterGroupName": id, "ParameterNameValues": some}))
-    };
-    all.chunks(20).map(some).collect()
+    all.chunks(20).map(|some| (operation, json!({PARAMETERS: id, "ParameterNameValues": some}))).collect()
 }
 
 pub const PARAMETER_GROUP: Kind = Kind {
@@ -111,12 +195,27 @@ pub const PARAMETER_GROUP: Kind = Kind {
     model: "elasticache",
     naming: Some(Naming { property: "CacheParameterGroupName", chars_max: 255, is_lower: true }),
     create: |properties| Some(("CreateCacheParameterGroup", properties.clone().into())),
-    complete: settings,
+    complete: |id, properties| settings("ModifyCacheParameterGroup", id, entries(properties, "Properties")),
     find: |id| Some(("DescribeCacheParameterGroups", json!({"CacheParameterGroupName": id}))),
     found: "/CacheParameterGroups/0",
-    replaced_by: &["CacheParameterGroupFamily", "CacheParameterGroupName"],
-    fixed: &["Description", "Tags"],
-    update: |id, _, new| settings(id, new),
+    fixed: &["Tags"],
+    effect: |name, _, _| match name {
+        // At AWS the name is always generated.
+        PARAMETERS => Some(Effect::Replacement),
+        // No operation changes it.
+        "Description" => Some(Effect::Ignored),
+        _ => None,
+    },
+    update: |update| {
+        let (changed, removed) = update.entries("Properties");
+        let mut steps = settings("ModifyCacheParameterGroup", update.id, changed);
+        steps.extend(settings(
+            "ResetCacheParameterGroup",
+            update.id,
+            removed.into_iter().map(|name| (name, Value::Null)).collect(),
+        ));
+        steps
+    },
     delete: |id, _, _| vec![("DeleteCacheParameterGroup", json!({"CacheParameterGroupName": id}))],
     ..NOTHING
 };
@@ -124,7 +223,10 @@ pub const PARAMETER_GROUP: Kind = Kind {
 /// The properties with the names that the API uses.
 fn of_dax(properties: &Properties) -> Value {
     let encryption = properties.get("SSESpecification").and_then(|given| given.get("SSEEnabled"));
-    let more = encryption.map_or(json!({}), |flag| json!({"SSESpecification": {"Enabled": flag}}));
+    let mut more = encryption.map_or(json!({}), |flag| json!({"SSESpecification": {"Enabled": flag}}));
+    if let Some(Value::Object(tags)) = properties.get("Tags") {
+        more["Tags"] = tag_list(tags.clone());
+    }
     renamed(properties, &[("IAMRoleARN", "IamRoleArn")], more)
 }
 
@@ -143,17 +245,19 @@ pub const DAX_CLUSTER: Kind = Kind {
         json!({"Arn": found["ClusterArn"], "ClusterDiscoveryEndpointURL": endpoint["URL"],
             "ClusterDiscoveryEndpoint": format!("{}:{port}", endpoint["Address"].as_str().unwrap_or_default())})
     },
-    replaced_by: &[
-        "AvailabilityZones",
-        "ClusterEndpointEncryptionType",
-        "ClusterName",
-        "IAMRoleARN",
-        "NodeType",
-        "SSESpecification",
-        "SubnetGroupName",
-    ],
-    fixed: &["ReplicationFactor", "Tags"],
-    update: |id, _, new| vec![("UpdateCluster", renamed(new, &[], json!({"ClusterName": id})))],
+    defaults: |_| {
+        json!({"ClusterEndpointEncryptionType": "NONE", "Description": "", "NetworkType": "ipv4",
+            "ParameterGroupName": "default.dax1.0", "PreferredMaintenanceWindow": "sun:04:00-sun:05:00",
+            "SSESpecification": {}, "SSESpecification/SSEEnabled": false, "SubnetGroupName": "default"})
+    },
+    unordered: &["AvailabilityZones"],
+    refused: &["SecurityGroupIds"],
+    ignored: &["NetworkType", "NotificationTopicARN"],
+    fixed: &["AvailabilityZones", "ReplicationFactor", "Tags"],
+    update: |update| {
+        let changes = update.changes(&["Description", "ParameterGroupName", "PreferredMaintenanceWindow"]);
+        Vec::from_iter(modify("UpdateCluster", changes, json!({"ClusterName": update.id})))
+    },
     delete: |id, _, _| vec![("DeleteCluster", json!({"ClusterName": id}))],
     lingers: true,
     ..NOTHING
@@ -163,12 +267,16 @@ pub const DAX_SUBNET_GROUP: Kind = Kind {
     name: "AWS::DAX::SubnetGroup",
     service: "dax",
     model: "dax",
-    naming: Some(Naming { property: "SubnetGroupName", chars_max: 255, is_lower: true }),
+    naming: Some(Naming { property: "SubnetGroupName", chars_max: 20, is_lower: true }),
     create: |properties| Some(("CreateSubnetGroup", properties.clone().into())),
     find: |id| Some(("DescribeSubnetGroups", json!({"SubnetGroupNames": [id]}))),
     found: "/SubnetGroups/0",
-    replaced_by: &["SubnetGroupName"],
-    update: |id, _, new| vec![("UpdateSubnetGroup", renamed(new, &[], json!({"SubnetGroupName": id})))],
+    defaults: |_| json!({"Description": ""}),
+    unordered: &["SubnetIds"],
+    update: |update| {
+        let changes = update.changes(&["Description", "SubnetIds"]);
+        Vec::from_iter(modify("UpdateSubnetGroup", changes, json!({"SubnetGroupName": update.id})))
+    },
     delete: |id, _, _| vec![("DeleteSubnetGroup", json!({"SubnetGroupName": id}))],
     ..NOTHING
 };

@@ -29,8 +29,13 @@ pub const RECORDER: Kind = Kind {
     naming: Some(Naming { property: "Name", chars_max: 256, is_lower: false }),
     create: recorder,
     find: |id| Some(("DescribeConfigurationRecorders", json!({"ConfigurationRecorderNames": [id]}))),
-    replaced_by: &["Name"],
-    update: |_, _, new| Vec::from_iter(recorder(new)),
+    defaults: |_| {
+        json!({"RecordingGroup": {"AllSupported": true}, "RecordingGroup/IncludeGlobalResourceTypes": false,
+            "RecordingMode": {"RecordingFrequency": "CONTINUOUS"}})
+    },
+    unordered: &["RecordingGroup/ExclusionByResourceTypes/ResourceTypes", "RecordingGroup/ResourceTypes"],
+    ignored: &["StartedOnCreate"],
+    update: |update| Vec::from_iter(recorder(&whole(update, "Name"))),
     delete: |id, _, _| vec![("DeleteConfigurationRecorder", json!({"ConfigurationRecorderName": id}))],
     // While it records, it needs its channel.
     goes_first: true,
@@ -64,8 +69,7 @@ pub const CHANNEL: Kind = Kind {
         vec![("StartConfigurationRecorder", json!({"ConfigurationRecorderName": name}))]
     },
     find: |id| Some(("DescribeDeliveryChannels", json!({"DeliveryChannelNames": [id]}))),
-    replaced_by: &["Name"],
-    update: |_, _, new| Vec::from_iter(channel(new)),
+    update: |update| Vec::from_iter(channel(&whole(update, "Name"))),
     delete: |id, _, _| vec![("DeleteDeliveryChannel", json!({"DeliveryChannelName": id}))],
     ..NOTHING
 };
@@ -89,8 +93,10 @@ pub const RULE: Kind = Kind {
     find: |id| Some(("DescribeConfigRules", json!({"ConfigRuleNames": [id]}))),
     found: "/ConfigRules/0",
     attributes: |_, found| json!({"Arn": found["ConfigRuleArn"], "ConfigRuleId": found["ConfigRuleId"]}),
-    replaced_by: &["ConfigRuleName"],
-    update: |_, _, new| Vec::from_iter(rule(new)),
+    defaults: |_| json!({"EvaluationModes": [{"Mode": "DETECTIVE"}]}),
+    unordered: &["Scope/ComplianceResourceTypes"],
+    ignored: &["Compliance"],
+    update: |update| Vec::from_iter(rule(&whole(update, "ConfigRuleName"))),
     delete: |id, _, _| vec![("DeleteConfigRule", json!({"ConfigRuleName": id}))],
     ..NOTHING
 };

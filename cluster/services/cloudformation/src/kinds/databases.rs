@@ -2,7 +2,89 @@
 
 use super::*;
 
-const GROUPS: [(&str, &str); 1] = [("VPCSecurityGroups", "VpcSecurityGroupIds")];
+const SOURCE: &str = "SourceDBInstanceIdentifier";
+const SNAPSHOT: &str = "DBSnapshotIdentifier";
+const PARAMETERS: &str = "DBParameterGroupName";
+
+/// The properties that ModifyDBInstance takes under the same name.
+const MODIFIABLE: [&str; 17] = [
+    "AllocatedStorage",
+    "AutoMinorVersionUpgrade",
+    "BackupRetentionPeriod",
+    "CopyTagsToSnapshot",
+    "DBInstanceClass",
+    PARAMETERS,
+    "DeletionProtection",
+    "EnableIAMDatabaseAuthentication",
+    "EngineVersion",
+    "ManageMasterUserPassword",
+    "MasterUserPassword",
+    "MultiAZ",
+    "OptionGroupName",
+    "PreferredBackupWindow",
+    "PreferredMaintenanceWindow",
+    "PubliclyAccessible",
+    "StorageType",
+];
+
+/// Whether the instance has its data from another one.
+fn is_copy(properties: &Properties) -> bool {
+    has(properties, SOURCE) || has(properties, SNAPSHOT)
+}
+
+fn defaults(properties: &Properties) -> Value {
+    let defaults = json!({"BackupTarget": "region", "CopyTagsToSnapshot": false, "DatabaseInsightsMode": "standard",
+        "DedicatedLogVolume": false, "DeleteAutomatedBackups": true, "DeletionProtection": false, "ApplyImmediately": true,
+        "AllowMajorVersionUpgrade": false, "EnableIAMDatabaseAuthentication": false, "EnablePerformanceInsights": false,
+        "Engine": "postgres", "LicenseModel": "postgresql-license", "ManageMasterUserPassword": false,
+        "MasterUserAuthenticationType": "password", "MonitoringInterval": 0, "MultiAZ": false, "NetworkType": "IPV4",
+        "Port": "5432", "PreferredBackupWindow": "03:00-03:30", "PreferredMaintenanceWindow": "sun:04:00-sun:04:30",
+        "PubliclyAccessible": false, "StorageEncrypted": false, "UseLatestRestorableTime": false,
+        "BackupRetentionPeriod": if has(properties, SOURCE) { 0 } else { 1 }});
+    // A copy inherits these.
+    let own = json!({"AutoMinorVersionUpgrade": true, "DBSubnetGroupName": "default", "StorageType": "gp2"});
+    match (defaults, is_copy(properties)) {
+        (Value::Object(defaults), false) => renamed(&defaults, &[], own),
+        (defaults, _) => defaults,
+    }
+}
+
+fn effect(name: &str, old: &Properties, new: &Properties) -> Option<Effect> {
+    // Only a copy is created without a master user. Its source may have left the template since.
+    let was_copied = is_copy(old) || !has(old, "MasterUsername");
+    let is_promoted = has(old, SOURCE) && !has(new, SOURCE);
+    Some(match name {
+        "AvailabilityZone" | SOURCE | SNAPSHOT if !has(new, name) => Effect::InPlace,
+        SOURCE if !has(old, SOURCE) => Effect::Refused,
+        SOURCE | SNAPSHOT => Effect::Replacement,
+        "DBName" | "MasterUsername" if was_copied => Effect::Ignored,
+        // They are removed because a replica inherits them, which must not replace a database that has its own data.
+        "DBName" | "MasterUsername" if has(new, SOURCE) => Effect::Refused,
+        // The replacement would be empty.
+        "DBInstanceIdentifier" | "DBSubnetGroupName" if is_promoted => Effect::Refused,
+        _ if MODIFIABLE.contains(&name) => Effect::InPlace,
+        _ => return None,
+    })
+}
+
+fn modify_instance(id: &str, changes: Properties) -> Option<Step> {
+    modify("ModifyDBInstance", changes, json!({"DBInstanceIdentifier": id, "ApplyImmediately": true}))
+}
+
+fn update_instance(update: &Update<'_>) -> Vec<Step> {
+    let mut steps = Vec::new();
+    if update.is_removed(SOURCE) && update.found["ReadReplicaSourceDBInstanceIdentifier"].is_string() {
+        let days = update.new.value("BackupRetentionPeriod");
+        steps.push(("PromoteReadReplica", json!({"DBInstanceIdentifier": update.id, "BackupRetentionPeriod": days})));
+    }
+    let mut changes = update.changes(&MODIFIABLE);
+    changes.retain(|_, value| value != "");
+    if let Some(family) = update.response["DBParameterGroups"][0]["DBParameterGroupFamily"].as_str() {
+        changes.insert(PARAMETERS.to_owned(), format!("default.{family}").into());
+    }
+    steps.extend(modify_instance(update.id, changes));
+    steps
+}
 
 pub const INSTANCE: Kind = Kind {
     name: "AWS::RDS::DBInstance",
@@ -10,40 +92,114 @@ pub const INSTANCE: Kind = Kind {
     model: "rds",
     naming: Some(Naming { property: "DBInstanceIdentifier", chars_max: 63, is_lower: true }),
     create: |properties| {
-        let operation = if properties.contains_key("SourceDBInstanceIdentifier") {
+        let operation = if has(properties, SOURCE) {
             "CreateDBInstanceReadReplica"
-        } else if properties.contains_key("DBSnapshotIdentifier") {
+        } else if has(properties, SNAPSHOT) {
             "RestoreDBInstanceFromDBSnapshot"
         } else {
             "CreateDBInstance"
         };
-        Some((operation, renamed(properties, &GROUPS, json!({}))))
+        Some((
+            operation,
+            properties
+                .iter()
+                .filter(|(_, value)| *value != "")
+                .map(|(name, value)| (name.clone(), value.clone()))
+                .collect(),
+        ))
+    },
+    // The operations that create copies lack these parameters. A replica has the password of its source.
+    complete: |id, properties| {
+        let mut settings =
+            only(properties, &["BackupRetentionPeriod", "PreferredBackupWindow", "PreferredMaintenanceWindow"]);
+        if !has(properties, SOURCE) {
+            settings.extend(only(properties, &["MasterUserPassword"]));
+        }
+        settings.retain(|_, value| value != "");
+        Vec::from_iter(modify_instance(id, settings).filter(|_| is_copy(properties)))
     },
     find: |id| Some(("DescribeDBInstances", json!({"DBInstanceIdentifier": id}))),
     found: "/DBInstances/0",
     is_ready: |found| found["DBInstanceStatus"] == "available",
-    is_failed: |found| found["DBInstanceStatus"].as_str().is_some_and(|state| state.contains("fail")),
+    is_failed: |found| {
+        found["DBInstanceStatus"]
+            .as_str()
+            .is_some_and(|state| state.contains("fail") || state.starts_with("incompatible-"))
+    },
     attributes: |_, found| {
         json!({"Endpoint.Address": found["Endpoint"]["Address"], "Endpoint.Port": breakwater_templates::text(&found["Endpoint"]["Port"]),
             "DBInstanceArn": found["DBInstanceArn"], "DbiResourceId": found["DbiResourceId"],
             "MasterUserSecret.SecretArn": found["MasterUserSecret"]["SecretArn"]})
     },
-    replaced_by: &[
-        "DBInstanceIdentifier",
-        "DBName",
-        "DBSnapshotIdentifier",
-        "DBSubnetGroupName",
-        "Engine",
+    defaults,
+    refused: &[
+        "AutomaticBackupReplicationKmsKeyId",
+        "AutomaticBackupReplicationRegion",
+        "AutomaticBackupReplicationRetentionPeriod",
+        "BackupTarget",
+        "CustomIAMInstanceProfile",
+        "DBClusterIdentifier",
+        "DBClusterSnapshotIdentifier",
+        "DBSecurityGroups",
+        "DeleteAutomatedBackups",
+        "Domain",
+        "DomainAuthSecretArn",
+        "DomainDnsIps",
+        "DomainFqdn",
+        "DomainIAMRoleName",
+        "DomainOu",
+        "EnablePerformanceInsights",
         "KmsKeyId",
-        "MasterUsername",
-        "SourceDBInstanceIdentifier",
+        "MasterUserAuthenticationType",
+        "MasterUserSecret",
+        "RestoreTime",
+        "SourceDBClusterIdentifier",
+        "SourceDBInstanceAutomatedBackupsArn",
+        "SourceDbiResourceId",
         "StorageEncrypted",
+        "TdeCredentialArn",
+        "TdeCredentialPassword",
+        "UseLatestRestorableTime",
+        "VPCSecurityGroups",
     ],
-    fixed: &["AvailabilityZone", "Tags"],
-    update: |id, _, new| {
-        let more = json!({"DBInstanceIdentifier": id, "ApplyImmediately": true});
-        vec![("ModifyDBInstance", renamed(new, &GROUPS, more))]
+    ignored: &[
+        "AdditionalStorageVolumes",
+        "AllowMajorVersionUpgrade",
+        "ApplyImmediately",
+        "AssociatedRoles",
+        "CACertificateIdentifier",
+        "CertificateRotationRestart",
+        "CharacterSetName",
+        "DBSystemId",
+        "DatabaseInsightsMode",
+        "DedicatedLogVolume",
+        "EnableCloudwatchLogsExports",
+        "EngineLifecycleSupport",
+        "Iops",
+        "LicenseModel",
+        "MaxAllocatedStorage",
+        "MonitoringInterval",
+        "MonitoringRoleArn",
+        "NcharCharacterSetName",
+        "NetworkType",
+        "PerformanceInsightsKMSKeyId",
+        "PerformanceInsightsRetentionPeriod",
+        "ProcessorFeatures",
+        "PromotionTier",
+        "ReplicaMode",
+        "SourceRegion",
+        "StorageThroughput",
+        "Timezone",
+        "UseDefaultProcessorFeatures",
+    ],
+    fixed: &["Port", "Tags"],
+    effect,
+    // The default parameter group is that of the same family.
+    lookup: |update| {
+        let group = update.old.canonical.get(PARAMETERS).filter(|_| update.is_removed(PARAMETERS))?;
+        Some(("DescribeDBParameterGroups", json!({PARAMETERS: group})))
     },
+    update: update_instance,
     delete: |id, _, snapshot| {
         let request = match snapshot {
             Some(name) => json!({"DBInstanceIdentifier": id, "FinalDBSnapshotIdentifier": name}),
@@ -64,24 +220,21 @@ pub const SUBNET_GROUP: Kind = Kind {
     create: |properties| Some(("CreateDBSubnetGroup", properties.clone().into())),
     find: |id| Some(("DescribeDBSubnetGroups", json!({"DBSubnetGroupName": id}))),
     found: "/DBSubnetGroups/0",
-    replaced_by: &["DBSubnetGroupName"],
     fixed: &["Tags"],
-    update: |id, _, new| vec![("ModifyDBSubnetGroup", renamed(new, &[], json!({"DBSubnetGroupName": id})))],
+    update: |update| vec![("ModifyDBSubnetGroup", whole(update, "DBSubnetGroupName").into())],
     delete: |id, _, _| vec![("DeleteDBSubnetGroup", json!({"DBSubnetGroupName": id}))],
     ..NOTHING
 };
 
-fn settings(id: &str, properties: &Properties) -> Vec<Step> {
-    let all = properties.get("Parameters").and_then(Value::as_object).into_iter().flatten();
-    let one = |(name, value): (&String, &Value)| {
+/// Sets or resets parameters. Those that are reset have the value null.
+fn settings(operation: &'static str, id: &str, parameters: Properties) -> Vec<Step> {
+    let one = |(name, value): (String, Value)| {
         // Static parameters need a restart, and dynamic ones accept this method too.
         json!({"ParameterName": name, "ParameterValue": value, "ApplyMethod": "pending-reboot"})
     };
-    let all: Vec<Value> = all.map(one).collect();
+    let all: Vec<Value> = parameters.into_iter().map(one).collect();
     // The limit of one request.
-    all.chunks(20)
-        .map(|some| ("ModifyDBParameterGroup", json!({"DBParameterGroupName": id, "Parameters": some})))
-        .collect()
+    all.chunks(20).map(|some| (operation, json!({"DBParameterGroupName": id, "Parameters": some}))).collect()
 }
 
 pub const PARAMETER_GROUP: Kind = Kind {
@@ -92,12 +245,20 @@ pub const PARAMETER_GROUP: Kind = Kind {
     create: |properties| {
         Some(("CreateDBParameterGroup", renamed(properties, &[("Family", "DBParameterGroupFamily")], json!({}))))
     },
-    complete: settings,
+    complete: |id, properties| settings("ModifyDBParameterGroup", id, entries(properties, "Parameters")),
     find: |id| Some(("DescribeDBParameterGroups", json!({"DBParameterGroupName": id}))),
     found: "/DBParameterGroups/0",
-    replaced_by: &["DBParameterGroupName", "Description", "Family"],
     fixed: &["Tags"],
-    update: |id, _, new| settings(id, new),
+    update: |update| {
+        let (changed, removed) = update.entries("Parameters");
+        let mut steps = settings("ModifyDBParameterGroup", update.id, changed);
+        steps.extend(settings(
+            "ResetDBParameterGroup",
+            update.id,
+            removed.into_iter().map(|name| (name, Value::Null)).collect(),
+        ));
+        steps
+    },
     delete: |id, _, _| vec![("DeleteDBParameterGroup", json!({"DBParameterGroupName": id}))],
     ..NOTHING
 };

@@ -25,6 +25,28 @@ fn without_policies(id: &str, properties: &Properties, stay: &Properties) -> Vec
     detached.chain(list(properties, "Policies").iter().filter(has_no).map(remove)).collect()
 }
 
+fn update_role(update: &Update<'_>) -> Vec<Step> {
+    let (role, new) = (json!({"RoleName": update.id}), &update.new.effective);
+    let mut steps =
+        Vec::from_iter(modify("UpdateRole", update.changes(&["Description", "MaxSessionDuration"]), role.clone()));
+    if let Some(document) = update.change("AssumeRolePolicyDocument") {
+        steps.push(("UpdateAssumeRolePolicy", json!({"RoleName": update.id, "PolicyDocument": document})));
+    }
+    match update.is_removed("PermissionsBoundary") {
+        true => steps.push(("DeleteRolePermissionsBoundary", role)),
+        false => steps.extend(modify("PutRolePermissionsBoundary", update.changes(&["PermissionsBoundary"]), role)),
+    }
+    steps.extend(without_policies(update.id, &update.old.effective, new));
+    let changed = update.added("Policies");
+    let is_changed = |policy: &&Value| changed.iter().any(|other| other["PolicyName"] == policy["PolicyName"]);
+    let added = [
+        ("ManagedPolicyArns".to_owned(), json!(update.added("ManagedPolicyArns"))),
+        ("Policies".to_owned(), list(new, "Policies").iter().filter(is_changed).cloned().collect()),
+    ];
+    steps.extend(policies(update.id, &Properties::from_iter(added)));
+    steps
+}
+
 pub const ROLE: Kind = Kind {
     name: "AWS::IAM::Role",
     service: "iam",
@@ -35,18 +57,10 @@ pub const ROLE: Kind = Kind {
     find: |id| Some(("GetRole", json!({"RoleName": id}))),
     found: "/Role",
     attributes: |_, found| json!({"Arn": found["Arn"], "RoleId": found["RoleId"]}),
-    replaced_by: &["RoleName", "Path"],
-    fixed: &["PermissionsBoundary", "Tags"],
-    update: |id, old, new| {
-        let document = new.get("AssumeRolePolicyDocument");
-        let mut steps = vec![
-            ("UpdateAssumeRolePolicy", json!({"RoleName": id, "PolicyDocument": document})),
-            ("UpdateRole", renamed(&only(new, &["Description", "MaxSessionDuration"]), &[], json!({"RoleName": id}))),
-        ];
-        steps.extend(without_policies(id, old, new));
-        steps.extend(policies(id, new));
-        steps
-    },
+    defaults: |_| json!({"Description": "", "MaxSessionDuration": 3_600}),
+    ignored: &["MaxSigninSessionDuration"],
+    fixed: &["Tags"],
+    update: update_role,
     delete: |id, properties, _| {
         let mut steps = without_policies(id, properties, &Properties::new());
         steps.push(("DeleteRole", json!({"RoleName": id})));
@@ -98,7 +112,14 @@ pub const POLICY: Kind = Kind {
     service: "iam",
     model: "iam",
     complete: |_, properties| given_to(properties),
-    update: |_, old, new| taken_from(old, new).into_iter().chain(given_to(new)).collect(),
+    update: |update| {
+        let mut changed = update.new.effective.clone();
+        if !update.differs("PolicyName") && !update.differs("PolicyDocument") {
+            changed.extend(HOLDERS.iter().map(|(holders, ..)| ((*holders).to_owned(), json!(update.added(holders)))));
+        }
+        // In this order, a renamed policy that denies something is never absent.
+        given_to(&changed).into_iter().chain(taken_from(&update.old.effective, &update.new.effective)).collect()
+    },
     keep,
     delete: |_, properties, _| taken_from(properties, &Properties::new()),
     ..NOTHING
@@ -117,12 +138,14 @@ pub const INSTANCE_PROFILE: Kind = Kind {
     find: |id| Some(("GetInstanceProfile", json!({"InstanceProfileName": id}))),
     found: "/InstanceProfile",
     attributes: |_, found| json!({"Arn": found["Arn"]}),
-    replaced_by: &["InstanceProfileName", "Path"],
-    update: |id, old, new| {
-        let change =
-            |operation: &'static str, role: &Value| (operation, json!({"InstanceProfileName": id, "RoleName": role}));
-        let gone = list(old, "Roles").iter().filter(|role| !list(new, "Roles").contains(role));
-        let come = list(new, "Roles").iter().filter(|role| !list(old, "Roles").contains(role));
+    defaults: |_| json!({"Path": "/"}),
+    update: |update| {
+        let change = |operation: &'static str, role: &Value| {
+            (operation, json!({"InstanceProfileName": update.id, "RoleName": role}))
+        };
+        let is_added = |role: &Value| update.found["Roles"][0]["RoleName"] == *role;
+        let gone = update.removed("Roles").into_iter();
+        let come = update.added("Roles").into_iter().filter(|role| !is_added(role));
         let removed = gone.map(|role| change("RemoveRoleFromInstanceProfile", role));
         removed.chain(come.map(|role| change("AddRoleToInstanceProfile", role))).collect()
     },

@@ -1,6 +1,7 @@
 //! KMS, Secrets Manager, and the parameters of Systems Manager.
 
 use super::*;
+use crate::properties::is_reference;
 
 fn kms_tags(properties: &Properties) -> Vec<Value> {
     list(properties, "Tags").iter().map(|tag| json!({"TagKey": tag["Key"], "TagValue": tag["Value"]})).collect()
@@ -8,7 +9,41 @@ fn kms_tags(properties: &Properties) -> Vec<Value> {
 
 fn rotation(id: &str, properties: &Properties) -> Step {
     let operation = if is_set(properties, "EnableKeyRotation") { "EnableKeyRotation" } else { "DisableKeyRotation" };
-    (operation, json!({"KeyId": id}))
+    (operation, json!({"KeyId": id, "RotationPeriodInDays": properties.get("RotationPeriodInDays")}))
+}
+
+/// The policy of a key that is created without one.
+fn default_policy(scope: &Scope) -> Value {
+    let statement = json!({"Sid": "Enable IAM User Permissions", "Effect": "Allow", "Action": "kms:*", "Resource": "*",
+        "Principal": {"AWS": format!("arn:aws:iam::{}:root", scope.account)}});
+    json!({"Version": "2012-10-17", "Id": "key-default-1", "Statement": [statement]})
+}
+
+fn update_key(update: &Update<'_>) -> Vec<Step> {
+    let (id, new) = (update.id, &update.new.effective);
+    let mut steps = Vec::new();
+    // A disabled key refuses changes of its rotation.
+    if update.differs("Enabled") && !is_disabled(new) {
+        steps.push(("EnableKey", json!({"KeyId": id})));
+    }
+    steps.extend(modify("UpdateKeyDescription", update.changes(&["Description"]), json!({"KeyId": id})));
+    if update.differs("EnableKeyRotation")
+        || (update.differs("RotationPeriodInDays") && is_set(new, "EnableKeyRotation"))
+    {
+        let (operation, mut request) = rotation(id, new);
+        request["RotationPeriodInDays"] = json!(update.new.value("RotationPeriodInDays"));
+        steps.push((operation, request));
+    }
+    if update.differs("Enabled") && is_disabled(new) {
+        steps.push(("DisableKey", json!({"KeyId": id})));
+    }
+    // Last, because it may deny the other calls.
+    if update.differs("KeyPolicy") {
+        let policy = new.get("KeyPolicy").cloned().unwrap_or_else(|| default_policy(update.scope));
+        let request = json!({"KeyId": id, "PolicyName": "default", "Policy": policy});
+        steps.push(("PutKeyPolicy", renamed(&only(new, &["BypassPolicyLockoutSafetyCheck"]), &[], request)));
+    }
+    steps
 }
 
 fn is_disabled(properties: &Properties) -> bool {
@@ -37,25 +72,9 @@ pub const KEY: Kind = Kind {
     find: |id| Some(("DescribeKey", json!({"KeyId": id}))),
     found: "/KeyMetadata",
     attributes: |_, found| json!({"Arn": found["Arn"], "KeyId": found["KeyId"]}),
-    replaced_by: &["KeySpec", "KeyUsage", "MultiRegion", "Origin"],
-    fixed: &["Tags"],
-    update: |id, old, new| {
-        let (mut steps, differs) = (Vec::new(), |name: &str| old.get(name) != new.get(name));
-        if differs("Description") {
-            let description = new.get("Description").cloned().unwrap_or("".into());
-            steps.push(("UpdateKeyDescription", json!({"KeyId": id, "Description": description})));
-        }
-        if let Some(policy) = new.get("KeyPolicy").filter(|_| differs("KeyPolicy")) {
-            steps.push(("PutKeyPolicy", json!({"KeyId": id, "PolicyName": "default", "Policy": policy})));
-        }
-        if differs("Enabled") {
-            steps.push((if is_disabled(new) { "DisableKey" } else { "EnableKey" }, json!({"KeyId": id})));
-        }
-        if differs("EnableKeyRotation") {
-            steps.push(rotation(id, new));
-        }
-        steps
-    },
+    defaults: |_| json!({"Description": "", "Enabled": true, "EnableKeyRotation": false, "PendingWindowInDays": 30}),
+    fixed: &["KeySpec", "KeyUsage", "MultiRegion", "Origin", "Tags"],
+    update: update_key,
     delete: |id, properties, _| {
         let days = properties.get("PendingWindowInDays").cloned().unwrap_or(30.into());
         vec![("ScheduleKeyDeletion", json!({"KeyId": id, "PendingWindowInDays": days}))]
@@ -71,11 +90,23 @@ pub const ALIAS: Kind = Kind {
     create: |properties| Some(("CreateAlias", properties.clone().into())),
     find: |id| Some(("DescribeKey", json!({"KeyId": id}))),
     found: "/KeyMetadata",
-    replaced_by: &["AliasName"],
-    update: |id, _, new| vec![("UpdateAlias", json!({"AliasName": id, "TargetKeyId": new.get("TargetKeyId")}))],
+    update: |update| vec![("UpdateAlias", whole(update, "AliasName").into())],
     delete: |id, _, _| vec![("DeleteAlias", json!({"AliasName": id}))],
     ..NOTHING
 };
+
+/// PutParameter needs a value. Unless the template changes it, that is the current one, which a user may have set.
+fn update_parameter(update: &Update<'_>) -> Vec<Step> {
+    let mut request = whole(update, "Name");
+    let is_plain = |value: &Value| value.as_str().is_some_and(|text| !is_reference(text));
+    let (current, kind) = (&update.found["Value"], &update.found["Type"]);
+    let is_readable = request.get("Type") == Some(kind) && kind != "SecureString" && is_plain(current);
+    if !update.differs("Value") && is_readable && request.get("Value").is_some_and(is_plain) {
+        request.insert("Value".to_owned(), current.clone());
+    }
+    request.extend(update.changes(&["Tier"]));
+    vec![("PutParameter", renamed(&request, &[], json!({"Overwrite": true})))]
+}
 
 pub const PARAMETER: Kind = Kind {
     name: "AWS::SSM::Parameter",
@@ -83,24 +114,58 @@ pub const PARAMETER: Kind = Kind {
     model: "ssm",
     naming: Some(Naming { property: "Name", chars_max: 1_011, is_lower: false }),
     create: |properties| {
-        // Tags are a map for this type only.
-        let tags = properties.get("Tags").and_then(Value::as_object).into_iter().flatten();
-        let tags: Vec<Value> = tags.map(|(key, value)| json!({"Key": key, "Value": value})).collect();
-        Some(("PutParameter", renamed(properties, &[], json!({"Tags": tags}))))
+        Some(("PutParameter", renamed(properties, &[], json!({"Tags": tag_list(entries(properties, "Tags"))}))))
     },
     find: |id| Some(("GetParameter", json!({"Name": id}))),
     found: "/Parameter",
     attributes: |_, found| json!({"Type": found["Type"], "Value": found["Value"]}),
-    replaced_by: &["Name"],
+    defaults: |_| json!({"DataType": "text", "Tier": "Standard"}),
     fixed: &["Tags"],
-    update: |id, _, new| {
-        let mut request = renamed(new, &[], json!({"Name": id, "Overwrite": true}));
-        request.as_object_mut().and_then(|request| request.remove("Tags"));
-        vec![("PutParameter", request)]
-    },
+    update: update_parameter,
     delete: |id, _, _| vec![("DeleteParameter", json!({"Name": id}))],
     ..NOTHING
 };
+
+/// The value of a secret, from its `GenerateSecretString` and the response of GetRandomPassword.
+fn generated(settings: &Value, response: &Value) -> Value {
+    let password = response["RandomPassword"].clone();
+    let template =
+        settings["SecretStringTemplate"].as_str().and_then(|text| serde_json::from_str::<Properties>(text).ok());
+    match (template, settings["GenerateStringKey"].as_str()) {
+        (Some(mut members), Some(key)) => {
+            members.insert(key.to_owned(), password);
+            Value::Object(members).to_string().into()
+        }
+        _ => password,
+    }
+}
+
+/// A new value is written as the version whose id is the update's token. So a resumed update writes it once, and a rollback
+/// returns to the value that was in use, whatever the previous template says.
+fn update_secret(update: &Update<'_>) -> Vec<Step> {
+    let mut changes = update.changes(&["Description", "KmsKeyId"]);
+    let versions = update.found["VersionIdsToStages"].as_object().cloned().unwrap_or_default();
+    let with_stage = |stage: &str| {
+        let has_stage = |stages: &Value| stages.as_array().is_some_and(|stages| stages.contains(&stage.into()));
+        versions.iter().find(|(_, stages)| has_stage(stages)).map(|(version, _)| version)
+    };
+    let mut steps = Vec::new();
+    if update.is_rollback {
+        if let Some(previous) = with_stage("AWSPREVIOUS").filter(|_| with_stage("AWSCURRENT") == Some(&update.token)) {
+            let request = json!({"SecretId": update.id, "VersionStage": "AWSCURRENT", "MoveToVersionId": previous,
+                "RemoveFromVersionId": update.token});
+            steps.push(("UpdateSecretVersionStage", request));
+        }
+    } else if !versions.contains_key(&update.token) {
+        let random = update.change("GenerateSecretString").map(|settings| generated(settings, &update.response));
+        if let Some(value) = random.or_else(|| update.change("SecretString").cloned()) {
+            changes.insert("SecretString".to_owned(), value);
+            changes.insert("ClientRequestToken".to_owned(), update.token.clone().into());
+        }
+    }
+    steps.extend(modify("UpdateSecret", changes, json!({"SecretId": update.id})));
+    steps
+}
 
 pub const SECRET: Kind = Kind {
     name: "AWS::SecretsManager::Secret",
@@ -109,30 +174,27 @@ pub const SECRET: Kind = Kind {
     naming: Some(Naming { property: "Name", chars_max: 512, is_lower: false }),
     prepare: |properties| Some(("GetRandomPassword", properties.get("GenerateSecretString")?.clone())),
     prepared: |properties, answer| {
-        let (password, wanted) =
-            (answer["RandomPassword"].clone(), properties.remove("GenerateSecretString").unwrap_or_default());
-        let template =
-            wanted["SecretStringTemplate"].as_str().and_then(|text| serde_json::from_str::<Properties>(text).ok());
-        let text = match (template, wanted["GenerateStringKey"].as_str()) {
-            (Some(mut members), Some(key)) => {
-                members.insert(key.to_owned(), password);
-                Value::Object(members).to_string().into()
-            }
-            _ => password,
-        };
-        properties.insert("SecretString".to_owned(), text);
+        let settings = properties.remove("GenerateSecretString").unwrap_or_default();
+        properties.insert("SecretString".to_owned(), generated(&settings, answer));
     },
     create: |properties| Some(("CreateSecret", properties.clone().into())),
     id: Id::Shown("/ARN"),
     find: |id| Some(("DescribeSecret", json!({"SecretId": id}))),
     attributes: |id, _| json!({"Id": id}),
-    replaced_by: &["Name"],
-    fixed: &["Tags"],
-    // `GenerateSecretString` is used at creation only.
-    update: |id, _, new| {
-        let request = renamed(new, &[], json!({"SecretId": id}));
-        vec![("UpdateSecret", request)]
+    defaults: |_| {
+        json!({"Description": "", "KmsKeyId": "alias/aws/secretsmanager", "GenerateSecretString/PasswordLength": 32,
+            "GenerateSecretString/ExcludeLowercase": false, "GenerateSecretString/ExcludeNumbers": false,
+            "GenerateSecretString/ExcludePunctuation": false, "GenerateSecretString/ExcludeUppercase": false,
+            "GenerateSecretString/IncludeSpace": false, "GenerateSecretString/RequireEachIncludedType": true})
     },
+    refused: &["ReplicaRegions"],
+    ignored: &["Type"],
+    fixed: &["Tags"],
+    lookup: |update| {
+        let settings = update.change("GenerateSecretString").filter(|_| !update.is_rollback)?;
+        Some(("GetRandomPassword", settings.clone()))
+    },
+    update: update_secret,
     delete: |id, _, _| vec![("DeleteSecret", json!({"SecretId": id, "ForceDeleteWithoutRecovery": true}))],
     ..NOTHING
 };

@@ -27,14 +27,26 @@ fn subscriptions(topic: &str, all: &[Value]) -> Vec<Step> {
     all.iter().map(subscribe).collect()
 }
 
+/// Sets the attributes that differ. An empty value returns one to its default.
+fn set_attributes(update: &Update<'_>, operation: &'static str, id: &str, names: &[&str]) -> Vec<Step> {
+    let set = |name: &&str| {
+        let value = update.new.effective.get(*name).filter(|_| !update.is_removed(name)).cloned().unwrap_or("".into());
+        (operation, json!({id: update.id, "AttributeName": name, "AttributeValue": value}))
+    };
+    names.iter().filter(|name| update.differs(name)).map(set).collect()
+}
+
 pub const TOPIC: Kind = Kind {
     name: "AWS::SNS::Topic",
     service: "sns",
     model: "sns",
     naming: Some(Naming { property: "TopicName", chars_max: 256, is_lower: false }),
     create: |properties| {
-        let request = json!({"Name": properties.get("TopicName"), "Tags": properties.get("Tags"),
-            "Attributes": only(properties, &TOPIC_ATTRIBUTES)});
+        let mut attributes = only(properties, &TOPIC_ATTRIBUTES);
+        // SNS refuses the attributes of FIFO topics for others, even with their defaults.
+        attributes.retain(|_, value| *value != false);
+        let request =
+            json!({"Name": properties.get("TopicName"), "Tags": properties.get("Tags"), "Attributes": attributes});
         Some(("CreateTopic", request))
     },
     id: Id::Arn("sns"),
@@ -42,19 +54,15 @@ pub const TOPIC: Kind = Kind {
     find: |id| Some(("GetTopicAttributes", json!({"TopicArn": id}))),
     found: "/Attributes",
     attributes: |id, _| json!({"TopicArn": id, "TopicName": id.rsplit(':').next()}),
-    replaced_by: &["TopicName", "FifoTopic"],
+    defaults: |_| {
+        json!({"ContentBasedDeduplication": false, "FifoThroughputScope": "Topic", "FifoTopic": false,
+            "MaximumMessageSize": 262_144, "SignatureVersion": "1", "TracingConfig": "PassThrough"})
+    },
+    refused: &["ArchivePolicy", "DataProtectionPolicy"],
+    ignored: &["DeliveryStatusLogging", "MaximumMessageSize"],
     // `AWS::SNS::Subscription` can be updated instead.
     fixed: &["Subscription", "Tags"],
-    update: |id, old, new| {
-        let names = TOPIC_ATTRIBUTES.iter().filter(|name| old.get(**name) != new.get(**name));
-        let set = |name: &&str| {
-            (
-                "SetTopicAttributes",
-                json!({"TopicArn": id, "AttributeName": name, "AttributeValue": new.get(*name).cloned().unwrap_or("".into())}),
-            )
-        };
-        names.map(set).collect()
-    },
+    update: |update| set_attributes(update, "SetTopicAttributes", "TopicArn", &TOPIC_ATTRIBUTES),
     delete: |id, _, _| vec![("DeleteTopic", json!({"TopicArn": id}))],
     ..NOTHING
 };
@@ -70,18 +78,9 @@ pub const SUBSCRIPTION: Kind = Kind {
         Some(("Subscribe", request.into()))
     },
     id: Id::Created("/SubscriptionArn"),
-    replaced_by: &["TopicArn", "Protocol", "Endpoint", "Region"],
-    update: |id, old, new| {
-        let names = SUBSCRIPTION_ATTRIBUTES.iter().filter(|name| old.get(**name) != new.get(**name));
-        let set = |name: &&str| {
-            let value = new.get(*name).cloned().unwrap_or("".into());
-            (
-                "SetSubscriptionAttributes",
-                json!({"SubscriptionArn": id, "AttributeName": name, "AttributeValue": value}),
-            )
-        };
-        names.map(set).collect()
-    },
+    defaults: |_| json!({"FilterPolicyScope": "MessageAttributes", "RawMessageDelivery": false}),
+    ignored: &["Region", "ReplayPolicy"],
+    update: |update| set_attributes(update, "SetSubscriptionAttributes", "SubscriptionArn", &SUBSCRIPTION_ATTRIBUTES),
     delete: |id, _, _| vec![("Unsubscribe", json!({"SubscriptionArn": id}))],
     ..NOTHING
 };

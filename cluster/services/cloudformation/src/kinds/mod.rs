@@ -10,13 +10,31 @@ mod monitoring;
 mod objects;
 mod scaling;
 mod tables;
+#[cfg(test)]
+mod tests;
+mod update;
 
+pub use update::Update;
+
+use crate::schema::{self, Schema};
 use breakwater_types::Scope;
 use serde_json::{Map, Value, json};
+use update::modify;
 
 /// An operation and its request. Parameters that the operation doesn't have are dropped before the call.
 pub type Step = (&'static str, Value);
-type Properties = Map<String, Value>;
+pub type Properties = Map<String, Value>;
+
+/// What the change of one property does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    InPlace,
+    /// Nothing; an event says so.
+    Ignored,
+    Replacement,
+    /// The update fails: it can't be made in place, and must not replace the resource.
+    Refused,
+}
 
 /// How a name is generated when the template has none.
 pub struct Naming {
@@ -63,11 +81,21 @@ pub struct Kind {
     pub is_failed: fn(&Value) -> bool,
     /// The attributes for `Fn::GetAtt`.
     pub attributes: fn(&str, &Value) -> Value,
-    /// Properties whose update requires replacement.
-    pub replaced_by: &'static [&'static str],
+    /// Defaults that the schema lacks, by path (`Property/Member`), for the given properties.
+    pub defaults: fn(&Properties) -> Value,
+    /// Paths of lists whose order has no meaning, though the schema doesn't say so.
+    pub unordered: &'static [&'static str],
+    /// Paths of properties that this region lacks and that protect data or access. Only their defaults are accepted.
+    pub refused: &'static [&'static str],
+    /// Paths of the other properties that this region lacks.
+    pub ignored: &'static [&'static str],
     /// Properties that this region can't update.
     pub fixed: &'static [&'static str],
-    pub update: fn(&str, &Properties, &Properties) -> Vec<Step>,
+    /// The effect of a change that the schema leaves open, from the old and new canonical properties.
+    pub effect: fn(&str, &Properties, &Properties) -> Option<Effect>,
+    /// A call before an update, whose response the update needs.
+    pub lookup: fn(&Update<'_>) -> Option<Step>,
+    pub update: fn(&Update<'_>) -> Vec<Step>,
     /// Removes from a deleted resource's properties what another resource of the stack still uses.
     pub keep: fn(&mut Properties, &Properties),
     /// The last argument is the name of the final snapshot, if there is to be one.
@@ -95,9 +123,14 @@ const NOTHING: Kind = Kind {
     is_ready: |_| true,
     is_failed: |_| false,
     attributes: |_, _| json!({}),
-    replaced_by: &[],
+    defaults: |_| json!({}),
+    unordered: &[],
+    refused: &[],
+    ignored: &[],
     fixed: &[],
-    update: |_, _, _| vec![],
+    effect: |_, _, _| None,
+    lookup: |_| None,
+    update: |_| vec![],
     keep: |_, _| {},
     delete: |_, _, _| vec![],
     has_snapshots: false,
@@ -141,12 +174,6 @@ pub fn find(name: &str) -> Option<&'static Kind> {
     KINDS.iter().find(|kind| kind.name == name).copied()
 }
 
-/// The names of properties that differ.
-fn changed<'p>(old: &'p Properties, new: &'p Properties) -> impl Iterator<Item = &'p String> {
-    let gone = old.keys().filter(|name| !new.contains_key(*name));
-    gone.chain(new.keys().filter(|name| old.get(*name) != new.get(*name)))
-}
-
 impl Kind {
     /// The id to look a resource up by before it is created; `None` if the service assigns it.
     pub fn planned_id(&self, scope: &Scope, name: &str, properties: &Properties) -> Option<String> {
@@ -158,13 +185,18 @@ impl Kind {
         }
     }
 
-    pub fn is_replaced(&self, old: &Properties, new: &Properties) -> bool {
-        changed(old, new).any(|name| self.replaced_by.contains(&name.as_str()))
+    pub fn schema(&self) -> &'static Schema {
+        schema::of(self.name)
     }
 
-    /// A changed property that can't be updated.
-    pub fn refused<'p>(&self, old: &'p Properties, new: &'p Properties) -> Option<&'p String> {
-        changed(old, new).find(|name| self.fixed.contains(&name.as_str()))
+    /// The effect of changing one property.
+    pub fn effect_of(&self, name: &str, old: &Properties, new: &Properties) -> Effect {
+        let is_in = |names: &[String]| names.iter().any(|other| other == name);
+        (self.effect)(name, old, new).unwrap_or_else(|| match self.schema() {
+            schema if is_in(&schema.create_only) => Effect::Replacement,
+            schema if is_in(&schema.conditional_create_only) || self.fixed.contains(&name) => Effect::Refused,
+            _ => Effect::InPlace,
+        })
     }
 }
 
@@ -185,39 +217,32 @@ fn only(properties: &Properties, names: &[&str]) -> Properties {
     given.collect()
 }
 
-fn is_set(properties: &Properties, name: &str) -> bool {
-    properties.get(name).and_then(breakwater_templates::text).is_some_and(|text| text.eq_ignore_ascii_case("true"))
+pub fn is_set(properties: &Properties, name: &str) -> bool {
+    properties.get(name).and_then(breakwater_templates::flag) == Some(true)
+}
+
+/// Templates switch a property off with an empty string.
+pub fn has(properties: &Properties, name: &str) -> bool {
+    properties.get(name).is_some_and(|value| value != "")
+}
+
+fn entries(properties: &Properties, name: &str) -> Properties {
+    properties.get(name).and_then(Value::as_object).cloned().unwrap_or_default()
+}
+
+/// Tags that the template has as a map, as the list that the API takes.
+fn tag_list(tags: Properties) -> Value {
+    tags.into_iter().map(|(key, value)| json!({"Key": key, "Value": value})).collect()
+}
+
+/// The new properties with the resource's name, for APIs that replace the whole definition.
+fn whole(update: &Update<'_>, naming: &str) -> Properties {
+    let mut properties = update.new.effective.clone();
+    properties.remove("Tags");
+    properties.insert(naming.to_owned(), update.id.into());
+    properties
 }
 
 fn list<'p>(properties: &'p Properties, name: &str) -> &'p [Value] {
     properties.get(name).and_then(Value::as_array).map_or(&[], |list| list)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use breakwater_protocols::Model;
-
-    /// Every operation in the table exists in AWS's models.
-    #[test]
-    fn operations_are_in_the_models() {
-        let given = json!({"Name": "a", "Subscription": [{"Protocol": "http"}], "Policies": [{"PolicyName": "p"}], "Roles": ["r"],
-            "ManagedPolicyArns": ["a"], "Users": ["u"], "Groups": ["g"], "EnableKeyRotation": true, "Enabled": false,
-            "TimeToLiveSpecification": {}, "Parameters": {"a": "b"}, "Tags": [{"Key": "k", "Value": "v"}], "GenerateSecretString": {}, "Bucket": "b",
-            "BucketEncryption": {"ServerSideEncryptionConfiguration": []}, "VersioningConfiguration": {}, "LifecycleConfiguration": {}});
-        let Value::Object(given) = given else { unreachable!() };
-        for kind in KINDS.iter().filter(|kind| !kind.model.is_empty()) {
-            let model = Model::of(kind.model).unwrap();
-            let mut steps: Vec<Step> =
-                [(kind.prepare)(&given), (kind.create)(&given), (kind.find)("id")].into_iter().flatten().collect();
-            steps.extend((kind.complete)("id", &given));
-            steps.extend((kind.update)("id", &Properties::new(), &given));
-            steps.extend((kind.update)("id", &given, &Properties::new()));
-            steps.extend((kind.delete)("id", &given, None));
-            steps.extend((kind.delete)("id", &given, Some("last")));
-            for (operation, _) in steps {
-                assert!(model.operation(operation).is_some(), "{}: {operation}", kind.name);
-            }
-        }
-    }
 }

@@ -11,9 +11,14 @@ pub const ALARM: Kind = Kind {
     find: |id| Some(("DescribeAlarms", json!({"AlarmNames": [id]}))),
     found: "/MetricAlarms/0",
     attributes: |_, found| json!({"Arn": found["AlarmArn"]}),
-    replaced_by: &["AlarmName"],
+    defaults: |properties| {
+        json!({"DatapointsToAlarm": properties.get("EvaluationPeriods"), "EvaluateLowSampleCountPercentile": "evaluate",
+            "Metrics/ReturnData": true, "TreatMissingData": "missing"})
+    },
+    unordered: &["AlarmActions", "InsufficientDataActions", "OKActions"],
+    ignored: &["ActionConfiguration", "EvaluationWindow", "WarmUpConfiguration"],
     fixed: &["Tags"],
-    update: |id, _, new| vec![("PutMetricAlarm", renamed(new, &[], json!({"AlarmName": id})))],
+    update: |update| vec![("PutMetricAlarm", whole(update, "AlarmName").into())],
     delete: |id, _, _| vec![("DeleteAlarms", json!({"AlarmNames": [id]}))],
     ..NOTHING
 };
@@ -25,8 +30,8 @@ pub const DASHBOARD: Kind = Kind {
     naming: Some(Naming { property: "DashboardName", chars_max: 255, is_lower: false }),
     create: |properties| Some(("PutDashboard", properties.clone().into())),
     find: |id| Some(("GetDashboard", json!({"DashboardName": id}))),
-    replaced_by: &["DashboardName"],
-    update: |id, _, new| vec![("PutDashboard", renamed(new, &[], json!({"DashboardName": id})))],
+    fixed: &["Tags"],
+    update: |update| vec![("PutDashboard", whole(update, "DashboardName").into())],
     delete: |id, _, _| vec![("DeleteDashboards", json!({"DashboardNames": [id]}))],
     ..NOTHING
 };

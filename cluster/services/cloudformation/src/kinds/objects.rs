@@ -23,26 +23,6 @@ fn encryption(id: &str, properties: &Properties) -> Option<Step> {
     Some(("PutBucketEncryption", json!({"Bucket": id, "ServerSideEncryptionConfiguration": {"Rules": rules}})))
 }
 
-/// What a rule may have.
-const RULE: &[&str] = &[
-    "AbortIncompleteMultipartUpload",
-    "ExpirationDate",
-    "ExpirationInDays",
-    "ExpiredObjectDeleteMarker",
-    "Id",
-    "NoncurrentVersionExpiration",
-    "NoncurrentVersionExpirationInDays",
-    "NoncurrentVersionTransition",
-    "NoncurrentVersionTransitions",
-    "ObjectSizeGreaterThan",
-    "ObjectSizeLessThan",
-    "Prefix",
-    "Status",
-    "TagFilters",
-    "Transition",
-    "Transitions",
-];
-
 /// Templates call the rules' members otherwise than the operation.
 fn lifecycle(id: &str, properties: &Properties) -> Option<Step> {
     let renamed = |value: &Value, names: &[(&str, &str)]| {
@@ -55,11 +35,6 @@ fn lifecycle(id: &str, properties: &Properties) -> Option<Step> {
         all.chain(rule.get(name)).map(|one| Value::Object(renamed(one, names))).collect()
     };
     let rule = |rule: &Value| {
-        let unknown = rule.as_object().and_then(|members| members.keys().find(|name| !RULE.contains(&name.as_str())));
-        if let Some(unknown) = unknown {
-            // S3 refuses it. Without a filter that is called otherwise, a rule would be about everything.
-            return json!({"Status": format!("The rule has an unknown property: {unknown}")});
-        }
         let mut wanted = renamed(
             rule,
             &[
@@ -108,8 +83,10 @@ fn lifecycle(id: &str, properties: &Properties) -> Option<Step> {
         Value::Object(wanted)
     };
     let rules: Vec<Value> = properties.get("LifecycleConfiguration")?["Rules"].as_array()?.iter().map(rule).collect();
-    let wanted = json!({"Rules": rules});
-    Some(("PutBucketLifecycleConfiguration", json!({"Bucket": id, "LifecycleConfiguration": wanted})))
+    let size = &properties["LifecycleConfiguration"]["TransitionDefaultMinimumObjectSize"];
+    let request =
+        json!({"Bucket": id, "LifecycleConfiguration": {"Rules": rules}, "TransitionDefaultMinimumObjectSize": size});
+    Some(("PutBucketLifecycleConfiguration", request))
 }
 
 fn tagging(id: &str, properties: &Properties) -> Option<Step> {
@@ -117,32 +94,32 @@ fn tagging(id: &str, properties: &Properties) -> Option<Step> {
     (!tags.is_empty()).then(|| ("PutBucketTagging", json!({"Bucket": id, "Tagging": {"TagSet": tags}})))
 }
 
-/// What S3 has, and this region doesn't: its refusal is the reason why the stack fails.
-const REFUSED: [(&str, &str); 7] = [
-    ("AccelerateConfiguration", "PutBucketAccelerateConfiguration"),
-    ("CorsConfiguration", "PutBucketCors"),
-    ("LoggingConfiguration", "PutBucketLogging"),
-    ("NotificationConfiguration", "PutBucketNotificationConfiguration"),
-    ("ObjectLockConfiguration", "PutObjectLockConfiguration"),
-    ("ReplicationConfiguration", "PutBucketReplication"),
-    ("WebsiteConfiguration", "PutBucketWebsite"),
-];
-
-fn refused(id: &str, properties: &Properties) -> Vec<Step> {
-    let given = REFUSED.iter().filter(|(name, _)| properties.contains_key(*name));
-    given.map(|(_, operation)| (*operation, json!({"Bucket": id}))).collect()
-}
-
-/// The properties that can be changed, each with its operation, and the one that undoes it.
+/// The properties that can be changed, each with its operation. One that has no default has an operation that removes it.
 type Setting = (&'static str, fn(&str, &Properties) -> Option<Step>, Option<&'static str>);
 
 const SETTINGS: [Setting; 5] = [
     ("VersioningConfiguration", versioning, None),
-    ("PublicAccessBlockConfiguration", public_access, Some("DeletePublicAccessBlock")),
-    ("BucketEncryption", encryption, Some("DeleteBucketEncryption")),
+    ("PublicAccessBlockConfiguration", public_access, None),
+    ("BucketEncryption", encryption, None),
     ("LifecycleConfiguration", lifecycle, Some("DeleteBucketLifecycle")),
     ("Tags", tagging, Some("DeleteBucketTagging")),
 ];
+
+fn defaults(properties: &Properties) -> Value {
+    // Both give the owner all permissions, and no one else any.
+    let acl = properties.get("AccessControl").and_then(Value::as_str).filter(|acl| *acl == "BucketOwnerFullControl");
+    json!({
+        "AbacStatus": "Disabled", "AccelerateConfiguration": {"AccelerationStatus": "Suspended"},
+        "AccessControl": acl.unwrap_or("Private"), "BucketNamespace": "global", "ObjectLockEnabled": false,
+        "BucketEncryption": {"ServerSideEncryptionConfiguration": [{"ServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}]},
+        "BucketEncryption/ServerSideEncryptionConfiguration/BucketKeyEnabled": false,
+        "LifecycleConfiguration/TransitionDefaultMinimumObjectSize": "all_storage_classes_128K",
+        "OwnershipControls": {"Rules": [{"ObjectOwnership": "BucketOwnerEnforced"}]},
+        "PublicAccessBlockConfiguration":
+            {"BlockPublicAcls": true, "BlockPublicPolicy": true, "IgnorePublicAcls": true, "RestrictPublicBuckets": true},
+        "VersioningConfiguration": {"Status": "Suspended"},
+    })
+}
 
 pub const BUCKET: Kind = Kind {
     name: "AWS::S3::Bucket",
@@ -150,32 +127,49 @@ pub const BUCKET: Kind = Kind {
     model: "s3",
     naming: Some(Naming { property: "BucketName", chars_max: 63, is_lower: true }),
     create: |properties| Some(("CreateBucket", json!({"Bucket": properties.get("BucketName")}))),
-    complete: |id, properties| {
-        let mut steps = refused(id, properties);
-        steps.extend(SETTINGS.iter().filter_map(|(_, step, _)| step(id, properties)));
-        steps
-    },
+    complete: |id, properties| SETTINGS.iter().filter_map(|(_, step, _)| step(id, properties)).collect(),
     find: |id| Some(("HeadBucket", json!({"Bucket": id}))),
     attributes: |id, _| json!({"Arn": format!("arn:aws:s3:::{id}"), "DomainName": format!("{id}.s3.amazonaws.com")}),
-    replaced_by: &["BucketName"],
-    update: |id, old, new| {
-        let suspended = json!({"Status": "Suspended"});
-        let mut steps = refused(id, new);
-        for (_, step, removal) in SETTINGS.iter().filter(|(name, ..)| old.get(*name) != new.get(*name)) {
-            steps.push(step(id, new).unwrap_or_else(|| match removal {
-                Some(removal) => (*removal, json!({"Bucket": id})),
-                None => ("PutBucketVersioning", json!({"Bucket": id, "VersioningConfiguration": suspended})),
-            }));
-        }
-        steps
+    defaults,
+    unordered: &["LifecycleConfiguration/Rules", "LifecycleConfiguration/Rules/TagFilters"],
+    refused: &[
+        "AbacStatus",
+        "AccelerateConfiguration",
+        "AccessControl",
+        "CorsConfiguration",
+        "LoggingConfiguration",
+        "NotificationConfiguration",
+        "ObjectLockConfiguration",
+        "ObjectLockEnabled",
+        "OwnershipControls",
+        "ReplicationConfiguration",
+        "WebsiteConfiguration",
+    ],
+    ignored: &[
+        "AnalyticsConfigurations",
+        "BucketEncryption/ServerSideEncryptionConfiguration/BlockedEncryptionTypes",
+        "BucketNamePrefix",
+        "BucketNamespace",
+        "DefaultStorageClass",
+        "IntelligentTieringConfigurations",
+        "InventoryConfigurations",
+        "MetadataConfiguration",
+        "MetadataTableConfiguration",
+        "MetricsConfigurations",
+    ],
+    update: |update| {
+        let change = |(name, step, removal): &Setting| {
+            let remove = || Some(((*removal)?, json!({"Bucket": update.id})));
+            step(update.id, &update.changes(&[*name])).or_else(remove)
+        };
+        SETTINGS.iter().filter(|(name, ..)| update.differs(name)).filter_map(change).collect()
     },
     delete: |id, _, _| vec![("DeleteBucket", json!({"Bucket": id}))],
     ..NOTHING
 };
 
 fn policy(id: &str, properties: &Properties) -> Vec<Step> {
-    let document = properties.get("PolicyDocument").map(Value::to_string).unwrap_or_default();
-    vec![("PutBucketPolicy", json!({"Bucket": id, "Policy": document}))]
+    vec![("PutBucketPolicy", json!({"Bucket": id, "Policy": properties.get("PolicyDocument")}))]
 }
 
 pub const BUCKET_POLICY: Kind = Kind {
@@ -184,8 +178,7 @@ pub const BUCKET_POLICY: Kind = Kind {
     model: "s3",
     create: |properties| policy(properties.get("Bucket")?.as_str()?, properties).pop(),
     id: Id::Given(|properties| properties.get("Bucket").and_then(Value::as_str).unwrap_or_default().to_owned()),
-    replaced_by: &["Bucket"],
-    update: |id, _, new| policy(id, new),
+    update: |update| policy(update.id, &update.new.effective),
     delete: |id, _, _| vec![("DeleteBucketPolicy", json!({"Bucket": id}))],
     ..NOTHING
 };

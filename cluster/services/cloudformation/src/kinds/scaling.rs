@@ -1,6 +1,8 @@
 //! Application Auto Scaling.
 
 use super::*;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 /// The parts of a target's physical id.
 const PARTS: [&str; 3] = ["ResourceId", "ScalableDimension", "ServiceNamespace"];
@@ -24,20 +26,59 @@ fn with_place(id: &str, properties: &Properties) -> Value {
     request.into()
 }
 
+fn put_action(id: &str, action: &Value) -> Step {
+    let mut action = action.as_object().cloned().unwrap_or_default();
+    for name in ["StartTime", "EndTime"] {
+        // The service refuses a text that isn't converted.
+        if let Some(Ok(time)) =
+            action.get(name).and_then(Value::as_str).map(|text| OffsetDateTime::parse(text, &Rfc3339))
+        {
+            action.insert(name.to_owned(), time.unix_timestamp().into());
+        }
+    }
+    ("PutScheduledAction", with_place(id, &action))
+}
+
+fn update_target(update: &Update<'_>) -> Vec<Step> {
+    let changes = update.changes(&["MaxCapacity", "MinCapacity", "SuspendedState"]);
+    let mut steps = Vec::from_iter(modify("RegisterScalableTarget", changes, place(update.id).into()));
+    // A changed action is deleted too: PutScheduledAction keeps the times that a request omits.
+    for action in update.removed("ScheduledActions") {
+        let name = json!({"ScheduledActionName": action["ScheduledActionName"]});
+        steps.push(("DeleteScheduledAction", renamed(&place(update.id), &[], name)));
+    }
+    steps.extend(update.added("ScheduledActions").into_iter().map(|action| put_action(update.id, action)));
+    steps
+}
+
 pub const TARGET: Kind = Kind {
     name: "AWS::ApplicationAutoScaling::ScalableTarget",
     service: "application-autoscaling",
     model: "application-autoscaling",
-    create: |properties| Some(("RegisterScalableTarget", properties.clone().into())),
+    create: |properties| {
+        let tag = |tag: &Value| Some((tag["Key"].as_str()?.to_owned(), tag["Value"].clone()));
+        let tags: Properties = list(properties, "Tags").iter().filter_map(tag).collect();
+        Some((
+            "RegisterScalableTarget",
+            renamed(properties, &[], json!({"Tags": Some(tags).filter(|tags| !tags.is_empty())})),
+        ))
+    },
+    complete: |id, properties| {
+        list(properties, "ScheduledActions").iter().map(|action| put_action(id, action)).collect()
+    },
     id: Id::Given(|properties| {
         let parts = PARTS.iter().map(|name| properties.get(*name).and_then(Value::as_str).unwrap_or_default());
         Vec::from_iter(parts).join("|")
     }),
     find: |id| Some(("DescribeScalableTargets", shown(id))),
     found: "/ScalableTargets/0",
-    replaced_by: &PARTS,
-    fixed: &["ScheduledActions"],
-    update: |id, _, new| vec![("RegisterScalableTarget", with_place(id, new))],
+    defaults: |_| {
+        json!({"ScheduledActions/Timezone": "UTC", "SuspendedState": {}, "SuspendedState/DynamicScalingInSuspended": false,
+            "SuspendedState/DynamicScalingOutSuspended": false, "SuspendedState/ScheduledScalingSuspended": false})
+    },
+    ignored: &["RoleARN"],
+    fixed: &["Tags"],
+    update: update_target,
     delete: |id, _, _| vec![("DeregisterScalableTarget", place(id).into())],
     ..NOTHING
 };
@@ -63,8 +104,8 @@ pub const POLICY: Kind = Kind {
     create: |properties| Some(put(properties)),
     id: Id::Created("/PolicyARN"),
     attributes: |id, _| json!({"Arn": id}),
-    replaced_by: &["PolicyName", "ResourceId", "ScalableDimension", "ScalingTargetId", "ServiceNamespace"],
-    update: |_, _, new| vec![put(new)],
+    defaults: |_| json!({"TargetTrackingScalingPolicyConfiguration/DisableScaleIn": false}),
+    update: |update| vec![put(&update.new.effective)],
     delete: |_, properties, _| {
         let mut request = target(properties);
         request.extend(only(properties, &["PolicyName"]));

@@ -2,14 +2,7 @@
 
 use super::*;
 
-const CHANGEABLE: [&str; 6] = [
-    "BillingMode",
-    "DeletionProtectionEnabled",
-    "ProvisionedThroughput",
-    "SSESpecification",
-    "StreamSpecification",
-    "TableClass",
-];
+const INDEXES: &str = "GlobalSecondaryIndexes";
 
 /// The properties in the form that the API uses.
 fn converted(mut properties: Properties) -> Properties {
@@ -24,50 +17,115 @@ fn converted(mut properties: Properties) -> Properties {
     properties
 }
 
-fn lifetimes(id: &str, specification: &Value) -> Step {
+fn time_to_live(id: &str, attribute: &Value, is_enabled: bool) -> Step {
+    let specification = json!({"AttributeName": attribute, "Enabled": is_enabled});
     ("UpdateTimeToLive", json!({"TableName": id, "TimeToLiveSpecification": specification}))
 }
 
-/// Switches time to live off when its specification is removed.
-fn changed_lifetimes(id: &str, old: &Properties, new: &Properties) -> Option<Step> {
-    let [old, new] = [old, new].map(|properties| properties.get("TimeToLiveSpecification"));
-    match (old, new) {
-        (old, new) if old == new => None,
-        (_, Some(new)) => Some(lifetimes(id, new)),
-        (Some(old), None) if old["Enabled"] == false || old["Enabled"] == "false" => None,
-        (old, None) => Some(lifetimes(id, &json!({"AttributeName": old?["AttributeName"], "Enabled": false}))),
+/// The attribute for time to live, if that is enabled.
+fn expiry_attribute(properties: &Properties) -> Option<&Value> {
+    let specification = properties.get("TimeToLiveSpecification")?;
+    (specification["Enabled"] != false).then(|| &specification["AttributeName"])
+}
+
+fn update_time_to_live(update: &Update<'_>) -> Vec<Step> {
+    let (description, new) = (&update.response["TimeToLiveDescription"], expiry_attribute(&update.new.effective));
+    let current = description.get("AttributeName").filter(|_| description["TimeToLiveStatus"] == "ENABLED");
+    if !update.differs("TimeToLiveSpecification") || current == new {
+        return vec![];
     }
+    let disable = current.map(|attribute| time_to_live(update.id, attribute, false));
+    disable.into_iter().chain(new.map(|attribute| time_to_live(update.id, attribute, true))).collect()
+}
+
+/// The view type of a stream can't be changed: the stream is closed, and a new one is opened.
+fn update_stream(update: &Update<'_>) -> Vec<Step> {
+    let stream = &update.found["StreamSpecification"];
+    let current = stream.get("StreamViewType").filter(|_| stream["StreamEnabled"] == true);
+    let new = update.new.effective.get("StreamSpecification").map(|stream| &stream["StreamViewType"]);
+    if !update.differs("StreamSpecification") || current == new {
+        return vec![];
+    }
+    let close = current.map(|_| json!({"StreamEnabled": false}));
+    let open = new.map(|view| json!({"StreamEnabled": true, "StreamViewType": view}));
+    let step = |stream: Value| ("UpdateTable", json!({"TableName": update.id, "StreamSpecification": stream}));
+    close.into_iter().chain(open).map(step).collect()
+}
+
+fn named<'v>(indexes: &'v [Value], index: &Value) -> Option<&'v Value> {
+    indexes.iter().find(|other| other["IndexName"] == index["IndexName"])
+}
+
+/// DynamoDB refuses an update to the throughput that a table or an index already has.
+fn has_throughput(description: &Value, throughput: &Value) -> bool {
+    let current = &description["ProvisionedThroughput"];
+    ["ReadCapacityUnits", "WriteCapacityUnits"].iter().all(|name| current[name] == throughput[name])
 }
 
 /// UpdateTable creates or deletes one index per call.
-fn indexes(id: &str, old: &Properties, new: &Properties) -> Vec<Step> {
-    let (old, after) = (list(old, "GlobalSecondaryIndexes"), list(new, "GlobalSecondaryIndexes"));
-    let named = |all: &[Value], index: &Value| all.iter().find(|one| one["IndexName"] == index["IndexName"]).cloned();
-    let update = |update: Value| {
-        let request = json!({"TableName": id, "AttributeDefinitions": new.get("AttributeDefinitions"), "GlobalSecondaryIndexUpdates": [update]});
+fn update_table(update: &Update<'_>) -> Vec<Step> {
+    let (old, new) = (list(&update.old.canonical, INDEXES), list(&update.new.canonical, INDEXES));
+    let current = update.found[INDEXES].as_array().map_or(&[][..], |all| all);
+    let is_kept = |index: &Value| match (named(old, index), named(new, index)) {
+        (Some(old), Some(new)) => old["KeySchema"] == new["KeySchema"] && old["Projection"] == new["Projection"],
+        _ => false,
+    };
+    let step = |change: Value| {
+        let request = json!({"TableName": update.id, "GlobalSecondaryIndexUpdates": [change],
+            "AttributeDefinitions": update.new.value("AttributeDefinitions")});
         ("UpdateTable", request)
     };
-    let is_same =
-        |one: &Value, other: &Value| one["KeySchema"] == other["KeySchema"] && one["Projection"] == other["Projection"];
-    let mut steps = Vec::new();
-    for index in old {
-        if !named(after, index).is_some_and(|other| is_same(index, &other)) {
-            steps.push(update(json!({"Delete": {"IndexName": index["IndexName"]}})));
+    let deleted = old.iter().filter(|index| !is_kept(index) && named(current, index).is_some());
+    let mut steps: Vec<Step> =
+        deleted.map(|index| step(json!({"Delete": {"IndexName": index["IndexName"]}}))).collect();
+
+    let mut changes =
+        converted(update.changes(&["BillingMode", "DeletionProtectionEnabled", "SSESpecification", "TableClass"]));
+    let is_provisioned = update.new.value("BillingMode").is_some_and(|mode| mode == "PROVISIONED");
+    let is_switched = update.differs("BillingMode");
+    if is_provisioned && (is_switched || update.differs("ProvisionedThroughput")) {
+        match update.new.value("ProvisionedThroughput") {
+            Some(throughput) if has_throughput(&update.found, throughput) => drop(changes.remove("BillingMode")),
+            Some(throughput) => drop(changes.insert("ProvisionedThroughput".to_owned(), throughput.clone())),
+            // DynamoDB reports what is missing.
+            None => drop(changes.insert("BillingMode".to_owned(), "PROVISIONED".into())),
         }
     }
-    for index in after {
-        match named(old, index).filter(|other| is_same(index, other)) {
-            None => steps.push(update(json!({"Create": index}))),
-            Some(other) if other != *index => {
-                let throughput = &index["ProvisionedThroughput"];
-                steps.push(update(
-                    json!({"Update": {"IndexName": index["IndexName"], "ProvisionedThroughput": throughput}}),
-                ));
-            }
-            Some(_) => {}
-        }
+    // A switch to provisioned capacity needs that of the indexes in the same request.
+    let resized = |index: &Value| {
+        let throughput = index.get("ProvisionedThroughput").filter(|_| is_provisioned && is_kept(index))?;
+        let is_needed =
+            (is_switched || named(old, index) != Some(index)) && !has_throughput(named(current, index)?, throughput);
+        is_needed.then(|| json!({"Update": {"IndexName": index["IndexName"], "ProvisionedThroughput": throughput}}))
+    };
+    let resized: Vec<Value> = new.iter().filter_map(resized).collect();
+    if !resized.is_empty() {
+        changes.insert("GlobalSecondaryIndexUpdates".to_owned(), resized.into());
     }
+    steps.extend(modify("UpdateTable", changes, json!({"TableName": update.id})));
+
+    // An index that isn't in the old properties exists if an interrupted attempt created it.
+    let is_missing =
+        |index: &&Value| !is_kept(index) && (named(old, index).is_some() || named(current, index).is_none());
+    steps.extend(new.iter().filter(is_missing).map(|index| step(json!({"Create": index}))));
+    steps.extend(update_stream(update));
+    steps.extend(update_time_to_live(update));
     steps
+}
+
+fn effect(name: &str, old: &Properties, new: &Properties) -> Option<Effect> {
+    fn types<'p>(properties: &'p Properties, name: &str) -> std::collections::BTreeMap<Option<&'p str>, &'p Value> {
+        list(properties, name).iter().map(|one| (one["AttributeName"].as_str(), &one["AttributeType"])).collect()
+    }
+    match name {
+        "KeySchema" => Some(Effect::Replacement),
+        "AttributeDefinitions" => {
+            let (old, new) = (types(old, name), types(new, name));
+            let is_retyped = old.iter().any(|(attribute, kind)| new.get(attribute).is_some_and(|other| other != kind));
+            is_retyped.then_some(Effect::Refused)
+        }
+        _ => None,
+    }
 }
 
 pub const TABLE: Kind = Kind {
@@ -77,11 +135,7 @@ pub const TABLE: Kind = Kind {
     naming: Some(Naming { property: "TableName", chars_max: 255, is_lower: false }),
     create: |properties| Some(("CreateTable", converted(properties.clone()).into())),
     complete: |id, properties| {
-        properties
-            .get("TimeToLiveSpecification")
-            .map(|specification| lifetimes(id, specification))
-            .into_iter()
-            .collect()
+        Vec::from_iter(expiry_attribute(properties).map(|attribute| time_to_live(id, attribute, true)))
     },
     find: |id| Some(("DescribeTable", json!({"TableName": id}))),
     found: "/Table",
@@ -90,31 +144,43 @@ pub const TABLE: Kind = Kind {
         found["TableStatus"] == "ACTIVE" && indexes.all(|index| index["IndexStatus"] == "ACTIVE")
     },
     attributes: |_, found| json!({"Arn": found["TableArn"], "StreamArn": found["LatestStreamArn"]}),
-    replaced_by: &["KeySchema", "LocalSecondaryIndexes", "TableName"],
-    fixed: &[
-        "ContributorInsightsSpecification",
-        "KinesisStreamSpecification",
-        "PointInTimeRecoverySpecification",
-        "Tags",
-    ],
-    update: |id, old, new| {
-        let changed: Vec<&str> = CHANGEABLE.iter().copied().filter(|name| old.get(*name) != new.get(*name)).collect();
-        let mut steps = Vec::new();
-        if !changed.is_empty() {
-            let mut request = converted(only(new, &changed));
-            if changed.contains(&"StreamSpecification") && !new.contains_key("StreamSpecification") {
-                request.insert("StreamSpecification".to_owned(), json!({"StreamEnabled": false}));
-            }
-            if changed.contains(&"DeletionProtectionEnabled") && !new.contains_key("DeletionProtectionEnabled") {
-                request.insert("DeletionProtectionEnabled".to_owned(), false.into());
-            }
-            request.insert("TableName".to_owned(), id.into());
-            steps.push(("UpdateTable", request.into()));
-        }
-        steps.extend(indexes(id, old, new));
-        steps.extend(changed_lifetimes(id, old, new));
-        steps
+    defaults: |_| {
+        json!({"BillingMode": "PROVISIONED", "DeletionProtectionEnabled": false, "TableClass": "STANDARD",
+            "SSESpecification": {"SSEEnabled": false}, "SSESpecification/SSEType": "KMS",
+            "ContributorInsightsSpecification": {"Enabled": false}, "TimeToLiveSpecification": {"Enabled": false},
+            "PointInTimeRecoverySpecification": {}, "PointInTimeRecoverySpecification/PointInTimeRecoveryEnabled": false,
+            "PointInTimeRecoverySpecification/RecoveryPeriodInDays": 35})
     },
+    unordered: &[
+        "AttributeDefinitions",
+        INDEXES,
+        "GlobalSecondaryIndexes/Projection/NonKeyAttributes",
+        "LocalSecondaryIndexes",
+        "LocalSecondaryIndexes/Projection/NonKeyAttributes",
+    ],
+    refused: &[
+        "GlobalSecondaryIndexes/OnDemandThroughput",
+        "GlobalSecondaryIndexes/WarmThroughput",
+        "ImportSourceSpecification",
+        "OnDemandThroughput",
+        "PointInTimeRecoverySpecification",
+        "ResourcePolicy",
+        "StreamSpecification/ResourcePolicy",
+        "WarmThroughput",
+    ],
+    ignored: &[
+        "ContributorInsightsSpecification",
+        "GlobalSecondaryIndexes/ContributorInsightsSpecification",
+        "KinesisStreamSpecification",
+        "StreamSpecification/Tags",
+        "VectorIndexes",
+    ],
+    fixed: &["LocalSecondaryIndexes", "Tags"],
+    effect,
+    lookup: |update| {
+        update.differs("TimeToLiveSpecification").then(|| ("DescribeTimeToLive", json!({"TableName": update.id})))
+    },
+    update: update_table,
     delete: |id, _, _| vec![("DeleteTable", json!({"TableName": id}))],
     lingers: true,
     ..NOTHING

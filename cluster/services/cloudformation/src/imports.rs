@@ -1,0 +1,52 @@
+//! Finds the stacks that import an export. Imports aren't stored: they follow from the templates.
+
+use crate::calls::Calls;
+use crate::environment::{Environment, RegionState, texts, values};
+use crate::prelude::*;
+use crate::record::Plan;
+use breakwater_templates::{Scope, Template};
+use std::collections::BTreeSet;
+
+/// The first of these exports of `exporter` that one of `stacks` imports, and the name of that stack.
+pub async fn first_in_use(
+    ctx: &Context,
+    stacks: &[Stack],
+    exporter: &Stack,
+    exports: &[&String],
+) -> Option<(String, String)> {
+    if exports.is_empty() {
+        return None;
+    }
+    let outside = RegionState::of(ctx, stacks);
+    for stack in stacks.iter().filter(|stack| stack.id != exporter.id && stack.status != "ROLLBACK_COMPLETE") {
+        // An update in progress may be rolled back.
+        let previous = stack.former.as_ref().filter(|_| stack.status.starts_with("UPDATE_") && stack.is_under_way());
+        let plans: Vec<&Plan> = previous.into_iter().chain([&stack.plan]).collect();
+        for plan in plans {
+            let imports = imports(ctx, stack, plan, &outside).await;
+            if let Some(export) = exports.iter().find(|export| imports.contains(**export)) {
+                return Some(((*export).clone(), stack.name.clone()));
+            }
+        }
+    }
+    None
+}
+
+async fn imports(ctx: &Context, stack: &Stack, plan: &Plan, outside: &RegionState) -> BTreeSet<String> {
+    let template = Some(&plan.template).filter(|text| text.contains("ImportValue"));
+    let Some(Ok(template)) = template.map(|text| Template::read_stored(text)) else { return BTreeSet::new() };
+    // The name of an export can come from a parameter of SSM, which the importing stack reads with its own permissions.
+    let calls = Calls::new(ctx.region.clone(), stack.caller.principal());
+    let texts = texts(&calls, &template, plan).await.unwrap_or_else(|_| template.with_defaults(&plan.parameters));
+    let (parameters, environment) = (values(&template, &texts), Environment::forecast(stack, outside));
+    let scope = Scope::new(&template, &parameters, &environment);
+    let applies = |condition: &Option<String>| scope.holds(condition.as_deref()) == Ok(true);
+    // What can't be evaluated was never created, so errors don't matter here.
+    for resource in template.resources.values().filter(|resource| applies(&resource.condition)) {
+        let _ = scope.properties(resource);
+    }
+    for output in template.outputs.iter().filter(|output| applies(&output.condition)) {
+        let _ = scope.resolve(&output.value);
+    }
+    environment.imported.take()
+}

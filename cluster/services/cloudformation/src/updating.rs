@@ -1,0 +1,108 @@
+//! Updates a resource in place.
+
+use crate::calls::{is_missing, reason};
+use crate::comparison::Comparison;
+use crate::execution::{Execution, Stop};
+use crate::kinds::{Effect, Kind, Properties, Update};
+use crate::prelude::*;
+use std::sync::atomic::Ordering;
+
+impl Execution {
+    pub async fn update(
+        &mut self,
+        at: usize,
+        kind: &'static Kind,
+        mut comparison: Comparison,
+        mut properties: Properties,
+    ) -> Result<(), Stop> {
+        let resource = &self.stack.resources[at];
+        let notice = if self.is_rollback() {
+            // A rollback never replaces a resource, and records what it can't restore: a promoted replica stays promoted.
+            let names: Vec<&str> = comparison.with(Effect::Refused).collect();
+            let old = resource.properties();
+            for name in &names {
+                match old.get(*name) {
+                    Some(value) => properties.insert((*name).to_owned(), value.clone()),
+                    None => properties.remove(*name),
+                };
+            }
+            let notice = match names.is_empty() {
+                true => String::new(),
+                false => format!("The following properties can't be rolled back: [{}]", names.join(", ")),
+            };
+            comparison = Comparison::new(kind, &old, &properties);
+            notice
+        } else {
+            if let Some(why) = comparison.refusal(&resource.logical) {
+                return self.fail(at, "update", why).await;
+            }
+            comparison.notice()
+        };
+        // After an interrupted or failed attempt, the resource is somewhere between its old and its new properties.
+        let is_partial = !resource.status.ends_with("_COMPLETE");
+        self.note(at, "UPDATE_IN_PROGRESS", "").await?;
+        let mut is_changed = is_partial;
+        let outcome = self.apply(at, kind, &comparison, is_partial, &mut is_changed).await;
+        if let Err(Stop::Again) = outcome {
+            return Err(Stop::Again);
+        }
+        // Also after a failure, so that the rollback undoes a partial update.
+        if outcome.is_ok() || is_changed {
+            self.stack.resources[at].properties = Value::Object(properties).to_string();
+        }
+        match outcome {
+            Ok(attributes) => {
+                self.stack.resources[at].attributes = attributes.to_string();
+                self.note(at, "UPDATE_COMPLETE", notice).await
+            }
+            Err(Stop::Failed(why)) => self.fail(at, "update", why).await,
+            Err(stop) => Err(stop),
+        }
+    }
+
+    /// Sends what differs, and returns the attributes. Sets `is_changed` once a call may have changed the resource.
+    async fn apply(
+        &self,
+        at: usize,
+        kind: &Kind,
+        comparison: &Comparison,
+        is_partial: bool,
+        is_changed: &mut bool,
+    ) -> Result<Value, Stop> {
+        let (id, failed) = (&self.stack.resources[at].physical, |e: AwsError| Stop::Failed(reason(kind, &e)));
+        if comparison.with(Effect::InPlace).next().is_none() {
+            return Ok(serde_json::from_str(&self.stack.resources[at].attributes).unwrap_or_default());
+        }
+        if is_partial {
+            // An earlier call may still be in progress. If the resource has failed, the calls below may repair it.
+            if let Err(Stop::Again) = self.ready(kind, id).await {
+                return Err(Stop::Again);
+            }
+        }
+        let mut update = Update {
+            id,
+            scope: &self.stack.scope,
+            old: &comparison.old,
+            new: &comparison.new,
+            found: self.look(kind, id).await.map_err(failed)?.unwrap_or_default(),
+            response: Value::Null,
+            token: format!("{}-{}", self.stack.id, self.stack.begun_unix_ms),
+            is_rollback: self.is_rollback(),
+        };
+        if let Some((operation, request)) = (kind.lookup)(&update) {
+            update.response = self.calls.make(kind, operation, request).await.map_err(failed)?;
+        }
+        for (operation, request) in (kind.update)(&update) {
+            let is_removal = ["Delete", "Detach", "Remove"].iter().any(|verb| operation.starts_with(verb));
+            match self.calls.make(kind, operation, request).await {
+                Err(e) if !(is_missing(&e) && (is_removal || (is_partial && update.is_rollback))) => {
+                    *is_changed |= e.status >= 500 || self.calls.is_repeated.load(Ordering::Relaxed);
+                    return Err(failed(e));
+                }
+                _ => *is_changed = true,
+            }
+            self.ready(kind, id).await?;
+        }
+        self.ready(kind, id).await
+    }
+}

@@ -1,0 +1,79 @@
+"""Builds templates, and deploys them as stacks."""
+
+import json
+from typing import Any
+
+from calls import outcome, until
+from identities import ONCE, name
+
+Json = dict[str, Any]
+TIMEOUT_S = 180
+
+
+def resource(kind: str, **properties: Any) -> Json:
+    return {"Type": f"AWS::{kind}", "Properties": properties}
+
+
+def table(**properties: Any) -> Json:
+    keys: Json = {
+        "BillingMode": "PAY_PER_REQUEST",
+        "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}],
+        "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
+    }
+    return resource("DynamoDB::Table", **(keys | properties))
+
+
+def database(**properties: Any) -> Json:
+    return resource("RDS::DBInstance", DBInstanceClass="db.t3.micro", **properties) | {"DeletionPolicy": "Delete"}
+
+
+def role(service: str, **properties: Any) -> Json:
+    trust = {"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"Service": f"{service}.amazonaws.com"}}
+    return resource("IAM::Role", AssumeRolePolicyDocument={"Version": "2012-10-17", "Statement": [trust]}, **properties)
+
+
+class Stack:
+    """One stack. Its operations wait for their end, and return the status."""
+
+    def __init__(self, session: Any) -> None:
+        self.client = session.client("cloudformation", config=ONCE)
+        self.name = self.arn = name("stack")
+
+    def request(self, template: Json | str, **more: Any) -> Json:
+        body = template if isinstance(template, str) else json.dumps(template)
+        return {"StackName": self.name, "TemplateBody": body, "Capabilities": ["CAPABILITY_NAMED_IAM"], **more}
+
+    def create(self, template: Json | str, **more: Any) -> str:
+        self.arn = self.client.create_stack(**self.request(template, **more))["StackId"]
+        return self.wait()
+
+    def update(self, template: Json | str, **more: Any) -> str:
+        self.client.update_stack(**self.request(template, **more))
+        return self.wait()
+
+    def delete(self) -> str:
+        self.client.delete_stack(StackName=self.arn)
+        return self.wait()
+
+    def remove(self) -> None:
+        if outcome(self.client.describe_stacks, StackName=self.name) == "OK":
+            assert self.delete() == "DELETE_COMPLETE", self.reasons()
+
+    def describe(self) -> Json:
+        description: Json = self.client.describe_stacks(StackName=self.arn)["Stacks"][0]
+        return description
+
+    def wait(self) -> str:
+        return str(until(lambda: self.describe()["StackStatus"], lambda status: "_IN_PROGRESS" not in status, TIMEOUT_S))
+
+    def ids(self) -> dict[str, str]:
+        resources = self.client.describe_stack_resources(StackName=self.arn)["StackResources"]
+        return {one["LogicalResourceId"]: one.get("PhysicalResourceId") for one in resources}
+
+    def events(self) -> list[Json]:
+        pages = self.client.get_paginator("describe_stack_events").paginate(StackName=self.arn)
+        return [event for page in pages for event in page["StackEvents"]]
+
+    def reasons(self) -> str:
+        reasons = (event.get("ResourceStatusReason", "") for event in self.events())
+        return "\n".join(reason for reason in reasons if reason and not reason.endswith("Initiated"))

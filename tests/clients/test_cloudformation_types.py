@@ -1,0 +1,245 @@
+"""For each resource type: an update that only adds defaults, quotes values or changes a description changes nothing else."""
+
+import json
+import re
+
+import psycopg
+import pytest
+import redis
+from calls import until
+from identities import allow
+from own_region import HERE, OwnRegion
+from stack_templates import TIMEOUT_S, Stack, database, resource, role, table
+from subscribers import Subscriber
+
+PACKAGE = HERE / "cluster/services/cloudformation"
+SCHEMAS = json.loads((PACKAGE / "schemas/resources.json").read_text())
+SUBNETS = ["subnet-0a", "subnet-0b"]
+PASSWORD = "changed-later"
+ITEM = {"id": {"S": "1"}}
+
+
+def ref(logical):
+    return {"Ref": logical}
+
+
+def arn(logical):
+    return {"Fn::GetAtt": [logical, "Arn"]}
+
+
+def document(*statements):
+    return {"Version": "2012-10-17", "Statement": list(statements)}
+
+
+DELIVERY = allow("s3:PutObject", {"Fn::Sub": "${Bucket.Arn}/*"}) | {"Principal": {"Service": "config.amazonaws.com"}}
+CACHE = {"CacheNodeType": "cache.t3.micro"}
+
+# Each resource with the defaults that the update adds.
+RESOURCES = {
+    "Metadata": (resource("CDK::Metadata", Analytics="v2"), {"Modules": ""}),
+    "Table": (
+        resource("DynamoDB::Table", **{k: v for k, v in table()["Properties"].items() if k != "BillingMode"},
+                 ProvisionedThroughput={"ReadCapacityUnits": 1, "WriteCapacityUnits": 1}),
+        {"BillingMode": "PROVISIONED", "TableClass": "STANDARD", "DeletionProtectionEnabled": False, "Tags": [],
+         "SSESpecification": {"SSEEnabled": False}, "PointInTimeRecoverySpecification": {"PointInTimeRecoveryEnabled": False}}),
+    "Target": (
+        resource("ApplicationAutoScaling::ScalableTarget", ServiceNamespace="dynamodb", ResourceId={"Fn::Sub": "table/${Table}"},
+                 ScalableDimension="dynamodb:table:WriteCapacityUnits", MinCapacity=1, MaxCapacity=9),
+        {"SuspendedState": {"ScheduledScalingSuspended": False}}),
+    "Scaling": (
+        resource("ApplicationAutoScaling::ScalingPolicy", PolicyName="busy", PolicyType="TargetTrackingScaling",
+                 ScalingTargetId=ref("Target"), TargetTrackingScalingPolicyConfiguration={
+                     "TargetValue": 70,
+                     "PredefinedMetricSpecification": {"PredefinedMetricType": "DynamoDBWriteCapacityUtilization"}}),
+        {"TargetTrackingScalingPolicyConfiguration": {"DisableScaleIn": False}}),
+    "Alarm": (
+        resource("CloudWatch::Alarm", Namespace="Shop", MetricName="Orders", Statistic="Sum", Period=60, EvaluationPeriods=2,
+                 Threshold=5, ComparisonOperator="GreaterThanThreshold"),
+        {"ActionsEnabled": True, "TreatMissingData": "missing", "DatapointsToAlarm": 2, "AlarmActions": []}),
+    "Dashboard": (resource("CloudWatch::Dashboard", DashboardBody='{"widgets": []}'), {"Tags": []}),
+    "Bucket": (
+        resource("S3::Bucket", LifecycleConfiguration={"Rules": [{"Status": "Enabled", "ExpirationInDays": 30}]}),
+        {"AccessControl": "Private", "ObjectLockEnabled": False, "VersioningConfiguration": {"Status": "Suspended"},
+         "OwnershipControls": {"Rules": [{"ObjectOwnership": "BucketOwnerEnforced"}]},
+         "BucketEncryption": {
+             "ServerSideEncryptionConfiguration": [{"ServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}]}}),
+    "BucketPolicy": (
+        resource("S3::BucketPolicy", Bucket=ref("Bucket"), PolicyDocument=document(
+            DELIVERY, DELIVERY | {"Condition": {"Bool": {"aws:SecureTransport": True}}})), {}),
+    "ConfigRole": (role("config"), {"Path": "/", "MaxSessionDuration": 3600, "ManagedPolicyArns": []}),
+    "DaxRole": (role("dax"), {"Policies": []}),
+    "Policy": (
+        resource("IAM::Policy", PolicyName="read", Roles=[ref("DaxRole")], PolicyDocument=document(
+            allow("dynamodb:GetItem", "*") | {"Condition": {"Bool": {"aws:SecureTransport": True}}})), {"Users": []}),
+    "Profile": (resource("IAM::InstanceProfile", Roles=[ref("DaxRole")]), {"Path": "/"}),
+    "Recorder": (
+        resource("Config::ConfigurationRecorder", RoleARN=arn("ConfigRole"),
+                 RecordingGroup={"AllSupported": False, "ResourceTypes": ["AWS::S3::Bucket"]}),
+        {"StartedOnCreate": True, "RecordingMode": {"RecordingFrequency": "CONTINUOUS"}}),
+    "Channel": (
+        resource("Config::DeliveryChannel", S3BucketName=ref("Bucket")) | {"DependsOn": "BucketPolicy"}, {"S3KeyPrefix": ""}),
+    "Rule": (
+        resource("Config::ConfigRule", Source={"Owner": "AWS", "SourceIdentifier": "S3_BUCKET_VERSIONING_ENABLED"})
+        | {"DependsOn": "Channel"}, {"InputParameters": {}, "EvaluationModes": [{"Mode": "DETECTIVE"}]}),
+    "Key": (
+        resource("KMS::Key", MultiRegion=False, PendingWindowInDays=7),
+        {"KeySpec": "SYMMETRIC_DEFAULT", "KeyUsage": "ENCRYPT_DECRYPT", "Origin": "AWS_KMS", "Enabled": True,
+         "EnableKeyRotation": False}),
+    "Alias": (resource("KMS::Alias", AliasName="alias/shop", TargetKeyId=ref("Key")), {}),
+    "Secret": (
+        resource("SecretsManager::Secret", GenerateSecretString={"ExcludePunctuation": True}),
+        {"KmsKeyId": "alias/aws/secretsmanager", "GenerateSecretString": {"PasswordLength": 32}}),
+    "Parameter": (resource("SSM::Parameter", Type="String", Value=7), {"Tier": "Standard", "DataType": "text"}),
+    "Topic": (resource("SNS::Topic"), {"FifoTopic": False, "TracingConfig": "PassThrough", "SignatureVersion": 1}),
+    "Subscription": (
+        resource("SNS::Subscription", TopicArn=ref("Topic"), Protocol="http", Endpoint=ref("Subscriber")),
+        {"RawMessageDelivery": False, "FilterPolicyScope": "MessageAttributes"}),
+    "DbSubnets": (resource("RDS::DBSubnetGroup", DBSubnetGroupDescription="first", SubnetIds=SUBNETS), {"Tags": []}),
+    "DbParameters": (
+        resource("RDS::DBParameterGroup", Family="postgres15", Description="first", Parameters={"work_mem": 8192}), {"Tags": []}),
+    "Database": (
+        database(Engine="postgres", AllocatedStorage=20, DBName="shop", MasterUsername="shop",
+                 MasterUserPassword="from-the-template", BackupRetentionPeriod=0, DBParameterGroupName=ref("DbParameters")),
+        {"StorageEncrypted": False, "MultiAZ": False, "DeletionProtection": False, "AutoMinorVersionUpgrade": True, "Port": 5432,
+         "DBSubnetGroupName": "default", "StorageType": "gp2"}),
+    "CacheSubnets": (resource("ElastiCache::SubnetGroup", Description="first", SubnetIds=SUBNETS), {"Tags": []}),
+    "CacheParameters": (
+        resource("ElastiCache::ParameterGroup", CacheParameterGroupFamily="redis7", Description="first",
+                 Properties={"timeout": 60}), {"Tags": []}),
+    "Redis": (
+        resource("ElastiCache::ReplicationGroup", ReplicationGroupDescription="first", **CACHE),
+        {"Engine": "redis", "Port": 6379, "AtRestEncryptionEnabled": False, "NumNodeGroups": 1, "NetworkType": "ipv4"}),
+    "Memcached": (resource("ElastiCache::CacheCluster", Engine="memcached", NumCacheNodes=1, **CACHE), {"Port": 11211}),
+    "DaxSubnets": (resource("DAX::SubnetGroup", SubnetIds=SUBNETS), {"Description": ""}),
+    "Dax": (
+        resource("DAX::Cluster", NodeType="dax.r5.large", ReplicationFactor=1, IAMRoleARN=arn("DaxRole")),
+        {"ClusterEndpointEncryptionType": "NONE", "SSESpecification": {"SSEEnabled": False}, "SubnetGroupName": "default"}),
+}
+
+# The one call that changes each description.
+DESCRIPTION_CALLS = {
+    "Alarm": "PutMetricAlarm", "ConfigRole": "UpdateRole", "DaxRole": "UpdateRole", "Rule": "PutConfigRule",
+    "Key": "UpdateKeyDescription", "Secret": "UpdateSecret", "Parameter": "PutParameter", "Topic": "SetTopicAttributes",
+    "DbSubnets": "ModifyDBSubnetGroup", "CacheSubnets": "ModifyCacheSubnetGroup", "Redis": "ModifyReplicationGroup",
+    "DaxSubnets": "UpdateSubnetGroup", "Dax": "UpdateCluster", "CacheParameters": None,
+}
+
+
+def merged(one, other):
+    if isinstance(one, dict) and isinstance(other, dict):
+        return one | {name: merged(one.get(name), value) for name, value in other.items()}
+    return other
+
+
+def quoted(value):
+    if isinstance(value, dict):
+        return {name: quoted(member) for name, member in reversed(value.items())}
+    if isinstance(value, list):
+        return [quoted(one) for one in value]
+    return value if isinstance(value, str) else json.dumps(value)
+
+
+def description_of(kind):
+    """The property that describes a resource, unless AWS replaces the resource for it."""
+    schema = SCHEMAS[kind]
+    names = [name for name in schema["properties"] if name.endswith(("Description", "DisplayName"))]
+    return next((name for name in names if name not in schema["createOnly"]), None)
+
+
+def test_every_type_has_a_case():
+    code = "".join(path.read_text() for path in (PACKAGE / "src/kinds").glob("*.rs"))
+    kinds = set(re.findall(r'^    name: "(AWS::[\w:]+)"', code, re.MULTILINE))
+    assert len(kinds) == int(re.search(r"static KINDS: \[&Kind; (\d+)\]", code)[1])
+    assert kinds == set(SCHEMAS) == {one["Type"] for one, _ in RESOURCES.values()}
+    assert set(DESCRIPTION_CALLS) == {logical for logical, (one, _) in RESOURCES.items() if description_of(one["Type"])}
+
+
+class Region:
+    """Clients of a region of its own: an account has only one recorder, and here CloudTrail sees no other stack."""
+
+    def __init__(self, own):
+        self.own, self.clients, self.marks = own, {}, 0
+
+    def client(self, service, **_):
+        if service not in self.clients:
+            self.clients[service] = self.own.client(service)
+        return self.clients[service]
+
+    def changes(self):
+        """The changes that CloudFormation has requested so far. They are recorded in the order in which they happen."""
+        self.marks += 1
+        mark = f"mark-{self.marks}"
+        self.client("sns").create_topic(Name=mark)
+
+        def records():
+            pages = self.client("cloudtrail").get_paginator("lookup_events").paginate(
+                LookupAttributes=[{"AttributeKey": "ReadOnly", "AttributeValue": "false"}])
+            return [json.loads(event["CloudTrailEvent"]) for page in pages for event in page["Events"]]
+
+        found = until(records, lambda found: mark in json.dumps(found), TIMEOUT_S)
+        return {one["eventID"]: one["eventName"] for one in found if one["userAgent"] == "cloudformation.amazonaws.com"}
+
+
+@pytest.fixture
+def region():
+    own = OwnRegion()
+    own.up()
+    yield Region(own)
+    own.remove()
+
+
+@pytest.mark.no_retry
+def test_defaults_quotes_and_descriptions_change_nothing_else(region):
+    stack, client = Stack(region), region.client
+    resources = {logical: one for logical, (one, _) in RESOURCES.items()}
+    parameters = {"Subscriber": {"Type": "String", "Default": Subscriber().url("/orders")}}
+    assert stack.create({"Parameters": parameters, "Resources": resources}) == "CREATE_COMPLETE", stack.reasons()
+    ids = stack.ids()
+
+    def query(statement):
+        endpoint = client("rds").describe_db_instances(DBInstanceIdentifier=ids["Database"])["DBInstances"][0]["Endpoint"]
+        try:
+            with psycopg.connect(host=endpoint["Address"], port=endpoint["Port"], dbname="shop", user="shop",
+                                 password=PASSWORD) as connection:
+                return connection.execute(statement).statusmessage
+        except psycopg.OperationalError:
+            return None
+
+    [group] = client("elasticache").describe_replication_groups(ReplicationGroupId=ids["Redis"])["ReplicationGroups"]
+    endpoint = group["NodeGroups"][0]["PrimaryEndpoint"]
+    cache = redis.Redis(endpoint["Address"], endpoint["Port"])
+    cache.set("cart", "full")
+    client("dynamodb").put_item(TableName=ids["Table"], Item=ITEM)
+    client("s3").put_object(Bucket=ids["Bucket"], Key="file", Body=b"data")
+    client("secretsmanager").put_secret_value(SecretId=ids["Secret"], SecretString="rotated")
+    client("ssm").put_parameter(Name=ids["Parameter"], Value="8", Overwrite=True)
+    client("rds").modify_db_instance(DBInstanceIdentifier=ids["Database"], MasterUserPassword=PASSWORD)
+    until(lambda: query("CREATE TABLE orders AS SELECT 1"), bool, TIMEOUT_S)
+    encrypted = client("kms").encrypt(KeyId="alias/shop", Plaintext=b"data")["CiphertextBlob"]
+    before = region.changes()
+    assert {"CreateKey", "CreateDBInstance", "PutBucketPolicy"} <= set(before.values())
+
+    def calls_of_update():
+        assert stack.update({"Parameters": parameters, "Resources": resources}) == "UPDATE_COMPLETE", stack.reasons()
+        assert stack.ids() == ids
+        new = {event: call for event, call in region.changes().items() if event not in before}
+        before.update(new)
+        return sorted(new.values())
+
+    resources = {logical: merged(one, {"Properties": defaults}) for logical, (one, defaults) in RESOURCES.items()}
+    assert calls_of_update() == []
+    resources = quoted(resources)
+    assert calls_of_update() == []
+    for logical in DESCRIPTION_CALLS:
+        resources[logical]["Properties"][description_of(resources[logical]["Type"])] = "second"
+    assert calls_of_update() == sorted(filter(None, DESCRIPTION_CALLS.values()))
+
+    assert cache.get("cart") == b"full"
+    assert client("dynamodb").get_item(TableName=ids["Table"], Key=ITEM, ConsistentRead=True)["Item"] == ITEM
+    assert client("s3").get_object(Bucket=ids["Bucket"], Key="file")["Body"].read() == b"data"
+    assert client("secretsmanager").get_secret_value(SecretId=ids["Secret"])["SecretString"] == "rotated"
+    assert client("ssm").get_parameter(Name=ids["Parameter"])["Parameter"]["Value"] == "8"
+    assert query("SELECT * FROM orders") == "SELECT 1"
+    assert client("kms").decrypt(KeyId="alias/shop", CiphertextBlob=encrypted)["Plaintext"] == b"data"
+    assert [one["Description"] for one in client("config").describe_config_rules()["ConfigRules"]] == ["second"]
+    assert stack.reasons() == "The following properties have no effect in this region: [Description]"
