@@ -24,16 +24,29 @@ pub struct Answer {
     pub body: Body,
 }
 
+/// A request body that holds members, with the checksums that the client sent for it.
+#[derive(Default)]
+pub struct Document {
+    pub body: Bytes,
+    /// Header names in lower case, with their values.
+    pub checksums: Vec<(String, String)>,
+}
+
 /// Of a call whose operation has a body of bytes.
 #[derive(Default)]
 pub struct Content {
     pub sent: Bytes,
+    pub document: Document,
     answer: Mutex<Option<Answer>>,
 }
 
 impl Content {
     pub fn new(sent: Bytes) -> Self {
-        Content { sent, answer: Mutex::default() }
+        Content { sent, ..Content::default() }
+    }
+
+    pub fn of_document(document: Document) -> Self {
+        Content { document, ..Content::default() }
     }
 
     pub fn answer(&self, answer: Answer) {

@@ -7,6 +7,7 @@
 pub mod json;
 
 use crate::error::{AwsError, Namespace};
+use breakwater_protocols::Model;
 use serde::de::{Deserialize, DeserializeOwned, Deserializer, Error as _};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
@@ -217,20 +218,23 @@ fn content(value: &Value, out: &mut String) {
     }
 }
 
-/// Whose outputs have no members, and are sent all the same: Terraform looks for them.
-const EMPTY_RESULTS: &[&str] = &["UpdateRole"];
-
-/// Operations without an output have no result either.
-fn answer_has_result(operation: &str, value: &Value) -> bool {
-    value.as_object().is_none_or(|fields| !fields.is_empty()) || EMPTY_RESULTS.contains(&operation)
+/// The element around an operation's output, by the service's model. The SDK for Go needs it even around an empty output.
+fn result_wrapper(service: &str, operation: &str) -> Option<&'static str> {
+    Model::of(service)?.operation(operation)?.result_wrapper()
 }
 
 /// An operation's answer, as its JSON.
-pub fn answer(operation: &str, namespace: &str, request_id: &str, json: &[u8]) -> Result<String, AwsError> {
+pub fn answer(
+    service: &str,
+    operation: &str,
+    namespace: &str,
+    request_id: &str,
+    json: &[u8],
+) -> Result<String, AwsError> {
     let value: Value = serde_json::from_slice(json).map_err(AwsError::internal)?;
     let mut out = format!("<{operation}Response xmlns=\"{namespace}\">\n");
-    if answer_has_result(operation, &value) {
-        element(&format!("{operation}Result"), &value, &mut out);
+    if let Some(wrapper) = result_wrapper(service, operation) {
+        element(wrapper, &value, &mut out);
     }
     let _ = write!(
         out,
@@ -334,7 +338,7 @@ mod tests {
     fn answers_become_xml() {
         let json = json!({"User": {"UserName": "a<b&\u{1}", "Tags": [{"Key": "k"}], "Path": null, "Age": 3, "On": true},
             "Summary": {"#entries": {"Users": 1}}, "None": []});
-        let xml = answer("GetUser", "urn:x", "id-1", json.to_string().as_bytes()).unwrap();
+        let xml = answer("iam", "GetUser", "urn:x", "id-1", json.to_string().as_bytes()).unwrap();
         assert_eq!(
             xml,
             "<GetUserResponse xmlns=\"urn:x\">\n<GetUserResult><User><UserName>a&lt;b&amp;\u{FFFD}</UserName><Tags><member>\
@@ -342,9 +346,11 @@ mod tests {
              </entry></Summary><None></None></GetUserResult>\n<ResponseMetadata><RequestId>id-1</RequestId>\
              </ResponseMetadata>\n</GetUserResponse>\n"
         );
-        assert!(!answer("DeleteUser", "urn:x", "i", b"{}").unwrap().contains("Result"));
+        assert!(!answer("iam", "DeleteUser", "urn:x", "i", b"{}").unwrap().contains("Result"));
         // Terraform's SDK fails without it.
-        assert!(answer("UpdateRole", "urn:x", "i", b"{}").unwrap().contains("<UpdateRoleResult></UpdateRoleResult>"));
+        assert!(
+            answer("iam", "UpdateRole", "urn:x", "i", b"{}").unwrap().contains("<UpdateRoleResult></UpdateRoleResult>")
+        );
     }
 
     #[test]

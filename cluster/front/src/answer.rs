@@ -85,6 +85,7 @@ const SERVER: HeaderValue = HeaderValue::from_static("Server");
 
 /// The answer to a call that was done, from the JSON that its operation answered with.
 pub fn done(
+    service: &str,
     operation: &str,
     model: &str,
     format: Format,
@@ -93,8 +94,8 @@ pub fn done(
 ) -> Result<Answer, AwsError> {
     let body = match format {
         Format::Json(_) => json.into(),
-        Format::Xml => query::answer(operation, model, request_id.as_str(), &json)?.into(),
-        Format::QueryJson => query::json::answer(operation, request_id.as_str(), &json)?.into(),
+        Format::Xml => query::answer(service, operation, model, request_id.as_str(), &json)?.into(),
+        Format::QueryJson => query::json::answer(service, operation, request_id.as_str(), &json)?.into(),
     };
     Ok(Answer::Body { content_type: format.content_type(), status: StatusCode::OK, body })
 }

@@ -491,8 +491,8 @@ impl Front {
         };
         let input = Input { json: body, value: None, content: None };
         let result = self.perform(mount, index, principal, input, origin, slot).await;
-        let answered =
-            result.and_then(|json| answer::done(operation, names.model_namespace, format, &request_id, json));
+        let answered = result
+            .and_then(|json| answer::done(names.service, operation, names.model_namespace, format, &request_id, json));
         match answered {
             Ok(answer) => answer,
             Err(e) => {

@@ -2,9 +2,9 @@
 //! piece.
 
 use crate::connection::{AnswerBody, BoxError, Connection};
-use breakwater_aws::content::{Answer, Body, Piece};
+use breakwater_aws::content::{Answer, Body, Document, Piece};
 use breakwater_aws::error::AwsError;
-use breakwater_signatures::{is_legacy, is_unsigned};
+use breakwater_signatures::{is_legacy, is_unsigned, query_headers};
 use bytes::Bytes;
 use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST, HeaderMap, HeaderName, HeaderValue};
 use http::request::Parts;
@@ -47,6 +47,23 @@ pub fn addressed(parts: &Parts) -> Cow<'_, Parts> {
     let mut parts = parts.clone();
     parts.uri = uri;
     Cow::Owned(parts)
+}
+
+/// The request as the model describes it: with the bucket in the path, and the query's headers among the headers.
+pub fn normalized(parts: &Parts) -> Result<Cow<'_, Parts>, AwsError> {
+    let added = query_headers(&parts.headers, parts.uri.query())?;
+    let mut parts = addressed(parts);
+    if !added.is_empty() {
+        parts.to_mut().headers.extend(added);
+    }
+    Ok(parts)
+}
+
+pub fn document(headers: &HeaderMap, body: Bytes) -> Document {
+    let is_checksum = |name: &str| name == "content-md5" || name.starts_with("x-amz-checksum-");
+    let checksums = headers.iter().filter(|(name, _)| is_checksum(name.as_str()));
+    let checksums = checksums.map(|(name, value)| (name.to_string(), String::from_utf8_lossy(value.as_bytes()).into()));
+    Document { body, checksums: checksums.collect() }
 }
 
 /// Adds the checksums that came behind the body. Other headers have to be signed with the request.

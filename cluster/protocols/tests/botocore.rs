@@ -257,7 +257,9 @@ fn every_operation_of_every_service() {
         let path = folder().join(format!("models/{service}.json"));
         for protocol in &model.metadata().protocols {
             let wire = Wire { path: &path, model, protocol };
-            for operation in model.operations().filter(|operation| !SHADOWED.contains(&operation.name())) {
+            // botocore reads an unwrapped response with a hook of its client, not with its parser.
+            let parsed = model.operations().filter(|operation| !operation.is_xml_unwrapped());
+            for operation in parsed.filter(|operation| !SHADOWED.contains(&operation.name())) {
                 let mut values = Values::new(operation.name().len() as u64);
                 let mut value = |shape| values.of(model, shape);
                 let input = operation.input().map_or_else(|| json!({}), &mut value);

@@ -1,7 +1,7 @@
 //! The Query protocol's answers as JSON, which AWS writes for clients that accept JSON and no XML, as
 //! aws-iam-authenticator: the elements of the XML as members, lists as arrays, times as seconds since 1970.
 
-use super::{ENTRIES, answer_has_result, spelled};
+use super::{ENTRIES, result_wrapper, spelled};
 use crate::audit::elements::TIMES;
 use crate::error::AwsError;
 use serde_json::{Map, Value, json};
@@ -39,11 +39,11 @@ fn written(value: Value) -> Value {
 }
 
 /// An operation's answer, from what the operation answered with.
-pub fn answer(operation: &str, request_id: &str, json: &[u8]) -> Result<String, AwsError> {
+pub fn answer(service: &str, operation: &str, request_id: &str, json: &[u8]) -> Result<String, AwsError> {
     let value: Value = serde_json::from_slice(json).map_err(AwsError::internal)?;
     let mut response = Map::new();
-    if answer_has_result(operation, &value) {
-        response.insert(format!("{operation}Result"), written(value));
+    if let Some(wrapper) = result_wrapper(service, operation) {
+        response.insert(wrapper.to_owned(), written(value));
     }
     response.insert("ResponseMetadata".to_owned(), json!({ "RequestId": request_id }));
     Ok(json!({ format!("{operation}Response"): response }).to_string())
@@ -69,7 +69,7 @@ mod tests {
     fn answers_have_the_elements_of_the_xml() {
         let from = json!({"User": {"UserName": "a<b", "CreateDate": "2018-01-02T05:04:05Z", "Path": null,
             "Tags": [{"Key": "Expiration", "Value": "2018-01-02T05:04:05Z"}]}, "Summary": {"#entries": {"Expiration": 1}}});
-        let got = answer("GetUser", "id-1", from.to_string().as_bytes()).unwrap();
+        let got = answer("iam", "GetUser", "id-1", from.to_string().as_bytes()).unwrap();
         assert!(got.contains("1514869445.0"), "{got}");
         assert_eq!(
             read(&got),
@@ -82,7 +82,7 @@ mod tests {
                 "ResponseMetadata": {"RequestId": "id-1"},
             }})
         );
-        let nothing = answer("DeleteUser", "id-1", b"{}").unwrap();
+        let nothing = answer("iam", "DeleteUser", "id-1", b"{}").unwrap();
         assert_eq!(read(&nothing), json!({"DeleteUserResponse": {"ResponseMetadata": {"RequestId": "id-1"}}}));
     }
 

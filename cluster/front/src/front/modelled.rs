@@ -114,7 +114,8 @@ impl Front {
             e
         };
         let is_object = names.service == objects::SERVICE;
-        let addressed = if is_object { objects::addressed(came.parts) } else { Cow::Borrowed(came.parts) };
+        let addressed =
+            if is_object { objects::normalized(came.parts).map_err(refused)? } else { Cow::Borrowed(came.parts) };
         let request = Request { parts: &addressed, body: came.body };
         let operation = protocol.operation(model, &request).map_err(|e| refused(aws_error(e)))?;
         let Some(index) = mount.find(operation.name()) else {
@@ -208,7 +209,10 @@ impl Front {
         if !trailers.is_empty() {
             objects::add_trailers(&mut parts.to_mut().headers, trailers);
         }
-        let (body, sent) = if operation.takes_bytes() { (Bytes::new(), body) } else { (body, Bytes::new()) };
-        Ok(Told { principal, parts, body, content: Some(Arc::new(Content::new(sent))) })
+        let (body, content) = match operation.takes_bytes() {
+            true => (Bytes::new(), Content::new(body)),
+            false => (body.clone(), Content::of_document(objects::document(&parts.headers, body))),
+        };
+        Ok(Told { principal, parts, body, content: Some(Arc::new(content)) })
     }
 }

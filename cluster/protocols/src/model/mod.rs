@@ -47,6 +47,11 @@ impl Metadata {
         self.xml_namespace.as_ref().map(|namespace| &*namespace.uri)
     }
 
+    /// S3 departs from rest-xml in several ways that no model describes.
+    pub(crate) fn is_s3(&self) -> bool {
+        self.endpoint_prefix == "s3"
+    }
+
     pub fn is_query_compatible(&self) -> bool {
         self.aws_query_compatible.is_some()
     }
@@ -71,6 +76,7 @@ struct OperationModel {
     input: Option<Member>,
     output: Option<Member>,
     result_wrapper: Option<Box<str>>,
+    xml_unwrapped: bool,
 }
 
 /// How an error of the model is sent.
@@ -164,8 +170,14 @@ impl<'m> Operation<'m> {
         self.data.output.as_ref()
     }
 
-    pub(crate) fn result_wrapper(self) -> Option<&'m str> {
+    /// The element around the output in the Query protocol.
+    pub fn result_wrapper(self) -> Option<&'m str> {
         self.data.result_wrapper.as_deref()
+    }
+
+    /// Whether the output's only member is the root element of the response.
+    pub fn is_xml_unwrapped(self) -> bool {
+        self.data.xml_unwrapped
     }
 
     /// Whether the body of its requests is the bytes of one member, as of S3's PutObject.

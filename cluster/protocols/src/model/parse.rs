@@ -112,6 +112,8 @@ struct Reference<'a> {
     #[serde(default)]
     idempotency_token: bool,
     result_wrapper: Option<Box<str>>,
+    #[serde(default)]
+    xml_unwrapped: bool,
 }
 
 #[derive(Deserialize)]
@@ -261,6 +263,7 @@ impl Resolver<'_> {
     fn operation(&self, name: &str, entry: OperationEntry<'_>) -> Result<OperationModel, ModelError> {
         let http = || ModelError::Http { operation: name.to_owned() };
         let result_wrapper = entry.output.as_ref().and_then(|output| output.result_wrapper.clone());
+        let xml_unwrapped = entry.output.as_ref().is_some_and(|output| output.xml_unwrapped);
         let side = |side: &str, reference: Option<Reference<'_>>| {
             reference.map(|reference| self.member(name, side, false, reference)).transpose()
         };
@@ -272,6 +275,7 @@ impl Resolver<'_> {
             input: side("input", entry.input)?,
             output: side("output", entry.output)?,
             result_wrapper,
+            xml_unwrapped,
         })
     }
 }

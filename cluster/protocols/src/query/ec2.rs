@@ -30,7 +30,7 @@ impl Protocol for Ec2Query {
     fn write(&self, operation: Operation<'_>, output: &Value, request_id: &str) -> Result<Response, WriteError> {
         let name = operation.name();
         let namespace = operation.model().metadata().xml_namespace().unwrap_or_default();
-        let mut writer = xml::Writer { model: operation.model(), out: String::with_capacity(512) };
+        let mut writer = xml::Writer::fragment(operation.model(), String::with_capacity(512));
         let _ = writeln!(writer.out, "<{name}Response xmlns=\"{namespace}\">");
         xml::element("requestId", request_id, &mut writer.out);
         match operation.output_member() {

@@ -89,7 +89,7 @@ impl Protocol for Query {
         }
         let name = operation.name();
         let namespace = operation.model().metadata().xml_namespace().unwrap_or_default();
-        let mut writer = xml::Writer { model: operation.model(), out: String::with_capacity(512) };
+        let mut writer = xml::Writer::fragment(operation.model(), String::with_capacity(512));
         let _ = writeln!(writer.out, "<{name}Response xmlns=\"{namespace}\">");
         if let Some(result) = operation.output_member() {
             match operation.result_wrapper() {

@@ -39,6 +39,11 @@ pub(super) fn write<B: Body>(
     }
     let (content_type, bytes) = match structure.payload() {
         Some(payload) => payload_bytes(body, model, payload, members)?,
+        None if operation.is_xml_unwrapped() => {
+            let only = structure.members.first().ok_or_else(|| WriteError::wrong_kind(shape))?;
+            let text = members.get(&*only.name).and_then(Value::as_str).unwrap_or_default();
+            (B::CONTENT_TYPE, body.write(model, member.location_name(), only, &text.into())?)
+        }
         None if structure.members.iter().any(|member| member.location().is_none()) => {
             (B::CONTENT_TYPE, body.write(model, &shape.name, member, output)?)
         }

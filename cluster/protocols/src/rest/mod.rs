@@ -13,7 +13,7 @@ use crate::model::{Member, Model, Operation};
 use crate::protocol::{Protocol, Request, Response, error_status, response};
 use crate::query::{error_elements, error_response, form, spelled};
 use crate::{json, xml};
-use http::{HeaderName, HeaderValue};
+use http::{HeaderName, HeaderValue, StatusCode};
 use serde_json::{Map, Value};
 use uri::Address;
 
@@ -33,6 +33,12 @@ pub struct RestJson;
 
 #[derive(Debug)]
 pub struct RestXml;
+
+impl RestXml {
+    /// A member of an error that holds response headers by name. Models don't describe them, but S3 sends some, such as the
+    /// ETag of a 304.
+    pub const ERROR_HEADERS: &'static str = "ResponseHeaders";
+}
 
 impl Body for RestJson {
     const CONTENT_TYPE: &'static str = "application/json";
@@ -56,7 +62,7 @@ impl Body for RestXml {
     }
 
     fn write(&self, model: &Model, name: &str, member: &Member, value: &Value) -> Result<Vec<u8>, WriteError> {
-        let mut writer = xml::Writer { model, out: "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n".to_owned() };
+        let mut writer = xml::Writer::document(model);
         writer.member(member.given_location_name().unwrap_or(name), member, value, 0)?;
         Ok(writer.out.into_bytes())
     }
@@ -138,7 +144,9 @@ impl Protocol for RestXml {
 
     fn write_error(&self, model: &Model, error: &WireError, request_id: &str) -> Response {
         let (code, status) = spelled(model, error);
-        let body = if is_s3(model) {
+        let body = if status == StatusCode::NOT_MODIFIED {
+            String::new()
+        } else if model.metadata().is_s3() {
             let mut body = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<Error>".to_owned();
             error_elements(code, error, &mut body);
             xml::element("RequestId", request_id, &mut body);
@@ -147,19 +155,25 @@ impl Protocol for RestXml {
         } else {
             error_response(model, error, request_id)
         };
-        let mut response = response(error_status(status), Self::CONTENT_TYPE, request_id, body.into_bytes());
+        // Caches would replace the stored content type with that of a 304.
+        let content_type = if body.is_empty() { "" } else { Self::CONTENT_TYPE };
+        let mut response = response(error_status(status), content_type, request_id, body.into_bytes());
+        response.headers_mut().extend(error_headers(error));
         s3_request_id(model, request_id, &mut response);
         response
     }
 }
 
-fn is_s3(model: &Model) -> bool {
-    model.metadata().endpoint_prefix == "s3"
+fn error_headers(error: &WireError) -> impl Iterator<Item = (HeaderName, HeaderValue)> {
+    let headers = error.members.as_ref().and_then(|members| members.get(RestXml::ERROR_HEADERS)?.as_object());
+    let header =
+        |(name, value): (&String, &Value)| Some((name.parse().ok()?, HeaderValue::from_str(value.as_str()?).ok()?));
+    headers.into_iter().flatten().filter_map(header)
 }
 
 fn s3_request_id(model: &Model, request_id: &str, response: &mut Response) {
     if let Ok(id) = HeaderValue::from_str(request_id)
-        && is_s3(model)
+        && model.metadata().is_s3()
     {
         response.headers_mut().insert(S3_REQUEST_ID, id);
     }

@@ -9,7 +9,7 @@ use crate::protocol::Request;
 use crate::query::not_valid;
 use crate::scalar;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use http::HeaderMap;
+use http::{HeaderMap, HeaderValue};
 use serde_json::{Map, Value};
 
 fn malformed() -> WireError {
@@ -112,16 +112,33 @@ fn of_query(operation: Operation<'_>, member: &Member, address: &Address<'_>) ->
 }
 
 fn of_header(model: &Model, member: &Member, headers: &HeaderMap) -> Result<Option<Value>, WireError> {
-    let Some(value) = headers.get(member.location_name()) else { return Ok(None) };
-    let text = std::str::from_utf8(value.as_bytes()).map_err(|_| malformed())?;
-    match &model.shape(member.shape).kind {
+    let Some(bytes) = joined(headers, member.location_name()) else { return Ok(None) };
+    let text = std::str::from_utf8(&bytes).map_err(|_| malformed())?;
+    let shape = model.shape(member.shape);
+    match &shape.kind {
         Kind::List(element) => {
             let is_time = matches!(model.shape(element.shape).kind, Kind::Timestamp);
-            let values = list(text, is_time).into_iter().map(|text| from_text(model, element, &text));
+            let values = list(text, is_time).into_iter().map(|text| from_header_text(model, element, &text));
             values.collect::<Result<_, _>>().map(|values| Some(Value::Array(values)))
         }
-        _ => from_text(model, member, text).map(Some),
+        // Some clients send an option that isn't set as an empty header.
+        _ if text.is_empty() && !shape.values.is_empty() => Ok(None),
+        _ => from_header_text(model, member, text).map(Some),
     }
+}
+
+/// Several lines of one header are a list (RFC 9110, section 5.3): the SDKs for Go and Java send a line for each element.
+fn joined(headers: &HeaderMap, name: &str) -> Option<Vec<u8>> {
+    let lines: Vec<&[u8]> = headers.get_all(name).iter().map(HeaderValue::as_bytes).collect();
+    (!lines.is_empty()).then(|| lines.join(&b','))
+}
+
+/// S3 accepts an enum's value in another case, as in `x-amz-checksum-mode: enabled` of the SDK for C++. Handlers and policies
+/// see the model's spelling.
+fn from_header_text(model: &Model, member: &Member, text: &str) -> Result<Value, WireError> {
+    let values = &model.shape(member.shape).values;
+    let canonical = values.iter().find(|value| model.metadata().is_s3() && value.eq_ignore_ascii_case(text));
+    from_text(model, member, canonical.map_or(text, |value| &**value))
 }
 
 /// `a, "b,\"c\""`. Times of HTTP have a comma of their own, after the day.
@@ -148,10 +165,11 @@ fn list(text: &str, is_time: bool) -> Vec<String> {
 fn of_headers(headers: &HeaderMap, prefix: &str) -> Option<Value> {
     let prefix = prefix.to_ascii_lowercase();
     let entries: Map<_, _> = headers
-        .iter()
-        .filter_map(|(name, value)| {
-            let name = name.as_str().strip_prefix(&prefix)?;
-            Some((name.to_owned(), String::from_utf8_lossy(value.as_bytes()).into_owned().into()))
+        .keys()
+        .filter_map(|name| {
+            let key = name.as_str().strip_prefix(&prefix)?;
+            let value = joined(headers, name.as_str())?;
+            Some((key.to_owned(), String::from_utf8_lossy(&value).into_owned().into()))
         })
         .collect();
     (!entries.is_empty()).then_some(Value::Object(entries))

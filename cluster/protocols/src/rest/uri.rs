@@ -73,8 +73,29 @@ impl Address<'_> {
 
     pub(super) fn operation<'m>(&self, model: &'m Model) -> Option<Operation<'m>> {
         let fitting = model.operations().filter_map(|operation| Some((self.fit(operation)?, operation)));
-        fitting.max_by_key(|(fit, _)| *fit).map(|(_, operation)| operation)
+        let (_, operation) = fitting.max_by_key(|(fit, _)| *fit)?;
+        let is_write = !self.parts.method.is_safe();
+        let is_misdirected = is_write && model.metadata().is_s3() && self.names_other_subresource(operation);
+        (!is_misdirected).then_some(operation)
     }
+
+    /// Whether the query selects a subresource that the operation isn't about. `DELETE /bucket/key?acl` must not delete the
+    /// object, and a part without its number must not replace it.
+    fn names_other_subresource(&self, operation: Operation<'_>) -> bool {
+        if self.query.is_empty() {
+            return false;
+        }
+        let own: Vec<&str> = query_names(operation, |_| true).collect();
+        let mut selectors = operation.model().operations().flat_map(|any| query_names(any, |member| member.required));
+        selectors.any(|name| self.has_query(name) && !own.contains(&name))
+    }
+}
+
+/// The parameters of an operation's template, and its members in the query that pass the filter.
+fn query_names(operation: Operation<'_>, filter: fn(&Member) -> bool) -> impl Iterator<Item = &str> {
+    let members = operation.input().and_then(|input| input.structure()).into_iter().flat_map(|input| &input.members);
+    let members = members.filter(move |member| member.location() == Some(Location::QueryString) && filter(member));
+    literals(operation.uri()).map(|(name, _)| name).chain(members.map(Member::location_name))
 }
 
 /// Compares a path with a template, and passes each label and its text to `found`. Returns how many parts are literal.

@@ -33,11 +33,29 @@ pub(crate) fn element(name: &str, text: &str, out: &mut String) {
 pub(crate) struct Writer<'m> {
     pub model: &'m Model,
     pub out: String,
+    /// Declared by the next element, unless that has a default namespace of its own.
+    root_namespace: Option<&'m str>,
 }
 
-impl Writer<'_> {
+impl<'m> Writer<'m> {
+    /// For elements inside a root that the caller writes.
+    pub(crate) fn fragment(model: &'m Model, out: String) -> Self {
+        Writer { model, out, root_namespace: None }
+    }
+
+    /// For a complete document, whose root declares the service's namespace.
+    pub(crate) fn document(model: &'m Model) -> Self {
+        let out = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n".to_owned();
+        Writer { model, out, root_namespace: model.metadata().xml_namespace() }
+    }
+
     fn open(&mut self, name: &str, member: &Member) {
         self.out.extend(["<", name]);
+        if let Some(uri) = self.root_namespace.take()
+            && member.xml_namespace().is_none_or(|own| own.prefix.is_some())
+        {
+            self.attribute(" xmlns", uri);
+        }
         if let Some(namespace) = member.xml_namespace() {
             self.out.push_str(" xmlns");
             if let Some(prefix) = &namespace.prefix {
@@ -95,7 +113,14 @@ impl Writer<'_> {
             }
             (kind, value) => {
                 let format = member.timestamp_format.unwrap_or(TimestampFormat::Iso8601);
-                let text = scalar::to_text(kind, format, value).ok_or_else(|| WriteError::wrong_kind(shape))?;
+                let mut text = scalar::to_text(kind, format, value).ok_or_else(|| WriteError::wrong_kind(shape))?;
+                // S3 always writes milliseconds, and some of its clients parse no other form.
+                if matches!(kind, Kind::Timestamp)
+                    && self.model.metadata().is_s3()
+                    && let Some(seconds) = text.strip_suffix('Z').filter(|time| !time.contains('.'))
+                {
+                    text = format!("{seconds}.000Z").into();
+                }
                 self.open(name, member);
                 self.out.push('>');
                 escape(&text, &mut self.out);
