@@ -1,9 +1,11 @@
 //! What requests say of an object beside its contents, and how answers tell it.
 
-use crate::errors::{absent, argument, request};
+use crate::errors::argument;
 use crate::lifecycle::add_end;
 use crate::prelude::*;
 use crate::record::{About, Checksum};
+use time::OffsetDateTime;
+use time::macros::format_description;
 
 const HEADERS: &[&str] = &[
     "CacheControl",
@@ -63,7 +65,7 @@ fn tags_of_header(text: &str) -> Result<BTreeMap<String, String>, AwsError> {
     for pair in text.split('&').filter(|pair| !pair.is_empty()) {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
         let decoded = |text: &str| crate::on_bucket::decoded(&text.replace('+', " "));
-        let pair = decoded(key).zip(decoded(value));
+        let pair = decoded(key).zip(decoded(value)).filter(|(key, _)| !tags.contains_key(key));
         let (key, value) = pair.ok_or_else(|| argument("The header 'x-amz-tagging' shall be encoded as UTF-8 then URLEncoded URL query parameters without tag name duplicates."))?;
         tags.insert(key, value);
     }
@@ -71,29 +73,8 @@ fn tags_of_header(text: &str) -> Result<BTreeMap<String, String>, AwsError> {
     Ok(tags)
 }
 
-/// Refuses what would otherwise be forgotten silently.
-pub fn check_options(members: &Map<String, Value>) -> Result<(), AwsError> {
-    let text = |name: &str| members.get(name).and_then(Value::as_str);
-    if text("ServerSideEncryption").is_some_and(|encryption| encryption != "AES256") {
-        return Err(absent("Encryption of objects under KMS keys"));
-    }
-    if members.contains_key("SSECustomerAlgorithm") || members.contains_key("CopySourceSSECustomerAlgorithm") {
-        return Err(absent("Encryption of objects under keys of the client's"));
-    }
-    if text("ACL").is_some_and(|acl| !["private", "bucket-owner-full-control"].contains(&acl))
-        || members.keys().any(|name| name.starts_with("Grant"))
-    {
-        return Err(AwsError::client("AccessControlListNotSupported", "The bucket does not allow ACLs"));
-    }
-    if members.keys().any(|name| name.starts_with("ObjectLock")) {
-        return Err(request("Bucket is missing Object Lock Configuration"));
-    }
-    Ok(())
-}
-
 impl About {
     pub fn of(members: &Map<String, Value>) -> Result<About, AwsError> {
-        check_options(members)?;
         let mut about = About::default();
         for name in HEADERS {
             if let Some(value) = members.get(*name) {
@@ -138,6 +119,13 @@ pub fn add_checksum(answer: &mut Value, checksum: Option<&Checksum>) {
 
 pub fn quoted(etag: &str) -> String {
     format!("\"{etag}\"")
+}
+
+/// None beyond the year 9999.
+pub fn http_date(unix_ms: i64) -> Option<String> {
+    let format =
+        format_description!("[weekday repr:short], [day] [month repr:short] [year] [hour]:[minute]:[second] GMT");
+    OffsetDateTime::from_unix_timestamp(unix_ms.div_euclid(1_000)).ok()?.format(format).ok()
 }
 
 /// What a write answers.
@@ -210,7 +198,6 @@ mod tests {
         assert_eq!(of(json!({"StorageClass": "GLACIER"})).unwrap_err(), "InvalidStorageClass");
         assert_eq!(of(json!({"Tagging": "aws:a=1"})).unwrap_err(), "InvalidTag");
         assert_eq!(of(json!({"Metadata": {"a": "x".repeat(2_048)}})).unwrap_err(), "MetadataTooLarge");
-        assert_eq!(of(json!({"ACL": "public-read"})).unwrap_err(), "AccessControlListNotSupported");
-        assert_eq!(of(json!({"ServerSideEncryption": "aws:kms"})).unwrap_err(), "NotImplemented");
+        assert_eq!(of(json!({"Tagging": "a=1&a=2"})).unwrap_err(), "InvalidArgument");
     }
 }

@@ -2,11 +2,10 @@
 
 use crate::about::{BUCKET_TAGS_MAX, tag_set};
 use crate::errors::{argument, no_bucket, of_store};
-use crate::objects::{Nothing, canonical_id, respond};
+use crate::objects::{Nothing, canonical_id};
 use crate::prelude::*;
 use crate::record::{BUCKETS, Left, Pending, bucket_key, pending_key, random_id};
 use crate::settings::{OWNERSHIP, PUBLIC_ACCESS, closed};
-use breakwater_aws::content::{Answer, Body};
 use breakwater_meta::RangeRequest;
 
 const LISTED_MAX: usize = 10_000;
@@ -36,6 +35,15 @@ pub struct CreateRequest {
     object_lock_enabled_for_bucket: bool,
     #[serde(rename = "ACL", default)]
     acl: Option<String>,
+    object_ownership: Option<String>,
+    bucket_namespace: Option<String>,
+    grant_full_control: Option<String>,
+    grant_read: Option<String>,
+    #[serde(rename = "GrantReadACP")]
+    grant_read_acp: Option<String>,
+    grant_write: Option<String>,
+    #[serde(rename = "GrantWriteACP")]
+    grant_write_acp: Option<String>,
 }
 
 pub struct CreateBucket;
@@ -75,7 +83,23 @@ impl Operation for CreateBucket {
         if request.object_lock_enabled_for_bucket {
             return Err(errors::absent("Object Lock"));
         }
-        if request.acl.is_some_and(|acl| acl != "private") {
+        if request.object_ownership.is_some_and(|ownership| ownership != "BucketOwnerEnforced") {
+            return Err(errors::absent("Access control lists (any other setting than BucketOwnerEnforced)"));
+        }
+        if request.bucket_namespace.is_some_and(|namespace| namespace != "global") {
+            return Err(errors::absent("An account's own namespace of buckets"));
+        }
+        if ["Bucket", "Location"].iter().any(|member| !request.create_bucket_configuration[member].is_null()) {
+            return Err(errors::absent("A directory bucket"));
+        }
+        let grants = [
+            request.grant_full_control,
+            request.grant_read,
+            request.grant_read_acp,
+            request.grant_write,
+            request.grant_write_acp,
+        ];
+        if request.acl.is_some_and(|acl| acl != "private") || grants.iter().any(Option::is_some) {
             let message = "Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced setting";
             return Err(AwsError::client("InvalidBucketAclWithObjectOwnership", message));
         }
@@ -200,20 +224,14 @@ impl OnBucket for GetBucketLocation {
     type Request = Nothing;
     on_bucket!(GetBucketLocation, Access::Read, Plane::Control);
 
-    /// Its answer is one element, which the model doesn't say.
     async fn handle(
         ctx: &Arc<Context>,
-        call: &Call,
+        _call: &Call,
         _bucket: Bucket,
         _asked: Asked<Nothing>,
     ) -> Result<Value, AwsError> {
         let region = Some(ctx.region.as_str()).filter(|region| *region != FIRST_REGION).unwrap_or_default();
-        let body = format!(
-            "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n\
-             <LocationConstraint xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">{region}</LocationConstraint>"
-        );
-        respond(call, Answer { status: None, content_type: Some("application/xml"), body: Body::Whole(body.into()) });
-        Ok(json!({}))
+        Ok(json!({"LocationConstraint": region}))
     }
 }
 

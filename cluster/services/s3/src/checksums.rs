@@ -1,10 +1,10 @@
 //! MD5 for an object's ETag, and the checksum that its client names.
 
-use crate::errors::{argument, request};
+use crate::errors::request;
 use crate::record::Checksum;
 use aws_lc_rs::digest;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use breakwater_aws::AwsError;
+use breakwater_aws::{AwsError, Call};
 use bytes::Bytes;
 use md5::{Digest as _, Md5};
 use serde_json::{Map, Value};
@@ -93,7 +93,39 @@ pub fn composite(member: &str, parts: &[(String, u64)]) -> Option<String> {
 /// The member that has the values of an algorithm's checksums.
 pub fn member_of(algorithm: &str) -> Result<&'static str, AwsError> {
     let found = KINDS.iter().find(|(name, _)| *name == algorithm).map(|(_, member)| *member);
-    found.ok_or_else(|| request("Checksum algorithm provided is unsupported. Please try again with any of the valid types: [CRC32, CRC32C, CRC64NVME, SHA1, SHA256]"))
+    found.ok_or_else(unsupported)
+}
+
+fn unsupported() -> AwsError {
+    request(
+        "Checksum algorithm provided is unsupported. Please try again with any of the valid types: [CRC32, CRC32C, CRC64NVME, SHA1, SHA256]",
+    )
+}
+
+/// Refuses checksums that would not be verified: those of other algorithms, and a second one.
+pub fn check_supported(members: &Map<String, Value>) -> Result<(), AwsError> {
+    let algorithms = members.keys().filter_map(|name| name.strip_prefix("Checksum"));
+    let algorithms = algorithms.filter(|name| !["Algorithm", "Mode", "Type"].contains(name));
+    match algorithms.map(member_of).collect::<Result<Vec<_>, _>>()?.len() {
+        0 | 1 => Ok(()),
+        _ => Err(request("Expecting a single x-amz-checksum- header. Multiple checksum Types are not allowed.")),
+    }
+}
+
+/// Verifies the checksums of a request's XML or policy, which the signature need not cover.
+///
+/// `is_completion`: the `x-amz-checksum-` headers of CompleteMultipartUpload are those of the object instead.
+pub async fn check_document(call: &Call, is_completion: bool) -> Result<(), AwsError> {
+    let document = call.content.as_ref().map(|content| &content.document);
+    let Some(document) = document.filter(|document| !document.body.is_empty()) else { return Ok(()) };
+    let member = |header: &str| match header.strip_prefix("x-amz-checksum-") {
+        Some(algorithm) => member_of(&algorithm.to_uppercase()).ok().filter(|_| !is_completion),
+        None => Some("ContentMD5"),
+    };
+    let sent = document.checksums.iter();
+    let sent: Map<String, Value> =
+        sent.filter_map(|(header, value)| Some((member(header)?.to_owned(), value.as_str().into()))).collect();
+    if sent.is_empty() { Ok(()) } else { check(&sent, None, &document.body).await.map(|_| ()) }
 }
 
 pub fn algorithm_of(member: &str) -> &str {
@@ -152,7 +184,7 @@ pub async fn check(members: &Map<String, Value>, wanted: Option<&str>, data: &By
         && told != value
     {
         if BASE64_STANDARD.decode(&told).is_err() {
-            return Err(argument(format!(
+            return Err(request(format!(
                 "Value for x-amz-checksum-{} header is invalid.",
                 algorithm_of(&member).to_lowercase()
             )));

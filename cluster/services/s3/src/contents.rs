@@ -1,6 +1,6 @@
 //! Reading an object's contents, or a part of them.
 
-use crate::errors::{of_blobs, request};
+use crate::errors::{argument, of_blobs, request};
 use crate::prelude::*;
 use breakwater_aws::content::{Answer, Body, Piece};
 use breakwater_build::boxed;
@@ -39,6 +39,27 @@ pub fn range(header: &str, length: u64) -> Result<Option<Range<u64>>, AwsError> 
         return Err(error.with_extra("ActualObjectSize", json!(length)).with_extra("RangeRequested", json!(header)));
     }
     Ok(Some(range))
+}
+
+/// Reads `x-amz-copy-source-range`. Unlike the range of a read it has both ends, and is never shortened to fit.
+pub fn copy_range(header: &str, length: u64) -> Result<Range<u64>, AwsError> {
+    let invalid = |message: String| {
+        argument(message)
+            .with_extra("ArgumentName", json!("x-amz-copy-source-range"))
+            .with_extra("ArgumentValue", json!(header))
+    };
+    let ends = header.strip_prefix("bytes=").and_then(|range| range.split_once('-'));
+    match ends.and_then(|(first, last)| first.parse::<u64>().ok().zip(last.parse::<u64>().ok())) {
+        Some((first, last)) if first <= last && last < length => Ok(first..last + 1),
+        Some((first, last)) if first <= last => {
+            Err(invalid(format!("Range specified is not valid for source object of size: {length}")))
+        }
+        _ => Err(invalid(
+            "The x-amz-copy-source-range value must be of the form bytes=first-last where first and last are the zero-based \
+             offsets of the first and last bytes to copy"
+                .to_owned(),
+        )),
+    }
 }
 
 /// The blobs that a range of an object touches, each with the range within it.

@@ -1,9 +1,12 @@
 //! S3's errors, in its words.
 
+use crate::about::{http_date, quoted};
+use crate::record::Object;
 use breakwater_aws::AwsError;
 use breakwater_blobs::BlobError;
 use breakwater_meta::MetaError;
-use serde_json::json;
+use breakwater_protocols::RestXml;
+use serde_json::{Value, json};
 
 pub fn no_bucket(name: &str) -> AwsError {
     AwsError::new("NoSuchBucket", 404, "The specified bucket does not exist").with_extra("BucketName", json!(name))
@@ -24,9 +27,43 @@ pub fn no_upload(id: &str) -> AwsError {
     AwsError::new("NoSuchUpload", 404, message).with_extra("UploadId", json!(id))
 }
 
-pub fn is_marker(key: &str) -> AwsError {
+/// The current version of the key is this delete marker.
+pub fn deleted(key: &str, marker: &Object) -> AwsError {
+    let headers = json!({"x-amz-delete-marker": "true", "x-amz-version-id": marker.id()});
+    no_key(key).with_extra(RestXml::ERROR_HEADERS, headers)
+}
+
+/// The request names a delete marker by its version id.
+pub fn is_marker(key: &str, marker: &Object) -> AwsError {
+    let headers = json!({
+        "allow": "DELETE",
+        "last-modified": http_date(marker.written_unix_ms),
+        "x-amz-delete-marker": "true",
+        "x-amz-version-id": marker.id(),
+    });
     AwsError::new("MethodNotAllowed", 405, "The specified method is not allowed against this resource.")
         .with_extra("Key", json!(key))
+        .with_extra("ResourceType", json!("DeleteMarker"))
+        .with_extra(RestXml::ERROR_HEADERS, headers)
+}
+
+/// With the headers that caches need to refresh their copy (RFC 9110, section 15.4.5).
+pub fn not_modified(object: &Object) -> AwsError {
+    let stored = |member: &str| object.about.headers.get(member).and_then(|text| text.parse::<Value>().ok());
+    let expires = stored("Expires").and_then(|seconds| http_date((seconds.as_f64()? * 1_000.0) as i64));
+    let headers = json!({
+        "cache-control": stored("CacheControl"),
+        "etag": quoted(&object.etag),
+        "expires": expires,
+        "last-modified": http_date(object.written_unix_ms),
+        "x-amz-version-id": (!object.is_null).then(|| object.id()),
+    });
+    AwsError::new("NotModified", 304, "Not Modified").with_extra(RestXml::ERROR_HEADERS, headers)
+}
+
+pub fn unimplemented_header(header: &str) -> AwsError {
+    AwsError::new("NotImplemented", 501, "A header you provided implies functionality that is not implemented")
+        .with_extra("Header", json!(header))
 }
 
 pub fn denied() -> AwsError {

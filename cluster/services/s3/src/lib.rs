@@ -17,6 +17,7 @@ mod listing;
 mod multipart;
 mod objects;
 mod on_bucket;
+mod options;
 mod policies;
 mod prelude;
 pub mod record;

@@ -1,12 +1,11 @@
 //! Lifecycle rules: when objects, earlier versions and uploads end, and when objects change their storage class.
 
-use crate::about::CLASSES;
+use crate::about::{CLASSES, http_date};
 use crate::errors::{absent, argument, request};
 use crate::prelude::*;
 use std::collections::BTreeSet;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
-use time::macros::format_description;
 
 pub const LIFECYCLE: &str = "LifecycleConfiguration";
 /// Which small objects keep their storage class.
@@ -329,10 +328,7 @@ impl Rules {
         let mine = self.0.iter().filter(|rule| rule.is_about(key, object));
         let ends = mine.filter_map(|rule| Some((rule.expiration?.at(object.written_unix_ms), &rule.id)));
         let (at, id) = ends.min()?;
-        let at = OffsetDateTime::from_unix_timestamp(at.div_euclid(1_000)).ok()?;
-        let date =
-            format_description!("[weekday repr:short], [day] [month repr:short] [year] [hour]:[minute]:[second] GMT");
-        Some(format!("expiry-date=\"{}\", rule-id=\"{}\"", at.format(date).ok()?, percent(id)))
+        Some(format!("expiry-date=\"{}\", rule-id=\"{}\"", http_date(at)?, percent(id)))
     }
 }
 

@@ -276,6 +276,9 @@ impl OnBucket for ListObjectVersions {
         wanted.check()?;
         let most = wanted.most()?;
         let marker = wanted.key_marker.clone().unwrap_or_default();
+        if marker.is_empty() && wanted.version_id_marker.as_ref().is_some_and(|version| !version.is_empty()) {
+            return Err(argument("A version-id marker cannot be specified without a key marker."));
+        }
         // Behind this version of the marker's key; without one, behind all of them.
         let behind = wanted.version_id_marker.clone().filter(|_| !marker.is_empty());
         let start = match wanted.common(&marker) {

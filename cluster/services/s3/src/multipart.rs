@@ -1,8 +1,8 @@
 //! Uploads in parts. A part's contents become a piece of the object, so that completing an upload moves no data.
 
 use crate::about::{add_checksum, quoted, written};
-use crate::checksums::{algorithm_of, check, composite, joined, md5, member_of, told, value_of};
-use crate::contents::range;
+use crate::checksums::{algorithm_of, check, check_supported, composite, joined, md5, member_of, told, value_of};
+use crate::contents::copy_range;
 use crate::errors::{argument, no_upload, request};
 use crate::objects::{Nothing, owner_id, sent, source};
 use crate::prelude::*;
@@ -138,7 +138,6 @@ impl OnBucket for UploadPart {
     on_bucket!(UploadPart, Access::Write, Plane::Data, "PutObject");
 
     async fn handle(ctx: &Arc<Context>, call: &Call, bucket: Bucket, asked: Asked<Nothing>) -> Result<Value, AwsError> {
-        crate::about::check_options(&asked.members)?;
         let part = keep(ctx, call, &bucket, &asked, sent(call)).await?;
         let mut answer = json!({"ETag": quoted(&part.etag), "ServerSideEncryption": "AES256"});
         if let Some((member, value)) = told(&asked.members) {
@@ -160,8 +159,7 @@ impl OnBucket for UploadPartCopy {
         let (from, object) = source(ctx, call, &asked).await?;
         let wanted = match text(&asked.members, "CopySourceRange") {
             "" => 0..object.bytes,
-            header => range(header, object.bytes)?
-                .ok_or_else(|| argument("The x-amz-copy-source-range value must be of the form bytes=first-last"))?,
+            header => copy_range(header, object.bytes)?,
         };
         let (content, _room) = ctx.copied(call, &from.account, &object, wanted).await?;
         let part = keep(ctx, call, &bucket, &asked, content).await?;
@@ -189,6 +187,7 @@ fn chosen(named: &[Value], all: &[UploadedPart]) -> Result<Vec<UploadedPart>, Aw
     }
     let mut chosen: Vec<UploadedPart> = Vec::with_capacity(named.len());
     for one in named {
+        one.as_object().map(check_supported).transpose()?;
         let number = one["PartNumber"].as_u64().unwrap_or_default();
         if chosen.last().is_some_and(|last| u64::from(last.number) >= number) {
             let message = "The list of parts was not in ascending order. Parts must be ordered by part number.";
@@ -255,6 +254,24 @@ fn completed(bucket: &Bucket, key: &str, object: &Object) -> Value {
     answer
 }
 
+/// Compares the size and the type of checksum that a completion announces with those of the object.
+fn check_expectations(members: &Map<String, Value>, upload: &Upload, object: &Object) -> Result<(), AwsError> {
+    if let Some(size) = members.get("MpuObjectSize").filter(|size| **size != object.bytes) {
+        let bytes = object.bytes;
+        return Err(request(format!(
+            "The provided 'x-amz-mp-object-size' header value {size} does not match what was computed: {bytes}"
+        )));
+    }
+    let mode = if upload.is_whole { "FULL_OBJECT" } else { "COMPOSITE" };
+    if !["", mode].contains(&text(members, "ChecksumType")) {
+        let mode = if upload.checksum.is_empty() { "null" } else { mode };
+        return Err(request(format!(
+            "The upload was created using the {mode} checksum mode. The complete request must use the same checksum mode."
+        )));
+    }
+    Ok(())
+}
+
 /// None where the upload, the key or the bucket has changed meanwhile.
 async fn complete(
     ctx: &Arc<Context>,
@@ -289,6 +306,7 @@ async fn complete(
         let message = format!("The {} you specified did not match the calculated checksum.", algorithm_of(member));
         return Err(AwsError::client("BadDigest", message));
     }
+    check_expectations(&asked.members, &upload.record, &object)?;
     let condition = Condition::of(&asked.members)?;
     let mut plan = ctx.plan_write(call, bucket, (&asked.key, &condition), &mut object).await?;
     let answer = completed(bucket, &asked.key, &object);

@@ -1,6 +1,6 @@
 //! PutObject, GetObject, HeadObject, CopyObject, deletions and tags of objects.
 
-use crate::about::{check_options, quoted, tag_set, told_tags, written};
+use crate::about::{quoted, tag_set, told_tags, written};
 use crate::checksums::check;
 use crate::contents::range;
 use crate::errors::{denied, precondition, request};
@@ -12,9 +12,10 @@ use breakwater_aws::content::{Answer, Body};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
-use http::StatusCode;
+use http::{HeaderValue, StatusCode};
 
 const TAGS_MAX: usize = 10;
+const REDIRECT: &str = "WebsiteRedirectLocation";
 const DELETED_MAX: usize = 1_000;
 /// Deletions of one request that are made at the same time.
 const TOGETHER: usize = 16;
@@ -78,7 +79,7 @@ impl Reading<'_> {
             (None, Some(since)) => written <= since,
             (None, None) => false,
         };
-        if is_unchanged { Err(AwsError::new("NotModified", 304, "Not Modified")) } else { Ok(()) }
+        if is_unchanged { Err(errors::not_modified(object)) } else { Ok(()) }
     }
 
     fn answer(&self, bucket: &Bucket, object: &Object) -> Result<(Value, std::ops::Range<u64>), AwsError> {
@@ -87,6 +88,9 @@ impl Reading<'_> {
             ["CacheControl", "ContentDisposition", "ContentEncoding", "ContentLanguage", "ContentType", "Expires"]
         {
             if let Some(value) = self.0.get(&format!("Response{name}")) {
+                if value.as_str().is_some_and(|text| HeaderValue::from_str(text).is_err()) {
+                    return Err(errors::argument("Header value cannot be represented using ISO-8859-1."));
+                }
                 answer[name] = value.clone();
             }
         }
@@ -147,7 +151,6 @@ impl OnBucket for GetObject {
     const HIDES: bool = true;
 
     async fn handle(ctx: &Arc<Context>, call: &Call, bucket: Bucket, asked: Asked<Nothing>) -> Result<Value, AwsError> {
-        check_options(&asked.members)?;
         let object = find(ctx, call, &bucket, &asked).await?;
         let reading = Reading(&asked.members);
         reading.check(&object)?;
@@ -171,7 +174,6 @@ impl OnBucket for HeadObject {
     const HIDES: bool = true;
 
     async fn handle(ctx: &Arc<Context>, call: &Call, bucket: Bucket, asked: Asked<Nothing>) -> Result<Value, AwsError> {
-        check_options(&asked.members)?;
         let object = find(ctx, call, &bucket, &asked).await?;
         let reading = Reading(&asked.members);
         reading.check(&object)?;
@@ -189,7 +191,15 @@ impl OnBucket for HeadObject {
 pub async fn source(ctx: &Context, call: &Call, asked: &Asked<Nothing>) -> Result<(Bucket, Object), AwsError> {
     let (source, bucket) =
         asked.source.as_ref().zip(asked.source_bucket.as_ref()).ok_or_else(|| request("There is no source."))?;
-    let object = ctx.version(call, bucket, (&source.key, source.version.as_deref())).await?;
+    let object = ctx.version(call, bucket, (&source.key, source.version.as_deref())).await;
+    let object = object.map_err(|e| match &*e.code {
+        "MethodNotAllowed" => {
+            request("The source of a copy request may not specifically refer to a delete marker by version id.")
+        }
+        // Without the headers of a delete marker, which clients would take for the target's.
+        "NoSuchKey" => errors::no_key(&source.key),
+        _ => e,
+    })?;
     let conditions = asked
         .members
         .iter()
@@ -215,13 +225,21 @@ impl OnBucket for CopyObject {
         let mut about = About::of(&asked.members)?;
         let is_itself =
             from.id == bucket.id && asked.source.as_ref().is_some_and(|s| s.key == asked.key && s.version.is_none());
-        if is_itself && !directive("MetadataDirective") && about.storage_class == former.about.storage_class {
+        let redirect = about.headers.get_key_value(REDIRECT).map(|(name, value)| (name.clone(), value.clone()));
+        let changes = directive("MetadataDirective")
+            || about.storage_class != former.about.storage_class
+            || redirect.is_some()
+            || asked.members.contains_key("ServerSideEncryption");
+        if is_itself && !changes {
             let message = "This copy request is illegal because it is trying to copy an object to itself without changing the \
                            object's metadata, storage class, website redirect location or encryption attributes.";
             return Err(request(message));
         }
         if !directive("MetadataDirective") {
             (about.headers, about.metadata) = (former.about.headers.clone(), former.about.metadata.clone());
+            // The redirect is never copied, whatever the directive.
+            about.headers.remove(REDIRECT);
+            about.headers.extend(redirect);
         }
         if !directive("TaggingDirective") {
             about.tags = former.about.tags.clone();
@@ -281,6 +299,9 @@ pub struct Named {
     version_id: Option<String>,
     #[serde(rename = "ETag")]
     etag: Option<String>,
+    /// Conditions that AWS implements only for directory buckets.
+    last_modified_time: Option<Value>,
+    size: Option<Value>,
 }
 
 #[derive(Deserialize)]
@@ -325,6 +346,10 @@ impl OnBucket for DeleteObjects {
         let mut deletions: Vec<BoxFuture<'_, Result<Deleted, AwsError>>> = Vec::with_capacity(objects.len());
         for ((one, condition), decision) in objects.iter().zip(&conditions).zip(&asked.decisions) {
             deletions.push(match decision {
+                Ok(()) if one.last_modified_time.is_some() || one.size.is_some() => {
+                    let message = "A form field you provided implies functionality that is not implemented";
+                    Box::pin(std::future::ready(Err(AwsError::new("NotImplemented", 501, message))))
+                }
                 Ok(()) => {
                     let version = one.version_id.as_deref();
                     Box::pin(ctx.delete_object(call, &bucket, &one.key, version, condition))

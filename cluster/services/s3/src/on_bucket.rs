@@ -1,8 +1,8 @@
 //! Operations on a bucket or on an object in it: the bucket is looked up first, since its policy and its owner decide who may.
 
-use crate::errors::{denied, no_bucket, request};
-use crate::policies;
+use crate::errors::{no_bucket, request};
 use crate::prelude::*;
+use crate::{checksums, options, policies};
 use breakwater_aws::{ConditionKeys, Decisions, Part, ResourcePolicy};
 use serde::de::{DeserializeOwned, Deserializer};
 use std::future::Future;
@@ -186,16 +186,12 @@ impl<T: OnBucket> Operation for On<T> {
 
     async fn prepare(ctx: &Arc<Context>, call: &Call, asked: &mut Self::Request) -> Result<(), AwsError> {
         let found = ctx.find_bucket(call, &asked.name).await?.ok_or_else(|| no_bucket(&asked.name))?.record;
-        if asked.owner.as_ref().is_some_and(|owner| owner != found.account.as_str()) {
-            return Err(denied());
-        }
+        options::check_owner(asked.owner.as_deref(), &found)?;
         if let Some(source) = &asked.source {
             let found = ctx.find_bucket(call, &source.bucket).await?.ok_or_else(|| no_bucket(&source.bucket))?.record;
             asked.policies[1] = policies::of(call, &found, T::NAME);
             let owner = asked.members.get("ExpectedSourceBucketOwner").and_then(Value::as_str);
-            if owner.is_some_and(|owner| owner != found.account.as_str()) {
-                return Err(denied());
-            }
+            options::check_owner(owner, &found)?;
             asked.source_bucket = Some(found);
         }
         asked.policies[0] = policies::of(call, &found, T::NAME);
@@ -247,6 +243,8 @@ impl<T: OnBucket> Operation for On<T> {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, mut asked: Self::Request) -> Result<Value, AwsError> {
         let bucket = asked.bucket.take().ok_or_else(|| AwsError::internal("a bucket that wasn't looked up"))?;
+        options::check(&asked.members)?;
+        checksums::check_document(call, T::NAME == "CompleteMultipartUpload").await?;
         T::handle(ctx, call, bucket, asked).await
     }
 }

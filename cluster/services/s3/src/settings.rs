@@ -170,6 +170,13 @@ setting!(PutBucketEncryption, Access::Write, "PutEncryptionConfiguration", |it| 
     if !rules.iter().all(is_usual) {
         return Err(absent("Encryption of objects under KMS keys"));
     }
+    let has_key = |rule: &Value| {
+        rule["ApplyServerSideEncryptionByDefault"]["KMSMasterKeyID"].as_str().is_some_and(|key| !key.is_empty())
+    };
+    if rules.iter().any(has_key) {
+        let message = "a KMSMasterKeyID is not applicable if the default sse algorithm is not aws:kms or aws:kms:dsse";
+        return Err(errors::argument(message));
+    }
     keep(it.ctx, it.call, it.bucket, it.members, ENCRYPTION).await
 });
 
@@ -226,7 +233,11 @@ setting!(DeleteBucketLifecycle, Access::Write, "PutLifecycleConfiguration", |it|
 });
 
 setting!(GetBucketAcl, Access::Read, "GetBucketAcl", |it| Ok(owners(it.bucket)));
-setting!(GetObjectAcl, Access::Read, "GetObjectAcl", |it| Ok(owners(it.bucket)));
+setting!(GetObjectAcl, Access::Read, "GetObjectAcl", |it| {
+    let text = |name: &str| it.members.get(name).and_then(Value::as_str);
+    it.ctx.version(it.call, it.bucket, (text("Key").unwrap_or_default(), text("VersionId"))).await?;
+    Ok(owners(it.bucket))
+});
 
 // What the region doesn't have. Terraform's provider asks for all of it with every bucket.
 setting!(GetBucketAccelerateConfiguration, Access::Read, "GetAccelerateConfiguration", |_it| Ok(json!({})));

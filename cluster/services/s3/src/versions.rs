@@ -93,12 +93,12 @@ impl Context {
         (key, version): (&str, Option<&str>),
     ) -> Result<Object, AwsError> {
         let Some(version) = version else {
-            let current = self.current(call, bucket, key).await?.map(|found| found.record);
-            return current.filter(|object| !object.is_marker).ok_or_else(|| no_key(key));
+            let current = self.current(call, bucket, key).await?.ok_or_else(|| no_key(key))?.record;
+            return if current.is_marker { Err(errors::deleted(key, &current)) } else { Ok(current) };
         };
         let found = self.any_version(call, bucket, key, version).await?;
         let found = found.ok_or_else(|| no_version(key, version))?.record;
-        if found.is_marker { Err(errors::is_marker(key)) } else { Ok(found) }
+        if found.is_marker { Err(errors::is_marker(key, &found)) } else { Ok(found) }
     }
 
     /// The current version, or an earlier one. It may move from there to here between two looks.
@@ -265,10 +265,11 @@ impl Context {
         let mut bucket = bucket.clone();
         for attempt in 0..ATTEMPTS {
             let (plan, deleted) = match version {
-                Some(version) => self.plan_removal(call, &bucket, key, version).await?,
+                Some(version) => self.plan_removal(call, &bucket, key, version, condition).await?,
                 None if bucket.versioning == Versioning::Never => {
-                    let Some(found) = self.current(call, &bucket, key).await? else { return Ok(Deleted::default()) };
-                    condition.check(key, Some(&found.record))?;
+                    let found = self.current(call, &bucket, key).await?;
+                    condition.check(key, found.as_ref().map(|found| &found.record))?;
+                    let Some(found) = found else { return Ok(Deleted::default()) };
                     let mut ops = vec![found.delete()];
                     ops.extend(self.forget(&bucket, &found.record.pieces)?);
                     let mut compares = bucket.unchanged().to_vec();
@@ -296,10 +297,13 @@ impl Context {
         bucket: &Bucket,
         key: &str,
         version: &str,
+        condition: &Condition,
     ) -> Result<(Plan, Deleted), AwsError> {
         let mut deleted = Deleted { version: Some(version.to_owned()), is_marker: false };
         let mut plan = Plan::default();
-        let Some(gone) = self.any_version(call, bucket, key, version).await? else { return Ok((plan, deleted)) };
+        let gone = self.any_version(call, bucket, key, version).await?;
+        condition.check(key, gone.as_ref().map(|found| &found.record))?;
+        let Some(gone) = gone else { return Ok((plan, deleted)) };
         plan.compares.push(gone.unchanged());
         let next = match gone.key == bucket.object(key) {
             true => self.newest_earlier(call, bucket, key).await?,
