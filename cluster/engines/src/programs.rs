@@ -83,10 +83,12 @@ impl Programs {
     /// Writes a file that only they read.
     pub fn write(&self, folder: &Path, name: &str, text: &[u8]) -> io::Result<()> {
         let (path, part) = (folder.join(name), folder.join(format!("{name}.part")));
-        fs::write(&part, text)?;
-        fs::set_permissions(&part, fs::Permissions::from_mode(0o600))?;
-        self.own(&part)?;
-        fs::rename(part, path)
+        let written = fs::write(&part, text)
+            .and_then(|()| fs::set_permissions(&part, fs::Permissions::from_mode(0o600)))
+            .and_then(|()| self.own(&part))
+            .and_then(|()| fs::rename(&part, path));
+        // On a full disk, a partial file would hold space that smaller files need.
+        written.inspect_err(|_| drop(fs::remove_file(&part)))
     }
 
     /// Gives a server the host's own certificate, with which it also connects to others. True where it is another one than before.

@@ -1,6 +1,6 @@
 //! A task for each server of a host.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::future::Future;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -8,6 +8,8 @@ use tokio::task::JoinSet;
 
 /// Where a record changes, this is looked at again at once.
 const LOOK: Duration = Duration::from_secs(5);
+/// Before a task that panicked is started again.
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 
 /// Each of those that are wanted has a task, until that ends. Returns when this node stops and all have ended.
 pub async fn tend_all<K, F>(
@@ -21,22 +23,54 @@ pub async fn tend_all<K, F>(
 {
     let mut tasks = JoinSet::new();
     let mut tended = BTreeSet::new();
+    let mut keys = HashMap::new();
     while !*stopping.borrow() {
         for key in wanted() {
             if tended.insert(key.clone()) {
-                let task = tend(key.clone());
-                tasks.spawn(async move {
-                    task.await;
-                    key
-                });
+                keys.insert(tasks.spawn(tend(key.clone())).id(), key);
             }
         }
         tokio::select! {
             _ = changed.changed() => {}
-            Some(Ok(ended)) = tasks.join_next() => { tended.remove(&ended); }
+            Some(ended) = tasks.join_next_with_id() => match ended {
+                Ok((id, ())) => {
+                    if let Some(key) = keys.remove(&id) {
+                        tended.remove(&key);
+                    }
+                }
+                Err(e) => {
+                    tracing::error!(error = %e, "a server's task failed, will restart it");
+                    // The delay takes the place of the task, so that its key stays taken meanwhile.
+                    if let Some(key) = keys.remove(&e.id()) {
+                        keys.insert(tasks.spawn(tokio::time::sleep(RESTART_DELAY)).id(), key);
+                    }
+                }
+            },
             _ = stopping.wait_for(|stopping| *stopping) => {}
             () = tokio::time::sleep(LOOK) => {}
         }
     }
     while tasks.join_next().await.is_some() {}
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    #[tokio::test]
+    async fn a_task_that_panics_is_restarted() {
+        let ((_changes, changed), (stop, stopping)) = (watch::channel(0), watch::channel(false));
+        let starts = AtomicU32::new(0);
+        let task = |_key| {
+            let (is_first, stop) = (starts.fetch_add(1, Ordering::SeqCst) == 0, stop.clone());
+            async move {
+                assert!(!is_first, "the first start fails");
+                stop.send_replace(true);
+            }
+        };
+        let all = tend_all(changed, stopping, || BTreeSet::from([1]), task);
+        tokio::time::timeout(Duration::from_secs(60), all).await.unwrap();
+        assert_eq!(starts.into_inner(), 2);
+    }
 }
