@@ -234,8 +234,18 @@ pub struct Report {
     pub hears_primary: bool,
     /// Of the stream of writes.
     pub offset: u64,
-    /// Why it isn't what it is to be.
+    /// Why it isn't what it is to be. Control nodes recognise the prefixes in [`problem`].
     pub problem: Option<String>,
+}
+
+/// Prefixes of [`Report::problem`]. They are text because nodes of earlier builds couldn't read a report with another field.
+pub mod problem {
+    /// The server rejects a value of its parameter group.
+    pub const PARAMETERS: &str = "the server rejects its parameters: ";
+    /// The server runs, but doesn't respond to its cache-node.
+    pub const UNRESPONSIVE: &str = "the server doesn't respond: ";
+    /// A replica has no connection to its primary.
+    pub const NOT_REPLICATING: &str = "the server has no connection to its primary";
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -56,7 +56,7 @@ impl Handler for EnginesHandler {
             let answer = match question {
                 Question::Reports => {
                     let reports = self.0.reports.lock().values().cloned().collect();
-                    Answer::Reports { reports, engines: self.0.engines.clone() }
+                    Answer::Reports { reports, engines: self.0.engines.versions() }
                 }
                 Question::Grant { id, n, generation } => match self.0.given.give(&(id, n), generation) {
                     true => Answer::Granted,

@@ -11,6 +11,7 @@ mod cluster;
 mod copies;
 mod door;
 mod handler;
+mod installed;
 mod leave;
 mod member;
 mod memcached;

@@ -5,12 +5,12 @@
 //! - Only what the record calls primary takes writes. With a standby it needs that one's leave ([`crate::leave`]).
 //! - A primary that has lost its data never starts again as long as another member has a whole copy: that one takes over.
 
+mod configuring;
 mod following;
 mod leading;
 mod resharding;
 mod sharding;
 
-use crate::cluster;
 use crate::copies;
 use crate::door::{Door, Gate, Leased};
 use crate::leave::Leave;
@@ -18,9 +18,11 @@ use crate::memcached;
 use crate::node::Host;
 use crate::redis::{self, Session};
 use crate::server::{LEASE, Server};
-use breakwater_caches::servers::{CacheRecord, Engine, Report, User};
+use breakwater_caches::servers::{CacheRecord, Engine, Report, User, problem};
 use breakwater_net::Listener;
+use configuring::Certificate;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
@@ -37,7 +39,6 @@ const EVERY: Duration = Duration::from_millis(150);
 const PAUSE: Duration = Duration::from_millis(300);
 /// Questions to a server one after another that it doesn't answer.
 const FAILURES_MAX: u32 = 3;
-const LOG_BYTES_MAX: u64 = 4 << 20;
 
 /// A cache's id, and the member's number.
 pub type Key = (String, u8);
@@ -75,6 +76,9 @@ struct Member {
     session: Option<Session>,
     leave: Option<Leave>,
     told: Option<Told>,
+    /// The parameters in `told` that the server rejected, each with its error.
+    rejected: BTreeMap<String, String>,
+    certificate: Certificate,
     restarts: u32,
     failures: u32,
     door: Option<(Arc<Door>, JoinHandle<()>)>,
@@ -106,6 +110,8 @@ pub async fn tend(host: Arc<Host>, key: Key, mut stopping: watch::Receiver<bool>
         session: None,
         leave: None,
         told: None,
+        rejected: BTreeMap::new(),
+        certificate: Certificate::default(),
         restarts: 0,
         failures: 0,
         door: None,
@@ -242,7 +248,7 @@ impl Member {
                 if self.failures >= FAILURES_MAX && self.has_copy_elsewhere(record).await {
                     self.end().await;
                 }
-                return Err(format!("the server doesn't answer: {why}"));
+                return Err(format!("{}{why}", problem::UNRESPONSIVE));
             }
         }
         Ok(())
@@ -253,6 +259,7 @@ impl Member {
         self.host.leading.lock().remove(&self.key);
         self.host.given.end(&self.key);
         (self.server, self.session, self.leave, self.told) = (None, None, None, None);
+        self.rejected.clear();
         self.failures = 0;
         self.role = Role::Nothing;
         self.clear_report();
@@ -344,7 +351,7 @@ impl Member {
 
     /// Starts Redis, with what it had if that still counts.
     async fn start_redis(&mut self, record: &CacheRecord) -> Result<(), String> {
-        let programs = self.host.redis.clone().ok_or("Redis isn't installed on this host")?;
+        let programs = self.host.engines.programs(Engine::Redis)?;
         // Of an attempt that failed after its start.
         if let Some(server) = self.server.take() {
             server.kill().await;
@@ -358,22 +365,15 @@ impl Member {
         let seed = record.seed.as_ref().filter(|_| is_new && !dump.exists());
         if let Some(copy) = seed {
             let part = dump.with_extension("part");
-            copies::fetch(&self.host, copy, &part).await?;
+            // A partial copy would keep a full disk full.
+            copies::fetch(&self.host, copy, &part).await.inspect_err(|_| drop(fs::remove_file(&part)))?;
             programs.own(&part).and_then(|()| fs::rename(&part, &dump)).map_err(failed)?;
         }
         programs.own(&self.folder).map_err(failed)?;
         programs.certify(&self.folder, &self.host.identity).map_err(failed)?;
-        let (_, here) = programs.command(&self.folder, "");
-        let mut config = redis::config(record, self.key.1, self.host.address, &here);
-        if record.shard.is_some() {
-            config += &cluster::config(record, self.key.1, self.host.address, &self.host.published);
-        }
         self.write_cluster(&programs, record)?;
-        programs.write(&self.folder, redis::CONFIG, config.as_bytes()).map_err(failed)?;
-        let log = self.host.log.join(format!("{}-{}.log", self.key.0, self.key.1));
-        shorten(&log);
-        let address = SocketAddr::new(self.host.address, record.client_port(self.key.1));
-        self.server = Some(Server::start_redis(&programs, &self.folder, address, &log).await?);
+        let (server, applied) = self.launch_redis(&programs, record).await?;
+        self.server = Some(server);
         let session = Session::open(&self.folder, &record.secret).await?;
         if seed.is_some() {
             while redis::number(&session.info("persistence").await?, "loading") > 0 {
@@ -383,64 +383,16 @@ impl Member {
         }
         session.set_users(&record.users).await?;
         self.session = Some(session);
-        self.told = Some(told(record));
+        self.told = Some(applied);
+        self.rejected.clear();
         Ok(())
     }
 
     fn session(&self) -> Result<&Session, String> {
         self.session.as_ref().ok_or_else(|| "there is no server".to_owned())
     }
-
-    /// What counts without a restart.
-    async fn configure(&mut self, record: &CacheRecord) -> Result<(), String> {
-        let wanted = told(record);
-        let session = self.session()?;
-        let programs = self.host.redis.as_ref().ok_or("Redis isn't installed on this host")?;
-        if programs.certify(&self.folder, &self.host.identity).map_err(|e| e.to_string())? {
-            session.set("tls-cert-file", "server.crt").await?;
-        }
-        let Some((settings, memory, users)) = self.told.as_ref().filter(|told| **told != wanted) else { return Ok(()) };
-        for setting in wanted.0.iter().filter(|setting| !settings.contains(setting)) {
-            session.set(&setting.0, &setting.1).await?;
-        }
-        if *memory != wanted.1 {
-            session.set("maxmemory", &wanted.1.to_string()).await?;
-        }
-        if *users != wanted.2 {
-            session.set_users(&wanted.2).await?;
-        }
-        self.told = Some(wanted);
-        Ok(())
-    }
-
-    async fn run_memcached(&mut self, record: &CacheRecord) -> Result<(), String> {
-        let wanted = told(record);
-        if self.server.is_some() && self.told.as_ref() != Some(&wanted) {
-            self.end().await;
-        }
-        if self.server.is_none() {
-            let programs = self.host.memcached.clone().ok_or("memcached isn't installed on this host")?;
-            programs.own(&self.folder).map_err(|e| e.to_string())?;
-            let log = self.host.log.join(format!("{}-{}.log", self.key.0, self.key.1));
-            shorten(&log);
-            let arguments = |_: &str| memcached::arguments(record);
-            let server =
-                Server::start(&programs, &self.folder, "memcached", arguments, memcached::SOCKET, &log).await?;
-            (self.server, self.told) = (Some(server), Some(wanted));
-            self.let_in(Some(Gate::open()));
-            self.report(|report| (report.runs, report.problem) = (true, None));
-        }
-        Ok(())
-    }
 }
 
 fn told(record: &CacheRecord) -> Told {
     (record.settings.clone(), record.memory_bytes, record.users.clone())
-}
-
-/// Before a server starts to write to it.
-fn shorten(log: &std::path::Path) {
-    if fs::metadata(log).is_ok_and(|found| found.len() > LOG_BYTES_MAX) {
-        let _ = fs::rename(log, log.with_extension("log.1"));
-    }
 }

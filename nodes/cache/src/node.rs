@@ -3,14 +3,15 @@
 use crate::copies;
 use crate::door::Gate;
 use crate::handler::EnginesHandler;
+use crate::installed::Installed;
 use crate::leave::Given;
 use crate::member::{self, Key};
 use crate::metrics::{self, Measured, ServerMetrics};
 use crate::settings::Settings;
 use anyhow::{Context, Result};
 use breakwater_caches::copies::{COPIES, CopyRecord};
-use breakwater_caches::servers::{CACHES, CacheRecord, Engine, Published, Report};
-use breakwater_engines::{Peers, Programs, Records, User, tend_all};
+use breakwater_caches::servers::{CACHES, CacheRecord, Published, Report};
+use breakwater_engines::{Peers, Records, tend_all};
 use breakwater_identity::Credentials;
 use breakwater_metrics::{Courier, Minute, publish};
 use breakwater_newcomer::Newcomer;
@@ -21,7 +22,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -49,10 +50,7 @@ pub struct Host {
     pub data: PathBuf,
     pub identity: PathBuf,
     pub log: PathBuf,
-    pub redis: Option<Programs>,
-    pub memcached: Option<Programs>,
-    /// The version of each.
-    pub engines: Vec<(Engine, String)>,
+    pub engines: Arc<Installed>,
     pub certificate: Arc<Credentials>,
     pub connections_max: usize,
     pub published: Published,
@@ -65,27 +63,6 @@ pub struct Host {
 impl Host {
     pub fn folder(&self, key: &Key) -> PathBuf {
         self.data.join(format!("{}-{}", key.0, key.1))
-    }
-}
-
-/// As `7.0.15`, of `Redis server v=7.0.15 sha=…` or `memcached 1.6.18`.
-fn version_of(bin: &Path, program: &str, argument: &str) -> Option<String> {
-    let output = std::process::Command::new(bin.join(program)).arg(argument).output().ok()?;
-    let text = String::from_utf8(output.stdout).ok()?;
-    let word =
-        text.split_whitespace().find(|word| word.trim_start_matches("v=").starts_with(|c: char| c.is_ascii_digit()))?;
-    Some(word.trim_start_matches("v=").to_owned())
-}
-
-/// An engine that is installed, with its version, run by the user that Debian's package makes.
-fn installed(bin: &Path, (program, user): (&str, &str), argument: &str) -> Option<(Programs, String)> {
-    let version = version_of(bin, program, argument)?;
-    match User::to_run_as(user) {
-        Ok(user) => Some((Programs::new(bin.to_owned(), user).ending_with_us(), version)),
-        Err(why) => {
-            tracing::warn!(program, why, "a cache's program can't be run on this host");
-            None
-        }
     }
 }
 
@@ -124,11 +101,6 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
     for mirror in [&caches.mirror, &copies.mirror, &peers.nodes] {
         mirror.filled(Instant::now() + START_MAX).await;
     }
-    let redis = installed(&settings.programs, ("redis-server", "redis"), "--version");
-    let memcached = installed(&settings.programs, ("memcached", "memcache"), "--version");
-    let version = |engine, found: &Option<(Programs, String)>| Some((engine, found.as_ref()?.1.clone()));
-    let engines =
-        [version(Engine::Redis, &redis), version(Engine::Memcached, &memcached)].into_iter().flatten().collect();
     let host = Arc::new(Host {
         me: common.name.clone(),
         address: common.address,
@@ -139,9 +111,7 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
         data: common.data_dir.clone(),
         identity: common.identity_dir.clone(),
         log: common.run_dir.with_file_name("log"),
-        redis: redis.map(|(programs, _)| programs),
-        memcached: memcached.map(|(programs, _)| programs),
-        engines,
+        engines: Installed::start(settings.programs.clone()),
         certificate: newcomer.certificate.clone(),
         connections_max: settings.connections_max,
         published: settings.published,
@@ -152,7 +122,7 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
     });
     pages.set_status({
         let host = host.clone();
-        move || json!({"members": host.reports.lock().values().collect::<Vec<_>>(), "engines": host.engines})
+        move || json!({"members": host.reports.lock().values().collect::<Vec<_>>(), "engines": host.engines.versions()})
     });
     transport.register(Kind::Engines, &[NodeKind::Control, NodeKind::Cache], Arc::new(EnginesHandler(host.clone())));
     pages.register(|registry| registry.register_collector(Box::new(ServerMetrics(host.clone()))));

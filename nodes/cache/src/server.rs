@@ -31,6 +31,19 @@ pub fn engine(address: SocketAddr) -> String {
     format!("{}/server", breakwater_handover::name(address))
 }
 
+/// Why a server didn't start.
+pub struct StartError {
+    /// None where it didn't exit by itself.
+    pub exit_code: Option<i32>,
+    message: String,
+}
+
+impl From<StartError> for String {
+    fn from(error: StartError) -> String {
+        error.message
+    }
+}
+
 /// Ends with this process: nobody would say any more whether it may go on.
 pub struct Server {
     child: Child,
@@ -45,7 +58,7 @@ impl Server {
         arguments: impl FnOnce(&str) -> Vec<String>,
         socket: &str,
         log: &Path,
-    ) -> Result<Server, String> {
+    ) -> Result<Server, StartError> {
         let (mut command, here) = programs.command(folder, program);
         command.args(arguments(&here));
         Server::launch(command, folder, program, socket, log).await
@@ -57,7 +70,7 @@ impl Server {
         folder: &Path,
         address: SocketAddr,
         log: &Path,
-    ) -> Result<Server, String> {
+    ) -> Result<Server, StartError> {
         let program = "redis-server";
         let config = |here: &str| format!("{here}/{}", crate::redis::CONFIG);
         if let SocketAddr::V4(place) = address {
@@ -68,7 +81,10 @@ impl Server {
             command.args([&config(&here), "--port", &address.port().to_string()]);
             match Server::launch(command, folder, program, SOCKET, log).await {
                 Ok(server) => return Ok(server),
-                Err(why) => tracing::warn!(why, "Redis is started again, and has its clients' connections forwarded"),
+                Err(e) => tracing::warn!(
+                    why = e.message,
+                    "Redis is started again, and has its clients' connections forwarded"
+                ),
             }
         }
         Server::start(programs, folder, program, |here| vec![config(here)], SOCKET, log).await
@@ -80,18 +96,25 @@ impl Server {
         program: &str,
         socket: &str,
         log: &Path,
-    ) -> Result<Server, String> {
-        let failed = |e: std::io::Error| format!("{program} can't be started: {e}");
+    ) -> Result<Server, StartError> {
+        let failed =
+            |e: std::io::Error| StartError { exit_code: None, message: format!("{program} can't be started: {e}") };
         let _ = std::fs::remove_file(folder.join(socket));
         let output = File::options().create(true).append(true).open(log).map_err(failed)?;
         command.stdin(Stdio::null()).current_dir(folder).env("LC_ALL", "C");
+        // A member's task that panics is restarted, and needs the server's ports.
+        command.kill_on_drop(true);
         command.stdout(output.try_clone().map_err(failed)?).stderr(output);
         let mut server = Server { child: command.spawn().map_err(failed)? };
         let limit = Instant::now() + START;
         while dial(folder, socket).await.is_err() {
             if !server.runs() || Instant::now() > limit {
+                let exit_code = server.child.try_wait().ok().flatten().and_then(|status| status.code());
                 server.kill().await;
-                return Err(format!("{program} doesn't start: {} says why", log.display()));
+                return Err(StartError {
+                    exit_code,
+                    message: format!("{program} doesn't start: {} says why", log.display()),
+                });
             }
             tokio::time::sleep(LOOK).await;
         }

@@ -32,7 +32,7 @@ pub struct DaxHandler {
 pub fn start(settings: &Settings, parts: &Parts) -> (Arc<dax::Context>, DaxHandler) {
     let clusters = Mirror::start(parts.meta.clone(), CLUSTERS.to_vec());
     let (transport, nodes) = (parts.transport.clone(), parts.nodes.clone());
-    let hosts = Arc::new(dax::Hosts { transport, nodes, clusters, seen: Default::default() });
+    let hosts = Arc::new(dax::Hosts::new(transport, nodes, clusters));
     tokio::spawn(hosts.clone().follow());
     let endpoint = (settings.dax.ip().to_string(), settings.dax.port());
     let (meta, clock) = (parts.meta.clone(), parts.clock.clone());

@@ -22,6 +22,7 @@ use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
@@ -132,6 +133,8 @@ pub struct Node {
     pub pages: Answers,
     pub lists: Lists,
     pub followed: Followed,
+    /// False while its port is taken by another program.
+    pub is_listening: AtomicBool,
     role: Mutex<LastRole>,
     schemas: RwLock<HashMap<String, (Instant, Arc<KeySchema>), DefaultHashBuilder>>,
 }
@@ -143,7 +146,7 @@ impl Node {
         let (items, pages) = (Answers::new(bytes / 4 * 3), Answers::new(bytes / 4));
         let lists = Lists::new(cluster.borrow().id.clone(), host.meta.clone(), host.lists.clone());
         let (followed, role, schemas) = (Followed::default(), Mutex::default(), RwLock::default());
-        Node { host, cluster, items, pages, lists, followed, role, schemas }
+        Node { host, cluster, items, pages, lists, followed, is_listening: AtomicBool::new(false), role, schemas }
     }
 
     /// Items that are written, by their keys. Without keys all are forgotten.

@@ -5,6 +5,7 @@ use crate::session::Session;
 use breakwater_net::{Listener, Stream};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -25,6 +26,7 @@ pub async fn serve(node: Arc<Node>) {
             }
         }
     };
+    node.is_listening.store(true, Ordering::Relaxed);
     let permits = Arc::new(Semaphore::new(node.host.connections_max));
     loop {
         let Ok(permit) = permits.clone().acquire_owned().await else { return };

@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -69,7 +70,8 @@ impl Handler for NodesHandler {
             {
                 node.forget(&keys);
             }
-            let running: Vec<String> = nodes.into_keys().collect();
+            let listening = nodes.into_iter().filter(|(_, node)| node.is_listening.load(Ordering::Relaxed));
+            let running: Vec<String> = listening.map(|(id, _)| id).collect();
             to_stored(&running).map(Bytes::from).map_err(|e| (Refusal::Failed, e))
         })
     }

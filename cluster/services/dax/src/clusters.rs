@@ -77,7 +77,7 @@ impl Operation for CreateCluster {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
-        let nodes = ctx.hosts.choose(request.replication_factor, &[], &request.availability_zones)?;
+        let nodes = ctx.hosts.choose(request.replication_factor, &[], &request.availability_zones).await?;
         let group = request.parameter_group_name.as_deref().filter(|group| !group.is_empty()).unwrap_or(DEFAULT_GROUP);
         let (item_ttl_ms, query_ttl_ms) = times(ctx, call, group).await?;
         let subnet_group = match request.subnet_group_name.as_deref() {

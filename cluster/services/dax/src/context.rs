@@ -134,6 +134,13 @@ impl Context {
         // Clients find it then.
         let is_published = self.clock.unix_ms() - cache.created_unix_ms >= PUBLISHED_MS;
         let running = if is_published { running } else { &[] };
+        let status = |host| match running.contains(host) {
+            true => "available",
+            false if !is_published || self.hosts.health.lock().is_new(cluster, host) => "creating",
+            false => "unavailable",
+        };
+        let statuses: Vec<&str> = cluster.nodes.iter().map(status).collect();
+        let best = ["available", "creating"].into_iter().find(|one| statuses.contains(one)).unwrap_or("unavailable");
         let nodes: Vec<Value> = cluster
             .nodes
             .iter()
@@ -144,7 +151,7 @@ impl Context {
                     "Endpoint": {"Address": self.hosts.address(host).map(|address| address.to_string()), "Port": cluster.port()},
                     "NodeCreateTime": seconds(cache.created_unix_ms),
                     "AvailabilityZone": self.hosts.zone_of(host).map(|zone| zone.to_string()),
-                    "NodeStatus": if running.contains(host) { "available" } else { "creating" },
+                    "NodeStatus": statuses[n],
                     "ParameterGroupStatus": "in-sync",
                 })
             })
@@ -159,7 +166,7 @@ impl Context {
             "ActiveNodes": active,
             "NodeType": cache.node_type,
             // With one node it serves already.
-            "Status": if active > 0 { "available" } else { "creating" },
+            "Status": best,
             "ClusterDiscoveryEndpoint": {"Address": address, "Port": port, "URL": format!("{scheme}://{address}:{port}")},
             "Nodes": nodes,
             "PreferredMaintenanceWindow": cache.maintenance_window,

@@ -4,7 +4,7 @@ use crate::prelude::*;
 use breakwater_resources::{EventRecord, Period, event, seconds};
 
 /// All events are those of clusters.
-const SOURCE: &str = "CLUSTER";
+pub const SOURCE: &str = "CLUSTER";
 
 /// To write with a change of a cluster.
 pub fn told(ctx: &Context, call: &Call, cluster: &str, what: impl Into<String>) -> Result<Op, AwsError> {

@@ -1,5 +1,6 @@
 //! The hosts of DAX's nodes, as a control node hears of them.
 
+use crate::health::Health;
 use crate::prelude::{AwsError, fault, invalid};
 use breakwater_build::boxed;
 use breakwater_caches::dax::{CLUSTERS, ClusterRecord, Question};
@@ -31,9 +32,21 @@ pub struct Hosts {
     pub clusters: Arc<Mirror>,
     /// As of the last look.
     pub seen: Mutex<Seen>,
+    pub(crate) health: Mutex<Health>,
+    /// The hosts that responded to the last poll.
+    responding: Mutex<BTreeSet<NodeName>>,
 }
 
 impl Hosts {
+    pub fn new(transport: Arc<Transport>, nodes: Arc<Mirror>, clusters: Arc<Mirror>) -> Self {
+        let (seen, health, responding) = Default::default();
+        Hosts { transport, nodes, clusters, seen, health, responding }
+    }
+
+    pub fn records(&self) -> Vec<ClusterRecord> {
+        self.clusters.scan_prefix(CLUSTERS).iter().filter_map(|entry| from_stored(&entry.value).ok()).collect()
+    }
+
     fn known(&self) -> Vec<NodeRecord> {
         let all = self.nodes.scan_prefix(NODES);
         let nodes = all.iter().filter_map(|entry| from_stored::<NodeRecord>(&entry.value).ok());
@@ -64,12 +77,15 @@ impl Hosts {
     /// Which nodes run now.
     pub async fn running(&self) -> Seen {
         let asked = join_all(self.known().into_iter().map(|node| self.ask(node.name))).await;
+        *self.responding.lock() = asked.iter().flatten().map(|(host, _)| host.clone()).collect();
         let mut seen = Seen::new();
         for (host, clusters) in asked.into_iter().flatten() {
             for cluster in clusters {
                 seen.entry(cluster).or_default().push(host.clone());
             }
         }
+        let clusters = self.records();
+        self.health.lock().update(Instant::now(), &clusters, &seen);
         seen
     }
 
@@ -86,8 +102,12 @@ impl Hosts {
     }
 
     /// Hosts for further nodes, each in a zone of its own as far as that goes. `wished`: zones, in order.
-    pub fn choose(&self, count: usize, but: &[NodeName], wished: &[String]) -> Result<Vec<NodeName>, AwsError> {
-        let free: Vec<NodeRecord> = self.known().into_iter().filter(|node| !but.contains(&node.name)).collect();
+    pub async fn choose(&self, count: usize, but: &[NodeName], wished: &[String]) -> Result<Vec<NodeName>, AwsError> {
+        self.running().await;
+        let mut free: Vec<NodeRecord> = self.known().into_iter().filter(|node| !but.contains(&node.name)).collect();
+        // A node on a host that is down would start only when that returns.
+        let responding = self.responding.lock().clone();
+        free.sort_by_key(|node| !responding.contains(&node.name));
         let mut chosen: Vec<NodeName> = Vec::new();
         for zone in wished {
             let is_there = |node: &&NodeRecord| node.zone.as_ref().is_some_and(|known| known.as_str() == zone);
@@ -115,14 +135,12 @@ impl Hosts {
     /// Where the edge is to lead new connections to each cluster's endpoint: to a node that runs.
     pub fn routes(&self, first_port: u16) -> Vec<Value> {
         let seen = self.seen.lock();
-        let all = self.clusters.scan_prefix(CLUSTERS);
-        let records = all.iter().filter_map(|entry| from_stored::<ClusterRecord>(&entry.value).ok());
         let route = |cluster: ClusterRecord| {
             let running = seen.get(&cluster.id).into_iter().flatten().find(|host| cluster.nodes.contains(host));
             let to =
                 running.and_then(|host| self.address(host)).map(|address| SocketAddr::new(address, cluster.port()));
             json!({"port": first_port + cluster.number, "to": to, "generation": 1, "cluster": cluster.name, "node": running})
         };
-        records.map(route).collect()
+        self.records().into_iter().map(route).collect()
     }
 }

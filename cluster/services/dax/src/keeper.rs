@@ -2,6 +2,7 @@
 
 use crate::clusters::without_lists;
 use crate::context::Context;
+use crate::health::report_faults;
 use crate::record::CacheRecord;
 use breakwater_build::boxed;
 use breakwater_caches::dax::{CLUSTERS, ClusterRecord, number_key};
@@ -18,6 +19,10 @@ const ATTEMPT: Duration = Duration::from_secs(5);
 /// Runs on every control node; the one that leads acts.
 #[boxed]
 pub async fn keep(ctx: Arc<Context>, leads: Arc<dyn Fn() -> bool + Send + Sync>) {
+    tokio::join!(collect_garbage(&ctx, &*leads), report_faults(&ctx, &*leads));
+}
+
+async fn collect_garbage(ctx: &Context, leads: &(dyn Fn() -> bool + Send + Sync)) {
     loop {
         tokio::time::sleep(EVERY).await;
         if !leads() {
@@ -28,7 +33,7 @@ pub async fn keep(ctx: Arc<Context>, leads: Arc<dyn Fn() -> bool + Send + Sync>)
         }
         for entry in ctx.hosts.clusters.scan_prefix(CLUSTERS) {
             let looked = match from_stored::<ClusterRecord>(&entry.value) {
-                Ok(cluster) => look(&ctx, &cluster, entry.mod_revision).await,
+                Ok(cluster) => look(ctx, &cluster, entry.mod_revision).await,
                 Err(e) => Err(MetaError::Invalid(e)),
             };
             if let Err(e) = looked {

@@ -7,6 +7,7 @@
 mod clusters;
 mod context;
 mod events;
+mod health;
 mod hosts;
 mod keeper;
 mod parameters;
@@ -17,6 +18,7 @@ mod subnets;
 mod tags;
 
 pub use context::Context;
+pub use health::degraded;
 pub use hosts::Hosts;
 pub use keeper::keep;
 

@@ -38,7 +38,7 @@ impl Operation for IncreaseReplicationFactor {
                 return Err(invalid(format!("The cluster has {has} nodes already.")));
             }
             let count = request.new_replication_factor - has;
-            let more = ctx.hosts.choose(count, &nodes.record.nodes, &request.availability_zones)?;
+            let more = ctx.hosts.choose(count, &nodes.record.nodes, &request.availability_zones).await?;
             nodes.record.nodes.extend(more);
             changed(ctx, call, (&cache, &nodes), format!("Cluster has {} nodes, and had {has}.", has + count))
         })

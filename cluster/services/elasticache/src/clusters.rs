@@ -105,11 +105,15 @@ impl OnResource for DescribeCacheClusters {
             let mut shown = Vec::new();
             for (kind, set, servers) in ctx.all(call).await? {
                 let one = Shown { ctx, scope: &call.scope, set: &set, servers: &servers };
+                let describe = |member: Option<&Member>| {
+                    let cluster = one.cluster(member, with_nodes);
+                    (one.is_settling(&cluster["CacheClusterStatus"]), cluster)
+                };
                 if kind == CLUSTER {
-                    shown.push((set.name.clone(), one.cluster(None, with_nodes)));
+                    shown.push((set.name.clone(), describe(None)));
                 } else if request.show_cache_clusters_not_in_replication_groups != Some(true) {
                     let members = servers.members.iter();
-                    shown.extend(members.map(|m| (servers.member_name(m.n), one.cluster(Some(m), with_nodes))));
+                    shown.extend(members.map(|m| (servers.member_name(m.n), describe(Some(m)))));
                 }
             }
             if let Some(named) = &request.cache_cluster_id {
@@ -119,8 +123,9 @@ impl OnResource for DescribeCacheClusters {
                     return Err((CLUSTER.not_found)(named));
                 }
             }
-            let is_new = matches!(&shown[..], [(_, one)] if one["CacheClusterStatus"] != "available");
-            if !is_new || Instant::now() > until {
+            let is_settling = matches!(&shown[..], [(_, (true, _))]);
+            if !is_settling || Instant::now() > until {
+                let shown = shown.into_iter().map(|(name, (_, cluster))| (name, cluster)).collect();
                 let page = page(shown, request.max_records, request.marker.as_deref())?;
                 return Ok(paged("CacheClusters", page.items, page.next));
             }

@@ -4,7 +4,7 @@ use crate::deletion::Leaving;
 use crate::parameter_groups::is_for_cluster_mode;
 use crate::prelude::*;
 use crate::request::{New, Wish, cache_name, create};
-use crate::shapes::{group, too_many};
+use crate::shapes::{Shown, group, too_many};
 use crate::shards::{NodeGroup, wished};
 use breakwater_caches::servers::MEMBERS_MAX;
 use breakwater_types::formats::SHARDS;
@@ -176,8 +176,9 @@ impl OnResource for DescribeReplicationGroups {
             }
             let shown = all.iter().map(|(_, set, shards)| (set.name.clone(), group(ctx, &call.scope, set, shards)));
             let shown: Vec<(String, Value)> = shown.collect();
-            let is_new = matches!(&shown[..], [(_, one)] if one["Status"] != "available");
-            if !is_new || Instant::now() > until {
+            let is_settling = matches!((&all[..], &shown[..]), ([(_, set, shards)], [(_, one)])
+                if shards.iter().all(|servers| Shown { ctx, scope: &call.scope, set, servers }.is_settling(&one["Status"])));
+            if !is_settling || Instant::now() > until {
                 let page = page(shown, request.max_records, request.marker.as_deref())?;
                 return Ok(paged("ReplicationGroups", page.items, page.next));
             }

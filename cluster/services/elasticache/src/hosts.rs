@@ -1,5 +1,6 @@
 //! The hosts of caches, as a control node hears of them.
 
+use crate::health::{self, Health, MemberHealth, Observation};
 use crate::prelude::*;
 use crate::shapes::lacking;
 use breakwater_build::boxed;
@@ -25,16 +26,23 @@ pub struct Host {
     pub engines: Vec<(Engine, String)>,
 }
 
+impl Host {
+    fn report(&self, record: &CacheRecord, member: &Member) -> Option<&Report> {
+        self.reports.iter().find(|report| report.id == record.id && report.n == member.n)
+    }
+}
+
 pub struct Hosts {
     pub peers: Peers,
     /// Of [`CACHES`].
     pub caches: Arc<Mirror>,
     pub heard: Mutex<Heard<NodeName, Host>>,
+    health: Mutex<Health>,
 }
 
 impl Hosts {
     pub fn new(peers: Peers, caches: Arc<Mirror>) -> Self {
-        Hosts { peers, caches, heard: Mutex::default() }
+        Hosts { peers, caches, heard: Mutex::default(), health: Mutex::default() }
     }
 
     fn known(&self) -> Vec<NodeRecord> {
@@ -65,21 +73,37 @@ impl Hosts {
         };
         let answers = join_all(self.known().into_iter().map(|node| ask(node.name))).await;
         let answers: BTreeMap<NodeName, Host> = answers.into_iter().flatten().collect();
-        self.heard.lock().note(Instant::now(), answers.clone());
+        let records = self.records();
+        let (mut heard, now) = (self.heard.lock(), Instant::now());
+        heard.note(now, answers.clone());
+        self.health.lock().update(now, &records, |record, member| match heard.lately(now, &member.host) {
+            Ok(host) => Observation::Reported(host.report(record, member)),
+            Err(true) => Observation::HostUnreachable,
+            Err(false) => Observation::Unknown,
+        });
         answers
+    }
+
+    /// None for a member that no poll has covered yet.
+    pub fn health(&self, record: &CacheRecord, member: &Member) -> Option<MemberHealth> {
+        self.health.lock().of(record, member)
+    }
+
+    pub fn has_lasting_fault(&self, record: &CacheRecord, member: &Member) -> bool {
+        self.health(record, member).is_some_and(|health| health.has_lasting_fault())
     }
 
     /// What its host said last of a member, unless that is away.
     pub fn report(&self, record: &CacheRecord, member: &Member) -> Option<Report> {
         let heard = self.heard.lock();
         let host = heard.lately(Instant::now(), &member.host).ok()?;
-        host.reports.iter().find(|report| report.id == record.id && report.n == member.n).cloned()
+        host.report(record, member).cloned()
     }
 
     /// Whether a member serves its clients.
     pub fn serves(&self, record: &CacheRecord, member: &Member) -> bool {
         let report = self.report(record, member);
-        report.is_some_and(|report| report.runs && (record.engine == Engine::Memcached || report.is_whole))
+        report.is_some_and(|report| health::serves(record.engine, &report))
     }
 
     /// Hosts for further members, in other zones as far as that goes, with the version that they have. `wished`: zones, in order.

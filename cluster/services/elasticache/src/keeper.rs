@@ -3,6 +3,7 @@
 
 use crate::context::Context;
 use crate::events::{between, owner_of, source_type};
+use crate::health::{Fault, is_growing, node_name};
 use crate::hosts::seen;
 use crate::prelude::*;
 use breakwater_build::boxed;
@@ -12,6 +13,7 @@ use breakwater_failover::{Again, Decision, decide};
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Entry, MetaError, Txn};
 use breakwater_resources::event;
+use std::mem::{Discriminant, discriminant};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -27,6 +29,63 @@ struct Known {
     decided: BTreeMap<String, Again>,
     /// How each cache was when it was last not moving.
     caches: BTreeMap<String, CacheRecord>,
+    /// The faults that events have reported, by the cache's id and the member's number.
+    faults: BTreeMap<(String, u8), Discriminant<Fault>>,
+}
+
+/// An event of a cache, for a transaction. Nothing where its owner's key is malformed.
+fn cache_event(ctx: &Context, record: &CacheRecord, message: String) -> Result<Vec<Op>, MetaError> {
+    let Some((scope, kind, name)) = owner_of(&record.owner) else { return Ok(Vec::new()) };
+    let op = event("elasticache", &scope, ctx.clock.unix_ms(), name, (source_type(kind), message));
+    Ok(vec![op.map_err(|e| MetaError::Invalid(e.to_string()))?])
+}
+
+/// Records an event when a member gets a fault, and another when it has recovered.
+async fn report_faults(ctx: &Context, known: &mut Known, record: &CacheRecord) -> Result<(), MetaError> {
+    known.faults.retain(|(id, n), _| *id != record.id || record.member(*n).is_some());
+    for member in &record.members {
+        let Some(health) = ctx.hosts.health(record, member) else { continue };
+        let (key, node) = ((record.id.clone(), member.n), node_name(record, member));
+        let reported = known.faults.get(&key).copied();
+        let message = match health.stable_fault() {
+            Some(fault) if reported != Some(discriminant(fault)) => {
+                let may_be_starting =
+                    !health.has_served && matches!(fault, Fault::Stopped(None) | Fault::NotReplicating);
+                if may_be_starting && is_growing(ctx, record).await {
+                    continue;
+                }
+                format!("Cache node {node} {}. {}", fault.description(member), fault.remedy(record.engine))
+            }
+            None if reported.is_some() && health.fault.is_none() => format!("Finished recovery for cache node {node}"),
+            _ => continue,
+        };
+        let success = cache_event(ctx, record, message)?;
+        ctx.meta.txn(Txn { success, ..Txn::default() }, Instant::now() + ATTEMPT).await?;
+        match &health.fault {
+            Some(fault) => known.faults.insert(key, discriminant(fault)),
+            None => known.faults.remove(&key),
+        };
+    }
+    Ok(())
+}
+
+/// Cancels a requested failover whose target is removed or down. The cache would stay `modifying`, and its primary would keep
+/// dropping its standby to make room for the target. True where the record was to be changed.
+async fn cancel_failover(ctx: &Context, entry: &Entry, record: &CacheRecord) -> Result<bool, MetaError> {
+    let Some(target) = record.wants.filter(|n| *n != record.group.primary) else { return Ok(false) };
+    let is_down = |member| {
+        let Some(health) = ctx.hosts.health(record, member) else { return false };
+        matches!(health.stable_fault(), Some(Fault::HostUnreachable | Fault::Stopped(Some(_))))
+    };
+    if !record.member(target).is_none_or(is_down) {
+        return Ok(false);
+    }
+    let message =
+        format!("Failover to replica node {} cancelled: the node is down or removed", record.member_name(target));
+    let mut ops = cache_event(ctx, record, message)?;
+    let value = to_stored(&CacheRecord { wants: None, ..record.clone() }).map_err(MetaError::Invalid)?;
+    ops.push(Op::put(entry.key.to_vec(), value));
+    change(ctx, entry, ops).await.map(|_| true)
 }
 
 /// Notes what has happened to a cache since the last look.
@@ -64,7 +123,10 @@ async fn end(ctx: &Context, entry: &Entry, mut record: CacheRecord, copy: &str) 
         Some(CopyState::Failed(_)) | None => {
             tracing::error!(cache = record.id, "a cache isn't deleted: its final snapshot can't be made");
             record.ends_after = None;
-            vec![Op::put(entry.key.to_vec(), to_stored(&record).map_err(MetaError::Invalid)?)]
+            let message = "Not deleted: the final snapshot failed. Delete it again, with or without a final snapshot.";
+            let mut ops = cache_event(ctx, &record, message.to_owned())?;
+            ops.push(Op::put(entry.key.to_vec(), to_stored(&record).map_err(MetaError::Invalid)?));
+            ops
         }
     };
     change(ctx, entry, ops).await.map(|_| true)
@@ -145,6 +207,10 @@ async fn tend(
         return remove_shard(ctx, entry, &record).await;
     }
     tell(ctx, known, &record).await?;
+    report_faults(ctx, known, &record).await?;
+    if cancel_failover(ctx, entry, &record).await? {
+        return Ok(());
+    }
     // A replica may have to take over before the snapshot can be made.
     if let Some(copy) = record.ends_after.clone()
         && end(ctx, entry, record.clone(), &copy).await?
@@ -165,7 +231,8 @@ async fn tend(
     let (group, what) = match decision {
         Decision::Stay => return Ok(()),
         Decision::DropStandby => (record.group.alone(), "a cache goes on without its standby"),
-        Decision::Promote if !record.fails_over => return Ok(()),
+        // Without automatic failover the user asks for it, and a primary that is down can't hand over.
+        Decision::Promote if !record.fails_over && record.wants.is_none() => return Ok(()),
         Decision::Promote => match record.group.moving() {
             Some(group) => (group, "a replica takes over"),
             None => return Ok(()),

@@ -13,6 +13,7 @@ mod engines;
 mod events;
 mod failover;
 mod groups;
+mod health;
 mod hosts;
 mod keeper;
 mod kept;
@@ -34,6 +35,7 @@ mod user_groups;
 mod users;
 
 pub use context::Context;
+pub use health::degraded;
 pub use hosts::Hosts;
 pub use keeper::keep;
 pub use kept::{KeepHandler, keep_snapshots};

@@ -1,5 +1,6 @@
 //! Caches as answers have them, and ElastiCache's errors.
 
+use crate::health::{CREATION_MS_MAX, Fault};
 use crate::prelude::*;
 use crate::shards::slots;
 use breakwater_caches::servers::{MEMBERS_MAX, READERS};
@@ -9,8 +10,9 @@ use breakwater_types::Scope;
 
 /// The edge looks for new endpoints every second.
 const PUBLISHED_MS: i64 = 2_000;
-/// A new member that doesn't serve for so long is away, and not on its way any more.
-const GROWING_MS: i64 = 60_000;
+/// Of a member that is down. AWS has no such status, since it replaces the node instead.
+const UNAVAILABLE: &str = "unavailable";
+const INCOMPATIBLE: &str = "incompatible-parameters";
 /// What the names of default parameter groups for cluster mode end with.
 pub const CLUSTER_ON: &str = ".cluster.on";
 const LANDING_PAGE: &str = "https://console.aws.amazon.com/elasticache/home#client-download:";
@@ -119,11 +121,36 @@ impl Shown<'_> {
     }
 
     fn member_status(&self, member: &Member) -> &'static str {
-        match self.ctx.hosts.serves(self.servers, member) {
-            _ if !self.is_published() => "creating",
-            false if self.age_ms(self.set.grown_unix_ms) < GROWING_MS => "creating",
-            _ => "available",
+        if !self.is_published() {
+            return "creating";
         }
+        let is_recent = self.age_ms(self.set.grown_unix_ms) < CREATION_MS_MAX;
+        let Some(health) = self.ctx.hosts.health(self.servers, member) else {
+            return if is_recent { "creating" } else { "available" };
+        };
+        match health.fault {
+            None => "available",
+            Some(Fault::Parameters(_)) => INCOMPATIBLE,
+            Some(_) if is_recent && !health.has_served => "creating",
+            // Loading a large snapshot takes longer.
+            Some(Fault::Stopped(None)) if self.is_new() => "creating",
+            Some(Fault::HostUnreachable | Fault::Stopped(_)) if health.has_lasting_fault() => UNAVAILABLE,
+            Some(_) if health.serves && !health.has_lasting_fault() => "available",
+            Some(_) => "modifying",
+        }
+    }
+
+    /// Its first primary doesn't take writes yet.
+    fn is_new(&self) -> bool {
+        let group = &self.servers.group;
+        self.servers.engine == Engine::Redis && group.is_moving && group.generation == 1
+    }
+
+    /// Whether a describe call should wait for the status to become `available`. A fault may last for hours.
+    pub fn is_settling(&self, status: &Value) -> bool {
+        let mut members = self.servers.members.iter();
+        let is_faulty = members.any(|member| self.ctx.hosts.has_lasting_fault(self.servers, member));
+        status == "creating" || status != "available" && !is_faulty
     }
 
     /// Slots come or go, or it has none left and is about to go itself.
@@ -135,19 +162,26 @@ impl Shown<'_> {
     pub fn status(&self) -> &'static str {
         let group = &self.servers.group;
         let is_moving = self.servers.engine == Engine::Redis && group.is_moving;
-        let is_new = is_moving && group.generation == 1;
-        let is_growing = self.servers.members.iter().any(|member| self.member_status(member) == "creating");
+        let members: Vec<&str> = self.servers.members.iter().map(|member| self.member_status(member)).collect();
         if self.servers.ends_after.is_some() {
             return "deleting";
+        }
+        if members.contains(&INCOMPATIBLE) {
+            return INCOMPATIBLE;
+        }
+        if !self.servers.is_set && members.iter().all(|status| *status == UNAVAILABLE) {
+            return UNAVAILABLE;
         }
         if self.is_resharding() {
             return "modifying";
         }
-        match (is_new, is_growing) {
+        match (self.is_new(), members.contains(&"creating")) {
             (true, _) => "creating",
             (false, true) if self.set.grown_unix_ms == self.set.created_unix_ms => "creating",
             (false, true) => "modifying",
             (false, false) if self.servers.wants.is_some() || is_moving => "modifying",
+            // As at AWS while it replaces a node.
+            (false, false) if members.iter().any(|status| *status != "available") => "modifying",
             (false, false) => "available",
         }
     }
@@ -165,6 +199,10 @@ impl Shown<'_> {
             if slots.is_none() {
                 shown["ReadEndpoint"] = self.endpoint(member.n.into());
                 shown["CurrentRole"] = if member.n == servers.group.primary { "primary" } else { "replica" }.into();
+            }
+            // A member has no status here, and one that is down has neither role.
+            if self.member_status(member) == UNAVAILABLE {
+                shown["CurrentRole"] = UNAVAILABLE.into();
             }
             shown
         });
@@ -192,7 +230,8 @@ impl Shown<'_> {
             shard.servers.members.iter().map(|member| shard.servers.member_name(member.n)).collect::<Vec<_>>()
         };
         let states: Vec<&str> = shards.iter().map(Shown::status).collect();
-        let status = ["deleting", "creating", "modifying"].into_iter().find(|state| states.contains(state));
+        let status =
+            ["deleting", INCOMPATIBLE, "creating", "modifying"].into_iter().find(|state| states.contains(state));
         let has_cluster_mode = set.has_cluster_mode();
         let mut shown = json!({
             "ReplicationGroupId": set.name,
@@ -250,12 +289,7 @@ impl Shown<'_> {
             None => (CLUSTER, set.name.clone()),
         };
         let zones: Vec<String> = members.iter().filter_map(|member| self.zone(member)).collect();
-        let is_ready = members.iter().all(|member| self.member_status(member) == "available");
-        let status = match member {
-            None => self.status(),
-            Some(_) if is_ready => "available",
-            Some(_) => "creating",
-        };
+        let status = member.map_or_else(|| self.status(), |member| self.member_status(member));
         let mut shown = json!({
             "CacheClusterId": name,
             "ClientDownloadLandingPage": LANDING_PAGE,

@@ -3,7 +3,7 @@
 use super::{Member, Role};
 use crate::door::Gate;
 use crate::redis::{field, number};
-use breakwater_caches::servers::{self, CacheRecord, Report};
+use breakwater_caches::servers::{self, CacheRecord, Report, problem};
 use breakwater_caches::shards::server_id;
 
 impl Member {
@@ -60,7 +60,7 @@ impl Member {
                 offset: number(&info, "slave_repl_offset"),
                 id: report.id.clone(),
                 n: report.n,
-                problem: None,
+                problem: if is_linked { self.parameter_problem() } else { Some(problem::NOT_REPLICATING.to_owned()) },
             }
         });
         Ok(())

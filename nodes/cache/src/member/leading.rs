@@ -62,6 +62,7 @@ impl Member {
                 offset,
                 id: report.id.clone(),
                 n: report.n,
+                problem: self.parameter_problem(),
                 ..Report::default()
             }
         });

@@ -1,0 +1,95 @@
+//! The engines that are installed on this host. One that is missing at the start is detected when it is installed.
+
+use breakwater_caches::servers::Engine;
+use breakwater_engines::{Programs, User};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+struct Package {
+    engine: Engine,
+    program: &'static str,
+    /// The user that Debian's package creates.
+    user: &'static str,
+    /// With the version.
+    found: OnceLock<(Programs, String)>,
+    is_warned: OnceLock<()>,
+}
+
+pub struct Installed {
+    bin: PathBuf,
+    packages: [Package; 2],
+}
+
+/// As `7.0.15`, of `Redis server v=7.0.15 sha=…` or `memcached 1.6.18`.
+fn version_of(program: &Path) -> Option<String> {
+    let output = std::process::Command::new(program).arg("--version").output().ok()?;
+    let text = String::from_utf8(output.stdout).ok()?;
+    let mut words = text.split_whitespace().map(|word| word.trim_start_matches("v="));
+    words.find(|word| word.starts_with(|c: char| c.is_ascii_digit())).map(str::to_owned)
+}
+
+impl Package {
+    fn new(engine: Engine, program: &'static str, user: &'static str) -> Self {
+        Package { engine, program, user, found: OnceLock::new(), is_warned: OnceLock::new() }
+    }
+
+    /// A package's program exists before its user and its libraries do, so a failure isn't final.
+    fn detect(&self, bin: &Path) {
+        let path = bin.join(self.program);
+        if self.found.get().is_some() || !path.exists() {
+            return;
+        }
+        let found = User::to_run_as(self.user)
+            .and_then(|user| Ok((user, version_of(&path).ok_or("it doesn't print its version")?)));
+        match found {
+            Ok((user, version)) => {
+                tracing::info!(program = self.program, version, "found a cache engine");
+                self.found.get_or_init(|| (Programs::new(bin.to_owned(), user).ending_with_us(), version));
+            }
+            Err(error) if self.is_warned.set(()).is_ok() => {
+                tracing::warn!(program = self.program, error, "failed to run a cache engine, will retry");
+            }
+            Err(_) => {}
+        }
+    }
+}
+
+impl Installed {
+    /// Detects the engines in `bin` now, and polls for the missing ones in the background.
+    pub fn start(bin: PathBuf) -> Arc<Self> {
+        let packages = [
+            Package::new(Engine::Redis, "redis-server", "redis"),
+            Package::new(Engine::Memcached, "memcached", "memcache"),
+        ];
+        let installed = Arc::new(Installed { bin, packages });
+        installed.detect();
+        tokio::spawn(installed.clone().poll());
+        installed
+    }
+
+    fn detect(&self) {
+        self.packages.iter().for_each(|package| package.detect(&self.bin));
+    }
+
+    async fn poll(self: Arc<Self>) {
+        while self.versions().len() < self.packages.len() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            let installed = self.clone();
+            // Fails only when the runtime stops.
+            let _ = tokio::task::spawn_blocking(move || installed.detect()).await;
+        }
+    }
+
+    pub fn programs(&self, engine: Engine) -> Result<Programs, String> {
+        let package = self.packages.iter().find(|package| package.engine == engine);
+        let found = package.and_then(|package| package.found.get()).map(|(programs, _)| programs.clone());
+        found.ok_or_else(|| format!("{engine:?} isn't installed on this host"))
+    }
+
+    pub fn versions(&self) -> Vec<(Engine, String)> {
+        self.packages.iter().filter_map(|package| Some((package.engine, package.found.get()?.1.clone()))).collect()
+    }
+}

@@ -1,0 +1,150 @@
+//! Gives a server its parameters, users and certificate. A value that it rejects is reported, and holds up nothing else.
+
+use super::{Member, Told, told};
+use crate::door::Gate;
+use crate::server::Server;
+use crate::{cluster, memcached, redis};
+use breakwater_caches::servers::{CacheRecord, Engine, problem};
+use breakwater_engines::Programs;
+use std::fs;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+const LOG_BYTES_MAX: u64 = 4 << 20;
+/// The exit code of memcached for arguments that it rejects.
+const EX_USAGE: i32 = 64;
+
+/// Whether Redis has the host's current certificate.
+#[derive(Default, PartialEq, Eq)]
+pub(super) enum Certificate {
+    #[default]
+    Current,
+    /// Its files couldn't be written, as on a full disk.
+    NotWritten,
+    NotLoaded,
+}
+
+impl Member {
+    /// The log of a server that is about to start, rotated if it is large.
+    fn log_file(&self) -> PathBuf {
+        let log = self.host.log.join(format!("{}-{}.log", self.key.0, self.key.1));
+        if fs::metadata(&log).is_ok_and(|found| found.len() > LOG_BYTES_MAX) {
+            let _ = fs::rename(&log, log.with_extension("log.1"));
+        }
+        log
+    }
+
+    /// Starts the process, and returns what its configuration file holds.
+    pub(super) async fn launch_redis(
+        &self,
+        programs: &Programs,
+        record: &CacheRecord,
+    ) -> Result<(Server, Told), String> {
+        let (n, host) = (self.key.1, &self.host);
+        let (_, here) = programs.command(&self.folder, "");
+        let write_config = |record: &CacheRecord| {
+            let mut config = redis::config(record, n, host.address, &here);
+            if record.shard.is_some() {
+                config += &cluster::config(record, n, host.address, &host.published);
+            }
+            let written = programs.write(&self.folder, redis::CONFIG, config.as_bytes());
+            written.map_err(|e| format!("its files can't be written: {e}"))
+        };
+        let (address, log) = (SocketAddr::new(host.address, record.client_port(n)), self.log_file());
+        write_config(record)?;
+        match Server::start_redis(programs, &self.folder, address, &log).await {
+            Ok(server) => return Ok((server, told(record))),
+            Err(e) if e.exit_code.is_none() => return Err(e.into()),
+            Err(_) => {}
+        }
+        // One bad value makes Redis reject the file. `configure` then sets the parameters one by one, and finds that value.
+        let bare = CacheRecord { settings: Vec::new(), ..record.clone() };
+        write_config(&bare)?;
+        Ok((Server::start_redis(programs, &self.folder, address, &log).await?, told(&bare)))
+    }
+
+    /// Applies what Redis takes without a restart.
+    pub(super) async fn configure(&mut self, record: &CacheRecord) -> Result<(), String> {
+        self.renew_certificate().await?;
+        let desired = told(record);
+        let Some((settings, memory, users)) = self.told.as_ref().filter(|applied| **applied != desired) else {
+            return Ok(());
+        };
+        let (session, mut rejected) = (self.session()?, self.rejected.clone());
+        for (name, value) in desired.0.iter().filter(|setting| !settings.contains(setting)) {
+            match session.set(name, value).await {
+                Ok(()) => drop(rejected.remove(name)),
+                Err(error) if error.starts_with("ERR") => {
+                    tracing::warn!(cache = self.key.0, member = self.key.1, name, error, "Redis rejects a parameter");
+                    rejected.insert(name.clone(), error);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        if *memory != desired.1 {
+            session.set("maxmemory", &desired.1.to_string()).await?;
+        }
+        if *users != desired.2 {
+            session.set_users(&desired.2).await?;
+        }
+        (self.told, self.rejected) = (Some(desired), rejected);
+        Ok(())
+    }
+
+    /// A full disk only delays this: the previous certificate is valid for hours, and failovers must go on.
+    async fn renew_certificate(&mut self) -> Result<(), String> {
+        match self.host.engines.programs(Engine::Redis)?.certify(&self.folder, &self.host.identity) {
+            Ok(false) if self.certificate == Certificate::Current => return Ok(()),
+            Ok(_) => self.certificate = Certificate::NotLoaded,
+            Err(e) => {
+                if std::mem::replace(&mut self.certificate, Certificate::NotWritten) != Certificate::NotWritten {
+                    tracing::warn!(cache = self.key.0, error = %e, "failed to write a server's certificate, will retry");
+                }
+                return Ok(());
+            }
+        }
+        self.session()?.set("tls-cert-file", "server.crt").await?;
+        self.certificate = Certificate::Current;
+        Ok(())
+    }
+
+    /// For the member's report.
+    pub(super) fn parameter_problem(&self) -> Option<String> {
+        let errors: Vec<&str> = self.rejected.values().map(String::as_str).collect();
+        (!errors.is_empty()).then(|| format!("{}{}", problem::PARAMETERS, errors.join("; ")))
+    }
+
+    pub(super) async fn run_memcached(&mut self, record: &CacheRecord) -> Result<(), String> {
+        let desired = told(record);
+        if self.told.as_ref().is_some_and(|applied| *applied != desired) {
+            self.end().await;
+        }
+        // The same arguments would be rejected again.
+        if let Some(problem) = self.parameter_problem() {
+            return Err(problem);
+        }
+        if self.server.is_some() {
+            return Ok(());
+        }
+        let programs = self.host.engines.programs(Engine::Memcached)?;
+        programs.own(&self.folder).map_err(|e| e.to_string())?;
+        let (arguments, log) = (|_: &str| memcached::arguments(record), self.log_file());
+        match Server::start(&programs, &self.folder, "memcached", arguments, memcached::SOCKET, &log).await {
+            Ok(server) => {
+                self.server = Some(server);
+                self.let_in(Some(Gate::open()));
+                self.report(|report| (report.runs, report.problem) = (true, None));
+            }
+            Err(e) if e.exit_code == Some(EX_USAGE) => {
+                // memcached doesn't name the parameter.
+                let settings: Vec<String> =
+                    record.settings.iter().map(|(name, value)| format!("{name}={value}")).collect();
+                let error = format!("memcached doesn't start with {}; {} says why", settings.join(", "), log.display());
+                self.rejected.insert(String::new(), error);
+            }
+            Err(e) => return Err(e.into()),
+        }
+        self.told = Some(desired);
+        Ok(())
+    }
+}
