@@ -225,9 +225,12 @@ def test_replicas_that_are_created_at_once_are_copied_in_turn(session, rds, sing
         assert status(rds, replicas[-1]) == "creating"
         [(copies,)] = source.execute(running)
     assert copies <= (3 if LONG else 1), "at most one copy for each host"
+    slots = "SELECT 1 FROM pg_replication_slots WHERE slot_name ~ '^copy_'"
+    wait_for("the source retains WAL for a new copy", lambda: source.execute(slots))
     for replica in replicas:
         assert ask(session, rds, available(rds, replica), "SELECT n FROM copied") == [(1,)]
     assert source.log().count("replication command: BASE_BACKUP") == count
+    wait_for("it is released when the replicas have caught up", lambda: not source.execute(slots))
 
 
 @pytest.mark.no_retry

@@ -318,6 +318,33 @@ def report_full_disks() -> None:
     print("full disks are reported:", *wait_for("an event", lambda: told("has room.")), flush=True)
 
 
+def finish_copies_after_full_disks() -> None:
+    """A read replica, a restore and a new instance that find no room say so, and finish by themselves once there is some."""
+
+    def described(name: str) -> dict:
+        return rds.describe_db_instances(DBInstanceIdentifier=name)["DBInstances"][0]
+
+    names = ["replica", "restored", "new"]
+    wait_for("a standby", pair)
+    rds.create_db_snapshot(DBInstanceIdentifier=NAME, DBSnapshotIdentifier=NAME)
+    rds.get_waiter("db_snapshot_available").wait(DBSnapshotIdentifier=NAME, WaiterConfig={"Delay": 1, "MaxAttempts": PATIENCE})
+    # The replica's source must stay available, so only the third host is full.
+    [third] = {f"sql-node-{zone}1" for zone in "abc"} - set(wait_for("a standby", pair))
+    there = {"AvailabilityZone": f"az-{third[-2]}"}
+    with full([third]):
+        rds.create_db_instance_read_replica(DBInstanceIdentifier="replica", SourceDBInstanceIdentifier=NAME, **there)
+        rds.restore_db_instance_from_db_snapshot(DBInstanceIdentifier="restored", DBSnapshotIdentifier=NAME, **there)
+        rds.create_db_instance(
+            DBInstanceIdentifier="new", Engine="postgres", DBInstanceClass="db.t3.micro", AllocatedStorage=20,
+            MasterUsername="app", MasterUserPassword=PASSWORD, **there)
+        for name in names:
+            wait_for(f"{name} names the cause", lambda name=name: "disk is full" in described(name)["StatusInfos"][0]["Message"])
+    for name in names:
+        wait_for(f"{name} is available", lambda name=name: described(name)["DBInstanceStatus"] == "available")
+        rds.delete_db_instance(DBInstanceIdentifier=name, SkipFinalSnapshot=True)
+    print("copies finish after a full disk", flush=True)
+
+
 def main(first: int, last: int) -> None:
     rds.create_db_instance(
         DBInstanceIdentifier=NAME, Engine="postgres", DBInstanceClass="db.t3.micro", AllocatedStorage=20, DBName="shop",
@@ -331,6 +358,7 @@ def main(first: int, last: int) -> None:
         run(seed)
     if HAS_DISKS:
         report_full_disks()
+        finish_copies_after_full_disks()
     if os.geteuid() == 0:
         find_out_a_standby_in_name_only()
 

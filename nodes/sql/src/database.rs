@@ -30,6 +30,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::process::Child;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -108,6 +109,8 @@ struct Database {
     run_log: RunLog,
     /// Of copies and restores. It is reset when a replica streams steadily.
     backoff: Backoff,
+    /// The `psql` whose temporary slot makes the source retain WAL until a new copy has caught up.
+    wal_hold: Option<Child>,
     /// A replica's WAL receiver process, and since when it streams.
     receiver: Option<(String, Instant)>,
     /// The position that a replica has replayed.
@@ -145,6 +148,7 @@ pub async fn tend(host: Arc<Host>, id: &str, mut stopping: watch::Receiver<bool>
         full: None,
         run_log: RunLog::default(),
         backoff: Backoff::default(),
+        wal_hold: None,
         receiver: None,
         replayed: None,
         stall: None,
@@ -221,6 +225,9 @@ impl Database {
         let programs = self.host.programs(&record.version);
         let programs = programs.ok_or_else(|| format!("PostgreSQL {} isn't installed on this host", record.version))?;
         let leads = record.source.is_none() && record.group.primary == me;
+        if leads || record.is_stopped {
+            self.wal_hold = None;
+        }
         self.note_end().await;
         // First of all: what follows may need the room that this makes.
         self.look_for_room()?;
@@ -320,7 +327,7 @@ impl Database {
     }
 
     async fn end(&mut self) {
-        (self.session, self.keeping) = (None, None);
+        (self.session, self.keeping, self.wal_hold) = (None, None, None);
         if let Some(server) = self.server.take() {
             server.kill().await;
         }

@@ -217,6 +217,8 @@ pub fn degraded(ctx: &Context) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use breakwater_failover::Group;
+    use breakwater_sql::Master;
 
     fn fault(kind: FaultKind) -> Fault {
         Fault { kind, reason: "a reason".to_owned() }
@@ -239,6 +241,49 @@ mod tests {
         let observations = [(0, down), (10, failed), (299, failed), (300, failed), (301, down), (302, None)];
         assert_eq!(stored_kinds(None, &observations), [None, down, down, failed, down, None]);
         assert_eq!(stored_kinds(None, &[(0, down), (900, down)]), [None, down], "a long recovery is no failure");
+    }
+
+    #[test]
+    fn only_databases_that_should_run_and_lack_a_copy_are_degraded() {
+        let [a, b] = ["sql-node-a1", "sql-node-b1"].map(|name| name.parse::<NodeName>().unwrap());
+        let creating = DatabaseRecord {
+            id: "db-A".to_owned(),
+            number: 0,
+            version: "15.18".to_owned(),
+            group: Group::new(a.clone()),
+            nodes: vec![a, b.clone()],
+            source: None,
+            master: Master { name: "app".to_owned(), verifier: String::new() },
+            database: None,
+            settings: vec![],
+            is_stopped: false,
+            is_deleted: false,
+            restarts: 0,
+            restarted: 0,
+            wants_another: false,
+            owner: vec![],
+            is_archived: false,
+            restore: None,
+            is_broken: false,
+            ends_after: None,
+            takes_tokens: false,
+            secret: None,
+            is_full: false,
+            fault: None,
+        };
+        let alone = DatabaseRecord { group: creating.group.settled(), ..creating.clone() };
+        let paired = DatabaseRecord { group: alone.group.paired(b), ..creating.clone() };
+        let stopped = DatabaseRecord { is_stopped: true, ..alone.clone() };
+        assert_eq!([&creating, &paired, &stopped].map(degradation), [None, None, None]);
+        assert_eq!(degradation(&alone).unwrap(), "has no standby");
+        let down = DatabaseRecord { fault: observe(&paired, |_| Server::Unreachable), ..paired.clone() };
+        assert_eq!(degradation(&down).unwrap(), "is down: host sql-node-a1 is unreachable");
+
+        let running = Report { runs: true, ..Report::default() };
+        assert_eq!(observe(&paired, |_| Server::Reported(Some(&running))), None);
+        let replica = DatabaseRecord { source: Some("db-B".to_owned()), nodes: alone.nodes[..1].to_vec(), ..alone };
+        let cut_off = DatabaseRecord { fault: observe(&replica, |_| Server::Reported(Some(&running))), ..replica };
+        assert!(degradation(&cut_off).unwrap().starts_with("is a read replica that doesn't replicate"));
     }
 
     #[test]

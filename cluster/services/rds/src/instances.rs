@@ -394,7 +394,9 @@ impl OnResource for DeleteDBInstance {
                 (Some(name), false) => drop(parameters::name("FinalDBSnapshotIdentifier", name)?),
                 (None, true) => {}
             }
-            let Some(mut database) = database.filter(|found| !found.record.is_deleted && !instance.record.is_deleted) else {
+            // A final snapshot that waits for a server which is down can be given up.
+            let may_delete = |its: &DatabaseRecord| !instance.record.is_deleted || skips && its.fault.is_some();
+            let Some(mut database) = database.filter(|found| !found.record.is_deleted && may_delete(&found.record)) else {
                 return Err(invalid_state(format!("Instance {name} is already being deleted.")));
             };
             let (mut compares, mut ops) = (vec![], vec![]);

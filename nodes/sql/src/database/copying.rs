@@ -9,6 +9,7 @@ use breakwater_engines::Programs;
 use breakwater_sql::{DatabaseRecord, Question};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -63,6 +64,7 @@ impl Database {
         let copied = self.copy(programs, record, (source, primary)).await;
         self.backoff.attempted();
         copied?;
+        self.hold_wal(programs, primary);
         self.keep(State { generation: source.group.generation, ..State::default() })?;
         Ok(true)
     }
@@ -92,6 +94,7 @@ impl Database {
         fetched?;
         self.discard(record, reason).await?;
         self.install()?;
+        self.hold_wal(programs, primary);
         self.keep(State { generation: source.group.generation, bounds: self.state.bounds, ..State::default() })
     }
 
@@ -106,6 +109,23 @@ impl Database {
         self.end().await;
         (self.silent, self.former, self.received, self.failures) = (None, None, (None, 0), 0);
         self.keep(State { is_apart: true, ..self.state.clone() })
+    }
+
+    /// A new copy replays what was written during the copy before it connects. By then a busy source would have removed the WAL
+    /// that follows, and each further copy would fail in the same way. The slot ends with `psql`, and `psql` with this node.
+    fn hold_wal(&mut self, programs: &Programs, primary: &Primary) {
+        let slot =
+            format!("SELECT pg_create_physical_replication_slot('copy_{:016x}', true, true)", rand::random::<u64>());
+        let (mut psql, here) = programs.command(&self.files, "psql");
+        let server = format!("{} dbname=postgres", primary.for_copy().conninfo(&here));
+        psql.args(["-X", "-d", &server, "-c", "SET idle_session_timeout = 0", "-c", &slot, "-f", "-"]);
+        psql.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true).current_dir("/");
+        match programs.certify(&self.files, &self.host.identity).and_then(|_| psql.spawn()) {
+            Ok(child) => self.wal_hold = Some(child),
+            Err(error) => {
+                tracing::warn!(database = self.id, %error, "failed to retain the source's WAL for a new copy")
+            }
+        }
     }
 
     /// New files would fail on a full disk, and take the last room from other databases each time.

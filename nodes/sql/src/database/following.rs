@@ -4,7 +4,7 @@ use super::{Database, FAILURES_MAX, QUERY, STARTS, State, replica_name};
 use crate::backoff::Backoff;
 use crate::diagnosis::is_wal_removed;
 use crate::files::{Primary, Wanted};
-use crate::log::{branch_point, names, pending_timeline};
+use crate::log::{SEGMENT_BYTES, branch_point, names, pending_timeline};
 use crate::session::position;
 use breakwater_engines::Programs;
 use breakwater_sql::{DatabaseRecord, INCOMPATIBLE_PARAMETERS, Role};
@@ -135,6 +135,7 @@ impl Database {
     async fn repair(&mut self, record: &DatabaseRecord, source: &DatabaseRecord, error: String) -> Result<(), String> {
         // Neither says anything about the files.
         if self.full.is_some() || error.starts_with(INCOMPATIBLE_PARAMETERS) {
+            self.wal_hold = None;
             self.report(|report| report.receives = None);
             return Err(error);
         }
@@ -193,7 +194,8 @@ impl Database {
         if self.server.is_none() {
             return Ok(());
         }
-        let query = "SELECT status, received_tli, coalesce(flushed_lsn, '0/0'), pid, pg_last_wal_replay_lsn()
+        let query =
+            "SELECT status, received_tli, coalesce(flushed_lsn, '0/0'), pid, pg_last_wal_replay_lsn(), latest_end_lsn
                      FROM (SELECT) AS server LEFT JOIN pg_stat_wal_receiver ON true";
         let rows = self.ask(query, QUERY).await?;
         self.stall = None;
@@ -213,6 +215,10 @@ impl Database {
         self.silent = (!gets_more).then_some(silent);
         if gets_more && is_steady {
             self.backoff = Backoff::default();
+            let source_end = receives.and_then(|row| position(row[5].as_ref()?)).unwrap_or_default();
+            if source_end < flushed + SEGMENT_BYTES {
+                self.wal_hold = None;
+            }
         }
         if timeline.is_some() {
             self.received = (timeline, flushed.max(self.received.1));
