@@ -66,7 +66,8 @@ class Writer(threading.Thread):
     def __init__(self, session: Any, rds: Any, instance: str) -> None:
         super().__init__(daemon=True)
         self.place = place(session, rds, instance)
-        self.acknowledged, self.longest, self.over = [], 0.0, threading.Event()
+        self.acknowledged: list[int] = []
+        self.longest, self.over = 0.0, threading.Event()
 
     def run(self) -> None:
         last, number, connection = time.monotonic(), 0, None

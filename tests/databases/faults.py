@@ -11,6 +11,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from typing import Any
 
 import boto3
 import psycopg
@@ -32,7 +33,7 @@ def breakwater(*words: str) -> None:
     subprocess.run([BREAKWATER, *words], check=True, capture_output=True, text=True)
 
 
-def wait_for(what: str, look: Callable[[], object]) -> object:
+def wait_for(what: str, look: Callable[..., Any]) -> Any:
     deadline = time.monotonic() + PATIENCE
     while time.monotonic() < deadline:
         try:
@@ -51,8 +52,8 @@ def describe() -> dict:
 def pair() -> tuple[str, str] | None:
     """The hosts of the primary and of the standby."""
     shown = describe()
-    zones = shown.get("AvailabilityZone"), shown.get("SecondaryAvailabilityZone")
-    return tuple(f"sql-node-{zone[-1]}1" for zone in zones) if all(zones) else None
+    primary, standby = shown.get("AvailabilityZone"), shown.get("SecondaryAvailabilityZone")
+    return (f"sql-node-{primary[-1]}1", f"sql-node-{standby[-1]}1") if primary and standby else None
 
 
 def address(host: str) -> str:
@@ -86,7 +87,8 @@ class Writer(threading.Thread):
     def __init__(self, port: int, servers: list[str] | None, setting: str) -> None:
         super().__init__(daemon=True)
         self.port, self.servers, self.setting = port, servers, setting
-        self.acknowledged, self.stopping = [], threading.Event()
+        self.acknowledged: list[int] = []
+        self.stopping = threading.Event()
 
     def places(self) -> Iterator[dict]:
         shared = {
@@ -256,7 +258,7 @@ def run(seed: int) -> None:
             # One may come while the last one is still being mended.
             hosts = known if known and dice.random() < 0.3 else wait_for("a standby", pair)
             known = hosts
-            what, fault = dice.choice(faults(*hosts, dice))
+            what, fault = dice.choice(faults(hosts[0], hosts[1], dice))
             print(f"  {what}", flush=True)
             fault()
         wait_for("a standby", pair)
