@@ -1,4 +1,4 @@
-"""The commands of an operator: faults by role, accounts created at once, and settings that stay with a region."""
+"""The commands of an operator: faults by role, accounts created at once, stored settings, and an upgrade that fails."""
 
 import concurrent.futures
 import configparser
@@ -150,3 +150,17 @@ def test_a_secret_setting_is_read_from_the_input_and_stored_privately(region):
     with_secret = {path for path in files if path.is_file() and b"hunter2" in path.read_bytes()}
     assert with_secret == {folder / "node-settings.toml", config_file(region, "control-node-a1")}
     assert {stat.S_IMODE(path.stat().st_mode) for path in with_secret} == {0o600}
+
+
+def test_an_upgrade_stops_at_the_first_host_that_does_not_start(region):
+    region.down()
+    region.up()
+    before = region.status()
+    # Only a node that starts checks a fault plan.
+    region.up("--set", "dynamo-node:faults=nonsense")
+    failed = attempt(region, "upgrade")
+    assert failed.returncode == 1 and "dynamo-node-a1 doesn't start" in failed.stderr, failed
+    assert [name for name, host in region.status().items() if host["pid"] != before[name]["pid"]] == ["dynamo-node-a1"]
+    attempt(region, "up", "--unset", "faults")
+    assert "All 19 hosts are up to date" in region.run("upgrade")
+    assert region.status()["dynamo-node-b1"]["pid"] == before["dynamo-node-b1"]["pid"]

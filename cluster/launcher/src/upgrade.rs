@@ -92,9 +92,8 @@ fn problems(status: &Status) -> Vec<Problem> {
         let reason = reason.unwrap_or(if host.rebuilding { "rebuilding its store" } else { "not ready" });
         Problem { key: host.name.clone(), description: format!("{} ({reason})", host.name) }
     };
-    let sentences: Vec<String> =
-        serde_json::from_value(serde_json::json!(status)["problems"].take()).unwrap_or_default();
-    let reported = sentences.iter().map(|sentence| Problem { key: key_of(sentence), description: sentence.clone() });
+    let reported =
+        status.problems.iter().map(|sentence| Problem { key: key_of(sentence), description: sentence.clone() });
     status.hosts.iter().filter(|host| !host.is_well()).map(describe).chain(reported).collect()
 }
 
@@ -119,7 +118,9 @@ impl<'a> Upgrade<'a> {
             self.restart(host)?;
             replaced += 1;
         }
-        for host in in_order(&region.hosts).into_iter().filter(|host| !region.driver.is_up(host)) {
+        for host in
+            in_order(&region.hosts).into_iter().filter(|host| Some(*host) != interrupted && !region.driver.is_up(host))
+        {
             (self.report)(&format!("starting {}", host.name));
             region.driver.start(host)?;
         }

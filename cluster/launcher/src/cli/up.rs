@@ -92,14 +92,21 @@ impl Up {
 fn store_settings(region: &Region, changes: &[Change], report: &mut dyn FnMut(&str)) -> Result<()> {
     NodeSettings::update(region, &find_programs()?, changes)?;
     let mut outdated = 0;
-    for host in region.hosts.iter().filter(|host| !region.driver.is_down(host)) {
-        outdated += usize::from(!region.driver.is_current(host)?);
+    for host in &region.hosts {
+        if region.driver.is_down(host) || region.driver.is_current(host)? {
+            continue;
+        }
+        if region.driver.is_up(host) {
+            outdated += 1;
+        } else {
+            // Its agent would go on starting the node with the previous settings, which may be why it isn't running.
+            region.driver.stop(host)?;
+        }
     }
     if outdated > 0 {
+        let hosts = if outdated == 1 { "1 host still runs".to_owned() } else { format!("{outdated} hosts still run") };
         let upgrade = region.hints.command("upgrade");
-        report(&format!(
-            "{outdated} hosts still run with previous settings or programs: {upgrade} restarts them one at a time"
-        ));
+        report(&format!("{hosts} with previous settings or programs: {upgrade} restarts one host at a time"));
     }
     Ok(())
 }
