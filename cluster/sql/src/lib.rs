@@ -152,6 +152,7 @@ pub enum Question {
         lines_max: usize,
     },
     /// Commits an empty transaction on a primary, at which a restore to the returned time stops. From format 8 on.
+    /// The response is [`Answer::Done`] if the host has no room for such a restore.
     MarkTime {
         id: String,
     },

@@ -36,8 +36,8 @@ impl Handler for EnginesHandler {
                     Ok(kept) => Answer::Archived(kept),
                     Err(why) => Answer::Failed(why),
                 },
-                Question::MarkTime { id } => match self.0.mark_time(&id).await {
-                    Ok(unix_ms) => Answer::Time(unix_ms),
+                Question::MarkTime { id } => match self.0.mark_snapshot_time(&id).await {
+                    Ok(unix_ms) => unix_ms.map_or(Answer::Done, Answer::Time),
                     Err(error) => Answer::Failed(error),
                 },
                 Question::Verifier { id, user } => match self.0.verifier(&id, &user).await {

@@ -117,6 +117,16 @@ impl Host {
         rows.first().and_then(|row| row.first()?.as_ref()?.parse().ok()).ok_or_else(|| "not a time".to_owned())
     }
 
+    /// As [`Host::mark_time`], but None if the disk has no room to rebuild the database beside its server.
+    pub async fn mark_snapshot_time(&self, id: &str) -> Result<Option<i64>, String> {
+        let unix_ms = self.mark_time(id).await?;
+        let session = self.session(id).await?;
+        let rows = session.ask("SELECT sum(pg_database_size(oid)) FROM pg_database", CHECKPOINT_MAX).await?;
+        let bytes: u64 = crate::keeping::number(rows.first().and_then(|row| row.first()))?;
+        let has_room = crate::ballast::has_room(&self.data, bytes.saturating_mul(2)).map_err(|e| e.to_string())?;
+        Ok(has_room.then_some(unix_ms))
+    }
+
     /// Returns when all that was written before is kept by control nodes.
     pub async fn archive(&self, id: &str) -> Result<ArchiveRecord, String> {
         let now = self.mark_time(id).await?;

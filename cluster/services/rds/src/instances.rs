@@ -422,7 +422,12 @@ impl OnResource for DeleteDBInstance {
                     compares.push(is_new);
                     ops.extend(writes);
                 }
-                None => database.record.is_deleted = true,
+                None => {
+                    // A snapshot that is being created needs the server until it is complete.
+                    let pending = ctx.pending_backup(call, &database.record.id).await?;
+                    database.record.ends_after = pending.filter(|_| status == "available");
+                    database.record.is_deleted = database.record.ends_after.is_none();
+                }
             }
             compares.extend([instance.unchanged(), database.unchanged()]);
             ops.extend([instance.put()?, database.put()?]);

@@ -25,8 +25,8 @@ impl ModifyRequest {
     /// While the primary is down, the other host may have the only good copy; and a new copy has no password to change yet.
     fn check_state(&self, instance: &InstanceRecord, database: &DatabaseRecord) -> Result<(), AwsError> {
         let status = status(instance, Some(database));
-        let has_primary = matches!(status, "available" | "storage-full")
-            || database.fault.as_ref().is_some_and(|fault| fault.kind == FaultKind::NoStandby);
+        let is_up = |kind: FaultKind| matches!(kind, FaultKind::NoStandby | FaultKind::NotReplicating);
+        let has_primary = !database.group.is_moving && database.fault.as_ref().is_none_or(|fault| is_up(fault.kind));
         let changes_hosts = self.wishes.multi_az.is_some_and(|multi_az| multi_az != instance.multi_az);
         let changes_password =
             self.wishes.master_user_password.is_some() || self.further.manages_password == Some(true);

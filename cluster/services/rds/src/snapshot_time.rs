@@ -51,9 +51,19 @@ impl Context {
                 let log = RestoreLog { database: database.id.clone(), until_unix_ms, end: 0 };
                 Ok(Some(Restore { backup: base.backup, log: Some(log) }))
             }
+            Ok(Answer::Done) => Ok(None),
             Ok(_) => Err(AwsError::internal("unexpected response to MarkTime")),
             Err(error) => Err(AwsError::unavailable(error)),
         }
+    }
+
+    /// The backup of the last manual snapshot that is still being created.
+    #[boxed]
+    pub async fn pending_backup(&self, call: &Call, database: &str) -> Result<Option<String>, AwsError> {
+        let mut backups: Vec<BackupRecord> = self.store().all(call, BACKUPS).await?;
+        backups.retain(|one| one.database == database && one.state == BackupState::Wanted && !one.is_automated());
+        backups.sort_by_key(|one| one.as_of.as_ref().and_then(|from| from.log.as_ref()).map(|log| log.until_unix_ms));
+        Ok(backups.pop().map(|one| one.id))
     }
 
     /// Returns when a snapshot is no longer being created, or shortly before the call's deadline.

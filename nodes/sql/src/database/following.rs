@@ -69,10 +69,7 @@ impl Database {
             return Ok(());
         }
         let needed = highest(self.state.bounds, highest(bounds(&record.settings), bounds(&source.settings)));
-        if needed != self.state.bounds {
-            self.keep(State { bounds: needed, ..self.state.clone() })?;
-        }
-        let wanted = self.replica_settings(record, primary.clone());
+        let wanted = self.replica_settings(record, primary.clone(), needed);
         if self.server.is_some() && self.started != needed {
             self.stop().await;
         }
@@ -82,6 +79,10 @@ impl Database {
             return self.repair(record, &source, error).await;
         }
         self.failures = 0;
+        // Only now: stored limits never fall, and one that the server can't start with must remain correctable.
+        if needed != self.state.bounds {
+            self.keep(State { bounds: needed, ..self.state.clone() })?;
+        }
         if self.state.generation != generation {
             self.keep(State { generation, ..self.state.clone() })?;
             self.former = self.received.0;
@@ -124,9 +125,14 @@ impl Database {
     }
 
     /// The settings of a server in recovery, which needs limits at least as high as its primaries had.
-    pub(super) fn replica_settings(&self, record: &DatabaseRecord, primary: Primary) -> Wanted {
+    pub(super) fn replica_settings(
+        &self,
+        record: &DatabaseRecord,
+        primary: Primary,
+        at_least: [u32; BOUNDS.len()],
+    ) -> Wanted {
         let mut wanted = self.wanted(record, None, Some(primary));
-        let limits = BOUNDS.iter().zip(highest(self.state.bounds, bounds(&record.settings)));
+        let limits = BOUNDS.iter().zip(highest(at_least, bounds(&record.settings)));
         wanted.settings.extend(limits.map(|((name, _), bound)| ((*name).to_owned(), bound.to_string())));
         wanted
     }

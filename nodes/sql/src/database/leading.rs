@@ -183,7 +183,7 @@ impl Database {
                 name: "nobody".to_owned(),
                 is_standby: true,
             };
-            self.run(programs, self.replica_settings(record, nobody)).await?;
+            self.run(programs, self.replica_settings(record, nobody, self.state.bounds)).await?;
         }
         // The request stands when the wait ends. The server must keep its standby's settings until it has replayed everything.
         let promote = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_promote(true, 5) ELSE true END";
