@@ -53,5 +53,4 @@ def chaos(*words):
 
 def has_standby(cache):
     """Until a primary has one, nobody takes over from it, though it may have replicas already."""
-    # The command changes nothing, and names the standby's host if there is one.
-    return b"cache-node-" in subprocess.run([BREAKWATER, "chaos", "resume", f"cache-standby:{cache}"], capture_output=True, check=False).stdout
+    return subprocess.run([BREAKWATER, "chaos", "resume", f"cache-standby:{cache}"], capture_output=True, check=False).returncode == 0

@@ -64,7 +64,7 @@ def test_a_fault_by_role_is_undone_on_the_host_that_had_the_role(region, fault, 
         assert region.run("chaos", undo, role) == f"{undo} {host}\n"
         wait_for("the host is back", lambda: (status := region.status()[host])["ready"] and not status["condition"])
         again = attempt(region, "chaos", undo, role)
-        assert again.returncode == 1 and f"{undo} " not in again.stdout, again
+        assert again.returncode == 0 and again.stdout.startswith("skipped "), again
     finally:
         by_name = region.run("chaos", undo, host)
     assert by_name.startswith(f"skipped {host}: ")

@@ -114,10 +114,6 @@ fn act(region: &Region, word: &str, target: Option<&str>) -> Result<()> {
         chaos::act(region, action, &unaffected)?;
     }
     affected.iter().chain(&unaffected).for_each(|host| fault_records::clear(region, host, action));
-    // A named host is in the requested state now. With a role, the user may have meant another host.
-    if affected.is_empty() && chaos::is_role(target) {
-        bail!("nothing to {word} for {target}: {} shows the state of each host", region.hints.command("status"));
-    }
     for host in affected {
         say(&format!("{} {}", action.word(), host.name));
     }
