@@ -140,6 +140,14 @@ pub fn run_blocking<T>(task: &'static str, key: &[u8], revision: u64, work: impl
     guard.step(key, work).inspect(|_| guard.completed(key))
 }
 
+/// Whether a record is set aside, for tasks that can give up on it.
+pub fn is_set_aside(key: &[u8]) -> bool {
+    let stored = GUARD.get().and_then(|guard| guard.crashes.get(&crashes_key(key)));
+    stored
+        .and_then(|stored| from_stored::<Crashes>(&stored.value).ok())
+        .is_some_and(|crashes| crashes.count >= CRASHES_MAX)
+}
+
 /// Describes each record that is set aside.
 pub fn problems() -> Vec<String> {
     let Some(guard) = GUARD.get() else { return Vec::new() };

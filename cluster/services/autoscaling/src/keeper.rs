@@ -8,6 +8,7 @@ use crate::schedule::Schedule;
 use breakwater_build::boxed;
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{MetaError, Op, Txn};
+use breakwater_resources::crash_guard;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -57,7 +58,8 @@ pub async fn keep(ctx: Arc<Context>, leads: Arc<dyn Fn() -> bool + Send + Sync>)
                 .iter()
                 .filter(|known| known.record.place == target.record.place && known.record.scope == target.record.scope)
                 .collect();
-            if let Err(e) = scale(&ctx, &target.record, &of_target).await {
+            let scaling = scale(&ctx, &target.record, &of_target);
+            if let Some(Err(e)) = crash_guard::run("task.scaling", &target.key, target.revision, scaling).await {
                 tracing::warn!(target = target.record.place.text(), error = %e, "a capacity stays as it is for now");
             }
         }
@@ -173,7 +175,10 @@ async fn note(ctx: &Context, target: &Target, capacity: i64, cause: String, erro
 async fn schedules(ctx: &Context) {
     let now = ctx.clock.unix_ms().div_euclid(60_000);
     for mut known in all::<Scheduled>(ctx, "scheduled") {
-        let Some(schedule) = Schedule::read(&known.record.schedule) else { continue };
+        let read = || Schedule::read(&known.record.schedule);
+        let Some(Some(schedule)) = crash_guard::run_blocking("task.scaling", &known.key, known.revision, read) else {
+            continue;
+        };
         let action = &known.record;
         let from = action.seen_minute.max(now - LATE_MINUTES);
         let is_meant = |minute: i64| {

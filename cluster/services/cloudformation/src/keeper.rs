@@ -6,7 +6,7 @@ use crate::record::{DELETED, PREFIX, Stack, events_prefix};
 use breakwater_build::boxed;
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{MetaError, Op, Txn, prefix_end};
-use breakwater_resources::Scan;
+use breakwater_resources::{Scan, crash_guard};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -44,7 +44,8 @@ pub async fn keep(ctx: Arc<Context>, leads: Arc<dyn Fn() -> bool + Send + Sync>)
             tokio::spawn(async move {
                 // Dropped after a panic too.
                 let _running = Running(running, key.clone());
-                Execution::begin(ctx, leads, key).await;
+                crash_guard::run("task.stack", &key, entry.mod_revision, Execution::begin(ctx, leads, key.clone()))
+                    .await;
             });
         }
     }

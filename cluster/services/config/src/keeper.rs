@@ -12,7 +12,7 @@ use crate::record::{Channel, Item, RECORDER, Recorder, Status};
 use breakwater_build::boxed;
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Entry, MetaError, RangeRequest, Txn};
-use breakwater_resources::Scan;
+use breakwater_resources::{Scan, crash_guard};
 use breakwater_types::Scope;
 use futures::StreamExt;
 use std::collections::{BTreeSet, HashMap};
@@ -95,7 +95,8 @@ async fn round(accounts: Vec<Account>, mut watches: HashMap<Scope, Watch>) -> Ha
     let tended = accounts.into_iter().map(|mut account| {
         let mut watch = watches.remove(&account.scope).unwrap_or_default();
         async move {
-            if let Err(e) = account.tend(&mut watch).await {
+            let (key, revision) = (account.entry.key.clone(), account.entry.mod_revision);
+            if let Some(Err(e)) = crash_guard::run("task.recorder", &key, revision, account.tend(&mut watch)).await {
                 let account = account.scope.account.as_str();
                 tracing::warn!(error = %e, account, "configurations could not be recorded; it is tried again");
             }

@@ -12,7 +12,7 @@ use breakwater_caches::servers::{CACHES, number_key};
 use breakwater_failover::{Again, Decision, decide};
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Entry, MetaError, Txn};
-use breakwater_resources::event;
+use breakwater_resources::{crash_guard, event};
 use std::mem::{Discriminant, discriminant};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -170,7 +170,10 @@ pub async fn keep(ctx: Arc<Context>, leads: Arc<dyn Fn() -> bool + Send + Sync>)
         }
         for entry in entries.iter().filter(|_| leads()) {
             let done = match from_stored::<CacheRecord>(&entry.value) {
-                Ok(record) => tend(&ctx, &mut known, entry, record, looks_for_owners).await,
+                Ok(record) => {
+                    let reconciling = tend(&ctx, &mut known, entry, record, looks_for_owners);
+                    crash_guard::run("task.cache", &entry.key, entry.mod_revision, reconciling).await.unwrap_or(Ok(()))
+                }
                 Err(e) => Err(MetaError::Invalid(e)),
             };
             if let Err(e) = done {

@@ -5,6 +5,7 @@ use breakwater_build::boxed;
 use breakwater_keys::record::{self, KeyRecord, MaterialRecord};
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Compare, Entry, Op, Txn};
+use breakwater_resources::crash_guard;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -25,7 +26,9 @@ pub async fn keep(ctx: Arc<Context>, leads: Box<dyn Fn() -> bool + Send + Sync>)
                 continue;
             }
             let Ok(key) = from_stored::<KeyRecord>(&entry.value) else { continue };
-            if let Err(why) = tend(&ctx, &entry, key).await {
+            if let Some(Err(why)) =
+                crash_guard::run("task.key", &entry.key, entry.mod_revision, tend(&ctx, &entry, key)).await
+            {
                 tracing::warn!(why, "a key could not be deleted or rotated; it is tried again");
             }
         }

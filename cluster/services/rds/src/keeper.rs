@@ -11,7 +11,7 @@ use breakwater_build::boxed;
 use breakwater_failover::{Again, Decision, Group, Heard, Seen, decide};
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Compare, Entry, MetaError, Op, Txn};
-use breakwater_resources::event;
+use breakwater_resources::{crash_guard, event};
 use breakwater_sql::{DatabaseRecord, FaultKind, PREFIX, Role, backup_key, number_key};
 use breakwater_types::formats::RECOVERY;
 use breakwater_types::{NodeName, Scope};
@@ -89,7 +89,12 @@ pub async fn keep(ctx: Arc<Context>, leads: Arc<dyn Fn() -> bool + Send + Sync>)
         }
         for entry in entries {
             let done = match from_stored::<DatabaseRecord>(&entry.value) {
-                Ok(record) => tend(&ctx, &mut known, &entry, record, looks_for_owners).await,
+                Ok(record) => {
+                    let reconciling = tend(&ctx, &mut known, &entry, record, looks_for_owners);
+                    crash_guard::run("task.database", &entry.key, entry.mod_revision, reconciling)
+                        .await
+                        .unwrap_or(Ok(()))
+                }
                 Err(e) => Err(MetaError::Invalid(e)),
             };
             if let Err(e) = done {

@@ -8,6 +8,7 @@ use crate::versions::{Condition, Plan};
 use breakwater_build::boxed;
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{Entry, RangeRequest};
+use breakwater_resources::crash_guard;
 use std::collections::HashMap;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -80,7 +81,9 @@ async fn round(ctx: &Context, leads: &Leads, passes: &mut Passes) -> Result<(), 
         if is_done {
             continue;
         }
-        let passed = Pass { ctx, leads, rules: Rules::of(&bucket), bucket: &bucket, now_unix_ms }.run().await;
+        let pass = async { Pass { ctx, leads, rules: Rules::of(&bucket), bucket: &bucket, now_unix_ms }.run().await };
+        let key = crate::record::bucket_key(&bucket.name);
+        let Some(passed) = crash_guard::run("task.lifecycle", &key, bucket.revision, pass).await else { continue };
         match passed {
             Ok(()) => drop(passes.insert(bucket.id.clone(), Passed::Whole(rules.clone(), day))),
             Err(Stop::Changed) => {}

@@ -9,6 +9,7 @@ use crate::{access_keys, logins};
 use breakwater_build::boxed;
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Compare, Entry, Op, RangeRequest, Txn};
+use breakwater_resources::crash_guard;
 use breakwater_types::Scope;
 use parking_lot::Mutex;
 use serde_json::json;
@@ -49,7 +50,10 @@ pub async fn rotate(ctx: Arc<Context>, leads: Box<dyn Fn() -> bool + Send + Sync
                 let (ctx, running) = (ctx.clone(), running.clone());
                 tokio::spawn(async move {
                     let arn = rotation.arn.clone();
-                    if let Err(why) = tend(&ctx, &entry, rotation).await {
+                    let rotating = tend(&ctx, &entry, rotation);
+                    if let Some(Err(why)) =
+                        crash_guard::run("task.rotation", &entry.key, entry.mod_revision, rotating).await
+                    {
                         tracing::warn!(secret = arn, why, "a rotation could not go on; it is tried again");
                     }
                     running.lock().remove(&entry.key[..]);

@@ -18,6 +18,7 @@ use crate::undelivered;
 use breakwater_build::boxed;
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{Compare, Entry, MetaError, Op, Txn};
+use breakwater_resources::crash_guard;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -189,7 +190,12 @@ impl Courier {
 
     /// False where another node leads now.
     async fn bring(&self, task: &Task) -> bool {
-        let ended = self.deliver(task).await;
+        // A delivery never changes, so its revision doesn't matter.
+        let ended = match crash_guard::run("task.delivery", &task.key, 0, self.deliver(task)).await {
+            Some(ended) => ended,
+            None if crash_guard::is_set_aside(&task.key) => Ended::GivenUp("its delivery crashed twice".to_owned()),
+            None => Ended::HandedOver,
+        };
         let is_over = match ended {
             Ended::HandedOver => false,
             Ended::Delivered | Ended::Unsubscribed => self.end(task, None).await,

@@ -16,6 +16,7 @@ use breakwater_aws::AwsError;
 use breakwater_build::boxed;
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{Op, RangeRequest, Txn};
+use breakwater_resources::crash_guard;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -152,12 +153,12 @@ pub async fn watch(ctx: Arc<Context>, leads: Arc<dyn Fn() -> bool + Send + Sync>
 
 async fn metrics(ctx: &Arc<Context>, all: &All, evaluated: &mut HashMap<Vec<u8>, i64>) {
     let now_s = ctx.now_s();
-    let mut due: Vec<(Vec<u8>, Alarm)> = Vec::new();
+    let mut due: Vec<(Vec<u8>, Alarm, u64)> = Vec::new();
     for (key, stored) in all.iter().filter(|(_, stored)| !stored.alarm.is_composite) {
         let (every_s, after_s) = stored.alarm.read().map_or((MINUTE_S, 0), |definition| rhythm(&definition));
         let turn = (now_s - after_s).div_euclid(every_s);
         if evaluated.insert(key.clone(), turn) != Some(turn) {
-            due.push((key.clone(), stored.alarm.clone()));
+            due.push((key.clone(), stored.alarm.clone(), stored.revision));
         }
     }
     if due.is_empty() {
@@ -165,15 +166,15 @@ async fn metrics(ctx: &Arc<Context>, all: &All, evaluated: &mut HashMap<Vec<u8>,
     }
     let Ok(reader) = ctx.reader(&due[0].1.scope.account).await else {
         tracing::warn!("alarms aren't evaluated: this node's replica of the metrics is behind");
-        for (key, _) in due {
+        for (key, ..) in due {
             evaluated.remove(&key);
         }
         return;
     };
     let judged = tokio::task::spawn_blocking(move || {
-        let judge = |(key, alarm): (Vec<u8>, Alarm)| {
+        let judge = |(key, alarm, revision): (Vec<u8>, Alarm, u64)| {
             let reader = reader.of(&alarm.scope.account);
-            match judge(&reader, &alarm) {
+            match crash_guard::run_blocking("task.alarm", &key, revision, || judge(&reader, &alarm))? {
                 Ok(new) => Some((key, new?)),
                 Err(e) => {
                     tracing::warn!(alarm = alarm.name, error = %e, "an alarm can't be evaluated");
@@ -201,7 +202,9 @@ async fn composites(ctx: &Arc<Context>, mut all: All) {
     for (key, rule) in composite::in_order(&all) {
         let Some(stored) = all.get(&key) else { continue };
         let is_suppressed = composite::is_suppressed(&all, &stored.alarm);
-        let written = match rule.and_then(|rule| composite::judge(&all, &stored.alarm, &rule)) {
+        let evaluate = || rule.and_then(|rule| composite::judge(&all, &stored.alarm, &rule));
+        let Some(new) = crash_guard::run_blocking("task.alarm", &key, stored.revision, evaluate) else { continue };
+        let written = match new {
             Some(new) => {
                 let state = new.state;
                 transit(ctx, stored, new, is_suppressed).await.map(|is_written| is_written.then_some(state))
