@@ -89,10 +89,11 @@ impl Context {
     /// Sends chunk by chunk, until the receiver is gone.
     #[boxed]
     async fn read(&self, wanted: Vec<(String, Range<u64>)>, chunks: &mpsc::Sender<Piece>) -> Result<(), AwsError> {
-        for (name, mut range) in wanted {
-            let opened = self.blobs.open(&name, Instant::now() + PATIENCE).await.map_err(|e| of_blobs(&e))?;
-            let blob =
-                opened.ok_or_else(|| AwsError::unavailable(format!("{name} is gone: the object was just replaced")))?;
+        // All are opened first: an open blob stays readable if the object is replaced during a long download.
+        let names: Vec<&str> = wanted.iter().map(|(name, _)| name.as_str()).collect();
+        let opened = self.blobs.open_all(&names, Instant::now() + PATIENCE).await.map_err(|e| of_blobs(&e))?;
+        let blobs = opened.ok_or_else(|| AwsError::unavailable("the object was just replaced"))?;
+        for ((name, mut range), blob) in wanted.into_iter().zip(blobs) {
             while !range.is_empty() {
                 let read = self.blobs.read(&blob, range.clone(), Instant::now() + PATIENCE).await;
                 let data = read.map_err(|e| of_blobs(&e))?;

@@ -103,6 +103,8 @@ pub fn of_store(e: &MetaError) -> AwsError {
 pub fn of_blobs(e: &BlobError) -> AwsError {
     match e {
         BlobError::NotApplied(why) => AwsError::unavailable(why),
+        // The error of S3 on Outposts, which also has disks of a fixed size.
+        BlobError::NoSpace(why) => AwsError::new("InsufficientCapacity", 507, format!("Insufficient capacity: {why}.")),
         e => AwsError::internal(e),
     }
 }

@@ -11,9 +11,9 @@ use breakwater_build::boxed;
 use breakwater_meta::{Entry, RangeRequest};
 use bytes::Bytes;
 
+/// The time in which a request that has just read an object opens its blobs.
+const OPEN_MS: i64 = 5_000;
 const ATTEMPTS: usize = 20;
-/// What is read while it is replaced is read to its end.
-const READ_MS: i64 = 3_600_000;
 
 /// What has to be so for a write.
 #[derive(Clone, Debug, Default)]
@@ -71,13 +71,13 @@ impl Bucket {
 }
 
 impl Context {
-    /// Removes blobs that no object names any more. Who reads a single one has opened it; several are opened one by one.
+    /// Removes blobs that no object names any more. Several are removed in the background, since they may not fit into one transaction.
     pub fn forget(&self, bucket: &Bucket, pieces: &[Piece]) -> Result<Vec<Op>, AwsError> {
         if let [] | [_] = pieces {
             return Ok(pieces.iter().map(|piece| deletion(&piece.blob(&bucket.account))).collect());
         }
         let left = Left::Blobs(pieces.to_vec());
-        let pending = Pending { not_before_unix_ms: self.clock.unix_ms() + READ_MS, left };
+        let pending = Pending { not_before_unix_ms: self.clock.unix_ms() + OPEN_MS, left };
         Ok(vec![put(pending_key(&bucket.account, &random_id()), &pending)?])
     }
 
