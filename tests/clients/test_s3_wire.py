@@ -2,8 +2,10 @@
 
 import hashlib
 from base64 import b64encode
+from contextlib import closing
 from datetime import UTC, datetime
-from urllib.parse import quote, urlencode
+from http.client import HTTPConnection
+from urllib.parse import quote, urlencode, urlsplit
 from xml.etree import ElementTree
 
 import pytest
@@ -117,6 +119,21 @@ def test_a_version_2_url_brings_only_the_headers_that_it_signs(session, s3, buck
         assert requests.put(f"{url}&{added}", data=b"x", timeout=60).status_code == 403
     assert requests.put(url, data=b"x", timeout=60).status_code == 200
     assert s3.head_object(Bucket=bucket, Key="new")["Metadata"] == {"who": "ann"}
+
+
+@pytest.mark.no_retry
+def test_a_version_2_signature_covers_every_line_of_a_header(session, bucket):
+    legacy = session.client("s3", config=Config(signature_version="s3"))
+    signed = {"Bucket": bucket, "Key": "new", "ContentType": "image/png"}
+    url = urlsplit(legacy.generate_presigned_url("put_object", Params=signed))
+    for content_types, status in [(["image/png", "text/html"], 403), (["image/png"], 200)]:
+        with closing(HTTPConnection(url.netloc, timeout=60)) as connection:
+            connection.putrequest("PUT", f"{url.path}?{url.query}")
+            connection.putheader("Content-Length", "1")
+            for content_type in content_types:
+                connection.putheader("Content-Type", content_type)
+            connection.endheaders(b"x")
+            assert connection.getresponse().status == status
 
 
 @pytest.mark.parametrize("operation, members, code", [

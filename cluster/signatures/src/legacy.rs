@@ -59,7 +59,10 @@ fn text(value: &str) -> String {
 fn to_sign(request: &SignedRequest<'_>, sent: &BTreeMap<String, String>, expires: &str) -> String {
     // What was a header when it was signed may stand in the address.
     let named = |name: &str| {
-        let header = request.headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).trim().to_owned());
+        // Handlers see all lines of a header, so all of them are signed.
+        let lines = request.headers.get_all(name).iter();
+        let lines: Vec<String> = lines.map(|line| String::from_utf8_lossy(line.as_bytes()).trim().to_owned()).collect();
+        let header = (!lines.is_empty()).then(|| lines.join(","));
         header.or_else(|| sent.get(name).cloned()).unwrap_or_default()
     };
     let in_headers = request.headers.keys().map(http::HeaderName::as_str);

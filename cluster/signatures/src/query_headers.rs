@@ -20,8 +20,14 @@ const SIGNATURE: &[&str] = &[
 const CONDITIONS: &[&str] = &["if-match", "if-modified-since", "if-none-match", "if-unmodified-since"];
 /// Signature version 2 covers these too.
 const LEGACY_CONTENT: &[&str] = &["content-md5", "content-type"];
-/// The SDK for JavaScript presigns every upload with the CRC32 of an empty body, since it doesn't have the real one.
-const PLACEHOLDER_CHECKSUM: (&str, &[u8]) = ("x-amz-checksum-crc32", b"AAAAAA==");
+/// The SDK for JavaScript presigns every upload with the checksum of an empty body, since it doesn't have the real one.
+const PLACEHOLDER_CHECKSUMS: &[(&str, &[u8])] = &[
+    ("x-amz-checksum-crc32", b"AAAAAA=="),
+    ("x-amz-checksum-crc32c", b"AAAAAA=="),
+    ("x-amz-checksum-crc64nvme", b"AAAAAAAAAAA="),
+    ("x-amz-checksum-sha1", b"2jmj7l5rSw0yVb/vlWAYkK/YBwk="),
+    ("x-amz-checksum-sha256", b"47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU="),
+];
 /// Far more than 2 KiB of metadata can have, and far less than a `HeaderMap` can hold.
 const HEADERS_MAX: usize = 2_048;
 
@@ -40,7 +46,8 @@ pub fn query_headers(headers: &HeaderMap, query: Option<&str>) -> Result<HeaderM
         let is_amz = name.starts_with("x-amz-") && !SIGNATURE.contains(&&*name);
         let is_content = legacy && LEGACY_CONTENT.contains(&&*name) && *sent == *name.as_bytes();
         let value = percent_decode(value);
-        if !(is_amz || is_content || CONDITIONS.contains(&&*name)) || (&*name, &*value) == PLACEHOLDER_CHECKSUM {
+        let is_placeholder = PLACEHOLDER_CHECKSUMS.iter().any(|(header, empty)| name == *header && *value == **empty);
+        if !(is_amz || is_content || CONDITIONS.contains(&&*name)) || is_placeholder {
             continue;
         }
         // Version 2 covers only names in lower case.
