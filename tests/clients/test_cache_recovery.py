@@ -135,6 +135,8 @@ def test_members_in_a_dead_zone_are_reported_until_it_is_back(region, elasticach
         down = ("az-c", "unavailable")
         expected = {"nodes": [down] * 5, "members": ["az-c"] * 4, "groups": {"modifying"}, "dax": [down]}
         wait_for("the members in the zone are down", lambda: statuses() == expected)
+        for cache in (group, memcached, accelerator):
+            wait_for("status lists the cache", lambda cache=cache: any(cache in problem for problem in region.problems()))
         assert cluster_of(elasticache, f"{group}-003")["CacheClusterStatus"] == "unavailable"
         assert cluster_of(elasticache, memcached)["CacheClusterStatus"] == "modifying"
         assert primary_of(elasticache, manual).incr("a") == 2
@@ -146,6 +148,7 @@ def test_members_in_a_dead_zone_are_reported_until_it_is_back(region, elasticach
         for host in hosts:
             region.chaos("start", host)
     wait_for("all members are back", lambda: statuses() == healthy)
+    region.wait_whole()
     wait_event(elasticache, f"Finished recovery for cache node {group}-003", SourceIdentifier=group)
     wait_event(dax, "recovered", SourceName=accelerator)
     for one in (group, sharded, manual):

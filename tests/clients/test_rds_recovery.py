@@ -2,8 +2,10 @@
 
 import contextlib
 import datetime
+import json
 import os
 import pathlib
+import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -13,7 +15,7 @@ from calls import outcome
 from database_hosts import Server, host_in, killed, parent_of, paused
 from databases import PASSWORD, SOON, ask, ask_again, available, create, delete, describe, has_standby, place, zones
 from identities import ONCE, name
-from own_region import OwnRegion, wait_for
+from own_region import BREAKWATER, OwnRegion, wait_for
 
 LONG = os.environ.get("BREAKWATER_LONG") == "1"
 
@@ -41,6 +43,11 @@ def single(rds):
     instance = create(rds)
     yield instance
     delete(rds, instance)
+
+
+def is_listed_by_status(instance, problem):
+    done = subprocess.run([BREAKWATER, "status", "--json"], capture_output=True)
+    return done.returncode == 1 and any(f" {instance} " in one and problem in one for one in json.loads(done.stdout)["problems"])
 
 
 def status(rds, instance):
@@ -157,6 +164,7 @@ def test_instances_say_what_a_dead_host_took_and_can_still_be_changed(session, r
         wait_for("the standby is dropped", lambda: zones(rds, pair) == (primary, None))
         assert "no standby" in errors(rds, pair).get("standby", "")
         wait_for_event(rds, pair, f"has no standby and can't fail over: host {host_in(standby)} is unreachable")
+        wait_for("status lists the missing standby", lambda: is_listed_by_status(pair, "has no standby"))
         assert "is unreachable" in wait_for_event(rds, stranded, "is down")
         assert status(rds, stranded) == "rebooting" and "is unreachable" in errors(rds, stranded)["instance"]
         rds.modify_db_instance(DBInstanceIdentifier=stranded, DeletionProtection=False)
@@ -190,6 +198,7 @@ def test_parameters_that_keep_a_server_from_starting_can_be_corrected(session, r
         change(parameter, value)
         rds.reboot_db_instance(DBInstanceIdentifier=instance)
         wait_for("incompatible-parameters", lambda: status(rds, instance) == "incompatible-parameters")
+        wait_for("status fails although every host is ready", lambda: is_listed_by_status(instance, "its parameters"))
 
     def wait_for_repair():
         wait_for("it is repaired", lambda: status(rds, instance) == "available")

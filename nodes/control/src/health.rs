@@ -1,5 +1,6 @@
 //! Whether this node's storage works, and the problems that its status page reports.
 
+use crate::node::Endpoints;
 use breakwater_blobs::Blobs;
 use breakwater_consensus::Member;
 use breakwater_resources::crash_guard;
@@ -7,6 +8,9 @@ use breakwater_storage::StorageError;
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Its parts are set as the node starts.
 #[derive(Default)]
@@ -21,6 +25,24 @@ impl Health {
     /// The error after which the node has to restart.
     pub fn storage_failure(&self) -> Option<StorageError> {
         self.member.get()?.failure().or_else(|| self.blobs.get()?.failure())
+    }
+
+    /// Polls the services for databases and caches with too few copies, as long as the node runs.
+    pub async fn poll_services(
+        self: Arc<Self>,
+        (rds, dax, caches): Endpoints,
+        leads: Arc<dyn Fn() -> bool + Send + Sync>,
+    ) {
+        loop {
+            let mut degraded = Vec::new();
+            if leads() {
+                degraded.extend(breakwater_rds::degraded(&rds));
+                degraded.extend(breakwater_elasticache::degraded(&caches).await);
+                degraded.extend(breakwater_dax_service::degraded(&dax));
+            }
+            *self.degraded.lock() = degraded;
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Adds `problems`, which are this host's, and `region_problems`, which several nodes may report.

@@ -58,7 +58,7 @@ use {
 };
 
 /// The services whose endpoints the edge forwards to.
-type Endpoints = (Arc<rds::Context>, Arc<breakwater_dax_service::Context>, Arc<breakwater_elasticache::Context>);
+pub type Endpoints = (Arc<rds::Context>, Arc<breakwater_dax_service::Context>, Arc<breakwater_elasticache::Context>);
 
 /// What a control node waits for at most before it says that it can't start.
 const START_MAX: Duration = Duration::from_secs(3_600);
@@ -412,6 +412,7 @@ async fn serve(settings: Settings, shutdown: Shutdown, health: Arc<Health>) -> R
     let engines = EnginesHandler { sql: Arc::new(sql), dax: Arc::new(daxes), caches: Arc::new(cached) };
     transport.register(Kind::Engines, &engines::CALLERS, Arc::new(engines));
     let _ = endpoints_known.set((rds.clone(), dax.clone(), caches.clone()));
+    tokio::spawn(health.poll_services((rds.clone(), dax.clone(), caches.clone()), parts.leads()));
     let console = Console::new(iam.clone(), spool.clone(), common.region.clone(), console_keys);
     let periods = Periods {
         files: settings.trail_files_every,
