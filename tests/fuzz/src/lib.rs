@@ -8,10 +8,13 @@ mod access;
 mod expressions;
 mod federation;
 mod log;
+mod monitoring;
+mod patterns;
 mod proxy;
 mod records;
 mod signatures;
 mod statements;
+mod templates;
 mod values;
 
 pub use access::sample_token;
@@ -25,20 +28,28 @@ pub struct Target {
 pub const TARGETS: &[Target] = &[
     Target { name: "dax", run: breakwater_dax::fuzz::run },
     Target { name: "expression", run: expressions::run },
+    Target { name: "filter", run: patterns::filter },
     Target { name: "form", run: access::form },
     Target { name: "jwt", run: federation::jwt },
     Target { name: "key", run: values::key },
     Target { name: "log", run: log::run },
+    Target { name: "math", run: monitoring::math },
     Target { name: "number", run: values::number },
+    Target { name: "pattern", run: patterns::allowed_pattern },
     Target { name: "policy", run: access::policy },
     Target { name: "proxy", run: proxy::run },
     Target { name: "record", run: records::run },
+    Target { name: "rule", run: monitoring::rule },
     Target { name: "saml", run: federation::saml },
+    Target { name: "schedule", run: patterns::schedule },
+    Target { name: "search", run: monitoring::search },
     Target { name: "signature", run: signatures::run },
     Target { name: "statement", run: statements::run },
     Target { name: "stored", run: values::stored },
+    Target { name: "template", run: templates::run },
     Target { name: "token", run: access::token },
     Target { name: "value", run: values::json },
+    Target { name: "widget", run: monitoring::widget },
 ];
 
 pub fn target(name: &str) -> Option<&'static Target> {

@@ -48,6 +48,7 @@ fn run(name: &str, rounds: u32) {
         (target.run)(bytes);
     }
     let mut rng = StdRng::seed_from_u64(1);
+    let rounds = if std::env::var_os("BREAKWATER_LONG").is_some_and(|long| long == "1") { 10 * rounds } else { rounds };
     for _ in 0..rounds {
         let bytes = changed(&mut rng, &inputs);
         // Shown where it fails: to be put into the corpus.
@@ -61,20 +62,28 @@ fn every_target_has_a_test() {
     let tested = [
         "dax",
         "expression",
+        "filter",
         "form",
         "jwt",
         "key",
         "log",
+        "math",
         "number",
+        "pattern",
         "policy",
         "proxy",
         "record",
+        "rule",
         "saml",
+        "schedule",
+        "search",
         "signature",
         "statement",
         "stored",
+        "template",
         "token",
         "value",
+        "widget",
     ];
     assert_eq!(TARGETS.iter().map(|target| target.name).collect::<Vec<_>>(), tested);
 }
@@ -91,5 +100,6 @@ macro_rules! targets {
 targets! {
     dax 200_000, expression 500_000, form 300_000, jwt 100_000, key 1_000_000, log 3_000, number 1_000_000, policy 200_000,
     proxy 1_000_000, record 1_000_000, saml 20_000, signature 200_000, statement 200_000, stored 1_000_000, token 300_000,
-    value 500_000,
+    value 500_000, filter 50_000, math 20_000, pattern 3_000, rule 100_000, schedule 100_000, search 50_000, widget 2_000,
+    template 10_000,
 }

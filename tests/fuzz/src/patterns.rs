@@ -1,0 +1,44 @@
+//! What users write to select something: SNS's filter policies, the Parameter Store's patterns, and Auto Scaling's schedules.
+
+use breakwater_autoscaling::Schedule;
+use breakwater_sns::filter::{Budget, Filter};
+
+/// The first line, and the rest.
+fn two_parts(data: &[u8]) -> Option<(&str, &str)> {
+    let text = std::str::from_utf8(data).ok()?;
+    Some(text.split_once('\n').unwrap_or((text, "")))
+}
+
+/// A policy and a message. A policy without nesting means the same for attributes and for bodies.
+pub(crate) fn filter(data: &[u8]) {
+    let Some((policy, message)) = two_parts(data) else { return };
+    let message = serde_json::from_str(message).unwrap_or_default();
+    let matches = |nests| Filter::read(policy, nests).map(|filter| filter.takes(&message, &mut Budget::default()));
+    let (of_attributes, of_body) = (matches(false), matches(true));
+    if of_attributes.is_ok() && !policy.contains(['.', '\\']) {
+        assert_eq!(of_attributes, of_body);
+    }
+}
+
+/// An AllowedPattern and a value, each as long as PutParameter allows.
+pub(crate) fn allowed_pattern(data: &[u8]) {
+    let Some((pattern, value)) = two_parts(data) else { return };
+    if pattern.chars().count() <= 1_024
+        && value.len() <= 8_192
+        && let Err(e) = breakwater_ssm::must_match(pattern, value)
+    {
+        assert_eq!(e.status, 400);
+    }
+}
+
+pub(crate) fn schedule(data: &[u8]) {
+    let Some(schedule) = std::str::from_utf8(data).ok().and_then(Schedule::read) else { return };
+    // A minute in December 2026.
+    let created = 29_963_520;
+    let due = (created..created + 60).filter(|minute| schedule.is_due(*minute, created)).count();
+    match schedule {
+        Schedule::At(_) => assert!(due <= 1),
+        Schedule::Rate(minutes) => assert_eq!(due as i64, 59 / minutes),
+        Schedule::Cron(fields) => assert!(fields.iter().flatten().all(|values| (1..=230).contains(&values.len()))),
+    }
+}
