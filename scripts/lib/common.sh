@@ -16,7 +16,7 @@ help_if_asked() {
   for word in "$@"; do
     case "$word" in
       -h | --help)
-        sed -n '2,/^[^#]/{s/^# \{0,1\}//p}' "$0"
+        sed -n '/^# shellcheck /d; 2,/^[^#]/{s/^# \{0,1\}//p}' "$0"
         exit 0
         ;;
     esac

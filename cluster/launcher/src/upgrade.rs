@@ -265,7 +265,7 @@ impl<'a> Upgrade<'a> {
             } else {
                 clear_since = None;
                 if reported.elapsed() > REPORT_AFTER.max(began.elapsed() / 2) {
-                    (self.report)(&format!("waiting for {blocking}"));
+                    (self.report)(&format!("waiting: {blocking}"));
                     reported = Instant::now();
                 }
             }
