@@ -32,6 +32,7 @@ def document(*statements):
 
 
 DELIVERY = allow("s3:PutObject", {"Fn::Sub": "${Bucket.Arn}/*"}) | {"Principal": {"Service": "config.amazonaws.com"}}
+PUBLIC_ACCESS = ["BlockPublicAcls", "BlockPublicPolicy", "IgnorePublicAcls", "RestrictPublicBuckets"]
 CACHE = {"CacheNodeType": "cache.t3.micro"}
 
 # Each resource with the defaults that the update adds.
@@ -60,6 +61,7 @@ RESOURCES = {
     "Bucket": (
         resource("S3::Bucket", LifecycleConfiguration={"Rules": [{"Status": "Enabled", "ExpirationInDays": 30}]}),
         {"AccessControl": "Private", "ObjectLockEnabled": False, "VersioningConfiguration": {"Status": "Suspended"},
+         "PublicAccessBlockConfiguration": dict.fromkeys(PUBLIC_ACCESS, True),
          "OwnershipControls": {"Rules": [{"ObjectOwnership": "BucketOwnerEnforced"}]},
          "BucketEncryption": {
              "ServerSideEncryptionConfiguration": [{"ServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}]}}),

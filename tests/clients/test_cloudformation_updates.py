@@ -13,6 +13,7 @@ from calls import error_of, outcome, until
 from identities import allow, name
 from own_region import BREAKWATER
 from stack_templates import TIMEOUT_S, Stack, database, resource, role, table
+from subscribers import Subscriber
 
 ITEM = {"id": {"S": "1"}}
 FAILING = resource("SSM::Parameter", Type="Nonsense", Value="1")
@@ -136,8 +137,10 @@ def test_a_database_keeps_its_password_and_a_replica_its_data(session, stack):
     assert (now["PreferredMaintenanceWindow"], now["CopyTagsToSnapshot"]) == ("mon:01:00-mon:02:00", False)
     assert now["DBParameterGroups"][0]["DBParameterGroupName"] == "default.postgres15"
     assert rds.describe_db_parameters(DBParameterGroupName=ids["Group"], Source="user")["Parameters"] == []
-    # A database with data of its own never becomes a replica again.
+    # A database with data of its own never becomes a replica again. The rollback can't shrink the other one's storage.
+    main["Properties"]["AllocatedStorage"] = 50
     assert (stack.update(of(Group=group, Main=main, Replica=replica)), stack.ids()) == ("UPDATE_ROLLBACK_COMPLETE", ids)
+    assert describe("Main")["AllocatedStorage"] == 50
 
 
 @pytest.mark.no_retry
@@ -212,6 +215,37 @@ def test_removed_properties_return_to_their_defaults(session, stack, dynamodb):
     until(settings, lambda found: found == expected)
     assert (stack.update(plain), stack.ids()) == ("UPDATE_COMPLETE", ids)
     until(settings, lambda found: found == [3600, "", False, 365, True, "STANDARD", None, "DISABLED", []])
+
+
+def test_states_that_earlier_releases_left_are_corrected(session, stack):
+    kms, s3 = session.client("kms"), session.client("s3")
+    assert stack.create(of(K=resource("KMS::Key", Enabled="yes"), B=resource("S3::Bucket"))) == "CREATE_COMPLETE"
+    ids = stack.ids()
+    kms.disable_key(KeyId=ids["K"])
+    s3.delete_public_access_block(Bucket=ids["B"])
+    block = dict.fromkeys(["BlockPublicAcls", "BlockPublicPolicy", "IgnorePublicAcls", "RestrictPublicBuckets"], True)
+    explicit = of(K=resource("KMS::Key", Enabled=True), B=resource("S3::Bucket", PublicAccessBlockConfiguration=block))
+    assert stack.update(explicit) == "UPDATE_COMPLETE", stack.reasons()
+    assert kms.describe_key(KeyId=ids["K"])["KeyMetadata"]["Enabled"]
+    assert s3.get_public_access_block(Bucket=ids["B"])["PublicAccessBlockConfiguration"] == block
+
+
+def test_a_nested_filter_policy_is_set_with_its_scope(session, stack):
+    subscriber = Subscriber()
+    endpoint, scope = subscriber.url("/orders"), {"FilterPolicyScope": "MessageBody"}
+
+    def template(**more):
+        subscription = resource("SNS::Subscription", TopicArn={"Ref": "T"}, Protocol="http", Endpoint=endpoint, **more)
+        return of(T=resource("SNS::Topic"), S=subscription)
+
+    nested = template(**scope, FilterPolicy={"order": {"size": ["large"]}})
+    assert stack.create(template()) == "CREATE_COMPLETE"
+    request = until(lambda: subscriber.messages("/orders", "SubscriptionConfirmation"), bool, TIMEOUT_S)[0]
+    session.client("sns").confirm_subscription(TopicArn=request["TopicArn"], Token=request["Token"])
+    for step in nested, template(**scope), nested:
+        assert stack.update(step) == "UPDATE_COMPLETE", stack.reasons()
+    attributes = session.client("sns").get_subscription_attributes(SubscriptionArn=stack.ids()["S"])["Attributes"]
+    assert attributes["FilterPolicyScope"] == "MessageBody" and "large" in attributes["FilterPolicy"]
 
 
 def test_indexes_follow_the_billing_mode_of_their_table(stack, dynamodb):

@@ -12,19 +12,23 @@ pub struct Comparison {
     pub new: Interpreted,
     /// The top-level properties that differ in more than their spelling.
     pub changes: Vec<(String, Effect)>,
+    /// The changes for which [`Kind::is_uncertain`] holds.
+    pub uncertain: Vec<String>,
 }
 
 impl Comparison {
     pub fn new(kind: &'static Kind, old: &Properties, new: &Properties) -> Comparison {
         let names: BTreeSet<&String> =
             old.keys().chain(new.keys()).filter(|name| old.get(*name) != new.get(*name)).collect();
+        let is_uncertain = |name: &String| new.contains_key(name) && (kind.is_uncertain)(name, old.get(name));
+        let uncertain: Vec<String> = names.iter().copied().filter(|name| is_uncertain(name)).cloned().collect();
         let (old, new) = (Interpreted::new(kind, old), Interpreted::new(kind, new));
-        let change = |name: &String| match new.differs(&old, name) {
+        let change = |name: &String| match new.differs(&old, name) || uncertain.contains(name) {
             true => Some((name.clone(), kind.effect_of(name, &old.canonical, &new.canonical))),
             false => (old.declared.get(name) != new.declared.get(name)).then(|| (name.clone(), Effect::Ignored)),
         };
         let changes = names.into_iter().filter_map(change).collect();
-        Comparison { old, new, changes }
+        Comparison { old, new, changes, uncertain }
     }
 
     /// The changed properties with this effect.

@@ -92,7 +92,7 @@ fn allows_everything(policy: &str) -> bool {
 
 impl Source {
     /// Refuses protections that this region lacks, and resources that the request itself excludes.
-    fn check_protections(&self, template: &Template) -> Result<(), AwsError> {
+    fn check_protections(&self, template: &Template, is_stored: bool) -> Result<(), AwsError> {
         let mut policies = self.stack_policy_body.iter().chain(&self.stack_policy_during_update_body);
         let has_url = self.stack_policy_url.is_some() || self.stack_policy_during_update_url.is_some();
         if has_url || !policies.all(|policy| allows_everything(policy)) {
@@ -101,7 +101,7 @@ impl Source {
         for resource in template.resources.values() {
             let kind = &resource.kind;
             let has_snapshots = kinds::find(kind).is_some_and(|kind| kind.has_snapshots);
-            if resource.deletion_policy.as_deref() == Some("Snapshot") && !has_snapshots {
+            if resource.deletion_policy.as_deref() == Some("Snapshot") && !has_snapshots && !is_stored {
                 return Err(invalid(format!(
                     "Template error: resource type {kind} does not support deletion policy Snapshot"
                 )));
@@ -124,7 +124,9 @@ impl Source {
             (true, Some(current)) => current.template.clone(),
             _ => body(ctx, call, self.template_body.as_ref(), self.template_url.as_ref()).await?,
         };
-        let template = Template::read(&text).map_err(wrong)?;
+        // The current template may be one that only an earlier release accepts.
+        let is_stored = self.use_previous_template && current.is_some();
+        let template = if is_stored { Template::read_stored(&text) } else { Template::read(&text) }.map_err(wrong)?;
         if let Some(name) = template.transforms.first() {
             return Err(invalid(format!("No transform named {name} found.")));
         }
@@ -134,7 +136,7 @@ impl Source {
             let unknown = Vec::from_iter(unknown).join(", ");
             return Err(invalid(format!("Template format error: Unrecognized resource types: [{unknown}]")));
         }
-        self.check_protections(&template)?;
+        self.check_protections(&template, is_stored)?;
         let (needed, _) = capabilities(&template);
         let is_given = |needed: &&str| {
             self.capabilities

@@ -84,13 +84,19 @@ impl Execution {
             scope: &self.stack.scope,
             old: &comparison.old,
             new: &comparison.new,
+            uncertain: &comparison.uncertain,
             found: self.look(kind, id).await.map_err(failed)?.unwrap_or_default(),
             response: Value::Null,
             token: format!("{}-{}", self.stack.id, self.stack.begun_unix_ms),
             is_rollback: self.is_rollback(),
         };
         if let Some((operation, request)) = (kind.lookup)(&update) {
-            update.response = self.calls.make(kind, operation, request).await.map_err(failed)?;
+            match self.calls.make(kind, operation, request).await {
+                Ok(response) => update.response = response,
+                // S3 reports a setting that a bucket doesn't have as an error.
+                Err(e) if e.code == "NoSuchPublicAccessBlockConfiguration" => {}
+                Err(e) => return Err(failed(e)),
+            }
         }
         for (operation, request) in (kind.update)(&update) {
             let is_removal = ["Delete", "Detach", "Remove"].iter().any(|verb| operation.starts_with(verb));

@@ -111,9 +111,12 @@ pub const REPLICATION_GROUP: Kind = Kind {
         "Tags",
         "TransitEncryptionMode",
     ],
-    // A token can be changed, and can give way to a user group.
-    effect: |name, _, new| {
-        (name == "AuthToken" && (has(new, name) || has(new, "UserGroupIds"))).then_some(Effect::InPlace)
+    effect: |name, _, new| match name {
+        // A token can be changed, and can give way to a user group.
+        "AuthToken" if has(new, name) || has(new, "UserGroupIds") => Some(Effect::InPlace),
+        // AWS replaces the group. But the result of `Fn::GetAZs` can change here while the template stays the same.
+        "PreferredCacheClusterAZs" => Some(Effect::Refused),
+        _ => None,
     },
     lookup: removed_parameter_group,
     update: update_group,
@@ -145,7 +148,7 @@ pub const CLUSTER: Kind = Kind {
     defaults,
     refused: &["CacheSecurityGroupNames", "VpcSecurityGroupIds"],
     ignored: &["AZMode", "IpDiscovery", "LogDeliveryConfigurations", "NotificationTopicArn"],
-    fixed: &["PreferredAvailabilityZone", "Tags"],
+    fixed: &["PreferredAvailabilityZone", "Tags", "TransitEncryptionEnabled"],
     lookup: removed_parameter_group,
     update: update_cluster,
     delete: |id, _, snapshot| {

@@ -79,6 +79,11 @@ fn update_instance(update: &Update<'_>) -> Vec<Step> {
     }
     let mut changes = update.changes(&MODIFIABLE);
     changes.retain(|_, value| value != "");
+    // Storage can't shrink, so a rollback leaves it as it is.
+    let size = changes.get("AllocatedStorage").and_then(Value::as_str).and_then(|size| size.parse::<u64>().ok());
+    if update.is_rollback && size < update.found["AllocatedStorage"].as_u64() {
+        changes.remove("AllocatedStorage");
+    }
     if let Some(family) = update.response["DBParameterGroups"][0]["DBParameterGroupFamily"].as_str() {
         changes.insert(PARAMETERS.to_owned(), format!("default.{family}").into());
     }

@@ -23,7 +23,8 @@ fn update_key(update: &Update<'_>) -> Vec<Step> {
     let (id, new) = (update.id, &update.new.effective);
     let mut steps = Vec::new();
     // A disabled key refuses changes of its rotation.
-    if update.differs("Enabled") && !is_disabled(new) {
+    let was_misread = update.is_uncertain("Enabled") && update.found["Enabled"] == false;
+    if (update.differs("Enabled") || was_misread) && !is_disabled(new) {
         steps.push(("EnableKey", json!({"KeyId": id})));
     }
     steps.extend(modify("UpdateKeyDescription", update.changes(&["Description"]), json!({"KeyId": id})));
@@ -74,6 +75,11 @@ pub const KEY: Kind = Kind {
     attributes: |_, found| json!({"Arn": found["Arn"], "KeyId": found["KeyId"]}),
     defaults: |_| json!({"Description": "", "Enabled": true, "EnableKeyRotation": false, "PendingWindowInDays": 30}),
     fixed: &["KeySpec", "KeyUsage", "MultiRegion", "Origin", "Tags"],
+    // `yes` and `on` were read as false.
+    is_uncertain: |name, old| {
+        let is_misread = |text: &str| text.eq_ignore_ascii_case("yes") || text.eq_ignore_ascii_case("on");
+        name == "Enabled" && old.and_then(Value::as_str).is_some_and(is_misread)
+    },
     update: update_key,
     delete: |id, properties, _| {
         let days = properties.get("PendingWindowInDays").cloned().unwrap_or(30.into());

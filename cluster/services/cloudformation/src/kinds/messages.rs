@@ -28,12 +28,27 @@ fn subscriptions(topic: &str, all: &[Value]) -> Vec<Step> {
 }
 
 /// Sets the attributes that differ. An empty value returns one to its default.
-fn set_attributes(update: &Update<'_>, operation: &'static str, id: &str, names: &[&str]) -> Vec<Step> {
-    let set = |name: &&str| {
-        let value = update.new.effective.get(*name).filter(|_| !update.is_removed(name)).cloned().unwrap_or("".into());
+fn set_attributes(update: &Update<'_>, operation: &'static str, id: &str, names: Vec<&str>) -> Vec<Step> {
+    let set = |name: &str| {
+        let value = update.new.effective.get(name).filter(|_| !update.is_removed(name)).cloned().unwrap_or("".into());
         (operation, json!({id: update.id, "AttributeName": name, "AttributeValue": value}))
     };
-    names.iter().filter(|name| update.differs(name)).map(set).collect()
+    names.into_iter().map(set).collect()
+}
+
+fn differing(update: &Update<'_>, names: &[&'static str]) -> Vec<&'static str> {
+    names.iter().copied().filter(|name| update.differs(name)).collect()
+}
+
+fn update_subscription(update: &Update<'_>) -> Vec<Step> {
+    let mut names = differing(update, &SUBSCRIPTION_ATTRIBUTES);
+    // A nested policy needs its scope first, and SNS drops the scope when a policy is removed.
+    let is_of_body = update.new.value("FilterPolicyScope").is_some_and(|scope| scope == "MessageBody");
+    if is_of_body && names.iter().any(|name| name.starts_with("FilterPolicy")) {
+        names.retain(|name| *name != "FilterPolicyScope");
+        names.insert(0, "FilterPolicyScope");
+    }
+    set_attributes(update, "SetSubscriptionAttributes", "SubscriptionArn", names)
 }
 
 pub const TOPIC: Kind = Kind {
@@ -62,7 +77,7 @@ pub const TOPIC: Kind = Kind {
     ignored: &["DeliveryStatusLogging", "MaximumMessageSize"],
     // `AWS::SNS::Subscription` can be updated instead.
     fixed: &["Subscription", "Tags"],
-    update: |update| set_attributes(update, "SetTopicAttributes", "TopicArn", &TOPIC_ATTRIBUTES),
+    update: |update| set_attributes(update, "SetTopicAttributes", "TopicArn", differing(update, &TOPIC_ATTRIBUTES)),
     delete: |id, _, _| vec![("DeleteTopic", json!({"TopicArn": id}))],
     ..NOTHING
 };
@@ -80,7 +95,7 @@ pub const SUBSCRIPTION: Kind = Kind {
     id: Id::Created("/SubscriptionArn"),
     defaults: |_| json!({"FilterPolicyScope": "MessageAttributes", "RawMessageDelivery": false}),
     ignored: &["Region", "ReplayPolicy"],
-    update: |update| set_attributes(update, "SetSubscriptionAttributes", "SubscriptionArn", &SUBSCRIPTION_ATTRIBUTES),
+    update: update_subscription,
     delete: |id, _, _| vec![("Unsubscribe", json!({"SubscriptionArn": id}))],
     ..NOTHING
 };

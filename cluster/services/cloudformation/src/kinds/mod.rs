@@ -93,6 +93,9 @@ pub struct Kind {
     pub fixed: &'static [&'static str],
     /// The effect of a change that the schema leaves open, from the old and new canonical properties.
     pub effect: fn(&str, &Properties, &Properties) -> Option<Effect>,
+    /// Whether an earlier release may have left the resource in another state than this old value of a property says. If the
+    /// template then spells the property out, the update compares it with the resource itself.
+    pub is_uncertain: fn(&str, Option<&Value>) -> bool,
     /// A call before an update, whose response the update needs.
     pub lookup: fn(&Update<'_>) -> Option<Step>,
     pub update: fn(&Update<'_>) -> Vec<Step>,
@@ -129,6 +132,7 @@ const NOTHING: Kind = Kind {
     ignored: &[],
     fixed: &[],
     effect: |_, _, _| None,
+    is_uncertain: |_, _| false,
     lookup: |_| None,
     update: |_| vec![],
     keep: |_, _| {},

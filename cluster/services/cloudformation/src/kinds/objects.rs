@@ -2,6 +2,8 @@
 
 use super::*;
 
+const PUBLIC_ACCESS: &str = "PublicAccessBlockConfiguration";
+
 fn versioning(id: &str, properties: &Properties) -> Option<Step> {
     let wanted = properties.get("VersioningConfiguration")?;
     Some(("PutBucketVersioning", json!({"Bucket": id, "VersioningConfiguration": wanted})))
@@ -157,12 +159,23 @@ pub const BUCKET: Kind = Kind {
         "MetadataTableConfiguration",
         "MetricsConfigurations",
     ],
+    // Removing the property deleted the block, instead of restoring the default.
+    is_uncertain: |name, old| name == PUBLIC_ACCESS && old.is_none(),
+    lookup: |update| {
+        let is_needed = update.is_uncertain(PUBLIC_ACCESS) && !update.differs(PUBLIC_ACCESS);
+        is_needed.then(|| ("GetPublicAccessBlock", json!({"Bucket": update.id})))
+    },
     update: |update| {
         let change = |(name, step, removal): &Setting| {
             let remove = || Some(((*removal)?, json!({"Bucket": update.id})));
             step(update.id, &update.changes(&[*name])).or_else(remove)
         };
-        SETTINGS.iter().filter(|(name, ..)| update.differs(name)).filter_map(change).collect()
+        let mut steps: Vec<Step> =
+            SETTINGS.iter().filter(|(name, ..)| update.differs(name)).filter_map(change).collect();
+        if update.is_uncertain(PUBLIC_ACCESS) && !update.differs(PUBLIC_ACCESS) && update.response.is_null() {
+            steps.extend(public_access(update.id, &update.new.effective));
+        }
+        steps
     },
     delete: |id, _, _| vec![("DeleteBucket", json!({"Bucket": id}))],
     ..NOTHING

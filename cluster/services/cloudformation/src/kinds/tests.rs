@@ -30,7 +30,11 @@ fn example(shape: &Shape, default: Option<&Value>) -> Value {
         Type::Integer | Type::Number => 77.into(),
         Type::Boolean => (default != Some(&Value::Bool(true))).into(),
         Type::Array => shape.items.iter().map(|items| example(items, None)).collect(),
-        Type::Object => shape.properties.iter().map(|(name, shape)| (name.clone(), example(shape, None))).collect(),
+        Type::Object => shape
+            .properties
+            .iter()
+            .map(|(name, shape)| (name.clone(), example(shape, default.and_then(|all| all.get(name)))))
+            .collect(),
         Type::Document => json!({"example": "example"}),
     }
 }
@@ -58,7 +62,17 @@ fn update(kind: &'static Kind, comparison: &Comparison) -> Vec<Step> {
     let scope = Scope::new(AccountId::new("123456789012").unwrap(), Region::new("us-east-1").unwrap());
     let (old, new) = (&comparison.old, &comparison.new);
     let (found, response, token) = (Value::Null, Value::Null, String::new());
-    let update = Update { id: "id", scope: &scope, old, new, found, response, token, is_rollback: false };
+    let update = Update {
+        id: "id",
+        scope: &scope,
+        old,
+        new,
+        uncertain: &comparison.uncertain,
+        found,
+        response,
+        token,
+        is_rollback: false,
+    };
     sent(kind, (kind.lookup)(&update).into_iter().chain((kind.update)(&update)).collect())
 }
 

@@ -9,9 +9,11 @@ pub struct Update<'a> {
     pub scope: &'a Scope,
     pub old: &'a Interpreted,
     pub new: &'a Interpreted,
+    /// See [`Kind::is_uncertain`].
+    pub uncertain: &'a [String],
     /// The current description. A resumed update or a rollback may find that a step isn't needed.
     pub found: Value,
-    /// The response to [`Kind::lookup`], or null.
+    /// The response to [`Kind::lookup`], or null if there is none or nothing was found.
     pub response: Value,
     /// An idempotency token. An update and its rollback have the same.
     pub token: String,
@@ -21,6 +23,10 @@ pub struct Update<'a> {
 impl Update<'_> {
     pub fn differs(&self, name: &str) -> bool {
         self.new.differs(self.old, name)
+    }
+
+    pub fn is_uncertain(&self, name: &str) -> bool {
+        self.uncertain.iter().any(|other| other == name)
     }
 
     /// The new value of a property that differs. A removed property has its default, if there is one.
