@@ -195,6 +195,10 @@ impl Chunks {
     /// Reads one as it lies here, and remembers where it is damaged. `named` is what the catalogue says of it.
     pub(crate) async fn scrub(self: &Arc<Self>, id: ChunkId, named: Option<ChunkRef>) -> Read {
         self.on_disk(move |chunks| {
+            // Reading it again could finish after its repair, and mark the new copy as damaged.
+            if chunks.held.lock().damaged.contains(&id) {
+                return Read::Damaged;
+            }
             chunks.counts.scrubbed.fetch_add(1, Ordering::Relaxed);
             match (chunks.read_file(id), named) {
                 (Read::Whole(data), Some(chunk)) if sha256(&data) != chunk.sha256 => {
