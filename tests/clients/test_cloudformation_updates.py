@@ -230,6 +230,12 @@ def test_states_that_earlier_releases_left_are_corrected(session, stack):
     assert s3.get_public_access_block(Bucket=ids["B"])["PublicAccessBlockConfiguration"] == block
 
 
+def test_a_stack_with_an_unconfirmed_subscription_can_be_deleted(stack):
+    subscription = resource("SNS::Subscription", TopicArn={"Ref": "T"}, Protocol="http", Endpoint=Subscriber().url("/never"))
+    assert stack.create(of(T=resource("SNS::Topic"), S=subscription)) == "CREATE_COMPLETE"
+    assert stack.delete() == "DELETE_COMPLETE", stack.reasons()
+
+
 def test_a_nested_filter_policy_is_set_with_its_scope(session, stack):
     subscriber = Subscriber()
     endpoint, scope = subscriber.url("/orders"), {"FilterPolicyScope": "MessageBody"}

@@ -85,6 +85,8 @@ impl Execution {
         let snapshot = self.last_snapshot(made, kind, &properties);
         for (operation, request) in (kind.delete)(&id, &properties, snapshot.as_deref()) {
             match self.calls.make(kind, operation, request).await {
+                // SNS can't delete a subscription that was never confirmed. As in AWS, it only leaves the stack.
+                Err(e) if operation == "Unsubscribe" && e.message.contains("pending confirmation") => {}
                 Err(e) if !is_missing(&e) => return Err(failed(e)),
                 _ => {}
             }
