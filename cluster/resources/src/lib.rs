@@ -5,15 +5,27 @@
 
 pub mod crash_guard;
 mod events;
+mod kind;
+mod list;
+mod on_resource;
 mod page;
+mod query;
+mod resources;
 mod scan;
 mod store;
 mod tags;
+mod window;
 mod wire;
 
 pub use events::{EventRecord, Period, event, forget_events};
+pub use kind::{Kind, name_of};
+pub use list::{ListQuery, list};
+pub use on_resource::{CONDITION_KEYS, On, OnResource};
 pub use page::Page;
+pub use query::{add_tags, page, paged};
+pub use resources::{Edit, Resource, Resources, Tags, listed};
 pub use scan::Scan;
 pub use store::{Change, Found, Store, put};
 pub use tags::{Tag, request_tags, tagging};
+pub use window::{name_with_time, window_began};
 pub use wire::{Blob, seconds};

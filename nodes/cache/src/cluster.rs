@@ -5,8 +5,8 @@
 
 use crate::door::Gate;
 use crate::redis::{Session, our_name};
-use breakwater_caches::servers::{CacheRecord, MEMBER, Published};
-use breakwater_caches::shards::{Range, Shard, each, parse, server_id, shown};
+use breakwater_cache_contract::servers::{CacheRecord, MEMBER, Published};
+use breakwater_cache_contract::shards::{Range, Shard, each, parse, server_id, shown};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;

@@ -2,7 +2,7 @@
 
 use crate::node::{Host, Leading};
 use crate::redis::Session;
-use breakwater_caches::copies::{CopyRecord, CopyState, Keep, Kept, PIECE_BYTES, WholeCopy};
+use breakwater_cache_contract::copies::{CopyRecord, CopyState, Keep, Kept, PIECE_BYTES, WholeCopy};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -3,8 +3,8 @@
 use crate::member::Key;
 use crate::node::{Host, Leading};
 use crate::redis::{Session, number};
-use breakwater_caches::servers::{Answer, Question};
-use breakwater_caches::shards::server_id;
+use breakwater_cache_contract::servers::{Answer, Question};
+use breakwater_cache_contract::shards::server_id;
 use breakwater_meta::records::{from_message, to_stored};
 use breakwater_transport::{Handler, Inbound, Refusal};
 use bytes::Bytes;

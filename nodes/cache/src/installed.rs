@@ -1,7 +1,7 @@
 //! The engines that are installed on this host. One that is missing at the start is detected when it is installed.
 
-use breakwater_caches::servers::Engine;
-use breakwater_engines::{Programs, User};
+use breakwater_cache_contract::servers::Engine;
+use breakwater_supervisor::{Programs, User};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

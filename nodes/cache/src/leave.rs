@@ -4,7 +4,7 @@
 use crate::door::{Gate, now_ms};
 use crate::member::Key;
 use crate::node::Host;
-use breakwater_caches::servers::{Answer, GRANT_MS, Question};
+use breakwater_cache_contract::servers::{Answer, GRANT_MS, Question};
 use breakwater_types::NodeName;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

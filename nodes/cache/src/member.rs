@@ -18,7 +18,7 @@ use crate::memcached;
 use crate::node::Host;
 use crate::redis::{self, Session};
 use crate::server::{LEASE, Server};
-use breakwater_caches::servers::{CacheRecord, Engine, Report, User, problem};
+use breakwater_cache_contract::servers::{CacheRecord, Engine, Report, User, problem};
 use breakwater_net::Listener;
 use configuring::Certificate;
 use serde::{Deserialize, Serialize};

@@ -2,7 +2,7 @@
 
 use crate::door::{Door, Gate};
 use crate::node::Host;
-use breakwater_caches::servers::{CacheRecord, Published};
+use breakwater_cache_contract::servers::{CacheRecord, Published};
 use breakwater_net::Listener;
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,9 +3,9 @@
 use crate::node::Host;
 use crate::redis::{Session, number};
 use crate::server::dial;
-use breakwater_caches::servers::{CacheRecord, Engine};
-use breakwater_engines::{owner, processor_s};
+use breakwater_cache_contract::servers::{CacheRecord, Engine};
 use breakwater_metrics::{MetricName, Minute, Unit};
+use breakwater_supervisor::{owner, processor_s};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::family::Family;

@@ -1,7 +1,7 @@
 //! Redis: its configuration, and the commands of the cache-node itself.
 
 use crate::server::dial;
-use breakwater_caches::servers::{CacheRecord, MEMBER, User};
+use breakwater_cache_contract::servers::{CacheRecord, MEMBER, User};
 use std::io;
 use std::net::IpAddr;
 use std::path::Path;

@@ -2,8 +2,8 @@
 //! number.
 
 use crate::redis::SOCKET;
-use breakwater_engines::Programs;
 use breakwater_handover::Preload;
+use breakwater_supervisor::Programs;
 use std::fs::File;
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd;

@@ -1,6 +1,6 @@
 //! A cache-node's settings.
 
-use breakwater_caches::servers::Published;
+use breakwater_cache_contract::servers::Published;
 use breakwater_node::{Common, Source};
 use std::path::PathBuf;
 

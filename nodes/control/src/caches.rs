@@ -2,10 +2,10 @@
 
 use crate::parts::Parts;
 use crate::settings::Settings;
-use breakwater_caches::servers::CACHES;
+use breakwater_cache_contract::servers::CACHES;
 use breakwater_elasticache as elasticache;
-use breakwater_engines::Peers;
 use breakwater_meta::Mirror;
+use breakwater_supervisor::Peers;
 use std::sync::Arc;
 
 /// Starts what is done about caches without being asked, where this node leads the control store. With what answers cache-nodes.

@@ -24,7 +24,7 @@ fn the_coverage_table_is_what_the_lists_say() {
         table(&breakwater_ssm::SERVICE),
         table(&breakwater_rds::SERVICE),
         table(&breakwater_elasticache::SERVICE),
-        table(&breakwater_dax_service::SERVICE),
+        table(&breakwater_dax::SERVICE),
         table(&breakwater_sns::SERVICE),
         table(&breakwater_s3::SERVICE),
         table(&breakwater_config::SERVICE),

@@ -5,7 +5,7 @@ use crate::settings::Settings;
 use breakwater_meta::Mirror;
 use breakwater_rds as rds;
 use breakwater_signatures::Verifier;
-use breakwater_sql::PREFIX;
+use breakwater_sql_contract::PREFIX;
 use std::sync::Arc;
 
 /// Starts what is done about databases without being asked, where this node leads the control store. With what answers sql-nodes.

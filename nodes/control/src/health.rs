@@ -38,7 +38,7 @@ impl Health {
             if leads() {
                 degraded.extend(breakwater_rds::degraded(&rds));
                 degraded.extend(breakwater_elasticache::degraded(&caches).await);
-                degraded.extend(breakwater_dax_service::degraded(&dax));
+                degraded.extend(breakwater_dax::degraded(&dax));
             }
             *self.degraded.lock() = degraded;
             tokio::time::sleep(POLL_INTERVAL).await;

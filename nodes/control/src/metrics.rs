@@ -6,7 +6,7 @@ use breakwater_aws::usage::Usage;
 use breakwater_cloudwatch as cloudwatch;
 use breakwater_meta::Mirror;
 use breakwater_metrics::{Courier, Inlet, Minute, publish};
-use breakwater_series::MetricsService;
+use breakwater_metrics_store::MetricsService;
 use breakwater_types::NodeName;
 use std::sync::Arc;
 

@@ -33,14 +33,14 @@ use breakwater_iam::credentials;
 use breakwater_iam::last_use as usage;
 use breakwater_iam::passwords::root;
 use breakwater_identity::{CertificateMetrics, JoinService, Joining, PeerIdentity, load_ca};
-use breakwater_keys::{Keys, store_keys};
+use breakwater_kms_contract::{Keys, store_keys};
 use breakwater_meta::formats;
 use breakwater_meta::records::{self, NodeRecord};
 use breakwater_meta::{MetaClient, MetaMachine, MetaService, Mirror, MirrorMetrics, Op, Txn};
+use breakwater_metrics_store::{MetricsService, SeriesMetrics};
 use breakwater_net::Listener;
 use breakwater_node::{Pages, Shutdown, disk};
 use breakwater_resources::crash_guard;
-use breakwater_series::{MetricsService, SeriesMetrics};
 use breakwater_signatures::SecretKeys;
 use breakwater_transport::{Kind, Transport};
 use breakwater_types::formats::{EVENTS, Formats, METRICS};
@@ -58,7 +58,7 @@ use {
 };
 
 /// The services whose endpoints the edge forwards to.
-pub type Endpoints = (Arc<rds::Context>, Arc<breakwater_dax_service::Context>, Arc<breakwater_elasticache::Context>);
+pub type Endpoints = (Arc<rds::Context>, Arc<breakwater_dax::Context>, Arc<breakwater_elasticache::Context>);
 
 /// What a control node waits for at most before it says that it can't start.
 const START_MAX: Duration = Duration::from_secs(3_600);
@@ -451,7 +451,7 @@ async fn serve(settings: Settings, shutdown: Shutdown, health: Arc<Health>) -> R
                 .mount(&breakwater_secretsmanager::SERVICE, key_services.secrets)
                 .mount(&breakwater_ssm::SERVICE, key_services.parameters)
                 .mount(&rds::SERVICE, rds)
-                .mount(&breakwater_dax_service::SERVICE, dax)
+                .mount(&breakwater_dax::SERVICE, dax)
                 .mount(&breakwater_elasticache::SERVICE, caches)
                 .mount(&breakwater_sns::SERVICE, sns)
                 .mount(&breakwater_s3::SERVICE, objects)

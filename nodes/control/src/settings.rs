@@ -1,6 +1,6 @@
 //! A control node's settings.
 
-use breakwater_caches::servers::Published;
+use breakwater_cache_contract::servers::Published;
 use breakwater_identity::{FRONT_NAMES, is_front_name};
 use breakwater_node::{Callers, Common, Source};
 use breakwater_secretsmanager::Functions;

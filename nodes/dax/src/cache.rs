@@ -1,6 +1,6 @@
 //! What a cluster's node remembers: answers by the item's or the page's key, for a time and within a bound.
 
-use breakwater_dax::is_of_table;
+use breakwater_dax_protocol::is_of_table;
 use bytes::Bytes;
 use quick_cache::sync::Cache;
 use quick_cache::{DefaultHashBuilder, Weighter};

@@ -1,6 +1,6 @@
 //! What control nodes know: who a client is, and credentials of a cluster's role.
 
-use breakwater_caches::dax::{Ask, Told};
+use breakwater_dax_contract::{Ask, Told};
 use breakwater_meta::records::{from_message, to_stored};
 use breakwater_transport::{Kind, Transport};
 use breakwater_types::NodeName;

@@ -4,7 +4,7 @@
 //! Reads that may be stale are answered from memory. All others, and writes, go to DynamoDB under the cluster's role; a write
 //! takes what it changes out of this node's cache.
 //!
-//! This crate must not: know how messages are encoded ([`breakwater_dax`]), or AWS's API for clusters.
+//! This crate must not: know how messages are encoded ([`breakwater_dax_protocol`]), or AWS's API for clusters.
 //!
 //! Start reading at [`session`].
 

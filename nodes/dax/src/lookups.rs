@@ -1,8 +1,8 @@
 //! What messages refer to: keys of tables, and lists of attributes' names. Lists have their numbers as long as the cluster lives, in the
 //! control store: clients remember them as long as they run.
 
-use breakwater_caches::dax::{list_key, lists_of};
-use breakwater_dax::{Lookups, attribute_list_id};
+use breakwater_dax_contract::{list_key, lists_of};
+use breakwater_dax_protocol::{Lookups, attribute_list_id};
 use breakwater_items::KeySchema;
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Compare, MetaClient, Mirror, Op, OpResponse, Txn};

@@ -3,8 +3,8 @@
 use crate::cluster::Node;
 use crate::dynamodb::Failure as Lost;
 use crate::lookups::View;
-use breakwater_caches::dax::{Ask, ClusterRecord, Told};
-use breakwater_dax::{
+use breakwater_dax_contract::{Ask, ClusterRecord, Told};
+use breakwater_dax_protocol::{
     Authorization, Endpoint, Failure, MESSAGE_BYTES_MAX, Message, MessageReader, Operation, ReplyError, Role,
     attribute_list_id_reply, attribute_list_reply, endpoints_reply, key_schema_reply,
 };

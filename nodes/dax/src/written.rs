@@ -1,8 +1,8 @@
 //! Follows the tables that a cluster keeps items of: one that is written around DAX is forgotten.
 
 use crate::cluster::{Host, Node};
-use breakwater_caches::dax::{AskWritten, Written};
-use breakwater_dax::item_key;
+use breakwater_dax_contract::{AskWritten, Written};
+use breakwater_dax_protocol::item_key;
 use breakwater_items::{KeySchema, json, key};
 use breakwater_meta::records::{from_message, to_stored};
 use breakwater_transport::Kind;

@@ -11,7 +11,7 @@ use breakwater_dynamodb::node::{Front, FrontSettings, IndexMetrics, Replicas, wo
 use breakwater_front::{FrontBuilder, Server};
 use breakwater_guard::{Guard, GuardMetrics, Usages};
 use breakwater_identity::{CertificateMetrics, Joining, PeerIdentity};
-use breakwater_keys::{forget_earlier, store_keys};
+use breakwater_kms_contract::{forget_earlier, store_keys};
 use breakwater_meta::formats::{self, FormatError};
 use breakwater_meta::records::{self, NodeRecord};
 use breakwater_meta::{MetaClient, Mirror, MirrorMetrics, Op, Txn};

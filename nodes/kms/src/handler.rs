@@ -1,8 +1,8 @@
 //! Answers front doors, and kms-nodes that start.
 
 use crate::vault::Vault;
-use breakwater_keys::message::{Answer, Material, Question, Secret};
-use breakwater_keys::spec::KeySpec;
+use breakwater_kms_contract::message::{Answer, Material, Question, Secret};
+use breakwater_kms_contract::spec::KeySpec;
 use breakwater_meta::records::{from_message, to_stored};
 use breakwater_transport::{Handler, Inbound, Refusal};
 use breakwater_types::NodeKind;

@@ -3,7 +3,7 @@
 use crate::opened::{Opened, verification};
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::signature::UnparsedPublicKey;
-use breakwater_keys::spec::{Algorithm, KeySpec};
+use breakwater_kms_contract::spec::{Algorithm, KeySpec};
 use zeroize::Zeroizing;
 
 // NIST, SigGen15_186-3: 2048 bits, SHA-256. Of the key only the public half is published.

@@ -6,7 +6,7 @@ use crate::settings::Settings;
 use crate::store_keys::StoreKeysHandler;
 use crate::vault::Vault;
 use anyhow::{Context, Result};
-use breakwater_newcomer::Newcomer;
+use breakwater_bootstrap::Newcomer;
 use breakwater_node::{Pages, Shutdown};
 use breakwater_transport::Kind;
 use breakwater_types::NodeKind;

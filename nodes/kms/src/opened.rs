@@ -9,7 +9,7 @@ use aws_lc_rs::rsa::{
 };
 use aws_lc_rs::signature::{self, EcdsaKeyPair, EcdsaSigningAlgorithm, KeyPair, RsaKeyPair, UnparsedPublicKey};
 use aws_lc_rs::{hmac, rand};
-use breakwater_keys::spec::{Algorithm, KeySpec};
+use breakwater_kms_contract::spec::{Algorithm, KeySpec};
 use zeroize::Zeroizing;
 
 pub enum Opened {
@@ -237,7 +237,7 @@ mod tests {
         ];
         for spec in specs {
             let key = pair(spec);
-            for algorithm in spec.algorithms(breakwater_keys::spec::KeyUsage::SignVerify) {
+            for algorithm in spec.algorithms(breakwater_kms_contract::spec::KeyUsage::SignVerify) {
                 let signature = key.sign(*algorithm, b"message", false).unwrap();
                 let digest = digest::digest(digest_of(*algorithm), b"message");
                 assert!(key.verify(*algorithm, digest.as_ref(), true, &signature).unwrap(), "{spec:?} {algorithm:?}");

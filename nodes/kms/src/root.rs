@@ -4,7 +4,7 @@ use crate::settings::{Settings, TokenSettings};
 use crate::token;
 use anyhow::{Context, Result, bail};
 use breakwater_identity::{RootKey, SharedRoot};
-use breakwater_keys::message::{Answer, Question};
+use breakwater_kms_contract::message::{Answer, Question};
 use breakwater_meta::records::{from_message, from_stored, to_stored};
 use breakwater_meta::{Compare, MetaClient, Op, Txn};
 use breakwater_node::Pages;

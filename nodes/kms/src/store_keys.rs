@@ -1,7 +1,7 @@
 //! Makes and opens the keys of hosts' stores. Control nodes need theirs before there is a control store.
 
 use crate::vault::Vault;
-use breakwater_keys::message::{StoreKeyAnswer, StoreKeyQuestion};
+use breakwater_kms_contract::message::{StoreKeyAnswer, StoreKeyQuestion};
 use breakwater_meta::records::{from_message, to_stored};
 use breakwater_transport::{Handler, Inbound, Refusal};
 use bytes::Bytes;

@@ -3,8 +3,8 @@
 use crate::opened::{Opened, generate};
 use crate::seal::{Failed, SealingKey};
 use breakwater_identity::RootKey;
-use breakwater_keys::message::{Answer, Material, Question, Secret, StoreKeyAnswer};
-use breakwater_keys::spec::{Algorithm, KeySpec};
+use breakwater_kms_contract::message::{Answer, Material, Question, Secret, StoreKeyAnswer};
+use breakwater_kms_contract::spec::{Algorithm, KeySpec};
 use parking_lot::RwLock;
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -11,7 +11,7 @@ use crate::server::clean;
 use crate::session::Session;
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Compare, Op, Txn};
-use breakwater_sql::{BackupRecord, BackupState, Restore, RestoreLog, WholeBackup, backup_key, backup_pieces};
+use breakwater_sql_contract::{BackupRecord, BackupState, Restore, RestoreLog, WholeBackup, backup_key, backup_pieces};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -3,8 +3,8 @@
 use crate::logins::PORT;
 use crate::restore::LOG;
 use crate::session::SUPERUSER;
-use breakwater_engines::Programs;
 use breakwater_handover::Preload;
+use breakwater_supervisor::Programs;
 use std::fs;
 use std::io;
 use std::net::IpAddr;

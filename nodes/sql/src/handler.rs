@@ -3,7 +3,7 @@
 use crate::node::Host;
 use crate::server_log;
 use breakwater_meta::records::{from_message, to_stored};
-use breakwater_sql::{Answer, Question};
+use breakwater_sql_contract::{Answer, Question};
 use breakwater_transport::{Handler, Inbound, Refusal};
 use bytes::Bytes;
 use futures::future::BoxFuture;

@@ -1,7 +1,7 @@
 //! PostgreSQL's versions on this host. Its programs refuse to run as root: then they run as the user `postgres`.
 
 use crate::node::Host;
-use breakwater_engines::{Programs, User};
+use breakwater_supervisor::{Programs, User};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};

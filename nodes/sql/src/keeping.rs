@@ -5,10 +5,10 @@ use crate::log::{SEGMENT_BYTES, Segment, complete_segments, first_missing, names
 use crate::node::Host;
 use crate::pieces::read_piece;
 use crate::session::{Session, position};
-use breakwater_engines::Programs;
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Op, Txn};
-use breakwater_sql::{ArchiveRecord, BackupRecord, archive_key, log_pieces};
+use breakwater_sql_contract::{ArchiveRecord, BackupRecord, archive_key, log_pieces};
+use breakwater_supervisor::Programs;
 use breakwater_types::formats::RECOVERY;
 use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;

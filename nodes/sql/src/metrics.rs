@@ -2,9 +2,9 @@
 
 use crate::node::Host;
 use crate::session::Session;
-use breakwater_engines::{free_memory, owner, processor_s};
 use breakwater_metrics::{MetricName, Minute, Unit};
-use breakwater_sql::DatabaseRecord;
+use breakwater_sql_contract::DatabaseRecord;
+use breakwater_supervisor::{free_memory, owner, processor_s};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::family::Family;

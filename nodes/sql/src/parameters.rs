@@ -1,7 +1,7 @@
 //! PostgreSQL's parameters: which there are, and which a user of databases may set. PostgreSQL itself checks their values.
 
-use breakwater_engines::Programs;
-use breakwater_sql::Parameter;
+use breakwater_sql_contract::Parameter;
+use breakwater_supervisor::Programs;
 use std::fs;
 use std::path::Path;
 use std::time::Duration;

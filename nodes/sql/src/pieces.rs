@@ -1,7 +1,7 @@
 //! Files in compressed pieces, as control nodes keep them.
 
 use crate::region::Region;
-use breakwater_sql::{Keep, Kept, NAMES_MAX};
+use breakwater_sql_contract::{Keep, Kept, NAMES_MAX};
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::read::GzDecoder;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::io::AsyncRead;
 
 /// What a piece has before it is compressed.
-pub const BYTES: usize = breakwater_sql::PIECE_BYTES_MAX;
+pub const BYTES: usize = breakwater_sql_contract::PIECE_BYTES_MAX;
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A piece, shorter only at the end.

@@ -1,11 +1,11 @@
 //! What a sql-node knows of its region: the databases, as they are now, and the other sql-nodes.
 
-use breakwater_engines::{Peers, Records};
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{MetaClient, Mirror, formats};
-use breakwater_sql::{
+use breakwater_sql_contract::{
     Answer, BACKUPS, BackupRecord, BackupState, DatabaseRecord, PREFIX, Question, Report, backup_key,
 };
+use breakwater_supervisor::{Peers, Records};
 use breakwater_transport::Transport;
 use breakwater_types::{Formats, NodeName};
 use std::collections::BTreeSet;

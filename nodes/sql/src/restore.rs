@@ -7,8 +7,8 @@ use crate::log::{SEGMENT_BYTES, Segment, complete_segments, file_of, first_missi
 use crate::node::Host;
 use crate::server::Server;
 use crate::session::Session;
-use breakwater_engines::Programs;
-use breakwater_sql::{DatabaseRecord, Restore, RestoreLog, WholeBackup, log_pieces};
+use breakwater_sql_contract::{DatabaseRecord, Restore, RestoreLog, WholeBackup, log_pieces};
+use breakwater_supervisor::Programs;
 use breakwater_types::rfc3339;
 use std::fs;
 use std::io::{Seek, SeekFrom, Write};

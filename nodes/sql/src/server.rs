@@ -1,8 +1,8 @@
 //! A PostgreSQL server's processes.
 
 use crate::session::SOCKETS;
-use breakwater_engines::Programs;
 use breakwater_handover::Preload;
+use breakwater_supervisor::Programs;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{self, File};
 use std::net::{SocketAddr, SocketAddrV4};

@@ -1,6 +1,6 @@
 //! A server's own log, as clients read it: the file that it writes to, and the one before.
 
-use breakwater_sql::{LogFile, LogPortion};
+use breakwater_sql_contract::{LogFile, LogPortion};
 use std::fs;
 use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};

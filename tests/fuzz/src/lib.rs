@@ -26,7 +26,7 @@ pub struct Target {
 }
 
 pub const TARGETS: &[Target] = &[
-    Target { name: "dax", run: breakwater_dax::fuzz::run },
+    Target { name: "dax", run: breakwater_dax_protocol::fuzz::run },
     Target { name: "expression", run: expressions::run },
     Target { name: "filter", run: patterns::filter },
     Target { name: "form", run: access::form },

@@ -3,8 +3,8 @@
 use breakwater_cloudwatch::math::{Budget, Line, Scope, Source, parse};
 use breakwater_cloudwatch::{Rule, Search, State};
 use breakwater_metrics::MetricName;
+use breakwater_metrics_charts as widgets;
 use breakwater_types::AccountId;
-use breakwater_widgets as widgets;
 use serde_json::Value;
 use std::ops::Range;
 

@@ -2,8 +2,8 @@
 //! One thread for all connections: on two cores the server has the other one.
 
 use anyhow::{Context, Result, ensure};
-use breakwater_ring::Ring;
 use breakwater_tests::measure::cpu_us;
+use breakwater_uring::Ring;
 use clap::Parser;
 use futures::TryStreamExt;
 use futures::stream::FuturesUnordered;

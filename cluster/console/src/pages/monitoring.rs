@@ -1,7 +1,7 @@
 //! Alarms, dashboards, and what each service's parts measure.
 
 use super::*;
-use breakwater_widgets::{Chart, Line, hours, marks, period_s, queries};
+use breakwater_metrics_charts::{Chart, Line, hours, marks, period_s, queries};
 use layout::{or_dash, part, scrolled};
 use std::collections::BTreeSet;
 

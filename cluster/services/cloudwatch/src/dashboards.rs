@@ -2,8 +2,8 @@
 
 use crate::prelude::*;
 use breakwater_meta::Compare;
+use breakwater_resources::{ListQuery, add_tags, list};
 use breakwater_resources::{seconds, tagging};
-use breakwater_tagged::{ListQuery, add_tags, list};
 use breakwater_types::Scope;
 
 const NAME_CHARS_MAX: usize = 255;

@@ -3,8 +3,8 @@
 use crate::metric::shown;
 use crate::prelude::*;
 use breakwater_metrics::MetricName;
+use breakwater_metrics_store::Range;
 use breakwater_resources::Blob;
-use breakwater_series::Range;
 
 const PAGE: usize = 500;
 const RECENT_S: i64 = 3 * 3_600;

@@ -4,7 +4,7 @@ use crate::context::Reader;
 use crate::math::Budget;
 use crate::prelude::*;
 use breakwater_metrics::{MetricName, Stats, Unit};
-use breakwater_series::{FIVE_MINUTES_DAYS, MINUTES_DAYS, Point, Range, SECONDS_S};
+use breakwater_metrics_store::{FIVE_MINUTES_DAYS, MINUTES_DAYS, Point, Range, SECONDS_S};
 
 const DAY_S: i64 = 86_400;
 /// Times are clamped to this distance from 1970, some 30,000 years, so that their differences can't overflow.

@@ -3,8 +3,8 @@
 use crate::get_metric_data::{Queries, Query};
 use crate::math::Budget;
 use crate::prelude::*;
+use breakwater_metrics_charts::{Chart, Line, METRICS_MAX, Theme, hours, marks, period_s, png, queries};
 use breakwater_resources::Blob;
-use breakwater_widgets::{Chart, Line, METRICS_MAX, Theme, hours, marks, period_s, png, queries};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 

@@ -3,7 +3,7 @@
 use crate::events::told;
 use crate::parameters::{DEFAULT_GROUP, times};
 use crate::prelude::*;
-use breakwater_caches::dax::{self, number_key};
+use breakwater_dax_contract::{self as dax, number_key};
 use breakwater_meta::prefix_end;
 use std::time::Duration;
 use tokio::time::Instant;

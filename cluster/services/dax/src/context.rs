@@ -3,7 +3,7 @@
 use crate::hosts::Hosts;
 use crate::prelude::*;
 use breakwater_build::boxed;
-use breakwater_caches::dax::{self, CLUSTERS_MAX, number_key};
+use breakwater_dax_contract::{self as dax, CLUSTERS_MAX, number_key};
 use breakwater_meta::MetaClient;
 use breakwater_resources::{Page, Store, seconds};
 use breakwater_types::{Scope, SharedClock};

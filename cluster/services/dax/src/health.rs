@@ -3,7 +3,7 @@
 use crate::context::{Context, node_id};
 use crate::events::SOURCE;
 use crate::hosts::Seen;
-use breakwater_caches::dax::ClusterRecord;
+use breakwater_dax_contract::ClusterRecord;
 use breakwater_meta::Txn;
 use breakwater_resources::event;
 use breakwater_types::{NodeName, Region, Scope};

@@ -3,7 +3,7 @@
 use crate::health::Health;
 use crate::prelude::{AwsError, fault, invalid};
 use breakwater_build::boxed;
-use breakwater_caches::dax::{CLUSTERS, ClusterRecord, Question};
+use breakwater_dax_contract::{CLUSTERS, ClusterRecord, Question};
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{NODES, NodeRecord, from_message, from_stored, to_stored};
 use breakwater_transport::{Kind, Transport};

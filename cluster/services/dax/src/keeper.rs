@@ -5,7 +5,7 @@ use crate::context::Context;
 use crate::health::report_faults;
 use crate::record::CacheRecord;
 use breakwater_build::boxed;
-use breakwater_caches::dax::{CLUSTERS, ClusterRecord, number_key};
+use breakwater_dax_contract::{CLUSTERS, ClusterRecord, number_key};
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{Compare, MetaError, Op, Txn};
 use breakwater_resources::forget_events;
@@ -49,7 +49,7 @@ async fn look(ctx: &Context, cluster: &ClusterRecord, revision: u64) -> Result<(
     if owner.is_some_and(|owner| owner.id == cluster.id) {
         return Ok(());
     }
-    let at = breakwater_caches::dax::key(&cluster.id);
+    let at = breakwater_dax_contract::key(&cluster.id);
     let compares = vec![Compare::ModRevision(at.clone(), revision)];
     let number = Op::Delete { key: number_key(cluster.number) };
     let success = vec![Op::Delete { key: at }, number, without_lists(&cluster.id)];

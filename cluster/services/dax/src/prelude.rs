@@ -3,7 +3,7 @@
 pub use crate::context::{Cluster, Context, arn_of, fault, invalid, name, page};
 pub use crate::record::{CLUSTER, CacheRecord, PARAMETER_GROUP, SUBNET_GROUP, key, prefix};
 pub use breakwater_aws::{Access, Arn, AwsError, Call, ConditionKeys, Operation, Plane};
-pub use breakwater_caches::dax::ClusterRecord;
+pub use breakwater_dax_contract::ClusterRecord;
 pub use breakwater_meta::{Compare, Op};
 pub use breakwater_resources::{Change, Found, Tag, put, request_tags};
 pub use serde::Deserialize;

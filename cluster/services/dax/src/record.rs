@@ -1,5 +1,5 @@
 //! What DAX's API has: `aws/ACCOUNT/REGION/dax/KIND/NAME`. What a cluster's nodes need of it is in a record of its own
-//! ([`breakwater_caches::dax::ClusterRecord`]).
+//! ([`breakwater_dax_contract::ClusterRecord`]).
 
 use breakwater_types::Scope;
 use serde::{Deserialize, Serialize};

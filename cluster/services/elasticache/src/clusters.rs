@@ -5,7 +5,7 @@ use crate::groups::{NEWS_EVERY, NEWS_MAX};
 use crate::prelude::*;
 use crate::request::{New, Wish, cache_name, create};
 use crate::shapes::{Shown, too_many};
-use breakwater_caches::servers::MEMBERS_MAX;
+use breakwater_cache_contract::servers::MEMBERS_MAX;
 use tokio::time::Instant;
 
 #[derive(Deserialize)]

@@ -8,7 +8,7 @@ use crate::subnet_groups::SubnetGroupRecord;
 use crate::user_groups::UserGroupRecord;
 use crate::users::UserRecord;
 use breakwater_blobs::Blobs;
-use breakwater_caches::servers::{self, CACHES_MAX, Published, number_key};
+use breakwater_cache_contract::servers::{self, CACHES_MAX, Published, number_key};
 use breakwater_meta::MetaClient;
 use breakwater_resources::Store;
 use breakwater_types::SharedClock;

@@ -5,7 +5,7 @@ use crate::prelude::*;
 use crate::request::name;
 use crate::shapes::not_in_cluster_mode;
 use crate::snapshots::{SnapshotRecord, already_exists, snapshot, writes};
-use breakwater_caches::servers::number_key;
+use breakwater_cache_contract::servers::number_key;
 use breakwater_resources::event;
 
 const SNAPSHOT_CHARS_MAX: usize = 255;

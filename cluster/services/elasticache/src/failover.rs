@@ -3,7 +3,7 @@
 use crate::parameter_groups::settings;
 use crate::prelude::*;
 use crate::shapes::Shown;
-use breakwater_caches::shards::node_group_id;
+use breakwater_cache_contract::shards::node_group_id;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]

@@ -6,7 +6,7 @@ use crate::prelude::*;
 use crate::request::{New, Wish, cache_name, create};
 use crate::shapes::{Shown, group, too_many};
 use crate::shards::{NodeGroup, wished};
-use breakwater_caches::servers::MEMBERS_MAX;
+use breakwater_cache_contract::servers::MEMBERS_MAX;
 use breakwater_types::formats::SHARDS;
 use std::time::Duration;
 use tokio::time::Instant;

@@ -4,7 +4,7 @@
 use crate::events::owner_of;
 use crate::prelude::*;
 use breakwater_build::boxed;
-use breakwater_caches::servers::{Report, problem};
+use breakwater_cache_contract::servers::{Report, problem};
 use breakwater_meta::records::from_stored;
 use futures::future::join_all;
 use std::mem::discriminant;

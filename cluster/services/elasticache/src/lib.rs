@@ -41,7 +41,7 @@ pub use keeper::keep;
 pub use kept::{KeepHandler, keep_snapshots};
 
 use breakwater_aws::{OperationEntry, Protocol, Service, entry};
-use breakwater_tagged::On;
+use breakwater_resources::On;
 
 pub static SERVICE: Service<Context> = Service {
     name: "elasticache",

@@ -5,7 +5,7 @@ use crate::parameter_groups::settings;
 use crate::prelude::*;
 use crate::request::{default_user, hashed, snapshot_days};
 use crate::shapes::{Shown, not_in_cluster_mode, too_many};
-use breakwater_caches::servers::MEMBERS_MAX;
+use breakwater_cache_contract::servers::MEMBERS_MAX;
 
 /// A new token, and the one before it.
 const TOKENS_MAX: usize = 2;

@@ -5,7 +5,7 @@ use crate::parameters::{self, CLUSTER_ENABLED, Parameter, RESERVED};
 use crate::prelude::*;
 use crate::request::name;
 use crate::shapes::{CLUSTER_ON, family};
-use breakwater_caches::servers;
+use breakwater_cache_contract::servers;
 use breakwater_types::Scope;
 use serde::Serialize;
 

@@ -1,6 +1,6 @@
 //! The engines' parameters that somebody may set.
 
-use breakwater_caches::servers::Engine;
+use breakwater_cache_contract::servers::Engine;
 
 pub struct Parameter {
     pub name: &'static str,

@@ -6,10 +6,10 @@ pub use crate::context::{
 pub use crate::record::{CacheSet, Cluster, ReplicationGroup};
 pub use crate::shapes::{invalid_combination, invalid_parameter};
 pub use breakwater_aws::{Access, Arn, AwsError, Call, Operation, Plane};
-pub use breakwater_caches::servers::{CacheRecord, Engine, Member};
+pub use breakwater_cache_contract::servers::{CacheRecord, Engine, Member};
 pub use breakwater_meta::{Compare, Op};
 pub use breakwater_resources::{Change, Found, Tag, put};
-pub use breakwater_tagged::{Kind, OnResource, Resource, Resources, Tags, add_tags, name_of, page, paged};
+pub use breakwater_resources::{Kind, OnResource, Resource, Resources, Tags, add_tags, name_of, page, paged};
 pub use serde::Deserialize;
 pub use serde_json::{Value, json};
 pub use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ pub use std::sync::Arc;
 
 macro_rules! on_resource {
     ($($of:tt)*) => {
-        breakwater_tagged::on_resource!("elasticache", $($of)*);
+        breakwater_resources::on_resource!("elasticache", $($of)*);
     };
 }
 

@@ -1,10 +1,10 @@
 //! A cache as ElastiCache's API has it: `aws/ACCOUNT/REGION/elasticache/KIND/NAME`. Its servers have a record of their own
-//! ([`breakwater_caches::servers::CacheRecord`]).
+//! ([`breakwater_cache_contract::servers::CacheRecord`]).
 
 use crate::context::{CLUSTER, GROUP};
-use breakwater_caches::servers::Engine;
-use breakwater_caches::shards::record_id;
-use breakwater_tagged::{Kind, Resource, Tags};
+use breakwater_cache_contract::servers::Engine;
+use breakwater_cache_contract::shards::record_id;
+use breakwater_resources::{Kind, Resource, Tags};
 use serde::{Deserialize, Serialize};
 
 /// It may get fields at its end.

@@ -6,7 +6,7 @@ use crate::parameter_groups::settings;
 use crate::prelude::*;
 use crate::shapes::{not_in_cluster_mode, word};
 use crate::shards::NewShard;
-use breakwater_caches::servers::{self, User};
+use breakwater_cache_contract::servers::{self, User};
 use breakwater_failover::Group;
 use breakwater_resources::event;
 use sha2::{Digest, Sha256};

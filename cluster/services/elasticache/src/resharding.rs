@@ -4,8 +4,8 @@
 use crate::prelude::*;
 use crate::shapes::group;
 use crate::shards::{NewShard, node_group_number, too_many_shards};
-use breakwater_caches::servers;
-use breakwater_caches::shards::{Range, SHARDS_MAX, balanced};
+use breakwater_cache_contract::servers;
+use breakwater_cache_contract::shards::{Range, SHARDS_MAX, balanced};
 use std::collections::BTreeSet;
 
 /// Where the shards of a new node group are wished.

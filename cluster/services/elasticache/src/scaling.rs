@@ -3,7 +3,7 @@
 use crate::prelude::*;
 use crate::shapes::{Shown, group, not_in_cluster_mode, too_many};
 use crate::shards::node_group_number;
-use breakwater_caches::servers::MEMBERS_MAX;
+use breakwater_cache_contract::servers::MEMBERS_MAX;
 
 impl Context {
     /// Writes a group and its servers, and answers with it.

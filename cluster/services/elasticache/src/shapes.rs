@@ -3,8 +3,8 @@
 use crate::health::{CREATION_MS_MAX, Fault};
 use crate::prelude::*;
 use crate::shards::slots;
-use breakwater_caches::servers::{MEMBERS_MAX, READERS};
-use breakwater_caches::shards::node_group_id;
+use breakwater_cache_contract::servers::{MEMBERS_MAX, READERS};
+use breakwater_cache_contract::shards::node_group_id;
 use breakwater_resources::seconds;
 use breakwater_types::Scope;
 

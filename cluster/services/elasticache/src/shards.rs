@@ -2,8 +2,10 @@
 
 use crate::prelude::*;
 use crate::shapes::too_many;
-use breakwater_caches::servers::MEMBERS_MAX;
-use breakwater_caches::shards::{Range, SHARDS_MAX, Shard, cover_all, evenly, node_group_id, parse, record_id, shown};
+use breakwater_cache_contract::servers::MEMBERS_MAX;
+use breakwater_cache_contract::shards::{
+    Range, SHARDS_MAX, Shard, cover_all, evenly, node_group_id, parse, record_id, shown,
+};
 use breakwater_failover::Group;
 use std::collections::BTreeSet;
 

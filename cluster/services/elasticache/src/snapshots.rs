@@ -1,10 +1,10 @@
 //! CreateSnapshot, CopySnapshot, DescribeSnapshots, DeleteSnapshot. What is in a snapshot is a copy, which the host of the cache's
-//! primary makes ([`breakwater_caches::copies`]); snapshots that are copies of others share it.
+//! primary makes ([`breakwater_cache_contract::copies`]); snapshots that are copies of others share it.
 
 use crate::prelude::*;
 use crate::request::name;
 use crate::shapes::word;
-use breakwater_caches::copies::{COPIES, CopyRecord, CopyState, WholeCopy, copy_key};
+use breakwater_cache_contract::copies::{COPIES, CopyRecord, CopyState, WholeCopy, copy_key};
 use breakwater_resources::seconds;
 use breakwater_types::Scope;
 use serde::Serialize;

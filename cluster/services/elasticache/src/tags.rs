@@ -6,7 +6,7 @@ use crate::snapshots::SnapshotRecord;
 use crate::subnet_groups::SubnetGroupRecord;
 use crate::user_groups::UserGroupRecord;
 use crate::users::UserRecord;
-use breakwater_tagged::{Edit, listed};
+use breakwater_resources::{Edit, listed};
 
 fn kind_of(named: &str) -> Result<Kind, AwsError> {
     let invalid = || AwsError::client("InvalidARN", format!("{named} is not a valid ARN of a resource."));

@@ -3,7 +3,7 @@
 use crate::prelude::*;
 use crate::request::{DEFAULT_USER, name};
 use crate::users::{UserRecord, check_engine};
-use breakwater_caches::servers::{self, User};
+use breakwater_cache_contract::servers::{self, User};
 use breakwater_types::Scope;
 use serde::Serialize;
 use std::collections::BTreeSet;

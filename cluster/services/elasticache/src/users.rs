@@ -4,7 +4,7 @@ use crate::access::checked;
 use crate::prelude::*;
 use crate::request::{DEFAULT_USER, default_user, hashed, name};
 use crate::user_groups::UserGroupRecord;
-use breakwater_caches::servers::{MEMBER, User};
+use breakwater_cache_contract::servers::{MEMBER, User};
 use breakwater_types::Scope;
 use serde::Serialize;
 

@@ -4,7 +4,7 @@ use crate::conditions;
 use crate::on_key::policy_of;
 use crate::prelude::*;
 use breakwater_aws::ResourcePolicy;
-use breakwater_keys::record;
+use breakwater_kms_contract::record;
 use breakwater_meta::Compare;
 
 /// The name without `alias/`.

@@ -2,7 +2,7 @@
 
 use crate::context::Context;
 use breakwater_aws::{Call, ConditionKeys};
-use breakwater_keys::{EncryptionContext, Key};
+use breakwater_kms_contract::{EncryptionContext, Key};
 
 pub const ALL: &[&str] = &[
     "aws:RequestTag/${TagKey}",

@@ -2,8 +2,8 @@
 
 use breakwater_aws::{AwsError, Call};
 use breakwater_build::boxed;
-use breakwater_keys::record::{self, AliasRecord, KeyRecord};
-use breakwater_keys::{Key, Keys, KmsNodes, SERVICES};
+use breakwater_kms_contract::record::{self, AliasRecord, KeyRecord};
+use breakwater_kms_contract::{Key, Keys, KmsNodes, SERVICES};
 use breakwater_meta::{MetaClient, Mirror};
 use breakwater_resources::{Change, Found, Store};
 use breakwater_transport::Transport;

@@ -2,7 +2,7 @@
 
 use crate::conditions;
 use crate::prelude::*;
-use breakwater_keys::message::{Answer, Question};
+use breakwater_kms_contract::message::{Answer, Question};
 
 const LENGTH_MAX: u32 = 1_024;
 

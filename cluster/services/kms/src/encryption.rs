@@ -4,8 +4,8 @@ use crate::conditions;
 use crate::on_key::policy_of;
 use crate::prelude::*;
 use breakwater_aws::ResourcePolicy;
-use breakwater_keys::Keys;
-use breakwater_keys::message::Secret;
+use breakwater_kms_contract::Keys;
+use breakwater_kms_contract::message::Secret;
 
 /// The algorithm that is asked for, where the key has it.
 fn algorithm(key: &Key, asked: Option<&str>) -> Result<Algorithm, AwsError> {

@@ -4,7 +4,7 @@ use crate::conditions;
 use crate::prelude::*;
 use crate::shapes;
 use breakwater_aws::ResourcePolicy;
-use breakwater_keys::record;
+use breakwater_kms_contract::record;
 use breakwater_meta::Compare;
 use breakwater_policy::{Policy, Use};
 use std::collections::BTreeMap;

@@ -5,7 +5,7 @@ use crate::policies::{must_keep_a_way_in, parse_policy};
 use crate::prelude::*;
 use crate::shapes::metadata;
 use crate::tags::{Tag, checked};
-use breakwater_keys::{default_policy, record};
+use breakwater_kms_contract::{default_policy, record};
 
 pub struct CreateKey;
 

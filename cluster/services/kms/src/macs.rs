@@ -1,7 +1,7 @@
 //! GenerateMac, VerifyMac.
 
 use crate::prelude::*;
-use breakwater_keys::message::{Answer, Material, Question};
+use breakwater_kms_contract::message::{Answer, Material, Question};
 
 fn wrong_answer() -> AwsError {
     AwsError::internal("a kms-node gave the answer to another question")

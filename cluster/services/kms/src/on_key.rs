@@ -3,7 +3,7 @@
 use crate::conditions;
 use crate::context::Context;
 use breakwater_aws::{Access, Arn, AwsError, Call, ConditionKeys, Operation, Plane, ResourcePolicy};
-use breakwater_keys::Key;
+use breakwater_kms_contract::Key;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, Deserializer};
 use serde_json::Value;

@@ -4,7 +4,7 @@
 use crate::keys::{KeyRequest, must_be_the_customers};
 use crate::prelude::*;
 use crate::shapes::material_id;
-use breakwater_keys::record::MaterialRecord;
+use breakwater_kms_contract::record::MaterialRecord;
 
 const DAYS: u32 = 365;
 /// AWS's, for one key.

@@ -1,9 +1,9 @@
 //! What answers and requests are made of.
 
 use breakwater_aws::{AwsError, Call};
-use breakwater_keys::Key;
-use breakwater_keys::record::{GrantRecord, MaterialRecord};
-use breakwater_keys::spec::KeySpec;
+use breakwater_kms_contract::Key;
+use breakwater_kms_contract::record::{GrantRecord, MaterialRecord};
+use breakwater_kms_contract::spec::KeySpec;
 use breakwater_resources::{Page, seconds};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};

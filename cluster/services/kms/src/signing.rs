@@ -1,7 +1,7 @@
 //! Sign, Verify.
 
 use crate::prelude::*;
-use breakwater_keys::message::{Answer, Question};
+use breakwater_kms_contract::message::{Answer, Question};
 
 fn wrong_answer() -> AwsError {
     AwsError::internal("a kms-node gave the answer to another question")

@@ -2,7 +2,7 @@
 
 use crate::context::Context;
 use breakwater_build::boxed;
-use breakwater_keys::record::{self, KeyRecord, MaterialRecord};
+use breakwater_kms_contract::record::{self, KeyRecord, MaterialRecord};
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Compare, Entry, Op, Txn};
 use breakwater_resources::crash_guard;

@@ -10,11 +10,11 @@ use breakwater_blobs::BlobError;
 use breakwater_build::boxed;
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Compare, Entry, MetaError, Mirror, Op, RangeRequest, Txn, prefix_end};
+use breakwater_resources::window_began;
 use breakwater_resources::{Scan, forget_events};
-use breakwater_sql::{
+use breakwater_sql_contract::{
     BACKUPS, BackupRecord, BackupState, DatabaseRecord, PREFIX, WholeBackup, archive_key, backup_pieces, log_pieces,
 };
-use breakwater_tagged::window_began;
 use breakwater_types::{Scope, rfc3339};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -74,7 +74,7 @@ fn has_open_gap(ctx: &Context, backups: &Mirror) -> bool {
     let covered: BTreeSet<_> = all.iter().filter(|one| one.is_current_base()).map(|one| &one.database).collect();
     let mut cut_off = all.iter().filter(|one| one.log_ends.is_some() && !covered.contains(&one.database));
     cut_off.any(|backup| {
-        let entry = ctx.hosts.databases.get(&breakwater_sql::key(&backup.database));
+        let entry = ctx.hosts.databases.get(&breakwater_sql_contract::key(&backup.database));
         entry.and_then(|entry| from_stored(&entry.value).ok()).is_some_and(|database| takes_backups(&database))
     })
 }
@@ -235,7 +235,9 @@ impl Context {
             }
             if !kept.contains(backup.id.as_str()) && !self.is_owned(backup).await? {
                 self.remove(entry).await?;
-            } else if backup.state == BackupState::Wanted && !self.has(&breakwater_sql::key(&backup.database)).await? {
+            } else if backup.state == BackupState::Wanted
+                && !self.has(&breakwater_sql_contract::key(&backup.database)).await?
+            {
                 // Nobody will make it.
                 let failed =
                     BackupRecord { state: BackupState::Failed("its database is gone".to_owned()), ..backup.clone() };
@@ -267,7 +269,7 @@ impl Context {
         for id in kept::groups(&self.blobs, "backups/").await? {
             // Its record was there before its first piece.
             let is_gone = !seen.backups.contains_key(&id) && !needed.contains(&id);
-            if is_gone && !self.has(&breakwater_sql::backup_key(&id)).await.map_err(not_known)? {
+            if is_gone && !self.has(&breakwater_sql_contract::backup_key(&id)).await.map_err(not_known)? {
                 let count = kept::remove(&self.blobs, &backup_pieces(&id), |_| true).await?;
                 tracing::info!(backup = id, count, "a deleted backup is removed");
             }
@@ -279,7 +281,7 @@ impl Context {
             }
             // As it is now.
             let database =
-                self.meta.get(&breakwater_sql::key(&id), Instant::now() + ATTEMPT).await.map_err(not_known)?;
+                self.meta.get(&breakwater_sql_contract::key(&id), Instant::now() + ATTEMPT).await.map_err(not_known)?;
             let database = database.map(|entry| from_stored::<DatabaseRecord>(&entry.value)).transpose();
             if !database.map_err(BlobError::NotApplied)?.is_some_and(|database| database.is_archived) {
                 // First: without pieces it isn't looked at again.

@@ -5,7 +5,7 @@ use crate::prelude::*;
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Compare, Entry, Op, Txn};
 use breakwater_secretsmanager::{Databases, Login};
-use breakwater_sql::{Answer, PREFIX, Question};
+use breakwater_sql_contract::{Answer, PREFIX, Question};
 use breakwater_types::Scope;
 use futures::future::BoxFuture;
 use std::time::Duration;

@@ -134,7 +134,7 @@ impl OnResource for DescribeEvents {
 mod tests {
     use super::*;
     use breakwater_failover::Group;
-    use breakwater_sql::Master;
+    use breakwater_sql_contract::Master;
     use breakwater_types::NodeName;
 
     #[test]

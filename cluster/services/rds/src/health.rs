@@ -3,7 +3,7 @@
 use crate::context::Context;
 use crate::events::owner_of;
 use breakwater_meta::records::from_stored;
-use breakwater_sql::{DatabaseRecord, Fault, FaultKind, INCOMPATIBLE_PARAMETERS, PREFIX, Report};
+use breakwater_sql_contract::{DatabaseRecord, Fault, FaultKind, INCOMPATIBLE_PARAMETERS, PREFIX, Report};
 use breakwater_types::NodeName;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
@@ -218,7 +218,7 @@ pub fn degraded(ctx: &Context) -> Vec<String> {
 mod tests {
     use super::*;
     use breakwater_failover::Group;
-    use breakwater_sql::Master;
+    use breakwater_sql_contract::Master;
 
     fn fault(kind: FaultKind) -> Fault {
         Fault { kind, reason: "a reason".to_owned() }

@@ -4,7 +4,7 @@ use crate::shapes::{invalid_combination, invalid_parameter};
 use breakwater_aws::AwsError;
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{NODES, NodeRecord, from_message, from_stored, to_stored};
-use breakwater_sql::{Answer, DatabaseRecord, PREFIX, Question, Report};
+use breakwater_sql_contract::{Answer, DatabaseRecord, PREFIX, Question, Report};
 use breakwater_transport::{Kind, Transport};
 use breakwater_types::{NodeKind, NodeName, Zone};
 use bytes::Bytes;

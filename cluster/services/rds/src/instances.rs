@@ -7,7 +7,7 @@ use crate::shapes::{description, status};
 use crate::snapshots::first_backup;
 use breakwater_failover::Group;
 use breakwater_meta::Op;
-use breakwater_sql::{Master, key};
+use breakwater_sql_contract::{Master, key};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;

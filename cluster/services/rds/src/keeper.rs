@@ -12,7 +12,7 @@ use breakwater_failover::{Again, Decision, Group, Heard, Seen, decide};
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Compare, Entry, MetaError, Op, Txn};
 use breakwater_resources::{crash_guard, event};
-use breakwater_sql::{DatabaseRecord, FaultKind, PREFIX, Role, backup_key, number_key};
+use breakwater_sql_contract::{DatabaseRecord, FaultKind, PREFIX, Role, backup_key, number_key};
 use breakwater_types::formats::RECOVERY;
 use breakwater_types::{NodeName, Scope};
 use std::collections::BTreeMap;

@@ -3,7 +3,7 @@
 use crate::tokens::Tokens;
 use breakwater_blobs::{Also, BlobError, Blobs};
 use breakwater_meta::records::{from_message, to_stored};
-use breakwater_sql::{Keep, Kept, NAMES_MAX};
+use breakwater_sql_contract::{Keep, Kept, NAMES_MAX};
 use breakwater_transport::{Handler, Inbound, Refusal};
 use bytes::Bytes;
 use futures::future::BoxFuture;

@@ -43,7 +43,7 @@ pub use kept::KeepHandler;
 pub use tokens::Tokens;
 
 use breakwater_aws::{OperationEntry, Protocol, Service, entry};
-use breakwater_tagged::On;
+use breakwater_resources::On;
 
 pub static SERVICE: Service<Context> = Service {
     name: "rds",

@@ -2,7 +2,7 @@
 
 use crate::parameters::Filter;
 use crate::prelude::*;
-use breakwater_sql::{Answer, Question};
+use breakwater_sql_contract::{Answer, Question};
 use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(5);

@@ -7,7 +7,7 @@ use crate::prelude::*;
 use crate::shapes::status;
 use crate::snapshots::first_backup;
 use breakwater_meta::Op;
-use breakwater_sql::FaultKind;
+use breakwater_sql_contract::FaultKind;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]

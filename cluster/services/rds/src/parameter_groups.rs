@@ -4,7 +4,7 @@
 use crate::parameters::{self, Further};
 use crate::prelude::*;
 use breakwater_meta::Compare;
-use breakwater_sql::{Answer, FaultKind, Parameter, Question};
+use breakwater_sql_contract::{Answer, FaultKind, Parameter, Question};
 use breakwater_types::Scope;
 use serde::Serialize;
 use std::collections::BTreeMap;

@@ -1,9 +1,9 @@
 //! An instance as RDS knows it: `aws/ACCOUNT/REGION/rds/db/NAME`. Its database, which sql-nodes run, has a record of its own
-//! ([`breakwater_sql::DatabaseRecord`]).
+//! ([`breakwater_sql_contract::DatabaseRecord`]).
 
 use crate::resource::INSTANCE;
 use breakwater_aws::Arn;
-use breakwater_tagged::{Kind, Resource};
+use breakwater_resources::{Kind, Resource};
 use breakwater_types::Scope;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -9,7 +9,7 @@ use crate::subnet_groups::SubnetGroupRecord;
 use crate::subscriptions::SubscriptionRecord;
 use breakwater_aws::{AwsError, Call};
 use breakwater_resources::Store;
-use breakwater_tagged::{Kind, Resources, Tags};
+use breakwater_resources::{Kind, Resources, Tags};
 use futures::future::BoxFuture;
 
 const fn kind(word: &'static str, not_found: fn(&str) -> AwsError) -> Kind {

@@ -5,7 +5,7 @@ use crate::parameters::{self, Further};
 use crate::prelude::*;
 use crate::snapshots::SnapshotRecord;
 use breakwater_failover::Group;
-use breakwater_sql::{ARCHIVES, Answer, ArchiveRecord, BackupRecord, Question, Restore, RestoreLog};
+use breakwater_sql_contract::{ARCHIVES, Answer, ArchiveRecord, BackupRecord, Question, Restore, RestoreLog};
 use breakwater_types::rfc3339;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -215,7 +215,7 @@ impl OnResource for RestoreDBInstanceToPointInTime {
             }
         };
         let kept = kept.ok_or_else(|| invalid_state("Nothing is kept of the instance's log yet."))?;
-        let backups: Vec<BackupRecord> = ctx.store().all(call, breakwater_sql::BACKUPS).await?;
+        let backups: Vec<BackupRecord> = ctx.store().all(call, breakwater_sql_contract::BACKUPS).await?;
         let backups = backups.into_iter().map(|backup| (backup.id.clone(), backup)).collect();
         let snapshots: Vec<SnapshotRecord> = ctx.list(call).await?;
         let newest = base(&snapshots, &backups, &database.record.id, kept.until_unix_ms);

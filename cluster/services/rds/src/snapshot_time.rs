@@ -8,7 +8,7 @@ use crate::prelude::*;
 use crate::restore::base;
 use crate::snapshots::SnapshotRecord;
 use breakwater_build::boxed;
-use breakwater_sql::{Answer, BACKUPS, BackupRecord, BackupState, Question, Restore, RestoreLog};
+use breakwater_sql_contract::{Answer, BACKUPS, BackupRecord, BackupState, Question, Restore, RestoreLog};
 use breakwater_types::formats::RECOVERY;
 use std::collections::BTreeMap;
 use std::time::Duration;

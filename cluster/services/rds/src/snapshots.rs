@@ -1,12 +1,12 @@
 //! Snapshots: CreateDBSnapshot, CopyDBSnapshot, DescribeDBSnapshots, DeleteDBSnapshot. What is in one is a backup, which the host of
-//! the instance's primary makes ([`breakwater_sql::BackupRecord`]); copies share it.
+//! the instance's primary makes ([`breakwater_sql_contract::BackupRecord`]); copies share it.
 
 use crate::parameters;
 use crate::prelude::*;
 use breakwater_meta::{Compare, Op};
 use breakwater_resources::{Found, seconds};
-use breakwater_sql::{AUTOMATED, BackupRecord, BackupState, Master, Restore, backup_key};
-use breakwater_tagged::{listed, name_with_time};
+use breakwater_resources::{listed, name_with_time};
+use breakwater_sql_contract::{AUTOMATED, BackupRecord, BackupState, Master, Restore, backup_key};
 use breakwater_types::Scope;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -429,7 +429,7 @@ impl OnResource for DescribeDBSnapshots {
                 None => ctx.list(call).await?,
             };
             found.retain(|snapshot| request.matches(snapshot));
-            let all: Vec<BackupRecord> = ctx.store().all(call, breakwater_sql::BACKUPS).await?;
+            let all: Vec<BackupRecord> = ctx.store().all(call, breakwater_sql_contract::BACKUPS).await?;
             let backups: BTreeMap<String, BackupRecord> =
                 all.into_iter().map(|backup| (backup.id.clone(), backup)).collect();
             let is_new = |one: &SnapshotRecord| status(backups.get(&one.backup)) == "creating";

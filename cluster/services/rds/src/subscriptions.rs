@@ -5,7 +5,7 @@ use crate::prelude::*;
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{Compare, MetaClient, MetaError, Op, RangeRequest};
 use breakwater_resources::Found;
-use breakwater_tagged::Tags;
+use breakwater_resources::Tags;
 use breakwater_types::{Scope, rfc3339};
 use serde::Serialize;
 use std::collections::BTreeSet;

@@ -5,7 +5,7 @@ use crate::prelude::*;
 use crate::snapshots::SnapshotRecord;
 use crate::subnet_groups::SubnetGroupRecord;
 use crate::subscriptions::SubscriptionRecord;
-use breakwater_tagged::{Edit, Tags, listed};
+use breakwater_resources::{Edit, Tags, listed};
 
 fn kind_of(named: &str) -> Result<Kind, AwsError> {
     Kind::of(Context::KINDS, named).ok_or_else(|| invalid_parameter(format!("Invalid resource name: {named}")))

@@ -5,7 +5,7 @@ use breakwater_aws::query::Form;
 use breakwater_aws::{About, Arn, Authorizer, Call, RequestId};
 use breakwater_meta::records::from_stored;
 use breakwater_signatures::{SignedRequest, Verifier};
-use breakwater_sql::{DatabaseRecord, key};
+use breakwater_sql_contract::{DatabaseRecord, key};
 use breakwater_types::{Scope, SharedClock};
 use http::{HeaderMap, HeaderValue};
 use std::net::{Ipv4Addr, SocketAddr};

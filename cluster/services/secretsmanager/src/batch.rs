@@ -5,8 +5,8 @@ use crate::prelude::*;
 use crate::record::secrets_prefix;
 use crate::secrets::{Filter, invalid_token};
 use breakwater_aws::{Decisions, Part};
-use breakwater_keys::Key;
-use breakwater_tagged::{ListQuery, list};
+use breakwater_kms_contract::Key;
+use breakwater_resources::{ListQuery, list};
 
 const IDS_MAX: usize = 20;
 

@@ -7,7 +7,7 @@ use crate::record::{SecretRecord, VersionRecord, secret_key};
 use crate::shapes::{decryption_failure, not_found};
 use breakwater_aws::{AwsError, Call};
 use breakwater_build::boxed;
-use breakwater_keys::{Key, Keys};
+use breakwater_kms_contract::{Key, Keys};
 use breakwater_meta::{MetaClient, Op};
 use breakwater_resources::{Change, Store};
 use breakwater_types::{AccountId, Scope, SharedClock};

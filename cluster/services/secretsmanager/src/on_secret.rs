@@ -3,7 +3,7 @@
 use crate::context::{Context, SERVICE_NAME};
 use crate::record::{SecretRecord, VersionRecord};
 use breakwater_aws::{Access, Arn, AwsError, Call, ConditionKeys, Operation, Part, Plane, ResourcePolicy};
-use breakwater_keys::{EncryptionContext, Key};
+use breakwater_kms_contract::{EncryptionContext, Key};
 use breakwater_policy::{Policy, Use};
 use breakwater_types::Scope;
 use serde::Deserialize;

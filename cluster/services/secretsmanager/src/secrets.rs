@@ -6,7 +6,7 @@ use crate::record::{RotationRecord, rotations_prefix, secret_key, secrets_prefix
 use crate::tags::{add_tags, shown_tags};
 use crate::versions::{Given, version_id};
 use breakwater_aws::Part;
-use breakwater_keys::Key;
+use breakwater_kms_contract::Key;
 use breakwater_meta::Compare;
 use breakwater_resources::{Page, request_tags, tagging};
 use std::collections::BTreeMap;

@@ -3,8 +3,8 @@
 use crate::prelude::*;
 use crate::record::{ValueRecord, value_key};
 use crate::shapes::decryption_failure;
-use breakwater_keys::EncryptionContext;
-use breakwater_keys::message::Secret as Plain;
+use breakwater_kms_contract::EncryptionContext;
+use breakwater_kms_contract::message::Secret as Plain;
 use breakwater_meta::Op;
 use breakwater_types::Scope;
 use uuid::Uuid;
@@ -80,13 +80,15 @@ impl Context {
     ) -> Result<Sealed, AwsError> {
         let (scope, id, arn) = of;
         let key = self.key(call, &scope.account, kms_key).await?;
-        key.must_be_usable(breakwater_keys::spec::KeyUsage::EncryptDecrypt, "GenerateDataKey").map_err(|e| {
-            AwsError::client(
-                "EncryptionFailure",
-                "Secrets Manager can't encrypt the protected secret text using the provided KMS key.",
-            )
-            .with_cause(e)
-        })?;
+        key.must_be_usable(breakwater_kms_contract::spec::KeyUsage::EncryptDecrypt, "GenerateDataKey").map_err(
+            |e| {
+                AwsError::client(
+                    "EncryptionFailure",
+                    "Secrets Manager can't encrypt the protected secret text using the provided KMS key.",
+                )
+                .with_cause(e)
+            },
+        )?;
         let sealed = self.keys.seal(&key, &context(arn, &version), &plain.0, call.deadline).await?;
         let op = put(value_key(scope, id, &version), &ValueRecord { sealed })?;
         let created_unix_ms = self.clock.unix_ms();

@@ -9,7 +9,7 @@ use crate::record::{Delivery, Kind, Message, delivery_key, message_key};
 use crate::topics::{ListRequest, PAGE, listed};
 use crate::undelivered;
 use breakwater_resources::{Blob, Page};
-use breakwater_tagged::{ListQuery, list};
+use breakwater_resources::{ListQuery, list};
 use breakwater_types::Scope;
 use uuid::Uuid;
 

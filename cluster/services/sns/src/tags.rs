@@ -1,7 +1,7 @@
 //! TagResource, UntagResource, ListTagsForResource, of topics.
 
 use crate::prelude::*;
-use breakwater_tagged::{add_tags, listed};
+use breakwater_resources::{add_tags, listed};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]

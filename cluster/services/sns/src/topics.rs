@@ -6,7 +6,7 @@ use crate::prelude::*;
 use crate::record::deduplication;
 use breakwater_meta::prefix_end;
 use breakwater_resources::Page;
-use breakwater_tagged::{ListQuery, add_tags, list};
+use breakwater_resources::{ListQuery, add_tags, list};
 
 const NAME_CHARS_MAX: usize = 256;
 pub const PAGE: usize = 100;

@@ -1,7 +1,7 @@
 //! What the operations share.
 
 use breakwater_aws::{AwsError, Call};
-use breakwater_keys::Keys;
+use breakwater_kms_contract::Keys;
 use breakwater_meta::MetaClient;
 use breakwater_resources::{Change, Store};
 use breakwater_types::SharedClock;

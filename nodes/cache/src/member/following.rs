@@ -3,8 +3,8 @@
 use super::{Member, Role};
 use crate::door::Gate;
 use crate::redis::{field, number};
-use breakwater_caches::servers::{self, CacheRecord, Report, problem};
-use breakwater_caches::shards::server_id;
+use breakwater_cache_contract::servers::{self, CacheRecord, Report, problem};
+use breakwater_cache_contract::shards::server_id;
 
 impl Member {
     pub(super) async fn follow(&mut self, record: &CacheRecord) -> Result<(), String> {

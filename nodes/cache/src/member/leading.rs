@@ -5,7 +5,7 @@ use crate::door::{Gate, now_ms};
 use crate::leave::Leave;
 use crate::node::Leading;
 use crate::redis::number;
-use breakwater_caches::servers::{self, Answer, CacheRecord, Question, Report};
+use breakwater_cache_contract::servers::{self, Answer, CacheRecord, Question, Report};
 use breakwater_failover::Group;
 use futures::future::join_all;
 use std::time::Duration;

@@ -6,8 +6,8 @@
 use super::{Member, Role};
 use crate::cluster::SLOTS_AT_ONCE;
 use crate::door::Gate;
-use breakwater_caches::servers::{Answer, CacheRecord, Question};
-use breakwater_caches::shards::{Shard, each, ranges, server_id};
+use breakwater_cache_contract::servers::{Answer, CacheRecord, Question};
+use breakwater_cache_contract::shards::{Shard, each, ranges, server_id};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;

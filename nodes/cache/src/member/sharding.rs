@@ -2,9 +2,9 @@
 
 use super::{FAILURES_MAX, Member, Role};
 use crate::cluster::{self, Begins, Known, Peer};
-use breakwater_caches::servers::CacheRecord;
-use breakwater_caches::shards::{Range, Shard, each, server_id};
-use breakwater_engines::Programs;
+use breakwater_cache_contract::servers::CacheRecord;
+use breakwater_cache_contract::shards::{Range, Shard, each, server_id};
+use breakwater_supervisor::Programs;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;

@@ -2,7 +2,7 @@
 
 use super::{Database, QUERY, TOOL};
 use crate::session::{SUPERUSER, name, quoted};
-use breakwater_sql::DatabaseRecord;
+use breakwater_sql_contract::DatabaseRecord;
 
 /// The master user has RDS's rights. Roles that reach the server's files and programs can't be granted by it: a superuser's alone
 /// can be, so these are made such.

@@ -4,7 +4,7 @@ use super::composite;
 use super::record::{Alarm, State, key, prefix};
 use crate::metric::{Dimension, named};
 use crate::prelude::*;
-use breakwater_tagged::{ListQuery, list};
+use breakwater_resources::{ListQuery, list};
 
 const PAGE: usize = 50;
 

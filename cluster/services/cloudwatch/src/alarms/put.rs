@@ -9,8 +9,8 @@ use crate::period::check;
 use crate::prelude::*;
 use crate::statistic::Statistic;
 use breakwater_aws::ConditionKeys;
+use breakwater_resources::add_tags;
 use breakwater_resources::{request_tags, tagging};
-use breakwater_tagged::add_tags;
 use serde::de::{Deserializer, Error as _};
 
 const ALARMS_MAX: usize = 5_000;

@@ -5,7 +5,7 @@ use crate::dashboards::{self, Dashboard};
 use crate::prelude::*;
 use breakwater_aws::ConditionKeys;
 use breakwater_resources::request_tags;
-use breakwater_tagged::{add_tags, listed};
+use breakwater_resources::{add_tags, listed};
 
 type Tags = BTreeMap<String, String>;
 

@@ -3,7 +3,7 @@
 use crate::router::Router;
 use crate::tables::{self, PartitionRecord, TableRecord};
 use breakwater_build::boxed;
-use breakwater_keys::Keys;
+use breakwater_kms_contract::Keys;
 use breakwater_meta::records::{LEADERS, NODES, NodeRecord, from_stored, leader_key};
 use breakwater_meta::{MetaClient, MetaError, Mirror};
 use breakwater_storage::Engine;

@@ -4,7 +4,7 @@ use super::replica::{Replica, blocking};
 use super::replicas::Replicas;
 use crate::partition::storage_error;
 use crate::rpc::PartitionError;
-use breakwater_caches::dax::{AskWritten, Written};
+use breakwater_dax_contract::{AskWritten, Written};
 use breakwater_meta::records::{from_message, to_stored};
 use breakwater_transport::{Handler, Inbound, Refusal};
 use bytes::Bytes;

@@ -17,7 +17,7 @@ use crate::node::Context;
 use crate::tables::{self, Billing, TableRecord, TableStatus};
 use breakwater_audit::outbox;
 use breakwater_aws::{Access, Arn, AwsError, Call, ConditionKeys, Operation, Part, Plane};
-use breakwater_keys::Key;
+use breakwater_kms_contract::Key;
 use breakwater_meta::{Compare, Op, Txn};
 use serde::Deserialize;
 use serde_json::{Value, json};

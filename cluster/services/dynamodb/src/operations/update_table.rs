@@ -14,7 +14,7 @@ use crate::node::Context;
 use crate::tables::{self, Billing, TableRecord, TableStatus};
 use breakwater_audit::outbox;
 use breakwater_aws::{Access, Arn, AwsError, Call, Operation, Part, Plane};
-use breakwater_keys::Key;
+use breakwater_kms_contract::Key;
 use breakwater_meta::{Compare, Op, Txn};
 use serde::Deserialize;
 use serde_json::{Value, json};

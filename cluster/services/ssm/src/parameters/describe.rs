@@ -2,7 +2,7 @@
 
 use super::record::parameters_prefix;
 use crate::prelude::*;
-use breakwater_tagged::{ListQuery, list};
+use breakwater_resources::{ListQuery, list};
 
 const PAGE_MAX: usize = 50;
 /// Enough for one filter of each key and of each of a parameter's 50 tags.

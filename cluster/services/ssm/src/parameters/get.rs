@@ -3,8 +3,8 @@
 use super::record::{parameters_prefix, version_key, versions_prefix};
 use super::{arn, invalid_key, right};
 use crate::prelude::*;
-use breakwater_keys::Key;
-use breakwater_tagged::{ListQuery, list};
+use breakwater_kms_contract::Key;
+use breakwater_resources::{ListQuery, list};
 
 const PAGE_MAX: usize = 10;
 const HISTORY_MAX: usize = 50;

@@ -12,8 +12,8 @@ mod upkeep;
 pub use upkeep::keep;
 
 use crate::prelude::*;
-use breakwater_keys::message::Secret;
-use breakwater_keys::{EncryptionContext, Key};
+use breakwater_kms_contract::message::Secret;
+use breakwater_kms_contract::{EncryptionContext, Key};
 use breakwater_types::Scope;
 use record::parameter_key;
 

@@ -3,7 +3,7 @@
 use super::record::{parameter_key, version_key};
 use super::{context, invalid_key, right};
 use crate::prelude::*;
-use breakwater_keys::Key;
+use breakwater_kms_contract::Key;
 use breakwater_meta::{Compare, Op};
 use breakwater_resources::{Found, request_tags, tagging};
 use regex::RegexBuilder;
