@@ -20,7 +20,7 @@ pub(crate) enum Failed {
     Away(String),
 }
 
-pub struct Courier {
+pub struct MetricSender {
     transport: Arc<Transport>,
     /// The control nodes.
     nodes: Vec<NodeName>,
@@ -30,9 +30,9 @@ pub struct Courier {
     number: u64,
 }
 
-impl Courier {
-    pub fn new(transport: Arc<Transport>, nodes: Vec<NodeName>) -> Courier {
-        Courier { transport, nodes, leader: None, next: 0, source: rand::random(), number: 0 }
+impl MetricSender {
+    pub fn new(transport: Arc<Transport>, nodes: Vec<NodeName>) -> MetricSender {
+        MetricSender { transport, nodes, leader: None, next: 0, source: rand::random(), number: 0 }
     }
 
     /// Tries until the deadline. A parcel whose outcome isn't known is sent again under its number, so it counts once.

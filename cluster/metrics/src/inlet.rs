@@ -1,6 +1,6 @@
 //! Takes values that somebody waits for, and sends those that came meanwhile together.
 
-use crate::courier::{Courier, Failed};
+use crate::courier::{Failed, MetricSender};
 use crate::datum::Datum;
 use breakwater_build::boxed;
 use std::time::Duration;
@@ -16,39 +16,39 @@ const DEADLINE: Duration = Duration::from_secs(8);
 
 /// Why values weren't taken.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum NotTaken {
+pub enum SubmitError {
     /// There are too many series already.
     Full,
     /// For now. Whether they were kept isn't known.
-    Away(String),
+    Unavailable(String),
 }
 
 struct Waiting {
     data: Vec<Datum>,
-    answer: oneshot::Sender<Result<(), NotTaken>>,
+    answer: oneshot::Sender<Result<(), SubmitError>>,
 }
 
 #[derive(Clone)]
-pub struct Inlet(mpsc::Sender<Waiting>);
+pub struct Batcher(mpsc::Sender<Waiting>);
 
-impl Inlet {
-    pub fn start(courier: Courier) -> Inlet {
+impl Batcher {
+    pub fn start(courier: MetricSender) -> Batcher {
         let (queue, waiting) = mpsc::channel(WAITING_MAX);
         tokio::spawn(forward(courier, waiting));
-        Inlet(queue)
+        Batcher(queue)
     }
 
     /// A quorum has them when it returns.
     #[boxed]
-    pub async fn take(&self, data: Vec<Datum>) -> Result<(), NotTaken> {
+    pub async fn submit(&self, data: Vec<Datum>) -> Result<(), SubmitError> {
         let (answer, answered) = oneshot::channel();
-        let full = |_| NotTaken::Away("too many requests wait".to_owned());
+        let full = |_| SubmitError::Unavailable("too many requests wait".to_owned());
         self.0.try_send(Waiting { data, answer }).map_err(full)?;
-        answered.await.unwrap_or_else(|_| Err(NotTaken::Away("this node ends".to_owned())))
+        answered.await.unwrap_or_else(|_| Err(SubmitError::Unavailable("this node ends".to_owned())))
     }
 }
 
-async fn forward(mut courier: Courier, mut waiting: mpsc::Receiver<Waiting>) {
+async fn forward(mut courier: MetricSender, mut waiting: mpsc::Receiver<Waiting>) {
     let mut next = None;
     loop {
         let first = match next.take() {
@@ -72,8 +72,8 @@ async fn forward(mut courier: Courier, mut waiting: mpsc::Receiver<Waiting>) {
         }
         let outcome = match courier.bring(data, Instant::now() + DEADLINE).await {
             Ok(()) => Ok(()),
-            Err(Failed::Full) => Err(NotTaken::Full),
-            Err(Failed::Away(why)) => Err(NotTaken::Away(why)),
+            Err(Failed::Full) => Err(SubmitError::Full),
+            Err(Failed::Away(why)) => Err(SubmitError::Unavailable(why)),
         };
         for answer in answers {
             // Its caller may have left.

@@ -13,9 +13,9 @@ mod stats;
 mod unit;
 mod wire;
 
-pub use courier::Courier;
+pub use courier::MetricSender;
 pub use datum::{Datum, MetricName, Parcel, Reply, SeriesId};
-pub use inlet::{Inlet, NotTaken};
+pub use inlet::{Batcher, SubmitError};
 pub use publisher::{Counter, Minute, publish};
 pub use stats::Stats;
 pub use unit::Unit;

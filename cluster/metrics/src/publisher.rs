@@ -1,6 +1,6 @@
 //! Sends what a node measures, minute by minute.
 
-use crate::courier::{Courier, Failed};
+use crate::courier::{Failed, MetricSender};
 use crate::datum::{Datum, MetricName};
 use crate::stats::Stats;
 use crate::unit::Unit;
@@ -84,7 +84,7 @@ impl Minute {
 
 /// Sends what is measured at the end of each minute. What can't be sent waits, and the newest is sent first: alarms are right again as
 /// soon as control nodes can be reached.
-pub fn publish(courier: Courier, clock: SharedClock, minute: Arc<Minute>) {
+pub fn publish(courier: MetricSender, clock: SharedClock, minute: Arc<Minute>) {
     let (waiting, taken) = watch::channel(Vec::new());
     tokio::spawn(send(courier, waiting.clone(), taken));
     tokio::spawn(collect(clock, minute, waiting));
@@ -113,7 +113,7 @@ async fn collect(clock: SharedClock, measured: Arc<Minute>, waiting: watch::Send
     }
 }
 
-async fn send(mut courier: Courier, waiting: watch::Sender<Vec<Datum>>, mut taken: watch::Receiver<Vec<Datum>>) {
+async fn send(mut courier: MetricSender, waiting: watch::Sender<Vec<Datum>>, mut taken: watch::Receiver<Vec<Datum>>) {
     while taken.wait_for(|waiting| !waiting.is_empty()).await.is_ok() {
         let mut some = Vec::new();
         waiting.send_modify(|waiting| some = waiting.split_off(waiting.len().saturating_sub(DATA_MAX)));

@@ -13,7 +13,7 @@ use breakwater_bootstrap::Newcomer;
 use breakwater_cache_contract::copies::{COPIES, CopyRecord};
 use breakwater_cache_contract::servers::{CACHES, CacheRecord, Published, Report};
 use breakwater_identity::Credentials;
-use breakwater_metrics::{Courier, Minute, publish};
+use breakwater_metrics::{MetricSender, Minute, publish};
 use breakwater_node::{Pages, Shutdown};
 use breakwater_supervisor::{Peers, Records, tend_all};
 use breakwater_transport::Kind;
@@ -127,7 +127,7 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
     transport.register(Kind::Engines, &[NodeKind::Control, NodeKind::Cache], Arc::new(EnginesHandler(host.clone())));
     pages.register(|registry| registry.register_collector(Box::new(ServerMetrics(host.clone()))));
     let minute = Arc::new(Minute::default());
-    publish(Courier::new(transport.clone(), newcomer.control.clone()), common.clock(), minute.clone());
+    publish(MetricSender::new(transport.clone(), newcomer.control.clone()), common.clock(), minute.clone());
     tokio::spawn(metrics::run(host.clone(), minute));
     tokio::spawn(copies::run(host.clone()));
     newcomer.serve(stopping).await?;

@@ -5,7 +5,7 @@ use crate::parts::Parts;
 use breakwater_aws::usage::Usage;
 use breakwater_cloudwatch as cloudwatch;
 use breakwater_meta::Mirror;
-use breakwater_metrics::{Courier, Inlet, Minute, publish};
+use breakwater_metrics::{Batcher, MetricSender, Minute, publish};
 use breakwater_metrics_store::MetricsService;
 use breakwater_types::NodeName;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// Counts calls of this node's front door, and hands them on.
 pub fn counted(parts: &Parts, control: &[NodeName], next: Arc<dyn Usage>) -> Arc<dyn Usage> {
     let minute = Arc::new(Minute::default());
-    publish(Courier::new(parts.transport.clone(), control.to_vec()), parts.clock.clone(), minute.clone());
+    publish(MetricSender::new(parts.transport.clone(), control.to_vec()), parts.clock.clone(), minute.clone());
     Arc::new(Counted::new(next, minute))
 }
 
@@ -28,7 +28,7 @@ pub fn start(
         alarms: Mirror::start(parts.meta.clone(), cloudwatch::ALARMS.to_vec()),
         meta: parts.meta.clone(),
         clock: parts.clock.clone(),
-        inlet: Inlet::start(Courier::new(parts.transport.clone(), control)),
+        batcher: Batcher::start(MetricSender::new(parts.transport.clone(), control)),
         series,
         sns,
         computations: Arc::new(tokio::sync::Semaphore::new(cloudwatch::COMPUTATIONS_MAX)),

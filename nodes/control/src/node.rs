@@ -339,7 +339,7 @@ async fn serve(settings: Settings, shutdown: Shutdown, health: Arc<Health>) -> R
     }));
     tokio::spawn(audit.clone().empty_outbox(meta.clone(), events));
     tokio::spawn(audit.clone().tidy(settings.audit_bytes_max));
-    tokio::spawn(series.clone().tidy(settings.metrics_bytes_max));
+    tokio::spawn(series.clone().run_compaction(settings.metrics_bytes_max));
     let control: Vec<NodeName> = common.control.iter().map(|c| c.name.clone()).collect();
     let spool = {
         let (log, store) = (member.log.clone(), member.store.clone());

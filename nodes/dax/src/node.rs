@@ -11,7 +11,7 @@ use breakwater_bootstrap::Newcomer;
 use breakwater_dax_contract::{CLUSTERS, ClusterRecord, LISTS, Question};
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{NODES, from_message, from_stored, to_stored};
-use breakwater_metrics::{Courier, Minute, publish};
+use breakwater_metrics::{MetricSender, Minute, publish};
 use breakwater_node::{Pages, Shutdown};
 use breakwater_transport::{Handler, Inbound, Kind, Refusal};
 use breakwater_types::{NodeKind, NodeName};
@@ -115,7 +115,7 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
     let running = Nodes::default();
     pages.register(|registry| registry.register_collector(Box::new(CacheMetrics(running.clone()))));
     let minute = Arc::new(Minute::default());
-    publish(Courier::new(transport.clone(), newcomer.control.clone()), common.clock(), minute.clone());
+    publish(MetricSender::new(transport.clone(), newcomer.control.clone()), common.clock(), minute.clone());
     tokio::spawn(metrics::run(running.clone(), common.name.clone(), minute));
     pages.set_status({
         let running = running.clone();

@@ -15,7 +15,7 @@ use breakwater_kms_contract::{forget_earlier, store_keys};
 use breakwater_meta::formats::{self, FormatError};
 use breakwater_meta::records::{self, NodeRecord};
 use breakwater_meta::{MetaClient, Mirror, MirrorMetrics, Op, Txn};
-use breakwater_metrics::{Courier, Minute, publish};
+use breakwater_metrics::{MetricSender, Minute, publish};
 use breakwater_net::Listener;
 use breakwater_node::{Pages, Shutdown, disk};
 use breakwater_signatures::DerivedKeys;
@@ -199,7 +199,7 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
     let replicas = Replicas::start(groups.clone(), &transport, meta, &context, clock.clone(), formats.clone());
     pages.register(|registry| registry.register_collector(Box::new(IndexMetrics::new(&replicas))));
     let minute = Arc::new(Minute::default());
-    publish(Courier::new(transport.clone(), control.clone()), clock.clone(), minute.clone());
+    publish(MetricSender::new(transport.clone(), control.clone()), clock.clone(), minute.clone());
     replicas.report_consumption(minute);
     tokio::spawn(usage::tell(
         usages.clone(),

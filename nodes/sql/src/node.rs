@@ -11,7 +11,7 @@ use crate::session::{Session, name, position, quoted};
 use crate::settings::Settings;
 use anyhow::{Context, Result};
 use breakwater_bootstrap::Newcomer;
-use breakwater_metrics::{Courier, Minute, publish};
+use breakwater_metrics::{MetricSender, Minute, publish};
 use breakwater_net::Listener;
 use breakwater_node::{Pages, Shutdown};
 use breakwater_sql_contract::{ArchiveRecord, Parameter, Report};
@@ -199,7 +199,7 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
     transport.register(Kind::Engines, &callers, Arc::new(EnginesHandler(host.clone())));
     pages.register(|registry| registry.register_collector(Box::new(ServerMetrics(host.clone()))));
     let minute = Arc::new(Minute::default());
-    publish(Courier::new(transport, newcomer.control.clone()), common.clock(), minute.clone());
+    publish(MetricSender::new(transport, newcomer.control.clone()), common.clock(), minute.clone());
     tokio::spawn(installed.watch(host.clone()));
     tokio::spawn(metrics::run(host.clone(), minute));
     let logins = Listener::bind(common.at(logins::PORT)).await.context("port for tokens")?;

@@ -91,7 +91,7 @@ pub(crate) fn widget(data: &[u8]) {
         period_s,
     };
     // Users' text never opens an element.
-    assert!(!chart.drawn().into_string().contains("<twice"));
+    assert!(!chart.to_html().into_string().contains("<twice"));
     let pixels = |member: &str| properties[member].as_u64().map_or(64, |pixels| pixels.clamp(1, 320) as u32);
     let size = (pixels("width"), pixels("height"));
     if !chart.is_too_dense(size) {

@@ -53,7 +53,7 @@ pub(super) async fn read(
 
 pub(super) fn chart(title: &str, lines: Vec<Line>, hours: f64, period_s: f64, marks: Vec<(f64, String)>) -> Markup {
     let now = now_s();
-    Chart { title: title.to_owned(), from_s: now - hours * HOUR_S, to_s: now, lines, marks, period_s }.drawn()
+    Chart { title: title.to_owned(), from_s: now - hours * HOUR_S, to_s: now, lines, marks, period_s }.to_html()
 }
 
 async fn namespaces(visitor: &Visitor<'_>) -> Result<BTreeSet<String>, AwsError> {

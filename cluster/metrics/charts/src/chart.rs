@@ -45,7 +45,7 @@ impl Chart {
         shown.filter(|piece| piece.iter().all(is_shown)).collect()
     }
 
-    pub fn drawn(&self) -> Markup {
+    pub fn to_html(&self) -> Markup {
         let frame = Frame::of(self, (WIDTH, HEIGHT), MARGINS);
         let (left, right) = (frame.left(), frame.right());
         let y = |value: f64| format!("{:.1}", frame.y(value));
@@ -108,7 +108,7 @@ mod tests {
             marks: vec![(3.0, "threshold".to_owned())],
             period_s: 60.0,
         };
-        let drawn = chart.drawn().into_string();
+        let drawn = chart.to_html().into_string();
         assert!(drawn.contains("&lt;b&gt;") && drawn.contains("a &amp; b") && !drawn.contains("<b>:"));
         let path = drawn.split(" d=\"").nth(1).unwrap().split('"').next().unwrap();
         assert_eq!((path.matches('M').count(), path.matches('L').count()), (2, 1), "{path}");

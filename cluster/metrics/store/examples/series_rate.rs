@@ -5,7 +5,7 @@
 use anyhow::{Result, anyhow, ensure};
 use breakwater_consensus::{Groups, raft_id_of};
 use breakwater_identity::{Ca, Credentials, PeerIdentity, new_request};
-use breakwater_metrics::{Courier, Datum, Inlet, MetricName, Stats, Unit};
+use breakwater_metrics::{Batcher, Datum, MetricName, MetricSender, Stats, Unit};
 use breakwater_metrics_store::{MetricsService, Range};
 use breakwater_net::Listener;
 use breakwater_storage::{DevKeyFile, EngineKind, LogOptions, LogStore, Store, StoreOptions};
@@ -83,8 +83,8 @@ fn value(n: i64, minute: i64) -> f64 {
     }
 }
 
-async fn take(inlet: &Inlet, data: Vec<Datum>) -> Result<()> {
-    inlet.take(data).await.map_err(|e| anyhow!("{e:?}"))
+async fn take(batcher: &Batcher, data: Vec<Datum>) -> Result<()> {
+    batcher.submit(data).await.map_err(|e| anyhow!("{e:?}"))
 }
 
 #[tokio::main]
@@ -111,8 +111,8 @@ async fn main() -> Result<()> {
     for (n, (transport, _)) in connected.iter().enumerate() {
         nodes.push(start(&dir, &names, n, transport.clone(), simulated.clone()).await?);
     }
-    let inlets: Vec<Inlet> =
-        nodes.iter().map(|node| Inlet::start(Courier::new(node.transport.clone(), names.clone()))).collect();
+    let inlets: Vec<Batcher> =
+        nodes.iter().map(|node| Batcher::start(MetricSender::new(node.transport.clone(), names.clone()))).collect();
     let account = AccountId::new("111122223333")?;
     let now_s = simulated.unix_ms() / 1_000;
     // Somebody has to lead first.
@@ -121,7 +121,7 @@ async fn main() -> Result<()> {
     let (begun, taken) = (Instant::now(), Arc::new(AtomicU64::new(0)));
     let mut senders = Vec::new();
     for sender in 0..SENDERS {
-        let (inlet, account, taken) = (inlets[sender % NODES].clone(), account.clone(), taken.clone());
+        let (batcher, account, taken) = (inlets[sender % NODES].clone(), account.clone(), taken.clone());
         senders.push(tokio::spawn(async move {
             let mut minute = 0;
             while begun.elapsed() < Duration::from_secs(seconds) {
@@ -129,7 +129,7 @@ async fn main() -> Result<()> {
                 let data: Vec<Datum> =
                     all.map(|n| datum(&account, "load", n, now_s + minute * 60, value(n as i64, minute))).collect();
                 let count = data.len() as u64;
-                take(&inlet, data).await?;
+                take(&batcher, data).await?;
                 taken.fetch_add(count, Ordering::Relaxed);
                 minute += 1;
             }

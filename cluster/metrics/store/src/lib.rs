@@ -23,6 +23,6 @@ mod read;
 mod service;
 
 pub use layout::{FIVE_MINUTES_DAYS, HOURS_DAYS, MINUTES_DAYS, SECONDS_S};
-pub use names::Listed;
+pub use names::NamePage;
 pub use read::{Point, Range};
 pub use service::{MetricsService, SeriesMetrics};

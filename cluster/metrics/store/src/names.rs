@@ -12,7 +12,7 @@ use breakwater_types::AccountId;
 const LOOKED_AT_MAX: usize = 2_000_000;
 
 #[derive(Debug, Default)]
-pub struct Listed {
+pub struct NamePage {
     pub names: Vec<MetricName>,
     /// Where the next question goes on, if there are more.
     pub next: Option<Vec<u8>>,
@@ -26,7 +26,7 @@ pub(crate) fn list(
     after: Option<&[u8]>,
     limit: usize,
     accepts: &dyn Fn(&MetricName) -> bool,
-) -> Result<Listed, StorageError> {
+) -> Result<NamePage, StorageError> {
     let (view, prefix) = view(home)?;
     let of_account = prefix.key(&names_prefix(account, None));
     let start = prefix.key(&names_prefix(account, namespace));
@@ -37,7 +37,7 @@ pub(crate) fn list(
         Some(after) => [&of_account[..], after, &[0]].concat().max(start),
         None => start,
     };
-    let mut listed = Listed::default();
+    let mut listed = NamePage::default();
     let mut last = Vec::new();
     if first >= end {
         return Ok(listed);

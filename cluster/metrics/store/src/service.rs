@@ -3,7 +3,7 @@
 use crate::fold::Folder;
 use crate::layout::TIERS;
 use crate::machine::{Command, Kept, Known, Measured, MetricsMachine, Packed, corrupt};
-use crate::names::{self, Listed};
+use crate::names::{self, NamePage};
 use crate::read::{self, Point, Range};
 use breakwater_build::boxed;
 use breakwater_consensus::{Group, Groups, ProposeError, ReadError, StartError};
@@ -86,7 +86,7 @@ impl MetricsService {
         after: Option<&[u8]>,
         limit: usize,
         accepts: &dyn Fn(&MetricName) -> bool,
-    ) -> Result<Listed, StorageError> {
+    ) -> Result<NamePage, StorageError> {
         names::list(&**self.replica()?, account, namespace, after, limit, accepts)
     }
 
@@ -126,7 +126,7 @@ impl MetricsService {
 
     /// Folds again and again.
     #[boxed]
-    pub async fn tidy(self: Arc<Self>, bytes_max: u64) {
+    pub async fn run_compaction(self: Arc<Self>, bytes_max: u64) {
         let mut folded = Instant::now();
         loop {
             tokio::time::sleep(FOLD_EVERY).await;

@@ -3,8 +3,8 @@
 use crate::prelude::*;
 use breakwater_build::boxed;
 use breakwater_meta::{MetaClient, Mirror};
-use breakwater_metrics::{Inlet, MetricName};
-use breakwater_metrics_store::{Listed, MetricsService, Point, Range};
+use breakwater_metrics::{Batcher, MetricName};
+use breakwater_metrics_store::{MetricsService, NamePage, Point, Range};
 use breakwater_resources::Store;
 use breakwater_storage::StorageError;
 use breakwater_types::{AccountId, SharedClock};
@@ -22,7 +22,7 @@ pub struct Context {
     pub meta: MetaClient,
     pub clock: SharedClock,
     pub series: Arc<MetricsService>,
-    pub inlet: Inlet,
+    pub batcher: Batcher,
     /// Of alarms: [`crate::alarms::record::ALARMS`].
     pub alarms: Arc<Mirror>,
     pub sns: Arc<breakwater_sns::Context>,
@@ -71,7 +71,7 @@ impl Reader {
         after: Option<&[u8]>,
         limit: usize,
         accepts: &dyn Fn(&MetricName) -> bool,
-    ) -> Result<Listed, StorageError> {
+    ) -> Result<NamePage, StorageError> {
         self.series.list(&self.account, namespace, after, limit, accepts)
     }
 }
@@ -132,12 +132,12 @@ impl Context {
 
     #[boxed]
     pub async fn take(&self, data: Vec<breakwater_metrics::Datum>) -> Result<(), AwsError> {
-        match self.inlet.take(data).await {
+        match self.batcher.submit(data).await {
             Ok(()) => Ok(()),
-            Err(breakwater_metrics::NotTaken::Full) => {
+            Err(breakwater_metrics::SubmitError::Full) => {
                 Err(AwsError::client("LimitExceededFault", "The region keeps as many metrics as it can."))
             }
-            Err(breakwater_metrics::NotTaken::Away(why)) => Err(AwsError::unavailable(why)),
+            Err(breakwater_metrics::SubmitError::Unavailable(why)) => Err(AwsError::unavailable(why)),
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::held::{Heard, Held};
 use super::renewal::Renewal;
 use breakwater_identity::Joining;
-use breakwater_metrics::{Courier, Minute, publish};
+use breakwater_metrics::{MetricSender, Minute, publish};
 use breakwater_node::Named;
 use breakwater_proto::instance::{Answer, Request};
 use breakwater_transport::{Kind, Settings, Transport};
@@ -43,7 +43,7 @@ pub async fn follow(joining: Joining, control: Vec<Named>, held: Arc<Held>, minu
         transport.set_address(&node.name, node.address);
     }
     let nodes = control.iter().map(|node| node.name.clone()).collect();
-    publish(Courier::new(transport.clone(), nodes), clock.clone(), minute);
+    publish(MetricSender::new(transport.clone(), nodes), clock.clone(), minute);
     let mut follower = Follower { transport, held, clock, digest: 0, revision: 0, renewal: None };
     let mut pause = PAUSE;
     for node in control.iter().cycle() {
