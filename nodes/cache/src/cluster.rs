@@ -5,8 +5,8 @@
 
 use crate::door::Gate;
 use crate::redis::{Session, our_name};
-use breakwater_cache_contract::servers::{CacheRecord, MEMBER, Published};
-use breakwater_cache_contract::shards::{Range, Shard, each, parse, server_id, shown};
+use breakwater_cache_contract::servers::{CacheRecord, INTERNAL_USER, Published};
+use breakwater_cache_contract::shards::{Range, Shard, expand, format_ranges, parse, server_id};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -32,7 +32,7 @@ cluster-require-full-coverage no
 
 /// Added to what every server is told.
 pub fn config(record: &CacheRecord, n: u8, address: IpAddr, published: &Published) -> String {
-    let at = published.of(record, n.into());
+    let at = published.advertised(record, n.into());
     format!(
         "{COMMON}cluster-config-file {NODES}\ncluster-port {}\ncluster-announce-ip {address}\ncluster-announce-tls-port {}\n\
          cluster-announce-hostname {}\ncluster-announce-port {}\n",
@@ -60,7 +60,7 @@ impl Peer {
 
     fn line(&self, flags: &str, primary: &str, epoch: u64, slots: &[Range]) -> String {
         let Peer { id, address, port, cluster_port } = self;
-        let slots = shown(slots).replace(',', " ");
+        let slots = format_ranges(slots).replace(',', " ");
         let line = format!("{id} {address}:{port}@{cluster_port} {flags} {primary} 0 0 {epoch} connected {slots}");
         line.trim_end().to_owned() + "\n"
     }
@@ -119,8 +119,8 @@ fn known(line: &str) -> Option<Known> {
 
 /// Slots of this server's shard that it doesn't have.
 pub fn missing(slots: &[Range], known: &[Known]) -> Vec<u16> {
-    let mine: BTreeSet<u16> = known.iter().filter(|one| one.is_me).flat_map(|one| each(&one.slots)).collect();
-    each(slots).filter(|slot| !mine.contains(slot)).collect()
+    let mine: BTreeSet<u16> = known.iter().filter(|one| one.is_me).flat_map(|one| expand(&one.slots)).collect();
+    expand(slots).filter(|slot| !mine.contains(slot)).collect()
 }
 
 impl Session {
@@ -188,7 +188,7 @@ impl Session {
     pub async fn correct_owner(&self, slots: &[u16], from: &str) -> Result<(), String> {
         let known = self.cluster().await?;
         let correct = known.iter().filter(|one| one.is_me || one.id == from);
-        let correct: BTreeSet<u16> = correct.flat_map(|one| each(&one.slots)).collect();
+        let correct: BTreeSet<u16> = correct.flat_map(|one| expand(&one.slots)).collect();
         let wrong: Vec<u16> = slots.iter().copied().filter(|slot| !correct.contains(slot)).collect();
         self.set_slots(&wrong, &[&["NODE", from]]).await
     }
@@ -212,7 +212,7 @@ impl Session {
         let (command, address, port, limit) =
             (our_name("MIGRATE"), to.address.to_string(), to.port.to_string(), MOVE_MAX.as_millis().to_string());
         // An attempt before may have left copies there.
-        let words = [&command, &address, &port, "", "0", &limit, "REPLACE", "AUTH2", MEMBER, secret, "KEYS"];
+        let words = [&command, &address, &port, "", "0", &limit, "REPLACE", "AUTH2", INTERNAL_USER, secret, "KEYS"];
         let words: Vec<&[u8]> =
             words.iter().map(|word| word.as_bytes()).chain(keys.iter().map(Vec::as_slice)).collect();
         self.ask_parts(&words, MOVE_MAX * 2).await.map(|_| true)

@@ -47,7 +47,7 @@ impl Package {
         match found {
             Ok((user, version)) => {
                 tracing::info!(program = self.program, version, "found a cache engine");
-                self.found.get_or_init(|| (Programs::new(bin.to_owned(), user).ending_with_us(), version));
+                self.found.get_or_init(|| (Programs::new(bin.to_owned(), user).killed_with_parent(), version));
             }
             Err(error) if self.is_warned.set(()).is_ok() => {
                 tracing::warn!(program = self.program, error, "failed to run a cache engine, will retry");

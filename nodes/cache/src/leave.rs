@@ -4,7 +4,7 @@
 use crate::door::{Gate, now_ms};
 use crate::member::Key;
 use crate::node::Host;
-use breakwater_cache_contract::servers::{Answer, GRANT_MS, Question};
+use breakwater_cache_contract::servers::{LEASE_MS, NodeRequest, NodeResponse};
 use breakwater_types::NodeName;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -35,7 +35,7 @@ impl Given {
     pub fn give(&self, key: &Key, generation: u64) -> bool {
         match self.0.lock().get_mut(key) {
             Some((offered, until_ms)) if *offered == generation => {
-                *until_ms = now_ms() + GRANT_MS + MARGIN_MS;
+                *until_ms = now_ms() + LEASE_MS + MARGIN_MS;
                 true
             }
             _ => false,
@@ -77,14 +77,14 @@ impl Leave {
         let (sender, granted) = watch::channel(None);
         let (of, host, has_ended) = (key.1, host.clone(), Arc::new(Mutex::new(false)));
         let ended = has_ended.clone();
-        let question = Question::Grant { id: key.0, n: key.1, generation };
+        let question = NodeRequest::GrantLease { id: key.0, n: key.1, generation };
         let asking = tokio::spawn(async move {
             loop {
                 let asked = now_ms();
-                if matches!(host.peers.ask(&on, &question, PATIENCE).await, Ok(Answer::Granted)) {
+                if matches!(host.peers.call(&on, &question, PATIENCE).await, Ok(NodeResponse::Granted)) {
                     let ended = ended.lock();
                     if !*ended {
-                        gate.allow_until(asked + GRANT_MS);
+                        gate.allow_until(asked + LEASE_MS);
                     }
                     drop(ended);
                     sender.send_replace(Some(Instant::now()));

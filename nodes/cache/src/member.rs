@@ -51,7 +51,7 @@ struct Saved {
 
 enum Role {
     /// There is no server.
-    Nothing,
+    Unassigned,
     Leads {
         generation: u64,
         gate: Arc<Gate>,
@@ -60,7 +60,7 @@ enum Role {
         generation: u64,
         primary: u8,
         /// It has had everything.
-        is_whole: bool,
+        is_synced: bool,
     },
 }
 
@@ -105,7 +105,7 @@ impl Drop for Member {
 pub async fn tend(host: Arc<Host>, key: Key, mut stopping: watch::Receiver<bool>) {
     let mut member = Member {
         folder: host.folder(&key),
-        role: Role::Nothing,
+        role: Role::Unassigned,
         server: None,
         session: None,
         leave: None,
@@ -261,7 +261,7 @@ impl Member {
         (self.server, self.session, self.leave, self.told) = (None, None, None, None);
         self.rejected.clear();
         self.failures = 0;
-        self.role = Role::Nothing;
+        self.role = Role::Unassigned;
         self.clear_report();
     }
 
@@ -295,7 +295,7 @@ impl Member {
     /// Of this node, in order: what the cache has is kept by another member, or on the disk.
     async fn stop(&mut self) {
         let generation = match &self.role {
-            Role::Nothing => return self.end().await,
+            Role::Unassigned => return self.end().await,
             Role::Leads { generation, gate } => {
                 gate.close();
                 *generation
@@ -318,7 +318,7 @@ impl Member {
         }
         let (session, server) = (self.session.take(), self.server.take());
         let saved = serde_json::to_vec(&Saved { generation }).unwrap_or_default();
-        let saves = record.is_some_and(|record| record.is_kept);
+        let saves = record.is_some_and(|record| record.saves_on_shutdown);
         if let (Some(session), Some(server)) = (session, server) {
             let has_ended = if session.shut_down(saves).await {
                 server.ended().await
@@ -340,7 +340,7 @@ impl Member {
         let saved = fs::read(self.folder.join(STATE)).ok().and_then(|text| serde_json::from_slice::<Saved>(&text).ok());
         saved.is_some_and(|saved| {
             let since = record.group.generation.checked_sub(saved.generation);
-            since == Some(0) || since == Some(1) && record.group.is_moving
+            since == Some(0) || since == Some(1) && record.group.is_promoting
         })
     }
 
@@ -361,7 +361,7 @@ impl Member {
         if !self.has_saved(record) && dump.exists() {
             fs::remove_file(&dump).map_err(failed)?;
         }
-        let is_new = record.group.generation == 1 && record.group.is_moving && record.group.primary == self.key.1;
+        let is_new = record.group.generation == 1 && record.group.is_promoting && record.group.primary == self.key.1;
         let seed = record.seed.as_ref().filter(|_| is_new && !dump.exists());
         if let Some(copy) = seed {
             let part = dump.with_extension("part");
@@ -370,7 +370,7 @@ impl Member {
             programs.own(&part).and_then(|()| fs::rename(&part, &dump)).map_err(failed)?;
         }
         programs.own(&self.folder).map_err(failed)?;
-        programs.certify(&self.folder, &self.host.identity).map_err(failed)?;
+        programs.install_certificate(&self.folder, &self.host.identity).map_err(failed)?;
         self.write_cluster(&programs, record)?;
         let (server, applied) = self.launch_redis(&programs, record).await?;
         self.server = Some(server);

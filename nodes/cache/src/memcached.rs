@@ -38,7 +38,7 @@ pub fn arguments(record: &CacheRecord) -> Vec<String> {
 enum Part {
     /// For the server.
     Bytes(Vec<u8>),
-    Question,
+    NodeRequest,
 }
 
 enum State {
@@ -120,7 +120,7 @@ impl Commands {
                         if !bytes.is_empty() {
                             parts.push(Part::Bytes(std::mem::take(&mut bytes)));
                         }
-                        parts.push(Part::Question);
+                        parts.push(Part::NodeRequest);
                     } else {
                         bytes.extend_from_slice(line);
                     }
@@ -138,7 +138,7 @@ impl Commands {
 /// The cluster's nodes, as clients find them at the edge.
 fn nodes(record: &CacheRecord, published: &Published) -> Vec<u8> {
     let node = |n: u8| {
-        let at = published.of(record, n.into());
+        let at = published.advertised(record, n.into());
         format!("{0}|{0}|{1}", at.ip(), at.port())
     };
     let nodes: Vec<String> = record.members.iter().map(|member| node(member.n)).collect();
@@ -192,7 +192,7 @@ async fn pass(
             for part in commands.take(&buffer[..bytes]) {
                 match part {
                     Part::Bytes(bytes) => to_server.write_all(&bytes).await?,
-                    Part::Question => to_client.lock().await.write_all(&answer()).await?,
+                    Part::NodeRequest => to_client.lock().await.write_all(&answer()).await?,
                 }
             }
         }
@@ -224,7 +224,7 @@ mod tests {
     fn take(chunks: &[&[u8]]) -> (Vec<u8>, usize) {
         let mut commands = Commands::new();
         let parts: Vec<Part> = chunks.iter().flat_map(|chunk| commands.take(chunk)).collect();
-        let asked = parts.iter().filter(|part| **part == Part::Question).count();
+        let asked = parts.iter().filter(|part| **part == Part::NodeRequest).count();
         let bytes = parts.into_iter().filter_map(|part| if let Part::Bytes(bytes) = part { Some(bytes) } else { None });
         (bytes.flatten().collect(), asked)
     }

@@ -5,7 +5,7 @@ use crate::redis::{Session, number};
 use crate::server::dial;
 use breakwater_cache_contract::servers::{CacheRecord, Engine};
 use breakwater_metrics::{MetricName, Minute, Unit};
-use breakwater_supervisor::{owner, processor_s};
+use breakwater_supervisor::{cpu_seconds, owner};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::family::Family;
@@ -143,7 +143,7 @@ fn report(minute: &Minute, record: &CacheRecord, n: u8, process: u32, values: &[
         if let Some((_, used)) = used.filter(|_| record.memory_bytes > 0) {
             percent("DatabaseMemoryUsagePercentage", used / record.memory_bytes as f64);
         }
-        if let Some(busy_s) = processor_s(process)
+        if let Some(busy_s) = cpu_seconds(process)
             && let Some(busy_s) = minute.growth(&metric("EngineCPUUtilization"), busy_s)
         {
             percent("EngineCPUUtilization", busy_s / EVERY.as_secs_f64());
@@ -156,7 +156,7 @@ pub async fn run(host: Arc<Host>, minute: Arc<Minute>) {
     loop {
         tokio::time::sleep(EVERY).await;
         let running: Vec<(String, u8)> =
-            host.reports.lock().iter().filter(|(_, report)| report.runs).map(|(key, _)| key.clone()).collect();
+            host.reports.lock().iter().filter(|(_, report)| report.is_running).map(|(key, _)| key.clone()).collect();
         let mut all = Measured::new();
         for (id, n) in running {
             let Ok(Some((_, record))) = host.caches.get(&id) else { continue };

@@ -15,7 +15,7 @@ use breakwater_cache_contract::servers::{CACHES, CacheRecord, Published, Report}
 use breakwater_identity::Credentials;
 use breakwater_metrics::{MetricSender, Minute, publish};
 use breakwater_node::{Pages, Shutdown};
-use breakwater_supervisor::{Peers, Records, tend_all};
+use breakwater_supervisor::{Peers, Records, supervise_all};
 use breakwater_transport::Kind;
 use breakwater_types::{NodeKind, NodeName};
 use parking_lot::Mutex;
@@ -152,5 +152,5 @@ async fn tend_members(host: Arc<Host>, stopping: watch::Receiver<bool>) {
         here.chain(kept).collect()
     };
     let tend = |key: Key| member::tend(host.clone(), key, stopping.clone());
-    tend_all(host.caches.mirror.changed(), stopping.clone(), wanted, tend).await;
+    supervise_all(host.caches.mirror.changed(), stopping.clone(), wanted, tend).await;
 }

@@ -1,7 +1,7 @@
 //! Redis: its configuration, and the commands of the cache-node itself.
 
 use crate::server::dial;
-use breakwater_cache_contract::servers::{CacheRecord, MEMBER, User};
+use breakwater_cache_contract::servers::{CacheRecord, INTERNAL_USER, User};
 use std::io;
 use std::net::IpAddr;
 use std::path::Path;
@@ -108,13 +108,13 @@ pub fn config(record: &CacheRecord, n: u8, address: IpAddr, here: &str) -> Strin
     set("replica-announce-ip", &address.to_string());
     set("tls-port", &record.replica_port(n).to_string());
     set("unixsocket", SOCKET);
-    set("masteruser", MEMBER);
+    set("masteruser", INTERNAL_USER);
     set("masterauth", &record.secret);
     text.push_str(COMMON);
     for command in OURS {
         text.push_str(&format!("rename-command {command} {}\n", our_name(command)));
     }
-    text.push_str(&format!("user {MEMBER} on >{} ~* &* +@all\n", record.secret));
+    text.push_str(&format!("user {INTERNAL_USER} on >{} ~* &* +@all\n", record.secret));
     // Others are told to the server that runs: one that it can't make must not keep it from starting.
     text + "user default off\n"
 }
@@ -131,13 +131,13 @@ pub struct Copy {
     /// What it ends with.
     end: Vec<u8>,
     held: Vec<u8>,
-    is_whole: bool,
+    is_synced: bool,
 }
 
 impl Copy {
     /// The next part, with so many bytes but for the last one. Empty after that.
     pub async fn piece(&mut self, bytes: usize) -> Result<Vec<u8>, String> {
-        while !self.is_whole && self.held.len() < bytes + self.end.len() {
+        while !self.is_synced && self.held.len() < bytes + self.end.len() {
             self.held.reserve(READ_BYTES);
             let read = tokio::time::timeout(PATIENCE, self.connection.read_buf(&mut self.held)).await;
             if read.map_err(|_| "the copy has stopped")?.map_err(|e| e.to_string())? == 0 {
@@ -145,7 +145,7 @@ impl Copy {
             }
             if self.held.ends_with(&self.end) {
                 self.held.truncate(self.held.len() - self.end.len());
-                self.is_whole = true;
+                self.is_synced = true;
             }
         }
         let rest = self.held.split_off(bytes.min(self.held.len()));
@@ -216,7 +216,7 @@ impl Session {
         let stream = tokio::time::timeout(PATIENCE, dial(folder, SOCKET)).await;
         let stream = stream.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
         let session = Session { connection: Mutex::new(Some(BufReader::new(stream))) };
-        session.ask(&["AUTH", MEMBER, secret], PATIENCE).await?;
+        session.ask(&["AUTH", INTERNAL_USER, secret], PATIENCE).await?;
         Ok(session)
     }
 
@@ -297,7 +297,8 @@ impl Session {
             }
         }
         let known = self.ask(&["ACL", "USERS"], PATIENCE).await?;
-        for name in known.iter().filter(|name| *name != MEMBER && !users.iter().any(|user| user.name == **name)) {
+        for name in known.iter().filter(|name| *name != INTERNAL_USER && !users.iter().any(|user| user.name == **name))
+        {
             self.ask(&["ACL", "DELUSER", name], PATIENCE).await?;
         }
         Ok(())
@@ -326,7 +327,7 @@ impl Session {
         };
         let end =
             tokio::time::timeout(COPY_BEGINS, begins).await.map_err(|_| "the copy doesn't begin".to_owned())??;
-        Ok(Copy { connection, end, held: Vec::new(), is_whole: false })
+        Ok(Copy { connection, end, held: Vec::new(), is_synced: false })
     }
 
     /// The server ends without an answer. False if it refuses because it failed to save: it then keeps running.
@@ -391,7 +392,7 @@ mod tests {
     async fn a_copy_ends_where_it_says_however_it_comes() {
         let (ours, mut theirs) = UnixStream::pair().unwrap();
         let mut copy =
-            Copy { connection: BufReader::new(ours), end: b"-end-".to_vec(), held: Vec::new(), is_whole: false };
+            Copy { connection: BufReader::new(ours), end: b"-end-".to_vec(), held: Vec::new(), is_synced: false };
         tokio::spawn(async move {
             for part in [&b"abcdef-e"[..], b"ghi", b"j-en", b"d-"] {
                 theirs.write_all(part).await.unwrap();

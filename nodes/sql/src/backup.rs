@@ -11,7 +11,9 @@ use crate::server::clean;
 use crate::session::Session;
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Compare, Op, Txn};
-use breakwater_sql_contract::{BackupRecord, BackupState, Restore, RestoreLog, WholeBackup, backup_key, backup_pieces};
+use breakwater_sql_contract::{
+    BackupRecord, BackupState, CompleteBackup, Restore, RestoreLog, backup_key, backup_pieces,
+};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -77,7 +79,7 @@ impl Keeper {
         let entry = self.host.region.meta.get(&backup_key(id), Instant::now() + STORE_TIMEOUT).await;
         let Some(entry) = entry.map_err(|e| e.to_string())? else { return Ok(()) };
         let backup: BackupRecord = from_stored(&entry.value)?;
-        if backup.state != BackupState::Wanted {
+        if backup.state != BackupState::Requested {
             return Ok(());
         }
         let state = match progress.outcome.take() {
@@ -85,7 +87,7 @@ impl Keeper {
             None => match self.create(&backup).await {
                 Ok(whole) => {
                     tracing::info!(database = self.id, backup = id, bytes = whole.bytes, "a database was backed up");
-                    BackupState::Whole(whole)
+                    BackupState::Complete(whole)
                 }
                 Err(error) if progress.backoff.attempted() < ATTEMPTS_MAX => return Err(error),
                 Err(error) => {
@@ -106,7 +108,7 @@ impl Keeper {
         self.host.region.meta.txn(txn, Instant::now() + STORE_TIMEOUT).await.map(drop).map_err(|e| e.to_string())
     }
 
-    async fn create(&self, backup: &BackupRecord) -> Result<WholeBackup, String> {
+    async fn create(&self, backup: &BackupRecord) -> Result<CompleteBackup, String> {
         if let Some(from) = &backup.as_of {
             match self.rebuild(&backup.id, from).await {
                 Ok(whole) => return Ok(whole),
@@ -124,19 +126,19 @@ impl Keeper {
     }
 
     /// Restores the database to an earlier time beside the running server, and stores the result.
-    async fn rebuild(&self, backup: &str, from: &Restore) -> Result<WholeBackup, Failure> {
+    async fn rebuild(&self, backup: &str, from: &Restore) -> Result<CompleteBackup, Failure> {
         let (host, never) = (&self.host, |reason: &str| Failure::Ever(reason.to_owned()));
         let record = host.region.databases.get(&self.id)?.map(|(_, record)| record);
         let record = record.filter(|record| record.is_archived).ok_or_else(|| never("automated backups are off"))?;
         let base = host.region.backup(&from.backup)?;
-        let base = base.as_ref().and_then(BackupRecord::whole).ok_or_else(|| never("its base backup is gone"))?;
+        let base = base.as_ref().and_then(BackupRecord::completed).ok_or_else(|| never("its base backup is gone"))?;
         let log = from.log.clone().ok_or_else(|| never("it names no time"))?;
-        let (ended_unix_ms, end) = (log.until_unix_ms, host.archive(&self.id).await?.position);
+        let (completed_unix_ms, end) = (log.until_unix_ms, host.archive(&self.id).await?.position);
 
         let session = Session::open(&self.files, self.port, "postgres").await?;
         let rows = session.ask("SELECT sum(pg_database_size(oid)) FROM pg_database", QUERY_TIMEOUT).await?;
         let data_bytes = base.bytes.max(number(rows.first().and_then(|row| row.first()))?);
-        let log_bytes = Segment::parse(&base.log_from).map_or(0, |first| end.saturating_sub(first.end()));
+        let log_bytes = Segment::parse(&base.wal_start).map_or(0, |first| end.saturating_sub(first.end()));
         let folder = host.folder(&self.id);
         // Replayed segments are copied into `pg_wal`, and the running server must keep room to write.
         if !ballast::has_room(&folder, data_bytes.saturating_add(log_bytes).saturating_mul(2))? {
@@ -150,11 +152,11 @@ impl Keeper {
         let (mut tar, here) = self.programs.command(files, "/bin/tar");
         tar.args(["-c", "-f", "-", "-C", &here, "."]);
         let (pieces, count, bytes) = self.store_output(backup, "tar", tar).await?;
-        Ok(WholeBackup { pieces, count, bytes, log_from: base.log_from.clone(), ended_unix_ms })
+        Ok(CompleteBackup { pieces, count, bytes, wal_start: base.wal_start.clone(), completed_unix_ms })
     }
 
     /// All of the server's files, with the log that makes them consistent.
-    async fn copy_running_server(&self, backup: &str) -> Result<WholeBackup, String> {
+    async fn copy_running_server(&self, backup: &str) -> Result<CompleteBackup, String> {
         let session = Session::open(&self.files, self.port, "postgres").await?;
         // Until the session ends, the server keeps the log from here on.
         let slot = format!("backup_{:016x}", rand::random::<u64>());
@@ -162,7 +164,7 @@ impl Keeper {
             .ask(&format!("SELECT pg_create_physical_replication_slot('{slot}', true, true)"), QUERY_TIMEOUT)
             .await?;
         let rows = session.ask("SELECT pg_walfile_name(pg_current_wal_lsn())", QUERY_TIMEOUT).await?;
-        let log_from = rows.into_iter().flatten().flatten().next().ok_or("the server answers nothing")?;
+        let wal_start = rows.into_iter().flatten().flatten().next().ok_or("the server answers nothing")?;
 
         let (mut command, here) = self.programs.command(&self.files, "pg_basebackup");
         let own = Primary { address: self.host.address, port: self.port, name: "backup".to_owned(), is_standby: false };
@@ -181,8 +183,8 @@ impl Keeper {
         ]);
         let (pieces, count, bytes) = self.store_output(backup, "pg_basebackup", command).await?;
         let rows = session.ask("SELECT (extract(epoch FROM clock_timestamp()) * 1000)::bigint", QUERY_TIMEOUT).await?;
-        let ended_unix_ms = number(rows.first().and_then(|row| row.first()))?;
-        Ok(WholeBackup { pieces, count, bytes, log_from, ended_unix_ms })
+        let completed_unix_ms = number(rows.first().and_then(|row| row.first()))?;
+        Ok(CompleteBackup { pieces, count, bytes, wal_start, completed_unix_ms })
     }
 
     /// Stores what a program writes. Returns the prefix of the pieces, their count, and their bytes.

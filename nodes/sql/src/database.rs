@@ -102,7 +102,7 @@ struct Database {
     is_uncertain: bool,
     /// What a primary's host does so that it can be restored.
     keeping: Option<Keeping>,
-    /// Of a replica that runs: the [`BOUNDS`] that it was started with.
+    /// Of a replica that is_running: the [`BOUNDS`] that it was started with.
     started: [u32; BOUNDS.len()],
     /// Since when the disk has no room for what is written. A primary takes no writes then, and a replica isn't the standby.
     full: Option<Instant>,
@@ -238,7 +238,7 @@ impl Database {
             self.keep(State { leads: false, is_apart: true, can_rewind: true, ..self.state.clone() })?;
         }
         self.shorten_log();
-        if record.is_broken {
+        if record.restore_failed {
             return Ok(true);
         }
         if record.is_stopped {
@@ -277,16 +277,16 @@ impl Database {
 
     /// Notes in the record that the primary's disk is full, and lets the standby take over.
     async fn tell_of_room(&self, revision: u64, record: &DatabaseRecord) {
-        let wants_another = match self.full {
+        let failover_requested = match self.full {
             Some(since) => record.group.standby.is_some() && since.elapsed() > STANDBY_LOOKS,
             // It was wanted because of that.
-            None => record.wants_another && !record.is_full,
+            None => record.failover_requested && !record.is_full,
         };
         let is_full = self.full.is_some();
-        if (record.is_full, record.wants_another) == (is_full, wants_another) {
+        if (record.is_full, record.failover_requested) == (is_full, failover_requested) {
             return;
         }
-        let told = DatabaseRecord { is_full, wants_another, ..record.clone() };
+        let told = DatabaseRecord { is_full, failover_requested, ..record.clone() };
         // Nothing here depends on whether it is written: the next step sees, and tries again.
         if let Err(e) = self.host.region.databases.write(&self.id, revision, &told).await {
             tracing::warn!(database = self.id, error = %e, "failed to report whether the disk is full, will retry");
@@ -331,7 +331,7 @@ impl Database {
         if let Some(server) = self.server.take() {
             server.kill().await;
         }
-        self.report(|report| report.runs = false);
+        self.report(|report| report.is_running = false);
     }
 
     async fn stop(&mut self) {
@@ -350,7 +350,7 @@ impl Database {
         (self.server, self.session) = (None, None);
         self.ended = Some(Instant::now());
         let mut ran = false;
-        self.report(|report| ran = std::mem::take(&mut report.runs));
+        self.report(|report| ran = std::mem::take(&mut report.is_running));
         // One that doesn't start is reported as that.
         if ran {
             tracing::warn!(database = self.id, "a server has ended");
@@ -382,7 +382,7 @@ impl Database {
             // A session may still set it to off, to make room.
             settings.push(("default_transaction_read_only".to_owned(), "on".to_owned()));
         }
-        let tokens = record.takes_tokens.then(|| record.id.clone());
+        let tokens = record.iam_auth_enabled.then(|| record.id.clone());
         Wanted { address, port, standby, primary, recovery: None, settings, tokens }
     }
 

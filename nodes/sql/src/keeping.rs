@@ -137,7 +137,7 @@ impl Keeper {
 
     async fn round(&self, log: &mut Log) -> Result<(), String> {
         let Some((_, record)) = self.host.region.databases.get(&self.id)? else { return Ok(()) };
-        if record.group.is_moving {
+        if record.group.is_promoting {
             return Ok(());
         }
         if record.is_archived {
@@ -234,17 +234,17 @@ impl Keeper {
     async fn check_continuity(&self, log: &Log, end: u64) -> Result<Option<i64>, String> {
         let mut restorable_from = Vec::new();
         for (revision, backup) in self.host.region.backups_of(&self.id) {
-            let Some(base) = backup.whole().filter(|_| backup.is_current_base()) else { continue };
-            let Some(first) = Segment::parse(&base.log_from) else { continue };
+            let Some(base) = backup.completed().filter(|_| backup.is_current_base()) else { continue };
+            let Some(first) = Segment::parse(&base.wal_start) else { continue };
             let gap = first_missing(&log.segments, first.number) * SEGMENT_BYTES;
             if gap >= end {
-                restorable_from.push(base.ended_unix_ms);
+                restorable_from.push(base.completed_unix_ms);
             } else if self.host.region.formats.active() >= RECOVERY {
                 tracing::error!(database = self.id, backup = backup.id, "WAL was removed before it was archived");
-                let is_valid = |at: &ArchiveRecord| at.position <= gap && at.until_unix_ms >= base.ended_unix_ms;
-                let backup_only = ArchiveRecord { until_unix_ms: base.ended_unix_ms, position: 0 };
-                let log_ends = Some(log.published.clone().filter(is_valid).unwrap_or(backup_only));
-                self.write_backup(revision, &BackupRecord { log_ends, ..backup }).await?;
+                let is_valid = |at: &ArchiveRecord| at.position <= gap && at.until_unix_ms >= base.completed_unix_ms;
+                let backup_only = ArchiveRecord { until_unix_ms: base.completed_unix_ms, position: 0 };
+                let wal_end = Some(log.published.clone().filter(is_valid).unwrap_or(backup_only));
+                self.write_backup(revision, &BackupRecord { wal_end, ..backup }).await?;
             }
         }
         Ok(restorable_from.into_iter().min())

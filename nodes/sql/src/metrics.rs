@@ -4,7 +4,7 @@ use crate::node::Host;
 use crate::session::Session;
 use breakwater_metrics::{MetricName, Minute, Unit};
 use breakwater_sql_contract::DatabaseRecord;
-use breakwater_supervisor::{free_memory, owner, processor_s};
+use breakwater_supervisor::{cpu_seconds, free_memory, owner};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::family::Family;
@@ -136,7 +136,7 @@ fn report(host: &Host, minute: &Minute, record: &DatabaseRecord, values: &[f64])
     let folder = host.folder(&record.id);
     let server = std::fs::read_to_string(folder.join("pg/postmaster.pid")).ok();
     let server = server.and_then(|text| text.lines().next()?.trim().parse().ok());
-    if let Some(busy_s) = server.and_then(processor_s) {
+    if let Some(busy_s) = server.and_then(cpu_seconds) {
         let name = metric("CPUUtilization");
         let processors = std::thread::available_parallelism().map_or(1.0, |count| count.get() as f64);
         if let Some(busy_s) = minute.growth(&name, busy_s) {
@@ -157,7 +157,7 @@ pub async fn run(host: Arc<Host>, minute: Arc<Minute>) {
     loop {
         tokio::time::sleep(EVERY).await;
         let running: Vec<String> =
-            host.reports.lock().values().filter(|report| report.runs).map(|report| report.id.clone()).collect();
+            host.reports.lock().values().filter(|report| report.is_running).map(|report| report.id.clone()).collect();
         let mut all = Measured::new();
         for record in host.region.databases.all() {
             if !running.contains(&record.id) {

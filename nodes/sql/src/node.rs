@@ -15,7 +15,7 @@ use breakwater_metrics::{MetricSender, Minute, publish};
 use breakwater_net::Listener;
 use breakwater_node::{Pages, Shutdown};
 use breakwater_sql_contract::{ArchiveRecord, Parameter, Report};
-use breakwater_supervisor::{Programs, tend_all};
+use breakwater_supervisor::{Programs, supervise_all};
 use breakwater_transport::Kind;
 use breakwater_types::NodeKind;
 use parking_lot::Mutex;
@@ -221,5 +221,5 @@ async fn tend_databases(host: Arc<Host>, stopping: watch::Receiver<bool>) {
         let (host, stopping) = (host.clone(), stopping.clone());
         async move { database::tend(host, &id, stopping).await }
     };
-    tend_all(host.region.databases.mirror.changed(), stopping.clone(), wanted, tend).await;
+    supervise_all(host.region.databases.mirror.changed(), stopping.clone(), wanted, tend).await;
 }

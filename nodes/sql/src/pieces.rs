@@ -1,7 +1,7 @@
 //! Files in compressed pieces, as control nodes keep them.
 
 use crate::region::Region;
-use breakwater_sql_contract::{Keep, Kept, NAMES_MAX};
+use breakwater_sql_contract::{ArchiveRequest, ArchiveResponse, NAMES_MAX};
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::read::GzDecoder;
@@ -48,35 +48,35 @@ async fn apart(
 
 impl Region {
     /// Of any control node.
-    async fn keep(&self, question: &Keep) -> Result<Kept, String> {
-        let failure = |answer: &Kept| match answer {
-            Kept::Failed(why) => Some(why.clone()),
+    async fn keep(&self, question: &ArchiveRequest) -> Result<ArchiveResponse, String> {
+        let failure = |answer: &ArchiveResponse| match answer {
+            ArchiveResponse::Failed(why) => Some(why.clone()),
             _ => None,
         };
-        self.peers.ask_any(&self.control, question, PATIENCE, failure).await
+        self.peers.call_any(&self.control, question, PATIENCE, failure).await
     }
 
     /// Whether a token is the password of a database's user; why not.
     pub async fn admits(&self, database: &str, user: &str, token: &str) -> Result<Option<String>, String> {
         let [database, user, token] = [database, user, token].map(str::to_owned);
-        match self.keep(&Keep::Token { database, user, token }).await? {
-            Kept::Done => Ok(None),
-            Kept::Refused(why) => Ok(Some(why)),
+        match self.keep(&ArchiveRequest::Token { database, user, token }).await? {
+            ArchiveResponse::Done => Ok(None),
+            ArchiveResponse::Refused(why) => Ok(Some(why)),
             _ => Err("an answer to another question".to_owned()),
         }
     }
 
     pub async fn put_piece(&self, name: String, data: Vec<u8>) -> Result<(), String> {
         let data = Bytes::from(apart(data, pack).await?);
-        match self.keep(&Keep::Put { name, data }).await? {
-            Kept::Done => Ok(()),
+        match self.keep(&ArchiveRequest::Put { name, data }).await? {
+            ArchiveResponse::Done => Ok(()),
             _ => Err("an answer to another question".to_owned()),
         }
     }
 
     pub async fn piece(&self, name: String) -> Result<Vec<u8>, String> {
-        match self.keep(&Keep::Get { name: name.clone() }).await? {
-            Kept::Data(data) => apart(data.to_vec(), unpack).await,
+        match self.keep(&ArchiveRequest::Get { name: name.clone() }).await? {
+            ArchiveResponse::Data(data) => apart(data.to_vec(), unpack).await,
             _ => Err(format!("{name} isn't kept any more")),
         }
     }
@@ -85,8 +85,8 @@ impl Region {
     pub async fn piece_names(&self, prefix: &str) -> Result<Vec<String>, String> {
         let (mut all, mut after) = (Vec::new(), None);
         loop {
-            let question = Keep::Names { prefix: prefix.to_owned(), after: after.take() };
-            let Kept::Names(names) = self.keep(&question).await? else {
+            let question = ArchiveRequest::Names { prefix: prefix.to_owned(), after: after.take() };
+            let ArchiveResponse::Names(names) = self.keep(&question).await? else {
                 return Err("an answer to another question".to_owned());
             };
             all.extend(names.iter().filter_map(|name| name.strip_prefix(prefix)).map(str::to_owned));

@@ -3,7 +3,7 @@
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{MetaClient, Mirror, formats};
 use breakwater_sql_contract::{
-    Answer, BACKUPS, BackupRecord, BackupState, DatabaseRecord, PREFIX, Question, Report, backup_key,
+    BACKUPS, BackupRecord, BackupState, DatabaseRecord, NodeRequest, NodeResponse, PREFIX, Report, backup_key,
 };
 use breakwater_supervisor::{Peers, Records};
 use breakwater_transport::Transport;
@@ -53,7 +53,7 @@ impl Region {
     /// The ids of those that are still to be made, oldest request first.
     pub fn wanted_backups(&self, database: &str) -> Vec<String> {
         let mut all = self.backups_of(database);
-        all.retain(|(_, backup)| backup.state == BackupState::Wanted);
+        all.retain(|(_, backup)| backup.state == BackupState::Requested);
         all.sort_by_key(|(revision, _)| *revision);
         all.into_iter().map(|(_, backup)| backup.id).collect()
     }
@@ -64,17 +64,17 @@ impl Region {
         all.filter(|record| record.nodes.contains(&self.me) && !record.is_deleted).map(|record| record.id).collect()
     }
 
-    pub async fn ask(&self, node: &NodeName, question: &Question, limit: Duration) -> Result<Answer, String> {
-        match self.peers.ask(node, question, limit).await? {
-            Answer::Failed(why) => Err(format!("{node}: {why}")),
+    pub async fn ask(&self, node: &NodeName, question: &NodeRequest, limit: Duration) -> Result<NodeResponse, String> {
+        match self.peers.call(node, question, limit).await? {
+            NodeResponse::Failed(why) => Err(format!("{node}: {why}")),
             answer => Ok(answer),
         }
     }
 
     /// What another host says of its server of a database.
     pub async fn report_of(&self, node: &NodeName, id: &str) -> Result<Report, String> {
-        match self.ask(node, &Question::Reports, Duration::from_secs(1)).await? {
-            Answer::Reports { reports, .. } => reports
+        match self.ask(node, &NodeRequest::Reports, Duration::from_secs(1)).await? {
+            NodeResponse::Reports { reports, .. } => reports
                 .into_iter()
                 .find(|report| report.id == id)
                 .ok_or_else(|| format!("{node} has no server of it yet")),

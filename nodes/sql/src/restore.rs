@@ -7,7 +7,7 @@ use crate::log::{SEGMENT_BYTES, Segment, complete_segments, file_of, first_missi
 use crate::node::Host;
 use crate::server::Server;
 use crate::session::Session;
-use breakwater_sql_contract::{DatabaseRecord, Restore, RestoreLog, WholeBackup, log_pieces};
+use breakwater_sql_contract::{CompleteBackup, DatabaseRecord, Restore, RestoreLog, log_pieces};
 use breakwater_supervisor::Programs;
 use breakwater_types::rfc3339;
 use std::fs;
@@ -78,7 +78,7 @@ impl Job<'_> {
     /// Afterwards the files are those of a primary that has stopped.
     pub async fn run(&self) -> Result<(), Failure> {
         let backup = self.host.region.backup(&self.restore.backup)?;
-        let Some(whole) = backup.as_ref().and_then(|backup| backup.whole()) else {
+        let Some(whole) = backup.as_ref().and_then(|backup| backup.completed()) else {
             return Err(Failure::Ever("the backup isn't there any more".to_owned()));
         };
         self.fetch_files(whole).await?;
@@ -87,7 +87,7 @@ impl Job<'_> {
         self.recover(time(log.until_unix_ms)).await
     }
 
-    async fn fetch_files(&self, whole: &WholeBackup) -> Result<(), Failure> {
+    async fn fetch_files(&self, whole: &CompleteBackup) -> Result<(), Failure> {
         let _ = fs::remove_dir_all(self.files);
         fs::create_dir_all(self.files)?;
         fs::set_permissions(self.files, fs::Permissions::from_mode(0o700))?;
@@ -115,9 +115,9 @@ impl Job<'_> {
         }
     }
 
-    async fn fetch_log(&self, whole: &WholeBackup, log: &RestoreLog) -> Result<(), Failure> {
+    async fn fetch_log(&self, whole: &CompleteBackup, log: &RestoreLog) -> Result<(), Failure> {
         let from =
-            Segment::parse(&whole.log_from).ok_or_else(|| Failure::Ever("the backup names no log".to_owned()))?;
+            Segment::parse(&whole.wal_start).ok_or_else(|| Failure::Ever("the backup names no log".to_owned()))?;
         let folder = self.files.join(LOG);
         fs::create_dir_all(&folder)?;
         self.programs.own(&folder)?;
@@ -158,7 +158,7 @@ impl Job<'_> {
                 settings: Vec::new(),
                 tokens: None,
             };
-            self.programs.certify(self.files, &host.identity)?;
+            self.programs.install_certificate(self.files, &host.identity)?;
             configure(self.programs, self.files, &wanted)?;
             let log = RunLog::begin(self.log);
             let mut server = Server::start(self.programs, self.files, None, self.log)?;

@@ -56,9 +56,9 @@ pub fn portion(
             None => start = ends[ends.len() - lines_max - 1],
         }
     }
-    let upto = begin + end as u64;
+    let end_offset = begin + end as u64;
     let text = String::from_utf8_lossy(&read[start..end]).into_owned();
-    Ok(Some(LogPortion { text, upto, is_more: upto < bytes }))
+    Ok(Some(LogPortion { text, end_offset, has_more: end_offset < bytes }))
 }
 
 #[cfg(test)]
@@ -72,7 +72,7 @@ mod tests {
         fs::write(folder.join("db-A.log"), "one\ntwo\nthree\nfo").unwrap();
         let get = |from, lines| {
             let found = portion(&folder, "db-A", "error/postgres.log", from, lines).unwrap().unwrap();
-            (found.text, found.upto, found.is_more)
+            (found.text, found.end_offset, found.has_more)
         };
         assert_eq!(get(Some(0), 2), ("one\ntwo\n".to_owned(), 8, true));
         assert_eq!(get(Some(8), 9), ("three\n".to_owned(), 14, true));

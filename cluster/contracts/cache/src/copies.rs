@@ -27,21 +27,21 @@ pub struct CopyRecord {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CopyState {
     /// The host of the cache's primary is to make it.
-    Wanted,
-    Whole(WholeCopy),
+    Requested,
+    Complete(CompleteCopy),
     Failed(String),
 }
 
 /// As Redis saves what it has.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WholeCopy {
+pub struct CompleteCopy {
     /// What the names of its pieces begin with; their numbers follow.
     pub pieces: String,
     pub count: u32,
     pub bytes: u64,
 }
 
-impl WholeCopy {
+impl CompleteCopy {
     pub fn piece(&self, number: u32) -> String {
         format!("{}{number:06}", self.pieces)
     }
@@ -49,13 +49,13 @@ impl WholeCopy {
 
 /// What a cache-node asks of a control node.
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Keep {
+pub enum ArchiveRequest {
     Put { name: String, data: Bytes },
     Get { name: String },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Kept {
+pub enum ArchiveResponse {
     Done,
     Data(Bytes),
     Missing,

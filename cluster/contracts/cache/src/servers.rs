@@ -1,7 +1,7 @@
 //! Caches of Redis and memcached. Each has members, which are servers on hosts of their own.
 
-use crate::copies::WholeCopy;
-use crate::shards::{Range, Shard, each};
+use crate::copies::CompleteCopy;
+use crate::shards::{Range, Shard, expand};
 use breakwater_failover::Group;
 use breakwater_types::NodeName;
 use serde::{Deserialize, Serialize};
@@ -46,15 +46,15 @@ impl Published {
     }
 
     /// On the address of all caches.
-    pub fn common(&self, record: &CacheRecord, place: u16) -> SocketAddr {
+    pub fn shared(&self, record: &CacheRecord, place: u16) -> SocketAddr {
         SocketAddr::new(self.first.ip(), self.first.port() + record.first_port() + place)
     }
 
     /// As answers name it. `place`: 0 is the primary, [`READERS`] are the readers, others are members.
-    pub fn of(&self, record: &CacheRecord, place: u16) -> SocketAddr {
+    pub fn advertised(&self, record: &CacheRecord, place: u16) -> SocketAddr {
         match self.own {
             Some(first) => SocketAddr::new(own_address(first, record.number), record.port + place),
-            None => self.common(record, place),
+            None => self.shared(record, place),
         }
     }
 }
@@ -82,7 +82,7 @@ pub struct Member {
 }
 
 /// Who members are to each other, and the cache-node to its own. The password is the cache's.
-pub const MEMBER: &str = "breakwater";
+pub const INTERNAL_USER: &str = "breakwater";
 
 /// Who may log in.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -104,7 +104,7 @@ pub struct CacheRecord {
     /// As answers name it.
     pub name: String,
     /// Its members have names of their own.
-    pub is_set: bool,
+    pub is_replication_group: bool,
     pub engine: Engine,
     /// Of the primary, where the cache has an address of its own.
     pub port: u16,
@@ -121,21 +121,21 @@ pub struct CacheRecord {
     /// What members log in to each other with.
     pub secret: String,
     /// The member that is to take writes, if somebody wants another one.
-    pub wants: Option<u8>,
+    pub requested_primary: Option<u8>,
     /// A replica takes over when the primary's host is away.
-    pub fails_over: bool,
+    pub automatic_failover: bool,
     /// Members that stop in order save what they have.
-    pub is_kept: bool,
+    pub saves_on_shutdown: bool,
     /// The key of what it belongs to: without that it is deleted.
     pub owner: Vec<u8>,
     /// What it begins with.
-    pub seed: Option<WholeCopy>,
+    pub seed: Option<CompleteCopy>,
     /// The copy with which it ends, where it is to be deleted after a last snapshot.
-    pub ends_after: Option<String>,
+    pub final_copy: Option<String>,
     /// In cluster mode: the part of the cache that this is.
     pub shard: Option<Shard>,
     /// The slots that a shard is to have, where they are others than it has. A shard that is to have none is deleted then.
-    pub wanted_slots: Option<Vec<Range>>,
+    pub desired_slots: Option<Vec<Range>>,
 }
 
 impl CacheRecord {
@@ -145,7 +145,7 @@ impl CacheRecord {
 
     /// As `orders-001`; a cache of one server is called as that.
     pub fn member_name(&self, n: u8) -> String {
-        match self.is_set {
+        match self.is_replication_group {
             true => format!("{}-{n:03}", self.name),
             false => self.name.clone(),
         }
@@ -153,7 +153,7 @@ impl CacheRecord {
 
     /// A member's CacheNodeId, which stays when others are removed. A member of a replication group is a cache cluster with one node.
     pub fn node_id(&self, n: u8) -> String {
-        format!("{:04}", if self.is_set { 1 } else { n })
+        format!("{:04}", if self.is_replication_group { 1 } else { n })
     }
 
     /// The number of its node group; without cluster mode there is one.
@@ -163,9 +163,9 @@ impl CacheRecord {
 
     /// Slots that are to go to other shards, with their keys.
     pub fn leaving_slots(&self) -> Vec<u16> {
-        let (Some(shard), Some(wanted)) = (&self.shard, &self.wanted_slots) else { return vec![] };
+        let (Some(shard), Some(wanted)) = (&self.shard, &self.desired_slots) else { return vec![] };
         let stays = |slot: &u16| wanted.iter().any(|(first, last)| (*first..=*last).contains(slot));
-        each(&shard.slots).filter(|slot| !stays(slot)).collect()
+        expand(&shard.slots).filter(|slot| !stays(slot)).collect()
     }
 
     /// The first of its ports, counted from the first of all.
@@ -189,22 +189,22 @@ impl CacheRecord {
 
 /// What is asked of a cache-node.
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Question {
+pub enum NodeRequest {
     /// What its servers are, and which engines the host has.
     Reports,
-    /// That a member may go on taking writes in a generation for [`GRANT_MS`]. Of the host of the member that would follow it.
-    Grant { id: String, n: u8, generation: u64 },
+    /// That a member may go on taking writes in a generation for [`LEASE_MS`]. Of the host of the member that would follow it.
+    GrantLease { id: String, n: u8, generation: u64 },
     /// A member is to take no more writes of this generation or an earlier one. Answered when it doesn't.
-    Yield { id: String, n: u8, generation: u64 },
+    StepDown { id: String, n: u8, generation: u64 },
     /// Of a shard's primary: keys of these slots come from a server of its cluster, or all have come and the slots are its own.
-    Slots { id: String, n: u8, from: String, slots: Vec<u16>, have_come: bool },
+    ImportSlots { id: String, n: u8, from: String, slots: Vec<u16>, is_complete: bool },
 }
 
 /// How long a primary may take writes after it has asked for leave. Its standby waits a little longer before it takes over.
-pub const GRANT_MS: u64 = 1_000;
+pub const LEASE_MS: u64 = 1_000;
 
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Answer {
+pub enum NodeResponse {
     Reports {
         reports: Vec<Report>,
         /// The version of each engine.
@@ -212,7 +212,7 @@ pub enum Answer {
     },
     Granted,
     /// How far its replicas have to get to have everything.
-    Yielded {
+    SteppedDown {
         offset: u64,
     },
     Refused(String),
@@ -224,14 +224,14 @@ pub struct Report {
     pub id: String,
     pub n: u8,
     /// Its server takes requests.
-    pub runs: bool,
+    pub is_running: bool,
     pub role: Role,
     /// The generation that it leads or follows.
     pub generation: u64,
     /// Of a replica: it has a whole copy.
-    pub is_whole: bool,
+    pub is_synced: bool,
     /// Of a replica: its primary's host asks it for leave, and what is written arrives.
-    pub hears_primary: bool,
+    pub reaches_primary: bool,
     /// Of the stream of writes.
     pub offset: u64,
     /// Why it isn't what it is to be. Control nodes recognise the prefixes in [`problem`].
@@ -251,7 +251,7 @@ pub mod problem {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Role {
     #[default]
-    Nothing,
+    Unassigned,
     Primary,
     Replica,
 }

@@ -39,7 +39,7 @@ pub fn server_id(shard: &Shard, member: u8) -> String {
 }
 
 /// The slots of each of so many shards.
-pub fn evenly(shards: usize) -> Vec<Vec<Range>> {
+pub fn split_evenly(shards: usize) -> Vec<Vec<Range>> {
     let first = |n: usize| (n * usize::from(SLOTS) / shards.max(1)) as u16;
     (0..shards).map(|n| vec![(first(n), first(n + 1) - 1)]).collect()
 }
@@ -54,7 +54,7 @@ pub fn parse(text: &str) -> Option<Vec<Range>> {
     text.split(',').map(range).collect()
 }
 
-pub fn shown(slots: &[Range]) -> String {
+pub fn format_ranges(slots: &[Range]) -> String {
     let part = |(first, last): &Range| if first == last { first.to_string() } else { format!("{first}-{last}") };
     slots.iter().map(part).collect::<Vec<_>>().join(",")
 }
@@ -67,7 +67,7 @@ pub fn cover_all(ranges: impl IntoIterator<Item = Range>) -> bool {
     end == Some(SLOTS)
 }
 
-pub fn each(ranges: &[Range]) -> impl Iterator<Item = u16> {
+pub fn expand(ranges: &[Range]) -> impl Iterator<Item = u16> {
     ranges.iter().flat_map(|(first, last)| *first..=*last)
 }
 
@@ -85,7 +85,7 @@ pub fn ranges(slots: &BTreeSet<u16>) -> Vec<Range> {
 /// What shards are to have so that all that stay have as many slots, give or take one, and no slot moves without need. `has`: what
 /// each has now, and whether it stays.
 pub fn balanced(has: &[(Vec<Range>, bool)]) -> Vec<Vec<Range>> {
-    let mut all: Vec<Vec<u16>> = has.iter().map(|(slots, _)| each(slots).collect()).collect();
+    let mut all: Vec<Vec<u16>> = has.iter().map(|(slots, _)| expand(slots).collect()).collect();
     let mut order: Vec<usize> = (0..has.len()).filter(|place| has[*place].1).collect();
     // Where slots can't be divided evenly, those that have most keep one more.
     order.sort_by_key(|place| std::cmp::Reverse(all[*place].len()));
@@ -112,9 +112,9 @@ mod tests {
 
     #[test]
     fn slots_are_divided_without_a_gap() {
-        assert_eq!(evenly(3), [[(0, 5_460)], [(5_461, 10_921)], [(10_922, 16_383)]]);
+        assert_eq!(split_evenly(3), [[(0, 5_460)], [(5_461, 10_921)], [(10_922, 16_383)]]);
         for shards in 1..=SHARDS_MAX {
-            let all = evenly(shards);
+            let all = split_evenly(shards);
             assert!(all.len() == shards && cover_all(all.into_iter().flatten()), "{shards}");
         }
         assert!(!cover_all([]) && !cover_all([(0, 8_000), (8_000, 16_383)]) && !cover_all([(0, 5), (7, 16_383)]));
@@ -122,8 +122,8 @@ mod tests {
 
     #[test]
     fn shards_come_and_go_and_few_slots_move() {
-        let count = |slots: &[Range]| each(slots).count();
-        let two: Vec<(Vec<Range>, bool)> = evenly(2).into_iter().map(|slots| (slots, true)).collect();
+        let count = |slots: &[Range]| expand(slots).count();
+        let two: Vec<(Vec<Range>, bool)> = split_evenly(2).into_iter().map(|slots| (slots, true)).collect();
         let three = balanced(&[&two[..], &[(vec![], true)]].concat());
         assert_eq!(three[0], [(0, 5_461)]);
         assert!(cover_all(three.iter().flatten().copied()));
@@ -132,8 +132,8 @@ mod tests {
             three.iter().enumerate().map(|(n, slots)| (slots.clone(), n != 1)).collect();
         let left = balanced(&one_leaves);
         assert!(left[1].is_empty() && cover_all(left.iter().flatten().copied()));
-        assert_eq!(each(&three[0]).filter(|slot| each(&left[0]).any(|kept| kept == *slot)).count(), 5_462);
-        assert_eq!(balanced(&two), evenly(2), "what is even stays");
+        assert_eq!(expand(&three[0]).filter(|slot| expand(&left[0]).any(|kept| kept == *slot)).count(), 5_462);
+        assert_eq!(balanced(&two), split_evenly(2), "what is even stays");
     }
 
     #[test]
@@ -147,7 +147,7 @@ mod tests {
     #[test]
     fn ranges_are_read_as_they_are_shown() {
         let ranges = vec![(0, 5_460), (9_000, 9_000)];
-        assert_eq!((parse("0-5460,9000"), shown(&ranges)), (Some(ranges), "0-5460,9000".to_owned()));
+        assert_eq!((parse("0-5460,9000"), format_ranges(&ranges)), (Some(ranges), "0-5460,9000".to_owned()));
         for bad in ["", "5-4", "0-16384", "a-b", "1,,2", "-1-5"] {
             assert_eq!(parse(bad), None, "{bad}");
         }

@@ -9,10 +9,10 @@
 //!
 //! | change | by whom | when |
 //! | --- | --- | --- |
-//! | [`Group::paired`] | the primary | the standby has everything, and each further write waits for it |
-//! | [`Group::alone`] | the control node | the standby is away. The primary stops waiting for it after that |
-//! | [`Group::moving`] | the control node | the primary is gone, or somebody wants another one |
-//! | [`Group::settled`] | the new primary | it takes writes |
+//! | [`Group::with_standby`] | the primary | the standby has everything, and each further write waits for it |
+//! | [`Group::without_standby`] | the control node | the standby is away. The primary stops waiting for it after that |
+//! | [`Group::promote_standby`] | the control node | the primary is gone, or somebody wants another one |
+//! | [`Group::finish_promotion`] | the new primary | it takes writes |
 //!
 //! Start reading at [`decide`].
 
@@ -23,7 +23,7 @@ mod heard;
 #[cfg(test)]
 mod tests;
 
-pub use heard::{Again, Heard};
+pub use heard::{DecisionDebouncer, HostReports};
 
 /// `N` names a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,71 +34,77 @@ pub struct Group<N> {
     /// The one that has every acknowledged write.
     pub standby: Option<N>,
     /// The primary of this generation doesn't take writes yet.
-    pub is_moving: bool,
+    pub is_promoting: bool,
 }
 
 impl<N: Clone> Group<N> {
     pub fn new(primary: N) -> Self {
-        Group { generation: 1, primary, standby: None, is_moving: true }
+        Group { generation: 1, primary, standby: None, is_promoting: true }
     }
 
-    pub fn paired(&self, standby: N) -> Self {
+    pub fn with_standby(&self, standby: N) -> Self {
         Group { standby: Some(standby), ..self.clone() }
     }
 
-    pub fn alone(&self) -> Self {
+    pub fn without_standby(&self) -> Self {
         Group { standby: None, ..self.clone() }
     }
 
     /// None without a standby: no other copy has every acknowledged write.
-    pub fn moving(&self) -> Option<Self> {
+    pub fn promote_standby(&self) -> Option<Self> {
         let primary = self.standby.clone()?;
-        Some(Group { generation: self.generation + 1, primary, standby: None, is_moving: true })
+        Some(Group { generation: self.generation + 1, primary, standby: None, is_promoting: true })
     }
 
-    pub fn settled(&self) -> Self {
-        Group { is_moving: false, ..self.clone() }
+    pub fn finish_promotion(&self) -> Self {
+        Group { is_promoting: false, ..self.clone() }
     }
 }
 
 /// What a control node knows of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Seen {
+pub enum ServerState {
     /// Its host hasn't answered for longer than a server may take.
-    Silent,
+    Unreachable,
     /// Its host says that the server doesn't run.
     Stopped,
     Primary,
     /// Whether it receives what the primary writes.
     Replica {
-        hears_primary: bool,
+        reaches_primary: bool,
     },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision {
-    Stay,
-    /// [`Group::alone`].
+    NoChange,
+    /// [`Group::without_standby`].
     DropStandby,
-    /// [`Group::moving`].
+    /// [`Group::promote_standby`].
     Promote,
 }
 
-/// What is to be done about a group. `wants_another`: somebody asked for another primary.
-pub fn decide<N>(group: &Group<N>, primary: Seen, standby: Seen, wants_another: bool) -> Decision {
-    if group.is_moving || group.standby.is_none() {
+/// What is to be done about a group. `failover_requested`: somebody asked for another primary.
+pub fn decide<N>(group: &Group<N>, primary: ServerState, standby: ServerState, failover_requested: bool) -> Decision {
+    if group.is_promoting || group.standby.is_none() {
         // Nobody else has everything: the primary has to come back.
-        return Decision::Stay;
+        return Decision::NoChange;
     }
     match (primary, standby) {
-        (Seen::Stopped | Seen::Replica { .. }, Seen::Replica { .. }) => Decision::Promote,
+        (ServerState::Stopped | ServerState::Replica { .. }, ServerState::Replica { .. }) => Decision::Promote,
         // A host may be silent to control nodes alone: then its standby hears it still.
-        (Seen::Silent, Seen::Replica { hears_primary: false }) => Decision::Promote,
-        (Seen::Primary, Seen::Replica { hears_primary: true }) if wants_another => Decision::Promote,
-        (Seen::Primary, Seen::Silent | Seen::Stopped | Seen::Primary | Seen::Replica { hears_primary: false }) => {
-            Decision::DropStandby
+        (ServerState::Unreachable, ServerState::Replica { reaches_primary: false }) => Decision::Promote,
+        (ServerState::Primary, ServerState::Replica { reaches_primary: true }) if failover_requested => {
+            Decision::Promote
         }
+        (
+            ServerState::Primary,
+            ServerState::Unreachable
+            | ServerState::Stopped
+            | ServerState::Primary
+            | ServerState::Replica { reaches_primary: false },
+        ) => Decision::DropStandby,
         // Both are away: the first that comes back decides. A primary that starts again may go on alone.
-        _ => Decision::Stay,
+        _ => Decision::NoChange,
     }
 }

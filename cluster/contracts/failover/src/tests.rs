@@ -19,7 +19,7 @@ enum Event {
     Look {
         silent: [bool; 2],
         cut: bool,
-        wants_another: bool,
+        failover_requested: bool,
     },
 }
 
@@ -48,7 +48,7 @@ struct World {
 impl World {
     fn new(is_broken: bool) -> Self {
         let first = Server { runs: true, leads: Some(1), ..Server::default() };
-        let records = vec![Group::new(0).settled()];
+        let records = vec![Group::new(0).finish_promotion()];
         World { records, servers: [first, Server::default()], acknowledged: Vec::new(), next: 0, is_broken }
     }
 
@@ -89,13 +89,13 @@ impl World {
             (true, _) if runs && self.servers[at].follows == Some(group.generation - 1) => {
                 let server = &mut self.servers[at];
                 (server.leads, server.follows, server.waits) = (Some(group.generation), None, false);
-                self.records.push(group.settled());
+                self.records.push(group.finish_promotion());
                 self.servers[at].known += 1;
             }
             (false, leads) => {
                 // One that led is cut off at once, and copies everything anew.
                 let primary = &self.servers[group.primary];
-                let can_copy = !group.is_moving && primary.runs && primary.leads == Some(group.generation);
+                let can_copy = !group.is_promoting && primary.runs && primary.leads == Some(group.generation);
                 let log = primary.log.clone();
                 let server = &mut self.servers[at];
                 if leads.is_some() {
@@ -112,7 +112,7 @@ impl World {
     fn pair(&mut self, at: usize, is_told: bool) {
         let group = self.now().clone();
         let knows = self.servers[at].known == self.records.len() - 1;
-        if self.servers[at].leads != Some(group.generation) || !self.servers[at].runs || group.is_moving {
+        if self.servers[at].leads != Some(group.generation) || !self.servers[at].runs || group.is_promoting {
             return;
         }
         if !self.streams(at) || group.standby.is_some() {
@@ -124,27 +124,27 @@ impl World {
         }
         // The compare-and-set fails where it knew an older record; its answer may be lost too.
         if knows {
-            self.records.push(group.paired(1 - at));
+            self.records.push(group.with_standby(1 - at));
             self.servers[at].known += usize::from(is_told);
         }
     }
 
-    fn look(&mut self, silent: [bool; 2], cut: bool, wants_another: bool) {
+    fn look(&mut self, silent: [bool; 2], cut: bool, failover_requested: bool) {
         let group = self.now().clone();
         let seen = |at: usize| {
             let server = &self.servers[at];
             match (silent[at], server.runs, server.leads) {
-                (true, ..) => Seen::Silent,
-                (_, false, _) => Seen::Stopped,
-                (_, _, Some(_)) => Seen::Primary,
-                _ => Seen::Replica { hears_primary: !cut && self.streams(group.primary) },
+                (true, ..) => ServerState::Unreachable,
+                (_, false, _) => ServerState::Stopped,
+                (_, _, Some(_)) => ServerState::Primary,
+                _ => ServerState::Replica { reaches_primary: !cut && self.streams(group.primary) },
             }
         };
-        let decision = decide(&group, seen(group.primary), seen(1 - group.primary), wants_another);
+        let decision = decide(&group, seen(group.primary), seen(1 - group.primary), failover_requested);
         match decision {
-            Decision::Stay => {}
-            Decision::DropStandby => self.records.push(group.alone()),
-            Decision::Promote => self.records.extend(group.moving()),
+            Decision::NoChange => {}
+            Decision::DropStandby => self.records.push(group.without_standby()),
+            Decision::Promote => self.records.extend(group.promote_standby()),
         }
     }
 
@@ -162,7 +162,7 @@ impl World {
             Event::Start(at) => self.servers[at].runs = true,
             Event::Hear(at) => self.hear(at),
             Event::Pair(at, is_told) => self.pair(at, is_told),
-            Event::Look { silent, cut, wants_another } => self.look(silent, cut, wants_another),
+            Event::Look { silent, cut, failover_requested } => self.look(silent, cut, failover_requested),
         }
     }
 
@@ -173,7 +173,7 @@ impl World {
             self.hear(at);
         }
         let log = &self.servers[self.now().primary].log;
-        assert!(!self.now().is_moving, "{:?} {:?}", self.records, self.servers);
+        assert!(!self.now().is_promoting, "{:?} {:?}", self.records, self.servers);
         self.acknowledged.iter().filter(|write| !log.contains(write)).copied().collect()
     }
 }
@@ -187,7 +187,7 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
         4 => (0..2_usize).prop_map(Event::Hear),
         4 => (0..2_usize, any::<bool>()).prop_map(|(at, told)| Event::Pair(at, told)),
         3 => (any::<[bool; 2]>(), any::<bool>(), any::<bool>())
-            .prop_map(|(silent, cut, wants_another)| Event::Look { silent, cut, wants_another }),
+            .prop_map(|(silent, cut, failover_requested)| Event::Look { silent, cut, failover_requested }),
     ];
     proptest::collection::vec(event, 0..120)
 }
@@ -208,7 +208,7 @@ proptest! {
 
 #[test]
 fn a_standby_in_name_only_is_caught() {
-    let cut_off = Event::Look { silent: [true, false], cut: true, wants_another: false };
+    let cut_off = Event::Look { silent: [true, false], cut: true, failover_requested: false };
     let events = [
         Event::Start(1),
         Event::Hear(1),

@@ -46,27 +46,27 @@ pub struct BackupRecord {
     /// The earlier backup and the time from which this one is built. Without it, the running server is copied. Set from format 8 on.
     pub as_of: Option<Restore>,
     /// The archived log has a gap after this backup, which can be rolled forward only this far. Set from format 8 on.
-    pub log_ends: Option<ArchiveRecord>,
+    pub wal_end: Option<ArchiveRecord>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BackupState {
     /// The host of the database's primary is to make it.
-    Wanted,
-    Whole(WholeBackup),
+    Requested,
+    Complete(CompleteBackup),
     Failed(String),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WholeBackup {
+pub struct CompleteBackup {
     /// The names of its pieces begin so; their numbers follow.
     pub pieces: String,
     pub count: u32,
     /// Of all files.
     pub bytes: u64,
     /// The file of the log from which on a server needs it to go further than the backup.
-    pub log_from: String,
-    pub ended_unix_ms: i64,
+    pub wal_start: String,
+    pub completed_unix_ms: i64,
 }
 
 impl BackupRecord {
@@ -78,12 +78,12 @@ impl BackupRecord {
 
     /// Whether restores to the present can start from it, now or once it is complete.
     pub fn is_current_base(&self) -> bool {
-        self.is_automated() && self.log_ends.is_none() && !matches!(self.state, BackupState::Failed(_))
+        self.is_automated() && self.wal_end.is_none() && !matches!(self.state, BackupState::Failed(_))
     }
 
-    pub fn whole(&self) -> Option<&WholeBackup> {
+    pub fn completed(&self) -> Option<&CompleteBackup> {
         match &self.state {
-            BackupState::Whole(whole) => Some(whole),
+            BackupState::Complete(whole) => Some(whole),
             _ => None,
         }
     }
@@ -100,7 +100,7 @@ pub struct ArchiveRecord {
 
 /// What is asked of a control node.
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Keep {
+pub enum ArchiveRequest {
     /// For ever under this name. The same again is no error.
     Put {
         name: String,
@@ -123,7 +123,7 @@ pub enum Keep {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Kept {
+pub enum ArchiveResponse {
     Done,
     Data(Bytes),
     Missing,

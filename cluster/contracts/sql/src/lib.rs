@@ -7,8 +7,8 @@ mod kept;
 
 pub use fault::{Fault, FaultKind, INCOMPATIBLE_PARAMETERS};
 pub use kept::{
-    ARCHIVES, AUTOMATED, ArchiveRecord, BACKUPS, BackupRecord, BackupState, Keep, Kept, NAMES_MAX, PIECE_BYTES_MAX,
-    WholeBackup, archive_key, backup_key, backup_pieces, log_pieces,
+    ARCHIVES, AUTOMATED, ArchiveRecord, ArchiveRequest, ArchiveResponse, BACKUPS, BackupRecord, BackupState,
+    CompleteBackup, NAMES_MAX, PIECE_BYTES_MAX, archive_key, backup_key, backup_pieces, log_pieces,
 };
 
 use breakwater_failover::Group;
@@ -57,7 +57,7 @@ pub struct DatabaseRecord {
     pub restarts: u32,
     pub restarted: u32,
     /// Somebody asks for another primary.
-    pub wants_another: bool,
+    pub failover_requested: bool,
     /// The key of what it belongs to: without that it is deleted.
     pub owner: Vec<u8>,
     /// What it writes is kept, so that it can be restored as it was at any time.
@@ -65,11 +65,11 @@ pub struct DatabaseRecord {
     /// What it begins with, where that isn't an empty database.
     pub restore: Option<Restore>,
     /// Its restore can't succeed.
-    pub is_broken: bool,
+    pub restore_failed: bool,
     /// It is deleted once this backup is whole.
-    pub ends_after: Option<String>,
+    pub final_backup: Option<String>,
     /// Its users may have IAM tokens as passwords.
-    pub takes_tokens: bool,
+    pub iam_auth_enabled: bool,
     /// The ARN of the secret with its master user's password, where RDS keeps that.
     pub secret: Option<String>,
     /// The disk of its primary's host is: it takes no writes.
@@ -110,7 +110,7 @@ impl DatabaseRecord {
 
 /// What is asked of a sql-node.
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Question {
+pub enum NodeRequest {
     /// What its servers are.
     Reports,
     /// Everything that was written is on the disk, and in the control file. Of a primary.
@@ -152,7 +152,7 @@ pub enum Question {
         lines_max: usize,
     },
     /// Commits an empty transaction on a primary, at which a restore to the returned time stops. From format 8 on.
-    /// The response is [`Answer::Done`] if the host has no room for such a restore.
+    /// The response is [`NodeResponse::Done`] if the host has no room for such a restore.
     MarkTime {
         id: String,
     },
@@ -169,12 +169,12 @@ pub struct LogFile {
 pub struct LogPortion {
     pub text: String,
     /// The place after it.
-    pub upto: u64,
-    pub is_more: bool,
+    pub end_offset: u64,
+    pub has_more: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Answer {
+pub enum NodeResponse {
     /// With the versions of PostgreSQL that the host has.
     Reports {
         reports: Vec<Report>,
@@ -210,12 +210,12 @@ pub struct Parameter {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     pub id: String,
-    pub runs: bool,
+    pub is_running: bool,
     pub role: Role,
     /// The generation that it leads or follows.
     pub generation: u64,
     /// Of a replica: the timeline on which it receives, if it does. Of a primary: the one that it writes, where that is known.
-    pub receives: Option<u32>,
+    pub timeline: Option<u32>,
     /// Up to where it has the log on its disk.
     pub flushed: u64,
     /// Why it isn't what it is to be.
@@ -225,7 +225,7 @@ pub struct Report {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Role {
     #[default]
-    Nothing,
+    Unassigned,
     Primary,
     Replica,
 }

@@ -12,5 +12,5 @@ mod usage;
 pub use peers::Peers;
 pub use programs::{Programs, User};
 pub use records::Records;
-pub use tasks::tend_all;
-pub use usage::{free_memory, owner, processor_s};
+pub use tasks::supervise_all;
+pub use usage::{cpu_seconds, free_memory, owner};

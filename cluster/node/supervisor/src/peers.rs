@@ -39,7 +39,7 @@ impl Peers {
     }
 
     /// Asks another host's node.
-    pub async fn ask<Q: Serialize, A: DeserializeOwned>(
+    pub async fn call<Q: Serialize, A: DeserializeOwned>(
         &self,
         node: &NodeName,
         question: &Q,
@@ -52,7 +52,7 @@ impl Peers {
     }
 
     /// Asks these nodes, as the control nodes, one after another until one can answer. `failure`: why an answer is none.
-    pub async fn ask_any<Q: Serialize, A: DeserializeOwned>(
+    pub async fn call_any<Q: Serialize, A: DeserializeOwned>(
         &self,
         nodes: &[NodeName],
         question: &Q,

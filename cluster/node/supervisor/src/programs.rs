@@ -61,7 +61,7 @@ impl Programs {
     }
 
     /// As they are, but for servers that must not go on without this process.
-    pub fn ending_with_us(self) -> Self {
+    pub fn killed_with_parent(self) -> Self {
         Programs { ends_with_us: true, ..self }
     }
 
@@ -92,7 +92,7 @@ impl Programs {
     }
 
     /// Gives a server the host's own certificate, with which it also connects to others. True where it is another one than before.
-    pub fn certify(&self, folder: &Path, identity: &Path) -> io::Result<bool> {
+    pub fn install_certificate(&self, folder: &Path, identity: &Path) -> io::Result<bool> {
         let mut changed = false;
         for (from, to) in [("ca.pem", "ca.crt"), ("node.pem", "server.crt"), ("node.key", "server.key")] {
             let text = fs::read(identity.join(from))?;

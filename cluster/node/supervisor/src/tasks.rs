@@ -12,7 +12,7 @@ const LOOK: Duration = Duration::from_secs(5);
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 
 /// Each of those that are wanted has a task, until that ends. Returns when this node stops and all have ended.
-pub async fn tend_all<K, F>(
+pub async fn supervise_all<K, F>(
     mut changed: watch::Receiver<u64>,
     mut stopping: watch::Receiver<bool>,
     wanted: impl Fn() -> BTreeSet<K>,
@@ -69,7 +69,7 @@ mod tests {
                 stop.send_replace(true);
             }
         };
-        let all = tend_all(changed, stopping, || BTreeSet::from([1]), task);
+        let all = supervise_all(changed, stopping, || BTreeSet::from([1]), task);
         tokio::time::timeout(Duration::from_secs(60), all).await.unwrap();
         assert_eq!(starts.into_inner(), 2);
     }

@@ -19,7 +19,7 @@ fn stat(pid: u32) -> Option<(u32, [f64; 4])> {
 }
 
 /// Seconds of the processor that a process and its children have taken, also those that have ended.
-pub fn processor_s(pid: u32) -> Option<f64> {
+pub fn cpu_seconds(pid: u32) -> Option<f64> {
     let (_, own) = stat(pid)?;
     let others = fs::read_dir("/proc").ok()?.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     let children = others.filter_map(stat).filter(|(parent, _)| *parent == pid);
@@ -48,10 +48,10 @@ mod tests {
     #[test]
     fn a_busy_child_counts_also_when_it_has_ended() {
         let me = std::process::id();
-        let before = processor_s(me).unwrap();
+        let before = cpu_seconds(me).unwrap();
         let busy =
             std::process::Command::new("sh").args(["-c", "i=0; while [ $i -lt 200000 ]; do i=$((i+1)); done"]).status();
         assert!(busy.unwrap().success());
-        assert!(processor_s(me).unwrap() > before && free_memory().unwrap() > 0.0);
+        assert!(cpu_seconds(me).unwrap() > before && free_memory().unwrap() > 0.0);
     }
 }

@@ -60,8 +60,8 @@ impl OnResource for CreateCacheCluster {
         let new = New {
             name,
             description: String::new(),
-            is_set: false,
-            fails_over: false,
+            is_replication_group: false,
+            automatic_failover: false,
             is_multi_az: false,
             count,
             zones,

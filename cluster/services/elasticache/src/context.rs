@@ -126,7 +126,7 @@ impl Context {
     ) -> Result<Found<CacheRecord>, AwsError> {
         let found: Option<Found<CacheRecord>> = self.store().find(call, servers::key(id)).await?;
         let found = found.ok_or_else(|| AwsError::internal("a cache has no servers"))?;
-        if found.record.ends_after.is_some() && !ends_too {
+        if found.record.final_copy.is_some() && !ends_too {
             let code = if kind == GROUP { "InvalidReplicationGroupState" } else { "InvalidCacheClusterState" };
             return Err(AwsError::client(code, format!("{} is not in available state: it is deleting.", set.name)));
         }

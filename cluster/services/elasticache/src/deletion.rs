@@ -50,7 +50,7 @@ impl Context {
         let member = servers.record.member_name(servers.record.group.primary);
         let (last, copy) = snapshot(&call.scope, last, now, (kind, set, &servers.record), member);
         let mut ops = writes(&call.scope, &last, &copy)?;
-        let ending = CacheRecord { ends_after: Some(copy.id), ..servers.record.clone() };
+        let ending = CacheRecord { final_copy: Some(copy.id), ..servers.record.clone() };
         ops.push(put(servers.key.clone(), &ending)?);
         Ok((vec![servers.unchanged(), absent], ops))
     }

@@ -32,20 +32,20 @@ impl OnResource for TestFailover {
                 let message = format!("Node group {} not found.", request.node_group_id);
                 return Err(AwsError::new("NodeGroupNotFoundFault", 404, message));
             };
-            if !set.record.0.fails_over {
+            if !set.record.0.automatic_failover {
                 return Err(AwsError::client(
                     "TestFailoverNotAvailableFault",
                     format!("Replication group {name} has no automatic failover."),
                 ));
             }
-            let standby = servers.record.group.standby.filter(|_| !servers.record.group.is_moving);
+            let standby = servers.record.group.standby.filter(|_| !servers.record.group.is_promoting);
             let standby = standby.ok_or_else(|| {
                 AwsError::client(
                     "InvalidReplicationGroupState",
                     format!("No replica of {name} has everything now. Try again in a moment."),
                 )
             })?;
-            servers.record.wants = Some(standby);
+            servers.record.requested_primary = Some(standby);
             ctx.changed_group(call, &set, &shards)
         })
         .await

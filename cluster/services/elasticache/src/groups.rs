@@ -82,12 +82,21 @@ impl OnResource for CreateReplicationGroup {
         if !(1..=MEMBERS_MAX).contains(&count) {
             return Err(too_many());
         }
-        let (fails_over, is_multi_az) =
+        let (automatic_failover, is_multi_az) =
             (request.automatic_failover_enabled.unwrap_or(has_cluster_mode), request.multi_az_enabled.unwrap_or(false));
-        check_failover(has_cluster_mode, fails_over, is_multi_az, count)?;
+        check_failover(has_cluster_mode, automatic_failover, is_multi_az, count)?;
         let zones = groups.first().and_then(NodeGroup::zones).unwrap_or(request.zones);
         let description = request.replication_group_description;
-        let new = New { name, description, is_set: true, fails_over, is_multi_az, count, zones, shards };
+        let new = New {
+            name,
+            description,
+            is_replication_group: true,
+            automatic_failover,
+            is_multi_az,
+            count,
+            zones,
+            shards,
+        };
         let (set, servers) = request.wish.cache(ctx, call, (GROUP, Engine::Redis), new).await?;
         let exists = || {
             let message = format!("Replication group {} already exists.", set.name);
@@ -124,20 +133,20 @@ impl CreateRequest {
 
 pub fn check_failover(
     has_cluster_mode: bool,
-    fails_over: bool,
+    automatic_failover: bool,
     is_multi_az: bool,
     count: usize,
 ) -> Result<(), AwsError> {
-    if has_cluster_mode && !fails_over {
+    if has_cluster_mode && !automatic_failover {
         return Err(invalid_parameter(
             "Redis with cluster mode enabled cannot be created with auto failover turned off.",
         ));
     }
-    if is_multi_az && !fails_over {
+    if is_multi_az && !automatic_failover {
         return Err(invalid_combination("MultiAZEnabled needs AutomaticFailoverEnabled."));
     }
     // Shards without replicas have nobody to fail over to, and yet it is on.
-    match (if has_cluster_mode { is_multi_az } else { fails_over }) && count < 2 {
+    match (if has_cluster_mode { is_multi_az } else { automatic_failover }) && count < 2 {
         true => Err(invalid_parameter(
             "When using automatic failover, there must be at least 2 cache clusters in the replication group.",
         )),

@@ -71,7 +71,7 @@ pub enum Observation<'a> {
 
 /// Whether a member serves its clients.
 pub fn serves(engine: Engine, report: &Report) -> bool {
-    report.runs && (engine == Engine::Memcached || report.is_whole)
+    report.is_running && (engine == Engine::Memcached || report.is_synced)
 }
 
 fn fault_of(engine: Engine, report: Option<&Report>) -> Option<Fault> {
@@ -79,7 +79,7 @@ fn fault_of(engine: Engine, report: Option<&Report>) -> Option<Fault> {
     let text = report.problem.as_deref().unwrap_or_default();
     if text.starts_with(problem::PARAMETERS) {
         Some(Fault::Parameters(text.to_owned()))
-    } else if !report.runs || text.starts_with(problem::UNRESPONSIVE) {
+    } else if !report.is_running || text.starts_with(problem::UNRESPONSIVE) {
         Some(Fault::Stopped(report.problem.clone()))
     } else {
         (!serves(engine, report) || text.starts_with(problem::NOT_REPLICATING)).then_some(Fault::NotReplicating)
@@ -128,7 +128,7 @@ impl Health {
 
 /// As events and `status` name a member.
 pub fn node_name(record: &CacheRecord, member: &Member) -> String {
-    if record.is_set { record.member_name(member.n) } else { record.node_id(member.n) }
+    if record.is_replication_group { record.member_name(member.n) } else { record.node_id(member.n) }
 }
 
 impl Fault {
@@ -168,7 +168,7 @@ pub async fn is_growing(ctx: &Context, record: &CacheRecord) -> bool {
 }
 
 async fn degraded_cache(ctx: &Context, record: &CacheRecord) -> Option<String> {
-    let (scope, kind, name) = owner_of(&record.owner).filter(|_| record.ends_after.is_none())?;
+    let (scope, kind, name) = owner_of(&record.owner).filter(|_| record.final_copy.is_none())?;
     let if_missing = |member| Some((member, ctx.hosts.health(record, member).filter(MemberHealth::is_missing)?));
     let mut missing: Vec<(&Member, MemberHealth)> = record.members.iter().filter_map(if_missing).collect();
     if missing.iter().any(|(_, health)| !health.has_served) && is_growing(ctx, record).await {
@@ -196,9 +196,9 @@ mod tests {
 
     #[test]
     fn a_fault_follows_from_the_report() {
-        let fault = |runs, is_whole, problem: &str| {
+        let fault = |is_running, is_synced, problem: &str| {
             let problem = Some(problem.to_owned()).filter(|text| !text.is_empty());
-            fault_of(Engine::Redis, Some(&Report { runs, is_whole, problem, ..Report::default() }))
+            fault_of(Engine::Redis, Some(&Report { is_running, is_synced, problem, ..Report::default() }))
         };
         assert_eq!(fault(true, true, ""), None);
         assert_eq!(fault(true, true, "another shard takes no slots now"), None);

@@ -4,9 +4,11 @@ use crate::health::{self, Health, MemberHealth, Observation};
 use crate::prelude::*;
 use crate::shapes::lacking;
 use breakwater_build::boxed;
-use breakwater_cache_contract::servers::{Answer, CACHES, MEMBERS_MAX, Published, Question, READERS, Report, Role};
+use breakwater_cache_contract::servers::{
+    CACHES, MEMBERS_MAX, NodeRequest, NodeResponse, Published, READERS, Report, Role,
+};
 use breakwater_cache_contract::shards::Shard;
-use breakwater_failover::Heard;
+use breakwater_failover::HostReports;
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{NodeRecord, from_stored};
 use breakwater_supervisor::Peers;
@@ -36,7 +38,7 @@ pub struct Hosts {
     pub peers: Peers,
     /// Of [`CACHES`].
     pub caches: Arc<Mirror>,
-    pub heard: Mutex<Heard<NodeName, Host>>,
+    pub heard: Mutex<HostReports<NodeName, Host>>,
     health: Mutex<Health>,
 }
 
@@ -66,8 +68,8 @@ impl Hosts {
     #[boxed]
     pub async fn look(&self) -> BTreeMap<NodeName, Host> {
         let ask = |name: NodeName| async move {
-            match self.peers.ask(&name, &Question::Reports, PATIENCE).await {
-                Ok(Answer::Reports { reports, engines }) => Some((name, Host { reports, engines })),
+            match self.peers.call(&name, &NodeRequest::Reports, PATIENCE).await {
+                Ok(NodeResponse::Reports { reports, engines }) => Some((name, Host { reports, engines })),
                 _ => None,
             }
         };
@@ -75,8 +77,8 @@ impl Hosts {
         let answers: BTreeMap<NodeName, Host> = answers.into_iter().flatten().collect();
         let records = self.records();
         let (mut heard, now) = (self.heard.lock(), Instant::now());
-        heard.note(now, answers.clone());
-        self.health.lock().update(now, &records, |record, member| match heard.lately(now, &member.host) {
+        heard.record(now, answers.clone());
+        self.health.lock().update(now, &records, |record, member| match heard.recent(now, &member.host) {
             Ok(host) => Observation::Reported(host.report(record, member)),
             Err(true) => Observation::HostUnreachable,
             Err(false) => Observation::Unknown,
@@ -96,7 +98,7 @@ impl Hosts {
     /// What its host said last of a member, unless that is away.
     pub fn report(&self, record: &CacheRecord, member: &Member) -> Option<Report> {
         let heard = self.heard.lock();
-        let host = heard.lately(Instant::now(), &member.host).ok()?;
+        let host = heard.recent(Instant::now(), &member.host).ok()?;
         host.report(record, member).cloned()
     }
 
@@ -184,15 +186,15 @@ impl Hosts {
                 Some(SocketAddr::new(address, record.client_port(member.n)))
             };
             let route = |place: u16, to: Option<SocketAddr>, generation: u64| {
-                let common = published.common(record, place);
+                let common = published.shared(record, place);
                 let common = json!({"port": common.port(), "to": to, "generation": generation});
-                let at = published.of(record, place);
+                let at = published.advertised(record, place);
                 let own = json!({"at": at.ip(), "port": at.port(), "to": to, "generation": generation});
                 if published.own.is_some() { vec![common, own] } else { vec![common] }
             };
             let serving: Vec<&Member> = record.members.iter().filter(|member| self.serves(record, member)).collect();
             let primary = match record.engine {
-                Engine::Redis => record.member(record.group.primary).filter(|_| !record.group.is_moving),
+                Engine::Redis => record.member(record.group.primary).filter(|_| !record.group.is_promoting),
                 Engine::Memcached => serving.first().copied(),
             };
             let replicas: Vec<&Member> =
@@ -221,12 +223,12 @@ impl Hosts {
 }
 
 /// What is known of a server, for [`breakwater_failover::decide`].
-pub fn seen(host: &Host, record: &CacheRecord, n: u8) -> breakwater_failover::Seen {
-    use breakwater_failover::Seen;
-    let report = host.reports.iter().find(|report| report.id == record.id && report.n == n && report.runs);
+pub fn seen(host: &Host, record: &CacheRecord, n: u8) -> breakwater_failover::ServerState {
+    use breakwater_failover::ServerState;
+    let report = host.reports.iter().find(|report| report.id == record.id && report.n == n && report.is_running);
     match report.map(|report| (report.role, report)) {
-        Some((Role::Primary, report)) if report.generation == record.group.generation => Seen::Primary,
-        Some((Role::Replica, report)) => Seen::Replica { hears_primary: report.hears_primary },
-        _ => Seen::Stopped,
+        Some((Role::Primary, report)) if report.generation == record.group.generation => ServerState::Primary,
+        Some((Role::Replica, report)) => ServerState::Replica { reaches_primary: report.reaches_primary },
+        _ => ServerState::Stopped,
     }
 }

@@ -9,7 +9,7 @@ use crate::prelude::*;
 use breakwater_build::boxed;
 use breakwater_cache_contract::copies::{CopyRecord, CopyState, copy_key};
 use breakwater_cache_contract::servers::{CACHES, number_key};
-use breakwater_failover::{Again, Decision, decide};
+use breakwater_failover::{Decision, DecisionDebouncer, decide};
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Entry, MetaError, Txn};
 use breakwater_resources::{crash_guard, event};
@@ -26,7 +26,7 @@ const OWNERS_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 struct Known {
-    decided: BTreeMap<String, Again>,
+    decided: BTreeMap<String, DecisionDebouncer>,
     /// How each cache was when it was last not moving.
     caches: BTreeMap<String, CacheRecord>,
     /// The faults that events have reported, by the cache's id and the member's number.
@@ -72,7 +72,7 @@ async fn report_faults(ctx: &Context, known: &mut Known, record: &CacheRecord) -
 /// Cancels a requested failover whose target is removed or down. The cache would stay `modifying`, and its primary would keep
 /// dropping its standby to make room for the target. True where the record was to be changed.
 async fn cancel_failover(ctx: &Context, entry: &Entry, record: &CacheRecord) -> Result<bool, MetaError> {
-    let Some(target) = record.wants.filter(|n| *n != record.group.primary) else { return Ok(false) };
+    let Some(target) = record.requested_primary.filter(|n| *n != record.group.primary) else { return Ok(false) };
     let is_down = |member| {
         let Some(health) = ctx.hosts.health(record, member) else { return false };
         matches!(health.stable_fault(), Some(Fault::HostUnreachable | Fault::Stopped(Some(_))))
@@ -83,14 +83,14 @@ async fn cancel_failover(ctx: &Context, entry: &Entry, record: &CacheRecord) -> 
     let message =
         format!("Failover to replica node {} cancelled: the node is down or removed", record.member_name(target));
     let mut ops = cache_event(ctx, record, message)?;
-    let value = to_stored(&CacheRecord { wants: None, ..record.clone() }).map_err(MetaError::Invalid)?;
+    let value = to_stored(&CacheRecord { requested_primary: None, ..record.clone() }).map_err(MetaError::Invalid)?;
     ops.push(Op::put(entry.key.to_vec(), value));
     change(ctx, entry, ops).await.map(|_| true)
 }
 
 /// Notes what has happened to a cache since the last look.
 async fn tell(ctx: &Context, known: &mut Known, record: &CacheRecord) -> Result<(), MetaError> {
-    if record.group.is_moving || known.caches.get(&record.id) == Some(record) {
+    if record.group.is_promoting || known.caches.get(&record.id) == Some(record) {
         return Ok(());
     }
     let told = known.caches.get(&record.id).map(|before| between(before, record)).unwrap_or_default();
@@ -109,8 +109,8 @@ async fn end(ctx: &Context, entry: &Entry, mut record: CacheRecord, copy: &str) 
     let copy = ctx.meta.get(&copy_key(copy), Instant::now() + ATTEMPT).await?;
     let copy = copy.map(|copy| from_stored::<CopyRecord>(&copy.value)).transpose().map_err(MetaError::Invalid)?;
     let ops = match copy.map(|copy| copy.state) {
-        Some(CopyState::Wanted) => return Ok(false),
-        Some(CopyState::Whole(_)) => {
+        Some(CopyState::Requested) => return Ok(false),
+        Some(CopyState::Complete(_)) => {
             let keys = [entry.key.to_vec(), record.owner.clone(), number_key(record.number)];
             let mut ops = keys.map(|key| Op::Delete { key }).to_vec();
             if let Some((scope, kind, name)) = owner_of(&record.owner) {
@@ -122,7 +122,7 @@ async fn end(ctx: &Context, entry: &Entry, mut record: CacheRecord, copy: &str) 
         }
         Some(CopyState::Failed(_)) | None => {
             tracing::error!(cache = record.id, "a cache isn't deleted: its final snapshot can't be made");
-            record.ends_after = None;
+            record.final_copy = None;
             let message = "Not deleted: the final snapshot failed. Delete it again, with or without a final snapshot.";
             let mut ops = cache_event(ctx, &record, message.to_owned())?;
             ops.push(Op::put(entry.key.to_vec(), to_stored(&record).map_err(MetaError::Invalid)?));
@@ -206,7 +206,7 @@ async fn tend(
             return change(ctx, entry, keys.map(|key| Op::Delete { key }).to_vec()).await.map(|_| ());
         }
     }
-    if record.shard.as_ref().is_some_and(|shard| shard.slots.is_empty()) && record.wanted_slots == Some(vec![]) {
+    if record.shard.as_ref().is_some_and(|shard| shard.slots.is_empty()) && record.desired_slots == Some(vec![]) {
         return remove_shard(ctx, entry, &record).await;
     }
     tell(ctx, known, &record).await?;
@@ -215,7 +215,7 @@ async fn tend(
         return Ok(());
     }
     // A replica may have to take over before the snapshot can be made.
-    if let Some(copy) = record.ends_after.clone()
+    if let Some(copy) = record.final_copy.clone()
         && end(ctx, entry, record.clone(), &copy).await?
     {
         return Ok(());
@@ -225,18 +225,18 @@ async fn tend(
     let (Some((standby, its_host)), Some(host)) = (standby, host_of(record.group.primary)) else { return Ok(()) };
     let (primary, other) = {
         let (heard, now) = (ctx.hosts.heard.lock(), std::time::Instant::now());
-        let primary = heard.seen(now, &host, |answer| seen(answer, &record, record.group.primary));
-        (primary, heard.seen(now, &its_host, |answer| seen(answer, &record, standby)))
+        let primary = heard.server_state(now, &host, |answer| seen(answer, &record, record.group.primary));
+        (primary, heard.server_state(now, &its_host, |answer| seen(answer, &record, standby)))
     };
     let (Some(primary), Some(other)) = (primary, other) else { return Ok(()) };
     let decision = decide(&record.group, primary, other, false);
-    let decision = known.decided.entry(record.id.clone()).or_default().settled(decision, 1);
+    let decision = known.decided.entry(record.id.clone()).or_default().confirm(decision, 1);
     let (group, what) = match decision {
-        Decision::Stay => return Ok(()),
-        Decision::DropStandby => (record.group.alone(), "a cache goes on without its standby"),
+        Decision::NoChange => return Ok(()),
+        Decision::DropStandby => (record.group.without_standby(), "a cache goes on without its standby"),
         // Without automatic failover the user asks for it, and a primary that is down can't hand over.
-        Decision::Promote if !record.fails_over && record.wants.is_none() => return Ok(()),
-        Decision::Promote => match record.group.moving() {
+        Decision::Promote if !record.automatic_failover && record.requested_primary.is_none() => return Ok(()),
+        Decision::Promote => match record.group.promote_standby() {
             Some(group) => (group, "a replica takes over"),
             None => return Ok(()),
         },

@@ -6,7 +6,7 @@ use crate::prelude::*;
 use crate::snapshots::{AUTOMATED, SnapshotRecord, snapshot, writes};
 use breakwater_blobs::{Also, BlobError, Blobs};
 use breakwater_build::boxed;
-use breakwater_cache_contract::copies::{COPIES, CopyRecord, CopyState, Keep, Kept};
+use breakwater_cache_contract::copies::{ArchiveRequest, ArchiveResponse, COPIES, CopyRecord, CopyState};
 use breakwater_cache_contract::servers::CACHES;
 use breakwater_meta::records::{from_message, from_stored, to_stored};
 use breakwater_meta::{Entry, MetaError, RangeRequest, Txn, prefix_end};
@@ -31,16 +31,16 @@ const DAY_MS: i64 = 86_400_000;
 pub struct KeepHandler(pub Arc<Blobs>);
 
 impl KeepHandler {
-    async fn answer(&self, question: Keep) -> Result<Kept, BlobError> {
+    async fn answer(&self, question: ArchiveRequest) -> Result<ArchiveResponse, BlobError> {
         let (blobs, deadline) = (&self.0, Instant::now() + LIMIT);
         Ok(match question {
-            Keep::Put { name, data } => {
+            ArchiveRequest::Put { name, data } => {
                 blobs.put(&format!("{PREFIX}{name}"), data, BTreeMap::new(), Also::default(), deadline).await?;
-                Kept::Done
+                ArchiveResponse::Done
             }
-            Keep::Get { name } => match blobs.get(&format!("{PREFIX}{name}"), deadline).await? {
-                Some((_, data)) => Kept::Data(data),
-                None => Kept::Missing,
+            ArchiveRequest::Get { name } => match blobs.get(&format!("{PREFIX}{name}"), deadline).await? {
+                Some((_, data)) => ArchiveResponse::Data(data),
+                None => ArchiveResponse::Missing,
             },
         })
     }
@@ -51,7 +51,7 @@ impl Handler for KeepHandler {
         Box::pin(async move {
             let question = from_message(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
             drop(call.payload);
-            let answer = self.answer(question).await.unwrap_or_else(|e| Kept::Failed(e.to_string()));
+            let answer = self.answer(question).await.unwrap_or_else(|e| ArchiveResponse::Failed(e.to_string()));
             to_stored(&answer).map(Bytes::from).map_err(|e| (Refusal::Failed, e))
         })
     }
@@ -160,7 +160,7 @@ impl Context {
         for (kind, (scope, entry, set)) in caches.iter().filter(|(_, (_, _, set))| set.snapshot_days > 0) {
             let its = snapshots.iter().filter(|(_, _, one)| one.is_automated && one.cache == set.id);
             let newest = its.map(|(_, _, one)| one.created_unix_ms).max();
-            let servers = servers.iter().find(|servers| servers.id == set.id && !servers.group.is_moving);
+            let servers = servers.iter().find(|servers| servers.id == set.id && !servers.group.is_promoting);
             let Some(servers) = servers else { continue };
             if newest.unwrap_or(set.created_unix_ms) >= window_began(&set.snapshot_window, now) {
                 continue;
@@ -176,7 +176,7 @@ impl Context {
 
     async fn forget_copies(&self, servers: &[CacheRecord]) -> Result<BTreeSet<String>, MetaError> {
         let mut needed = BTreeSet::new();
-        let begins = servers.iter().filter(|cache| cache.group.generation == 1 && cache.group.is_moving);
+        let begins = servers.iter().filter(|cache| cache.group.generation == 1 && cache.group.is_promoting);
         needed.extend(begins.filter_map(|cache| cache.seed.as_ref()?.pieces.split('/').next().map(str::to_owned)));
         for entry in self.entries(COPIES).await? {
             let copy: CopyRecord = read(&entry)?;
@@ -191,7 +191,7 @@ impl Context {
                 continue;
             }
             needed.insert(copy.id.clone());
-            if copy.state == CopyState::Wanted && !servers.iter().any(|cache| cache.id == copy.cache) {
+            if copy.state == CopyState::Requested && !servers.iter().any(|cache| cache.id == copy.cache) {
                 // Nobody will make it.
                 let failed = CopyRecord { state: CopyState::Failed("its cache is gone".to_owned()), ..copy };
                 let value = to_stored(&failed).map_err(MetaError::Invalid)?;

@@ -179,10 +179,15 @@ impl OnResource for ModifyReplicationGroup {
             if let Some(description) = &request.replication_group_description {
                 record.description.clone_from(description);
             }
-            record.fails_over = request.automatic_failover_enabled.unwrap_or(record.fails_over);
+            record.automatic_failover = request.automatic_failover_enabled.unwrap_or(record.automatic_failover);
             record.is_multi_az = request.multi_az_enabled.unwrap_or(record.is_multi_az);
-            check_failover(record.has_cluster_mode(), record.fails_over, record.is_multi_az, fewest.unwrap_or(0))?;
-            servers.record.fails_over = record.fails_over;
+            check_failover(
+                record.has_cluster_mode(),
+                record.automatic_failover,
+                record.is_multi_az,
+                fewest.unwrap_or(0),
+            )?;
+            servers.record.automatic_failover = record.automatic_failover;
             if let Some(named) = &request.primary_cluster_id {
                 if record.has_cluster_mode() {
                     return Err(not_in_cluster_mode("PrimaryClusterId"));
@@ -190,14 +195,14 @@ impl OnResource for ModifyReplicationGroup {
                 let members = &servers.record.members;
                 let wanted = members.iter().find(|m| servers.record.member_name(m.n) == named.to_lowercase());
                 let wanted = wanted.ok_or_else(|| (CLUSTER.not_found)(named))?.n;
-                servers.record.wants = Some(wanted).filter(|n| *n != servers.record.group.primary);
+                servers.record.requested_primary = Some(wanted).filter(|n| *n != servers.record.group.primary);
             }
             // Users first: a token may take their place.
             let (unchanged, group) = request.change_users(ctx, call, record, &mut servers.record).await?;
             request.common.apply(ctx, call, record, &mut servers.record).await?;
             for other in others {
                 let (from, to) = (&servers.record, &mut other.record);
-                (to.memory_bytes, to.fails_over) = (from.memory_bytes, from.fails_over);
+                (to.memory_bytes, to.automatic_failover) = (from.memory_bytes, from.automatic_failover);
                 to.settings.clone_from(&from.settings);
                 to.users.clone_from(&from.users);
             }

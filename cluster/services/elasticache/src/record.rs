@@ -32,7 +32,7 @@ pub struct CacheSet {
     pub has_pending: bool,
     pub subnet_group: String,
     pub auto_minor: bool,
-    pub fails_over: bool,
+    pub automatic_failover: bool,
     pub is_multi_az: bool,
     pub is_encrypted: bool,
     pub tags: Tags,

@@ -112,7 +112,7 @@ impl OnResource for ModifyReplicationGroupShardConfiguration {
             let gone = request.removed(&has)?;
             let added = request.added(&has, &records[0]);
             let others: Vec<Member> = records.iter().flat_map(|record| record.members.clone()).collect();
-            let like = CacheRecord { wants: None, seed: None, ..records[0].clone() };
+            let like = CacheRecord { requested_primary: None, seed: None, ..records[0].clone() };
             let mut new = ctx.divided(&set.record.0, &like, &added, &others).await?;
             let (mut compares, mut ops) = ctx.number(call, &mut new).await?;
             records.extend(new);
@@ -141,7 +141,7 @@ fn balance(shards: &mut [CacheRecord], gone: &BTreeSet<u16>) {
     let now: Vec<(Vec<Range>, bool)> =
         shards.iter().map(|record| (has(record), !gone.contains(&record.node_group()))).collect();
     for (record, slots) in shards.iter_mut().zip(balanced(&now)) {
-        record.wanted_slots = Some(slots);
+        record.desired_slots = Some(slots);
     }
 }
 

@@ -109,7 +109,7 @@ pub struct DecreaseReplicaCount;
 
 fn check_fewer(set: &CacheSet, left: usize) -> Result<(), AwsError> {
     // Shards may do without replicas, though failover is always on.
-    let needs_one = if set.has_cluster_mode() { set.is_multi_az } else { set.fails_over };
+    let needs_one = if set.has_cluster_mode() { set.is_multi_az } else { set.automatic_failover };
     match needs_one && left < 2 {
         true => Err(AwsError::client(
             "InvalidReplicationGroupState",

@@ -93,7 +93,7 @@ pub fn group(ctx: &Context, scope: &Scope, set: &CacheSet, shards: &[CacheRecord
 
 impl Shown<'_> {
     fn endpoint(&self, place: u16) -> Value {
-        let at = self.ctx.published.of(self.servers, place);
+        let at = self.ctx.published.advertised(self.servers, place);
         json!({"Address": at.ip().to_string(), "Port": at.port()})
     }
 
@@ -143,7 +143,7 @@ impl Shown<'_> {
     /// Its first primary doesn't take writes yet.
     fn is_new(&self) -> bool {
         let group = &self.servers.group;
-        self.servers.engine == Engine::Redis && group.is_moving && group.generation == 1
+        self.servers.engine == Engine::Redis && group.is_promoting && group.generation == 1
     }
 
     /// Whether a describe call should wait for the status to become `available`. A fault may last for hours.
@@ -155,21 +155,21 @@ impl Shown<'_> {
 
     /// Slots come or go, or it has none left and is about to go itself.
     fn is_resharding(&self) -> bool {
-        let (Some(shard), Some(wanted)) = (&self.servers.shard, &self.servers.wanted_slots) else { return false };
+        let (Some(shard), Some(wanted)) = (&self.servers.shard, &self.servers.desired_slots) else { return false };
         shard.slots != *wanted || wanted.is_empty()
     }
 
     pub fn status(&self) -> &'static str {
         let group = &self.servers.group;
-        let is_moving = self.servers.engine == Engine::Redis && group.is_moving;
+        let is_promoting = self.servers.engine == Engine::Redis && group.is_promoting;
         let members: Vec<&str> = self.servers.members.iter().map(|member| self.member_status(member)).collect();
-        if self.servers.ends_after.is_some() {
+        if self.servers.final_copy.is_some() {
             return "deleting";
         }
         if members.contains(&INCOMPATIBLE) {
             return INCOMPATIBLE;
         }
-        if !self.servers.is_set && members.iter().all(|status| *status == UNAVAILABLE) {
+        if !self.servers.is_replication_group && members.iter().all(|status| *status == UNAVAILABLE) {
             return UNAVAILABLE;
         }
         if self.is_resharding() {
@@ -179,7 +179,7 @@ impl Shown<'_> {
             (true, _) => "creating",
             (false, true) if self.set.grown_unix_ms == self.set.created_unix_ms => "creating",
             (false, true) => "modifying",
-            (false, false) if self.servers.wants.is_some() || is_moving => "modifying",
+            (false, false) if self.servers.requested_primary.is_some() || is_promoting => "modifying",
             // As at AWS while it replaces a node.
             (false, false) if members.iter().any(|status| *status != "available") => "modifying",
             (false, false) => "available",
@@ -240,7 +240,7 @@ impl Shown<'_> {
             "PendingModifiedValues": {},
             "MemberClusters": shards.iter().flat_map(names).collect::<Vec<_>>(),
             "NodeGroups": shards.iter().map(Shown::node_group).collect::<Vec<_>>(),
-            "AutomaticFailover": state(set.fails_over),
+            "AutomaticFailover": state(set.automatic_failover),
             "MultiAZ": state(set.is_multi_az),
             "SnapshotRetentionLimit": set.snapshot_days,
             "SnapshotWindow": set.snapshot_window,

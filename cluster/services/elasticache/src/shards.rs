@@ -4,7 +4,7 @@ use crate::prelude::*;
 use crate::shapes::too_many;
 use breakwater_cache_contract::servers::MEMBERS_MAX;
 use breakwater_cache_contract::shards::{
-    Range, SHARDS_MAX, Shard, cover_all, evenly, node_group_id, parse, record_id, shown,
+    Range, SHARDS_MAX, Shard, cover_all, format_ranges, node_group_id, parse, record_id, split_evenly,
 };
 use breakwater_failover::Group;
 use std::collections::BTreeSet;
@@ -67,7 +67,7 @@ pub fn wished(count: Option<usize>, replicas: Option<usize>, groups: &[NodeGroup
         return Err(too_many_shards());
     }
     let mut all = Vec::new();
-    for (place, slots) in evenly(shards).into_iter().enumerate() {
+    for (place, slots) in split_evenly(shards).into_iter().enumerate() {
         let group = groups.get(place);
         let n = match group.and_then(|group| group.node_group_id.as_deref()) {
             Some(id) => node_group_number(id)?,
@@ -123,7 +123,7 @@ impl Context {
 
 /// Of a node group, as answers have them.
 pub fn slots(record: &CacheRecord) -> Option<String> {
-    record.shard.as_ref().map(|shard| shown(&shard.slots))
+    record.shard.as_ref().map(|shard| format_ranges(&shard.slots))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 use crate::prelude::*;
 use crate::request::name;
 use crate::shapes::word;
-use breakwater_cache_contract::copies::{COPIES, CopyRecord, CopyState, WholeCopy, copy_key};
+use breakwater_cache_contract::copies::{COPIES, CompleteCopy, CopyRecord, CopyState, copy_key};
 use breakwater_resources::seconds;
 use breakwater_types::Scope;
 use serde::Serialize;
@@ -40,7 +40,7 @@ pub struct SnapshotRecord {
     pub snapshot_window: String,
     pub snapshot_days: u32,
     pub auto_minor: bool,
-    pub fails_over: bool,
+    pub automatic_failover: bool,
     pub tags: Tags,
 }
 
@@ -63,7 +63,7 @@ pub fn snapshot(
     let copy = CopyRecord {
         id: format!("{:032x}", rand::random::<u128>()),
         cache: servers.id.clone(),
-        state: CopyState::Wanted,
+        state: CopyState::Requested,
         owners: vec![SNAPSHOT.key(scope, &name)],
     };
     let snapshot = SnapshotRecord {
@@ -86,7 +86,7 @@ pub fn snapshot(
         snapshot_window: set.snapshot_window.clone(),
         snapshot_days: set.snapshot_days,
         auto_minor: set.auto_minor,
-        fails_over: set.fails_over,
+        automatic_failover: set.automatic_failover,
         tags: Tags::new(),
     };
     (snapshot, copy)
@@ -99,15 +99,15 @@ pub fn writes(scope: &Scope, snapshot: &SnapshotRecord, copy: &CopyRecord) -> Re
 
 fn status(copy: Option<&CopyRecord>) -> &'static str {
     match copy.map(|copy| &copy.state) {
-        Some(CopyState::Wanted) => "creating",
-        Some(CopyState::Whole(_)) => "available",
+        Some(CopyState::Requested) => "creating",
+        Some(CopyState::Complete(_)) => "available",
         Some(CopyState::Failed(_)) | None => "failed",
     }
 }
 
 fn shown(scope: &Scope, snapshot: &SnapshotRecord, copy: Option<&CopyRecord>) -> Value {
     let bytes = match copy.map(|copy| &copy.state) {
-        Some(CopyState::Whole(whole)) => whole.bytes,
+        Some(CopyState::Complete(whole)) => whole.bytes,
         _ => 0,
     };
     let mut node = json!({
@@ -137,7 +137,7 @@ fn shown(scope: &Scope, snapshot: &SnapshotRecord, copy: Option<&CopyRecord>) ->
         shown["ReplicationGroupId"] = snapshot.source.as_str().into();
         shown["ReplicationGroupDescription"] = snapshot.description.as_str().into();
         shown["NumNodeGroups"] = 1.into();
-        shown["AutomaticFailover"] = if snapshot.fails_over { "enabled" } else { "disabled" }.into();
+        shown["AutomaticFailover"] = if snapshot.automatic_failover { "enabled" } else { "disabled" }.into();
         (node["CacheClusterId"], node["NodeGroupId"]) = (snapshot.member.as_str().into(), "0001".into());
     } else {
         shown["CacheClusterId"] = snapshot.source.as_str().into();
@@ -163,11 +163,11 @@ impl Context {
     }
 
     /// For a cache that is to begin with it.
-    pub async fn whole_snapshot(&self, call: &Call, named: &str) -> Result<(SnapshotRecord, WholeCopy), AwsError> {
+    pub async fn whole_snapshot(&self, call: &Call, named: &str) -> Result<(SnapshotRecord, CompleteCopy), AwsError> {
         let snapshot = self.existing::<SnapshotRecord>(call, named).await?.record;
         let copy = self.copy_of(call, &snapshot).await?.map(|found| found.record);
         match copy.as_ref().map(|copy| copy.state.clone()) {
-            Some(CopyState::Whole(whole)) => Ok((snapshot, whole)),
+            Some(CopyState::Complete(whole)) => Ok((snapshot, whole)),
             _ => Err(not_available(&snapshot, copy.as_ref())),
         }
     }
@@ -297,7 +297,7 @@ impl OnResource for CopySnapshot {
         ctx.commit(call, || async {
             let source = ctx.existing::<SnapshotRecord>(call, &request.source_snapshot_name).await?.record;
             let mut copy = match ctx.copy_of(call, &source).await? {
-                Some(copy) if matches!(copy.record.state, CopyState::Whole(_)) => copy,
+                Some(copy) if matches!(copy.record.state, CopyState::Complete(_)) => copy,
                 copy => return Err(not_available(&source, copy.as_ref().map(|found| &found.record))),
             };
             if ctx.resource::<SnapshotRecord>(call, &name).await?.is_some() {
@@ -395,7 +395,7 @@ impl OnResource for DeleteSnapshot {
             let snapshot = ctx.existing::<SnapshotRecord>(call, &request.snapshot_name).await?;
             let (mut compares, mut ops) = (vec![snapshot.unchanged()], vec![snapshot.delete()]);
             let copy = ctx.copy_of(call, &snapshot.record).await?;
-            if copy.as_ref().is_some_and(|copy| copy.record.state == CopyState::Wanted) {
+            if copy.as_ref().is_some_and(|copy| copy.record.state == CopyState::Requested) {
                 return Err(not_available(&snapshot.record, copy.as_ref().map(|found| &found.record)));
             }
             let mut gone = shown(&call.scope, &snapshot.record, copy.as_ref().map(|found| &found.record));

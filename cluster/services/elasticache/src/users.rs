@@ -4,7 +4,7 @@ use crate::access::checked;
 use crate::prelude::*;
 use crate::request::{DEFAULT_USER, default_user, hashed, name};
 use crate::user_groups::UserGroupRecord;
-use breakwater_cache_contract::servers::{MEMBER, User};
+use breakwater_cache_contract::servers::{INTERNAL_USER, User};
 use breakwater_types::Scope;
 use serde::Serialize;
 
@@ -120,7 +120,8 @@ pub fn check_engine(engine: Option<&str>) -> Result<(), AwsError> {
 }
 
 fn user_name(name: &str) -> Result<String, AwsError> {
-    let is_good = !name.is_empty() && name.len() <= 128 && name.chars().all(|c| c.is_ascii_graphic()) && name != MEMBER;
+    let is_good =
+        !name.is_empty() && name.len() <= 128 && name.chars().all(|c| c.is_ascii_graphic()) && name != INTERNAL_USER;
     is_good.then(|| name.to_owned()).ok_or_else(|| invalid_parameter(format!("Invalid user name: {name}")))
 }
 

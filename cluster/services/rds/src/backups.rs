@@ -13,7 +13,7 @@ use breakwater_meta::{Compare, Entry, MetaError, Mirror, Op, RangeRequest, Txn, 
 use breakwater_resources::window_began;
 use breakwater_resources::{Scan, forget_events};
 use breakwater_sql_contract::{
-    BACKUPS, BackupRecord, BackupState, DatabaseRecord, PREFIX, WholeBackup, archive_key, backup_pieces, log_pieces,
+    BACKUPS, BackupRecord, BackupState, CompleteBackup, DatabaseRecord, PREFIX, archive_key, backup_pieces, log_pieces,
 };
 use breakwater_types::{Scope, rfc3339};
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,8 +63,8 @@ pub async fn keep_backups(ctx: Arc<Context>, leads: Arc<dyn Fn() -> bool + Send 
 }
 
 fn takes_backups(database: &DatabaseRecord) -> bool {
-    let is_ending = database.is_deleted || database.ends_after.is_some();
-    database.is_archived && !is_ending && !database.is_stopped && !database.group.is_moving
+    let is_ending = database.is_deleted || database.final_backup.is_some();
+    database.is_archived && !is_ending && !database.is_stopped && !database.group.is_promoting
 }
 
 /// Whether the archived log of some database has a gap after all of its backups.
@@ -72,7 +72,7 @@ fn has_open_gap(ctx: &Context, backups: &Mirror) -> bool {
     let entries = backups.scan_prefix(BACKUPS);
     let all: Vec<BackupRecord> = entries.iter().filter_map(|entry| from_stored(&entry.value).ok()).collect();
     let covered: BTreeSet<_> = all.iter().filter(|one| one.is_current_base()).map(|one| &one.database).collect();
-    let mut cut_off = all.iter().filter(|one| one.log_ends.is_some() && !covered.contains(&one.database));
+    let mut cut_off = all.iter().filter(|one| one.wal_end.is_some() && !covered.contains(&one.database));
     cut_off.any(|backup| {
         let entry = ctx.hosts.databases.get(&breakwater_sql_contract::key(&backup.database));
         entry.and_then(|entry| from_stored(&entry.value).ok()).is_some_and(|database| takes_backups(&database))
@@ -152,7 +152,7 @@ impl Context {
         let mut needed = BTreeSet::new();
         for entry in self.entries(PREFIX).await? {
             let record: DatabaseRecord = from_stored(&entry.value).map_err(MetaError::Invalid)?;
-            let is_new = record.group.is_moving && record.group.generation == 1 && !record.is_broken;
+            let is_new = record.group.is_promoting && record.group.generation == 1 && !record.restore_failed;
             if let Some(restore) = record.restore.filter(|_| is_new && !record.is_deleted) {
                 needed.insert(restore.backup);
                 needed.extend(restore.log.map(|log| log.database));
@@ -160,7 +160,7 @@ impl Context {
         }
         for entry in self.entries(BACKUPS).await? {
             let record: BackupRecord = from_stored(&entry.value).map_err(MetaError::Invalid)?;
-            if let Some(from) = record.as_of.filter(|_| record.state == BackupState::Wanted) {
+            if let Some(from) = record.as_of.filter(|_| record.state == BackupState::Requested) {
                 needed.extend([from.backup, record.database]);
             }
         }
@@ -210,7 +210,7 @@ impl Context {
 
     async fn forget(&self, seen: &Seen) -> Result<(), MetaError> {
         let (now, needed) = (self.clock.unix_ms(), self.being_restored().await?);
-        let ended = |one: &Snapshot| Some(seen.backups.get(&one.record.backup)?.1.whole()?.ended_unix_ms);
+        let ended = |one: &Snapshot| Some(seen.backups.get(&one.record.backup)?.1.completed()?.completed_unix_ms);
         let mut gone = BTreeSet::new();
         for (_, snapshot) in seen.snapshots.iter().filter(|(_, one)| one.record.is_automated) {
             let id = &snapshot.record.database_id;
@@ -235,7 +235,7 @@ impl Context {
             }
             if !kept.contains(backup.id.as_str()) && !self.is_owned(backup).await? {
                 self.remove(entry).await?;
-            } else if backup.state == BackupState::Wanted
+            } else if backup.state == BackupState::Requested
                 && !self.has(&breakwater_sql_contract::key(&backup.database)).await?
             {
                 // Nobody will make it.
@@ -294,7 +294,7 @@ impl Context {
             }
             // Restores begin with automated backups.
             let its = seen.snapshots.iter().filter(|(_, one)| one.record.is_automated && one.record.database_id == id);
-            let whole = its.filter_map(|(_, one)| seen.backups.get(&one.record.backup)?.1.whole());
+            let whole = its.filter_map(|(_, one)| seen.backups.get(&one.record.backup)?.1.completed());
             if let Some(first) = whole.map(first_segment).min() {
                 kept::remove(&self.blobs, &prefix, |name| segment(name).is_some_and(|segment| segment < first)).await?;
             }
@@ -312,7 +312,7 @@ fn replacement_message(backup: &BackupRecord) -> Option<String> {
     if let BackupState::Failed(error) = &backup.state {
         return Some(format!("The automated backup failed, and is retried: {error}"));
     }
-    let until = rfc3339(backup.log_ends.as_ref()?.until_unix_ms.div_euclid(1_000));
+    let until = rfc3339(backup.wal_end.as_ref()?.until_unix_ms.div_euclid(1_000));
     Some(format!(
         "Part of the transaction log was removed before it was archived. A new backup has started; times between {until} and \
          its end can't be restored."
@@ -328,15 +328,15 @@ fn segment(name: &str) -> Option<&str> {
     name.get(8..24).filter(|number| number.bytes().all(|b| b.is_ascii_hexdigit()))
 }
 
-fn first_segment(whole: &WholeBackup) -> &str {
-    segment(&whole.log_from).unwrap_or_default()
+fn first_segment(whole: &CompleteBackup) -> &str {
+    segment(&whole.wal_start).unwrap_or_default()
 }
 
 /// Whether a database that waits for its last backup can go: None while it is being made.
 pub fn is_kept(backup: Option<&BackupRecord>) -> Option<bool> {
     match backup.map(|backup| &backup.state) {
-        Some(BackupState::Wanted) => None,
-        Some(BackupState::Whole(_)) => Some(true),
+        Some(BackupState::Requested) => None,
+        Some(BackupState::Complete(_)) => Some(true),
         Some(BackupState::Failed(_)) | None => Some(false),
     }
 }

@@ -41,7 +41,7 @@ impl Instance {
     /// As [`Instance::available`], but also in the states that a modification or a reboot may have to end.
     pub fn repairable(self) -> Result<(Found<InstanceRecord>, Found<DatabaseRecord>), AwsError> {
         let needs_repair =
-            |its: &DatabaseRecord| its.is_broken || !its.is_stopped && (its.is_full || its.fault.is_some());
+            |its: &DatabaseRecord| its.restore_failed || !its.is_stopped && (its.is_full || its.fault.is_some());
         match self.database {
             Some(database) if needs_repair(&database.record) && !self.instance.record.is_deleted => {
                 Ok((self.instance, database))

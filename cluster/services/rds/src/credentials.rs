@@ -5,7 +5,7 @@ use crate::prelude::*;
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Compare, Entry, Op, Txn};
 use breakwater_secretsmanager::{Databases, Login};
-use breakwater_sql_contract::{Answer, PREFIX, Question};
+use breakwater_sql_contract::{NodeRequest, NodeResponse, PREFIX};
 use breakwater_types::Scope;
 use futures::future::BoxFuture;
 use std::time::Duration;
@@ -31,7 +31,7 @@ impl Credentials {
         found.ok_or_else(|| "the secret names no endpoint of a database of its account (port)".to_owned())
     }
 
-    async fn ask(&self, record: &DatabaseRecord, question: Question) -> Result<Answer, String> {
+    async fn ask(&self, record: &DatabaseRecord, question: NodeRequest) -> Result<NodeResponse, String> {
         self.0.hosts.ask(&record.group.primary, &question, PATIENCE).await
     }
 }
@@ -40,9 +40,9 @@ impl Databases for Credentials {
     fn takes<'d>(&'d self, scope: &'d Scope, login: &'d Login) -> BoxFuture<'d, Result<bool, String>> {
         Box::pin(async move {
             let (_, record) = self.database(scope, login)?;
-            let question = Question::Verifier { id: record.id.clone(), user: login.user.clone() };
+            let question = NodeRequest::Verifier { id: record.id.clone(), user: login.user.clone() };
             match self.ask(&record, question).await? {
-                Answer::Verifier(found) => Ok(found.is_some_and(|verifier| is_of(&verifier, &login.password))),
+                NodeResponse::Verifier(found) => Ok(found.is_some_and(|verifier| is_of(&verifier, &login.password))),
                 _ => Err("an answer to another question".to_owned()),
             }
         })
@@ -53,7 +53,7 @@ impl Databases for Credentials {
             let (entry, mut record) = self.database(scope, login)?;
             let verifier = verifier(next);
             if login.user != record.master.name {
-                let question = Question::SetVerifier { id: record.id.clone(), user: login.user.clone(), verifier };
+                let question = NodeRequest::SetVerifier { id: record.id.clone(), user: login.user.clone(), verifier };
                 return self.ask(&record, question).await.map(|_| ());
             }
             // Its servers take it from there.

@@ -24,7 +24,7 @@ pub fn between(before: &DatabaseRecord, now: &DatabaseRecord, after_ms: Option<u
         ));
     }
     // It may have begun and ended since the last look.
-    if (was.is_moving || moved) && !is.is_moving {
+    if (was.is_promoting || moved) && !is.is_promoting {
         let took = after_ms.map(|ms| format!(" It took {ms} ms.")).unwrap_or_default();
         all.push(match (is.generation, now.restore.is_some()) {
             (1, true) => ("restoration", "Restored from a backup.".to_owned()),
@@ -55,7 +55,7 @@ pub fn between(before: &DatabaseRecord, now: &DatabaseRecord, after_ms: Option<u
     if kind(before) != kind(now) && !now.is_stopped {
         all.extend(now.fault.as_ref().map(health::event).or_else(|| health::recovery_event(kind(before)?)));
     }
-    if before.wants_another && !now.wants_another && !moved && now.restarts > before.restarts {
+    if before.failover_requested && !now.failover_requested && !moved && now.restarts > before.restarts {
         all.push(("failover", "There is no standby to fail over to: the DB instance is rebooted in place.".to_owned()));
     }
     // It may have been asked for and done since the last look.
@@ -65,7 +65,7 @@ pub fn between(before: &DatabaseRecord, now: &DatabaseRecord, after_ms: Option<u
     if !before.is_stopped && now.is_stopped {
         all.push(("notification", "DB instance stopped.".to_owned()));
     }
-    if !before.is_broken && now.is_broken {
+    if !before.restore_failed && now.restore_failed {
         all.push((
             "failure",
             "The instance can't be restored. Delete it, and restore another snapshot or time.".to_owned(),
@@ -155,22 +155,22 @@ mod tests {
             is_deleted: false,
             restarts: 0,
             restarted: 0,
-            wants_another: false,
+            failover_requested: false,
             owner: vec![],
             is_archived: false,
             restore: None,
-            is_broken: false,
-            ends_after: None,
-            takes_tokens: false,
+            restore_failed: false,
+            final_backup: None,
+            iam_auth_enabled: false,
             secret: None,
             is_full: false,
             fault: None,
         };
         let with = |group| DatabaseRecord { group, ..new.clone() };
-        let created = with(new.group.settled());
-        let paired = with(created.group.paired(b));
-        let moving = with(paired.group.moving().unwrap());
-        let moved = with(moving.group.settled());
+        let created = with(new.group.finish_promotion());
+        let paired = with(created.group.with_standby(b));
+        let moving = with(paired.group.promote_standby().unwrap());
+        let moved = with(moving.group.finish_promotion());
         let story = [&new, &created, &paired, &moving, &moved, &moved];
         let told = story.windows(2).flat_map(|two| between(two[0], two[1], Some(270)));
         let told: Vec<String> = told.map(|(category, message)| format!("{category}: {message}")).collect();

@@ -24,7 +24,7 @@ pub enum Server<'r> {
 impl<'r> Server<'r> {
     fn running(self) -> Option<&'r Report> {
         match self {
-            Server::Reported(report) => report.filter(|report| report.runs),
+            Server::Reported(report) => report.filter(|report| report.is_running),
             Server::Unreachable => None,
         }
     }
@@ -40,16 +40,16 @@ impl<'r> Server<'r> {
     /// PostgreSQL's error, if the parameters keep the server from starting.
     pub fn rejected_parameters(self) -> Option<&'r str> {
         let Server::Reported(Some(report)) = self else { return None };
-        report.problem.as_ref().filter(|_| !report.runs)?.strip_prefix(INCOMPATIBLE_PARAMETERS)
+        report.problem.as_ref().filter(|_| !report.is_running)?.strip_prefix(INCOMPATIBLE_PARAMETERS)
     }
 }
 
 fn is_creating(record: &DatabaseRecord) -> bool {
-    record.group.is_moving && record.group.generation == 1
+    record.group.is_promoting && record.group.generation == 1
 }
 
 fn lacks_standby(record: &DatabaseRecord) -> bool {
-    record.nodes.len() > 1 && record.group.standby.is_none() && !record.group.is_moving
+    record.nodes.len() > 1 && record.group.standby.is_none() && !record.group.is_promoting
 }
 
 /// The fault that one poll shows. `Failed` here means that it becomes so if it lasts.
@@ -69,7 +69,7 @@ pub fn observe<'r>(record: &DatabaseRecord, server: impl Fn(&NodeName) -> Server
             (None, true) => record.fault.clone().filter(|fault| fault.kind == FaultKind::Down),
         };
     };
-    if record.source.is_some() && report.receives.is_none() && !is_creating(record) {
+    if record.source.is_some() && report.timeline.is_none() && !is_creating(record) {
         let reason = primary.problem(node).unwrap_or_else(|| "it receives nothing from its source".to_owned());
         return fault(FaultKind::NotReplicating, reason);
     }
@@ -191,7 +191,7 @@ fn degradation(record: &DatabaseRecord) -> Option<String> {
     let Some(Fault { kind, reason }) = &record.fault else {
         return match record {
             _ if record.is_full => Some(format!("takes no writes: the disk of {} is full", record.group.primary)),
-            _ if record.group.is_moving && record.nodes.len() > 1 => Some("is failing over".to_owned()),
+            _ if record.group.is_promoting && record.nodes.len() > 1 => Some("is failing over".to_owned()),
             _ => lacks_standby(record).then(|| "has no standby".to_owned()),
         };
     };
@@ -260,26 +260,26 @@ mod tests {
             is_deleted: false,
             restarts: 0,
             restarted: 0,
-            wants_another: false,
+            failover_requested: false,
             owner: vec![],
             is_archived: false,
             restore: None,
-            is_broken: false,
-            ends_after: None,
-            takes_tokens: false,
+            restore_failed: false,
+            final_backup: None,
+            iam_auth_enabled: false,
             secret: None,
             is_full: false,
             fault: None,
         };
-        let alone = DatabaseRecord { group: creating.group.settled(), ..creating.clone() };
-        let paired = DatabaseRecord { group: alone.group.paired(b), ..creating.clone() };
+        let alone = DatabaseRecord { group: creating.group.finish_promotion(), ..creating.clone() };
+        let paired = DatabaseRecord { group: alone.group.with_standby(b), ..creating.clone() };
         let stopped = DatabaseRecord { is_stopped: true, ..alone.clone() };
         assert_eq!([&creating, &paired, &stopped].map(degradation), [None, None, None]);
         assert_eq!(degradation(&alone).unwrap(), "has no standby");
         let down = DatabaseRecord { fault: observe(&paired, |_| Server::Unreachable), ..paired.clone() };
         assert_eq!(degradation(&down).unwrap(), "is down: host sql-node-a1 is unreachable");
 
-        let running = Report { runs: true, ..Report::default() };
+        let running = Report { is_running: true, ..Report::default() };
         assert_eq!(observe(&paired, |_| Server::Reported(Some(&running))), None);
         let replica = DatabaseRecord { source: Some("db-B".to_owned()), nodes: alone.nodes[..1].to_vec(), ..alone };
         let cut_off = DatabaseRecord { fault: observe(&replica, |_| Server::Reported(Some(&running))), ..replica };

@@ -4,7 +4,7 @@ use crate::shapes::{invalid_combination, invalid_parameter};
 use breakwater_aws::AwsError;
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{NODES, NodeRecord, from_message, from_stored, to_stored};
-use breakwater_sql_contract::{Answer, DatabaseRecord, PREFIX, Question, Report};
+use breakwater_sql_contract::{DatabaseRecord, NodeRequest, NodeResponse, PREFIX, Report};
 use breakwater_transport::{Kind, Transport};
 use breakwater_types::{NodeKind, NodeName, Zone};
 use bytes::Bytes;
@@ -72,18 +72,18 @@ impl Hosts {
         self.known().into_iter().find(|known| known.name == *node).and_then(|node| node.zone)
     }
 
-    pub async fn ask(&self, node: &NodeName, question: &Question, limit: Duration) -> Result<Answer, String> {
+    pub async fn ask(&self, node: &NodeName, question: &NodeRequest, limit: Duration) -> Result<NodeResponse, String> {
         let question = Bytes::from(to_stored(question)?);
         let answer = self.transport.call(node, Kind::Engines, 0, question, Instant::now() + limit).await;
         match from_message(&answer.map_err(|e| format!("{node}: {e}"))?)? {
-            Answer::Failed(why) => Err(why),
+            NodeResponse::Failed(why) => Err(why),
             answer => Ok(answer),
         }
     }
 
     async fn look(&self, node: NodeRecord) -> Option<Host> {
-        match self.ask(&node.name, &Question::Reports, PATIENCE).await {
-            Ok(Answer::Reports { reports, versions }) => {
+        match self.ask(&node.name, &NodeRequest::Reports, PATIENCE).await {
+            Ok(NodeResponse::Reports { reports, versions }) => {
                 Some(Host { node: node.name, zone: node.zone, reports, versions })
             }
             _ => None,
@@ -99,8 +99,8 @@ impl Hosts {
     pub async fn ask_one(
         &self,
         version: &str,
-        question: impl Fn(String) -> Question,
-    ) -> Result<Answer, Result<AwsError, String>> {
+        question: impl Fn(String) -> NodeRequest,
+    ) -> Result<NodeResponse, Result<AwsError, String>> {
         let hosts = self.all().await;
         let Some(version) = newest(&hosts, Some(version)) else { return Err(Ok(lacking(&hosts, Some(version), 1))) };
         let host = hosts.iter().find(|host| host.versions.contains(&version));
@@ -155,8 +155,8 @@ impl Hosts {
         let route = |record: DatabaseRecord| {
             let group = &record.group;
             // Nothing is written any more to one that is to end with its last backup.
-            let ends = record.ends_after.is_some();
-            let address = addresses.get(&group.primary).filter(|_| !group.is_moving && !ends);
+            let ends = record.final_backup.is_some();
+            let address = addresses.get(&group.primary).filter(|_| !group.is_promoting && !ends);
             let to = address.map(|address| std::net::SocketAddr::new(*address, record.port()));
             // The instance's name ends its key.
             let owner = String::from_utf8_lossy(&record.owner);

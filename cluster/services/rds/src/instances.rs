@@ -234,13 +234,13 @@ impl Operation for CreateDBInstance {
             is_deleted: false,
             restarts: 0,
             restarted: 0,
-            wants_another: false,
+            failover_requested: false,
             owner: at,
             is_archived: instance.backup_days > 0,
             restore: None,
-            is_broken: false,
-            ends_after: None,
-            takes_tokens: request.further.iam == Some(true),
+            restore_failed: false,
+            final_backup: None,
+            iam_auth_enabled: request.further.iam == Some(true),
             secret,
             is_full: false,
             fault: None,
@@ -418,15 +418,15 @@ impl OnResource for DeleteDBInstance {
                     // It ends when that is whole.
                     let planned = ctx.plan_snapshot(call, name, None, &instance.record, &database.record).await?;
                     let (_, backup, is_new, writes) = planned;
-                    database.record.ends_after = Some(backup.id);
+                    database.record.final_backup = Some(backup.id);
                     compares.push(is_new);
                     ops.extend(writes);
                 }
                 None => {
                     // A snapshot that is being created needs the server until it is complete.
                     let pending = ctx.pending_backup(call, &database.record.id).await?;
-                    database.record.ends_after = pending.filter(|_| status == "available");
-                    database.record.is_deleted = database.record.ends_after.is_none();
+                    database.record.final_backup = pending.filter(|_| status == "available");
+                    database.record.is_deleted = database.record.final_backup.is_none();
                 }
             }
             compares.extend([instance.unchanged(), database.unchanged()]);

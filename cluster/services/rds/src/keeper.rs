@@ -8,7 +8,7 @@ use crate::hosts::Host;
 use crate::record::InstanceRecord;
 use crate::subscriptions::{Told, notices};
 use breakwater_build::boxed;
-use breakwater_failover::{Again, Decision, Group, Heard, Seen, decide};
+use breakwater_failover::{Decision, DecisionDebouncer, Group, HostReports, ServerState, decide};
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Compare, Entry, MetaError, Op, Txn};
 use breakwater_resources::{crash_guard, event};
@@ -31,10 +31,10 @@ const OWNERS_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 struct Known {
-    heard: Heard<NodeName, Host>,
+    heard: HostReports<NodeName, Host>,
     /// When the hosts were last polled.
     polled: Option<std::time::Instant>,
-    decided: BTreeMap<String, Again>,
+    decided: BTreeMap<String, DecisionDebouncer>,
     faults: BTreeMap<String, Debounce>,
     /// How each database was, and since when it moves to another primary.
     databases: BTreeMap<String, (DatabaseRecord, Option<Instant>)>,
@@ -43,19 +43,19 @@ struct Known {
 impl Known {
     /// None until the host has had time to respond.
     fn server(&self, node: &NodeName, id: &str) -> Option<Server<'_>> {
-        match self.heard.lately(self.polled?, node) {
+        match self.heard.recent(self.polled?, node) {
             Ok(host) => Some(Server::Reported(host.reports.iter().find(|report| report.id == id))),
             Err(is_unreachable) => is_unreachable.then_some(Server::Unreachable),
         }
     }
 
-    fn seen(&self, now: Instant, node: &NodeName, record: &DatabaseRecord) -> Option<Seen> {
-        self.heard.seen(now.into_std(), node, |host| {
-            let report = host.reports.iter().find(|report| report.id == record.id && report.runs);
+    fn seen(&self, now: Instant, node: &NodeName, record: &DatabaseRecord) -> Option<ServerState> {
+        self.heard.server_state(now.into_std(), node, |host| {
+            let report = host.reports.iter().find(|report| report.id == record.id && report.is_running);
             match report.map(|report| (report.role, report)) {
-                Some((Role::Primary, report)) if report.generation == record.group.generation => Seen::Primary,
-                Some((Role::Replica, report)) => Seen::Replica { hears_primary: report.receives.is_some() },
-                _ => Seen::Stopped,
+                Some((Role::Primary, report)) if report.generation == record.group.generation => ServerState::Primary,
+                Some((Role::Replica, report)) => ServerState::Replica { reaches_primary: report.timeline.is_some() },
+                _ => ServerState::Stopped,
             }
         })
     }
@@ -63,7 +63,7 @@ impl Known {
     /// Whether each host that had a copy says that it has none any more, or is away: then it removes its own when it comes back.
     fn is_gone(&self, record: &DatabaseRecord) -> bool {
         let now = std::time::Instant::now();
-        record.nodes.iter().all(|node| match self.heard.lately(now, node) {
+        record.nodes.iter().all(|node| match self.heard.recent(now, node) {
             Ok(host) => !host.reports.iter().any(|report| report.id == record.id),
             Err(is_away) => is_away,
         })
@@ -82,7 +82,7 @@ pub async fn keep(ctx: Arc<Context>, leads: Arc<dyn Fn() -> bool + Send + Sync>)
             continue;
         }
         let answers = ctx.hosts.all().await.into_iter().map(|host| (host.node.clone(), host));
-        known.heard.note(*known.polled.insert(std::time::Instant::now()), answers);
+        known.heard.record(*known.polled.insert(std::time::Instant::now()), answers);
         let looks_for_owners = owners.elapsed() > OWNERS_EVERY;
         if looks_for_owners {
             owners = Instant::now();
@@ -125,8 +125,9 @@ async fn tell(ctx: &Context, all: &mut Known, record: &DatabaseRecord) -> Result
     if known.is_some_and(|(before, _)| before == record) {
         return Ok(());
     }
-    let since = known.and_then(|(_, since)| *since).filter(|_| known.is_some_and(|(before, _)| before.group.is_moving));
-    let now_moving = record.group.is_moving.then(|| since.unwrap_or_else(Instant::now));
+    let since =
+        known.and_then(|(_, since)| *since).filter(|_| known.is_some_and(|(before, _)| before.group.is_promoting));
+    let now_moving = record.group.is_promoting.then(|| since.unwrap_or_else(Instant::now));
     let took = since.map(|since| since.elapsed().as_millis());
     let told = known.map(|(before, _)| between(before, record, took)).unwrap_or_default();
     if let Some((scope, instance)) = owner_of(&record.owner) {
@@ -165,7 +166,7 @@ async fn end(ctx: &Context, entry: &Entry, mut record: DatabaseRecord, is_backed
         instance.is_deleted = false;
         ops.push(Op::put(record.owner.clone(), to_stored(&instance).map_err(stored)?));
     }
-    (record.is_deleted, record.ends_after) = (is_backed_up, None);
+    (record.is_deleted, record.final_backup) = (is_backed_up, None);
     ops.push(Op::put(entry.key.to_vec(), to_stored(&record).map_err(stored)?));
     change(ctx, entry, ops).await.map(|_| ())
 }
@@ -198,7 +199,7 @@ async fn tend(
         record.is_deleted = true;
         return change(ctx, entry, write(&record)?).await.map(|_| ());
     }
-    if let Some(id) = &record.ends_after {
+    if let Some(id) = &record.final_backup {
         let backup = ctx.meta.get(&backup_key(id), Instant::now() + ATTEMPT).await?;
         let backup = backup.map(|entry| from_stored(&entry.value)).transpose().map_err(MetaError::Invalid)?;
         if let Some(is_whole) = is_kept(backup.as_ref()) {
@@ -207,7 +208,7 @@ async fn tend(
     }
     let changed = match next_group(known, &record) {
         Some((group, what)) => {
-            record.wants_another &= !group.is_moving;
+            record.failover_requested &= !group.is_promoting;
             record.group = group;
             what
         }
@@ -231,14 +232,14 @@ fn next_group(known: &mut Known, record: &DatabaseRecord) -> Option<(Group<NodeN
     // After a failover the standby would be rebooted with the same parameters.
     let rejected = known.server(&record.group.primary, &record.id).and_then(Server::rejected_parameters);
     let decision = match is_starting && rejected.is_some() {
-        true => Decision::Stay,
-        false => decide(&record.group, primary, other, record.wants_another),
+        true => Decision::NoChange,
+        false => decide(&record.group, primary, other, record.failover_requested),
     };
     let again = known.decided.entry(record.id.clone()).or_default();
-    match again.settled(decision, if is_starting { STARTING_MIN } else { 1 }) {
-        Decision::Stay => None,
-        Decision::DropStandby => Some((record.group.alone(), "a database goes on without its standby")),
-        Decision::Promote => Some((record.group.moving()?, "a standby takes over")),
+    match again.confirm(decision, if is_starting { STARTING_MIN } else { 1 }) {
+        Decision::NoChange => None,
+        Decision::DropStandby => Some((record.group.without_standby(), "a database goes on without its standby")),
+        Decision::Promote => Some((record.group.promote_standby()?, "a standby takes over")),
     }
 }
 
@@ -248,15 +249,15 @@ fn update_fault(known: &mut Known, record: &mut DatabaseRecord) -> bool {
         return false;
     }
     let server = |node: &NodeName| known.server(node, &record.id).unwrap_or(Server::Unreachable);
-    let observed = if record.is_stopped || record.is_broken { None } else { observe(record, server) };
+    let observed = if record.is_stopped || record.restore_failed { None } else { observe(record, server) };
     let debounce = known.faults.entry(record.id.clone()).or_default();
     let fault = debounce.next(std::time::Instant::now(), record.fault.as_ref(), observed);
     let is_changed = fault != record.fault;
     record.fault = fault;
     // A forced failover would otherwise wait, as `rebooting`, for a standby that may never return.
     let has_no_standby = record.fault.as_ref().is_some_and(|fault| fault.kind == FaultKind::NoStandby);
-    if has_no_standby && record.wants_another && !record.is_full {
-        (record.wants_another, record.restarts) = (false, record.restarts + 1);
+    if has_no_standby && record.failover_requested && !record.is_full {
+        (record.failover_requested, record.restarts) = (false, record.restarts + 1);
         return true;
     }
     is_changed

@@ -3,7 +3,7 @@
 use crate::tokens::Tokens;
 use breakwater_blobs::{Also, BlobError, Blobs};
 use breakwater_meta::records::{from_message, to_stored};
-use breakwater_sql_contract::{Keep, Kept, NAMES_MAX};
+use breakwater_sql_contract::{ArchiveRequest, ArchiveResponse, NAMES_MAX};
 use breakwater_transport::{Handler, Inbound, Refusal};
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -19,27 +19,27 @@ const LIMIT: Duration = Duration::from_secs(25);
 pub struct KeepHandler(pub Arc<Blobs>, pub Tokens);
 
 impl KeepHandler {
-    async fn answer(&self, question: Keep) -> Result<Kept, BlobError> {
+    async fn answer(&self, question: ArchiveRequest) -> Result<ArchiveResponse, BlobError> {
         let (blobs, deadline) = (&self.0, Instant::now() + LIMIT);
         let key = |name: &str| format!("{PREFIX}{name}");
         Ok(match question {
-            Keep::Put { name, data } => {
+            ArchiveRequest::Put { name, data } => {
                 blobs.put(&key(&name), data, BTreeMap::new(), Also::default(), deadline).await?;
-                Kept::Done
+                ArchiveResponse::Done
             }
-            Keep::Get { name } => match blobs.get(&key(&name), deadline).await? {
-                Some((_, data)) => Kept::Data(data),
-                None => Kept::Missing,
+            ArchiveRequest::Get { name } => match blobs.get(&key(&name), deadline).await? {
+                Some((_, data)) => ArchiveResponse::Data(data),
+                None => ArchiveResponse::Missing,
             },
-            Keep::Names { prefix, after } => {
+            ArchiveRequest::Names { prefix, after } => {
                 let after = after.as_deref().map(key);
                 let found = blobs.list(&key(&prefix), after.as_deref(), NAMES_MAX, deadline).await?;
                 let names = found.iter().filter_map(|info| info.key.strip_prefix(PREFIX));
-                Kept::Names(names.map(str::to_owned).collect())
+                ArchiveResponse::Names(names.map(str::to_owned).collect())
             }
-            Keep::Token { database, user, token } => match self.1.check(&database, &user, &token) {
-                Ok(()) => Kept::Done,
-                Err(why) => Kept::Refused(why),
+            ArchiveRequest::Token { database, user, token } => match self.1.check(&database, &user, &token) {
+                Ok(()) => ArchiveResponse::Done,
+                Err(why) => ArchiveResponse::Refused(why),
             },
         })
     }
@@ -50,7 +50,7 @@ impl Handler for KeepHandler {
         Box::pin(async move {
             let question = from_message(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
             drop(call.payload);
-            let answer = self.answer(question).await.unwrap_or_else(|e| Kept::Failed(e.to_string()));
+            let answer = self.answer(question).await.unwrap_or_else(|e| ArchiveResponse::Failed(e.to_string()));
             to_stored(&answer).map(Bytes::from).map_err(|e| (Refusal::Failed, e))
         })
     }

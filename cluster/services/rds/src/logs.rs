@@ -2,7 +2,7 @@
 
 use crate::parameters::Filter;
 use crate::prelude::*;
-use breakwater_sql_contract::{Answer, Question};
+use breakwater_sql_contract::{NodeRequest, NodeResponse};
 use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -13,8 +13,8 @@ async fn ask(
     ctx: &Context,
     call: &Call,
     named: &str,
-    question: impl Fn(String) -> Question + Send,
-) -> Result<Answer, AwsError> {
+    question: impl Fn(String) -> NodeRequest + Send,
+) -> Result<NodeResponse, AwsError> {
     let database = ctx.named(call, named).await?.database.ok_or_else(|| not_found(named))?.record;
     let answer = ctx.hosts.ask(&database.group.primary, &question(database.id), PATIENCE).await;
     answer.map_err(AwsError::unavailable)
@@ -46,7 +46,7 @@ impl OnResource for DescribeDBLogFiles {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DescribeRequest) -> Result<Value, AwsError> {
         crate::parameters::known_filters(&request.filters, &[])?;
-        let Answer::Logs(mut files) = ask(ctx, call, &request.name, |id| Question::Logs { id }).await? else {
+        let NodeResponse::Logs(mut files) = ask(ctx, call, &request.name, |id| NodeRequest::Logs { id }).await? else {
             return Err(AwsError::internal("an answer to another question"));
         };
         files.retain(|file| {
@@ -89,14 +89,14 @@ impl OnResource for DownloadDBLogFilePortion {
         let lines_max = request.number_of_lines.filter(|lines| *lines > 0).unwrap_or(LINES_MAX).min(LINES_MAX);
         let file = &request.log_file_name;
         let answer =
-            ask(ctx, call, &request.name, |id| Question::LogPortion { id, file: file.clone(), from, lines_max });
+            ask(ctx, call, &request.name, |id| NodeRequest::LogPortion { id, file: file.clone(), from, lines_max });
         match answer.await? {
-            Answer::LogPortion(Some(found)) => Ok(json!({
+            NodeResponse::LogPortion(Some(found)) => Ok(json!({
                 "LogFileData": found.text,
-                "Marker": found.upto.to_string(),
-                "AdditionalDataPending": found.is_more,
+                "Marker": found.end_offset.to_string(),
+                "AdditionalDataPending": found.has_more,
             })),
-            Answer::LogPortion(None) => Err(AwsError::new(
+            NodeResponse::LogPortion(None) => Err(AwsError::new(
                 "DBLogFileNotFoundFault",
                 404,
                 format!("DBLog File: {file}, is not found on the DB instance"),

@@ -26,11 +26,11 @@ impl ModifyRequest {
     fn check_state(&self, instance: &InstanceRecord, database: &DatabaseRecord) -> Result<(), AwsError> {
         let status = status(instance, Some(database));
         let is_up = |kind: FaultKind| matches!(kind, FaultKind::NoStandby | FaultKind::NotReplicating);
-        let has_primary = !database.group.is_moving && database.fault.as_ref().is_none_or(|fault| is_up(fault.kind));
+        let has_primary = !database.group.is_promoting && database.fault.as_ref().is_none_or(|fault| is_up(fault.kind));
         let changes_hosts = self.wishes.multi_az.is_some_and(|multi_az| multi_az != instance.multi_az);
         let changes_password =
             self.wishes.master_user_password.is_some() || self.further.manages_password == Some(true);
-        if changes_hosts && !has_primary || changes_password && database.group.is_moving {
+        if changes_hosts && !has_primary || changes_password && database.group.is_promoting {
             let name = &instance.name;
             return Err(invalid_state(format!(
                 "MultiAZ and the master password of {name} can't be changed: it is {status}."
@@ -101,14 +101,14 @@ impl OnResource for ModifyDBInstance {
                     its.nodes.extend(more);
                 }
                 Some(false) => {
-                    its.group = its.group.alone();
+                    its.group = its.group.without_standby();
                     its.nodes = vec![its.group.primary.clone()];
                 }
                 _ => {}
             }
             let mut ops = ctx.keep_password(call, (&request.further, verifier.is_some()), record, its).await?;
             wishes.apply(record);
-            its.takes_tokens = request.further.iam.unwrap_or(its.takes_tokens);
+            its.iam_auth_enabled = request.further.iam.unwrap_or(its.iam_auth_enabled);
             if request.further.parameter_group.is_some() || request.further.subnet_group.is_some() {
                 its.settings = ctx.join_groups(call, record, &request.further, &its.version).await?;
             }
@@ -192,7 +192,7 @@ impl OnResource for RebootDBInstance {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: RebootRequest) -> Result<Value, AwsError> {
         ctx.commit(call, || async {
             let (mut instance, mut database) = ctx.named(call, &request.name).await?.repairable()?;
-            if database.record.is_broken {
+            if database.record.restore_failed {
                 return Err(invalid_state(format!(
                     "Instance {} couldn't be restored: delete it.",
                     instance.record.name
@@ -210,7 +210,7 @@ impl OnResource for RebootDBInstance {
                         "Cannot specify ForceFailover when the instance is not configured for MultiAZ.",
                     ));
                 }
-                Some(true) => database.record.wants_another = true,
+                Some(true) => database.record.failover_requested = true,
                 _ => database.record.restarts += 1,
             }
             let answer = ctx.shown(call, &instance.record, &database.record).await?;

@@ -4,7 +4,7 @@
 use crate::parameters::{self, Further};
 use crate::prelude::*;
 use breakwater_meta::Compare;
-use breakwater_sql_contract::{Answer, FaultKind, Parameter, Question};
+use breakwater_sql_contract::{FaultKind, NodeRequest, NodeResponse, Parameter};
 use breakwater_types::Scope;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -92,8 +92,8 @@ impl Context {
     /// Of a family, or none where no host has it.
     async fn known_parameters(&self, family: &str) -> Result<Vec<Parameter>, AwsError> {
         let version = family.strip_prefix(FAMILY).ok_or_else(|| unknown_family(family))?;
-        match self.hosts.ask_one(version, |version| Question::Parameters { version }).await {
-            Ok(Answer::Parameters(all)) => Ok(all),
+        match self.hosts.ask_one(version, |version| NodeRequest::Parameters { version }).await {
+            Ok(NodeResponse::Parameters(all)) => Ok(all),
             Ok(_) => Err(AwsError::internal("an answer to another question")),
             Err(Ok(_)) => Err(unknown_family(family)),
             Err(Err(why)) => Err(AwsError::unavailable(why)),
@@ -331,7 +331,7 @@ impl OnResource for ModifyDBParameterGroup {
         let version = family.trim_start_matches(FAMILY);
         let settings: Vec<(String, String)> =
             changes.iter().filter_map(|(name, set)| Some((name.clone(), set.as_ref()?.0.clone()))).collect();
-        let check = |version| Question::Check { version, settings: settings.clone() };
+        let check = |version| NodeRequest::Check { version, settings: settings.clone() };
         ctx.hosts.ask_one(version, check).await.map_err(|failure| match failure {
             Ok(lacking) => lacking,
             Err(why) => invalid_parameter(format!("Invalid parameter value: {why}")),

@@ -24,7 +24,7 @@ pub fn make_independent(instance: &mut InstanceRecord, database: &mut DatabaseRe
     instance.source = None;
     database.source = None;
     database.group.generation += 1;
-    database.group.is_moving = true;
+    database.group.is_promoting = true;
     database.is_archived = instance.backup_days > 0;
 }
 
@@ -132,13 +132,13 @@ impl OnResource for CreateDBInstanceReadReplica {
             is_stopped: false,
             restarts: 0,
             restarted: 0,
-            wants_another: false,
+            failover_requested: false,
             owner: instance_key(&call.scope, &instance.name),
             settings,
             is_archived: false,
             restore: None,
-            ends_after: None,
-            takes_tokens: request.further.iam.unwrap_or(its.takes_tokens),
+            final_backup: None,
+            iam_auth_enabled: request.further.iam.unwrap_or(its.iam_auth_enabled),
             secret: None,
             is_full: false,
             fault: None,

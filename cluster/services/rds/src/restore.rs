@@ -5,7 +5,7 @@ use crate::parameters::{self, Further};
 use crate::prelude::*;
 use crate::snapshots::SnapshotRecord;
 use breakwater_failover::Group;
-use breakwater_sql_contract::{ARCHIVES, Answer, ArchiveRecord, BackupRecord, Question, Restore, RestoreLog};
+use breakwater_sql_contract::{ARCHIVES, ArchiveRecord, BackupRecord, NodeRequest, NodeResponse, Restore, RestoreLog};
 use breakwater_types::rfc3339;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -76,13 +76,13 @@ impl Target {
             is_deleted: false,
             restarts: 0,
             restarted: 0,
-            wants_another: false,
+            failover_requested: false,
             owner: instance_key(&call.scope, &instance.name),
             is_archived: instance.backup_days > 0,
             restore: Some(restore),
-            is_broken: false,
-            ends_after: None,
-            takes_tokens: self.further.iam == Some(true),
+            restore_failed: false,
+            final_backup: None,
+            iam_auth_enabled: self.further.iam == Some(true),
             secret: None,
             is_full: false,
             fault: None,
@@ -155,7 +155,7 @@ pub fn base(
     database: &str,
     at_unix_ms: i64,
 ) -> Option<SnapshotRecord> {
-    let ended = |snapshot: &SnapshotRecord| Some(backups.get(&snapshot.backup)?.whole()?.ended_unix_ms);
+    let ended = |snapshot: &SnapshotRecord| Some(backups.get(&snapshot.backup)?.completed()?.completed_unix_ms);
     let its = snapshots.iter().filter(|snapshot| snapshot.is_automated && snapshot.database_id == database);
     its.filter(|snapshot| ended(snapshot).is_some_and(|ended| ended <= at_unix_ms))
         .max_by_key(|snapshot| ended(snapshot))
@@ -164,7 +164,7 @@ pub fn base(
 
 /// How far a backup can be rolled forward, if a gap in the archived log limits that.
 fn limit(backups: &BTreeMap<String, BackupRecord>, snapshot: &SnapshotRecord) -> Option<ArchiveRecord> {
-    backups.get(&snapshot.backup)?.log_ends.clone()
+    backups.get(&snapshot.backup)?.wal_end.clone()
 }
 
 pub struct RestoreDBInstanceToPointInTime;
@@ -204,9 +204,9 @@ impl OnResource for RestoreDBInstanceToPointInTime {
             let message = format!("Automated backups are not enabled for the DB instance {}.", instance.name);
             return Err(AwsError::client("PointInTimeRestoreNotEnabled", message));
         }
-        let question = Question::Archive { id: database.record.id.clone() };
+        let question = NodeRequest::Archive { id: database.record.id.clone() };
         let kept = match ctx.hosts.ask(&database.record.group.primary, &question, ARCHIVE_MAX).await {
-            Ok(Answer::Archived(kept)) => Some(kept),
+            Ok(NodeResponse::Archived(kept)) => Some(kept),
             Ok(_) => None,
             Err(why) => {
                 tracing::warn!(database = database.record.id, why, "a restore goes by what is kept of a log already");

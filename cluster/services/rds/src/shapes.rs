@@ -54,15 +54,15 @@ pub fn status(instance: &InstanceRecord, database: Option<&DatabaseRecord>) -> &
     };
     let fault = database.fault.as_ref().map(|fault| fault.kind);
     match &database.group {
-        _ if database.is_broken => "incompatible-restore",
+        _ if database.restore_failed => "incompatible-restore",
         _ if database.is_stopped => "stopped",
         _ if fault == Some(FaultKind::IncompatibleParameters) => "incompatible-parameters",
         _ if fault == Some(FaultKind::Failed) && !database.is_full => "failed",
-        group if group.is_moving && group.generation == 1 => "creating",
-        group if group.is_moving => "modifying",
+        group if group.is_promoting && group.generation == 1 => "creating",
+        group if group.is_promoting => "modifying",
         _ if database.is_full => "storage-full",
         _ if fault == Some(FaultKind::Down) => "rebooting",
-        _ if database.restarted != database.restarts || database.wants_another => "rebooting",
+        _ if database.restarted != database.restarts || database.failover_requested => "rebooting",
         _ => "available",
     }
 }
@@ -114,7 +114,7 @@ pub fn description(
         "DbiResourceId": instance.id,
         "CACertificateIdentifier": "rds-ca-rsa2048-g1",
         "DBInstanceArn": scope.arn("rds", &format!("db:{}", instance.name)),
-        "IAMDatabaseAuthenticationEnabled": database.is_some_and(|database| database.takes_tokens),
+        "IAMDatabaseAuthenticationEnabled": database.is_some_and(|database| database.iam_auth_enabled),
         "PerformanceInsightsEnabled": false,
         "MonitoringInterval": 0,
         "CustomerOwnedIpEnabled": false,

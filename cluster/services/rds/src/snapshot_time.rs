@@ -8,7 +8,7 @@ use crate::prelude::*;
 use crate::restore::base;
 use crate::snapshots::SnapshotRecord;
 use breakwater_build::boxed;
-use breakwater_sql_contract::{Answer, BACKUPS, BackupRecord, BackupState, Question, Restore, RestoreLog};
+use breakwater_sql_contract::{BACKUPS, BackupRecord, BackupState, NodeRequest, NodeResponse, Restore, RestoreLog};
 use breakwater_types::formats::RECOVERY;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -33,7 +33,7 @@ impl Context {
         let backups = loop {
             let mut backups: Vec<BackupRecord> = self.store().all(call, BACKUPS).await?;
             backups.retain(|backup| backup.database == database.id && backup.is_current_base());
-            if backups.iter().any(|backup| backup.whole().is_some()) {
+            if backups.iter().any(|backup| backup.completed().is_some()) {
                 break backups.into_iter().map(|backup| (backup.id.clone(), backup)).collect::<BTreeMap<_, _>>();
             }
             // A new instance's first backup is about to finish.
@@ -45,13 +45,13 @@ impl Context {
         let snapshots: Vec<SnapshotRecord> = self.list(call).await?;
         let Some(base) = base(&snapshots, &backups, &database.id, i64::MAX) else { return Ok(None) };
         // Commits carry the time of the primary's host, whose clock may differ from this one's.
-        let request = Question::MarkTime { id: database.id.clone() };
+        let request = NodeRequest::MarkTime { id: database.id.clone() };
         match self.hosts.ask(&database.group.primary, &request, MARK_TIMEOUT).await {
-            Ok(Answer::Time(until_unix_ms)) => {
+            Ok(NodeResponse::Time(until_unix_ms)) => {
                 let log = RestoreLog { database: database.id.clone(), until_unix_ms, end: 0 };
                 Ok(Some(Restore { backup: base.backup, log: Some(log) }))
             }
-            Ok(Answer::Done) => Ok(None),
+            Ok(NodeResponse::Done) => Ok(None),
             Ok(_) => Err(AwsError::internal("unexpected response to MarkTime")),
             Err(error) => Err(AwsError::unavailable(error)),
         }
@@ -61,7 +61,7 @@ impl Context {
     #[boxed]
     pub async fn pending_backup(&self, call: &Call, database: &str) -> Result<Option<String>, AwsError> {
         let mut backups: Vec<BackupRecord> = self.store().all(call, BACKUPS).await?;
-        backups.retain(|one| one.database == database && one.state == BackupState::Wanted && !one.is_automated());
+        backups.retain(|one| one.database == database && one.state == BackupState::Requested && !one.is_automated());
         backups.sort_by_key(|one| one.as_of.as_ref().and_then(|from| from.log.as_ref()).map(|log| log.until_unix_ms));
         Ok(backups.pop().map(|one| one.id))
     }
@@ -71,7 +71,7 @@ impl Context {
     pub async fn wait_for_copy(&self, call: &Call, name: &str) {
         let wait = async {
             let snapshot = self.resource::<SnapshotRecord>(call, name).await.ok()??.record;
-            while self.backup(call, &snapshot.backup).await.ok()??.record.state == BackupState::Wanted {
+            while self.backup(call, &snapshot.backup).await.ok()??.record.state == BackupState::Requested {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
             Some(())

@@ -60,10 +60,10 @@ pub fn snapshot(
     let backup = BackupRecord {
         id: format!("{:032x}", rand::random::<u128>()),
         database: database.id.clone(),
-        state: BackupState::Wanted,
+        state: BackupState::Requested,
         owners: vec![SNAPSHOT.key(scope, &name)],
         as_of: None,
-        log_ends: None,
+        wal_end: None,
     };
     let snapshot = SnapshotRecord {
         is_automated: name.starts_with(AUTOMATED),
@@ -110,15 +110,15 @@ pub fn first_backup(
 
 fn status(backup: Option<&BackupRecord>) -> &'static str {
     match backup.map(|backup| &backup.state) {
-        Some(BackupState::Wanted) => "creating",
-        Some(BackupState::Whole(_)) => "available",
+        Some(BackupState::Requested) => "creating",
+        Some(BackupState::Complete(_)) => "available",
         Some(BackupState::Failed(_)) | None => "failed",
     }
 }
 
 fn shown(scope: &Scope, snapshot: &SnapshotRecord, backup: Option<&BackupRecord>) -> Value {
     let status = status(backup);
-    let whole = backup.and_then(BackupRecord::whole);
+    let whole = backup.and_then(BackupRecord::completed);
     let family = snapshot.version.split('.').next().unwrap_or_default();
     let mut shown = json!({
         "DBSnapshotIdentifier": snapshot.name,
@@ -143,8 +143,8 @@ fn shown(scope: &Scope, snapshot: &SnapshotRecord, backup: Option<&BackupRecord>
         "TagList": listed(&snapshot.tags),
     });
     if let Some(whole) = whole {
-        shown["SnapshotCreateTime"] = seconds(snapshot.created_unix_ms.max(whole.ended_unix_ms));
-        shown["OriginalSnapshotCreateTime"] = seconds(whole.ended_unix_ms);
+        shown["SnapshotCreateTime"] = seconds(snapshot.created_unix_ms.max(whole.completed_unix_ms));
+        shown["OriginalSnapshotCreateTime"] = seconds(whole.completed_unix_ms);
     }
     if let Some(source) = &snapshot.source {
         shown["SourceDBSnapshotIdentifier"] = SNAPSHOT.arn(scope, source).to_string().into();
@@ -170,7 +170,7 @@ impl Context {
     ) -> Result<(SnapshotRecord, Found<BackupRecord>), AwsError> {
         let snapshot = self.existing::<SnapshotRecord>(call, named).await?.record;
         match self.backup(call, &snapshot.backup).await? {
-            Some(backup) if backup.record.whole().is_some() => Ok((snapshot, backup)),
+            Some(backup) if backup.record.completed().is_some() => Ok((snapshot, backup)),
             backup => {
                 let status = status(backup.as_ref().map(|found| &found.record));
                 let message = format!("Snapshot {} is not in available state: it is {status}.", snapshot.name);
@@ -351,7 +351,7 @@ impl OnResource for DeleteDBSnapshot {
             }
             // Its backup goes once nothing names it.
             let backup = ctx.backup(call, &found.record.backup).await?;
-            if backup.as_ref().is_some_and(|backup| backup.record.state == BackupState::Wanted) {
+            if backup.as_ref().is_some_and(|backup| backup.record.state == BackupState::Requested) {
                 return wrong("The snapshot is being created.");
             }
             let mut gone = shown(&call.scope, &found.record, backup.as_ref().map(|found| &found.record));

@@ -93,7 +93,7 @@ impl Member {
 
     /// A full disk only delays this: the previous certificate is valid for hours, and failovers must go on.
     async fn renew_certificate(&mut self) -> Result<(), String> {
-        match self.host.engines.programs(Engine::Redis)?.certify(&self.folder, &self.host.identity) {
+        match self.host.engines.programs(Engine::Redis)?.install_certificate(&self.folder, &self.host.identity) {
             Ok(false) if self.certificate == Certificate::Current => return Ok(()),
             Ok(_) => self.certificate = Certificate::NotLoaded,
             Err(e) => {
@@ -133,7 +133,7 @@ impl Member {
             Ok(server) => {
                 self.server = Some(server);
                 self.let_in(Some(Gate::open()));
-                self.report(|report| (report.runs, report.problem) = (true, None));
+                self.report(|report| (report.is_running, report.problem) = (true, None));
             }
             Err(e) if e.exit_code == Some(EX_USAGE) => {
                 // memcached doesn't name the parameter.

@@ -16,7 +16,7 @@ impl Member {
             self.host.leading.lock().remove(&self.key);
             self.let_in(None);
         }
-        if record.group.is_moving && generation > 1 {
+        if record.group.is_promoting && generation > 1 {
             // It can't be followed before it leads. Until then this member stays what it was.
             return Ok(());
         }
@@ -33,30 +33,30 @@ impl Member {
                 Some(shard) if self.follow_in_cluster(&server_id(shard, primary)).await? => {}
                 Some(_) => return Ok(()),
             }
-            self.role = Role::Follows { generation, primary, is_whole: false };
+            self.role = Role::Follows { generation, primary, is_synced: false };
             self.host.given.offer(&self.key, generation);
         }
         self.configure(record).await?;
         self.keep_in_cluster(record).await?;
         let info = self.session()?.info("replication").await?;
         let is_linked = field(&info, "master_link_status") == Some("up");
-        if let Role::Follows { is_whole, .. } = &mut self.role {
-            *is_whole |= is_linked;
+        if let Role::Follows { is_synced, .. } = &mut self.role {
+            *is_synced |= is_linked;
         }
-        let is_whole = matches!(self.role, Role::Follows { is_whole: true, .. });
+        let is_synced = matches!(self.role, Role::Follows { is_synced: true, .. });
         let has_gate = self.door.as_ref().is_some_and(|(door, _)| door.gate.borrow().is_some());
-        if is_whole != has_gate {
-            self.let_in(is_whole.then(Gate::open));
+        if is_synced != has_gate {
+            self.let_in(is_synced.then(Gate::open));
         }
-        let hears_primary = is_linked && self.host.given.is_asked_for(&self.key);
+        let reaches_primary = is_linked && self.host.given.is_asked_for(&self.key);
         self.report(|report| {
             *report = Report {
-                runs: true,
+                is_running: true,
                 // Whoever has no copy yet can't take over.
-                role: if is_whole { servers::Role::Replica } else { servers::Role::Nothing },
+                role: if is_synced { servers::Role::Replica } else { servers::Role::Unassigned },
                 generation,
-                is_whole,
-                hears_primary,
+                is_synced,
+                reaches_primary,
                 offset: number(&info, "slave_repl_offset"),
                 id: report.id.clone(),
                 n: report.n,

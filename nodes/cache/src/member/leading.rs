@@ -5,7 +5,7 @@ use crate::door::{Gate, now_ms};
 use crate::leave::Leave;
 use crate::node::Leading;
 use crate::redis::number;
-use breakwater_cache_contract::servers::{self, Answer, CacheRecord, Question, Report};
+use breakwater_cache_contract::servers::{self, CacheRecord, NodeRequest, NodeResponse, Report};
 use breakwater_failover::Group;
 use futures::future::join_all;
 use std::time::Duration;
@@ -40,7 +40,7 @@ impl Member {
                 return Ok(());
             }
             Role::Follows { .. } => self.promote(record).await?,
-            Role::Nothing => {
+            Role::Unassigned => {
                 if !self.may_start(revision, record).await? {
                     return Ok(());
                 }
@@ -55,10 +55,10 @@ impl Member {
         let offset = number(&self.session()?.info("replication").await?, "master_repl_offset");
         self.report(|report| {
             *report = Report {
-                runs: true,
+                is_running: true,
                 role: servers::Role::Primary,
                 generation,
-                is_whole: true,
+                is_synced: true,
                 offset,
                 id: report.id.clone(),
                 n: report.n,
@@ -82,9 +82,14 @@ impl Member {
     }
 
     async fn write(&mut self, revision: u64, record: &CacheRecord, group: Group<u8>) -> Result<bool, String> {
-        let is_settled = record.wants.is_some_and(|wanted| wanted == group.primary);
-        let wants = record.wants.filter(|_| !is_settled);
-        match self.host.caches.write(&self.key.0, revision, &CacheRecord { group, wants, ..record.clone() }).await {
+        let is_settled = record.requested_primary.is_some_and(|wanted| wanted == group.primary);
+        let wants = record.requested_primary.filter(|_| !is_settled);
+        match self
+            .host
+            .caches
+            .write(&self.key.0, revision, &CacheRecord { group, requested_primary: wants, ..record.clone() })
+            .await
+        {
             Ok(done) => Ok(done),
             Err(e) => {
                 self.is_uncertain = true;
@@ -97,8 +102,8 @@ impl Member {
     async fn others(&self, record: &CacheRecord) -> Vec<(u8, Option<Report>)> {
         let others = record.members.iter().filter(|member| member.n != self.key.1);
         let ask = |n: u8, host| async move {
-            let answer = self.host.peers.ask(host, &Question::Reports, ASK).await;
-            let Ok(Answer::Reports { reports, .. }) = answer else { return (n, None) };
+            let answer = self.host.peers.call(host, &NodeRequest::Reports, ASK).await;
+            let Ok(NodeResponse::Reports { reports, .. }) = answer else { return (n, None) };
             let report = reports.into_iter().find(|report| report.id == self.key.0 && report.n == n);
             (n, Some(report.unwrap_or_default()))
         };
@@ -117,25 +122,26 @@ impl Member {
             .await
             .into_iter()
             .filter_map(|(_, report)| report)
-            .any(|report| report.runs && report.is_whole)
+            .any(|report| report.is_running && report.is_synced)
     }
 
     /// The replica that has most of what this member wrote.
     fn successor(others: &[(u8, Option<Report>)]) -> Option<u8> {
         let whole = others.iter().filter_map(|(n, report)| Some((*n, report.as_ref()?)));
-        let whole = whole.filter(|(_, report)| report.runs && report.is_whole && report.role == servers::Role::Replica);
+        let whole =
+            whole.filter(|(_, report)| report.is_running && report.is_synced && report.role == servers::Role::Replica);
         whole.max_by_key(|(_, report)| report.offset).map(|(n, _)| n)
     }
 
     /// Whether this member, which has no data, is to begin anew. Another one that has a copy takes over.
     async fn may_start(&mut self, revision: u64, record: &CacheRecord) -> Result<bool, String> {
         let group = &record.group;
-        if group.generation == 1 && group.is_moving {
+        if group.generation == 1 && group.is_promoting {
             return Ok(true);
         }
         let others = self.others(record).await;
         if let Some(primary) = Self::successor(&others) {
-            let group = Group { generation: group.generation + 1, primary, standby: None, is_moving: true };
+            let group = Group { generation: group.generation + 1, primary, standby: None, is_promoting: true };
             if self.write(revision, record, group).await? {
                 tracing::info!(cache = self.key.0, from = self.key.1, to = primary, "another member takes over");
             }
@@ -149,7 +155,7 @@ impl Member {
         }
         self.waits = None;
         if group.standby.is_some() {
-            self.write(revision, record, group.alone()).await?;
+            self.write(revision, record, group.without_standby()).await?;
             return Ok(false);
         }
         if !self.has_saved(record) {
@@ -166,13 +172,13 @@ impl Member {
         self.leave_ends_ms = self.leave_ends_ms.max(self.host.given.end(&self.key));
         let yielded = match record.member(former) {
             Some(member) => {
-                let question = Question::Yield { id: self.key.0.clone(), n: former, generation: generation - 1 };
-                self.host.peers.ask(&member.host, &question, ASK).await
+                let question = NodeRequest::StepDown { id: self.key.0.clone(), n: former, generation: generation - 1 };
+                self.host.peers.call(&member.host, &question, ASK).await
             }
             None => Err("it is gone".to_owned()),
         };
         match yielded {
-            Ok(Answer::Yielded { offset }) => {
+            Ok(NodeResponse::SteppedDown { offset }) => {
                 let limit = Instant::now() + CATCH_UP;
                 while number(&self.session()?.info("replication").await?, "slave_repl_offset") < offset {
                     if Instant::now() > limit {
@@ -209,16 +215,19 @@ impl Member {
                 leave.is_granted().await;
                 self.leave = Some(leave);
             }
-            if record.wants == Some(standby) && self.leave.as_ref().is_some_and(|leave| leave.missing() < ASK) {
-                if let Some(moving) = group.moving() {
+            if record.requested_primary == Some(standby)
+                && self.leave.as_ref().is_some_and(|leave| leave.missing() < ASK)
+            {
+                if let Some(moving) = group.promote_standby() {
                     self.write(revision, record, moving).await?;
                 }
                 return Ok(());
             }
-            let is_other = record.wants.is_some_and(|wanted| record.member(wanted).is_some() && wanted != self.key.1);
+            let is_other =
+                record.requested_primary.is_some_and(|wanted| record.member(wanted).is_some() && wanted != self.key.1);
             if member.is_none() || is_other || self.leave.as_ref().is_none_or(|leave| leave.missing() > MISSING_MAX) {
                 // Only then may it go on without it.
-                if self.write(revision, record, group.alone()).await? {
+                if self.write(revision, record, group.without_standby()).await? {
                     self.leave = None;
                     if let Role::Leads { gate, .. } = &self.role {
                         gate.allow_until(u64::MAX);
@@ -235,14 +244,14 @@ impl Member {
         }
         let follows = self.followers(record, generation).await;
         let wanted = record
-            .wants
-            .filter(|n| follows.iter().any(|(other, r)| other == n && r.as_ref().is_some_and(|r| r.is_whole)));
+            .requested_primary
+            .filter(|n| follows.iter().any(|(other, r)| other == n && r.as_ref().is_some_and(|r| r.is_synced)));
         let standby = wanted.or_else(|| Self::successor(&follows));
         let Some((standby, member)) = standby.and_then(|n| Some((n, record.member(n)?))) else {
             // A new cache is there when its first replica is, if that doesn't take too long.
             let waits = generation == 1 && record.members.len() > 1 && self.born.elapsed() < FIRST_REPLICA;
-            if group.is_moving && !waits {
-                self.write(revision, record, group.settled()).await?;
+            if group.is_promoting && !waits {
+                self.write(revision, record, group.finish_promotion()).await?;
             }
             return Ok(());
         };
@@ -255,7 +264,7 @@ impl Member {
             return Ok(());
         }
         self.leave = Some(leave);
-        if self.write(revision, record, group.paired(standby).settled()).await? {
+        if self.write(revision, record, group.with_standby(standby).finish_promotion()).await? {
             tracing::info!(cache = self.key.0, standby, "a cache has a standby");
         }
         Ok(())
@@ -267,7 +276,7 @@ impl Member {
         // A replica of an earlier generation lacks what was written since.
         let followers = self.followers(&record, record.group.generation).await;
         let Some(primary) = Self::successor(&followers) else { return false };
-        let group = Group { generation: record.group.generation + 1, primary, standby: None, is_moving: true };
+        let group = Group { generation: record.group.generation + 1, primary, standby: None, is_promoting: true };
         if !self.write(revision, &record, group).await.is_ok_and(|done| done) {
             return false;
         }
@@ -277,7 +286,7 @@ impl Member {
                 .known()
                 .ok()
                 .flatten()
-                .is_some_and(|(_, record)| record.group.is_moving && record.group.primary == primary)
+                .is_some_and(|(_, record)| record.group.is_promoting && record.group.primary == primary)
         {
             tokio::time::sleep(LOOK).await;
         }

@@ -6,8 +6,8 @@
 use super::{Member, Role};
 use crate::cluster::SLOTS_AT_ONCE;
 use crate::door::Gate;
-use breakwater_cache_contract::servers::{Answer, CacheRecord, Question};
-use breakwater_cache_contract::shards::{Shard, each, ranges, server_id};
+use breakwater_cache_contract::servers::{CacheRecord, NodeRequest, NodeResponse};
+use breakwater_cache_contract::shards::{Shard, expand, ranges, server_id};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ const TURN: Duration = Duration::from_millis(300);
 const ASK: Duration = Duration::from_secs(2);
 
 fn changed(shard: &Shard, change: impl FnOnce(&mut BTreeSet<u16>)) -> Option<Shard> {
-    let mut slots: BTreeSet<u16> = each(&shard.slots).collect();
+    let mut slots: BTreeSet<u16> = expand(&shard.slots).collect();
     change(&mut slots);
     Some(Shard { slots: ranges(&slots), ..shard.clone() })
 }
@@ -62,7 +62,7 @@ impl Member {
         let Some((revision, record)) = self.known()? else { return Ok(false) };
         let (Some(shard), leaving) = (&record.shard, record.leaving_slots()) else { return Ok(false) };
         let Some((to, to_revision, slots)) = self.next_slots(shard, &leaving)? else { return Ok(false) };
-        let Some(to_shard) = to.shard.clone().filter(|_| !to.group.is_moving) else { return Ok(false) };
+        let Some(to_shard) = to.shard.clone().filter(|_| !to.group.is_promoting) else { return Ok(false) };
         let Some(peer) = self.peer(&to, &to_shard, to.group.primary) else { return Ok(false) };
         let me = server_id(shard, self.key.1);
         self.ask_to_take(&to, &me, &slots, false).await?;
@@ -109,7 +109,7 @@ impl Member {
         let Some(first) = leaving.first() else { return Ok(None) };
         let others = self.servers(&shard.cluster).into_iter().filter(|(_, other)| other.n != shard.n);
         for (other, _) in others {
-            let wanted: BTreeSet<u16> = each(other.wanted_slots.as_deref().unwrap_or_default()).collect();
+            let wanted: BTreeSet<u16> = expand(other.desired_slots.as_deref().unwrap_or_default()).collect();
             if wanted.contains(first) {
                 let slots = leaving.iter().copied().filter(|slot| wanted.contains(slot)).take(SLOTS_AT_ONCE);
                 let slots = slots.collect();
@@ -119,12 +119,17 @@ impl Member {
         Ok(None)
     }
 
-    async fn ask_to_take(&self, to: &CacheRecord, me: &str, slots: &[u16], have_come: bool) -> Result<(), String> {
+    async fn ask_to_take(&self, to: &CacheRecord, me: &str, slots: &[u16], is_complete: bool) -> Result<(), String> {
         let member = to.member(to.group.primary).ok_or("a shard has no primary")?;
         let (id, n, from, slots) = (to.id.clone(), member.n, me.to_owned(), slots.to_vec());
-        match self.host.peers.ask(&member.host, &Question::Slots { id, n, from, slots, have_come }, ASK).await {
-            Ok(Answer::Granted) => Ok(()),
-            Ok(Answer::Refused(why)) => Err(format!("another shard takes no slots now: {why}")),
+        match self
+            .host
+            .peers
+            .call(&member.host, &NodeRequest::ImportSlots { id, n, from, slots, is_complete }, ASK)
+            .await
+        {
+            Ok(NodeResponse::Granted) => Ok(()),
+            Ok(NodeResponse::Refused(why)) => Err(format!("another shard takes no slots now: {why}")),
             Ok(_) => Err("an answer to another question".to_owned()),
             Err(e) => Err(format!("another shard's host doesn't answer: {e}")),
         }

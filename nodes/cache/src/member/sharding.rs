@@ -3,7 +3,7 @@
 use super::{FAILURES_MAX, Member, Role};
 use crate::cluster::{self, Begins, Known, Peer};
 use breakwater_cache_contract::servers::CacheRecord;
-use breakwater_cache_contract::shards::{Range, Shard, each, server_id};
+use breakwater_cache_contract::shards::{Range, Shard, expand, server_id};
 use breakwater_supervisor::Programs;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -108,7 +108,7 @@ impl Member {
         };
         // It gets all slots that it believes the former primary to have. Another shard would delete the keys of those that it has.
         let has = known.iter().find(|one| one.id == *former).map(|one| &one.slots[..]).unwrap_or_default();
-        match each(has).any(|slot| !shard.slots.iter().any(|(first, last)| (*first..=*last).contains(&slot))) {
+        match expand(has).any(|slot| !shard.slots.iter().any(|(first, last)| (*first..=*last).contains(&slot))) {
             true => Err("it hasn't heard yet that slots of its shard have moved to another one".to_owned()),
             false => session.take_over().await,
         }

@@ -5,7 +5,7 @@ use crate::ballast;
 use crate::files::Primary;
 use crate::node::Host;
 use crate::server::clean;
-use breakwater_sql_contract::{DatabaseRecord, Question};
+use breakwater_sql_contract::{DatabaseRecord, NodeRequest};
 use breakwater_supervisor::Programs;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -55,7 +55,7 @@ impl Database {
             self.require_room()?;
         }
         // It also shows that the source runs, before this host gives up any files.
-        let request = Question::Checkpoint { id: source.id.clone() };
+        let request = NodeRequest::Checkpoint { id: source.id.clone() };
         self.host.region.ask(&source.group.primary, &request, CHECKPOINT).await?;
         if self.full.is_some() {
             self.make_room(record).await?;
@@ -81,7 +81,7 @@ impl Database {
             return self.discard(record, reason).await;
         }
         self.report(|report| {
-            (report.receives, report.problem) = (None, Some(format!("it {reason}, and is being copied again")))
+            (report.timeline, report.problem) = (None, Some(format!("it {reason}, and is being copied again")))
         });
         let Some(_permit) = self.copy_permit(record) else { return Ok(()) };
         if !self.has_room_for_copy().await? {
@@ -102,7 +102,7 @@ impl Database {
     pub(super) async fn discard(&mut self, record: &DatabaseRecord, reason: &str) -> Result<(), String> {
         // Until the primary goes on alone, these files may be needed for a failover.
         if record.group.standby.as_ref() == Some(&self.host.region.me) {
-            self.report(|report| report.receives = None);
+            self.report(|report| report.timeline = None);
             return Err(format!("the standby {reason}"));
         }
         tracing::warn!(database = self.id, "a replica {reason}: replacing its files with a new copy");
@@ -120,7 +120,7 @@ impl Database {
         let server = format!("{} dbname=postgres", primary.for_copy().conninfo(&here));
         psql.args(["-X", "-d", &server, "-c", "SET idle_session_timeout = 0", "-c", &slot, "-f", "-"]);
         psql.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true).current_dir("/");
-        match programs.certify(&self.files, &self.host.identity).and_then(|_| psql.spawn()) {
+        match programs.install_certificate(&self.files, &self.host.identity).and_then(|_| psql.spawn()) {
             Ok(child) => self.wal_hold = Some(child),
             Err(error) => {
                 tracing::warn!(database = self.id, %error, "failed to retain the source's WAL for a new copy")
@@ -189,7 +189,7 @@ impl Database {
         if self.state.can_rewind {
             // Interrupted, it leaves files of no use.
             self.keep(State { can_rewind: false, ..self.state.clone() })?;
-            programs.certify(&self.files, &self.host.identity).map_err(failed)?;
+            programs.install_certificate(&self.files, &self.host.identity).map_err(failed)?;
             let server = |here: &str| format!("{} dbname=postgres", primary.for_copy().conninfo(here));
             let arguments =
                 |here: &str| vec!["-D".to_owned(), here.to_owned(), "--source-server".to_owned(), server(here)];
@@ -237,7 +237,7 @@ impl Database {
             fs::set_permissions(&path, fs::Permissions::from_mode(0o700)).map_err(failed)?;
             programs.own(&path).map_err(failed)?;
         }
-        programs.certify(&staging, &self.host.identity).map_err(failed)?;
+        programs.install_certificate(&staging, &self.host.identity).map_err(failed)?;
         let arguments = |here: &str| {
             let fixed = ["-X", "stream", "-c", "fast", "-D"].map(str::to_owned);
             let target = [format!("{here}/{DATA}"), "-d".to_owned(), primary.for_copy().conninfo(here)];

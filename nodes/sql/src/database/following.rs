@@ -45,7 +45,7 @@ impl Database {
             None => Some(record.clone()),
         };
         // The first primary of all is followed before it takes writes.
-        let leads = |source: &DatabaseRecord| !source.group.is_moving || source.group.generation == 1;
+        let leads = |source: &DatabaseRecord| !source.group.is_promoting || source.group.generation == 1;
         let Some(source) = source.filter(|source| leads(source) && !source.is_deleted) else { return Ok(None) };
         let node = source.group.primary.clone();
         let Some(address) = self.host.region.peers.address(&node) else { return Ok(None) };
@@ -92,8 +92,8 @@ impl Database {
         }
         if let Some(silent) = self.silent.filter(|silent| silent.elapsed() > APART / 4 && self.full.is_none()) {
             let report = self.host.region.report_of(&node, &source.id).await;
-            let timeline = report.as_ref().ok().and_then(|report| report.receives);
-            if !report.is_ok_and(|report| report.runs) || self.former.is_some() && timeline.is_none() {
+            let timeline = report.as_ref().ok().and_then(|report| report.timeline);
+            if !report.is_ok_and(|report| report.is_running) || self.former.is_some() && timeline.is_none() {
                 // It hears nothing because there is nobody.
                 self.silent = Some(Instant::now());
             } else if self.former.is_some() && timeline == self.former {
@@ -117,8 +117,8 @@ impl Database {
         if record.restarted != record.restarts {
             return self.restart(programs, revision, record, is_new).await;
         }
-        if record.group.is_moving && self.silent.is_none() {
-            self.write(revision, &DatabaseRecord { group: record.group.settled(), ..record.clone() }).await?;
+        if record.group.is_promoting && self.silent.is_none() {
+            self.write(revision, &DatabaseRecord { group: record.group.finish_promotion(), ..record.clone() }).await?;
             tracing::info!(database = self.id, "a read replica has begun to follow its source");
         }
         Ok(())
@@ -142,7 +142,7 @@ impl Database {
         // Neither says anything about the files.
         if self.full.is_some() || error.starts_with(INCOMPATIBLE_PARAMETERS) {
             self.wal_hold = None;
-            self.report(|report| report.receives = None);
+            self.report(|report| report.timeline = None);
             return Err(error);
         }
         let reason = match &self.server {
@@ -160,7 +160,7 @@ impl Database {
                 self.stall = Some((segment, since));
                 if since.elapsed() > STALL_REPORT {
                     // No commit may wait for it.
-                    self.report(|report| (report.runs, report.receives) = (false, None));
+                    self.report(|report| (report.is_running, report.timeline) = (false, None));
                 }
                 let is_stalled = since.elapsed() > STALL_TIMEOUT;
                 if is_stalled && !error.starts_with(STARTS) {
@@ -174,7 +174,7 @@ impl Database {
         let Some(reason) = reason else { return Err(error) };
         // Its files are kept while there is nothing to copy.
         match self.host.region.report_of(&source.group.primary, &source.id).await {
-            Ok(report) if report.runs => self.discard(record, reason).await,
+            Ok(report) if report.is_running => self.discard(record, reason).await,
             _ => Err(error),
         }
     }
@@ -192,7 +192,7 @@ impl Database {
         }
         // Its files are kept while there is nothing to copy.
         let report = self.host.region.report_of(node, source).await;
-        Ok(report.is_ok_and(|report| report.runs && report.receives == Some(timeline)))
+        Ok(report.is_ok_and(|report| report.is_running && report.timeline == Some(timeline)))
     }
 
     /// Notes what a replica receives.
@@ -233,8 +233,8 @@ impl Database {
         let is_refused = !is_steady && is_wal_removed(&self.run_log.tail());
         let timeline = timeline.filter(|_| self.full.is_none() && !is_refused);
         self.report(|report| {
-            (report.role, report.generation, report.runs) = (Role::Replica, generation, true);
-            (report.receives, report.flushed) = (timeline, flushed);
+            (report.role, report.generation, report.is_running) = (Role::Replica, generation, true);
+            (report.timeline, report.flushed) = (timeline, flushed);
             report.problem = self.full.map(|_| "the disk is full".to_owned());
         });
         Ok(())

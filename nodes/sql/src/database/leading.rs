@@ -29,9 +29,9 @@ impl Database {
         revision: u64,
         record: &DatabaseRecord,
     ) -> Result<(), String> {
-        let Group { generation, is_moving, .. } = record.group;
+        let Group { generation, is_promoting, .. } = record.group;
         if self.state.generation == 0 {
-            if generation != 1 || !is_moving {
+            if generation != 1 || !is_promoting {
                 return Err("this host is to lead, and has no copy".to_owned());
             }
             self.require_room()?;
@@ -41,7 +41,7 @@ impl Database {
             }
         }
         if !self.state.leads {
-            if self.state.is_apart || !is_moving {
+            if self.state.is_apart || !is_promoting {
                 return Err("this host is to lead, and its copy isn't whole".to_owned());
             }
             self.promote(programs, record).await?;
@@ -89,8 +89,8 @@ impl Database {
         let others: Vec<NodeName> = record.nodes.iter().filter(|node| **node != self.host.region.me).cloned().collect();
         // A new database is there when its standby is, if that doesn't take too long.
         let waits = generation == 1 && !others.is_empty() && self.born.elapsed() < FIRST_STANDBY;
-        if is_moving && !waits {
-            self.write(revision, &DatabaseRecord { group: record.group.settled(), ..record.clone() }).await?;
+        if is_promoting && !waits {
+            self.write(revision, &DatabaseRecord { group: record.group.finish_promotion(), ..record.clone() }).await?;
             tracing::info!(database = self.id, generation, "this host leads a database");
             return Ok(());
         }
@@ -102,7 +102,7 @@ impl Database {
 
     pub(super) fn report_primary(&self, generation: u64, timeline: Option<u32>) {
         self.report(|report| {
-            (report.role, report.generation, report.runs, report.receives) =
+            (report.role, report.generation, report.is_running, report.timeline) =
                 (Role::Primary, generation, true, timeline);
             report.problem = None;
         });
@@ -143,7 +143,7 @@ impl Database {
             Failure::Now(why) => Err(format!("it can't be restored yet: {why}")),
             Failure::Ever(why) => {
                 tracing::error!(database = self.id, why, "a database can't be restored");
-                self.write(revision, &DatabaseRecord { is_broken: true, ..record.clone() }).await.map(drop)
+                self.write(revision, &DatabaseRecord { restore_failed: true, ..record.clone() }).await.map(drop)
             }
         }
     }
@@ -205,7 +205,7 @@ impl Database {
     ) -> Result<(), String> {
         let generation = record.group.generation;
         let follows = |report: &Report| {
-            report.role == Role::Replica && report.generation == generation && report.receives == Some(timeline)
+            report.role == Role::Replica && report.generation == generation && report.timeline == Some(timeline)
         };
         for node in others {
             // What the primary's own views say of a replica isn't enough: one that has gone another way looks the same there.
@@ -230,7 +230,8 @@ impl Database {
                 }
                 tokio::time::sleep(EVERY / 4).await;
             }
-            let paired = DatabaseRecord { group: record.group.paired(node.clone()).settled(), ..record.clone() };
+            let paired =
+                DatabaseRecord { group: record.group.with_standby(node.clone()).finish_promotion(), ..record.clone() };
             if self.write(revision, &paired).await? {
                 tracing::info!(database = self.id, standby = %node, "a database has a standby");
             }

@@ -67,7 +67,7 @@ impl Database {
         let Some(database) = &record.database else { return Ok(()) };
         let find = format!("SELECT count(*) FROM pg_database WHERE datname = {}", quoted(database));
         // Dropped later, it stays so.
-        let is_new = record.restore.is_none() && record.group.is_moving;
+        let is_new = record.restore.is_none() && record.group.is_promoting;
         if is_new && record.group.generation == 1 && self.value(&find, QUERY).await? == "0" {
             let create = format!("CREATE DATABASE {} OWNER {}", name(database), name(&master.name));
             self.ask(&create, TOOL).await?;

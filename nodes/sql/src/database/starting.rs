@@ -16,7 +16,7 @@ impl Database {
     /// Starts the server, or has it read its settings, where these are other ones than before.
     pub(super) async fn run(&mut self, programs: &Programs, wanted: Wanted) -> Result<(), String> {
         let failed = |e: std::io::Error| format!("its files can't be written: {e}");
-        let is_new = programs.certify(&self.files, &self.host.identity).map_err(failed)?;
+        let is_new = programs.install_certificate(&self.files, &self.host.identity).map_err(failed)?;
         if is_new || self.wanted.as_ref() != Some(&wanted) {
             configure(programs, &self.files, &wanted).map_err(failed)?;
             if let Some(server) = &self.server {
@@ -45,7 +45,7 @@ impl Database {
             }
             tokio::time::sleep(EVERY / 10).await;
         }
-        self.report(|report| (report.runs, report.problem) = (true, None));
+        self.report(|report| (report.is_running, report.problem) = (true, None));
         Ok(())
     }
 
