@@ -6,7 +6,7 @@ use crate::settings::Settings;
 use breakwater_aws::{About, Arn, Authorizer, Call, RequestId};
 use breakwater_build::boxed;
 use breakwater_dax as dax;
-use breakwater_dax_contract::{ACTIONS, Ask, CLUSTERS, ClusterRecord, Told, key};
+use breakwater_dax_contract::{ACTIONS, CLUSTERS, ClusterRecord, ControlRequest, ControlResponse, key};
 use breakwater_guard::records::{self, Kind, Role};
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{from_message, from_stored, to_stored};
@@ -55,10 +55,10 @@ impl DaxHandler {
         source: SocketAddr,
         signer: (&str, Option<&str>),
         (text, signature): (&str, &str),
-    ) -> Told {
+    ) -> ControlResponse {
         let principal = match self.verifier.verify_text("dax", signer, text, signature) {
             Ok(principal) => principal,
-            Err(e) => return Told::Refused(e.message.into_owned()),
+            Err(e) => return ControlResponse::Refused(e.message.into_owned()),
         };
         let scope = Scope::new(cluster.account.clone(), self.parts.region.clone());
         let resource = Arn::new(&scope, "dax", &format!("cache/{}", cluster.name));
@@ -78,14 +78,16 @@ impl DaxHandler {
         };
         let about = About { conditions: &|_| {}, policy: None, caller: None, owner: None };
         let may = |action: &&&'static str| self.parts.guard.authorize(&call, action, &resource, &about).is_ok();
-        Told::Rights(ACTIONS.iter().filter(may).map(|action| (*action).to_owned()).collect())
+        ControlResponse::Permissions(ACTIONS.iter().filter(may).map(|action| (*action).to_owned()).collect())
     }
 
     #[boxed]
-    async fn role(&self, cluster: &ClusterRecord, deadline: Instant) -> Result<Told, String> {
+    async fn role(&self, cluster: &ClusterRecord, deadline: Instant) -> Result<ControlResponse, String> {
         let name = cluster.role.rsplit('/').next().unwrap_or_default();
         let entry = self.parts.guard.mirror().get(&records::key(&cluster.account, Kind::Role, name));
-        let Some(entry) = entry else { return Ok(Told::Refused(format!("there is no role {}", cluster.role))) };
+        let Some(entry) = entry else {
+            return Ok(ControlResponse::Refused(format!("there is no role {}", cluster.role)));
+        };
         let role: Role = records::read(&entry.value)?;
         let assuming = Assuming {
             service: SERVICE,
@@ -98,24 +100,24 @@ impl DaxHandler {
         };
         // What its creator was allowed to pass on is this ARN, not what its end names.
         if assuming.role_arn() != cluster.role {
-            return Ok(Told::Refused(format!("there is no role {}", cluster.role)));
+            return Ok(ControlResponse::Refused(format!("there is no role {}", cluster.role)));
         }
         if !assuming.is_trusted() {
-            return Ok(Told::Refused(format!("{} doesn't trust {SERVICE}", cluster.role)));
+            return Ok(ControlResponse::Refused(format!("{} doesn't trust {SERVICE}", cluster.role)));
         }
         let session = assuming.session(&self.parts, SESSION_S, deadline).await?;
         let token = self.parts.keys.sessions().seal(&session).ok_or("no key to seal a session with")?;
         let (access_key_id, secret) = (session.access_key_id, session.secret);
-        Ok(Told::Role { access_key_id, secret, token, expires_unix_s: session.expires_unix_s })
+        Ok(ControlResponse::Role { access_key_id, secret, token, expires_unix_s: session.expires_unix_s })
     }
 
-    async fn answer(&self, asked: Ask, deadline: Instant) -> Result<Told, String> {
+    async fn answer(&self, asked: ControlRequest, deadline: Instant) -> Result<ControlResponse, String> {
         match asked {
-            Ask::Rights { cluster, source, access_key_id, token, text, signature } => {
+            ControlRequest::Permissions { cluster, source, access_key_id, token, text, signature } => {
                 let cluster = self.cluster(&cluster)?;
                 Ok(self.rights(&cluster, source, (&access_key_id, token.as_deref()), (&text, &signature)))
             }
-            Ask::Role { cluster } => self.role(&self.cluster(&cluster)?, deadline).await,
+            ControlRequest::Role { cluster } => self.role(&self.cluster(&cluster)?, deadline).await,
         }
     }
 }

@@ -5,7 +5,7 @@ use crate::control::Control;
 use crate::dynamodb::{DynamoDb, Failure, Role};
 use crate::lookups::Lists;
 use crate::written::Followed;
-use breakwater_dax_contract::{Ask, ClusterRecord, Question, Told};
+use breakwater_dax_contract::{ClusterRecord, ControlRequest, ControlResponse, NodeRequest};
 use breakwater_dax_protocol::PlainGet;
 use breakwater_identity::Credentials;
 use breakwater_items::{KeyAttribute, KeySchema, KeyType};
@@ -97,14 +97,15 @@ impl Host {
 
     /// Looks whether these are there: clients aren't sent to those that aren't. Those that are hear of what they missed.
     pub async fn look_at(&self, others: impl IntoIterator<Item = NodeName>) {
-        let Ok(question) = to_stored(&Question::Running).map(Bytes::from) else { return };
+        let Ok(question) = to_stored(&NodeRequest::Running).map(Bytes::from) else { return };
         let look = async |other: NodeName| {
             if !self.tell(&other, question.clone()).await {
                 return;
             }
             let missed: Vec<_> = self.missed.lock().iter().filter(|(node, _)| *node == other).cloned().collect();
             for missed in missed {
-                let Ok(question) = to_stored(&Question::Forget { cluster: missed.1.clone(), keys: vec![] }) else {
+                let Ok(question) = to_stored(&NodeRequest::Invalidate { cluster: missed.1.clone(), keys: vec![] })
+                else {
                     return;
                 };
                 // A write that it misses from here on is noted again.
@@ -165,7 +166,8 @@ impl Node {
             let others: Vec<NodeName> = cluster.nodes.iter().filter(|host| **host != self.host.me).cloned().collect();
             (cluster.id.clone(), others)
         };
-        let Ok(question) = to_stored(&Question::Forget { cluster: cluster.clone(), keys }).map(Bytes::from) else {
+        let Ok(question) = to_stored(&NodeRequest::Invalidate { cluster: cluster.clone(), keys }).map(Bytes::from)
+        else {
             return;
         };
         join_all(others.into_iter().map(|other| self.host.have_forget(other, &cluster, question.clone()))).await;
@@ -183,13 +185,13 @@ impl Node {
             return still_good.ok_or_else(|| Failure::Away(why.clone()));
         }
         let cluster = self.cluster.borrow().id.clone();
-        let why = match self.host.control.ask(&Ask::Role { cluster }).await {
-            Ok(Told::Role { access_key_id, secret, token, expires_unix_s }) => {
+        let why = match self.host.control.ask(&ControlRequest::Role { cluster }).await {
+            Ok(ControlResponse::Role { access_key_id, secret, token, expires_unix_s }) => {
                 let new = Role { access_key_id, secret, token, expires_unix_s };
                 *role = LastRole { known: Some(new.clone()), failed: None };
                 return Ok(new);
             }
-            Ok(Told::Refused(why)) => {
+            Ok(ControlResponse::Refused(why)) => {
                 *role = LastRole::default();
                 return Err(Failure::Refused(400, json!({"__type": "AccessDeniedException", "message": why})));
             }

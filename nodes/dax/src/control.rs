@@ -1,6 +1,6 @@
 //! What control nodes know: who a client is, and credentials of a cluster's role.
 
-use breakwater_dax_contract::{Ask, Told};
+use breakwater_dax_contract::{ControlRequest, ControlResponse};
 use breakwater_meta::records::{from_message, to_stored};
 use breakwater_transport::{Kind, Transport};
 use breakwater_types::NodeName;
@@ -18,7 +18,7 @@ pub struct Control {
 
 impl Control {
     /// Of the first control node that answers.
-    pub async fn ask(&self, question: &Ask) -> Result<Told, String> {
+    pub async fn ask(&self, question: &ControlRequest) -> Result<ControlResponse, String> {
         let payload = Bytes::from(to_stored(question)?);
         let mut failure = "there is no control node".to_owned();
         for node in &self.nodes {

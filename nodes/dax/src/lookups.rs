@@ -1,7 +1,7 @@
 //! What messages refer to: keys of tables, and lists of attributes' names. Lists have their numbers as long as the cluster lives, in the
 //! control store: clients remember them as long as they run.
 
-use breakwater_dax_contract::{list_key, lists_of};
+use breakwater_dax_contract::{list_key, lists_prefix};
 use breakwater_dax_protocol::{Lookups, attribute_list_id};
 use breakwater_items::KeySchema;
 use breakwater_meta::records::{from_stored, to_stored};
@@ -76,7 +76,7 @@ impl Lists {
             let id = attribute_list_id(names, attempt);
             let known = match self.names_now(id).await? {
                 Some(known) => known,
-                None if self.mirror.count_prefix(&lists_of(&self.cluster)) >= LISTS_MAX => {
+                None if self.mirror.count_prefix(&lists_prefix(&self.cluster)) >= LISTS_MAX => {
                     return Err(format!("there are {LISTS_MAX} different sets of attributes already"));
                 }
                 None => self.store(id, names).await?,

@@ -8,7 +8,7 @@ use crate::metrics::{self, CacheMetrics, Nodes};
 use crate::settings::Settings;
 use anyhow::{Context, Result};
 use breakwater_bootstrap::Newcomer;
-use breakwater_dax_contract::{CLUSTERS, ClusterRecord, LISTS, Question};
+use breakwater_dax_contract::{CLUSTERS, ClusterRecord, LISTS, NodeRequest};
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{NODES, from_message, from_stored, to_stored};
 use breakwater_metrics::{MetricSender, Minute, publish};
@@ -65,7 +65,7 @@ impl Handler for NodesHandler {
         Box::pin(async move {
             let question = from_message(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
             let nodes = self.0.lock().clone();
-            if let Question::Forget { cluster, keys } = question
+            if let NodeRequest::Invalidate { cluster, keys } = question
                 && let Some(node) = nodes.get(&cluster)
             {
                 node.forget(&keys);

@@ -3,7 +3,7 @@
 use crate::cluster::Node;
 use crate::dynamodb::Failure as Lost;
 use crate::lookups::View;
-use breakwater_dax_contract::{Ask, ClusterRecord, Told};
+use breakwater_dax_contract::{ClusterRecord, ControlRequest, ControlResponse};
 use breakwater_dax_protocol::{
     Authorization, Endpoint, Failure, MESSAGE_BYTES_MAX, Message, MessageReader, Operation, ReplyError, Role,
     attribute_list_id_reply, attribute_list_reply, endpoints_reply, key_schema_reply,
@@ -62,7 +62,7 @@ async fn rights(node: &Node, source: SocketAddr, signed: Authorization) -> Optio
         return Some(Err(Failure::not_authorised("InvalidSignatureException", e.to_string())));
     }
     let cluster = node.cluster.borrow().clone();
-    let ask = Ask::Rights {
+    let ask = ControlRequest::Permissions {
         cluster: cluster.id,
         source,
         access_key_id: signed.access_key_id,
@@ -71,12 +71,12 @@ async fn rights(node: &Node, source: SocketAddr, signed: Authorization) -> Optio
         signature: signed.signature,
     };
     match node.host.control.ask(&ask).await {
-        Ok(Told::Rights(actions)) if actions.is_empty() => {
+        Ok(ControlResponse::Permissions(actions)) if actions.is_empty() => {
             let message = format!("The caller is not authorized to use the DAX cluster {}", cluster.name);
             Some(Err(Failure::new("AccessDeniedException", message, 400)))
         }
-        Ok(Told::Rights(actions)) => Some(Ok(actions.into_iter().collect())),
-        Ok(Told::Refused(why)) => Some(Err(Failure::not_authorised("UnrecognizedClientException", why))),
+        Ok(ControlResponse::Permissions(actions)) => Some(Ok(actions.into_iter().collect())),
+        Ok(ControlResponse::Refused(why)) => Some(Err(Failure::not_authorised("UnrecognizedClientException", why))),
         Ok(_) => Some(Err(Failure::internal("an answer to another question"))),
         Err(why) => {
             tracing::warn!(why, "a client of DAX can't be checked");

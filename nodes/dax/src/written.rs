@@ -1,7 +1,7 @@
 //! Follows the tables that a cluster keeps items of: one that is written around DAX is forgotten.
 
 use crate::cluster::{Host, Node};
-use breakwater_dax_contract::{AskWritten, Written};
+use breakwater_dax_contract::{PartitionWrites, WritesRequest};
 use breakwater_dax_protocol::item_key;
 use breakwater_items::{KeySchema, json, key};
 use breakwater_meta::records::{from_message, to_stored};
@@ -37,7 +37,7 @@ impl Followed {
     }
 
     /// The cache's keys of what was written. None where any of the table's items may have been.
-    fn keys(&self, written: &Written) -> Option<Vec<Vec<u8>>> {
+    fn keys(&self, written: &PartitionWrites) -> Option<Vec<Vec<u8>>> {
         let schema = self.tables.read().get(&written.table)?.clone();
         let cached = |stored: &Bytes| {
             let (_, primary) = key::decode_item_key(stored)?;
@@ -71,7 +71,7 @@ impl Node {
             return Ok(());
         }
         let account = self.cluster.borrow().account.clone();
-        let asked = AskWritten { account, tables, known: self.followed.known.lock().clone() };
+        let asked = WritesRequest { account, tables, known: self.followed.known.lock().clone() };
         for written in self.host.written(node, &asked).await? {
             match self.followed.keys(&written) {
                 Some(keys) => keys.iter().for_each(|key| self.items.forget(key)),
@@ -86,7 +86,7 @@ impl Node {
 }
 
 impl Host {
-    async fn written(&self, node: &NodeName, asked: &AskWritten) -> Result<Vec<Written>, String> {
+    async fn written(&self, node: &NodeName, asked: &WritesRequest) -> Result<Vec<PartitionWrites>, String> {
         self.learn_address(node);
         let question = Bytes::from(to_stored(asked)?);
         let answer = self.control.transport.call(node, Kind::Written, 0, question, Instant::now() + PATIENCE).await;
@@ -107,7 +107,7 @@ mod tests {
         let number = AttributeValue::N("12.50".parse().unwrap());
         let primary = PrimaryKey { hash: AttributeValue::S("a".to_owned()), range: Some(number) };
         let followed = Followed::default();
-        let written = |keys| Written { table: "letters".to_owned(), group: 1_000, upto: 1, keys };
+        let written = |keys| PartitionWrites { table: "letters".to_owned(), group: 1_000, upto: 1, keys };
         let stored = Bytes::from(key::item_key(7, &primary));
         assert_eq!(followed.keys(&written(Some(vec![stored.clone()]))), None, "the table isn't known");
         followed.add("letters", &Arc::new(schema.clone()));

@@ -24,12 +24,12 @@ pub fn key(id: &str) -> Vec<u8> {
 }
 
 /// The prefix of a cluster's lists.
-pub fn lists_of(cluster: &str) -> Vec<u8> {
+pub fn lists_prefix(cluster: &str) -> Vec<u8> {
     [LISTS, cluster.as_bytes(), b"/"].concat()
 }
 
 pub fn list_key(cluster: &str, id: u64) -> Vec<u8> {
-    [lists_of(cluster), format!("{id:016x}").into_bytes()].concat()
+    [lists_prefix(cluster), format!("{id:016x}").into_bytes()].concat()
 }
 
 /// It may get fields at its end.
@@ -62,9 +62,9 @@ impl ClusterRecord {
 
 /// What a dax-node asks a control node.
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Ask {
+pub enum ControlRequest {
     /// The actions that the signer of a text may do on a cluster.
-    Rights {
+    Permissions {
         cluster: String,
         /// Where the client is.
         source: SocketAddr,
@@ -78,9 +78,9 @@ pub enum Ask {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Told {
+pub enum ControlResponse {
     /// Of [`ACTIONS`] those that are allowed.
-    Rights(Vec<String>),
+    Permissions(Vec<String>),
     Role {
         access_key_id: String,
         secret: String,
@@ -105,18 +105,18 @@ pub const ACTIONS: [&str; 9] = [
 
 /// What a dax-node is asked. Answered with clusters' ids.
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Question {
+pub enum NodeRequest {
     /// Which clusters have a node there.
     Running,
     /// Items of a cluster, by their keys in its cache, are written: what is remembered of them doesn't hold any more. Without keys, of
     /// all its items.
-    Forget { cluster: String, keys: Vec<Vec<u8>> },
+    Invalidate { cluster: String, keys: Vec<Vec<u8>> },
 }
 
 /// What a dax-node asks a data node: which items of these tables were written in partitions that it leads. Answered with
-/// [`Written`]s as soon as there are any, or with none after a moment.
+/// [`PartitionWrites`]s as soon as there are any, or with none after a moment.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct AskWritten {
+pub struct WritesRequest {
     pub account: AccountId,
     pub tables: Vec<String>,
     /// Up to where the caller knows the writes of each partition, by its group.
@@ -125,7 +125,7 @@ pub struct AskWritten {
 
 /// Writes of one partition, up to a number.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Written {
+pub struct PartitionWrites {
     pub table: String,
     pub group: u64,
     pub upto: u64,

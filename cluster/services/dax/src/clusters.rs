@@ -221,7 +221,7 @@ impl Operation for UpdateCluster {
 
 /// Deletes the lists of attributes' names that the cluster's clients have numbers of.
 pub fn without_lists(id: &str) -> Op {
-    let start = dax::lists_of(id);
+    let start = dax::lists_prefix(id);
     Op::DeleteRange { end: prefix_end(&start), start }
 }
 

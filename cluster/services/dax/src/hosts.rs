@@ -3,7 +3,7 @@
 use crate::health::Health;
 use crate::prelude::{AwsError, fault, invalid};
 use breakwater_build::boxed;
-use breakwater_dax_contract::{CLUSTERS, ClusterRecord, Question};
+use breakwater_dax_contract::{CLUSTERS, ClusterRecord, NodeRequest};
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{NODES, NodeRecord, from_message, from_stored, to_stored};
 use breakwater_transport::{Kind, Transport};
@@ -69,7 +69,7 @@ impl Hosts {
     }
 
     async fn ask(&self, host: NodeName) -> Option<(NodeName, Vec<String>)> {
-        let question = Bytes::from(to_stored(&Question::Running).ok()?);
+        let question = Bytes::from(to_stored(&NodeRequest::Running).ok()?);
         let answer = self.transport.call(&host, Kind::Engines, 0, question, Instant::now() + PATIENCE).await.ok()?;
         Some((host, from_message(&answer).ok()?))
     }

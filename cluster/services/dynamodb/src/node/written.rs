@@ -4,7 +4,7 @@ use super::replica::{Replica, blocking};
 use super::replicas::Replicas;
 use crate::partition::storage_error;
 use crate::rpc::PartitionError;
-use breakwater_dax_contract::{AskWritten, Written};
+use breakwater_dax_contract::{PartitionWrites, WritesRequest};
 use breakwater_meta::records::{from_message, to_stored};
 use breakwater_transport::{Handler, Inbound, Refusal};
 use bytes::Bytes;
@@ -21,7 +21,7 @@ const RECORDS_MAX: usize = 1_000;
 
 impl Replica {
     /// None where nothing was written since, as far as this replica has it.
-    async fn written(self: &Arc<Self>, known: Option<u64>) -> Result<Option<Written>, PartitionError> {
+    async fn written(self: &Arc<Self>, known: Option<u64>) -> Result<Option<PartitionWrites>, PartitionError> {
         if known.is_some_and(|known| known >= self.partition.machine().last_sequence()) {
             return Ok(None);
         }
@@ -32,7 +32,7 @@ impl Replica {
         });
         let found = found.await?;
         let (table, group) = (self.partition.descriptor().table_name.clone(), self.group.id().0);
-        let written = Written { table, group, upto: found.upto, keys: found.keys };
+        let written = PartitionWrites { table, group, upto: found.upto, keys: found.keys };
         Ok(Some(written).filter(|written| known != Some(written.upto)))
     }
 }
@@ -40,7 +40,7 @@ impl Replica {
 pub(super) struct Writes(pub Arc<Replicas>);
 
 impl Writes {
-    async fn since(&self, asked: &AskWritten) -> Result<Vec<Written>, PartitionError> {
+    async fn since(&self, asked: &WritesRequest) -> Result<Vec<PartitionWrites>, PartitionError> {
         let mut written = Vec::new();
         for replica in asked.tables.iter().flat_map(|table| self.0.of_table(table)) {
             let descriptor = replica.partition.descriptor();
@@ -55,7 +55,7 @@ impl Writes {
 impl Handler for Writes {
     fn handle(self: Arc<Self>, call: Inbound) -> BoxFuture<'static, Result<Bytes, (Refusal, String)>> {
         Box::pin(async move {
-            let asked: AskWritten = from_message(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
+            let asked: WritesRequest = from_message(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
             let until = Instant::now() + WAIT;
             loop {
                 let written = self.since(&asked).await.map_err(|e| (Refusal::Failed, e.to_string()))?;
