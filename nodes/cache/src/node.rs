@@ -9,7 +9,7 @@ use crate::member::{self, Key};
 use crate::metrics::{self, Measured, ServerMetrics};
 use crate::settings::Settings;
 use anyhow::{Context, Result};
-use breakwater_bootstrap::Newcomer;
+use breakwater_bootstrap::JoiningNode;
 use breakwater_cache_contract::copies::{COPIES, CopyRecord};
 use breakwater_cache_contract::servers::{CACHES, CacheRecord, Published, Report};
 use breakwater_identity::Credentials;
@@ -93,9 +93,9 @@ pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
 
 async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<bool>) -> Result<Arc<Host>> {
     let common = &settings.common;
-    let newcomer = Newcomer::certified(common, NodeKind::Cache, &[], pages).await?;
-    newcomer.known(pages).await?;
-    let (transport, meta) = (newcomer.transport.clone(), newcomer.meta.clone());
+    let joining = JoiningNode::with_certificate(common, NodeKind::Cache, &[], pages).await?;
+    joining.wait_for_control_store(pages).await?;
+    let (transport, meta) = (joining.transport.clone(), joining.meta.clone());
     let (caches, peers) = (Records::new(meta.clone(), CACHES), Peers::new(transport.clone(), &meta));
     let copies = Records::new(meta, COPIES);
     for mirror in [&caches.mirror, &copies.mirror, &peers.nodes] {
@@ -107,12 +107,12 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
         caches,
         copies,
         peers,
-        control: newcomer.control.clone(),
+        control: joining.control.clone(),
         data: common.data_dir.clone(),
         identity: common.identity_dir.clone(),
         log: common.run_dir.with_file_name("log"),
         engines: Installed::start(settings.programs.clone()),
-        certificate: newcomer.certificate.clone(),
+        certificate: joining.certificate.clone(),
         connections_max: settings.connections_max,
         published: settings.published,
         reports: Mutex::default(),
@@ -127,11 +127,11 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
     transport.register(Kind::Engines, &[NodeKind::Control, NodeKind::Cache], Arc::new(EnginesHandler(host.clone())));
     pages.register(|registry| registry.register_collector(Box::new(ServerMetrics(host.clone()))));
     let minute = Arc::new(Minute::default());
-    publish(MetricSender::new(transport.clone(), newcomer.control.clone()), common.clock(), minute.clone());
+    publish(MetricSender::new(transport.clone(), joining.control.clone()), common.clock(), minute.clone());
     tokio::spawn(metrics::run(host.clone(), minute));
     tokio::spawn(copies::run(host.clone()));
-    newcomer.serve(stopping).await?;
-    newcomer.announce().await?;
+    joining.serve(stopping).await?;
+    joining.announce().await?;
     Ok(host)
 }
 

@@ -7,7 +7,7 @@ use crate::listener;
 use crate::metrics::{self, CacheMetrics, Nodes};
 use crate::settings::Settings;
 use anyhow::{Context, Result};
-use breakwater_bootstrap::Newcomer;
+use breakwater_bootstrap::JoiningNode;
 use breakwater_dax_contract::{CLUSTERS, ClusterRecord, LISTS, NodeRequest};
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{NODES, from_message, from_stored, to_stored};
@@ -87,9 +87,9 @@ async fn start_workers(settings: &Settings) -> Option<Workers> {
 
 async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<bool>) -> Result<Clusters> {
     let common = &settings.common;
-    let newcomer = Newcomer::certified(common, NodeKind::Dax, &[], pages).await?;
-    newcomer.known(pages).await?;
-    let (transport, meta) = (newcomer.transport.clone(), newcomer.meta.clone());
+    let joining = JoiningNode::with_certificate(common, NodeKind::Dax, &[], pages).await?;
+    joining.wait_for_control_store(pages).await?;
+    let (transport, meta) = (joining.transport.clone(), joining.meta.clone());
     let mirror = |prefix: &[u8]| Mirror::start(meta.clone(), prefix.to_vec());
     let (clusters, nodes, lists) = (mirror(CLUSTERS), mirror(NODES), mirror(LISTS));
     for mirror in [&clusters, &nodes, &lists] {
@@ -102,11 +102,11 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
         away: Mutex::default(),
         missed: Mutex::default(),
         meta,
-        control: Control { transport: transport.clone(), nodes: newcomer.control.clone() },
+        control: Control { transport: transport.clone(), nodes: joining.control.clone() },
         dynamodb: DynamoDb::new(&common.identity_dir, settings.dynamos.clone(), common.region.clone(), common.clock())?,
         lists,
         clock: common.clock(),
-        certificate: newcomer.certificate.clone(),
+        certificate: joining.certificate.clone(),
         cache_bytes: settings.cache_mb << 20,
         connections_max: settings.connections_max,
         workers: start_workers(settings).await,
@@ -115,15 +115,15 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
     let running = Nodes::default();
     pages.register(|registry| registry.register_collector(Box::new(CacheMetrics(running.clone()))));
     let minute = Arc::new(Minute::default());
-    publish(MetricSender::new(transport.clone(), newcomer.control.clone()), common.clock(), minute.clone());
+    publish(MetricSender::new(transport.clone(), joining.control.clone()), common.clock(), minute.clone());
     tokio::spawn(metrics::run(running.clone(), common.name.clone(), minute));
     pages.set_status({
         let running = running.clone();
         move || json!({"clusters": running.lock().values().map(|node| node.cluster.borrow().name.clone()).collect::<Vec<_>>()})
     });
     transport.register(Kind::Engines, &[NodeKind::Control, NodeKind::Dax], Arc::new(NodesHandler(running.clone())));
-    newcomer.serve(stopping).await?;
-    newcomer.announce().await?;
+    joining.serve(stopping).await?;
+    joining.announce().await?;
     Ok(Clusters { me: common.name.clone(), host: Arc::new(host), mirror: clusters, running })
 }
 

@@ -6,7 +6,7 @@ use crate::settings::Settings;
 use crate::store_keys::StoreKeysHandler;
 use crate::vault::Vault;
 use anyhow::{Context, Result};
-use breakwater_bootstrap::Newcomer;
+use breakwater_bootstrap::JoiningNode;
 use breakwater_node::{Pages, Shutdown};
 use breakwater_transport::Kind;
 use breakwater_types::NodeKind;
@@ -40,8 +40,8 @@ pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
 
 async fn start(settings: &Settings, pages: &Pages) -> Result<tokio::sync::watch::Sender<bool>> {
     let common = &settings.common;
-    let newcomer = Newcomer::certified(common, NodeKind::Kms, &settings.peers, pages).await?;
-    let (transport, meta) = (newcomer.transport.clone(), newcomer.meta.clone());
+    let joining = JoiningNode::with_certificate(common, NodeKind::Kms, &settings.peers, pages).await?;
+    let (transport, meta) = (joining.transport.clone(), joining.meta.clone());
     pages.not_ready("waits for its root key");
     let root = root::get(settings, &transport, pages).await?;
     pages.action("/seal-by-token", {
@@ -53,8 +53,8 @@ async fn start(settings: &Settings, pages: &Pages) -> Result<tokio::sync::watch:
     let storing = [NodeKind::Control, NodeKind::Dynamo, NodeKind::Dax, NodeKind::Cache, NodeKind::Sql];
     transport.register(Kind::StoreKeys, &storing, Arc::new(StoreKeysHandler(vault.clone())));
     let (stop, stopping) = tokio::sync::watch::channel(false);
-    newcomer.serve(stopping).await?;
-    newcomer.known(pages).await?;
+    joining.serve(stopping).await?;
+    joining.wait_for_control_store(pages).await?;
     root::must_be_the_regions(&root, &meta, Instant::now() + START_MAX).await?;
     pages.set_status({
         let vault = vault.clone();
@@ -62,6 +62,6 @@ async fn start(settings: &Settings, pages: &Pages) -> Result<tokio::sync::watch:
     });
     transport.register(Kind::Hsm, &[NodeKind::Control, NodeKind::Kms], Arc::new(VaultHandler(vault)));
 
-    newcomer.announce().await?;
+    joining.announce().await?;
     Ok(stop)
 }

@@ -10,7 +10,7 @@ use crate::region::Region;
 use crate::session::{Session, name, position, quoted};
 use crate::settings::Settings;
 use anyhow::{Context, Result};
-use breakwater_bootstrap::Newcomer;
+use breakwater_bootstrap::JoiningNode;
 use breakwater_metrics::{MetricSender, Minute, publish};
 use breakwater_net::Listener;
 use breakwater_node::{Pages, Shutdown};
@@ -169,10 +169,10 @@ pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
 
 async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<bool>) -> Result<Arc<Host>> {
     let common = &settings.common;
-    let newcomer = Newcomer::certified(common, NodeKind::Sql, &[], pages).await?;
-    newcomer.known(pages).await?;
-    let (transport, meta) = (newcomer.transport.clone(), newcomer.meta.clone());
-    let region = Region::new(transport.clone(), meta, newcomer.control.clone());
+    let joining = JoiningNode::with_certificate(common, NodeKind::Sql, &[], pages).await?;
+    joining.wait_for_control_store(pages).await?;
+    let (transport, meta) = (joining.transport.clone(), joining.meta.clone());
+    let region = Region::new(transport.clone(), meta, joining.control.clone());
     for mirror in [&region.databases.mirror, &region.backups, &region.peers.nodes] {
         mirror.filled(Instant::now() + START_MAX).await;
     }
@@ -199,13 +199,13 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
     transport.register(Kind::Engines, &callers, Arc::new(EnginesHandler(host.clone())));
     pages.register(|registry| registry.register_collector(Box::new(ServerMetrics(host.clone()))));
     let minute = Arc::new(Minute::default());
-    publish(MetricSender::new(transport, newcomer.control.clone()), common.clock(), minute.clone());
+    publish(MetricSender::new(transport, joining.control.clone()), common.clock(), minute.clone());
     tokio::spawn(installed.watch(host.clone()));
     tokio::spawn(metrics::run(host.clone(), minute));
     let logins = Listener::bind(common.at(logins::PORT)).await.context("port for tokens")?;
     tokio::spawn(logins::run(host.clone(), logins));
-    newcomer.serve(stopping).await?;
-    newcomer.announce().await?;
+    joining.serve(stopping).await?;
+    joining.announce().await?;
     Ok(host)
 }
 

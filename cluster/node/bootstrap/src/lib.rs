@@ -22,7 +22,7 @@ use tokio::time::Instant;
 const START_MAX: Duration = Duration::from_secs(3_600);
 const ATTEMPT: Duration = Duration::from_secs(1);
 
-pub struct Newcomer {
+pub struct JoiningNode {
     common: Common,
     kind: NodeKind,
     pub certificate: Arc<Credentials>,
@@ -32,10 +32,15 @@ pub struct Newcomer {
     pub control: Vec<NodeName>,
 }
 
-impl Newcomer {
+impl JoiningNode {
     /// Has a control node certify this host. `peers`: nodes beside control nodes that it calls from the start on.
     #[boxed]
-    pub async fn certified(common: &Common, kind: NodeKind, peers: &[Named], pages: &Pages) -> Result<Newcomer> {
+    pub async fn with_certificate(
+        common: &Common,
+        kind: NodeKind,
+        peers: &[Named],
+        pages: &Pages,
+    ) -> Result<JoiningNode> {
         let joining = Joining {
             dir: common.identity_dir.clone(),
             identity: PeerIdentity {
@@ -58,12 +63,12 @@ impl Newcomer {
         }
         let control: Vec<NodeName> = common.control.iter().map(|c| c.name.clone()).collect();
         let meta = MetaClient::new(transport.clone(), control.clone());
-        Ok(Newcomer { common: common.clone(), kind, certificate, transport, meta, control })
+        Ok(JoiningNode { common: common.clone(), kind, certificate, transport, meta, control })
     }
 
     /// Returns when the control store is there, and all control nodes know nodes of this kind.
     #[boxed]
-    pub async fn known(&self, pages: &Pages) -> Result<()> {
+    pub async fn wait_for_control_store(&self, pages: &Pages) -> Result<()> {
         if are_older(&self.transport, &self.control).await {
             // Nobody asks it for anything before they are replaced: an upgrade needn't wait for it.
             let kind = self.kind.binary();
