@@ -5,7 +5,7 @@ use crate::connection::{Connection, Noting};
 use crate::front::Front;
 use breakwater_aws::audit::Tls;
 use breakwater_build::boxed;
-use breakwater_handover::{Taken, Taker};
+use breakwater_handover::{ConnectionReceiver, ReceivedConnection};
 use breakwater_net::{Listener, Stream, proxy};
 use http::HeaderValue;
 use hyper::server::conn::http1;
@@ -78,7 +78,7 @@ impl Server {
             stage: watch::Sender::new(Stage::Open),
         });
         // Fatal, like a port that is in use: another process with this name would receive client connections.
-        let taker = Taker::bind(&breakwater_handover::name(local_addr))?;
+        let taker = ConnectionReceiver::bind(&breakwater_handover::name(local_addr))?;
         let accepting = tokio::spawn(accept(Entrance { listener, taker }, shared.clone()));
         let watching = tokio::spawn(cut_the_slow(shared.clone()));
         Ok(Server { local_addr, shared, accepting, watching })
@@ -120,7 +120,7 @@ impl Server {
 struct Entrance {
     listener: Listener,
     /// Receives connections that a forwarder on this host has accepted.
-    taker: Taker,
+    taker: ConnectionReceiver,
 }
 
 struct Accepted {
@@ -133,11 +133,11 @@ struct Accepted {
 impl Entrance {
     async fn next(&self) -> io::Result<Accepted> {
         loop {
-            let Taken { client, lifeline } = tokio::select! {
+            let ReceivedConnection { client, lifeline } = tokio::select! {
                 accepted = self.listener.accept() => {
                     return accepted.map(|(stream, source)| Accepted { stream, source, lifeline: None });
                 }
-                taken = self.taker.take() => taken?,
+                taken = self.taker.recv() => taken?,
             };
             // Fails if the client has disconnected.
             if let Ok(source) = client.peer_addr()

@@ -242,18 +242,18 @@ async fn a_forwarder_can_hand_over_a_connection() {
     // A message without a connection has no effect.
     let address = SocketAddr::from_abstract_name(&name).unwrap();
     UnixDatagram::unbound().unwrap().send_to_addr(b"x", &address).unwrap();
-    let mut given = breakwater_handover::give(&name, accepted.into_tcp().unwrap()).await.unwrap();
+    let mut given = breakwater_handover::send_connection(&name, accepted.into_tcp().unwrap()).await.unwrap();
     for _ in 0..2 {
         assert_eq!(client.call("Echo", r#"{"Text":"hello"}"#).await.status, 200);
     }
     assert_eq!(door.server.connections(), 1);
     // Its end reaches the forwarder, and the forwarder can end one.
     drop(client);
-    given.ended().await;
+    given.closed().await;
     let mut client = door.connect_to(forwarder.local_addr().unwrap()).await;
     let (accepted, _) = forwarder.accept().await.unwrap();
-    let given = breakwater_handover::give(&name, accepted.into_tcp().unwrap()).await.unwrap();
+    let given = breakwater_handover::send_connection(&name, accepted.into_tcp().unwrap()).await.unwrap();
     assert_eq!(client.call("Echo", r#"{"Text":"hello"}"#).await.status, 200);
-    given.end();
+    given.close();
     assert_eq!(client.closed().await, b"");
 }

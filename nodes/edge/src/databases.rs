@@ -6,7 +6,7 @@
 //! dies before that, the server's own host ends it.
 
 use crate::handover::{hand_over, supervise};
-use breakwater_handover::Given;
+use breakwater_handover::SentConnection;
 use breakwater_net::{Listener, Stream};
 use breakwater_node::Named;
 use futures::future::join_all;
@@ -155,14 +155,14 @@ async fn serve(listener: Listener, route: watch::Receiver<Route>, connections: A
 /// A client's way to a server.
 enum Way {
     /// The server has its connection.
-    Given(Given, IpAddr),
+    HandedOver(SentConnection, IpAddr),
     Copied(Stream, Stream),
 }
 
 /// One attempt. The client's connection comes back where it fails.
 async fn reach(to: SocketAddr, client: TcpStream) -> Result<Way, TcpStream> {
     let client = match hand_over(to, client).await {
-        Ok(given) => return Ok(Way::Given(given, to.ip())),
+        Ok(given) => return Ok(Way::HandedOver(given, to.ip())),
         Err(client) => client,
     };
     let Ok(Ok(server)) = tokio::time::timeout(PATIENCE, breakwater_net::connect(to)).await else { return Err(client) };
@@ -191,7 +191,7 @@ async fn forward(client: Stream, mut route: watch::Receiver<Route>) {
     // Also where the endpoint is gone.
     let moved = async { drop(route.wait_for(|route| route.generation != generation).await) };
     match way {
-        Way::Given(mut given, to) => {
+        Way::HandedOver(mut given, to) => {
             supervise(&mut given, source.ip(), to, moved).await;
         }
         Way::Copied(mut client, mut server) => tokio::select! {

@@ -3,7 +3,7 @@
 use crate::backend::{Backend, Backends};
 use crate::connections::{Activity, Connections, Full, Place};
 use crate::handover::{hand_over, idle, supervise};
-use breakwater_handover::Given;
+use breakwater_handover::SentConnection;
 use breakwater_net::{Listener, Stream};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
@@ -88,7 +88,7 @@ impl Drop for Open {
 
 /// How a client's connection reaches a front door.
 enum Way {
-    Given(Given),
+    HandedOver(SentConnection),
     Copied(Stream, Stream),
 }
 
@@ -98,7 +98,10 @@ impl Way {
         if !backend.takes_connections() || !place.reserve_handover() {
             return Err(client);
         }
-        hand_over(backend.address, client).await.map(Way::Given).inspect_err(|_| place.cancel_handover(Instant::now()))
+        hand_over(backend.address, client)
+            .await
+            .map(Way::HandedOver)
+            .inspect_err(|_| place.cancel_handover(Instant::now()))
     }
 }
 
@@ -204,7 +207,7 @@ impl Forwarder {
         };
         let backend = &open.0;
         match way {
-            Way::Given(mut given) => {
+            Way::HandedOver(mut given) => {
                 self.metrics.forwarded.inc();
                 let socket = given.as_fd().as_raw_fd();
                 tokio::select! {

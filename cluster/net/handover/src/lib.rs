@@ -3,7 +3,7 @@
 //! A proxy that does so need not copy the bytes of a client and a server. It keeps a second descriptor of the connection, with which it can
 //! close it. The *lifeline*, a pipe that is passed with the connection, reports when the server has closed it. A receiver has a name in the
 //! abstract namespace of Unix sockets. Each network namespace has its own, so containers don't see each other's: where no receiver has the
-//! name, [`give`] fails, and the caller forwards the connection by copying.
+//! name, [`send_connection`] fails, and the caller forwards the connection by copying.
 //!
 //! Servers that aren't ours take connections by a library that is preloaded into them ([`Preload`]).
 
@@ -41,26 +41,26 @@ pub fn name(address: SocketAddr) -> String {
 
 /// A connection that another process serves now. Dropped, it stays open there.
 #[derive(Debug)]
-pub struct Given {
+pub struct SentConnection {
     client: TcpStream,
     lifeline: pipe::Receiver,
 }
 
-impl Given {
+impl SentConnection {
     /// Returns when the other process has closed the connection.
-    pub async fn ended(&mut self) {
+    pub async fn closed(&mut self) {
         // Nothing is ever written to it.
         let _ = self.lifeline.read(&mut [0]).await;
     }
 
     /// Ends it, whoever has it.
-    pub fn end(&self) {
+    pub fn close(&self) {
         // It may have ended.
         let _ = rustix::net::shutdown(&self.client, Shutdown::Both);
     }
 }
 
-impl AsFd for Given {
+impl AsFd for SentConnection {
     fn as_fd(&self) -> std::os::fd::BorrowedFd<'_> {
         self.client.as_fd()
     }
@@ -68,9 +68,9 @@ impl AsFd for Given {
 
 /// Passes a connection to the receiver with this name. Returns the connection with the error if that fails.
 #[boxed]
-pub async fn give(name: &str, client: TcpStream) -> Result<Given, (io::Error, TcpStream)> {
+pub async fn send_connection(name: &str, client: TcpStream) -> Result<SentConnection, (io::Error, TcpStream)> {
     match send(name, &client).await {
-        Ok(lifeline) => Ok(Given { client, lifeline }),
+        Ok(lifeline) => Ok(SentConnection { client, lifeline }),
         Err(e) => Err((e, client)),
     }
 }
@@ -103,25 +103,25 @@ async fn send(name: &str, client: &TcpStream) -> io::Result<pipe::Receiver> {
 
 /// Takes connections under a name.
 #[derive(Debug)]
-pub struct Taker(UnixDatagram);
+pub struct ConnectionReceiver(UnixDatagram);
 
 /// A connection that another process gave. Its giver learns of the connection's end when this is dropped.
 #[derive(Debug)]
-pub struct Taken {
+pub struct ReceivedConnection {
     pub client: TcpStream,
     pub lifeline: OwnedFd,
 }
 
-impl Taker {
-    pub fn bind(name: &str) -> io::Result<Taker> {
+impl ConnectionReceiver {
+    pub fn bind(name: &str) -> io::Result<ConnectionReceiver> {
         let socket = Socket::bind_addr(&Name::from_abstract_name(name)?)?;
         socket.set_nonblocking(true)?;
-        Ok(Taker(UnixDatagram::from_std(socket)?))
+        Ok(ConnectionReceiver(UnixDatagram::from_std(socket)?))
     }
 
     /// Ignores messages without a connection: any local process can send them.
     #[boxed]
-    pub async fn take(&self) -> io::Result<Taken> {
+    pub async fn recv(&self) -> io::Result<ReceivedConnection> {
         loop {
             match self.0.async_io(Interest::READABLE, || receive(&self.0)).await {
                 Err(e) if e.kind() == io::ErrorKind::InvalidData => {}
@@ -131,7 +131,7 @@ impl Taker {
     }
 }
 
-fn receive(socket: &UnixDatagram) -> io::Result<Taken> {
+fn receive(socket: &UnixDatagram) -> io::Result<ReceivedConnection> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(DESCRIPTORS))];
     let mut control = RecvAncillaryBuffer::new(&mut space);
     let mut byte = [0];
@@ -143,7 +143,7 @@ fn receive(socket: &UnixDatagram) -> io::Result<Taken> {
     };
     let mut descriptors = control.drain().filter_map(rights).flatten();
     match (descriptors.next(), descriptors.next()) {
-        (Some(client), Some(lifeline)) => Ok(Taken { client: client.into(), lifeline }),
+        (Some(client), Some(lifeline)) => Ok(ReceivedConnection { client: client.into(), lifeline }),
         _ => Err(io::Error::new(io::ErrorKind::InvalidData, "a message without a connection")),
     }
 }

@@ -1,6 +1,6 @@
 //! A server that isn't ours, which this test's own program is in a second process, takes connections that it never accepted.
 
-use breakwater_handover::{Given, Lease, Preload, Taker, give};
+use breakwater_handover::{ConnectionReceiver, Lease, Preload, SentConnection, send_connection};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddrV4, TcpListener, TcpStream};
 use std::os::fd::OwnedFd;
@@ -71,9 +71,9 @@ fn says(client: &mut TcpStream, line: &str) -> String {
     client.read_exact(&mut heard).map(|()| String::from_utf8(heard).unwrap()).unwrap_or_default()
 }
 
-async fn given(name: &str) -> (TcpStream, Given) {
+async fn given(name: &str) -> (TcpStream, SentConnection) {
     let (client, accepted) = pair();
-    (client, give(name, accepted).await.unwrap())
+    (client, send_connection(name, accepted).await.unwrap())
 }
 
 #[tokio::test]
@@ -81,7 +81,7 @@ async fn a_server_serves_connections_that_it_was_given() {
     let folder = tempfile();
     let name = format!("breakwater-test/{}", std::process::id());
     let (mut client, alone) = pair();
-    let (error, mut alone) = give(&name, alone).await.unwrap_err();
+    let (error, mut alone) = send_connection(&name, alone).await.unwrap_err();
     assert_eq!(error.kind(), std::io::ErrorKind::ConnectionRefused);
     alone.write_all(b"x").unwrap();
     assert_eq!(client.read(&mut [0]).unwrap(), 1, "it is still ours");
@@ -100,55 +100,55 @@ async fn a_server_serves_connections_that_it_was_given() {
     assert_eq!(says(&mut client, "hello\n"), "hello\n");
     // The server closes it: its giver learns of that, and lets go of it.
     client.write_all(b"\n").unwrap();
-    held.ended().await;
+    held.closed().await;
     drop(held);
     assert_eq!(client.read(&mut [0]).unwrap(), 0);
 
     // Its giver ends it.
     let (mut client, mut held) = given(&name).await;
     assert_eq!(says(&mut client, "hello\n"), "hello\n");
-    held.end();
+    held.close();
     assert_eq!(client.read(&mut [0]).unwrap(), 0);
-    held.ended().await;
+    held.closed().await;
 
     // Nothing is said after the lease.
     let (mut client, mut held) = given(&name).await;
     assert_eq!(says(&mut client, "hello\n"), "hello\n");
     lease.extend(1).unwrap();
     client.write_all(b"hello\n").unwrap();
-    held.ended().await;
+    held.closed().await;
     drop(held);
     assert_eq!(client.read(&mut [0]).unwrap_or(0), 0);
     lease.extend(u64::MAX).unwrap();
 
     // A socket of another kind isn't taken.
     let (ours, theirs) = std::os::unix::net::UnixStream::pair().unwrap();
-    let mut held = give(&name, OwnedFd::from(theirs).into()).await.unwrap();
-    held.ended().await;
+    let mut held = send_connection(&name, OwnedFd::from(theirs).into()).await.unwrap();
+    held.closed().await;
     drop((ours, held));
 
     // The server dies.
     let (mut client, mut held) = given(&name).await;
     assert_eq!(says(&mut client, "hello\n"), "hello\n");
     drop(server);
-    held.ended().await;
+    held.closed().await;
     std::fs::remove_dir_all(folder).unwrap();
 }
 
 #[tokio::test]
 async fn a_connection_passes_through_a_process_of_ours() {
     let name = format!("breakwater-test/taker-{}", std::process::id());
-    let taker = Taker::bind(&name).unwrap();
+    let taker = ConnectionReceiver::bind(&name).unwrap();
     let (mut client, mut held) = given(&name).await;
-    let mut taken = taker.take().await.unwrap();
+    let mut taken = taker.recv().await.unwrap();
     taken.client.write_all(b"hello").unwrap();
     let mut heard = [0; 5];
     client.read_exact(&mut heard).unwrap();
     assert_eq!(&heard, b"hello");
-    let open = tokio::time::timeout(Duration::from_millis(20), held.ended()).await;
+    let open = tokio::time::timeout(Duration::from_millis(20), held.closed()).await;
     assert!(open.is_err(), "it lives as long as its lifeline");
     drop(taken);
-    held.ended().await;
+    held.closed().await;
 }
 
 fn tempfile() -> std::path::PathBuf {
