@@ -1,7 +1,8 @@
-//! Events that travel and are kept together. Only who looks for events opens a parcel: its head says enough to find and
-//! number them.
+//! A parcel is a compressed batch of events, sent and stored as a unit. Only lookups decompress it: the header is
+//! enough to index and number the events.
 //!
-//! `7 | length of the head (4, little-endian) | head | events by LZ4`. Each event is `length (4, little-endian) | record`.
+//! `7 | header length (4, little-endian) | header | LZ4-compressed events`. Each event is `length (4, little-endian) |
+//! record`.
 
 use crate::Category;
 use breakwater_aws::Event;
@@ -10,31 +11,30 @@ use breakwater_types::AccountId;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// The first byte: no other message and no other record of the group begins with it.
+/// The first byte of a parcel. No other message or record of the audit group starts with it.
 pub(crate) const FORMAT: u8 = 7;
-/// Between the times of a parcel's first and last event at most: a lookup needn't open others than those around its time.
+/// The maximum time between a parcel's first and last event. It bounds the parcels that a lookup must open.
 pub(crate) const SPAN_MS_MAX: i64 = 10_000;
-/// Of the events: what one message has at most, and the longest event.
-const OPENED_BYTES_MAX: usize = 4 << 20;
+/// The maximum decompressed size: the limit of one message plus the largest event.
+const DECOMPRESSED_BYTES_MAX: usize = 4 << 20;
 const LENGTH_BYTES: usize = 4;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Head {
-    /// The spool that it comes from: its numbers only rise.
+    /// The id of the sending spool, whose sequence numbers only increase.
     pub(crate) source: [u8; 16],
-    /// Numbers of its first and last event in that spool.
+    /// The sequence numbers of the first and last event in that spool.
     pub(crate) first: u64,
     pub(crate) last: u64,
     pub(crate) category: Category,
-    /// Whose events it has.
+    /// The accounts that have events in the parcel.
     pub(crate) accounts: Vec<Part>,
 }
 
-/// An account's part of a parcel.
+/// The time range of one account's events in a parcel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Part {
     pub(crate) account: AccountId,
-    /// Times of its first and last event.
     pub(crate) from_ms: i64,
     pub(crate) to_ms: i64,
 }
@@ -50,7 +50,7 @@ impl Head {
         (from.unwrap_or_default(), to.unwrap_or_default())
     }
 
-    /// Takes an event in, if the parcel doesn't span too long a time with it.
+    /// Adds an event to the header. Returns false if the parcel would then span more than [`SPAN_MS_MAX`].
     pub(crate) fn add(&mut self, account: &AccountId, unix_ms: i64) -> bool {
         let unix_ms = unix_ms.max(0);
         let (from_ms, to_ms) = self.times_ms();
@@ -64,7 +64,7 @@ impl Head {
         true
     }
 
-    fn is_sound(&self) -> bool {
+    fn is_valid(&self) -> bool {
         let (from_ms, to_ms) = self.times_ms();
         let in_order = self.accounts.iter().all(|part| 0 <= part.from_ms && part.from_ms <= part.to_ms);
         let counts = self.first <= self.last && self.last < u64::MAX && !self.accounts.is_empty();
@@ -72,7 +72,7 @@ impl Head {
     }
 }
 
-/// `events` are stored records, in the order of their numbers.
+/// Builds a parcel from encoded events, which must be in sequence order.
 pub(crate) fn pack<'a>(head: &Head, events: impl Iterator<Item = &'a Bytes>) -> Result<Bytes, String> {
     let mut plain = Vec::new();
     for event in events {
@@ -93,18 +93,18 @@ pub(crate) fn is_parcel(bytes: &[u8]) -> bool {
     bytes.first() == Some(&FORMAT)
 }
 
-/// What follows a length, and the rest.
-fn counted(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+/// Splits a length-prefixed field from the bytes that follow it.
+fn split_field(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_first_chunk::<LENGTH_BYTES>()?;
     rest.split_at_checked(usize::try_from(u32::from_le_bytes(*length)).ok()?)
 }
 
 fn parts(parcel: &[u8]) -> Result<(Head, &[u8]), String> {
     let rest = parcel.strip_prefix(&[FORMAT]).ok_or("not a parcel")?;
-    let (head, packed) = counted(rest).ok_or("a parcel without a head")?;
+    let (head, packed) = split_field(rest).ok_or("parcel header is truncated")?;
     let head: Head = from_stored(head)?;
-    if !head.is_sound() {
-        return Err("a parcel whose head contradicts itself".to_owned());
+    if !head.is_valid() {
+        return Err("parcel header is inconsistent".to_owned());
     }
     Ok((head, packed))
 }
@@ -113,24 +113,24 @@ pub(crate) fn head(parcel: &[u8]) -> Result<Head, String> {
     Ok(parts(parcel)?.0)
 }
 
-/// The events, in the order of their numbers.
+/// Decompresses the events, in sequence order.
 pub(crate) fn open(parcel: &[u8]) -> Result<Vec<Event>, String> {
     let (head, packed) = parts(parcel)?;
     let (size, packed) = lz4_flex::block::uncompressed_size(packed).map_err(|e| e.to_string())?;
-    if size > OPENED_BYTES_MAX {
-        return Err(format!("a parcel of {size} bytes"));
+    if size > DECOMPRESSED_BYTES_MAX {
+        return Err(format!("parcel is too large: {size} bytes"));
     }
     let plain = lz4_flex::decompress(packed, size).map_err(|e| e.to_string())?;
     let mut rest = plain.as_slice();
     let mut events = Vec::new();
     while !rest.is_empty() {
-        let (event, after) = counted(rest).ok_or("a parcel with a cut event")?;
+        let (event, after) = split_field(rest).ok_or("parcel contains a truncated event")?;
         events.push(from_stored(event)?);
         rest = after;
     }
     match events.len() as u64 == head.events() {
         true => Ok(events),
-        false => Err("a parcel with another number of events than its head says".to_owned()),
+        false => Err("parcel's event count does not match its header".to_owned()),
     }
 }
 
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_packed_is_opened_and_damage_is_an_error() {
+    fn packing_round_trips_and_damage_is_an_error() {
         let accounts = ["111122223333", "444455556666"].map(|id| AccountId::new(id).unwrap());
         let events: Vec<Event> = (0..50).map(|n| event(&accounts[n % 2], 1_000 + n as i64)).collect();
         let mut of = empty(5, 54);

@@ -36,4 +36,4 @@ pub use keys::KeyPrefix;
 pub use machine::{Applying, StateMachine};
 pub use member::{FirstId, Member, OpenError, Place};
 pub use metrics::GroupMetrics;
-pub use rebuild::{WorkWithoutMe, discard_damaged, is_rebuilding, note_damage};
+pub use rebuild::{QuorumCheck, discard_damaged, is_rebuilding, note_damage};

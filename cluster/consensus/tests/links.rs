@@ -1,4 +1,4 @@
-//! Members over links that are slow, or cut.
+//! Raft members connected by slow or broken links.
 
 mod cluster;
 
@@ -9,13 +9,13 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-/// Where nothing listens.
+/// An address on which nothing listens.
 const NOWHERE: ([u8; 4], u16) = ([127, 0, 0, 1], 1);
 
-/// Forwards connections to `to`, so many bytes a second in each direction.
+/// Starts a proxy to `to` that limits each direction to `bytes_a_second`.
 async fn slow(to: SocketAddr, bytes_a_second: usize) -> SocketAddr {
     async fn copy(mut from: impl AsyncReadExt + Unpin, mut into: impl AsyncWriteExt + Unpin, bytes_a_second: usize) {
-        // A hundredth of a second's share at a time.
+        // Each chunk is 10 ms of the bandwidth.
         let mut buffer = vec![0; bytes_a_second / 100];
         while let Ok(count @ 1..) = from.read(&mut buffer).await {
             if into.write_all(&buffer[..count]).await.is_err() {
@@ -37,7 +37,7 @@ async fn slow(to: SocketAddr, bytes_a_second: usize) -> SocketAddr {
     address
 }
 
-/// What it lacks takes many times a heartbeat to send.
+/// Sending the missing entries takes many heartbeat intervals.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_returning_member_catches_up_over_a_slow_link() {
     const ENTRY_BYTES: usize = 500_000;
@@ -46,16 +46,16 @@ async fn a_returning_member_catches_up_over_a_slow_link() {
     cluster.found(&[0, 1, 2]).await;
     cluster.put("first", b"1").await;
     let leader = cluster.leader().await;
-    let away = cluster.nodes.iter().position(|node| node.name != leader.name).unwrap();
-    cluster.nodes[away].stop().await;
+    let offline = cluster.nodes.iter().position(|node| node.name != leader.name).unwrap();
+    cluster.nodes[offline].stop().await;
     for n in 0..ENTRIES {
         cluster.put(&n.to_string(), &vec![b'x'; ENTRY_BYTES]).await;
     }
-    let behind = slow(cluster.addresses[away], 4_000_000).await;
-    for node in cluster.nodes.iter().filter(|node| node.name != cluster.nodes[away].name) {
-        node.transport.set_address(&cluster.nodes[away].name, behind);
+    let behind = slow(cluster.addresses[offline], 4_000_000).await;
+    for node in cluster.nodes.iter().filter(|node| node.name != cluster.nodes[offline].name) {
+        node.transport.set_address(&cluster.nodes[offline].name, behind);
     }
-    cluster.nodes[away].start(Default::default()).await;
+    cluster.nodes[offline].start(Default::default()).await;
     assert_eq!(cluster.converged(&[0, 1, 2]).await.len(), ENTRIES + 1);
     cluster.stop().await;
 }

@@ -1,4 +1,4 @@
-//! Stores that stall, as one does whose compactions are behind.
+//! Stores whose writes stall, as they do when compaction falls behind.
 
 mod cluster;
 
@@ -56,7 +56,7 @@ fn stores(size: u64) -> (Vec<Arc<dyn Engine>>, Vec<Arc<AtomicBool>>) {
     (stores.collect(), stalled)
 }
 
-/// Raft and the state machine waited for room in each other's queue, for ever.
+/// Regression test: Raft and the state machine deadlocked, each waiting for space in the other's queue.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_catches_up_after_its_store_stalled_over_a_thousand_entries() {
     const ENTRIES: usize = 1_000;
@@ -69,19 +69,19 @@ async fn a_replica_catches_up_after_its_store_stalled_over_a_thousand_entries() 
     let slow = cluster.nodes.iter().position(|node| node.name != leader.name).unwrap();
     stalled[slow].store(true, Ordering::SeqCst);
     let group = leader.group().unwrap();
-    // One after another, so that each is a command of its own for the state machine.
+    // Sequential writes reach the state machine as separate commands.
     for n in 0..ENTRIES {
         let lead = group.lead().await.unwrap();
         assert!(group.propose(lead, put(&n.to_string(), b"x")).await.is_ok());
     }
-    // Until both queues are full.
+    // Wait until both queues are full.
     tokio::time::sleep(Duration::from_secs(5)).await;
     stalled[slow].store(false, Ordering::SeqCst);
     assert_eq!(cluster.converged(&[0, 1, 2]).await.len(), ENTRIES + 1);
     cluster.stop().await;
 }
 
-/// It has one thread, which a write that waits for compactions would take from everybody.
+/// The runtime has one worker thread, so a write that blocked it would stop every other task.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn other_tasks_go_on_while_a_write_waits_for_the_store() {
     let (stores, stalled) = stores(1);
@@ -99,7 +99,7 @@ async fn other_tasks_go_on_while_a_write_waits_for_the_store() {
         })
     };
     stalled[0].store(true, Ordering::SeqCst);
-    // A thread of its own: the runtime's may be the one that is blocked.
+    // This needs its own thread, because the runtime's worker may be blocked.
     let released = {
         let (stalled, ticks) = (stalled[0].clone(), ticks.clone());
         std::thread::spawn(move || {

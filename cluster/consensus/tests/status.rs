@@ -1,4 +1,4 @@
-//! A replica that is asked how it is while it works.
+//! Reading a replica's status while it handles writes.
 
 mod cluster;
 
@@ -7,10 +7,10 @@ use cluster::Cluster;
 use std::sync::mpsc;
 use std::time::Duration;
 
-/// A second look at a replica's state during the first waits for Raft's task, which waits for the first to end: the
-/// threads of the runtime block one by one, and the node with them.
+/// Regression test: a nested read of the replica's state waited for Raft's task, which waited for the outer read. The
+/// runtime's threads then blocked one by one.
 #[test]
-fn asking_a_replica_how_it_is_never_stops_it() {
+fn reading_status_never_deadlocks_a_replica() {
     const WRITES: usize = 1_500;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(4).enable_all().build().unwrap();
     let (done, ended) = mpsc::channel();
@@ -34,7 +34,7 @@ fn asking_a_replica_how_it_is_never_stops_it() {
         let _ = done.send(());
     });
     let outcome = ended.recv_timeout(Duration::from_secs(60));
-    // Waiting for threads that are blocked would be waiting for ever.
+    // A normal shutdown would wait for ever if threads are deadlocked.
     runtime.shutdown_background();
-    assert!(outcome.is_ok(), "the replica has stopped");
+    assert!(outcome.is_ok(), "the replica is deadlocked");
 }

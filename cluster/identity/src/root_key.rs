@@ -1,12 +1,12 @@
-//! The root key of the region's kms-nodes, as it lies on their hosts: sealed, in one of three ways.
+//! The root key of the region's kms-nodes, which their hosts store sealed in one of three ways.
 //!
 //! | file | sealed under |
 //! | --- | --- |
-//! | `root.key.sealed` | `root.unseal-key`, which lies beside it: for development only |
+//! | `root.key.sealed` | `root.unseal-key`, stored next to it: for development only |
 //! | `root.key.shared` | a key of which operators hold shares |
 //! | `root.key.token` | a key that never leaves the host's PKCS#11 token |
 //!
-//! Its name is in `kms-root` on every host, so that a kms-node with the wrong one is noticed.
+//! Every host has the key's id in `kms-root`, so that a kms-node with the wrong key is detected.
 
 use crate::IdentityError;
 use crate::files::{file_error, identity_dirs, read_secret, seal, unseal, write_secret};
@@ -23,13 +23,13 @@ const SHARED: &str = "root.key.shared";
 const BY_TOKEN: &str = "root.key.token";
 const ID: &str = "kms-root";
 const SEALED_FOR: &[u8] = b"breakwater kms root key";
-/// What a share's text begins with.
+/// The prefix of a share in text form.
 const SHARE: &str = "share1";
-/// A share's number and bytes, and the check of both.
+/// The size of a share (its number and 32 bytes), and of its checksum.
 const SHARE_BYTES: usize = 33;
 const CHECK_BYTES: usize = 4;
 
-/// What all master keys of KMS are sealed under.
+/// The key under which all KMS master keys are sealed.
 #[derive(Clone)]
 pub struct RootKey(Zeroizing<[u8; 32]>);
 
@@ -42,19 +42,19 @@ impl std::fmt::Debug for RootKey {
 impl RootKey {
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, IdentityError> {
         let bytes = <[u8; 32]>::try_from(bytes).map(Zeroizing::new);
-        bytes.map(RootKey).map_err(|_| IdentityError::Certificate("a root key isn't 32 bytes".to_owned()))
+        bytes.map(RootKey).map_err(|_| IdentityError::Certificate("a root key must be 32 bytes".to_owned()))
     }
 
     pub fn as_bytes(&self) -> &[u8] {
         &self.0[..]
     }
 
-    /// Tells root keys apart, and nothing of them.
+    /// A fingerprint that identifies the key without revealing it.
     pub fn id(&self) -> String {
         hex::encode(&Sha256::digest([b"breakwater root key id:", self.as_bytes()].concat())[..8])
     }
 
-    /// What this host was told that the region's is.
+    /// The id of the region's root key, as recorded on this host.
     pub fn expected(dir: &Path) -> Result<Option<String>, IdentityError> {
         let path = dir.join(ID);
         match path.exists() {
@@ -63,19 +63,19 @@ impl RootKey {
         }
     }
 
-    /// As the host's PKCS#11 token sealed it.
+    /// Reads the root key that this host's PKCS#11 token sealed, if any.
     pub fn sealed_by_token(dir: &Path) -> Result<Option<Vec<u8>>, IdentityError> {
         let path = dir.join(BY_TOKEN);
         if path.exists() { fs::read(&path).map(Some).map_err(file_error(&path)) } else { Ok(None) }
     }
 
-    /// From now on only the token unseals it on this host.
+    /// Stores the token-sealed root key and deletes the other copies, so that only the token can unseal it here.
     pub fn keep_sealed_by_token(dir: &Path, sealed: &[u8]) -> Result<(), IdentityError> {
         write_secret(&dir.join(BY_TOKEN), sealed)?;
         remove(dir, &[UNSEAL_KEY, SEALED, SHARED])
     }
 
-    /// Where the key that unseals it lies beside it.
+    /// Unseals the root key with the unseal key stored next to it, if there is one.
     pub fn unsealed_for_development(dir: &Path) -> Result<Option<Self>, IdentityError> {
         let key = dir.join(UNSEAL_KEY);
         if !key.exists() {
@@ -93,20 +93,19 @@ fn remove(dir: &Path, files: &[&str]) -> Result<(), IdentityError> {
     fs::File::open(dir).and_then(|dir| dir.sync_all()).map_err(file_error(dir))
 }
 
-/// Gives the kms-nodes' hosts that lack it the root key that the others have, or a new one where none has any. Tells all hosts
-/// its name.
+/// Copies the root key to the kms hosts that lack it, creating one if none has it. Writes its id to all hosts.
 pub(crate) fn give(hosts: &[PathBuf], all: &[PathBuf]) -> Result<(), IdentityError> {
-    let has_it = |dir: &&PathBuf| [SEALED, SHARED, BY_TOKEN].iter().any(|file| dir.join(file).exists());
-    let Some(first) = hosts.iter().find(has_it).or(hosts.first()) else { return Ok(()) };
-    if !has_it(&first) {
+    let has_key = |dir: &&PathBuf| [SEALED, SHARED, BY_TOKEN].iter().any(|file| dir.join(file).exists());
+    let Some(first) = hosts.iter().find(has_key).or(hosts.first()) else { return Ok(()) };
+    if !has_key(&first) {
         let random = || -> Zeroizing<[u8; 32]> { Zeroizing::new(rand::random()) };
         let (root, key) = (random(), random());
         write_secret(&first.join(UNSEAL_KEY), &key[..])?;
         write_secret(&first.join(SEALED), &seal(&key[..], SEALED_FOR, &root[..])?)?;
         write_secret(&first.join(ID), RootKey(root).id().as_bytes())?;
     }
-    // What a token sealed opens nowhere else: such a host gets the root key from another kms-node.
-    for dir in hosts.iter().filter(|dir| !has_it(dir)) {
+    // A token-sealed key is usable only on its own host. In that case a new host gets it from another kms-node.
+    for dir in hosts.iter().filter(|dir| !has_key(dir)) {
         for file in [UNSEAL_KEY, SEALED, SHARED].iter().filter(|file| first.join(file).exists()) {
             write_secret(&dir.join(file), &read_secret(&first.join(file))?)?;
         }
@@ -119,13 +118,13 @@ pub(crate) fn give(hosts: &[PathBuf], all: &[PathBuf]) -> Result<(), IdentityErr
     Ok(())
 }
 
-/// The root key under a key that is nowhere: so many of its shares give it.
+/// The root key, sealed under a key that exists only as Shamir shares.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedRoot {
     /// How many shares are needed.
     pub needed: u8,
     pub shares: u8,
-    /// Hex.
+    /// The sealed root key, in hex.
     sealed: String,
 }
 
@@ -134,15 +133,15 @@ fn check(share: &[u8]) -> [u8; CHECK_BYTES] {
     std::array::from_fn(|at| digest[at])
 }
 
-/// As an operator keeps it. Blanks, hyphens and capitals that came in between don't matter.
+/// Parses a share as typed by an operator, ignoring whitespace, hyphens and case.
 fn read_share(text: &str) -> Result<Zeroizing<Vec<u8>>, IdentityError> {
-    let refused = |why: &str| IdentityError::Refused(why.to_owned());
+    let refused = |reason: &str| IdentityError::Refused(reason.to_owned());
     let counts = |c: &char| !c.is_whitespace() && !['-', '\u{feff}'].contains(c);
     let text: Zeroizing<String> = Zeroizing::new(text.chars().filter(counts).map(|c| c.to_ascii_lowercase()).collect());
-    let digits = text.strip_prefix(SHARE).ok_or_else(|| refused("not a share: one begins with \"share1-\""))?;
+    let digits = text.strip_prefix(SHARE).ok_or_else(|| refused("not a share: a share starts with \"share1-\""))?;
     let mut bytes = Zeroizing::new(hex::decode(digits).unwrap_or_default());
     if bytes.len() != SHARE_BYTES + CHECK_BYTES || bytes[SHARE_BYTES..] != check(&bytes[..SHARE_BYTES]) {
-        return Err(refused("the share was typed wrongly, or is cut off"));
+        return Err(refused("the share was typed wrongly or is incomplete"));
     }
     bytes.truncate(SHARE_BYTES);
     Ok(bytes)
@@ -161,7 +160,7 @@ impl SharedRoot {
     fn new(root: &RootKey, needed: u8, shares: u8) -> Result<(Self, Vec<Zeroizing<String>>), IdentityError> {
         if needed < 2 || needed > shares {
             return Err(IdentityError::Refused(
-                "at least 2 shares are needed, and at most as many as there are".to_owned(),
+                "the threshold must be at least 2 and at most the number of shares".to_owned(),
             ));
         }
         let key: Zeroizing<[u8; 32]> = Zeroizing::new(rand::random());
@@ -174,18 +173,19 @@ impl SharedRoot {
         Ok((SharedRoot { needed, shares, sealed }, texts))
     }
 
-    /// Adds a share to those that were given. The root key once there are enough; an error, after which all of them have to be
-    /// given again, where they are of another root key.
+    /// Adds a share to `given`, and returns the root key once there are enough. If the shares belong to another root
+    /// key, it fails and clears `given`.
     pub fn add(&self, given: &mut Vec<Zeroizing<Vec<u8>>>, share: &str) -> Result<Option<RootKey>, IdentityError> {
         let share = read_share(share)?;
-        if !given.iter().any(|known| known[0] == share[0]) {
+        if !given.iter().any(|other| other[0] == share[0]) {
             given.push(share);
         }
         if given.len() < self.needed.into() {
             return Ok(None);
         }
         let all: Vec<Zeroizing<Vec<u8>>> = std::mem::take(given);
-        let foreign = || IdentityError::Refused("these shares don't belong together, or to this region".to_owned());
+        let foreign =
+            || IdentityError::Refused("these shares don't belong together, or belong to another region".to_owned());
         let shares = all.iter().map(|share| Share::try_from(&share[..])).collect::<Result<Vec<_>, _>>();
         let shares = shares.map_err(|_| foreign())?;
         let key = Zeroizing::new(Sharks(self.needed).recover(&shares).map_err(|_| foreign())?);
@@ -194,14 +194,14 @@ impl SharedRoot {
     }
 }
 
-/// The hosts of kms-nodes whose root key can be unsealed by shares or lies open.
+/// The identity folders of kms hosts whose root key is sealed by shares or by a development key.
 fn kms_dirs(root: &Path) -> Result<Vec<PathBuf>, IdentityError> {
     let is_kms = |dir: &PathBuf| dir.join(SEALED).exists() || dir.join(SHARED).exists();
     Ok(identity_dirs(root)?.into_iter().filter(is_kms).collect())
 }
 
-/// Seals the region's root key under a key of which `shares` shares are made; `needed` of them unseal it. The shares are
-/// nowhere but in the answer. What unseals the root key now stays until [`forget_unseal_key`].
+/// Seals the region's root key under a new key that is split into `shares` shares, of which `needed` unseal it. The
+/// shares are returned and never stored. The development key remains until [`delete_unseal_key`].
 pub fn seal_by_shares(root: &Path, needed: u8, shares: u8) -> Result<Vec<Zeroizing<String>>, IdentityError> {
     let dirs = kms_dirs(root)?;
     let open = dirs.iter().find_map(|dir| RootKey::unsealed_for_development(dir).transpose()).transpose()?;
@@ -212,7 +212,7 @@ pub fn seal_by_shares(root: &Path, needed: u8, shares: u8) -> Result<Vec<Zeroizi
     Ok(texts)
 }
 
-/// From now on only operators with their shares unseal the region's root key.
+/// Deletes the development key, so that only operators' shares can unseal the root key.
 pub fn forget_unseal_key(root: &Path) -> Result<(), IdentityError> {
     kms_dirs(root)?
         .iter()
@@ -243,7 +243,7 @@ mod tests {
         remove(&dirs[0], &[SEALED, UNSEAL_KEY]).unwrap();
         give(&dirs, &dirs).unwrap();
         assert_eq!(ids(), before);
-        // Sealed: another kms-node or an operator has to unseal it.
+        // Without the unseal key, another kms-node or an operator has to unseal it.
         fs::remove_file(dirs[1].join(UNSEAL_KEY)).unwrap();
         assert!(RootKey::unsealed_for_development(&dirs[1]).unwrap().is_none());
         fs::write(dirs[2].join(UNSEAL_KEY), [7; 32]).unwrap();
@@ -262,17 +262,17 @@ mod tests {
         let shares = seal_by_shares(&root, 3, 5).unwrap();
         forget_unseal_key(&root).unwrap();
         assert!(dirs.iter().all(|dir| RootKey::unsealed_for_development(dir).unwrap().is_none()));
-        assert!(seal_by_shares(&root, 2, 3).is_err(), "nobody can open it here");
-        // A new host gets it as the others have it.
+        assert!(seal_by_shares(&root, 2, 3).is_err(), "the root key cannot be unsealed locally");
+        // A new host gets the same sealed file as the others.
         remove(&dirs[1], &[SHARED]).unwrap();
         give(&dirs, &dirs).unwrap();
         let shared = SharedRoot::read(&dirs[1]).unwrap().unwrap();
         let mut given = Vec::new();
-        // The same one twice is one.
+        // A repeated share counts once.
         for share in [&shares[4], &shares[4], &shares[0]] {
             assert!(shared.add(&mut given, share).unwrap().is_none());
         }
-        // As it was printed on paper.
+        // The share is typed as it might be copied from paper.
         let typed = format!("\u{feff} {}\r\n", shares[2].to_uppercase().replace('A', "A "));
         assert_eq!(shared.add(&mut given, &typed).unwrap().unwrap().id(), id);
         assert!(given.is_empty());

@@ -1,46 +1,46 @@
-//! Which keys other kinds of node than control nodes may read and write. What no rule names belongs to control nodes
-//! alone: a service that stores something new exposes nothing by it.
+//! Which keys of the control store each kind of node may read and write. A key that matches no rule is accessible only
+//! to control nodes, so a service's new records are private by default.
 
 use crate::model::{Compare, Entry, Event, Op, OpResponse, Request, Response, Txn};
 use crate::prefix_end;
 use breakwater_types::NodeKind;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum May {
+enum Permission {
     Read,
     Write,
-    /// Put, and neither read nor delete.
+    /// Allows puts, but not reads or deletes.
     Add,
 }
 
-/// A prefix of keys; `*` is any one part of a path.
-type Rule = (&'static str, May);
+/// A key prefix and its permission. `*` matches one path segment.
+type Rule = (&'static str, Permission);
 
 const DYNAMO: &[Rule] = &[
-    ("cluster/", May::Write),
-    ("aws/*/*/dynamodb/", May::Write),
-    // Who may do what, and which trails record it.
-    ("iam/", May::Read),
-    ("trail/", May::Read),
-    (OUTBOX, May::Add),
+    ("cluster/", Permission::Write),
+    ("aws/*/*/dynamodb/", Permission::Write),
+    // Policies for authorization, and trails for auditing.
+    ("iam/", Permission::Read),
+    ("trail/", Permission::Read),
+    (OUTBOX, Permission::Add),
 ];
 
-/// Where it is, what it reads, and which root key the region's keys are sealed under. Sealed keys come with each question.
-const KMS: &[Rule] = &[("cluster/", May::Write), ("kms-root", May::Write)];
+/// Cluster membership, supported formats and the root key's id. Sealed master keys arrive with each request.
+const KMS: &[Rule] = &[("cluster/", Permission::Write), ("kms-root", Permission::Write)];
 
-/// Which databases there are, and who leads them: that changes with their servers. What is kept of them elsewhere.
+/// Databases and their primaries, which sql-nodes change on failover, and the records of backups and WAL archives.
 const SQL: &[Rule] = &[
-    ("cluster/", May::Write),
-    ("engines/sql/", May::Write),
-    ("engines/sql-backups/", May::Write),
-    ("engines/sql-archives/", May::Write),
+    ("cluster/", Permission::Write),
+    ("engines/sql/", Permission::Write),
+    ("engines/sql-backups/", Permission::Write),
+    ("engines/sql-archives/", Permission::Write),
 ];
 
-/// Which caches there are, and who leads them.
-const CACHE: &[Rule] = &[("cluster/", May::Write), ("engines/cache/", May::Write)];
+/// Caches and their primaries.
+const CACHE: &[Rule] = &[("cluster/", Permission::Write), ("engines/cache/", Permission::Write)];
 
-/// Which clusters there are, and the lists of names that their clients use.
-const DAX: &[Rule] = &[("cluster/", May::Write), ("engines/dax/", May::Write)];
+/// DAX clusters and the attribute name lists that their clients use.
+const DAX: &[Rule] = &[("cluster/", Permission::Write), ("engines/dax/", Permission::Write)];
 
 /// Audit events that were committed together with what they record.
 pub const OUTBOX: &str = "audit/outbox/";
@@ -56,7 +56,7 @@ fn rules(kind: NodeKind) -> &'static [Rule] {
     }
 }
 
-/// What of the key matches the rule's prefix.
+/// Returns the start of `key` that matches the rule's prefix.
 fn matched<'k>(prefix: &str, key: &'k [u8]) -> Option<&'k [u8]> {
     let mut rest = key;
     for (n, literal) in prefix.split('*').enumerate() {
@@ -69,33 +69,33 @@ fn matched<'k>(prefix: &str, key: &'k [u8]) -> Option<&'k [u8]> {
 }
 
 fn may_read(rules: &[Rule], key: &[u8]) -> bool {
-    rules.iter().any(|(prefix, may)| *may != May::Add && matched(prefix, key).is_some())
+    rules.iter().any(|(prefix, permission)| *permission != Permission::Add && matched(prefix, key).is_some())
 }
 
 fn may_put(rules: &[Rule], key: &[u8]) -> bool {
-    rules.iter().any(|(prefix, may)| *may != May::Read && matched(prefix, key).is_some())
+    rules.iter().any(|(prefix, permission)| *permission != Permission::Read && matched(prefix, key).is_some())
 }
 
 fn may_delete(rules: &[Rule], key: &[u8]) -> bool {
-    rules.iter().any(|(prefix, may)| *may == May::Write && matched(prefix, key).is_some())
+    rules.iter().any(|(prefix, permission)| *permission == Permission::Write && matched(prefix, key).is_some())
 }
 
 /// Whether all keys of the range may be deleted.
 fn may_delete_range(rules: &[Rule], start: &[u8], end: &[u8]) -> bool {
-    rules.iter().any(|(prefix, may)| {
-        *may == May::Write && matched(prefix, start).is_some_and(|prefix| end <= &prefix_end(prefix)[..])
+    rules.iter().any(|(prefix, permission)| {
+        *permission == Permission::Write && matched(prefix, start).is_some_and(|prefix| end <= &prefix_end(prefix)[..])
     })
 }
 
-/// Whether any key of the range may be read: a request for others is a mistake, and an empty answer would hide it.
+/// Whether any key in the range is readable. Any other range is a bug, which an empty response would hide.
 fn may_read_some(rules: &[Rule], start: &[u8], end: &[u8]) -> bool {
-    rules.iter().filter(|(_, may)| *may != May::Add).any(|(prefix, _)| {
+    rules.iter().filter(|(_, permission)| *permission != Permission::Add).any(|(prefix, _)| {
         let literal = prefix.split('*').next().unwrap_or_default().as_bytes();
         start < &prefix_end(literal)[..] && end > literal
     })
 }
 
-/// What one kind of node may do.
+/// The permissions of one kind of node. None means unrestricted.
 #[derive(Clone, Copy)]
 pub(crate) struct Access(Option<&'static [Rule]>);
 
@@ -104,7 +104,7 @@ impl Access {
         Access((kind != NodeKind::Control).then(|| rules(kind)))
     }
 
-    /// Whether the request may be carried out. Of ranges, [`Access::filter`] leaves out what may not be read.
+    /// Whether the request is permitted. [`Access::filter`] removes unreadable keys from the results of ranges.
     pub(crate) fn allows(self, request: &Request) -> bool {
         let Some(rules) = self.0 else { return true };
         let some = |start: &[u8], end: &[u8]| may_read_some(rules, start, end);
@@ -137,7 +137,7 @@ impl Access {
         self.0.is_none_or(|rules| may_read(rules, key))
     }
 
-    /// The answer without what may not be read.
+    /// Removes the entries that this kind of node may not read.
     pub(crate) fn filter(self, mut response: Response) -> Response {
         if self.0.is_none() {
             return response;
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_without_a_rule_are_control_nodes_own() {
+    fn keys_without_a_rule_are_private_to_control_nodes() {
         let reads = |key: &str| Access::of(NodeKind::Dynamo).reads(key.as_bytes());
         assert!(reads("aws/111122223333/us-east-1/dynamodb/table/Music") && reads("iam/aws/1/user/ann"));
         for key in [
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_leave_out_what_may_not_be_read() {
+    fn responses_omit_unreadable_keys() {
         let entry = |key: &str| Entry {
             key: key.as_bytes().to_vec().into(),
             value: Default::default(),

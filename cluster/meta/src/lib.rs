@@ -15,6 +15,7 @@
 //! Start reading at [`state`], the pure part; [`client::MetaClient`] is what others use.
 
 pub mod access;
+pub mod bootstrap;
 pub mod client;
 pub mod formats;
 mod kept;
@@ -22,7 +23,6 @@ mod machine;
 mod metrics;
 pub mod mirror;
 pub mod model;
-pub mod newcomers;
 pub mod records;
 pub mod service;
 mod state;

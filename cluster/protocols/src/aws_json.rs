@@ -8,7 +8,7 @@ use http::StatusCode;
 use http::header::{HeaderMap, HeaderName};
 use serde_json::{Map, Value};
 
-/// The two versions differ in the content type alone. An answer has the request's.
+/// The two versions differ only in content type. A response uses the content type of its request.
 #[derive(Debug)]
 pub struct AwsJson {
     content_type: &'static str,
@@ -17,11 +17,11 @@ pub struct AwsJson {
 impl AwsJson {
     pub const V1_0: AwsJson = AwsJson { content_type: "application/x-amz-json-1.0" };
     pub const V1_1: AwsJson = AwsJson { content_type: "application/x-amz-json-1.1" };
-    /// Of clients that send `application/json`, which AWS takes for either.
+    /// For clients that send `application/json`, which AWS accepts for either version.
     pub const UNVERSIONED: AwsJson = AwsJson { content_type: "application/json" };
     pub(crate) const TARGET: HeaderName = HeaderName::from_static("x-amz-target");
 
-    /// None for the version that the service doesn't have.
+    /// Selects the version by content type. Returns None for a version that the service does not use.
     pub(crate) fn of(metadata: &Metadata, headers: &HeaderMap) -> Option<&'static AwsJson> {
         let versioned = match metadata.json_version.as_deref() {
             Some("1.0") => &Self::V1_0,
@@ -41,7 +41,7 @@ impl Protocol for AwsJson {
 
     fn operation<'m>(&self, model: &'m Model, request: &Request<'_>) -> Result<Operation<'m>, WireError> {
         let target = request.parts.headers.get(Self::TARGET).and_then(|target| target.to_str().ok());
-        // The prefix may have dots of its own.
+        // The prefix may itself contain dots.
         let (prefix, name) =
             target.and_then(|target| target.rsplit_once('.')).ok_or_else(WireError::unknown_operation)?;
         let operation = model.operation(name).filter(|_| model.metadata().target_prefix.as_deref() == Some(prefix));
@@ -60,7 +60,7 @@ impl Protocol for AwsJson {
         let mut body = Vec::with_capacity(256);
         match operation.output_member() {
             Some(shape) => json::write(operation.model(), shape, output, 0, &mut body)?,
-            // As AWS has it for most services; clients don't read it.
+            // Most AWS services send an empty object here. Clients ignore it.
             None => body.extend(b"{}"),
         }
         Ok(response(StatusCode::OK, self.content_type, request_id, body))
@@ -74,21 +74,23 @@ impl Protocol for AwsJson {
     }
 }
 
-/// An error's members, in JSON and CBOR.
+/// The body of an error, for JSON and CBOR.
 pub(crate) fn error_body(model: &Model, error: &WireError) -> Value {
-    let known = model.find_error(&error.code).filter(|_| error.sent_by == ErrorSource::Service);
+    let error_model = model.find_error(&error.code).filter(|_| error.sent_by == ErrorSource::Service);
     let namespace = match error.sent_by {
         ErrorSource::Service => &*model.metadata().error_namespace,
         ErrorSource::Framework => "com.amazon.coral.service",
         ErrorSource::Validation => "com.amazon.coral.validate",
         ErrorSource::Availability => "com.amazon.coral.availability",
     };
-    let code = known.map_or(&*error.code, |known| known.name);
+    let code = error_model.map_or(&*error.code, |error_model| error_model.name);
     let kind = if namespace.is_empty() { code.to_owned() } else { format!("{namespace}#{code}") };
     let mut body = Map::from_iter([("__type".to_owned(), Value::String(kind))]);
     if !error.message.is_empty() {
-        let modelled = known.and_then(|known| known.shape.structure()).and_then(|members| members.member("Message"));
-        let capital = modelled.is_some() || known.is_none() && CAPITAL_MESSAGE.contains(&&*error.code);
+        let modelled = error_model
+            .and_then(|error_model| error_model.shape.structure())
+            .and_then(|members| members.member("Message"));
+        let capital = modelled.is_some() || error_model.is_none() && CAPITAL_MESSAGE.contains(&&*error.code);
         let name = if capital { "Message" } else { "message" };
         body.insert(name.to_owned(), Value::String(error.message.clone().into_owned()));
     }
@@ -96,5 +98,5 @@ pub(crate) fn error_body(model: &Model, error: &WireError) -> Value {
     Value::Object(body)
 }
 
-/// Errors of the framework whose message is called `Message`.
+/// Framework errors that spell the message member `Message`.
 const CAPITAL_MESSAGE: &[&str] = &["AccessDeniedException", "SerializationException"];

@@ -1,7 +1,7 @@
-//! Checks of an input against the model's constraints, with the messages of AWS's framework.
+//! Validates an input against the model's constraints, with the messages of AWS's framework.
 //!
-//! The wording follows answers of AWS: of a list or map of texts or numbers the whole is named, with all that its elements must
-//! satisfy; of structures in it, the member that is wrong.
+//! The wording follows recorded AWS responses. For a list or map of scalars, the message names the collection and all
+//! constraints on its elements. For a collection of structures, it names the invalid member.
 
 use crate::error::WireError;
 use crate::limits::{VALUE_CHARACTERS_MAX, VIOLATIONS_MAX};
@@ -11,17 +11,17 @@ use serde_json::{Map, Number, Value};
 use std::cmp::Ordering;
 use std::fmt;
 
-/// One constraint that an input breaks. Displayed as AWS's framework has it.
+/// One violated constraint. It is displayed in the format of AWS's framework.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The member in the model's spelling, as `Tags.2.Key`: some services have messages of their own, as `The request must
-    /// contain the parameter DBInstanceIdentifier.`
+    /// The member's path in the model's spelling, such as `Tags.2.Key`. Some services build their own messages from it,
+    /// such as `The request must contain the parameter DBInstanceIdentifier.`
     pub parameter: String,
     /// Whether a required member is missing.
     pub is_missing: bool,
-    /// The member in the framework's spelling.
+    /// The member's path in the framework's spelling.
     at: String,
-    /// With a space before it; empty where it isn't repeated.
+    /// The value with a leading space, or empty if it is not echoed.
     value: String,
     constraint: String,
 }
@@ -32,7 +32,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// What is wrong with an input: at least one violation, and no more than AWS names.
+/// The violations of an input: at least one, and at most as many as AWS reports.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct Violations(pub Vec<Violation>);
 
@@ -54,8 +54,8 @@ impl From<Violations> for WireError {
 }
 
 impl Operation<'_> {
-    /// Whether an input that a protocol has read satisfies the model: required members, lengths, ranges, patterns and sets
-    /// of values. Takes time linear in the input.
+    /// Checks a decoded input against the model: required members, lengths, ranges, patterns and enums. Runs in linear
+    /// time.
     pub fn check(self, input: &Value) -> Result<(), Violations> {
         let mut checker = Checker { model: self.model(), path: Vec::new(), violations: Vec::new() };
         if let (Some(structure), Value::Object(members)) = (self.input().and_then(Shape::structure), input) {
@@ -65,7 +65,7 @@ impl Operation<'_> {
     }
 }
 
-/// A step to a value.
+/// One segment of the path to a value.
 #[derive(Clone, Copy)]
 enum Step<'v> {
     Member(&'v str),
@@ -79,7 +79,7 @@ struct Checker<'v> {
     violations: Vec<Violation>,
 }
 
-/// In place of a value that isn't there.
+/// Printed in place of a missing value.
 const MISSING: &str = " null";
 const NOT_NULL: &str = "Member must not be null";
 
@@ -95,8 +95,8 @@ impl<'v> Checker<'v> {
                 None | Some(Value::Null) => {}
                 Some(value) => {
                     let shape = self.model.shape(member.shape);
-                    for constraint in broken(shape, value) {
-                        self.fail(&shown(self.model, member, value), &constraint.text(shape));
+                    for constraint in violated(shape, value) {
+                        self.fail(&describe_value(self.model, member, value), &constraint.text(shape));
                     }
                     self.elements(member, value);
                 }
@@ -105,7 +105,7 @@ impl<'v> Checker<'v> {
         }
     }
 
-    /// What stands in a member's value.
+    /// Checks the members or elements inside a value.
     fn elements(&mut self, member: &'v Member, value: &'v Value) {
         let shape = self.model.shape(member.shape);
         match (&shape.kind, value) {
@@ -118,14 +118,14 @@ impl<'v> Checker<'v> {
             }
             (Kind::Map { key, value: element }, Value::Object(entries)) => {
                 let keys = self.model.shape(key.shape);
-                if entries.keys().any(|text| !broken_text(keys, text).is_empty()) {
+                if entries.keys().any(|text| !violated_by_text(keys, text).is_empty()) {
                     self.fail(
-                        &shown(self.model, member, value),
+                        &describe_value(self.model, member, value),
                         &format!("Map keys must satisfy constraint: {}", listed(keys)),
                     );
                 }
                 self.all(member, value, element, entries.values(), "Map value");
-                // Keys are a part of a secret map.
+                // The keys of a secret map are secret too.
                 let is_hidden = is_hidden(self.model, member);
                 for (key, value) in entries {
                     self.element(Step::Key(if is_hidden { "***" } else { key }), element, value);
@@ -135,7 +135,7 @@ impl<'v> Checker<'v> {
         }
     }
 
-    /// What each element of a list or map must satisfy by itself.
+    /// Checks each element of a list or map against the element shape's own constraints.
     fn all(
         &mut self,
         member: &Member,
@@ -145,12 +145,15 @@ impl<'v> Checker<'v> {
         what: &str,
     ) {
         let shape = self.model.shape(element.shape);
-        match values.find(|value| value.is_null() || !broken(shape, value).is_empty()) {
-            Some(Value::Null) => {
-                self.fail(&shown(self.model, member, value), &format!("{what} must satisfy constraint: [{NOT_NULL}]"))
-            }
-            Some(_) => self
-                .fail(&shown(self.model, member, value), &format!("{what} must satisfy constraint: {}", listed(shape))),
+        match values.find(|value| value.is_null() || !violated(shape, value).is_empty()) {
+            Some(Value::Null) => self.fail(
+                &describe_value(self.model, member, value),
+                &format!("{what} must satisfy constraint: [{NOT_NULL}]"),
+            ),
+            Some(_) => self.fail(
+                &describe_value(self.model, member, value),
+                &format!("{what} must satisfy constraint: {}", listed(shape)),
+            ),
             None => {}
         }
     }
@@ -200,7 +203,7 @@ enum Constraint {
     Values,
 }
 
-/// A map's key in a message.
+/// Truncates a map key for use in a message.
 fn shortened(key: &str) -> String {
     key.chars().take(VALUE_CHARACTERS_MAX).collect()
 }
@@ -238,7 +241,8 @@ fn listed(shape: &Shape) -> String {
     format!("[{}]", there.collect::<Vec<_>>().join(", "))
 }
 
-/// The framework prints a set in the order of Java's hash codes in 32 buckets, which 13 of 14 answers of AWS confirm.
+/// The framework prints enum values in the order of their Java hash codes modulo 32. This matches 13 of 14 recorded AWS
+/// responses.
 fn in_aws_order(values: &[Box<str>]) -> Vec<&str> {
     let hash =
         |value: &str| value.encode_utf16().fold(0_u32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
@@ -247,22 +251,22 @@ fn in_aws_order(values: &[Box<str>]) -> Vec<&str> {
     values
 }
 
-fn broken_text(shape: &Shape, text: &str) -> Vec<Constraint> {
-    let mut broken = out_of_bounds(shape, Amount::of(text.chars().count()));
+fn violated_by_text(shape: &Shape, text: &str) -> Vec<Constraint> {
+    let mut violated = out_of_bounds(shape, Amount::of(text.chars().count()));
     if shape.pattern.as_ref().is_some_and(|pattern| !pattern.matches(text)) {
-        broken.push(Constraint::Pattern);
+        violated.push(Constraint::Pattern);
     }
     if !shape.values.is_empty() && !shape.values.iter().any(|value| **value == *text) {
-        broken.push(Constraint::Values);
+        violated.push(Constraint::Values);
     }
-    broken
+    violated
 }
 
-/// The constraints that a value breaks by itself.
-fn broken(shape: &Shape, value: &Value) -> Vec<Constraint> {
+/// The constraints that a value violates, without descending into it.
+fn violated(shape: &Shape, value: &Value) -> Vec<Constraint> {
     match (&shape.kind, value) {
-        (Kind::String, Value::String(text)) => broken_text(shape, text),
-        // Of the bytes, whose base64 this is.
+        (Kind::String, Value::String(text)) => violated_by_text(shape, text),
+        // The bounds apply to the decoded bytes.
         (Kind::Blob, Value::String(text)) => {
             let padding = text.bytes().rev().take_while(|byte| *byte == b'=').count();
             out_of_bounds(shape, Amount::of((text.len() / 4 * 3).saturating_sub(padding)))
@@ -274,7 +278,7 @@ fn broken(shape: &Shape, value: &Value) -> Vec<Constraint> {
     }
 }
 
-/// A value or a length. (A `Number` is a text in memory.)
+/// A numeric value or a length. `Number` is not used, because it is stored as text.
 #[derive(Clone, Copy)]
 enum Amount {
     Whole(i64),
@@ -302,28 +306,28 @@ impl Amount {
 
 fn out_of_bounds(shape: &Shape, amount: Amount) -> Vec<Constraint> {
     let is = |bound: &Option<Number>, order| bound.as_ref().is_some_and(|bound| amount.compare(bound) == Some(order));
-    let mut broken = Vec::new();
+    let mut violated = Vec::new();
     if is(&shape.max, Ordering::Greater) {
-        broken.push(Constraint::Max);
+        violated.push(Constraint::Max);
     }
     if is(&shape.min, Ordering::Less) {
-        broken.push(Constraint::Min);
+        violated.push(Constraint::Min);
     }
-    broken
+    violated
 }
 
-/// ` 'value'` as Java prints it, and nothing where it is secret, long or a structure.
-fn shown(model: &Model, member: &Member, value: &Value) -> String {
+/// Formats ` 'value'` as Java does. Returns an empty string for a secret, a long value or a structure.
+fn describe_value(model: &Model, member: &Member, value: &Value) -> String {
     let mut text = String::new();
-    match show(model, member, value, &mut text) {
+    match format_value(model, member, value, &mut text) {
         Some(()) if text.chars().count() <= VALUE_CHARACTERS_MAX => format!(" '{text}'"),
         _ => String::new(),
     }
 }
 
-fn show(model: &Model, member: &Member, value: &Value, out: &mut String) -> Option<()> {
+fn format_value(model: &Model, member: &Member, value: &Value, out: &mut String) -> Option<()> {
     let shape = model.shape(member.shape);
-    // Each character has four bytes at most.
+    // A character takes at most four bytes.
     if is_hidden(model, member) || !shape.secret_keys.is_empty() || out.len() > 4 * VALUE_CHARACTERS_MAX {
         return None;
     }
@@ -332,7 +336,7 @@ fn show(model: &Model, member: &Member, value: &Value, out: &mut String) -> Opti
             out.push('[');
             for (index, value) in values.iter().enumerate() {
                 out.push_str(if index > 0 { ", " } else { "" });
-                show(model, element, value, out)?;
+                format_value(model, element, value, out)?;
             }
             out.push(']');
         }
@@ -340,7 +344,7 @@ fn show(model: &Model, member: &Member, value: &Value, out: &mut String) -> Opti
             out.push('{');
             for (index, (key, value)) in entries.iter().enumerate() {
                 out.extend([if index > 0 { ", " } else { "" }, key, "="]);
-                show(model, element, value, out)?;
+                format_value(model, element, value, out)?;
             }
             out.push('}');
         }

@@ -1,11 +1,11 @@
-//! Errors as clients receive them, and mistakes in answers, which they don't.
+//! Errors that are sent to clients, and internal errors in encoding a response.
 
 use crate::model::{Kind, Shape};
 use serde_json::{Map, Value};
 use std::borrow::Cow;
 
-/// The part of AWS's stack that answers with an error. awsJson writes it before the `#` of `__type`, and the Query
-/// protocol has other codes for errors that aren't the service's own.
+/// The layer of AWS's stack that produces an error. awsJson writes it before the `#` of `__type`, and the Query
+/// protocol uses different codes for errors that do not come from the service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorSource {
     /// The service.
@@ -22,25 +22,24 @@ pub enum ErrorSource {
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[error("{code} ({status}): {message}")]
 pub struct WireError {
-    /// Of a service's own error, the name of the model's shape or its code in the Query protocol: each protocol sends what it
-    /// has for it.
+    /// For a service error, either the shape's name or its Query code. Each protocol translates it to its own form.
     pub code: Cow<'static, str>,
     /// Empty where AWS sends no message.
     pub message: Cow<'static, str>,
     pub status: u16,
     pub sent_by: ErrorSource,
-    /// Further members, named as in the model.
+    /// Additional members, named as in the model.
     pub members: Option<Box<Map<String, Value>>>,
 }
 
 impl WireError {
-    /// An error of the service's own. [`crate::Model::error`] takes the status from the model.
+    /// Creates a service error. [`crate::Model::error`] does the same with the status from the model.
     pub fn new(code: impl Into<Cow<'static, str>>, status: u16, message: impl Into<Cow<'static, str>>) -> Self {
         let (code, message) = (code.into(), message.into());
         WireError { code, message, status, sent_by: ErrorSource::Service, members: None }
     }
 
-    /// With a further member, as `Item` of ConditionalCheckFailedException.
+    /// Adds a member, such as `Item` of ConditionalCheckFailedException.
     pub fn with(mut self, member: &str, value: Value) -> Self {
         self.members.get_or_insert_default().insert(member.to_owned(), value);
         self
@@ -74,11 +73,11 @@ impl WireError {
     }
 }
 
-/// An answer that doesn't fit the operation's output: a mistake in the service. Nothing of it may be sent.
+/// An output that does not match the operation's model. This is a bug in the service, and none of it may be sent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{shape} {problem}")]
 pub struct WriteError {
-    /// The shape in the model that the value doesn't fit.
+    /// The name of the shape that the value does not match.
     pub shape: String,
     pub problem: String,
 }

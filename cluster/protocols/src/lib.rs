@@ -1,9 +1,8 @@
-//! AWS's protocols and service models: requests and answers as canonical values, constraint checks, secret members.
+//! AWS's protocols and service models: requests and responses as canonical values, constraint checks, secret members.
 //!
 //! This crate must not: do input or output, hold an operation's logic, or depend on other crates of the workspace.
 //!
-//! Invariants: what a client sent never panics, and costs time and memory linear in its length within [`limits`]; an answer
-//! that doesn't fit the model is never sent; values of secret members stand in no message.
+//! Invariants: client input never causes a panic, and costs time and memory linear in its length within [`limits`]; a response that doesn't match the model is never sent; values of secret members never appear in a message.
 //!
 //! Start reading at [`Model::of`] and [`Protocol`]. The models are written by `scripts/models`.
 //!

@@ -1,23 +1,23 @@
-//! Every bound on what clients send, in one place.
+//! All limits on client input.
 
-/// A whole body: DynamoDB's bound, the largest of the services here.
+/// The size of a body. This is DynamoDB's limit, the largest among these services.
 pub const BODY_BYTES_MAX: usize = 16 << 20;
-/// A form: the longest policy that AWS reads has 131,072 characters, each of which may take three bytes.
+/// The size of a form. The longest policy that AWS accepts has 131,072 characters of up to three bytes each.
 pub const FORM_BYTES_MAX: usize = 1 << 20;
-/// Of a form or an address.
+/// The number of parameters in a form or query string.
 pub const PARAMETERS_MAX: usize = 10_000;
-/// Names between the dots of a form's parameter.
+/// The number of dot-separated segments in a parameter name.
 pub const PARAMETER_DEPTH_MAX: usize = 32;
-/// Of a JSON or CBOR body, those that the model lacks among them: each takes up to a hundred bytes of memory. CloudWatch's
-/// largest PutMetricData has about 300,000.
+/// The number of values in a JSON or CBOR body, including unknown members. Each takes up to 100 bytes of memory.
+/// CloudWatch's largest PutMetricData has about 300,000.
 pub const VALUES_MAX: usize = 1_000_000;
-/// Objects and lists within each other; `serde_json` reads no more either.
+/// The nesting depth of objects and lists, which is also the limit of `serde_json`.
 pub const DEPTH_MAX: usize = 128;
-/// Of an XML document.
+/// The number of elements in an XML document.
 pub const ELEMENTS_MAX: usize = 200_000;
-/// Of one XML element.
+/// The number of attributes of one XML element.
 pub const ATTRIBUTES_MAX: usize = 32;
-/// Violations that an error message names, as AWS does.
+/// The number of violations in an error message, as at AWS.
 pub const VIOLATIONS_MAX: usize = 10;
-/// Characters of a value that an error message repeats; a longer value is left out.
+/// The length of a value that an error message echoes. A longer value is omitted.
 pub const VALUE_CHARACTERS_MAX: usize = 1_024;

@@ -1,8 +1,8 @@
-//! The patterns of AWS's models. They are Java's regular expressions; `regex` reads them after a few changes, and matches in
-//! linear time.
+//! The patterns of AWS's models. These Java regular expressions are translated for `regex`, which matches in linear
+//! time.
 //!
-//! Left out are back references and look-around, but for a negative look-ahead that begins a pattern: a pattern with one
-//! allows everything.
+//! Back references and look-around are unsupported, except for a leading negative look-ahead. An unsupported pattern
+//! matches everything.
 
 use regex::Regex;
 use std::fmt::Write as _;
@@ -18,7 +18,7 @@ pub struct Pattern {
 
 struct Matcher {
     whole: Regex,
-    /// Of a pattern that begins with a negative look-ahead: what the text must not begin with.
+    /// The leading negative look-ahead, if any: the text must not start with a match of it.
     not_at_start: Option<Regex>,
 }
 
@@ -33,7 +33,7 @@ impl Pattern {
         Pattern { text, matcher: OnceLock::new() }
     }
 
-    /// As the model has it.
+    /// The pattern as written in the model.
     pub fn as_str(&self) -> &str {
         &self.text
     }
@@ -42,7 +42,7 @@ impl Pattern {
         self.matcher.get_or_init(|| Matcher::new(&self.text)).as_ref()
     }
 
-    /// Whether it can be checked.
+    /// Whether the pattern could be translated.
     pub fn is_supported(&self) -> bool {
         self.matcher().is_some()
     }
@@ -66,7 +66,7 @@ impl Matcher {
     }
 }
 
-/// `^(?!INNER)REST`, where no alternative of REST is without the look-ahead.
+/// Splits `^(?!INNER)REST`, provided that REST has no top-level alternative that escapes the look-ahead.
 fn negative_look_ahead(pattern: &str) -> Option<(&str, &str)> {
     let inner = pattern.strip_prefix('^').unwrap_or(pattern).strip_prefix("(?!")?;
     let (mut depth, mut in_class, mut escaped) = (1, false, false);
@@ -95,7 +95,7 @@ const WORD: &str = "0-9A-Za-z_";
 const SPACE: &str = r"\t\n\x0B\x0C\r\x20";
 const NO_LINE_END: &str = r"[^\n\r\x{85}\x{2028}\x{2029}]";
 
-/// None where `regex` can't do it.
+/// Translates a Java pattern. Returns None if `regex` cannot express it.
 fn converted(pattern: &str) -> Option<String> {
     let mut out = String::with_capacity(pattern.len() + 16);
     let (dot, pattern) = match pattern.strip_prefix("(?s)") {
@@ -104,7 +104,7 @@ fn converted(pattern: &str) -> Option<String> {
     };
     let mut chars = pattern.chars().peekable();
     let mut classes = 0;
-    // Whether the character before was a hyphen of a class: two are an operator in `regex`.
+    // Whether the previous character was a hyphen in a class. `regex` reads two hyphens as an operator.
     let mut hyphen = false;
     while let Some(c) = chars.next() {
         let after_hyphen = std::mem::take(&mut hyphen);
@@ -130,7 +130,7 @@ fn converted(pattern: &str) -> Option<String> {
             '.' if classes == 0 => out.push_str(dot),
             '(' if classes == 0 && chars.next_if_eq(&'?').is_some() => match chars.next()? {
                 ':' => out.push_str("(?:"),
-                // Java's other letters have no case here.
+                // Java's `(?i)` applies to ASCII letters only.
                 'i' if chars.next() == Some(')') => out.push_str("(?i-u)"),
                 _ => return None,
             },
@@ -140,7 +140,7 @@ fn converted(pattern: &str) -> Option<String> {
     Some(out)
 }
 
-/// After a backslash.
+/// Translates the escape sequence that follows a backslash.
 fn escape(chars: &mut Peekable<Chars<'_>>, in_class: bool, out: &mut String) -> Option<()> {
     let class = |out: &mut String, set: &str, negated: bool| {
         let _ = match (in_class, negated) {
@@ -176,12 +176,12 @@ fn escape(chars: &mut Peekable<Chars<'_>>, in_class: bool, out: &mut String) -> 
     Some(())
 }
 
-/// Hexadecimal digits.
+/// Reads a number of `digits` hexadecimal digits.
 fn unit(chars: &mut Peekable<Chars<'_>>, digits: usize) -> Option<u32> {
     (0..digits).try_fold(0, |unit, _| Some(unit * 16 + chars.next()?.to_digit(16)?))
 }
 
-/// A unit of UTF-16, which may need a second one.
+/// Writes a UTF-16 code unit, reading the second half of a surrogate pair if needed.
 fn literal(first: u32, chars: &mut Peekable<Chars<'_>>, out: &mut String) -> Option<()> {
     let code = if (0xD800..0xDC00).contains(&first) {
         if (chars.next()?, chars.next()?) != ('\\', 'u') {

@@ -1,10 +1,10 @@
-//! What all protocols have in common.
+//! The interface that all protocols implement.
 
 use crate::aws_json::AwsJson;
 use crate::cbor::RpcV2Cbor;
 use crate::error::{WireError, WriteError};
 use crate::model::{Model, Operation};
-use crate::query::{Ec2Query, Query, form, spelled};
+use crate::query::{Ec2Query, Query, form, xml_code_and_status};
 use crate::rest::{RestJson, RestXml};
 use http::StatusCode;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
@@ -15,18 +15,17 @@ use serde_json::Value;
 #[derive(Clone, Copy, Debug)]
 pub struct Request<'a> {
     pub parts: &'a Parts,
-    /// Not compressed any more.
+    /// The decompressed body.
     pub body: &'a [u8],
 }
 
-/// An answer, but for what all services share: its length, its checksum, the date.
+/// A response without the headers that all services share: length, checksum and date.
 pub type Response = http::Response<Vec<u8>>;
 
-/// Requests and answers of one protocol, and the canonical values between them.
+/// Converts between one protocol's messages and canonical values.
 ///
-/// A canonical value has the members of the model, by the model's names; numbers and booleans as JSON has them; blobs as
-/// text in base64; times as seconds since 1970; and the doubles that JSON lacks as `"NaN"`, `"Infinity"` and
-/// `"-Infinity"`.
+/// A canonical value uses the model's member names, JSON's numbers and booleans, base64 strings for blobs, Unix seconds
+/// for timestamps, and `"NaN"`, `"Infinity"` and `"-Infinity"` for doubles that JSON lacks.
 pub trait Protocol: Send + Sync {
     /// botocore's name for it.
     fn name(&self) -> &'static str;
@@ -38,7 +37,7 @@ pub trait Protocol: Send + Sync {
     /// The operation's input. Members that the model lacks are dropped; constraints aren't checked.
     fn read(&self, operation: Operation<'_>, request: &Request<'_>) -> Result<Value, WireError>;
 
-    /// An error means that the output doesn't fit the model: a mistake in the service.
+    /// Encodes the output. An error means that it does not match the model, which is a bug in the service.
     fn write(&self, operation: Operation<'_>, output: &Value, request_id: &str) -> Result<Response, WriteError>;
 
     fn write_error(&self, model: &Model, error: &WireError, request_id: &str) -> Response;
@@ -97,15 +96,16 @@ pub(crate) fn error_status(status: u16) -> StatusCode {
     StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
 }
 
-/// The side at fault, in XML and headers.
+/// The fault type that XML errors and headers report.
 pub(crate) fn fault(status: u16) -> &'static str {
     if status >= 500 { "Receiver" } else { "Sender" }
 }
 
-/// Clients that used the Query protocol before still compare its error codes.
+/// Adds the Query error code for clients of services that migrated from the Query protocol.
 pub(crate) fn query_error_header(model: &Model, error: &WireError, headers: &mut HeaderMap) {
     if model.metadata().is_query_compatible()
-        && let Ok(value) = HeaderValue::from_str(&format!("{};{}", spelled(model, error).0, fault(error.status)))
+        && let Ok(value) =
+            HeaderValue::from_str(&format!("{};{}", xml_code_and_status(model, error).0, fault(error.status)))
     {
         headers.insert(QUERY_ERROR, value);
     }

@@ -1,7 +1,4 @@
-//! Values that are no structures, lists or maps, as texts: forms, XML, headers and addresses have nothing else.
-//!
-//! A canonical value has numbers and booleans as JSON has them, blobs as base64, times as seconds since 1970, and the
-//! doubles that JSON lacks as `"NaN"`, `"Infinity"` and `"-Infinity"`.
+//! Scalars as text, for forms, XML, headers and URIs. See [`crate::Protocol`] for their canonical form.
 
 use crate::model::{Kind, TimestampFormat};
 use crate::timestamp;
@@ -43,7 +40,7 @@ pub(crate) fn is_canonical(kind: &Kind, value: &Value) -> bool {
     }
 }
 
-/// None where the text isn't of the kind.
+/// Parses a scalar. Returns None if the text is not valid for the kind.
 pub(crate) fn from_text(kind: &Kind, text: &str) -> Option<Value> {
     let trimmed = text.trim();
     let value = match kind {
@@ -52,7 +49,7 @@ pub(crate) fn from_text(kind: &Kind, text: &str) -> Option<Value> {
         Kind::Integer => trimmed.parse::<i32>().ok()?.into(),
         Kind::Long => trimmed.parse::<i64>().ok()?.into(),
         Kind::Float | Kind::Double if NOT_FINITE.contains(&trimmed) => trimmed.into(),
-        // As it was sent, so that no digit is lost.
+        // The number is stored as sent, so that no digit is lost.
         Kind::Float | Kind::Double => match trimmed.parse::<Number>() {
             Ok(number) => Value::Number(number),
             Err(_) => Value::Number(Number::from_f64(trimmed.parse().ok()?)?),
@@ -68,7 +65,7 @@ pub(crate) fn from_text(kind: &Kind, text: &str) -> Option<Value> {
     is_canonical(kind, &value).then_some(value)
 }
 
-/// None where the value isn't canonical.
+/// Formats a scalar. Returns None if the value is not canonical.
 pub(crate) fn to_text<'v>(kind: &Kind, format: TimestampFormat, value: &'v Value) -> Option<Cow<'v, str>> {
     if !is_canonical(kind, value) {
         return None;

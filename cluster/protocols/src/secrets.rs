@@ -4,7 +4,7 @@ use crate::limits::DEPTH_MAX;
 use crate::model::{Kind, Member, Model, Operation, Shape};
 use serde_json::Value;
 
-/// Secrets that AWS's model doesn't mark as sensitive, as `Shape.Member`; of a map, a key.
+/// Secrets that AWS's model doesn't mark as sensitive, as `Shape.Member`, or `Shape.Key` for a map.
 pub(crate) fn unmarked(service: &str) -> &'static [&'static str] {
     match service {
         "iam" => &[
@@ -26,7 +26,7 @@ pub(crate) fn unmarked(service: &str) -> &'static [&'static str] {
             "MapStringToString.Token",
             "VerifySMSSandboxPhoneNumberInput.OneTimePassword",
         ],
-        // Values of parameters with NoEcho look as any other, and templates may have passwords in them.
+        // NoEcho parameters are indistinguishable from others here, and templates may contain passwords.
         "cloudformation" => &[
             "CreateChangeSetInput.TemplateBody",
             "CreateStackInput.TemplateBody",
@@ -54,7 +54,7 @@ pub(crate) fn unmarked(service: &str) -> &'static [&'static str] {
     }
 }
 
-/// Which of an operation's messages.
+/// Selects an operation's input or output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
     Input,
@@ -72,9 +72,9 @@ impl Operation<'_> {
     }
 }
 
-/// Whether nothing of the member's value may be repeated: it is secret itself, or all of its elements are.
+/// Whether the entire value must be redacted, because the member or all of its elements are secret.
 pub(crate) fn is_hidden<'m>(model: &'m Model, mut member: &'m Member) -> bool {
-    // Lists within lists; one that holds itself is hidden.
+    // Descend through nested collections. A recursive one is treated as secret.
     for _ in 0..DEPTH_MAX {
         match &model.shape(member.shape).kind {
             _ if member.secret => return true,
@@ -88,20 +88,21 @@ pub(crate) fn is_hidden<'m>(model: &'m Model, mut member: &'m Member) -> bool {
 fn without_secrets(model: &Model, shape: &Shape, value: Value) -> Value {
     match (&shape.kind, value) {
         (Kind::Structure(structure), Value::Object(members)) => {
-            let kept = members.into_iter().filter_map(|(name, value)| {
+            let retained = members.into_iter().filter_map(|(name, value)| {
                 let member = structure.member(&name).filter(|member| !is_hidden(model, member))?;
                 Some((name, without_secrets(model, model.shape(member.shape), value)))
             });
-            Value::Object(kept.collect())
+            Value::Object(retained.collect())
         }
         (Kind::List(element), Value::Array(elements)) => {
             let element = model.shape(element.shape);
             elements.into_iter().map(|value| without_secrets(model, element, value)).collect()
         }
         (Kind::Map { value: element, .. }, Value::Object(entries)) => {
-            let kept = entries.into_iter().filter(|(key, _)| !shape.secret_keys.iter().any(|secret| **secret == **key));
+            let retained =
+                entries.into_iter().filter(|(key, _)| !shape.secret_keys.iter().any(|secret| **secret == **key));
             let element = model.shape(element.shape);
-            Value::Object(kept.map(|(key, value)| (key, without_secrets(model, element, value))).collect())
+            Value::Object(retained.map(|(key, value)| (key, without_secrets(model, element, value))).collect())
         }
         // A message that doesn't fit the model could hold anything.
         (Kind::Structure(_) | Kind::List(_) | Kind::Map { .. }, _) => Value::Null,

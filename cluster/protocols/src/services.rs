@@ -1,4 +1,4 @@
-//! The services whose models the crate has.
+//! The service models that are embedded in this crate.
 
 use crate::model::Model;
 use crate::secrets;
@@ -31,12 +31,12 @@ impl Model {
         SERVICES.iter().map(|service| service.name)
     }
 
-    /// The model of a service, by boto3's name for it, as `rds`. It is read once, when it is first asked for.
+    /// Returns a service's model by its boto3 name, such as `rds`. The model is parsed on first use.
     pub fn of(service: &str) -> Option<&'static Model> {
-        let service = SERVICES.iter().find(|known| known.name == service)?;
+        let service = SERVICES.iter().find(|entry| entry.name == service)?;
         Some(service.model.get_or_init(|| {
             let model = Model::with_secrets(service.text, secrets::unmarked(service.name));
-            model.unwrap_or_else(|e| panic!("the model of {} in this crate: {e}", service.name))
+            model.unwrap_or_else(|e| panic!("failed to parse the embedded model of {}: {e}", service.name))
         }))
     }
 }

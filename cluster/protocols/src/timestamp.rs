@@ -1,4 +1,4 @@
-//! Times: seconds since 1970 in canonical values, texts of three formats on the wire.
+//! Timestamps: Unix seconds in canonical values, and three text formats on the wire.
 
 use crate::model::TimestampFormat;
 use serde_json::Number;
@@ -8,19 +8,19 @@ use time::macros::format_description;
 use time::{Date, OffsetDateTime, PrimitiveDateTime, Time};
 
 const NANOS: i128 = 1_000_000_000;
-/// RFC 822's, with four digits of the year, as HTTP has it.
+/// The HTTP date format: RFC 822 with a four-digit year.
 const HTTP_DATE: &[BorrowedFormatItem<'_>] =
     format_description!("[weekday repr:short], [day] [month repr:short] [year] [hour]:[minute]:[second] GMT");
 const SECONDS: &[BorrowedFormatItem<'_>] = format_description!("[year]-[month]-[day]T[hour]:[minute]:[second]");
 
-/// None for a time that no calendar has. The fraction is read digit by digit: as a double it would lose its end.
+/// Returns None if the time is out of range. The fraction is parsed as digits, since a double would lose precision.
 pub(crate) fn moment(seconds: &Number) -> Option<OffsetDateTime> {
     let text = seconds.as_str();
     let (digits, sign) = text.strip_prefix('-').map_or((text, 1), |digits| (digits, -1));
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
     let nanos = if digits.contains(['e', 'E']) {
         let micros = (seconds.as_f64()? * 1e6).round();
-        // Far beyond any calendar, and far within the integer.
+        // This bound is far beyond any valid date and well within `i128`.
         (micros.abs() < 1e20).then(|| micros as i128 * 1_000)?
     } else {
         let fraction = fraction.get(..9).unwrap_or(fraction);
@@ -39,7 +39,7 @@ fn seconds(moment: OffsetDateTime) -> Option<Number> {
     text.trim_end_matches('0').trim_end_matches('.').parse().ok()
 }
 
-/// Reads any of the formats: clients mix them up.
+/// Parses any of the formats, because clients do not always use the one in the model.
 pub(crate) fn parse(text: &str) -> Option<Number> {
     let text = text.trim();
     if let Ok(number) = text.parse::<Number>() {

@@ -1,5 +1,4 @@
-//! The official client's own serializers and parsers against ours: what botocore sends must be read as the values that it was
-//! given, and what is written must be read by it as the same values.
+//! Round trips through botocore's serializers and parsers: each side must decode the values that the other encoded.
 
 mod values;
 
@@ -13,7 +12,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use values::Values;
 
 const REQUEST_ID: &str = "0a1b2c3d";
-/// Operations of S3 whose requests are those of newer ones, or go to other hosts.
+/// S3 operations whose requests are identical to those of newer ones, or go to other hosts.
 const SHADOWED: &[&str] = &[
     "GetBucketLifecycle",
     "GetBucketNotification",
@@ -26,7 +25,7 @@ fn folder() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// The model made for these tests, which has all types in all places.
+/// The test model, which has every type in every location.
 fn sample() -> (PathBuf, Model) {
     let path = folder().join("tests/service.json");
     let model = Model::parse(&std::fs::read_to_string(&path).unwrap()).unwrap();
@@ -62,7 +61,7 @@ impl Peer {
         Some(Peer { child, input, output })
     }
 
-    fn ask(&mut self, message: &Value) -> Value {
+    fn call(&mut self, message: &Value) -> Value {
         writeln!(self.input, "{message}").unwrap();
         let mut line = String::new();
         self.output.read_line(&mut line).unwrap();
@@ -82,11 +81,11 @@ impl Wire<'_> {
         json!({"model": self.path, "protocol": self.protocol, "operation": operation.name()})
     }
 
-    /// What our reader makes of botocore's request, and the protocol that it was taken for.
+    /// Serializes the input with botocore and decodes it. Returns the value and the detected protocol.
     fn read(&self, peer: &mut Peer, operation: Operation<'_>, input: &Value) -> (Value, &'static dyn Protocol) {
         let mut message = self.message(operation);
         message["input"] = input.clone();
-        let sent = peer.ask(&message);
+        let sent = peer.call(&message);
         let mut request = http::Request::builder()
             .method(sent["method"].as_str().unwrap())
             .uri(sent["uri"].as_str().unwrap().parse::<Uri>().unwrap());
@@ -98,8 +97,8 @@ impl Wire<'_> {
         let request = Request { parts: &parts, body: &body };
         let context = || format!("{} {}: {sent}", self.protocol, operation.name());
         let protocol = self.model.protocol(&request).unwrap_or_else(|| panic!("{}", context()));
-        // The made-up service has all of them: ec2's forms look like the Query protocol's, for one.
-        let protocol = known(self.protocol).unwrap_or(protocol);
+        // The test service supports all protocols, so detection is ambiguous: ec2 and Query forms look alike.
+        let protocol = ambiguous_protocol(self.protocol).unwrap_or(protocol);
         assert_eq!(protocol.name(), self.protocol);
         let found = protocol.operation(self.model, &request).unwrap_or_else(|e| panic!("{e}: {}", context()));
         assert_eq!(found.name(), operation.name(), "{}", context());
@@ -113,8 +112,8 @@ impl Wire<'_> {
         message["status"] = response.status().as_u16().into();
         message["headers"] = Value::Object(headers.collect());
         message["body"] = BASE64_STANDARD.encode(response.body()).into();
-        let parsed = peer.ask(&message);
-        // botocore doesn't look for it in an answer of rpc-v2-cbor without output.
+        let parsed = peer.call(&message);
+        // botocore ignores the request id of an rpc-v2-cbor response without output.
         if !response.body().is_empty() || self.protocol != "smithy-rpc-v2-cbor" {
             assert_eq!(parsed["request_id"], REQUEST_ID, "{} {}", self.protocol, operation.name());
         }
@@ -130,7 +129,7 @@ impl Wire<'_> {
     }
 }
 
-fn known(protocol: &str) -> Option<&'static dyn Protocol> {
+fn ambiguous_protocol(protocol: &str) -> Option<&'static dyn Protocol> {
     use breakwater_protocols::{Ec2Query, RestJson, RestXml};
     match protocol {
         "ec2" => Some(&Ec2Query),
@@ -140,7 +139,7 @@ fn known(protocol: &str) -> Option<&'static dyn Protocol> {
     }
 }
 
-/// Equal but for the spelling of numbers.
+/// Asserts equality, ignoring how numbers are formatted.
 fn assert_same(found: &Value, expected: &Value, at: &str) {
     match (found, expected) {
         (Value::Object(found), Value::Object(expected)) => {

@@ -1,4 +1,4 @@
-//! Constraint checks, in the words that AWS answers with.
+//! Constraint checks must produce AWS's messages.
 
 use breakwater_protocols::{Model, WireError};
 use serde_json::{Value, json};
@@ -83,7 +83,7 @@ fn violations_read_as_at_aws() {
                 "v".repeat(257)
             ),
         ),
-        // Bytes, not the characters of their base64.
+        // The length counts decoded bytes.
         (
             "kms",
             "Decrypt",
@@ -111,7 +111,7 @@ fn violations_read_as_at_aws() {
 }
 
 #[test]
-fn secrets_stand_in_no_message() {
+fn secrets_appear_in_no_message() {
     let secret = "s3cret-".repeat(30);
     for (service, operation, input) in [
         ("iam", "CreateLoginProfile", json!({"UserName": "u", "Password": secret})),

@@ -1,4 +1,4 @@
-//! No bytes make a reader panic, or take long: messages of our own writers, changed at random.
+//! Randomly mutated messages must not make a decoder panic or run for long.
 
 mod values;
 
@@ -60,7 +60,7 @@ fn changed_messages_are_read_or_refused() {
         let mut read_count = 0;
         for _ in 0..600 {
             let value = values.of(&model, operation.input().unwrap());
-            // One member: of a large message, hardly a change leaves anything readable.
+            // Use one member only, because few mutations of a large message remain decodable.
             let (name, member) = value.as_object().unwrap().iter().nth(values.number(22)).unwrap();
             let value = json!({name: member});
             let body = match form {
@@ -73,7 +73,7 @@ fn changed_messages_are_read_or_refused() {
                 if let Some(input) = read(protocol, operation, "/", &changed(&mut values, &body)) {
                     read_count += 1;
                     let _ = operation.check(&input);
-                    // What was read can be written.
+                    // Any decoded value can be encoded.
                     protocol.write(operation, &input, "id").unwrap();
                     operation.without_secrets(Side::Input, input);
                 }
@@ -121,7 +121,7 @@ fn changed_addresses_are_read_or_refused() {
     assert!(read_count > 2_000, "{read_count}");
 }
 
-/// What would take minutes if any part of it were compared with every other.
+/// These inputs would take minutes with a quadratic algorithm.
 #[test]
 fn large_messages_take_linear_time() {
     let model = Model::parse(include_str!("service.json")).unwrap();

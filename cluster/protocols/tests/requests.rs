@@ -1,4 +1,4 @@
-//! What requests of each protocol are read as, and what is answered to those that can't be read.
+//! Decoding of requests in each protocol, and the errors for malformed ones.
 
 use breakwater_protocols::{Model, Protocol, Request, WireError};
 use http::request::{Builder, Parts};
@@ -30,7 +30,7 @@ fn refused(service: &str, parts: &Parts, body: &[u8]) -> (String, String, u16) {
 }
 
 #[test]
-fn cloudwatch_is_asked_in_three_protocols() {
+fn cloudwatch_accepts_three_protocols() {
     let model = Model::of("cloudwatch").unwrap();
     let cbor = parts(
         http::Request::post("/service/GraniteServiceVersion20100801/operation/DescribeAlarms")
@@ -49,7 +49,7 @@ fn cloudwatch_is_asked_in_three_protocols() {
         let named = model.protocol(&Request { parts, body }).unwrap().name();
         assert_eq!((named, read("cloudwatch", parts, body).unwrap()), (protocol, expected.clone()));
     }
-    // AWS answers the other version with 404, before anything is read.
+    // AWS returns 404 for the other version, without reading the body.
     let other = target("GraniteServiceVersion20100801.DescribeAlarms", "application/x-amz-json-1.1");
     assert!(model.protocol(&Request { parts: &other, body: b"{}" }).is_none());
 }
@@ -65,16 +65,16 @@ fn another_services_request_is_an_unknown_operation() {
 }
 
 #[test]
-fn forms_in_addresses_are_read_without_their_signature() {
+fn presigned_forms_are_read_without_their_signature() {
     let query = "/?Action=GetCallerIdentity&Version=2011-06-15&X-Amz-Signature=abc&X-Amz-Date=1";
     let signed = parts(http::Request::get(query).header("Accept", "application/json, text/xml;q=0.5"));
     assert_eq!(read("sts", &signed, b"").unwrap(), ("GetCallerIdentity".to_owned(), json!({})));
     let model = Model::of("sts").unwrap();
     let protocol = model.protocol(&Request { parts: &signed, body: b"" }).unwrap();
     let operation = model.operation("GetCallerIdentity").unwrap();
-    let answer = protocol.write(operation, &json!({"Account": "1"}), "id").unwrap();
+    let response = protocol.write(operation, &json!({"Account": "1"}), "id").unwrap();
     let expected = r#"{"GetCallerIdentityResponse":{"GetCallerIdentityResult":{"Account":"1"},"ResponseMetadata":{"RequestId":"id"}}}"#;
-    assert_eq!(std::str::from_utf8(answer.body()).unwrap(), expected);
+    assert_eq!(std::str::from_utf8(response.body()).unwrap(), expected);
 }
 
 #[test]
@@ -105,7 +105,7 @@ fn lists_of_forms_have_the_names_of_the_model_or_member() {
 }
 
 #[test]
-fn what_json_cannot_be_read_as_is_said_in_awss_words() {
+fn malformed_json_gets_aws_messages() {
     let list = target("DynamoDB_20120810.Scan", "application/x-amz-json-1.0");
     let body = |body: &str| refused("dynamodb", &list, body.as_bytes());
     for (json, message) in [
@@ -195,7 +195,7 @@ fn cbor_that_is_malformed_is_refused() {
 }
 
 #[test]
-fn an_answer_that_does_not_fit_the_model_is_not_sent() {
+fn an_output_that_does_not_match_the_model_is_not_sent() {
     let mut problems = Vec::new();
     for (service, operation, output) in [
         ("kms", "DescribeKey", json!({"KeyMetaData": {}})),

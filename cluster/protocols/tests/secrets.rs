@@ -1,14 +1,14 @@
-//! Secret members, which no event may have.
+//! Secret members must not reach audit events.
 
 use breakwater_protocols::{Kind, Model, Side};
 use serde_json::{Value, json};
 
-fn kept(service: &str, operation: &str, side: Side, value: Value) -> Value {
+fn redacted(service: &str, operation: &str, side: Side, value: Value) -> Value {
     Model::of(service).unwrap().operation(operation).unwrap().without_secrets(side, value)
 }
 
 #[test]
-fn secrets_are_left_out() {
+fn secrets_are_redacted() {
     use Side::{Input, Output};
     for (service, operation, side, value, expected) in [
         (
@@ -98,15 +98,15 @@ fn secrets_are_left_out() {
             json!({"Name": "a", "Attributes": {"PlatformCredential": "p", "SuccessFeedbackSampleRate": "1"}}),
             json!({"Name": "a", "Attributes": {"SuccessFeedbackSampleRate": "1"}}),
         ),
-        // What the model lacks, or has otherwise.
+        // Unknown members and values of the wrong type are removed too.
         ("kms", "Encrypt", Input, json!({"KeyId": ["c2VjcmV0"], "Other": "c2VjcmV0"}), json!({"KeyId": null})),
         ("kms", "Encrypt", Input, json!("c2VjcmV0"), Value::Null),
     ] {
-        assert_eq!(kept(service, operation, side, value), expected, "{service} {operation}");
+        assert_eq!(redacted(service, operation, side, value), expected, "{service} {operation}");
     }
 }
 
-/// Members with names as of secrets are secret, but for those listed here.
+/// Every member whose name suggests a secret is marked as secret, except those listed here.
 #[test]
 fn members_with_secret_names_are_secret() {
     let sounds = ["password", "secret", "privatekey", "passphrase", "authtoken", "credential", "plaintext"];
@@ -126,7 +126,7 @@ fn members_with_secret_names_are_secret() {
     }
     plain.sort_unstable();
     plain.dedup();
-    // Names, identifiers, states, and what is encrypted.
+    // These are names, identifiers, states and ciphertexts.
     let expected = [
         "AuthSecretArn",
         "AuthTokenStatus",

@@ -1,4 +1,4 @@
-//! A clock that jumps: what is refused then is refused for the time, and what is good again later is let in again.
+//! Clock jumps: requests are rejected for their timestamp, and accepted again once the clock is corrected.
 
 use super::*;
 use aws_credential_types::Credentials as AwsCredentials;
@@ -13,15 +13,15 @@ use zeroize::Zeroizing;
 const NOW_S: i64 = 1_795_448_000;
 const HOUR_MS: i64 = 3_600_000;
 
-struct Place {
+struct Fixture {
     clock: Arc<ManualClock>,
     keys: Arc<SecretKeys>,
     token: String,
 }
 
-impl Place {
-    /// With a session that lasts an hour from now.
-    fn new() -> Place {
+impl Fixture {
+    /// Creates a session that expires in an hour.
+    fn new() -> Fixture {
         let keys = Arc::new(SecretKeys::new([]));
         keys.sessions().replace([(1, Zeroizing::new(vec![7; 32]))]);
         let session = breakwater_aws::Session {
@@ -41,10 +41,10 @@ impl Place {
             more: Default::default(),
         };
         let token = keys.sessions().seal(&session).unwrap();
-        Place { clock: ManualClock::new(NOW_S * 1_000), keys, token }
+        Fixture { clock: ManualClock::new(NOW_S * 1_000), keys, token }
     }
 
-    /// By a client whose clock shows this.
+    /// Verifies a request signed at the given client time. Returns the error code or "OK".
     fn call(&self, client_unix_s: i64) -> String {
         let mut request = Request::builder().method("POST").uri("http://h/").header("host", "h").body(()).unwrap();
         let identity = AwsCredentials::new("ASIAONE", "secret", Some(self.token.clone()), None, "test").into();
@@ -61,34 +61,34 @@ impl Place {
 }
 
 #[test]
-fn a_node_whose_clock_jumps_refuses_by_the_time_and_forgets_it_when_it_is_back() {
-    let place = Place::new();
-    assert_eq!(place.call(NOW_S), "OK");
-    // The node is ahead, or behind: honest clients are refused for their time, not for their key.
+fn a_clock_jump_rejects_requests_until_it_is_corrected() {
+    let fixture = Fixture::new();
+    assert_eq!(fixture.call(NOW_S), "OK");
+    // When the node's clock is wrong, clients get an error about the time, not about their key.
     for jump in [HOUR_MS / 2, -HOUR_MS / 2, 48 * HOUR_MS, -48 * HOUR_MS] {
-        place.clock.jump_ms(jump);
-        assert_eq!(place.call(NOW_S), "InvalidSignatureException", "{jump} ms");
-        place.clock.jump_ms(-jump);
-        assert_eq!(place.call(NOW_S), "OK", "{jump} ms");
+        fixture.clock.jump_ms(jump);
+        assert_eq!(fixture.call(NOW_S), "InvalidSignatureException", "{jump} ms");
+        fixture.clock.jump_ms(-jump);
+        assert_eq!(fixture.call(NOW_S), "OK", "{jump} ms");
     }
-    // Within what clocks may differ it is nobody's concern.
+    // A jump within the allowed skew has no effect.
     for jump in [14 * 60_000, -14 * 60_000] {
-        place.clock.jump_ms(jump);
-        assert_eq!(place.call(NOW_S), "OK", "{jump} ms");
-        place.clock.jump_ms(-jump);
+        fixture.clock.jump_ms(jump);
+        assert_eq!(fixture.call(NOW_S), "OK", "{jump} ms");
+        fixture.clock.jump_ms(-jump);
     }
 }
 
 #[test]
-fn a_session_ends_by_the_nodes_clock_whatever_the_client_says() {
-    let place = Place::new();
-    place.clock.advance_ms(HOUR_MS - 1_000);
-    assert_eq!(place.call(place.clock.unix_s()), "OK");
-    place.clock.advance_ms(1_000);
+fn a_session_expires_by_the_nodes_clock() {
+    let fixture = Fixture::new();
+    fixture.clock.advance_ms(HOUR_MS - 1_000);
+    assert_eq!(fixture.call(fixture.clock.unix_s()), "OK");
+    fixture.clock.advance_ms(1_000);
     for said in [0, -600, 600] {
-        assert_eq!(place.call(place.clock.unix_s() + said), "ExpiredTokenException", "{said} s");
+        assert_eq!(fixture.call(fixture.clock.unix_s() + said), "ExpiredTokenException", "{said} s");
     }
-    // Set back by a day, a node takes requests of that day alone.
-    place.clock.jump_ms(-24 * HOUR_MS);
-    assert_eq!(place.call(NOW_S + 3_600), "InvalidSignatureException");
+    // A node whose clock is a day behind rejects current requests.
+    fixture.clock.jump_ms(-24 * HOUR_MS);
+    assert_eq!(fixture.call(NOW_S + 3_600), "InvalidSignatureException");
 }

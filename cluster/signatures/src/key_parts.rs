@@ -1,25 +1,25 @@
-//! Signing keys in parts, so that a change of one access key sends a part and not all of them, however many there are.
+//! Signing keys are partitioned, so that a change to one access key resends only its partition.
 
 use crate::KeySet;
 use breakwater_types::stable_hash;
 use serde::{Deserialize, Serialize};
 
-/// Parts that access keys fall into by their ids.
+/// The number of partitions. An access key is assigned by a hash of its id.
 pub const KEY_PARTS: usize = 256;
-/// The part after them, of what opens session tokens.
+/// The extra partition that holds the keys for session tokens.
 pub const SESSIONS_PART: usize = KEY_PARTS;
 
-/// The part of an access key.
+/// The partition of an access key.
 pub fn part_of(access_key_id: &[u8]) -> usize {
     (stable_hash(access_key_id) % KEY_PARTS as u64) as usize
 }
 
-/// What a data node knows, when it asks for what has changed.
+/// A data node's request for changed partitions. It describes what the node already has.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct KeysAsked {
-    /// The control store's revision as of which it was told last.
+    /// The control store's revision at the last update.
     pub revision: u64,
-    /// Of its parts; 0, or none at all, for what it doesn't know.
+    /// The digest of each partition. A missing or zero digest means that the node lacks that partition.
     pub digests: Vec<u64>,
 }
 
@@ -28,11 +28,11 @@ impl KeysAsked {
         self.digests.get(part).copied().unwrap_or_default()
     }
 
-    /// What it knows once it has been told.
-    pub fn learn(&mut self, told: &KeysTold) {
-        self.revision = told.revision;
+    /// Records the revision and digests of an update.
+    pub fn learn(&mut self, update: &KeysTold) {
+        self.revision = update.revision;
         self.digests.resize(SESSIONS_PART + 1, 0);
-        for part in &told.parts {
+        for part in &update.parts {
             if let Some(digest) = self.digests.get_mut(usize::from(part.number)) {
                 *digest = part.digest;
             }
@@ -40,11 +40,11 @@ impl KeysAsked {
     }
 }
 
-/// Parts that are other ones than those that the data node knows.
+/// The partitions that differ from those that the data node has.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct KeysTold {
     pub revision: u64,
-    /// Whether there are further ones: it asks again at once.
+    /// Whether more partitions differ, in which case the node requests them immediately.
     pub more: bool,
     pub parts: Vec<KeysPart>,
 }
@@ -61,17 +61,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_told_is_known_and_nothing_else() {
+    fn an_update_sets_only_its_own_digests() {
         let part = |number, digest| KeysPart {
             number,
             digest,
             set: KeySet::derive(&[], "r", "dynamodb", vec!["20261123".to_owned()], &[]),
         };
-        let mut known = KeysAsked::default();
-        known.learn(&KeysTold { revision: 7, more: true, parts: vec![part(3, 9), part(60_000, 1)] });
-        assert_eq!((known.revision, known.digest(3), known.digest(4)), (7, 9, 0));
-        known.learn(&KeysTold { revision: 8, more: false, parts: vec![part(256, 5)] });
-        assert_eq!((known.revision, known.digest(3), known.digest(SESSIONS_PART)), (8, 9, 5));
+        let mut request = KeysAsked::default();
+        request.learn(&KeysTold { revision: 7, more: true, parts: vec![part(3, 9), part(60_000, 1)] });
+        assert_eq!((request.revision, request.digest(3), request.digest(4)), (7, 9, 0));
+        request.learn(&KeysTold { revision: 8, more: false, parts: vec![part(256, 5)] });
+        assert_eq!((request.revision, request.digest(3), request.digest(SESSIONS_PART)), (8, 9, 5));
     }
 
     #[test]

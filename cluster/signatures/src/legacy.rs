@@ -1,8 +1,8 @@
-//! Signature version 2 in an address, as boto3 signs S3's by default in the oldest regions, `us-east-1` among them.
+//! Signature version 2 in presigned URLs, which boto3 uses by default for S3 in older regions such as `us-east-1`.
 
 use crate::canonical::percent_decode;
 use crate::claim::pairs;
-use crate::credentials::Lookup;
+use crate::credentials::LookupError;
 use crate::verify::{SignedRequest, Verifier};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use breakwater_aws::call::Principal;
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use subtle::ConstantTimeEq;
 
-/// The parameters of an address that belong to what is signed.
+/// The query parameters that the signature covers.
 const SIGNED: &[&str] = &[
     "acl",
     "cors",
@@ -46,7 +46,7 @@ pub fn hmac_sha1(secret: &str, text: &[u8]) -> [u8; 20] {
     mac.finalize().into_bytes().into()
 }
 
-/// Whether an address is signed so.
+/// Whether the query string has a version 2 signature.
 pub fn is_legacy(query: Option<&str>) -> bool {
     query.is_some_and(|query| pairs(query).any(|(name, _)| name == "AWSAccessKeyId"))
 }
@@ -55,9 +55,9 @@ fn text(value: &str) -> String {
     String::from_utf8_lossy(&percent_decode(value)).into_owned()
 }
 
-/// The text that is signed. `path` begins with the bucket.
+/// Builds the string to sign. The request's path must start with the bucket.
 fn to_sign(request: &SignedRequest<'_>, sent: &BTreeMap<String, String>, expires: &str) -> String {
-    // What was a header when it was signed may stand in the address.
+    // A signed header may have been moved into the query string.
     let named = |name: &str| {
         // Handlers see all lines of a header, so all of them are signed.
         let lines = request.headers.get_all(name).iter();
@@ -98,8 +98,8 @@ impl Verifier {
         let text = to_sign(request, &sent, expires);
         let token = sent.get("x-amz-security-token").map(String::as_str);
         let found = self.legacy(id, token, text.as_bytes()).map_err(|lookup| match lookup {
-            Lookup::Unknown => AwsError::invalid_token(),
-            Lookup::NotKnownHere => AwsError::unavailable("no secrets here for signatures of version 2"),
+            LookupError::Unknown => AwsError::invalid_token(),
+            LookupError::NotOnThisNode => AwsError::unavailable("this node cannot verify version 2 signatures"),
         })?;
         let (ours, principal) = found;
         if !bool::from(BASE64_STANDARD.encode(ours).as_bytes().ct_eq(signature.as_bytes())) {

@@ -1,4 +1,4 @@
-//! What S3 does in its own way: bodies that aren't signed, or signed chunk by chunk, and addresses that are good for a week.
+//! S3's extensions to signatures: unsigned bodies, signed chunks, and presigned URLs that are valid for a week.
 //!
 //! Chunks are as in <https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-streaming.html>.
 
@@ -20,7 +20,7 @@ pub const S3: &str = "s3";
 const WEEK_S: i64 = 7 * 86_400;
 const HASH: &str = "x-amz-content-sha256";
 const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
-/// What a chunk's first line or a trailer has at most.
+/// The maximum length of a chunk header or trailer line.
 const LINE_BYTES_MAX: usize = 8 << 10;
 const TRAILERS_MAX: usize = 16;
 
@@ -40,15 +40,15 @@ fn mismatch() -> AwsError {
     )
 }
 
-/// Whether a request brings no credentials at all.
+/// Whether a request has no credentials at all.
 pub fn is_unsigned(headers: &HeaderMap, query: Option<&str>) -> bool {
     let in_query = query.is_some_and(|query| query.contains("X-Amz-")) || is_legacy(query);
     !headers.contains_key(http::header::AUTHORIZATION) && !in_query
 }
 
 pub(crate) fn check_time(claim: &Claim<'_>, now: i64) -> Result<(), AwsError> {
-    let good_for_s = claim.expires_s.map_or(SKEW_S_MAX, |expires_s| expires_s.clamp(0, WEEK_S));
-    let is_late = claim.unix_s < now.saturating_sub(good_for_s);
+    let valid_for_s = claim.expires_s.map_or(SKEW_S_MAX, |expires_s| expires_s.clamp(0, WEEK_S));
+    let is_late = claim.unix_s < now.saturating_sub(valid_for_s);
     if claim.presigned && is_late {
         return Err(refused("AccessDenied", 403, "Request has expired"));
     }
@@ -59,10 +59,10 @@ pub(crate) fn check_time(claim: &Claim<'_>, now: i64) -> Result<(), AwsError> {
     Ok(())
 }
 
-/// What signs the chunks of a body: each signature covers the one before.
+/// Verifies the chunks of a body. Each signature covers the previous one.
 struct Chain {
     key: Arc<SigningKey>,
-    /// Time and scope, as the lines of each text that is signed.
+    /// The timestamp and scope lines of each string to sign.
     lines: String,
     last: String,
 }
@@ -83,38 +83,38 @@ impl Chain {
     }
 }
 
-/// How a body is cut into chunks.
+/// The decoder of an `aws-chunked` body.
 pub struct Chunks {
     /// None where the chunks aren't signed.
     chain: Option<Chain>,
     has_trailers: bool,
 }
 
-/// Who sent an object, and how its body is to be read.
+/// The principal that signed an S3 request, and the decoder of its body if that is chunked.
 pub struct SignedObject {
     pub principal: Arc<Principal>,
     pub chunks: Option<Chunks>,
 }
 
 impl Verifier {
-    /// The same as [`Verifier::verify`], for S3. `path`: with the bucket, also where that stands in the host's name.
+    /// Like [`Verifier::verify`], for S3. `path` includes the bucket, even for a virtual-hosted request.
     pub fn verify_object(&self, request: &SignedRequest<'_>, path: &str) -> Result<SignedObject, AwsError> {
         if is_legacy(request.query) {
             let principal = self.verify_legacy(&SignedRequest { path, ..*request })?;
             return Ok(SignedObject { principal, chunks: None });
         }
         let claim = Claim::read(request.headers, request.query)?;
-        let told = request.headers.get(HASH).and_then(|hash| hash.to_str().ok());
-        let told = match told {
-            Some(told) => told,
+        let payload_hash = request.headers.get(HASH).and_then(|hash| hash.to_str().ok());
+        let payload_hash = match payload_hash {
+            Some(payload_hash) => payload_hash,
             None if claim.presigned => UNSIGNED,
             None => {
                 let message = "Missing required header for this request: x-amz-content-sha256";
                 return Err(refused("MissingSecurityHeader", 400, message));
             }
         };
-        let found = self.check(S3, false, request, &claim, told.as_bytes())?;
-        let chunks = match told.strip_prefix("STREAMING-") {
+        let found = self.check(S3, false, request, &claim, payload_hash.as_bytes())?;
+        let chunks = match payload_hash.strip_prefix("STREAMING-") {
             Some(form) => {
                 let (form, has_trailers) = form.strip_suffix("-TRAILER").map_or((form, false), |form| (form, true));
                 let chain = match form {
@@ -124,12 +124,12 @@ impl Verifier {
                         let lines = format!("{}\n{scope}", claim.timestamp);
                         Some(Chain { key: found.key, lines, last: claim.signature.to_string() })
                     }
-                    _ => return Err(refused("InvalidRequest", 400, "The body is signed in an unknown way.")),
+                    _ => return Err(refused("InvalidRequest", 400, "The payload signing method is not supported.")),
                 };
                 Some(Chunks { chain, has_trailers })
             }
             None => {
-                if told != UNSIGNED && told.as_bytes() != sha256_hex(request.body) {
+                if payload_hash != UNSIGNED && payload_hash.as_bytes() != sha256_hex(request.body) {
                     let message = "The provided 'x-amz-content-sha256' header does not match what was computed.";
                     return Err(refused("XAmzContentSHA256Mismatch", 400, message));
                 }
@@ -140,7 +140,7 @@ impl Verifier {
     }
 }
 
-/// Takes a line, without its end, off the front.
+/// Removes the first line from `rest` and returns it without its line ending.
 fn line<'b>(rest: &mut &'b [u8]) -> Result<&'b str, AwsError> {
     let end = rest.iter().take(LINE_BYTES_MAX).position(|byte| *byte == b'\n').ok_or_else(incomplete)?;
     let (line, after) = (&rest[..end], &rest[end + 1..]);
@@ -152,7 +152,7 @@ fn line<'b>(rest: &mut &'b [u8]) -> Result<&'b str, AwsError> {
 type Trailers = Vec<(String, String)>;
 
 impl Chunks {
-    /// The contents, and the headers that come behind them.
+    /// Decodes the body into its contents and trailing headers.
     pub fn read(mut self, body: &[u8]) -> Result<(Bytes, Trailers), AwsError> {
         let mut rest = body;
         let mut contents = BytesMut::with_capacity(body.len());

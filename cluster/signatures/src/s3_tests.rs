@@ -49,7 +49,7 @@ fn unsigned_chunks_bring_trailers() {
 }
 
 #[test]
-fn addresses_are_good_for_a_week_and_other_requests_for_a_quarter_of_an_hour() {
+fn presigned_urls_last_a_week_and_other_requests_15_minutes() {
     let at = parse_basic(STAMP).unwrap();
     let code = |query: Option<&str>, now: i64| {
         let auth = "AWS4-HMAC-SHA256 Credential=a/b/c/s3/d, SignedHeaders=host, Signature=e";

@@ -1,11 +1,11 @@
-//! Signing requests that the region's own parts send.
+//! Signs the requests that the region's own components send.
 
 use crate::ALGORITHM;
 use crate::canonical::sha256_hex;
 use crate::key::derive_signing_key;
 use crate::timestamp::format_basic;
 
-/// An access key that signs.
+/// The access key to sign with.
 #[derive(Clone, Copy)]
 pub struct Signer<'a> {
     pub access_key_id: &'a str,
@@ -13,8 +13,8 @@ pub struct Signer<'a> {
 }
 
 impl Signer<'_> {
-    /// The `x-amz-date` and `authorization` headers of a request that is posted to `/`. `headers`, in lower case and in order,
-    /// are signed with them.
+    /// Returns the `x-amz-date` and `authorization` headers for a POST to `/`. The signature covers `headers`, whose
+    /// names must be lowercase.
     pub fn post(
         &self,
         (service, region): (&str, &str),

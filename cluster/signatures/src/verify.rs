@@ -1,12 +1,12 @@
-//! Is this request signed by who it says, now, for us?
+//! Verifies a request's signature, timestamp and credential scope.
 
 use super::{ALGORITHM, SKEW_S_MAX, timestamp};
 use crate::canonical::{self, sha256_hex};
 use crate::claim::Claim;
-use crate::credentials::{Credentials, Found, Lookup};
+use crate::credentials::{Credentials, LookupError, PrincipalKey};
 use crate::legacy::hmac_sha1;
 use crate::s3::{self, S3};
-use crate::sessions::Opened;
+use crate::sessions::OpenedSession;
 use breakwater_aws::call::Principal;
 use breakwater_aws::error::AwsError;
 use breakwater_types::SharedClock;
@@ -14,14 +14,14 @@ use http::HeaderMap;
 use std::sync::Arc;
 use subtle::ConstantTimeEq;
 
-/// For which requests to services without regions are signed.
+/// The signing region of global services.
 pub const GLOBAL_REGION: &str = "us-east-1";
 
 /// What a signature covers.
 #[derive(Clone, Copy, Debug)]
 pub struct SignedRequest<'a> {
     pub method: &'a str,
-    /// As sent, escapes and all.
+    /// The path as sent, still percent-encoded.
     pub path: &'a str,
     pub query: Option<&'a str>,
     pub headers: &'a HeaderMap,
@@ -50,8 +50,8 @@ impl Verifier {
         Verifier { region: region.into(), credentials, clock }
     }
 
-    /// Who signed the request, or AWS's error. The order of the checks is DynamoDB's. What is `global` is signed for
-    /// [`GLOBAL_REGION`], or for this region.
+    /// Returns the principal that signed the request, or AWS's error. The checks run in DynamoDB's order. A `global`
+    /// service accepts [`GLOBAL_REGION`] as well as this region.
     pub fn verify(&self, service: &str, global: bool, request: &SignedRequest<'_>) -> Result<Arc<Principal>, AwsError> {
         let claim = Claim::read(request.headers, request.query)?;
         self.check(service, global, request, &claim, &sha256_hex(request.body)).map(|found| found.principal)
@@ -65,7 +65,7 @@ impl Verifier {
         request: &SignedRequest<'_>,
         claim: &Claim<'_>,
         body_hash: &[u8],
-    ) -> Result<Found, AwsError> {
+    ) -> Result<PrincipalKey, AwsError> {
         self.check_time(service, claim)?;
         check_signed_headers(claim, request.headers)?;
         claim.check_algorithm()?;
@@ -78,8 +78,10 @@ impl Verifier {
             None => {
                 let found = self.credentials.signing_key(access_key_id, date, region, service);
                 found.map_err(|lookup| match lookup {
-                    Lookup::Unknown => AwsError::invalid_token(),
-                    Lookup::NotKnownHere => AwsError::unavailable("no signing key here for this access key and day"),
+                    LookupError::Unknown => AwsError::invalid_token(),
+                    LookupError::NotOnThisNode => {
+                        AwsError::unavailable("this node has no signing key for this access key and day")
+                    }
                 })?
             }
         };
@@ -109,8 +111,7 @@ impl Verifier {
         Ok(found)
     }
 
-    /// Who signed a text of another protocol than HTTP: the string to sign as SigV4 has it, of which the caller has checked
-    /// the last line.
+    /// Verifies a SigV4 string to sign from a protocol other than HTTP. The caller must have checked its last line.
     pub fn verify_text(
         &self,
         service: &str,
@@ -148,17 +149,17 @@ impl Verifier {
         self.clock.unix_s()
     }
 
-    /// What this access key's version 2 signature of the text is, and whose it is.
+    /// Computes the version 2 signature of `text`, and returns it with the access key's owner.
     pub(crate) fn legacy(
         &self,
         access_key_id: &str,
         token: Option<&str>,
         text: &[u8],
-    ) -> Result<([u8; 20], Arc<Principal>), Lookup> {
+    ) -> Result<([u8; 20], Arc<Principal>), LookupError> {
         let Some(token) = token else { return self.credentials.legacy_signature(access_key_id, text) };
         let opened = self.credentials.sessions().open(token);
-        let signs = |o: &Arc<Opened>| o.session.access_key_id == access_key_id && !o.session.is_signed_in();
-        let opened = opened.filter(signs).ok_or(Lookup::Unknown)?;
+        let signs = |o: &Arc<OpenedSession>| o.session.access_key_id == access_key_id && !o.session.is_signed_in();
+        let opened = opened.filter(signs).ok_or(LookupError::Unknown)?;
         Ok((hmac_sha1(&opened.session.secret, text), opened.principal.clone()))
     }
 
@@ -172,8 +173,8 @@ impl Verifier {
         }
     }
 
-    /// The key of temporary credentials: their token says it all, if it is one of ours and theirs. Of a session without a
-    /// secret everybody could derive the key.
+    /// Derives the signing key of temporary credentials from their token, which must match the access key. A session
+    /// without a secret is rejected, because anyone could derive its key.
     fn session(
         &self,
         token: &str,
@@ -181,11 +182,11 @@ impl Verifier {
         date: &str,
         region: &str,
         service: &str,
-    ) -> Result<Found, AwsError> {
+    ) -> Result<PrincipalKey, AwsError> {
         let opened = self.credentials.sessions().open(token);
-        let signs = |o: &Arc<Opened>| o.session.access_key_id == access_key_id && !o.session.is_signed_in();
+        let signs = |o: &Arc<OpenedSession>| o.session.access_key_id == access_key_id && !o.session.is_signed_in();
         let opened = opened.filter(signs).ok_or_else(AwsError::invalid_token)?;
-        Ok(Found { key: opened.signing_key(date, region, service), principal: opened.principal.clone() })
+        Ok(PrincipalKey { key: opened.signing_key(date, region, service), principal: opened.principal.clone() })
     }
 
     fn check_time(&self, service: &str, claim: &Claim<'_>) -> Result<(), AwsError> {
@@ -193,15 +194,15 @@ impl Verifier {
         if service == S3 {
             return s3::check_time(claim, now);
         }
-        // STS doesn't look at it: EKS's tokens say 60 seconds, and are presented for a quarter of an hour.
+        // STS ignores the expiry: EKS tokens specify 60 seconds but are used for 15 minutes.
         let expires_s = claim.expires_s.filter(|_| service != "sts");
         let (stamp, basic) = (&claim.timestamp, timestamp::format_basic);
-        let good_for_s = expires_s.map_or(SKEW_S_MAX, |e| e.min(SKEW_S_MAX));
-        if claim.unix_s < now.saturating_sub(good_for_s) {
-            let bound = if good_for_s == SKEW_S_MAX { "15 min.".to_owned() } else { format!("{good_for_s} sec.") };
+        let valid_for_s = expires_s.map_or(SKEW_S_MAX, |e| e.min(SKEW_S_MAX));
+        if claim.unix_s < now.saturating_sub(valid_for_s) {
+            let bound = if valid_for_s == SKEW_S_MAX { "15 min.".to_owned() } else { format!("{valid_for_s} sec.") };
             return Err(invalid(format!(
                 "Signature expired: {stamp} is now earlier than {} ({} - {bound})",
-                basic(now - good_for_s),
+                basic(now - valid_for_s),
                 basic(now)
             )));
         }
@@ -225,7 +226,7 @@ fn check_scope(
     scope_service: &str,
     terminator: &str,
 ) -> Result<(), AwsError> {
-    // The timestamp has passed as ISO 8601's basic format: sixteen signs of ASCII.
+    // The timestamp was validated as ISO 8601's basic format, so it is 16 ASCII characters.
     let day = claim.timestamp.get(..8).unwrap_or_default();
     if region == expected && scope_service == service && terminator == "aws4_request" && date == day {
         return Ok(());
@@ -250,14 +251,14 @@ fn check_scope(
     Err(invalid(wrong.join(" ")))
 }
 
-/// `Host`, and every `x-amz-` header that says what is to be done, must be covered.
+/// Checks that the signature covers `Host` and every `x-amz-` header that can affect the operation.
 fn check_signed_headers(claim: &Claim<'_>, headers: &HeaderMap) -> Result<(), AwsError> {
     let signed = |name: &str| claim.signed_headers.iter().any(|h| h == name);
     if !signed("host") {
         return Err(invalid("'Host' or ':authority' must be a 'SignedHeader' in the AWS Authorization.".to_owned()));
     }
     for name in headers.keys().map(http::HeaderName::as_str).filter(|n| n.starts_with("x-amz-")) {
-        // Browsers put their agent's name there, after signing in some SDKs; it has no meaning to us.
+        // Some browser SDKs add this header after signing. It has no effect here.
         if name != "x-amz-user-agent" && !signed(name) {
             return Err(invalid(format!("'{}' must be a 'SignedHeader' in the AWS Authorization.", title_case(name))));
         }

@@ -1,4 +1,4 @@
-//! An account's events in the parcels of one segment, newest first. A parcel is opened when its turn comes.
+//! Iterates over an account's events in one segment's parcels, newest first, decompressing each parcel on demand.
 
 use super::{Found, Place, corrupt};
 use crate::parcel::{self, SPAN_MS_MAX};
@@ -10,8 +10,8 @@ use breakwater_types::AccountId;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-/// A parcel that isn't opened yet.
-struct Closed {
+/// A parcel that has not been decompressed yet.
+struct PendingParcel {
     to_ms: i64,
     arrival: u64,
 }
@@ -21,12 +21,12 @@ pub(super) struct Parcels<'a> {
     prefix: KeyPrefix,
     account: AccountId,
     times_ms: RangeInclusive<i64>,
-    /// Events before this one alone.
+    /// Only events before this time and id are returned.
     before: Option<(i64, u128)>,
-    /// Of parcels, by the time of their last event, backwards.
-    names: Scan,
-    next: Option<Closed>,
-    /// Of opened parcels. The arrival number parts what was sent twice under one id.
+    /// The parcel index, in descending order of each parcel's last event time.
+    index: Scan,
+    next: Option<PendingParcel>,
+    /// Events from decompressed parcels. The arrival number separates events that were sent twice with one id.
     events: BTreeMap<(Place, u64), Event>,
 }
 
@@ -40,24 +40,24 @@ impl<'a> Parcels<'a> {
         before: Option<(i64, u128)>,
     ) -> Result<Self, StorageError> {
         let key = |ms: i64| prefix.key(&segments::parcel_key(segment, account, ms.max(0), 0));
-        // One whose last event is later may have earlier ones too.
+        // A parcel that ends after the range may still contain events inside it.
         let end_ms = times_ms.end().saturating_add(SPAN_MS_MAX + 1);
-        let names = view.scan(KeyRange::new(key(*times_ms.start()), key(end_ms)), Direction::Backward)?;
+        let index = view.scan(KeyRange::new(key(*times_ms.start()), key(end_ms)), Direction::Backward)?;
         let (account, events) = (account.clone(), BTreeMap::new());
-        let mut parcels = Parcels { view, prefix, account, times_ms, before, names, next: None, events };
+        let mut parcels = Parcels { view, prefix, account, times_ms, before, index, next: None, events };
         parcels.find_next()?;
         Ok(parcels)
     }
 
     fn find_next(&mut self) -> Result<(), StorageError> {
         self.next = None;
-        for found in self.names.by_ref() {
+        for found in self.index.by_ref() {
             let (key, from_ms) = found?;
-            let damaged = || corrupt("a parcel's key can't be read".to_owned());
+            let damaged = || corrupt("invalid parcel index entry".to_owned());
             let (to_ms, arrival) = segments::end_of_parcel(&key).ok_or_else(damaged)?;
             let from_ms = <[u8; 8]>::try_from(&from_ms[..]).map_err(|_| damaged())?;
             if i64::from_be_bytes(from_ms) <= *self.times_ms.end() {
-                self.next = Some(Closed { to_ms, arrival });
+                self.next = Some(PendingParcel { to_ms, arrival });
                 break;
             }
         }
@@ -66,7 +66,7 @@ impl<'a> Parcels<'a> {
 
     fn open(&mut self, arrival: u64) -> Result<(), StorageError> {
         let key = self.prefix.key(&segments::arrival_key(arrival));
-        let parcel = self.view.get(&key)?.ok_or_else(|| corrupt("a parcel isn't there".to_owned()))?;
+        let parcel = self.view.get(&key)?.ok_or_else(|| corrupt("indexed parcel is missing".to_owned()))?;
         for (event, number) in parcel::open(&parcel).map_err(corrupt)?.into_iter().rev().zip(0..) {
             let unix_ms = event.unix_ms.max(0);
             let is_next = self.before.is_none_or(|before| (unix_ms, event.id) < before);
@@ -78,7 +78,7 @@ impl<'a> Parcels<'a> {
     }
 
     fn advance(&mut self) -> Result<Option<(Place, Found)>, StorageError> {
-        while let Some(Closed { to_ms, arrival }) = self.next {
+        while let Some(PendingParcel { to_ms, arrival }) = self.next {
             let newest = self.events.last_key_value();
             if newest.is_some_and(|(((ms, ..), _), _)| *ms > to_ms) {
                 break;

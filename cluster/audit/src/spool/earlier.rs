@@ -1,6 +1,6 @@
-//! A lane as it was before format 7, in the node's sealed store under group number 0, which is no group's:
-//! `0 (8) | "audit/spool/" | number (8)`; data events under `audit/data-spool/`. It is used until all nodes know parcels, and
-//! sends what was left then.
+//! The spool lane used before format 7. It is stored in the node's encrypted store under the reserved group number 0:
+//! `0 (8) | "audit/spool/" | number (8)`, or `audit/data-spool/` for data events. It takes new events until all nodes
+//! support parcels, and then only drains.
 
 use super::{GATHERING, PAUSE_MAX, PAUSE_MIN, Room, stopped, units};
 use crate::courier::Courier;
@@ -17,13 +17,13 @@ const PREFIX: &[u8] = b"\0\0\0\0\0\0\0\0audit/spool/";
 const DATA_PREFIX: &[u8] = b"\0\0\0\0\0\0\0\0audit/data-spool/";
 const QUEUED_MAX: usize = 1_024;
 const DATA_QUEUED_MAX: usize = 16_384;
-/// Calls whose events share a sync.
-const TOGETHER_MAX: usize = 256;
+/// The maximum number of calls whose events share one sync.
+const CALLS_PER_SYNC_MAX: usize = 256;
 
-struct Waiting {
+struct WriteRequest {
     events: Vec<Event>,
-    /// None for data events: their calls don't wait.
-    kept: Option<oneshot::Sender<Result<(), String>>>,
+    /// None for data events, whose callers do not wait.
+    reply: Option<oneshot::Sender<Result<(), String>>>,
 }
 
 struct Spooled {
@@ -41,7 +41,7 @@ struct Shared {
 
 pub(super) struct Lane {
     shared: Arc<Shared>,
-    queue: mpsc::Sender<Waiting>,
+    queue: mpsc::Sender<WriteRequest>,
 }
 
 fn prefix(category: Category) -> &'static [u8] {
@@ -59,13 +59,13 @@ fn corrupt(what: &str) -> StorageError {
     StorageError::Corrupt { place: "audit spool".to_owned(), what: what.to_owned() }
 }
 
-/// What was on its way when the node ended.
+/// Loads the events that were undelivered when the node stopped.
 fn load(store: &dyn Engine, category: Category) -> Result<VecDeque<Spooled>, StorageError> {
     let mut all = VecDeque::new();
     let prefix = prefix(category);
     for found in store.scan(KeyRange::prefix(prefix), Direction::Forward)? {
         let (stored, value) = found?;
-        let number = <[u8; 8]>::try_from(&stored[prefix.len()..]).map_err(|_| corrupt("a key can't be read"))?;
+        let number = <[u8; 8]>::try_from(&stored[prefix.len()..]).map_err(|_| corrupt("invalid key"))?;
         let event = from_stored(&value).map_err(|e| corrupt(&e))?;
         all.push_back(Spooled { number: u64::from_be_bytes(number), event });
     }
@@ -93,34 +93,34 @@ impl Lane {
     pub(super) async fn keep(&self, events: Vec<Event>) -> Result<(), AwsError> {
         let permits = self.shared.room.take(events.iter().map(units).sum()).await?;
         let place = self.queue.reserve().await.map_err(|_| stopped())?;
-        let (kept, answer) = oneshot::channel();
-        // From here on the room is taken until the group has them; the writer gives it back where it fails.
+        let (reply, outcome) = oneshot::channel();
+        // The capacity stays reserved until the audit group has the events. The writer releases it on failure.
         permits.forget();
-        place.send(Waiting { events, kept: Some(kept) });
-        answer.await.map_err(|_| stopped())?.map_err(AwsError::internal)
+        place.send(WriteRequest { events, reply: Some(reply) });
+        outcome.await.map_err(|_| stopped())?.map_err(AwsError::internal)
     }
 
-    /// False where there is no room.
+    /// Queues the events without waiting. Returns false if the lane is full.
     pub(super) fn offer(&self, events: Vec<Event>) -> bool {
         let needed = events.iter().map(units).sum();
         let Ok(permits) = self.shared.room.free.try_acquire_many(needed) else { return false };
         let Ok(place) = self.queue.try_reserve() else { return false };
         permits.forget();
-        place.send(Waiting { events, kept: None });
+        place.send(WriteRequest { events, reply: None });
         true
     }
 }
 
-/// Writes all waiting events with one sync. Data events are not synced, so a loss of power may lose them.
-async fn write(shared: Arc<Shared>, mut waiting: mpsc::Receiver<Waiting>, mut next: u64) {
-    let mut together = Vec::new();
-    while waiting.recv_many(&mut together, TOGETHER_MAX).await > 0 {
+/// Writes all queued events with one sync. Data events are not synced, so a power loss may lose them.
+async fn write(shared: Arc<Shared>, mut waiting: mpsc::Receiver<WriteRequest>, mut next: u64) {
+    let mut requests = Vec::new();
+    while waiting.recv_many(&mut requests, CALLS_PER_SYNC_MAX).await > 0 {
         let mut batch = Batch::new();
         let mut spooled = Vec::new();
-        let mut answers = Vec::new();
+        let mut replies = Vec::new();
         let mut unreadable = None;
-        for Waiting { events, kept } in together.drain(..) {
-            answers.extend(kept);
+        for WriteRequest { events, reply } in requests.drain(..) {
+            replies.extend(reply);
             for event in events {
                 match to_stored(&event) {
                     Ok(value) => batch.put(key(shared.category, next), value),
@@ -147,48 +147,48 @@ async fn write(shared: Arc<Shared>, mut waiting: mpsc::Receiver<Waiting>, mut ne
                 shared.more.notify_one();
             }
             Err(e) => {
-                tracing::error!(error = e, "audit events can't be written to this node's disk");
+                tracing::error!(error = e, "failed to write audit events to the local spool");
                 shared.room.free.add_permits(spooled.iter().map(|s| units(&s.event) as usize).sum());
             }
         }
-        for answer in answers {
-            // Who waited may have given up.
-            let _ = answer.send(written.clone());
+        for outcome in replies {
+            // The caller may have stopped waiting.
+            let _ = outcome.send(written.clone());
         }
     }
 }
 
-/// Brings what there is to the group, oldest first.
+/// Sends spooled events to the audit group, oldest first.
 async fn send(shared: Arc<Shared>, mut courier: Courier) {
-    let mut pause = PAUSE_MIN;
+    let mut retry_delay = PAUSE_MIN;
     loop {
-        let some = some_of(shared.queue.lock().iter().map(|spooled| &spooled.event));
-        if some.is_empty() {
+        let events = some_of(shared.queue.lock().iter().map(|spooled| &spooled.event));
+        if events.is_empty() {
             shared.more.notified().await;
             tokio::time::sleep(GATHERING).await;
             continue;
         }
-        if let Err(why) = courier.bring(&some).await {
-            tracing::debug!(why, "audit events stay on this node for now");
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+        if let Err(error) = courier.bring(&events).await {
+            tracing::debug!(error, "failed to send audit events, will retry");
+            tokio::time::sleep(retry_delay).await;
+            retry_delay = (retry_delay * 2).min(PAUSE_MAX);
             continue;
         }
-        pause = PAUSE_MIN;
+        retry_delay = PAUSE_MIN;
         let mut batch = Batch::new();
-        let are_more = {
+        let has_more = {
             let mut queue = shared.queue.lock();
-            for spooled in queue.drain(..some.len()) {
+            for spooled in queue.drain(..events.len()) {
                 shared.room.free.add_permits(units(&spooled.event) as usize);
                 batch.delete(key(shared.category, spooled.number));
             }
-            queue.len() >= some.len()
+            queue.len() >= events.len()
         };
-        // Where it fails, they are sent once more after the next start, and are kept once.
+        // If this fails, the events are sent again after a restart and the group deduplicates them.
         if let Err(e) = shared.store.write(&batch) {
-            tracing::warn!(error = %e, "audit events that were sent stay on this node's disk");
+            tracing::warn!(error = %e, "failed to delete delivered audit events, will resend after a restart");
         }
-        if !are_more {
+        if !has_more {
             tokio::time::sleep(GATHERING).await;
         }
     }

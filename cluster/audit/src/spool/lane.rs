@@ -1,7 +1,7 @@
-//! A lane in the node's log: each event is an entry of its own, which shares syncs with all else that the node appends.
+//! A spool lane in the node's log. Each event is one entry and shares syncs with the node's other appends.
 //!
-//! An event's number is its entry's index, by which the group knows what it has from this spool. A log that was emptied may
-//! begin its indexes again, so a spool that starts with nothing left is another source.
+//! An event's sequence number is its entry's index, which the audit group uses to deduplicate. An emptied log may reuse
+//! indexes, so a spool that starts empty takes a new source id.
 
 use super::{GATHERING, PAUSE_MAX, PAUSE_MIN, Room, stopped, units};
 use crate::courier::Courier;
@@ -17,7 +17,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::sync::{Notify, oneshot};
 
-/// The small record that names the source.
+/// The key of the log metadata record that holds the source id.
 const SOURCE: u8 = 0;
 
 struct Spooled {
@@ -25,7 +25,7 @@ struct Spooled {
     account: AccountId,
     unix_ms: i64,
     units: u32,
-    /// As it is stored and sent.
+    /// The encoded event, as stored and sent.
     record: Bytes,
 }
 
@@ -35,7 +35,7 @@ impl Spooled {
         Spooled { number, account, unix_ms, units, record }
     }
 
-    /// Of events that come; they get their numbers when they are appended.
+    /// Encodes new events. Sequence numbers are assigned when they are appended.
     fn all(events: Vec<Event>) -> Result<Vec<Self>, String> {
         let events = events.into_iter().map(Event::bounded);
         events.map(|event| Ok(Spooled::new(0, &event, to_stored(&event)?.into()))).collect()
@@ -48,9 +48,9 @@ struct Shared {
     group: GroupId,
     source: [u8; 16],
     room: Room,
-    /// The next event's number. Held while events are appended: the log takes them in order.
+    /// The next sequence number. The lock is held during an append, because the log requires entries in order.
     next: Mutex<u64>,
-    /// What the disk has and the group hasn't.
+    /// Events that are on disk but not yet delivered to the audit group.
     queue: Mutex<VecDeque<Spooled>>,
     more: Notify,
 }
@@ -76,23 +76,22 @@ impl Lane {
     pub(super) async fn keep(&self, events: Vec<Event>) -> Result<(), AwsError> {
         let events = Spooled::all(events).map_err(AwsError::internal)?;
         let permits = self.0.room.take(events.iter().map(|spooled| spooled.units).sum()).await?;
-        let (kept, answer) = oneshot::channel();
-        // From here on the room is taken until the group has them, or the log fails.
+        let (reply, outcome) = oneshot::channel();
+        // The capacity stays reserved until the audit group has the events or the append fails.
         permits.forget();
         self.0.append(events, true, |written| {
-            // The caller may have given up.
-            let _ = kept.send(written);
+            // The caller may have stopped waiting.
+            let _ = reply.send(written);
         });
-        answer.await.map_err(|_| stopped())?.map_err(AwsError::internal)
+        outcome.await.map_err(|_| stopped())?.map_err(AwsError::internal)
     }
 
-    /// Nobody waits for these: they may be lost with the whole machine, and the disk has other things to do. False where there
-    /// is no room.
+    /// Appends the events without a sync, so a machine failure may lose them. Returns false if the lane is full.
     pub(super) fn offer(&self, events: Vec<Event>) -> bool {
         let events = match Spooled::all(events) {
             Ok(events) => events,
             Err(e) => {
-                tracing::error!(error = e, "a data event can't be encoded");
+                tracing::error!(error = e, "failed to encode data event, dropping it");
                 return false;
             }
         };
@@ -105,7 +104,7 @@ impl Lane {
 }
 
 impl Shared {
-    /// With what was on its way when the node ended.
+    /// Opens the lane and loads the events that were undelivered when the node stopped.
     fn open(category: Category, log: Arc<LogStore>) -> Result<Self, StorageError> {
         let group = match category {
             Category::Management => GroupId::SPOOL,
@@ -119,12 +118,12 @@ impl Shared {
                 queue.push_back(Spooled::new(entry.index, &event, entry.payload));
             }
         }
-        let known = log.meta(group, SOURCE).and_then(|source| source[..].try_into().ok());
-        let source = match known.filter(|_| !queue.is_empty()) {
+        let stored = log.meta(group, SOURCE).and_then(|source| source[..].try_into().ok());
+        let source = match stored.filter(|_| !queue.is_empty()) {
             Some(source) => source,
             None => {
                 let source: [u8; 16] = rand::random();
-                // In the log before all events that come.
+                // The log writes this record before any event that is appended later.
                 log.save_meta(group, SOURCE, Bytes::copy_from_slice(&source), Box::new(|_| {}), false);
                 source
             }
@@ -135,7 +134,7 @@ impl Shared {
         Ok(Shared { category, log, group, source, room, next, queue: Mutex::new(queue), more: Notify::new() })
     }
 
-    /// `done` is called when the events are written, and where `sync` says so durable; in the order of their numbers.
+    /// Calls `done` once the events are written, and synced if `sync` is set. Callbacks run in sequence order.
     fn append(
         self: &Arc<Self>,
         mut events: Vec<Spooled>,
@@ -165,14 +164,14 @@ impl Shared {
                 self.more.notify_one();
             }
             Err(e) => {
-                tracing::error!(error = e, "audit events can't be written to this node's disk");
+                tracing::error!(error = e, "failed to write audit events to the local spool");
                 self.room.free.add_permits(events.iter().map(|spooled| spooled.units as usize).sum());
             }
         }
         written
     }
 
-    /// The oldest events, as many as may travel together; and how many they are.
+    /// Packs the oldest events into one parcel. Returns their count and the parcel.
     fn oldest(&self) -> Result<Option<(usize, Bytes)>, String> {
         let (mut head, records) = {
             let queue = self.queue.lock();
@@ -193,22 +192,22 @@ impl Shared {
         Ok(Some((records.len(), parcel::pack(&head, records.iter())?)))
     }
 
-    /// The group has all up to this number. Returns how many are left.
-    fn forget(&self, up_to: u64) -> usize {
+    /// Removes the delivered events up to this sequence number. Returns how many remain.
+    fn purge(&self, up_to: u64) -> usize {
         let mut queue = self.queue.lock();
         let count = queue.partition_point(|spooled| spooled.number <= up_to);
         self.room.free.add_permits(queue.drain(..count).map(|spooled| spooled.units as usize).sum());
-        // A crash may undo it: then they are sent once more, and the group knows their numbers.
+        // If a crash undoes the purge, the events are sent again and the group deduplicates them.
         self.log.purge_to(self.group, up_to, Box::new(|_| {}));
         queue.len()
     }
 }
 
-/// Brings what there is to the group, oldest first.
+/// Sends spooled events to the audit group, oldest first.
 async fn send(shared: Arc<Shared>, mut courier: Courier) {
-    let mut pause = PAUSE_MIN;
+    let mut retry_delay = PAUSE_MIN;
     loop {
-        let brought = match shared.oldest() {
+        let sent = match shared.oldest() {
             Ok(None) => {
                 shared.more.notified().await;
                 tokio::time::sleep(GATHERING).await;
@@ -217,17 +216,17 @@ async fn send(shared: Arc<Shared>, mut courier: Courier) {
             Ok(Some((count, parcel))) => courier.bring_parcel(parcel).await.map(|up_to| (count, up_to)),
             Err(e) => Err(e),
         };
-        match brought {
+        match sent {
             Ok((count, up_to)) => {
-                pause = PAUSE_MIN;
-                if shared.forget(up_to) < count {
+                retry_delay = PAUSE_MIN;
+                if shared.purge(up_to) < count {
                     tokio::time::sleep(GATHERING).await;
                 }
             }
-            Err(why) => {
-                tracing::debug!(why, "audit events stay on this node, will retry");
-                tokio::time::sleep(pause).await;
-                pause = (pause * 2).min(PAUSE_MAX);
+            Err(error) => {
+                tracing::debug!(error, "failed to send audit events, will retry");
+                tokio::time::sleep(retry_delay).await;
+                retry_delay = (retry_delay * 2).min(PAUSE_MAX);
             }
         }
     }
@@ -240,7 +239,7 @@ mod tests {
     use breakwater_storage::{DevKeyFile, LogOptions};
 
     #[test]
-    fn what_is_left_is_sent_under_its_numbers_after_a_restart() {
+    fn undelivered_events_keep_their_numbers_after_a_restart() {
         let dir = std::env::temp_dir().join(format!("breakwater-spool-{}", std::process::id()));
         std::fs::create_dir_all(&dir).unwrap();
         let keys = Arc::new(DevKeyFile::open_or_create(dir.join("key")).unwrap());
@@ -249,11 +248,11 @@ mod tests {
             Arc::new(Shared::open(Category::Management, log).unwrap())
         };
         let keep = |shared: &Arc<Shared>, ids: std::ops::Range<u128>| {
-            let (kept, answer) = oneshot::channel();
+            let (reply, outcome) = oneshot::channel();
             let events = Spooled::all(ids.map(|id| event(5, id, true)).collect()).unwrap();
-            shared.append(events, true, |written| kept.send(written).unwrap());
-            answer.blocking_recv().unwrap().unwrap();
-            // The log's thread lets go of it after the answer.
+            shared.append(events, true, |written| reply.send(written).unwrap());
+            outcome.blocking_recv().unwrap().unwrap();
+            // The log's thread drops its reference after the callback.
             while Arc::strong_count(shared) > 1 {
                 std::thread::yield_now();
             }
@@ -269,15 +268,15 @@ mod tests {
         keep(&shared, 3..5);
         let source = shared.source;
         assert_eq!(oldest(&shared), Some((source, 1, vec![0, 1, 2, 3, 4])));
-        assert_eq!(shared.forget(2), 3);
+        assert_eq!(shared.purge(2), 3);
         drop(shared);
         let shared = open();
         assert_eq!(oldest(&shared), Some((source, 3, vec![2, 3, 4])));
         keep(&shared, 5..6);
         assert_eq!(oldest(&shared), Some((source, 3, vec![2, 3, 4, 5])));
-        assert_eq!((shared.forget(6), oldest(&shared)), (0, None));
+        assert_eq!((shared.purge(6), oldest(&shared)), (0, None));
         drop(shared);
-        // Nothing is left that says how far the numbers were.
+        // An empty spool has no record of its last sequence number, so it takes a new source id.
         let shared = open();
         assert!(shared.source != source && oldest(&shared).is_none());
         drop(shared);

@@ -1,4 +1,4 @@
-//! From a client's CBOR to a canonical value, by the model.
+//! Decodes a CBOR request into a canonical value, using the model.
 
 use crate::error::WireError;
 use crate::limits::{DEPTH_MAX, VALUES_MAX};
@@ -9,15 +9,15 @@ use serde_json::{Map, Value};
 
 pub(super) struct Decoder<'b> {
     rest: &'b [u8],
-    /// How many more items it reads.
+    /// The number of items that may still be read.
     items_left: usize,
 }
 
-/// How an item begins. Lengths are those of definite items.
+/// The header of a CBOR item. A length of None means indefinite.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Head {
     Unsigned(u64),
-    /// -1 minus this.
+    /// The value is -1 minus this number.
     Negative(u64),
     Bytes(Option<usize>),
     Text(Option<usize>),
@@ -51,9 +51,9 @@ fn half(bits: u16) -> f64 {
 }
 
 impl<'b> Decoder<'b> {
-    /// The whole body is one item.
+    /// Decodes a body, which must be exactly one map.
     pub(super) fn read(model: &Model, member: &Member, body: &'b [u8]) -> Result<Value, WireError> {
-        // Keys are items too.
+        // Map keys count as items too.
         let mut decoder = Decoder { rest: body, items_left: 2 * VALUES_MAX };
         let head = decoder.head()?;
         if !matches!(head, Head::Map(_)) {
@@ -101,7 +101,7 @@ impl<'b> Decoder<'b> {
         })
     }
 
-    /// The next element of an array or map; none after its last.
+    /// Reads the header of the next element of an array or map, or None at its end.
     fn element(&mut self, left: &mut Option<usize>) -> Result<Option<Head>, WireError> {
         match left {
             Some(0) => Ok(None),
@@ -113,7 +113,7 @@ impl<'b> Decoder<'b> {
         }
     }
 
-    /// A text's or byte string's pieces, each of which has a length.
+    /// Reads a text or byte string. One of indefinite length consists of chunks of definite length.
     fn string(&mut self, length: Option<usize>, is_text: bool) -> Result<Vec<u8>, WireError> {
         let Some(length) = length else {
             let mut all = Vec::new();
@@ -144,7 +144,7 @@ impl<'b> Decoder<'b> {
         if depth > DEPTH_MAX {
             return Err(malformed());
         }
-        // Clients send one tag alone, for times, which the model marks as well.
+        // Clients tag only timestamps, and the model already identifies those.
         while matches!(head, Head::Tag(_)) {
             head = self.head()?;
         }
@@ -156,7 +156,7 @@ impl<'b> Decoder<'b> {
                 while let Some(head) = self.element(&mut left)? {
                     let key = self.key(head)?;
                     let head = self.head()?;
-                    // botocore sends the location's name, other clients the member's own.
+                    // botocore sends the location name; other clients send the member name.
                     match structure.member(&key).or_else(|| structure.member_at(&key)) {
                         None => self.skip(head, depth + 1)?,
                         Some(member) => match self.value(model, member, head, depth + 1)? {
@@ -194,7 +194,7 @@ impl<'b> Decoder<'b> {
         if scalar::is_canonical(kind, &value) { Ok(value) } else { Err(wrong_type(kind)) }
     }
 
-    /// A member that the model lacks.
+    /// Skips the value of a member that is not in the model.
     fn skip(&mut self, head: Head, depth: usize) -> Result<(), WireError> {
         if depth > DEPTH_MAX {
             return Err(malformed());

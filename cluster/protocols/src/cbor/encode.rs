@@ -1,4 +1,4 @@
-//! From a service's canonical value to CBOR.
+//! Encodes a canonical value as CBOR.
 
 use crate::error::WriteError;
 use crate::limits::DEPTH_MAX;
@@ -19,7 +19,7 @@ const TEXT: u8 = 3;
 const ARRAY: u8 = 4;
 const MAP: u8 = 5;
 const NULL: u8 = 0xF6;
-/// Tag 1, a time, before a double.
+/// Tag 1 marks the following double as a timestamp.
 const TIME: u8 = 0xC1;
 const FLOAT: u8 = 0xFA;
 const DOUBLE: u8 = 0xFB;
@@ -62,7 +62,7 @@ impl Encoder {
         self.out.extend(number.to_be_bytes());
     }
 
-    /// Nulls of structures are left out.
+    /// Writes a value. Null members of structures are omitted.
     pub(super) fn write(
         &mut self,
         model: &Model,
@@ -141,7 +141,7 @@ impl Encoder {
         Some(())
     }
 
-    /// JSON as it is. What is nested too deeply becomes null.
+    /// Writes JSON without a model. Values nested too deeply become null.
     pub(super) fn untyped(&mut self, value: &Value, depth: usize) {
         match value {
             _ if depth > DEPTH_MAX => self.out.push(NULL),

@@ -18,11 +18,11 @@ use serde_json::{Map, Value};
 pub struct RpcV2Cbor;
 
 impl RpcV2Cbor {
-    /// The value of the header `smithy-protocol`, in requests and answers.
+    /// The value of the `smithy-protocol` header in requests and responses.
     pub(crate) const HEADER: &str = "rpc-v2-cbor";
 }
 
-fn answer(status: StatusCode, request_id: &str, body: Vec<u8>) -> Response {
+fn cbor_response(status: StatusCode, request_id: &str, body: Vec<u8>) -> Response {
     let content_type = if body.is_empty() { "" } else { "application/cbor" };
     let mut response = response(status, content_type, request_id, body);
     response.headers_mut().insert(SMITHY_PROTOCOL, HeaderValue::from_static(RpcV2Cbor::HEADER));
@@ -60,12 +60,12 @@ impl Protocol for RpcV2Cbor {
         if let Some(shape) = operation.output_member() {
             encoder.write(operation.model(), shape, output, 0)?;
         }
-        Ok(answer(StatusCode::OK, request_id, encoder.out))
+        Ok(cbor_response(StatusCode::OK, request_id, encoder.out))
     }
 
     fn write_error(&self, model: &Model, error: &WireError, request_id: &str) -> Response {
         let mut body = error_body(model, error);
-        // The Go SDK reads the message in this spelling alone.
+        // The Go SDK reads only the lowercase `message`.
         if let Value::Object(members) = &mut body
             && !members.contains_key("message")
         {
@@ -73,7 +73,7 @@ impl Protocol for RpcV2Cbor {
         }
         let mut encoder = Encoder::default();
         encoder.untyped(&body, 0);
-        let mut response = answer(error_status(error.status), request_id, encoder.out);
+        let mut response = cbor_response(error_status(error.status), request_id, encoder.out);
         query_error_header(model, error, response.headers_mut());
         response
     }

@@ -1,4 +1,4 @@
-//! JSON bodies, as awsJson, rest-json and the Query protocol's JSON answers have them.
+//! JSON bodies, for awsJson, rest-json and the Query protocol's JSON responses.
 
 mod read;
 mod write;

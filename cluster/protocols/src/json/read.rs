@@ -1,4 +1,4 @@
-//! From a client's JSON to a canonical value. What can't be read is named in the words of AWS's framework.
+//! Decodes a JSON request into a canonical value. Error messages are those of AWS's framework.
 
 use crate::error::WireError;
 use crate::limits::{BODY_BYTES_MAX, VALUES_MAX};
@@ -9,23 +9,23 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Map, Value};
 use std::borrow::Cow;
 
-/// The JSON object that a body is. Nesting is bounded by `serde_json`, and with it the recursion of [`read`].
+/// Parses a body as a JSON object. `serde_json` limits the nesting, which also bounds the recursion of [`read`].
 pub(crate) fn object(body: &[u8]) -> Result<Value, WireError> {
     if body.len() > BODY_BYTES_MAX {
         return Err(WireError::too_large(BODY_BYTES_MAX));
     }
-    // A value takes two bytes at least, with what separates it from the next.
+    // A value and its separator take at least two bytes.
     if body.len() > 2 * VALUES_MAX && values(body) > VALUES_MAX {
         return Err(WireError::serialization("The request has too many values"));
     }
     match serde_json::from_slice(body) {
         Ok(value @ Value::Object(_)) => Ok(value),
-        // AWS has no message for it.
+        // AWS sends no message for this error.
         _ => Err(WireError::serialization("")),
     }
 }
 
-/// As many as there are separators outside of texts, and one.
+/// Estimates the number of values as one plus the separators outside strings.
 fn values(json: &[u8]) -> usize {
     let (mut count, mut in_text, mut escaped) = (1, false, false);
     for byte in json {
@@ -40,7 +40,7 @@ fn values(json: &[u8]) -> usize {
     count
 }
 
-/// Nulls are absent members; members that the model lacks are dropped.
+/// Converts a value. Null members and members that are not in the model are dropped.
 pub(crate) fn read(model: &Model, member: &Member, value: Value) -> Result<Value, WireError> {
     let shape = model.shape(member.shape);
     match (&shape.kind, value) {
@@ -79,7 +79,7 @@ pub(crate) fn read(model: &Model, member: &Member, value: Value) -> Result<Value
     }
 }
 
-/// A null in a list or map stays: the constraint checks name its place.
+/// A null in a list or map is preserved, so that the constraint checks can report it.
 fn element_or_null(model: &Model, element: &Member, value: Value) -> Result<Value, WireError> {
     if value.is_null() { Ok(value) } else { read(model, element, value) }
 }
@@ -98,17 +98,17 @@ fn not_base64(text: &str, error: &DecodeError) -> String {
     }
 }
 
-/// AWS's words for a value that isn't of the member's type.
-fn wrong_type(wanted: &Kind, found: &Value) -> Cow<'static, str> {
+/// AWS's message for a value of the wrong type.
+fn wrong_type(expected: &Kind, found: &Value) -> Cow<'static, str> {
     let scalar = match found {
         Value::Object(_) => return "Start of structure or map found where not expected".into(),
         Value::Array(_) => {
-            return match class(wanted) {
+            return match class(expected) {
                 Some(class) => format!("Unrecognized collection type class java.lang.{class}").into(),
                 None => "Start of list found where not expected".into(),
             };
         }
-        Value::String(_) if matches!(wanted, Kind::Boolean) => return "Unexpected token received from parser".into(),
+        Value::String(_) if matches!(expected, Kind::Boolean) => return "Unexpected token received from parser".into(),
         Value::String(_) => "STRING_VALUE",
         Value::Number(number) if number.as_i64().is_some() => "NUMBER_VALUE",
         Value::Number(_) => "DECIMAL_VALUE",
@@ -116,8 +116,8 @@ fn wrong_type(wanted: &Kind, found: &Value) -> Cow<'static, str> {
         Value::Bool(false) => "FALSE_VALUE",
         Value::Null => "NULL_VALUE",
     };
-    match class(wanted) {
-        _ if matches!(wanted, Kind::Timestamp) => {
+    match class(expected) {
+        _ if matches!(expected, Kind::Timestamp) => {
             format!("{scalar} can not be converted to milliseconds since epoch").into()
         }
         Some(class) => format!("{scalar} cannot be converted to {class}").into(),
@@ -125,7 +125,7 @@ fn wrong_type(wanted: &Kind, found: &Value) -> Cow<'static, str> {
     }
 }
 
-/// Java's, of what isn't made of others.
+/// The Java class of a scalar type.
 fn class(kind: &Kind) -> Option<&'static str> {
     match kind {
         Kind::Boolean => Some("Boolean"),

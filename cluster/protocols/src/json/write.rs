@@ -1,4 +1,4 @@
-//! From a service's canonical value to JSON.
+//! Encodes a canonical value as JSON.
 
 use crate::error::WriteError;
 use crate::limits::DEPTH_MAX;
@@ -7,11 +7,11 @@ use crate::scalar;
 use serde_json::Value;
 
 pub(crate) fn string(text: &str, out: &mut Vec<u8>) {
-    // Writing a text to memory doesn't fail.
+    // Writing to memory cannot fail.
     let _ = serde_json::to_writer(out, text);
 }
 
-/// Nulls are left out, and in a structure what has a place outside the body.
+/// Writes a value. Null members, and members bound to a location outside the body, are omitted.
 pub(crate) fn write(
     model: &Model,
     member: &Member,
@@ -62,11 +62,11 @@ pub(crate) fn write(
             (Some(format @ (TimestampFormat::Iso8601 | TimestampFormat::Rfc822)), Kind::Timestamp) => {
                 string(&scalar::to_text(kind, format, value).unwrap_or_default(), out);
             }
-            // As it is: JSON has the canonical types.
+            // Canonical scalars are already JSON.
             _ => {
-                // Writing a value to memory doesn't fail.
+                // Writing to memory cannot fail.
                 let _ = serde_json::to_writer(&mut *out, value);
-                // Seconds are doubles at AWS, whole ones too.
+                // AWS writes timestamps as doubles, even for whole seconds.
                 if matches!(kind, Kind::Timestamp) && value.as_i64().is_some() {
                     out.extend(b".0");
                 }

@@ -17,20 +17,20 @@ pub struct Metadata {
     /// botocore's names of the protocols, the preferred one first.
     #[serde(default)]
     pub protocols: Vec<String>,
-    /// All that some models have.
+    /// Some models have only this single protocol.
     protocol: Option<String>,
-    /// `1.0` or `1.1`, of a service with awsJson.
+    /// `1.0` or `1.1` for a service that uses awsJson.
     pub json_version: Option<String>,
-    /// Before the dot of `X-Amz-Target`, and in the paths of rpc-v2-cbor.
+    /// The part of `X-Amz-Target` before the dot, also used in rpc-v2-cbor paths.
     pub target_prefix: Option<String>,
     /// The `Version` of the Query protocol.
     pub api_version: String,
-    /// Of XML answers. Read it with [`Metadata::xml_namespace`].
+    /// The namespace of XML responses. See [`Metadata::xml_namespace`].
     xml_namespace: Option<XmlNamespace>,
     pub endpoint_prefix: String,
     /// Read it with [`Metadata::signing_name`].
     signing_name: Option<String>,
-    /// Before the `#` of an error's `__type`; services without it send the bare code.
+    /// The part of an error's `__type` before the `#`. If empty, the bare code is sent.
     #[serde(default)]
     pub error_namespace: String,
     /// Present where clients of newer protocols expect the error codes of the Query protocol in a header.
@@ -82,9 +82,9 @@ struct OperationModel {
 /// How an error of the model is sent.
 #[derive(Clone, Copy, Debug)]
 pub struct ErrorModel<'m> {
-    /// The shape's name, which JSON and CBOR send, as `DashboardNotFoundError`.
+    /// The shape's name, sent by JSON and CBOR, such as `DashboardNotFoundError`.
     pub name: &'m str,
-    /// What XML has as `Code`, as `ResourceNotFound`.
+    /// The `Code` sent in XML, such as `ResourceNotFound`.
     pub code: &'m str,
     pub status: u16,
     pub(crate) shape: &'m Shape,
@@ -100,12 +100,12 @@ impl Model {
         Some(Operation { model: self, data: &self.operations[found] })
     }
 
-    /// All of them, sorted by name.
+    /// All operations, sorted by name.
     pub fn operations(&self) -> impl ExactSizeIterator<Item = Operation<'_>> {
         self.operations.iter().map(|data| Operation { model: self, data })
     }
 
-    /// All of them, sorted by name.
+    /// All shapes, sorted by name.
     pub fn shapes(&self) -> &[Shape] {
         &self.shapes
     }
@@ -125,7 +125,7 @@ impl Model {
         named.or_else(|| self.shapes.iter().filter_map(Shape::error).find(|error| error.code == code))
     }
 
-    /// An error of the service with the status that AWS's model gives it, 400 where it gives none.
+    /// Creates a service error with the status from the model, or 400 if the model has none.
     pub fn error(
         &self,
         code: impl Into<std::borrow::Cow<'static, str>>,
@@ -161,7 +161,7 @@ impl<'m> Operation<'m> {
         self.data.output.as_ref().map(|output| self.model.shape(output.shape))
     }
 
-    /// With the names of the XML element that the whole input is.
+    /// The input as a member, which carries the names of its XML root element.
     pub(crate) fn input_member(self) -> Option<&'m Member> {
         self.data.input.as_ref()
     }
@@ -180,7 +180,7 @@ impl<'m> Operation<'m> {
         self.data.xml_unwrapped
     }
 
-    /// Whether the body of its requests is the bytes of one member, as of S3's PutObject.
+    /// Whether the request body is one blob member, as in S3's PutObject.
     pub fn takes_bytes(self) -> bool {
         let payload = self.input().and_then(|input| input.structure()?.payload());
         payload.is_some_and(|member| matches!(self.model.shape(member.shape).kind, Kind::Blob))
@@ -190,12 +190,12 @@ impl<'m> Operation<'m> {
         &self.data.method
     }
 
-    /// With labels in braces, as `/{Bucket}/{Key+}?uploads`.
+    /// The URI template, such as `/{Bucket}/{Key+}?uploads`.
     pub(crate) fn uri(self) -> &'m str {
         &self.data.uri
     }
 
-    /// Of an answer without an error.
+    /// The status of a successful response.
     pub(crate) fn status(self) -> http::StatusCode {
         self.data.status
     }

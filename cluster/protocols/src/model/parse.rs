@@ -18,7 +18,7 @@ pub enum ModelError {
     Format(#[from] serde_json::Error),
     #[error("{of} refers to {name}, which the model lacks")]
     Unresolved { of: String, name: String },
-    #[error("{of} is not a whole {kind}")]
+    #[error("{of} is an incomplete {kind}")]
     Incomplete { of: String, kind: String },
     #[error("{operation} has no valid method or status")]
     Http { operation: String },
@@ -148,7 +148,7 @@ struct ShapeEntry<'a> {
     #[serde(default)]
     fault: bool,
     error: Option<ErrorEntry>,
-    // What a reference to the shape has of its own, where the reference doesn't override it.
+    // Defaults for references to this shape, which a reference may override.
     location_name: Option<Box<str>>,
     xml_namespace: Option<XmlNamespace>,
     timestamp_format: Option<TimestampFormat>,
@@ -163,7 +163,7 @@ struct ErrorEntry {
     http_status_code: Option<u16>,
 }
 
-/// What a reference takes from the shape where it has nothing of its own.
+/// The traits that a reference inherits from its shape unless it overrides them.
 struct Traits {
     id: ShapeId,
     sensitive: bool,
@@ -175,7 +175,7 @@ struct Traits {
 
 struct Resolver<'a> {
     shapes: HashMap<&'a str, Traits>,
-    /// Names of shapes and of their members.
+    /// Pairs of shape name and member name.
     secrets: Vec<(&'a str, &'a str)>,
 }
 
@@ -281,12 +281,12 @@ impl Resolver<'_> {
 }
 
 impl Model {
-    /// Reads a model as botocore has it, or as `scripts/models` shortens it.
+    /// Parses a model in botocore's format, complete or as shortened by `scripts/models`.
     pub fn parse(text: &str) -> Result<Model, ModelError> {
         Model::with_secrets(text, &[])
     }
 
-    /// `secrets` are members that the model doesn't mark as sensitive, as `Shape.Member`; of a map, they are keys.
+    /// `secrets` lists further sensitive members as `Shape.Member`, or `Shape.Key` for a map.
     pub(crate) fn with_secrets(text: &str, secrets: &[&str]) -> Result<Model, ModelError> {
         let mut file: File<'_> = serde_json::from_str(text)?;
         if file.metadata.protocols.is_empty() {

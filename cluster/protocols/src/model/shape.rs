@@ -5,7 +5,7 @@ use crate::pattern::Pattern;
 use serde::Deserialize;
 use serde_json::Number;
 
-/// A shape's place in its [`super::Model`].
+/// A shape's index in its [`super::Model`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ShapeId(pub(super) u32);
 
@@ -13,11 +13,11 @@ pub struct ShapeId(pub(super) u32);
 pub struct Shape {
     pub name: Box<str>,
     pub kind: Kind,
-    /// Of a value, or of a text's, list's or map's length.
+    /// The bounds of a number, or of the length of a string, list or map.
     pub min: Option<Number>,
     pub max: Option<Number>,
     pub pattern: Option<Pattern>,
-    /// All texts that are allowed, in AWS's order; empty where any is.
+    /// The enum's values in AWS's order. Empty if any string is allowed.
     pub values: Box<[Box<str>]>,
     pub(super) error: Option<ErrorFacts>,
     /// Keys of a map whose values are secret.
@@ -97,7 +97,7 @@ pub struct Structure {
     pub(super) by_name: Box<[u16]>,
     /// Sorted by the name on the wire; empty where those are the members' own names.
     pub(super) by_location: Box<[u16]>,
-    /// The member that is the whole body of a rest protocol's message.
+    /// The member that is the entire body of a REST message.
     pub(super) payload: Option<u16>,
 }
 
@@ -107,7 +107,7 @@ impl Structure {
         Some(&self.members[usize::from(self.by_name[found])])
     }
 
-    /// By the name that JSON and XML have for it.
+    /// Finds a member by its name in JSON and XML.
     pub(crate) fn member_at(&self, location: &str) -> Option<&Member> {
         if self.by_location.is_empty() {
             return self.member(location);
@@ -125,22 +125,22 @@ impl Structure {
 /// A reference to a shape: from a structure, a list, a map or an operation.
 #[derive(Debug)]
 pub struct Member {
-    /// Of a structure's member; `member`, `key` or `value` otherwise.
+    /// The name of a structure's member, or else `member`, `key` or `value`.
     pub name: Box<str>,
     pub shape: ShapeId,
     pub required: bool,
-    /// Clients fill it in where the caller doesn't.
+    /// SDKs generate the value if the caller omits it.
     pub idempotency_token: bool,
-    /// Its value belongs into no log, event or message.
+    /// The value must not appear in any log, event or message.
     pub secret: bool,
-    /// A list or map whose elements stand in the structure itself.
+    /// The elements of this list or map appear directly in the enclosing structure.
     pub(crate) flattened: bool,
     pub(crate) xml_attribute: bool,
     pub(crate) timestamp_format: Option<TimestampFormat>,
     pub(crate) wire: Option<Box<WireNames>>,
 }
 
-/// Most members have none of them.
+/// Overrides of a member's name and location. Most members have none.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct WireNames {
     pub location_name: Option<Box<str>>,
@@ -166,7 +166,7 @@ impl Member {
         self.wire()?.query_name.as_deref()
     }
 
-    /// None of what stands in the body.
+    /// None for a member in the body.
     pub fn location(&self) -> Option<Location> {
         self.wire()?.location
     }
@@ -176,7 +176,7 @@ impl Member {
     }
 }
 
-/// Where a rest protocol has a member that isn't in the body.
+/// The location of a REST member that is not in the body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Location {

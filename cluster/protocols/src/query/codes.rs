@@ -1,11 +1,11 @@
-//! Error codes and statuses of services that answer in XML: the framework's errors have other ones there than in JSON.
+//! Error codes and statuses for XML protocols, in which the framework's errors differ from those in JSON.
 
 use crate::error::{ErrorSource, WireError};
 use crate::model::Model;
 
 /// The code and the status to send.
-pub(crate) fn spelled<'e>(model: &'e Model, error: &'e WireError) -> (&'e str, u16) {
-    // First: STS has an ExpiredTokenException of its own, of identity providers' tokens.
+pub(crate) fn xml_code_and_status<'e>(model: &'e Model, error: &'e WireError) -> (&'e str, u16) {
+    // The service's errors take precedence: STS has its own ExpiredTokenException, for identity providers' tokens.
     let own = model.find_error(&error.code).filter(|_| error.sent_by == ErrorSource::Service);
     if let Some(own) = own {
         return (own.code, error.status);

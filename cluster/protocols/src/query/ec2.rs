@@ -1,7 +1,7 @@
 //! EC2's dialect of the Query protocol.
 
 use super::read::Dialect;
-use super::{XML, error_elements, spelled};
+use super::{XML, error_elements, xml_code_and_status};
 use crate::error::{WireError, WriteError};
 use crate::model::{Model, Operation};
 use crate::protocol::{Protocol, Request, Response, error_status, response};
@@ -10,7 +10,7 @@ use http::StatusCode;
 use serde_json::Value;
 use std::fmt::Write as _;
 
-/// The ec2Query protocol: lists have no names of their own, and an answer is one element without a result in it.
+/// The ec2Query protocol. Lists have no wrapper name, and responses have no result wrapper.
 #[derive(Debug)]
 pub struct Ec2Query;
 
@@ -42,7 +42,7 @@ impl Protocol for Ec2Query {
     }
 
     fn write_error(&self, model: &Model, error: &WireError, request_id: &str) -> Response {
-        let (code, status) = spelled(model, error);
+        let (code, status) = xml_code_and_status(model, error);
         let mut body = "<Response><Errors><Error>".to_owned();
         error_elements(code, error, &mut body);
         body.push_str("</Error></Errors>");

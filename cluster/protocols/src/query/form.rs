@@ -4,7 +4,7 @@ use crate::error::WireError;
 use crate::limits::{FORM_BYTES_MAX, PARAMETER_DEPTH_MAX, PARAMETERS_MAX};
 use std::collections::BTreeMap;
 
-/// Begins the names of fields that belong to an address's signature: no operation has them.
+/// The prefix of the fields of a presigned URL's signature. No operation has such members.
 const SIGNATURE: &str = "X-Amz-";
 
 pub(crate) fn malformed() -> WireError {
@@ -32,7 +32,7 @@ pub(crate) fn decoded(text: &str, plus_is_space: bool) -> Option<String> {
     String::from_utf8(out).ok()
 }
 
-/// The pairs of a form or an address's query, in their order.
+/// Decodes the pairs of a form or query string, in order.
 pub(crate) fn pairs(text: &str) -> Result<Vec<(String, String)>, WireError> {
     if text.len() > FORM_BYTES_MAX {
         return Err(WireError::too_large(FORM_BYTES_MAX));
@@ -46,7 +46,7 @@ pub(crate) fn pairs(text: &str) -> Result<Vec<(String, String)>, WireError> {
     if pairs.len() > PARAMETERS_MAX { Err(malformed()) } else { Ok(pairs) }
 }
 
-/// Whether an address's query is a form: any other GET is of a client that looks whether the server is there.
+/// Whether a query string is a Query request. Any other GET is a health check.
 pub(crate) fn names_action(query: &str) -> bool {
     query.split('&').any(|pair| pair.starts_with("Action=") || pair.starts_with(SIGNATURE))
 }
@@ -57,7 +57,7 @@ pub(crate) fn field(form: &str, name: &str) -> Option<String> {
     decoded(found, true)
 }
 
-/// A form by the parts of its names.
+/// A form as a tree, split at the dots of its names.
 #[derive(Debug, Default)]
 pub(crate) struct Node<'f> {
     pub text: Option<&'f str>,
@@ -65,7 +65,7 @@ pub(crate) struct Node<'f> {
 }
 
 impl<'f> Node<'f> {
-    /// A field that is there twice is refused: two readers could see two requests.
+    /// Builds the tree. A duplicate field is rejected, because two parsers could interpret it differently.
     pub(crate) fn of(pairs: &'f [(String, String)]) -> Result<Node<'f>, WireError> {
         let mut root = Node::default();
         for (name, value) in pairs.iter().filter(|(name, _)| !name.starts_with(SIGNATURE)) {
@@ -83,7 +83,7 @@ impl<'f> Node<'f> {
         Ok(root)
     }
 
-    /// The children by their numbers, which may leave some out.
+    /// The children in numeric order. Gaps in the numbering are allowed.
     pub(crate) fn numbered(&self) -> Option<Vec<&Node<'f>>> {
         let number = |(number, child): (&&str, _)| Some((number.parse::<u32>().ok()?, child));
         let mut children = self.children.iter().map(number).collect::<Option<Vec<_>>>()?;

@@ -5,7 +5,7 @@ mod ec2;
 pub(crate) mod form;
 mod read;
 
-pub(crate) use codes::spelled;
+pub(crate) use codes::xml_code_and_status;
 pub use ec2::Ec2Query;
 pub(crate) use read::not_valid;
 
@@ -22,25 +22,25 @@ use read::{Dialect, Reader};
 use serde_json::{Map, Value, json};
 use std::fmt::Write as _;
 
-/// The Query protocol. Its answers are XML, or JSON for clients that accept it first, as aws-iam-authenticator does.
+/// The Query protocol. Responses are XML, or JSON for clients that prefer it, such as aws-iam-authenticator.
 #[derive(Debug)]
 pub struct Query {
-    answers_json: bool,
+    responds_in_json: bool,
 }
 
 impl Query {
-    pub const XML: Query = Query { answers_json: false };
-    pub const JSON: Query = Query { answers_json: true };
+    pub const XML: Query = Query { responds_in_json: false };
+    pub const JSON: Query = Query { responds_in_json: true };
 
     pub(crate) fn accepted(headers: &HeaderMap) -> &'static Query {
         let values = headers.get_all(header::ACCEPT).iter().flat_map(|value| value.as_bytes().split(|b| *b == b','));
         let mut types = values.map(|range| range.split(|b| *b == b';').next().unwrap_or_default().trim_ascii());
-        let known = types.find(|kind| matches!(*kind, b"application/json" | b"text/xml" | b"application/xml"));
-        if known == Some(b"application/json") { &Self::JSON } else { &Self::XML }
+        let preferred = types.find(|kind| matches!(*kind, b"application/json" | b"text/xml" | b"application/xml"));
+        if preferred == Some(b"application/json") { &Self::JSON } else { &Self::XML }
     }
 }
 
-/// The form: a POST's body, or everything in the address, often signed there beforehand.
+/// Returns the form: the body of a POST, or the query string of a GET, which is often presigned.
 fn form_of<'a>(request: &Request<'a>) -> Result<&'a str, WireError> {
     if request.parts.method == Method::GET {
         return Ok(request.parts.uri.query().unwrap_or_default());
@@ -84,8 +84,8 @@ impl Protocol for Query {
     }
 
     fn write(&self, operation: Operation<'_>, output: &Value, request_id: &str) -> Result<Response, WriteError> {
-        if self.answers_json {
-            return json_answer(operation, output, request_id);
+        if self.responds_in_json {
+            return json_response(operation, output, request_id);
         }
         let name = operation.name();
         let namespace = operation.model().metadata().xml_namespace().unwrap_or_default();
@@ -104,8 +104,8 @@ impl Protocol for Query {
     }
 
     fn write_error(&self, model: &Model, error: &WireError, request_id: &str) -> Response {
-        let (code, status) = spelled(model, error);
-        if self.answers_json {
+        let (code, status) = xml_code_and_status(model, error);
+        if self.responds_in_json {
             let error = json!({"Code": code, "Message": error.message, "Type": fault(status)});
             let body = json!({"Error": error, "RequestId": request_id}).to_string();
             return response(error_status(status), "application/json", request_id, body.into_bytes());
@@ -114,9 +114,9 @@ impl Protocol for Query {
     }
 }
 
-/// The XML of an error, which services of rest-xml have too.
+/// The XML body of an error, also used by rest-xml services.
 pub(crate) fn error_response(model: &Model, error: &WireError, request_id: &str) -> String {
-    let (code, status) = spelled(model, error);
+    let (code, status) = xml_code_and_status(model, error);
     let namespace = model.metadata().xml_namespace().unwrap_or_default();
     let mut body = format!("<ErrorResponse xmlns=\"{namespace}\">\n<Error>");
     xml::element("Type", fault(status), &mut body);
@@ -127,7 +127,7 @@ pub(crate) fn error_response(model: &Model, error: &WireError, request_id: &str)
     body
 }
 
-/// What all XML errors have.
+/// Writes the elements that all XML errors share.
 pub(crate) fn error_elements(code: &str, error: &WireError, out: &mut String) {
     xml::element("Code", code, out);
     xml::element("Message", &error.message, out);
@@ -135,14 +135,14 @@ pub(crate) fn error_elements(code: &str, error: &WireError, out: &mut String) {
         match value {
             Value::String(text) => xml::element(name, text, out),
             Value::Number(_) | Value::Bool(_) => xml::element(name, &value.to_string(), out),
-            // AWS's errors have none.
+            // AWS's errors have no such members.
             Value::Null | Value::Array(_) | Value::Object(_) => {}
         }
     }
 }
 
-/// The elements of the XML as members of objects.
-fn json_answer(operation: Operation<'_>, output: &Value, request_id: &str) -> Result<Response, WriteError> {
+/// Writes the response as JSON with the same structure as the XML.
+fn json_response(operation: Operation<'_>, output: &Value, request_id: &str) -> Result<Response, WriteError> {
     let name = operation.name();
     let mut body = format!("{{\"{name}Response\":{{").into_bytes();
     if let Some(result) = operation.output_member() {

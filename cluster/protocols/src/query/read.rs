@@ -1,4 +1,4 @@
-//! From a form to a canonical value.
+//! Decodes a form into a canonical value.
 
 use super::form::{Node, malformed};
 use crate::error::WireError;
@@ -12,7 +12,7 @@ use std::borrow::Cow;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Dialect {
     Query,
-    /// Its lists have no name of their own, and `queryName` comes before the other names.
+    /// Lists have no wrapper name, and `queryName` takes precedence over other names.
     Ec2,
 }
 
@@ -26,7 +26,7 @@ fn capitalized(name: &str) -> String {
     chars.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(chars).collect()
 }
 
-/// Of a number, a flag or a time that is none.
+/// The error for a malformed number, boolean or timestamp.
 pub(crate) fn not_valid(member: &Member, text: &str) -> WireError {
     let repeated = !member.secret && text.len() <= VALUE_CHARACTERS_MAX;
     WireError::validation(format!("{} is not valid", if repeated { text } else { &member.name }))
@@ -86,15 +86,15 @@ impl<'m> Reader<'m> {
                 Some(text) if node.children.is_empty() => {
                     scalar::from_text(kind, text).ok_or_else(|| not_valid(member, text))
                 }
-                // `A=1&A.b=2`: neither can be what was meant.
+                // `A=1&A.b=2` is ambiguous.
                 Some(_) => Err(malformed()),
                 None => Err(WireError::serialization("Start of structure or map found where not expected")),
             },
         }
     }
 
-    /// An empty list is an empty text. Clients name the elements as the model does, or `member`, as AWS's documentation has
-    /// it for all services.
+    /// Returns a list's elements. An empty string is an empty list. Clients name the elements as in the model, or
+    /// `member`, as AWS's documentation does for all services.
     fn elements<'n, 'f>(
         &self,
         member: &Member,

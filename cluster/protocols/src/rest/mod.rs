@@ -1,30 +1,30 @@
-//! rest-json and rest-xml: method and address name the operation, and its members stand in the address, in headers and
-//! in the body.
+//! rest-json and rest-xml. The method and URI select the operation, whose members are in the URI, the headers and the
+//! body.
 //!
-//! Streams of events aren't supported, and the bytes of a blob that is a whole body are held in memory as base64.
+//! Event streams are unsupported, and a blob payload is held in memory as base64.
 
-mod answer;
 mod request;
+mod response;
 mod uri;
 
 use crate::aws_json::error_body;
 use crate::error::{WireError, WriteError};
 use crate::model::{Member, Model, Operation};
 use crate::protocol::{Protocol, Request, Response, error_status, response};
-use crate::query::{error_elements, error_response, form, spelled};
+use crate::query::{error_elements, error_response, form, xml_code_and_status};
 use crate::{json, xml};
 use http::{HeaderName, HeaderValue, StatusCode};
 use serde_json::{Map, Value};
 use uri::Address;
 
-/// What the body of a message is written in.
+/// The encoding of a message's body.
 trait Body {
     const CONTENT_TYPE: &'static str;
 
-    /// A structure, from a body that isn't empty.
+    /// Decodes a non-empty body into a structure.
     fn read(&self, model: &Model, member: &Member, body: &[u8]) -> Result<Value, WireError>;
 
-    /// The whole body of an answer. `name` is the element's where the model has none for it.
+    /// Encodes a response body. `name` is the root element's name unless the model gives one.
     fn write(&self, model: &Model, name: &str, member: &Member, value: &Value) -> Result<Vec<u8>, WriteError>;
 }
 
@@ -78,7 +78,7 @@ fn operation<'m>(model: &'m Model, request: &Request<'_>) -> Result<Operation<'m
 }
 
 const ERROR_TYPE: HeaderName = HeaderName::from_static("x-amzn-errortype");
-/// S3's name for it.
+/// S3's header for the request id.
 const S3_REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
 
 impl Protocol for RestJson {
@@ -95,17 +95,17 @@ impl Protocol for RestJson {
     }
 
     fn write(&self, operation: Operation<'_>, output: &Value, request_id: &str) -> Result<Response, WriteError> {
-        answer::write(self, operation, output, request_id)
+        response::write(self, operation, output, request_id)
     }
 
     fn write_error(&self, model: &Model, error: &WireError, request_id: &str) -> Response {
-        let known = model.find_error(&error.code);
+        let error_model = model.find_error(&error.code);
         let mut headers = Vec::new();
         let mut members = Map::new();
-        // Some have a place outside the body, as Retry-After.
+        // Some members are sent as headers, such as Retry-After.
         for (name, value) in error.members() {
-            let member = known.and_then(|known| known.shape.structure()?.member(name));
-            match member.and_then(|member| answer::header(model, member, value)) {
+            let member = error_model.and_then(|error_model| error_model.shape.structure()?.member(name));
+            match member.and_then(|member| response::header(model, member, value)) {
                 Some(header) => headers.push(header),
                 None => drop(members.insert(name.clone(), value.clone())),
             }
@@ -116,7 +116,7 @@ impl Protocol for RestJson {
         }
         let body = body.to_string().into_bytes();
         let mut response = response(error_status(error.status), Self::CONTENT_TYPE, request_id, body);
-        let code = known.map_or(&*error.code, |known| known.name);
+        let code = error_model.map_or(&*error.code, |error_model| error_model.name);
         headers.extend(HeaderValue::from_str(code).map(|code| (ERROR_TYPE, code)));
         response.headers_mut().extend(headers);
         response
@@ -137,13 +137,13 @@ impl Protocol for RestXml {
     }
 
     fn write(&self, operation: Operation<'_>, output: &Value, request_id: &str) -> Result<Response, WriteError> {
-        let mut response = answer::write(self, operation, output, request_id)?;
+        let mut response = response::write(self, operation, output, request_id)?;
         s3_request_id(operation.model(), request_id, &mut response);
         Ok(response)
     }
 
     fn write_error(&self, model: &Model, error: &WireError, request_id: &str) -> Response {
-        let (code, status) = spelled(model, error);
+        let (code, status) = xml_code_and_status(model, error);
         let body = if status == StatusCode::NOT_MODIFIED {
             String::new()
         } else if model.metadata().is_s3() {

@@ -1,4 +1,4 @@
-//! From address, headers and body to an operation's input.
+//! Decodes an operation's input from the URI, headers and body.
 
 use super::uri::{self, Address};
 use super::{Body, address};
@@ -58,7 +58,7 @@ pub(super) fn read<B: Body>(body: &B, operation: Operation<'_>, request: &Reques
     Ok(Value::Object(members))
 }
 
-/// The member that is the whole body.
+/// Decodes the member that is the entire body.
 fn payload_value<B: Body>(body: &B, model: &Model, member: &Member, bytes: &[u8]) -> Result<Option<Value>, WireError> {
     if bytes.is_empty() {
         return Ok(None);
@@ -83,7 +83,7 @@ fn of_query(operation: Operation<'_>, member: &Member, address: &Address<'_>) ->
             let values = sent.map(|text| from_text(model, element, text)).collect::<Result<Vec<_>, _>>()?;
             Ok((!values.is_empty()).then_some(Value::Array(values)))
         }
-        // Every parameter that has no place of its own.
+        // A map collects every parameter that no other member claims.
         Kind::Map { value, .. } => {
             let input = operation.input().and_then(|input| input.structure());
             let members = input.into_iter().flat_map(|input| &input.members);
@@ -105,7 +105,7 @@ fn of_query(operation: Operation<'_>, member: &Member, address: &Address<'_>) ->
         _ => match (sent.next(), sent.next()) {
             (None, _) => Ok(None),
             (Some(text), None) => from_text(model, member, text).map(Some),
-            // Two readers could see two requests.
+            // Two parsers could interpret a duplicate differently.
             (Some(_), Some(_)) => Err(malformed()),
         },
     }
@@ -141,7 +141,7 @@ fn from_header_text(model: &Model, member: &Member, text: &str) -> Result<Value,
     from_text(model, member, canonical.map_or(text, |value| &**value))
 }
 
-/// `a, "b,\"c\""`. Times of HTTP have a comma of their own, after the day.
+/// Splits a header such as `a, "b,\"c\""`. The comma after the weekday of an HTTP date is not a separator.
 fn list(text: &str, is_time: bool) -> Vec<String> {
     let mut values = vec![String::new()];
     let (mut quoted, mut escaped) = (false, false);
@@ -161,7 +161,7 @@ fn list(text: &str, is_time: bool) -> Vec<String> {
     values.into_iter().map(|value| value.trim().to_owned()).collect()
 }
 
-/// All headers of a prefix, as `x-amz-meta-`.
+/// Collects all headers with a prefix, such as `x-amz-meta-`.
 fn of_headers(headers: &HeaderMap, prefix: &str) -> Option<Value> {
     let prefix = prefix.to_ascii_lowercase();
     let entries: Map<_, _> = headers

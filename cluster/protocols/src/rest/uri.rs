@@ -1,18 +1,18 @@
-//! Addresses of the rest protocols: `/{Bucket}/{Key+}?uploads`.
+//! URI templates of the REST protocols, such as `/{Bucket}/{Key+}?uploads`.
 
 use crate::model::{Location, Member, Model, Operation};
 use crate::query::form::decoded;
 use http::request::Parts;
 
-/// What identifies an operation: a request's address and headers.
+/// The request's URI and headers, which identify the operation.
 pub(super) struct Address<'r> {
     pub parts: &'r Parts,
     /// The query, decoded.
     pub query: Vec<(String, String)>,
 }
 
-/// Operations of S3 that have the address of another one: older versions of it, and one for directory buckets, which have
-/// hosts of their own.
+/// S3 operations that share a URI with another one: deprecated versions, and one for directory buckets, which use
+/// separate hosts.
 const SHADOWED: &[&str] = &[
     "GetBucketLifecycle",
     "GetBucketNotification",
@@ -35,7 +35,7 @@ impl Address<'_> {
         self.query.iter().any(|(sent, _)| sent == name)
     }
 
-    /// How well an operation fits: none where it doesn't, more where it requires more.
+    /// Scores how specifically an operation matches the request. Returns None if it does not match.
     fn fit(&self, operation: Operation<'_>) -> Option<usize> {
         if operation.method() != self.parts.method || SHADOWED.contains(&operation.name()) {
             return None;
@@ -51,7 +51,7 @@ impl Address<'_> {
             }
             required += 1;
         }
-        // S3 has the same address for PutObject, CopyObject and UploadPart.
+        // S3 uses the same URI for PutObject, CopyObject and UploadPart.
         for member in operation.input().and_then(|input| input.structure()).into_iter().flat_map(|input| &input.members)
         {
             match member.location() {
@@ -111,7 +111,7 @@ pub(super) fn labels<'t, 'p>(
         let label = part.strip_prefix('{').and_then(|label| label.strip_suffix('}'));
         let all = rest?;
         if let Some(greedy) = label.and_then(|label| label.strip_suffix('+')) {
-            // What follows it in the template ends the path too.
+            // The rest of the template must match the end of the path.
             let following = parts.clone().map(|part| part.len() + 1).sum::<usize>();
             let (text, after) = all.split_at_checked(all.len().checked_sub(following)?)?;
             if text.is_empty() {
@@ -136,7 +136,7 @@ pub(super) fn labels<'t, 'p>(
     rest.is_none_or(str::is_empty).then_some(literals)
 }
 
-/// A label's text, in which a plus is a plus.
+/// Decodes a label. A `+` is not a space here.
 pub(super) fn label_text(text: &str) -> Option<String> {
     decoded(text, false)
 }

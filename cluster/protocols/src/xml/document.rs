@@ -1,17 +1,17 @@
-//! Reading XML that clients sent, in one pass. Requests need little of it: no DTD, so no entities but the five of XML
-//! itself, and names without regard to their namespaces, as AWS reads them. (roxmltree compares every attribute and
-//! namespace with each other, which on a hostile document takes minutes.)
+//! A single-pass parser for XML requests. It supports no DTD and only the five predefined entities, and ignores
+//! namespaces, as AWS does. roxmltree is not used because it compares all attributes and namespaces pairwise, which
+//! takes minutes on a hostile document.
 
 use crate::limits::{ATTRIBUTES_MAX, DEPTH_MAX, ELEMENTS_MAX};
 use std::borrow::Cow;
 
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Element<'t> {
-    /// Without its prefix.
+    /// The name without its prefix.
     pub name: &'t str,
-    /// With prefixes, as `xsi:type`.
+    /// Attribute names include their prefix, as in `xsi:type`.
     pub attributes: Vec<(&'t str, Cow<'t, str>)>,
-    /// All text directly in it.
+    /// The text directly inside the element.
     pub text: String,
     pub children: Vec<Element<'t>>,
 }
@@ -24,10 +24,10 @@ fn local(name: &str) -> &str {
     name.rsplit(':').next().unwrap_or(name)
 }
 
-/// The document's root. None where it isn't well-formed, or beyond the limits.
+/// Returns the root element, or None if the document is malformed or exceeds the limits.
 pub(crate) fn parse(text: &str) -> Option<Element<'_>> {
     let mut rest = text.strip_prefix('\u{FEFF}').unwrap_or(text);
-    // The elements that are open, with their whole names, below a root that holds the document.
+    // The stack of open elements with their qualified names. The first entry represents the document.
     let mut open = vec![("", Element::default())];
     let mut elements = 0;
     while let Some((before, markup)) = rest.split_once('<') {
@@ -68,11 +68,11 @@ pub(crate) fn parse(text: &str) -> Option<Element<'_>> {
     (whole && document.children.is_empty()).then_some(root)
 }
 
-/// After the `<` of a tag that opens an element: its whole name, the element, whether it ends here, and what follows.
+/// Parses a start tag after its `<`. Returns the qualified name, the element, whether it is self-closing, and the rest.
 fn tag(markup: &str) -> Option<(&str, Element<'_>, bool, &str)> {
     let end = markup.find(|c| is_space(c) || c == '>' || c == '/')?;
     let (name, mut rest) = markup.split_at(end);
-    // That covers a DTD too, which begins with `!`.
+    // This also rejects a DTD, which starts with `!`.
     if !name.starts_with(|c: char| c.is_alphabetic() || c == '_') || name.contains(['<', '=', '"', '\'', '&']) {
         return None;
     }

@@ -1,4 +1,4 @@
-//! XML bodies, as the Query protocol, ec2Query and rest-xml have them.
+//! XML bodies, for the Query protocol, ec2Query and rest-xml.
 
 mod document;
 mod read;

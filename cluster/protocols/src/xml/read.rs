@@ -1,4 +1,4 @@
-//! From a client's XML to a canonical value.
+//! Decodes an XML request into a canonical value.
 
 use super::document::{Element, parse};
 use crate::error::WireError;
@@ -13,7 +13,7 @@ fn malformed() -> WireError {
     )
 }
 
-/// The whole body is one element; AWS doesn't look at its name.
+/// Decodes a body. AWS ignores the name of the root element.
 pub(crate) fn read_document(model: &Model, member: &Member, body: &[u8]) -> Result<Value, WireError> {
     let text = std::str::from_utf8(body).map_err(|_| malformed())?;
     read(model, member, &parse(text).ok_or_else(malformed)?)
@@ -35,7 +35,7 @@ fn read(model: &Model, member: &Member, element: &Element<'_>) -> Result<Value, 
             element.children.iter().map(|child| read(model, inner, child)).collect::<Result<_, _>>().map(Value::Array)
         }
         Kind::Map { key, value } => entries(model, key, value, element.children.iter()),
-        // A text alone: what else stands in it would be lost.
+        // A scalar must contain only text, since child elements would be lost.
         _ if !element.children.is_empty() => Err(malformed()),
         kind => scalar::from_text(kind, &element.text).ok_or_else(|| not_valid(member, &element.text)),
     }
@@ -64,7 +64,7 @@ fn read_member(model: &Model, member: &Member, parent: &Element<'_>) -> Result<O
             match (all.next(), all.next()) {
                 (None, _) => Ok(None),
                 (Some(only), None) => read(model, member, only).map(Some),
-                // Two readers could see two requests.
+                // Two parsers could interpret a duplicate differently.
                 (Some(_), Some(_)) => Err(malformed()),
             }
         }

@@ -1,4 +1,4 @@
-//! From a service's canonical value to XML.
+//! Encodes a canonical value as XML.
 
 use crate::error::WriteError;
 use crate::limits::DEPTH_MAX;
@@ -6,7 +6,7 @@ use crate::model::{Kind, Member, Model, Shape, Structure, TimestampFormat};
 use crate::scalar;
 use serde_json::{Map, Value};
 
-/// What no XML can hold becomes U+FFFD.
+/// Escapes text. Characters that XML cannot represent become U+FFFD.
 pub(crate) fn escape(text: &str, out: &mut String) {
     for c in text.chars() {
         match c {
@@ -14,7 +14,7 @@ pub(crate) fn escape(text: &str, out: &mut String) {
             '>' => out.push_str("&gt;"),
             '&' => out.push_str("&amp;"),
             '"' => out.push_str("&quot;"),
-            // A reader would take it for a line feed.
+            // A parser would turn a literal carriage return into a line feed.
             '\r' => out.push_str("&#xD;"),
             '\n' | '\t' => out.push(c),
             c if c < ' ' || c == '\u{FFFE}' || c == '\u{FFFF}' => out.push('\u{FFFD}'),
@@ -23,7 +23,7 @@ pub(crate) fn escape(text: &str, out: &mut String) {
     }
 }
 
-/// An element that holds a text.
+/// Writes an element that contains only text.
 pub(crate) fn element(name: &str, text: &str, out: &mut String) {
     out.extend(["<", name, ">"]);
     escape(text, out);
@@ -182,7 +182,7 @@ impl<'m> Writer<'m> {
         }
     }
 
-    /// All but attributes and members that have a place outside the body.
+    /// Writes all members except attributes and those located outside the body.
     fn members(
         &mut self,
         shape: &Shape,

@@ -1,4 +1,4 @@
-//! Values for any shape of a model, the same ones in each run.
+//! Deterministic sample values for any shape of a model.
 
 use breakwater_protocols::{Kind, Location, Member, Model, Shape};
 use serde_json::{Map, Value, json};
@@ -7,11 +7,11 @@ pub struct Values {
     state: u64,
 }
 
-/// Below it, structures have no lists, maps or structures in them: many shapes hold themselves.
+/// Below this depth, structures contain only scalars, because many shapes are recursive.
 const DEPTH: usize = 4;
 
 const TEXTS: &[&str] = &["a", "", "b c", " é&<\"'>/+%=;,.#?", "line\nbreak", "NaN", "12", "true", "{}"];
-/// For addresses and headers.
+/// Strings that are safe in URIs and headers.
 const PLAIN_TEXTS: &[&str] = &["a", "b-c", "x=1&y/z", "12"];
 
 impl Values {
@@ -19,7 +19,7 @@ impl Values {
         Values { state: seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1 }
     }
 
-    /// By xorshift64*.
+    /// Returns a number below `below`, using xorshift64*.
     pub fn number(&mut self, below: usize) -> usize {
         self.state ^= self.state >> 12;
         self.state ^= self.state << 25;
@@ -31,7 +31,7 @@ impl Values {
         of[self.number(of.len())].clone()
     }
 
-    /// All members, or one of a union. No list, map or structure in it is empty: forms don't have such.
+    /// Generates all members, or one for a union. Collections are never empty, because forms cannot express that.
     pub fn of(&mut self, model: &Model, shape: &Shape) -> Value {
         self.within(model, shape, TEXTS, 0).unwrap_or_else(|| json!({}))
     }

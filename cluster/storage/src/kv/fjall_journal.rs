@@ -1,13 +1,14 @@
-//! What a loss of power leaves of fjall's journals, looked at before fjall reads them.
+//! Repairs fjall's journals after a power loss, before fjall reads them.
 //!
-//! A journal is a file `N.jnl` of batches: `1 | items (4) | sequence number (8)`, the items, then `3 | xxh3 of the items (8) |
-//! "FJL" 3`. An item is `2 | kind | compression | keyspace (8) | key bytes (2) | value bytes (4) | stored value bytes (4) | key |
-//! value`, or `4 | keyspace (8)`; numbers are little-endian. Files are allocated beforehand, so zeros follow the last batch.
+//! A journal is a file `N.jnl` of batches: `1 | items (4) | sequence number (8)`, the items, then `3 | xxh3 of the
+//! items (8) | "FJL" 3`. An item is `2 | kind | compression | keyspace (8) | key bytes (2) | value bytes (4) | stored
+//! value bytes (4) | key | value`, or `4 | keyspace (8)`; numbers are little-endian. Files are preallocated, so zeros
+//! follow the last batch.
 //!
-//! Pages that weren't synced reach the disk in any order: a hole in front of whole batches is an ordinary end of the newest
-//! journal. fjall takes it for an error, and the store never opens again. Here the journal is cut there; whether something
-//! that was synced went with it, the store's mark tells. Older journals were synced whole when the next one was begun. Damage
-//! there is an error, also where fjall would take it for the end and drop what follows.
+//! Unsynced pages reach the disk in any order, so the newest journal may have a hole before complete batches. fjall
+//! treats that as an error and never opens the store again. This module truncates the journal at the hole; the store's
+//! mark reveals whether synced data was lost. Older journals were fully synced when the next one was started, so damage
+//! in them is an error, even where fjall would treat it as the end and drop the rest.
 
 use crate::error::StorageError;
 use std::fs::{self, File, OpenOptions};
@@ -38,9 +39,9 @@ impl Reader {
         Ok(out)
     }
 
-    /// Passes over what may be large without keeping it.
-    fn pass(&mut self, mut count: u64) -> io::Result<()> {
-        // A journal that is in use may have grown since.
+    /// Hashes and skips `count` bytes without buffering them.
+    fn skip(&mut self, mut count: u64) -> io::Result<()> {
+        // A journal that is in use may have grown since its size was read.
         if count > self.bytes.saturating_sub(self.position) {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
@@ -58,7 +59,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Whether a whole batch stands here.
+    /// Reads one batch and returns whether it is complete and valid.
     fn batch(&mut self) -> io::Result<bool> {
         if self.array::<1>()? != [START] {
             return Ok(false);
@@ -73,9 +74,9 @@ impl Reader {
                     let key = u16::from_le_bytes(self.array()?);
                     self.array::<4>()?;
                     let value = u32::from_le_bytes(self.array()?);
-                    self.pass(u64::from(key) + u64::from(value))?;
+                    self.skip(u64::from(key) + u64::from(value))?;
                 }
-                [CLEAR] => self.pass(8)?,
+                [CLEAR] => self.skip(8)?,
                 _ => return Ok(false),
             }
         }
@@ -84,7 +85,7 @@ impl Reader {
     }
 }
 
-/// Where a journal's whole batches end, from a batch's start on, and whether anything but zeros follows.
+/// The offset at which a journal's valid batches end, and whether anything but zeros follows.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct JournalEnd {
     pub(super) at: u64,
@@ -135,7 +136,7 @@ pub(super) fn journals(dir: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(found.into_iter().map(|(_, path)| path).collect())
 }
 
-/// Makes the journals fit to be read by fjall, or says what is damaged.
+/// Truncates a torn end of the newest journal. Fails if an older journal is damaged.
 pub(super) fn repair(dir: &Path) -> Result<(), StorageError> {
     let failed = |path: &Path, e| StorageError::io(format!("checking {}", path.display()), e);
     let all = match journals(dir) {
@@ -147,13 +148,13 @@ pub(super) fn repair(dir: &Path) -> Result<(), StorageError> {
     for journal in older {
         let end = end_of(journal, 0).map_err(|e| failed(journal, e))?;
         if end.damaged {
-            let what = format!("a batch at {} is damaged, in a journal that was synced", end.at);
+            let what = format!("damaged batch at offset {} in a synced journal", end.at);
             return Err(StorageError::corrupt(journal.display().to_string(), what));
         }
     }
     let end = end_of(newest, 0).map_err(|e| failed(newest, e))?;
     if end.damaged {
-        tracing::warn!(journal = %newest.display(), at = end.at, "unsynced end of the journal is damaged and cut off");
+        tracing::warn!(journal = %newest.display(), at = end.at, "truncating the damaged, unsynced end of the journal");
         let cut = || {
             let file = OpenOptions::new().write(true).open(newest)?;
             file.set_len(end.at)?;
@@ -164,7 +165,7 @@ pub(super) fn repair(dir: &Path) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// For tests: damages a store as a loss of power does. What was synced is known by a file beside the journals.
+/// Simulates a power loss for tests. A file next to the journals records how much was synced.
 pub(super) mod power_loss {
     use super::{end_of, journals};
     use rand::rngs::StdRng;
@@ -181,17 +182,17 @@ pub(super) mod power_loss {
         dir.with_extension(SYNCED)
     }
 
-    /// The newest journal and its synced length, as they were noted.
-    fn noted(dir: &Path) -> Option<(PathBuf, u64)> {
+    /// Reads the recorded journal and its synced length.
+    fn recorded(dir: &Path) -> Option<(PathBuf, u64)> {
         let text = fs::read_to_string(mark(dir)).ok()?;
         let (length, name) = text.split_once(' ')?;
         Some((dir.join(name), length.parse().ok()?))
     }
 
-    /// To be called after each sync, and when the store has been opened: fjall syncs what it found.
+    /// Records the synced length. Call it after each sync and after opening the store, which also syncs.
     pub(in crate::kv) fn note(dir: &Path) -> io::Result<()> {
         let Some(newest) = journals(dir)?.pop() else { return Ok(()) };
-        let from = noted(dir).filter(|(path, _)| *path == newest).map_or(0, |(_, length)| length);
+        let from = recorded(dir).filter(|(path, _)| *path == newest).map_or(0, |(_, length)| length);
         let length = end_of(&newest, from)?.at;
         let name = newest.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let part = dir.with_extension("synced-part");
@@ -202,8 +203,8 @@ pub(super) mod power_loss {
     /// Overwrites about half of the pages behind the synced length with zeros.
     pub(in crate::kv) fn strike(dir: &Path, seed: u64) -> io::Result<()> {
         let Some(newest) = journals(dir)?.pop() else { return Ok(()) };
-        // Without a note the store was never open in this mode.
-        let Some((journal, length)) = noted(dir) else { return Ok(()) };
+        // Without a record, the store was never opened in this mode.
+        let Some((journal, length)) = recorded(dir) else { return Ok(()) };
         let synced = if journal == newest { length } else { 0 };
         let end = end_of(&newest, synced)?.at;
         let mut random = StdRng::seed_from_u64(seed ^ end);
@@ -216,7 +217,7 @@ pub(super) mod power_loss {
                 lost += 1;
             }
         }
-        tracing::warn!(journal = %newest.display(), synced, end, lost, "loss of power: unsynced pages of the journal are gone");
+        tracing::warn!(journal = %newest.display(), synced, end, lost, "simulated power loss: zeroed unsynced journal pages");
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! From an operation's output to status, headers and body.
+//! Encodes an operation's output as status, headers and body.
 
 use super::Body;
 use crate::error::WriteError;
@@ -51,13 +51,13 @@ pub(super) fn write<B: Body>(
     };
     let mut response = response(status, content_type, request_id, bytes);
     for (name, value) in headers {
-        // In place of what is there: a member may be the content type.
+        // This replaces any existing header, since a member may set the content type.
         response.headers_mut().insert(name, value);
     }
     Ok(response)
 }
 
-/// Of the member that is the whole body.
+/// Encodes the member that is the entire body.
 fn payload_bytes<B: Body>(
     body: &B,
     model: &Model,
@@ -76,7 +76,7 @@ fn payload_bytes<B: Body>(
     }
 }
 
-/// None where the member isn't a header's, or no header can hold the value.
+/// Encodes a header member. Returns None for other members, and for values that are invalid in a header.
 pub(super) fn header(model: &Model, member: &Member, value: &Value) -> Option<(HeaderName, HeaderValue)> {
     if member.location() != Some(Location::Header) {
         return None;

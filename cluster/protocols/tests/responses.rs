@@ -1,4 +1,4 @@
-//! Answers to the byte, where clients compare more than botocore does.
+//! Exact response bytes, for clients that are stricter than botocore.
 
 use breakwater_protocols::{AwsJson, Ec2Query, Model, Protocol, Query, Response, RpcV2Cbor, WireError};
 use serde_json::json;
@@ -33,10 +33,10 @@ fn xml_has_results_as_the_model_does() {
     // The Go SDK drops elements with another name.
     let rds = Model::of("rds").unwrap().operation("DescribeDBInstances").unwrap();
     let output = json!({"DBInstances": [{"VpcSecurityGroups": [{"Status": "active"}], "TagList": [{"Key": "k"}]}]});
-    let answer = Query::XML.write(rds, &output, "id").unwrap();
+    let response = Query::XML.write(rds, &output, "id").unwrap();
     let expected = "<DBInstances><DBInstance><VpcSecurityGroups><VpcSecurityGroupMembership><Status>active</Status>\
         </VpcSecurityGroupMembership></VpcSecurityGroups><TagList><Tag><Key>k</Key></Tag></TagList></DBInstance></DBInstances>";
-    assert!(text(&answer).contains(expected), "{}", text(&answer));
+    assert!(text(&response).contains(expected), "{}", text(&response));
 }
 
 #[test]
@@ -65,25 +65,25 @@ fn errors_are_written_as_at_aws() {
     assert!(text(&invalid).starts_with("<Response><Errors><Error><Code>ValidationError</Code>"));
 }
 
-/// Clients of CloudWatch go by the old code in the header; the Go SDK compares the whole type, and reads `message` alone.
+/// CloudWatch clients use the Query code in the header. The Go SDK compares the full type and reads only `message`.
 #[test]
 fn cloudwatchs_errors_have_both_codes() {
     let model = Model::of("cloudwatch").unwrap();
     let error = model.error("DashboardNotFoundError", "No dashboard");
     for protocol in [&RpcV2Cbor as &dyn Protocol, &AwsJson::V1_0] {
-        let answer = protocol.write_error(model, &error, "id");
+        let response = protocol.write_error(model, &error, "id");
         assert_eq!(
-            (answer.status().as_u16(), &answer.headers()["x-amzn-query-error"]),
+            (response.status().as_u16(), &response.headers()["x-amzn-query-error"]),
             (404, &"ResourceNotFound;Sender".parse().unwrap())
         );
-        let body = String::from_utf8_lossy(answer.body()).into_owned();
+        let body = String::from_utf8_lossy(response.body()).into_owned();
         assert!(body.contains("com.amazonaws.cloudwatch#DashboardNotFoundError") && body.contains("message"), "{body}");
     }
     let invalid = AwsJson::V1_0.write_error(model, &WireError::validation("x"), "id");
     assert_eq!(invalid.headers()["x-amzn-query-error"], "ValidationError;Sender");
-    let answer = RpcV2Cbor.write_error(model, &error, "id");
+    let response = RpcV2Cbor.write_error(model, &error, "id");
     assert_eq!(
-        (&answer.headers()["smithy-protocol"], &answer.headers()["content-type"]),
+        (&response.headers()["smithy-protocol"], &response.headers()["content-type"]),
         (&"rpc-v2-cbor".parse().unwrap(), &"application/cbor".parse().unwrap())
     );
 }
