@@ -32,7 +32,7 @@ pub use join::{Joining, load_ca};
 pub use join_server::{JoinService, Ledger, LedgerError};
 pub use metrics::CertificateMetrics;
 pub use name::PeerIdentity;
-pub use root_key::{RootKey, SharedRoot, forget_unseal_key, seal_by_shares};
+pub use root_key::{RootKey, SharedRoot, delete_unseal_key, seal_by_shares};
 
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {

@@ -70,7 +70,7 @@ impl RootKey {
     }
 
     /// Stores the token-sealed root key and deletes the other copies, so that only the token can unseal it here.
-    pub fn keep_sealed_by_token(dir: &Path, sealed: &[u8]) -> Result<(), IdentityError> {
+    pub fn store_sealed_by_token(dir: &Path, sealed: &[u8]) -> Result<(), IdentityError> {
         write_secret(&dir.join(BY_TOKEN), sealed)?;
         remove(dir, &[UNSEAL_KEY, SEALED, SHARED])
     }
@@ -213,7 +213,7 @@ pub fn seal_by_shares(root: &Path, needed: u8, shares: u8) -> Result<Vec<Zeroizi
 }
 
 /// Deletes the development key, so that only operators' shares can unseal the root key.
-pub fn forget_unseal_key(root: &Path) -> Result<(), IdentityError> {
+pub fn delete_unseal_key(root: &Path) -> Result<(), IdentityError> {
     kms_dirs(root)?
         .iter()
         .filter(|dir| dir.join(SHARED).exists())
@@ -260,7 +260,7 @@ mod tests {
         }
         let others = seal_by_shares(&root, 3, 5).unwrap();
         let shares = seal_by_shares(&root, 3, 5).unwrap();
-        forget_unseal_key(&root).unwrap();
+        delete_unseal_key(&root).unwrap();
         assert!(dirs.iter().all(|dir| RootKey::unsealed_for_development(dir).unwrap().is_none()));
         assert!(seal_by_shares(&root, 2, 3).is_err(), "the root key cannot be unsealed locally");
         // A new host gets the same sealed file as the others.

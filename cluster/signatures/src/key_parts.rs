@@ -16,20 +16,20 @@ pub fn part_of(access_key_id: &[u8]) -> usize {
 
 /// A data node's request for changed partitions. It describes what the node already has.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct KeysAsked {
+pub struct KeysRequest {
     /// The control store's revision at the last update.
     pub revision: u64,
     /// The digest of each partition. A missing or zero digest means that the node lacks that partition.
     pub digests: Vec<u64>,
 }
 
-impl KeysAsked {
+impl KeysRequest {
     pub fn digest(&self, part: usize) -> u64 {
         self.digests.get(part).copied().unwrap_or_default()
     }
 
     /// Records the revision and digests of an update.
-    pub fn learn(&mut self, update: &KeysTold) {
+    pub fn learn(&mut self, update: &KeysUpdate) {
         self.revision = update.revision;
         self.digests.resize(SESSIONS_PART + 1, 0);
         for part in &update.parts {
@@ -42,7 +42,7 @@ impl KeysAsked {
 
 /// The partitions that differ from those that the data node has.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct KeysTold {
+pub struct KeysUpdate {
     pub revision: u64,
     /// Whether more partitions differ, in which case the node requests them immediately.
     pub more: bool,
@@ -67,10 +67,10 @@ mod tests {
             digest,
             set: KeySet::derive(&[], "r", "dynamodb", vec!["20261123".to_owned()], &[]),
         };
-        let mut request = KeysAsked::default();
-        request.learn(&KeysTold { revision: 7, more: true, parts: vec![part(3, 9), part(60_000, 1)] });
+        let mut request = KeysRequest::default();
+        request.learn(&KeysUpdate { revision: 7, more: true, parts: vec![part(3, 9), part(60_000, 1)] });
         assert_eq!((request.revision, request.digest(3), request.digest(4)), (7, 9, 0));
-        request.learn(&KeysTold { revision: 8, more: false, parts: vec![part(256, 5)] });
+        request.learn(&KeysUpdate { revision: 8, more: false, parts: vec![part(256, 5)] });
         assert_eq!((request.revision, request.digest(3), request.digest(SESSIONS_PART)), (8, 9, 5));
     }
 

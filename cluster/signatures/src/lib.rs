@@ -22,7 +22,7 @@ mod verify;
 pub use claim::service_of;
 pub use credentials::{Credentials, DerivedKeys, LookupError, PrincipalKey, SecretKey, SecretKeys};
 pub use key::{SigningKey, derive_signing_key};
-pub use key_parts::{KEY_PARTS, KeysAsked, KeysPart, KeysTold, SESSIONS_PART, part_of};
+pub use key_parts::{KEY_PARTS, KeysPart, KeysRequest, KeysUpdate, SESSIONS_PART, part_of};
 pub use key_set::KeySet;
 pub use legacy::is_legacy;
 pub use query_headers::query_headers;

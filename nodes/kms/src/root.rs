@@ -115,7 +115,7 @@ async fn find(settings: &Settings, dir: &Path, transport: &Transport, pages: &Pa
 /// From now on this host's token seals the root key: the admin action `/seal-by-token`.
 pub async fn seal_by_token(token: Option<TokenSettings>, dir: PathBuf, root: RootKey) -> Result<Value, String> {
     let token = token.ok_or("this kms-node has no token: its settings pkcs11_… name one")?;
-    let seal = move || -> Result<()> { Ok(RootKey::keep_sealed_by_token(&dir, &token::seal(&token, &root)?)?) };
+    let seal = move || -> Result<()> { Ok(RootKey::store_sealed_by_token(&dir, &token::seal(&token, &root)?)?) };
     tokio::task::spawn_blocking(seal).await.map_err(|e| e.to_string())?.map_err(|e| format!("{e:#}"))?;
     tracing::info!("the root key is sealed by this host's token");
     Ok(Value::Null)

@@ -5,7 +5,7 @@ use super::input::hidden_line;
 use super::output::{print, say};
 use crate::{Host, Region};
 use anyhow::{Result, bail};
-use breakwater_identity::{forget_unseal_key, seal_by_shares};
+use breakwater_identity::{delete_unseal_key, seal_by_shares};
 use breakwater_types::NodeKind;
 use clap::Subcommand;
 use rustix::termios::isatty;
@@ -59,7 +59,7 @@ fn seal(region: &Region, threshold: u8, shares: u8) -> Result<()> {
         print(text)?;
     }
     // What was not printed can't unseal anything: until here the root key opens as before.
-    forget_unseal_key(&region.root)?;
+    delete_unseal_key(&region.root)?;
     say(&format!(
         "\nThese shares are shown only now. Kms-nodes that are started while no other one runs wait for {threshold} of them: {}",
         region.hints.command("kms unseal")

@@ -6,7 +6,7 @@
 use anyhow::{Context, Result};
 use breakwater_build::boxed;
 use breakwater_identity::{CertificateMetrics, Credentials, Joining, PeerIdentity};
-use breakwater_meta::newcomers::{are_older, wait_for_founders};
+use breakwater_meta::bootstrap::{control_is_older, wait_for_first_format};
 use breakwater_meta::records::{self, NodeRecord};
 use breakwater_meta::{MetaClient, Op, Txn, formats};
 use breakwater_net::Listener;
@@ -69,7 +69,7 @@ impl JoiningNode {
     /// Returns when the control store is there, and all control nodes know nodes of this kind.
     #[boxed]
     pub async fn wait_for_control_store(&self, pages: &Pages) -> Result<()> {
-        if are_older(&self.transport, &self.control).await {
+        if control_is_older(&self.transport, &self.control).await {
             // Nobody asks it for anything before they are replaced: an upgrade needn't wait for it.
             let kind = self.kind.binary();
             tracing::warn!(
@@ -77,12 +77,12 @@ impl JoiningNode {
                 "control nodes of an earlier version don't know this kind of node: it serves when all are replaced"
             );
             pages.ready();
-            while are_older(&self.transport, &self.control).await {
+            while control_is_older(&self.transport, &self.control).await {
                 tokio::time::sleep(ATTEMPT).await;
             }
         }
         pages.not_ready("waits for the control store");
-        wait_for_founders(&self.meta).await;
+        wait_for_first_format(&self.meta).await;
         formats::declare(&self.meta, &self.common.name, Instant::now() + START_MAX).await?;
         Ok(())
     }
