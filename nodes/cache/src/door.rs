@@ -7,7 +7,7 @@
 //! copied here.
 
 use crate::server::{dial, engine};
-use breakwater_handover::{Lease, Taker, give};
+use breakwater_handover::{ConnectionReceiver, Lease, send_connection};
 use breakwater_identity::Credentials;
 use breakwater_net::{Listener, Stream, cuts};
 use parking_lot::Mutex;
@@ -213,14 +213,14 @@ impl Door {
     async fn hand_over(&self, client: Stream, address: Option<SocketAddr>, gate: &Gate) -> Option<Stream> {
         let (None, Some(_), Some(address)) = (&self.tls, &self.leased, address) else { return Some(client) };
         let source = client.peer_addr().ok()?;
-        let mut given = match give(&engine(address), client.into_tcp().ok()?).await {
+        let mut given = match send_connection(&engine(address), client.into_tcp().ok()?).await {
             Ok(given) => given,
             Err((_, client)) => return Stream::from_tcp(client).ok(),
         };
         tokio::select! {
-            () = given.ended() => {}
-            () = gate.ended() => given.end(),
-            () = cuts().cut_off(source.ip()) => given.end(),
+            () = given.closed() => {}
+            () = gate.ended() => given.close(),
+            () = cuts().cut_off(source.ip()) => given.close(),
         }
         None
     }
@@ -230,14 +230,14 @@ impl Door {
 struct Entrance {
     listener: Listener,
     address: Option<SocketAddr>,
-    taker: Option<Taker>,
+    taker: Option<ConnectionReceiver>,
 }
 
 impl Entrance {
     fn new(listener: Listener) -> Entrance {
         let address = listener.local_addr().ok();
         let taker = address.and_then(|address| {
-            let bound = Taker::bind(&breakwater_handover::name(address));
+            let bound = ConnectionReceiver::bind(&breakwater_handover::name(address));
             bound
                 .inspect_err(
                     |e| tracing::warn!(%address, error = %e, "connections can't be handed over, only forwarded"),
@@ -251,7 +251,7 @@ impl Entrance {
     async fn next(&self) -> std::io::Result<(Stream, Option<OwnedFd>)> {
         let taken = async {
             match &self.taker {
-                Some(taker) => taker.take().await,
+                Some(taker) => taker.recv().await,
                 None => std::future::pending().await,
             }
         };

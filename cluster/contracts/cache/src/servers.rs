@@ -224,13 +224,16 @@ pub struct Report {
     pub id: String,
     pub n: u8,
     /// Its server takes requests.
+    #[serde(rename = "runs")]
     pub is_running: bool,
     pub role: Role,
     /// The generation that it leads or follows.
     pub generation: u64,
     /// Of a replica: it has a whole copy.
+    #[serde(rename = "is_whole")]
     pub is_synced: bool,
     /// Of a replica: its primary's host asks it for leave, and what is written arrives.
+    #[serde(rename = "hears_primary")]
     pub reaches_primary: bool,
     /// Of the stream of writes.
     pub offset: u64,
@@ -251,6 +254,7 @@ pub mod problem {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Role {
     #[default]
+    #[serde(rename = "Nothing")]
     Unassigned,
     Primary,
     Replica,

@@ -210,11 +210,13 @@ pub struct Parameter {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     pub id: String,
+    #[serde(rename = "runs")]
     pub is_running: bool,
     pub role: Role,
     /// The generation that it leads or follows.
     pub generation: u64,
     /// Of a replica: the timeline on which it receives, if it does. Of a primary: the one that it writes, where that is known.
+    #[serde(rename = "receives")]
     pub timeline: Option<u32>,
     /// Up to where it has the log on its disk.
     pub flushed: u64,
@@ -225,6 +227,7 @@ pub struct Report {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Role {
     #[default]
+    #[serde(rename = "Nothing")]
     Unassigned,
     Primary,
     Replica,
