@@ -1,4 +1,4 @@
-//! One measured value, and what it is a value of.
+//! A data point, the name of its metric, and the messages that carry data points.
 
 use crate::stats::Stats;
 use crate::unit::Unit;
@@ -6,7 +6,7 @@ use aws_lc_rs::digest;
 use breakwater_types::{AccountId, NodeName};
 use serde::{Deserialize, Serialize};
 
-/// A series by its name: the first bytes of a hash over account, namespace, name and dimensions.
+/// Identifies a series: the first bytes of a hash of its account, namespace, name and dimensions.
 pub type SeriesId = [u8; 16];
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -14,7 +14,7 @@ pub struct MetricName {
     pub account: AccountId,
     pub namespace: String,
     pub name: String,
-    /// By name.
+    /// Sorted by name.
     pub dimensions: Vec<(String, String)>,
 }
 
@@ -29,7 +29,7 @@ impl MetricName {
     pub fn id(&self) -> SeriesId {
         let mut hash = digest::Context::new(&digest::SHA256);
         let mut take = |text: &str| {
-            // With its length, so that no two names give the same bytes.
+            // The length prefix keeps different names from hashing the same bytes.
             hash.update(&(text.len() as u64).to_be_bytes());
             hash.update(text.as_bytes());
         };
@@ -55,7 +55,7 @@ pub struct Datum {
     pub metric: MetricName,
     pub unit: Unit,
     pub unix_s: i64,
-    /// Whether it can be asked for by the second (`StorageResolution` 1); otherwise by the minute.
+    /// Whether the value has a resolution of one second (`StorageResolution` 1) instead of one minute.
     pub by_second: bool,
     pub stats: Stats,
 }
@@ -66,22 +66,23 @@ impl Datum {
     }
 }
 
-/// What one source sends at once. Its number is higher than that of the one before; a number that is known is ignored.
+/// The data points that a source sends in one message. `number` increases with each batch, and the store ignores a
+/// number that it has already applied.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Parcel {
+pub struct DataBatch {
     pub source: [u8; 16],
     pub number: u64,
     pub data: Vec<Datum>,
 }
 
-/// The answer to a parcel.
+/// The response to a batch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
-    /// By a quorum.
-    Kept,
+    /// A quorum has stored the batch.
+    Stored,
     NotLeader(Option<NodeName>),
     Busy(String),
-    /// There are too many series already.
+    /// The limit on the number of series is reached.
     Full,
 }
 

@@ -1,22 +1,22 @@
-//! Measured values: what CloudWatch calls a metric, and how a node sends what it measures to the control nodes.
+//! The data model of CloudWatch metrics, and the client that sends a node's data points to the control nodes.
 //!
-//! This crate must not: know where values are kept, or how they are asked for.
+//! This crate must not: know how data points are stored or queried.
 //!
-//! Invariants: a parcel that is sent twice counts once, because its source numbers it; values that could not be sent wait in
-//! memory within a bound, and the newest are sent first.
+//! Invariants: a batch that is sent twice is counted once, because its source gives it a sequence number; unsent data
+//! points wait in a bounded queue in memory, and the newest are sent first.
 
-mod courier;
+mod batcher;
 mod datum;
-mod inlet;
 mod publisher;
+mod sender;
 mod stats;
 mod unit;
 mod wire;
 
-pub use courier::MetricSender;
-pub use datum::{Datum, MetricName, Parcel, Reply, SeriesId};
-pub use inlet::{Batcher, SubmitError};
+pub use batcher::{Batcher, SubmitError};
+pub use datum::{DataBatch, Datum, MetricName, Reply, SeriesId};
 pub use publisher::{Counter, Minute, publish};
+pub use sender::MetricSender;
 pub use stats::Stats;
 pub use unit::Unit;
 pub use wire::{from_message, to_message};

@@ -1,7 +1,7 @@
-//! Sends what a node measures, minute by minute.
+//! Aggregates a node's measurements and publishes them once a minute.
 
-use crate::courier::{Failed, MetricSender};
 use crate::datum::{Datum, MetricName};
+use crate::sender::{MetricSender, SendError};
 use crate::stats::Stats;
 use crate::unit::Unit;
 use breakwater_types::SharedClock;
@@ -14,18 +14,18 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 const MINUTE_MS: i64 = 60_000;
-/// Values that wait for control nodes; the oldest go first. Three hours of a thousand series.
-const WAITING_MAX: usize = 200_000;
-/// Of one parcel.
+/// The maximum number of unsent data points, enough for three hours of a thousand series. The oldest are dropped first.
+const QUEUE_MAX: usize = 200_000;
+/// The maximum number of data points in a batch.
 const DATA_MAX: usize = 2_000;
-const DAY: Duration = Duration::from_secs(86_400);
+const SEND_TIMEOUT: Duration = Duration::from_secs(86_400);
 
-/// What was measured since the present minute began.
+/// The measurements of the current minute.
 #[derive(Debug, Default)]
-pub struct Minute(Mutex<Measured>);
+pub struct Minute(Mutex<Measurements>);
 
 #[derive(Debug, Default)]
-struct Measured {
+struct Measurements {
     values: BTreeMap<(MetricName, Unit), Stats>,
     /// The last value of each total.
     totals: HashMap<MetricName, f64>,
@@ -47,13 +47,14 @@ impl Minute {
         self.0.lock().values.entry((metric, unit)).or_default().add(&Stats::of(value));
     }
 
-    /// By how much a total has grown since its last value. None for its first one. A total that fell has started again from 0.
+    /// Returns the increase of a total since the previous call, or None on the first call. A total that decreased is
+    /// assumed to have restarted from 0.
     pub fn growth(&self, metric: &MetricName, total: f64) -> Option<f64> {
         let before = self.0.lock().totals.insert(metric.clone(), total)?;
         Some(if total < before { total } else { total - before })
     }
 
-    /// Adds by how much a total has grown.
+    /// Records the increase of a total.
     pub fn count(&self, metric: MetricName, unit: Unit, total: f64) {
         if let Some(growth) = self.growth(&metric, total) {
             self.add(metric, unit, growth);
@@ -82,19 +83,19 @@ impl Minute {
     }
 }
 
-/// Sends what is measured at the end of each minute. What can't be sent waits, and the newest is sent first: alarms are right again as
-/// soon as control nodes can be reached.
-pub fn publish(courier: MetricSender, clock: SharedClock, minute: Arc<Minute>) {
-    let (waiting, taken) = watch::channel(Vec::new());
-    tokio::spawn(send(courier, waiting.clone(), taken));
-    tokio::spawn(collect(clock, minute, waiting));
+/// Publishes the measurements at the end of each minute. Unsent data points are queued and the newest are sent first,
+/// so that alarms are correct as soon as the control nodes are reachable again.
+pub fn publish(sender: MetricSender, clock: SharedClock, minute: Arc<Minute>) {
+    let (pending, taken) = watch::channel(Vec::new());
+    tokio::spawn(send(sender, pending.clone(), taken));
+    tokio::spawn(collect(clock, minute, pending));
 }
 
-async fn collect(clock: SharedClock, measured: Arc<Minute>, waiting: watch::Sender<Vec<Datum>>) {
+async fn collect(clock: SharedClock, measured: Arc<Minute>, pending: watch::Sender<Vec<Datum>>) {
     let mut minute = clock.unix_ms().div_euclid(MINUTE_MS);
     loop {
         let left = MINUTE_MS - clock.unix_ms().rem_euclid(MINUTE_MS);
-        // In short steps: the clock may be set.
+        // Sleep in short steps, because the clock may be adjusted.
         tokio::time::sleep(Duration::from_millis(u64::try_from(left).unwrap_or(1).clamp(1, 1_000))).await;
         let now = clock.unix_ms().div_euclid(MINUTE_MS);
         if now == minute {
@@ -102,27 +103,29 @@ async fn collect(clock: SharedClock, measured: Arc<Minute>, waiting: watch::Send
         }
         let taken = measured.take(minute * 60);
         minute = now;
-        waiting.send_modify(|waiting| {
-            waiting.extend(taken);
-            let over = waiting.len().saturating_sub(WAITING_MAX);
+        pending.send_modify(|pending| {
+            pending.extend(taken);
+            let over = pending.len().saturating_sub(QUEUE_MAX);
             if over > 0 {
-                tracing::warn!(values = over, "measured values are dropped: no control node takes them");
-                waiting.drain(..over);
+                tracing::warn!(values = over, "metrics queue is full, dropping the oldest values");
+                pending.drain(..over);
             }
         });
     }
 }
 
-async fn send(mut courier: MetricSender, waiting: watch::Sender<Vec<Datum>>, mut taken: watch::Receiver<Vec<Datum>>) {
-    while taken.wait_for(|waiting| !waiting.is_empty()).await.is_ok() {
-        let mut some = Vec::new();
-        waiting.send_modify(|waiting| some = waiting.split_off(waiting.len().saturating_sub(DATA_MAX)));
-        let values = some.len();
-        // As long as it takes: sent again in another parcel they could count twice.
-        match courier.bring(some, Instant::now() + DAY).await {
+async fn send(mut sender: MetricSender, pending: watch::Sender<Vec<Datum>>, mut taken: watch::Receiver<Vec<Datum>>) {
+    while taken.wait_for(|pending| !pending.is_empty()).await.is_ok() {
+        let mut batch = Vec::new();
+        pending.send_modify(|pending| batch = pending.split_off(pending.len().saturating_sub(DATA_MAX)));
+        let values = batch.len();
+        // Retry the same batch for a long time: in a new batch, its data points could be counted twice.
+        match sender.send_batch(batch, Instant::now() + SEND_TIMEOUT).await {
             Ok(()) => {}
-            Err(Failed::Full) => tracing::warn!(values, "measured values are dropped: too many series are kept"),
-            Err(Failed::Away(why)) => tracing::warn!(values, why, "measured values are dropped"),
+            Err(SendError::Full) => tracing::warn!(values, "series limit reached, dropping values"),
+            Err(SendError::Unavailable(reason)) => {
+                tracing::warn!(values, reason, "failed to send metrics, dropping values")
+            }
         }
     }
 }

@@ -1,22 +1,22 @@
-//! What is known of the values of one period.
+//! The statistics of the values in one period.
 
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// Distinct values that are kept as they are. More are rounded to about half a percent.
+/// The number of distinct values that are stored exactly. Beyond it, values are rounded to about half a percent.
 const EXACT_MAX: usize = 64;
-/// The width of the groups that values are rounded to.
-const WIDTH: f64 = 1.01;
+/// The ratio between the bounds of a histogram bucket.
+const BUCKET_RATIO: f64 = 1.01;
 
-/// Merging is adding, in any order.
+/// Statistics can be merged in any order.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Stats {
     pub count: f64,
     pub sum: f64,
     pub minimum: f64,
     pub maximum: f64,
-    /// Each value with how often it came, in order, for percentiles. Empty where all values are one, and where they aren't
-    /// known: CloudWatch has no percentiles of statistic sets and of negative values.
+    /// Sorted pairs of value and count, for percentiles. Empty if all values are equal, or if the distribution is
+    /// unknown: CloudWatch has no percentiles for statistic sets or negative values.
     pub values: Vec<(f64, f64)>,
 }
 
@@ -34,7 +34,7 @@ impl Stats {
         if self.count == 0.0 { 0.0 } else { self.sum / self.count }
     }
 
-    /// Each value with its count, in order, where that is known.
+    /// Returns sorted pairs of value and count, if the distribution is known.
     pub fn distribution(&self) -> Option<Cow<'_, [(f64, f64)]>> {
         if self.minimum < 0.0 {
             None
@@ -83,34 +83,34 @@ fn merged(ours: &[(f64, f64)], theirs: &[(f64, f64)]) -> Vec<(f64, f64)> {
 /// Sorts, and adds the counts of equal values.
 fn joined(all: &mut Vec<(f64, f64)>) {
     all.sort_by(|(a, _), (b, _)| a.total_cmp(b));
-    all.dedup_by(|(value, count), (kept, kept_count)| {
-        let is_same = value == kept;
+    all.dedup_by(|(value, count), (previous, previous_count)| {
+        let is_same = value == previous;
         if is_same {
-            *kept_count += *count;
+            *previous_count += *count;
         }
         is_same
     });
 }
 
-/// The middle of the group that a value belongs to; of a middle, itself.
+/// Rounds a value to the midpoint of its bucket. Rounding again doesn't change it.
 fn rounded(value: f64) -> f64 {
     if value <= 0.0 {
         return value;
     }
-    let group = (value.ln() / WIDTH.ln() + 1e-9).floor();
-    let middle = WIDTH.powf(group + 0.5);
+    let group = (value.ln() / BUCKET_RATIO.ln() + 1e-9).floor();
+    let middle = BUCKET_RATIO.powf(group + 0.5);
     if middle.is_finite() && middle > 0.0 { middle } else { value }
 }
 
-/// Without the error in the last bits that adding decimals brings: `0.3` and not `0.30000000000000004`.
+/// Removes the rounding error of adding decimals: `0.30000000000000004` becomes `0.3`.
 fn cleaned(sum: f64) -> f64 {
     let mut scale = 1.0;
     for _ in 0..7 {
-        let whole = (sum * scale).round();
-        if whole.abs() > 1e15 {
+        let integer = (sum * scale).round();
+        if integer.abs() > 1e15 {
             return sum;
         }
-        let decimal = whole / scale;
+        let decimal = integer / scale;
         if (decimal - sum).abs() <= sum.abs() * 1e-15 {
             return decimal;
         }
@@ -133,14 +133,14 @@ mod tests {
     }
 
     #[test]
-    fn adding_keeps_what_percentiles_need() {
+    fn merging_preserves_the_distribution() {
         let stats = all(&[2.0, 1.0, 2.0, 0.1]);
         assert_eq!((stats.count, stats.sum, stats.minimum, stats.maximum), (4.0, 5.1, 0.1, 2.0));
         assert_eq!(stats.distribution().as_deref(), Some(&[(0.1, 1.0), (1.0, 1.0), (2.0, 2.0)][..]));
         let same = all(&[7.0; 100]);
         assert_eq!((same.values.len(), same.distribution().as_deref()), (0, Some(&[(7.0, 100.0)][..])));
         assert!(all(&[-1.0, 1.0]).distribution().is_none());
-        // Of a set nothing is known but its bounds.
+        // A statistic set has bounds but no distribution.
         let set = Stats { count: 5.0, sum: 9.0, minimum: 1.0, maximum: 3.0, values: vec![] };
         let mut both = Stats::of(2.0);
         both.add(&set);
@@ -152,7 +152,7 @@ mod tests {
         #![proptest_config(ProptestConfig { cases: 64, rng_seed: proptest::test_runner::RngSeed::Fixed(21), ..ProptestConfig::default() })]
 
         #[test]
-        fn many_values_are_kept_within_a_percent(values in prop::collection::vec(0.001f64..1e9, 1..600), at in 0usize..600) {
+        fn rounded_values_stay_within_one_percent(values in prop::collection::vec(0.001f64..1e9, 1..600), at in 0usize..600) {
             let stats = all(&values);
             let distribution = stats.distribution().unwrap().into_owned();
             prop_assert!((distribution.iter().map(|(_, count)| count).sum::<f64>() - values.len() as f64).abs() < 1e-6);

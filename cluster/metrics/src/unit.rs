@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// By name. A unit is stored as its place in this list: it may only grow at its end.
+/// A unit is stored as its index in this list, so new units must be appended.
 const NAMES: [&str; 27] = [
     "Bits",
     "Bits/Second",
@@ -51,12 +51,12 @@ impl Unit {
         u8::try_from(at).ok().map(Unit)
     }
 
-    /// Its place in the list, as blocks of values store it.
+    /// Returns the index that blocks store.
     pub fn number(self) -> u8 {
         self.0
     }
 
-    /// Any number: a later version may have stored a unit that this one doesn't know.
+    /// Accepts any number, because a later version may have stored a unit that this one doesn't know.
     pub fn numbered(number: u8) -> Unit {
         Unit(number)
     }

@@ -1,4 +1,4 @@
-//! Messages between nodes about measured values: a format's number, then postcard.
+//! The encoding of metrics messages between nodes: a format number, then postcard.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -12,6 +12,6 @@ pub fn to_message<T: Serialize>(value: &T) -> Result<Vec<u8>, String> {
 pub fn from_message<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     match bytes.split_first() {
         Some((&FORMAT, rest)) => postcard::from_bytes(rest).map_err(|e| e.to_string()),
-        _ => Err("an unknown format".to_owned()),
+        _ => Err("unknown message format".to_owned()),
     }
 }

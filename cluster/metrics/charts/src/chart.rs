@@ -1,4 +1,4 @@
-//! Lines over time, drawn as a picture that is part of the page.
+//! Line charts over time, rendered as inline SVG.
 
 use crate::frame::{Frame, Margins, short};
 use maud::{Markup, html};
@@ -6,13 +6,13 @@ use maud::{Markup, html};
 const WIDTH: f64 = 600.0;
 const HEIGHT: f64 = 220.0;
 const MARGINS: Margins = Margins { left: 58.0, right: 8.0, top: 10.0, bottom: 22.0 };
-/// Colours that the style sheet has.
+/// The number of line colours in the style sheet.
 const COLOURS: usize = 8;
 const LEGEND_MAX: usize = 12;
 
 pub struct Line {
     pub label: String,
-    /// Seconds since 1970 and values, in order.
+    /// Pairs of Unix time in seconds and value, sorted by time.
     pub points: Vec<(f64, f64)>,
 }
 
@@ -21,14 +21,14 @@ pub struct Chart {
     pub from_s: f64,
     pub to_s: f64,
     pub lines: Vec<Line>,
-    /// Values with a line of their own, as thresholds.
+    /// Labelled horizontal lines, such as thresholds.
     pub marks: Vec<(f64, String)>,
-    /// What is left out between two points shows as a gap.
+    /// The expected time between points. Missing points are drawn as a gap.
     pub period_s: f64,
 }
 
 impl Chart {
-    /// From 0, or from the smallest value that is below it.
+    /// Returns the range of the value axis, which always includes 0.
     pub(crate) fn range(&self) -> (f64, f64) {
         let values = self.lines.iter().flat_map(|line| &line.points).map(|(_, value)| *value);
         let values = values.chain(self.marks.iter().map(|(value, _)| *value)).filter(|value| value.is_finite());
@@ -36,13 +36,13 @@ impl Chart {
         if high - low > 0.0 { (low, high) } else { (0.0, 1.0) }
     }
 
-    /// The pieces of a line between gaps, without what lies before the picture.
+    /// Splits a line at its gaps, and drops the points before the start of the chart.
     pub(crate) fn pieces<'l>(&self, line: &'l Line) -> Vec<&'l [(f64, f64)]> {
-        let is_shown = |(at, value): &(f64, f64)| *at >= self.from_s && value.is_finite();
-        let shown = line
-            .points
-            .chunk_by(|before, after| is_shown(before) && is_shown(after) && after.0 - before.0 <= 1.5 * self.period_s);
-        shown.filter(|piece| piece.iter().all(is_shown)).collect()
+        let is_visible = |(at, value): &(f64, f64)| *at >= self.from_s && value.is_finite();
+        let visible = line.points.chunk_by(|before, after| {
+            is_visible(before) && is_visible(after) && after.0 - before.0 <= 1.5 * self.period_s
+        });
+        visible.filter(|piece| piece.iter().all(is_visible)).collect()
     }
 
     pub fn to_html(&self) -> Markup {
@@ -79,7 +79,7 @@ impl Chart {
                         path class={"line colour-" (n % COLOURS)} d=(path(line)) { title { (line.label) } }
                     }
                 }
-                @if self.lines.is_empty() { p.faint { "No values in this time." } }
+                @if self.lines.is_empty() { p.faint { "No data in this time range." } }
                 ul.legend {
                     @for (n, line) in self.lines.iter().enumerate().take(LEGEND_MAX) {
                         li class={"colour-" (n % COLOURS)} {

@@ -1,10 +1,10 @@
-//! Where things are in a picture: values from bottom to top, times from left to right.
+//! Maps times and values to coordinates: values run from bottom to top, times from left to right.
 
 use crate::chart::Chart;
 use time::OffsetDateTime;
 use time::macros::format_description;
 
-/// Left of, right of, above and below the lines.
+/// The space around the plot area.
 pub struct Margins {
     pub left: f64,
     pub right: f64,
@@ -23,14 +23,14 @@ pub struct Frame {
     step: f64,
 }
 
-/// 1, 2 or 5 times a power of ten: about four such steps are as long as the range.
+/// Returns the tick step: 1, 2 or 5 times a power of ten, so that about four steps cover the range.
 fn step(range: f64) -> f64 {
     let power = 10f64.powf((range / 4.0).log10().floor());
     let steps = [1.0, 2.0, 5.0, 10.0].map(|times| times * power);
     steps.into_iter().find(|step| range / step <= 5.0).unwrap_or(10.0 * power)
 }
 
-/// As `1.5k` and `20M`.
+/// Abbreviates a number, such as `20k` or `4.5G`.
 pub fn short(value: f64) -> String {
     let size = value.abs();
     let (divisor, unit) = match size {
@@ -70,13 +70,13 @@ impl Frame {
         bottom - (value - self.low) / (self.high - self.low) * (bottom - self.margins.top)
     }
 
-    /// Values with a line through the picture.
+    /// Returns the values that get a grid line.
     pub fn values(&self) -> Vec<f64> {
         let count = ((self.high - self.low) / self.step).round().clamp(0.0, 12.0) as i32;
         (0..=count).map(|n| self.low + f64::from(n) * self.step).collect()
     }
 
-    /// Five times from left to right, in UTC: the day where the picture is longer than two.
+    /// Returns five ticks of the time axis, in UTC. Their labels are dates if the chart spans more than two days.
     pub fn times(&self) -> Vec<(f64, String)> {
         let range = self.to_s - self.from_s;
         let text = |at: f64| {

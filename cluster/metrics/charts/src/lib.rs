@@ -1,4 +1,4 @@
-//! Pictures of metrics, as part of a page and as PNG files, and what dashboards' widgets say of them.
+//! Renders metric charts as SVG and PNG, and converts dashboard widgets to metric queries.
 //!
 //! This crate must not: read metrics.
 

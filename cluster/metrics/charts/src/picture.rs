@@ -1,4 +1,4 @@
-//! A chart as a PNG.
+//! Renders a chart as a PNG image.
 
 use crate::chart::{Chart, Line};
 use crate::frame::{Frame, Margins, short};
@@ -7,18 +7,18 @@ use tiny_skia::{Color, Paint, PathBuilder, Pixmap, PremultipliedColorU8, Rect, S
 
 const TEXT: f32 = 12.0;
 const TITLE: f32 = 14.0;
-/// Of the legend's lines.
+/// The height of a legend row, in pixels.
 const LINE: f64 = 18.0;
 const LEGEND_MAX: usize = 8;
-/// More can't be told apart.
+/// More lines would be indistinguishable.
 const LINES_MAX: usize = 100;
-/// Pixels that lines may cover, counting each pass over a pixel. The time to draw them grows with it.
+/// The number of pixels that lines may cover, counting each pass over a pixel. Rendering time grows with it.
 const STROKE_PIXELS_MAX: f64 = 30e6;
 /// Starting a piece of a line takes about as long as drawing this many pixels.
 const PIECE_PIXELS: f64 = 50.0;
-/// Of a title or a label. The width doesn't bound them, because some characters have none.
+/// The maximum length of a title or label. The width doesn't bound it, because some characters have zero width.
 const CHARS_MAX: usize = 1_000;
-/// Those of the console.
+/// The same colours as in the console.
 const COLOURS: [(u8, u8, u8); 8] = [
     (0x2f, 0x7f, 0xd0),
     (0xd9, 0x73, 0x1a),
@@ -39,7 +39,7 @@ pub enum Theme {
 type Rgb = (u8, u8, u8);
 
 impl Theme {
-    /// Ground, text, lines of the grid.
+    /// Returns the colours of the background, the text and the grid.
     fn colours(self) -> [Rgb; 3] {
         match self {
             Theme::Light => [(0xff, 0xff, 0xff), (0x16, 0x20, 0x2c), (0xd5, 0xda, 0xe1)],
@@ -71,7 +71,7 @@ impl Canvas<'_> {
         text.chars().map(|c| font.h_advance(font.glyph_id(c))).sum()
     }
 
-    /// `y` is the line that letters stand on.
+    /// `y` is the baseline of the text.
     fn text(&mut self, text: &str, (x, y): (f64, f64), size: f32, align: &Align, colour: Rgb) {
         let width = self.width(text, size);
         let mut x = match align {
@@ -93,8 +93,8 @@ impl Canvas<'_> {
                     && (0..rows).contains(&py)
                     && let Some(pixel) = pixels.get_mut((py * columns + px) as usize)
                 {
-                    let mix = |ink: u8, ground: u8| {
-                        (f32::from(ink) * cover + f32::from(ground) * (1.0 - cover)).round() as u8
+                    let mix = |ink: u8, background: u8| {
+                        (f32::from(ink) * cover + f32::from(background) * (1.0 - cover)).round() as u8
                     };
                     let (r, g, b) =
                         (mix(colour.0, pixel.red()), mix(colour.1, pixel.green()), mix(colour.2, pixel.blue()));
@@ -125,10 +125,10 @@ impl Canvas<'_> {
         }
     }
 
-    /// As much of a text as fits.
+    /// Truncates a text to fit the width.
     fn cut(&self, text: &str, size: f32, width: f64) -> String {
         let (font, more) = (self.font.as_scaled(PxScale::from(size)), f64::from(self.width("…", size)));
-        // Where the text has to end if it doesn't fit, and how wide it is.
+        // `end` is the truncation point in case the text doesn't fit, and `so_far` is the current width.
         let (mut cut, mut end, mut so_far) = (String::new(), 0, 0.0);
         for c in text.chars().take(CHARS_MAX).filter(|c| !c.is_control()) {
             if so_far + more <= width {
@@ -145,8 +145,8 @@ impl Canvas<'_> {
     }
 }
 
-/// Of the points in one column of pixels the first, the last, the highest and the lowest.
-fn thinned(points: impl Iterator<Item = (f64, f64)>) -> Vec<(f64, f64)> {
+/// Downsamples each pixel column to its first, last, highest and lowest point.
+fn downsample(points: impl Iterator<Item = (f64, f64)>) -> Vec<(f64, f64)> {
     let all: Vec<(f64, f64)> = points.collect();
     let mut thin = Vec::new();
     for column in all.chunk_by(|a, b| a.0.floor() == b.0.floor()) {
@@ -167,7 +167,7 @@ impl Chart {
         let margins = Margins { left: 0.0, right: 0.0, top: 0.0, bottom: 0.0 };
         let frame = Frame::of(self, (f64::from(width), f64::from(height)), margins);
         let pixels = |piece: &[(f64, f64)]| {
-            let points = thinned(piece.iter().map(|(at, value)| (frame.x(*at), frame.y(*value))));
+            let points = downsample(piece.iter().map(|(at, value)| (frame.x(*at), frame.y(*value))));
             PIECE_PIXELS
                 + points
                     .windows(2)
@@ -180,15 +180,15 @@ impl Chart {
     }
 }
 
-/// The picture, of this many pixels, with its title above and its legend below.
+/// Renders the chart at this size in pixels, with the title above and the legend below.
 pub fn png(chart: &Chart, (width, height): (u32, u32), theme: Theme) -> Result<Vec<u8>, String> {
     let font = FontRef::try_from_slice(dejavu::sans::regular()).map_err(|e| e.to_string())?;
-    let map = Pixmap::new(width, height).ok_or("a picture has at least one pixel")?;
+    let map = Pixmap::new(width, height).ok_or("an image must have at least one pixel")?;
     let mut canvas = Canvas { map, font };
-    let [ground, text, grid] = theme.colours();
-    canvas.map.fill(Color::from_rgba8(ground.0, ground.1, ground.2, u8::MAX));
+    let [background, text, grid] = theme.colours();
+    canvas.map.fill(Color::from_rgba8(background.0, background.1, background.2, u8::MAX));
     let (width, height) = (f64::from(width), f64::from(height));
-    // A small picture has its lines alone.
+    // A small image has no room for a legend or labels.
     let legend = if height < 120.0 { 0 } else { chart.lines.len().min(LEGEND_MAX).min((height / 3.0 / LINE) as usize) };
     let top = if chart.title.is_empty() || height < 60.0 { 10.0 } else { 30.0 };
     let bottom = if height < 60.0 { 4.0 } else { 24.0 + legend as f64 * LINE };
@@ -218,9 +218,9 @@ pub fn png(chart: &Chart, (width, height): (u32, u32), theme: Theme) -> Result<V
     let colour = |n: usize| COLOURS[n % COLOURS.len()];
     for (n, line) in chart.lines.iter().enumerate().take(LINES_MAX) {
         for piece in chart.pieces(line) {
-            let points = thinned(piece.iter().map(|(at, value)| (frame.x(*at), frame.y(*value))));
+            let points = downsample(piece.iter().map(|(at, value)| (frame.x(*at), frame.y(*value))));
             match points[..] {
-                // A line of one point can't be seen.
+                // A line with a single point would be invisible.
                 [point] => canvas.dot(point, 3.0, colour(n)),
                 _ => canvas.line(points.into_iter(), 1.5, false, colour(n)),
             }
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn pictures_of_all_sizes_have_what_they_show() {
+    fn charts_render_at_all_sizes() {
         let points: Vec<(f64, f64)> = (0..60).map(|n| (f64::from(n) * 60.0, f64::from(n % 7))).collect();
         let line = |label: &str, points| Line { label: label.to_owned(), points };
         let chart = |lines| Chart {

@@ -1,4 +1,4 @@
-//! What the properties of a dashboard's widget ask for.
+//! Converts the properties of a dashboard widget to metric queries.
 
 use serde_json::{Value, json};
 
@@ -6,14 +6,14 @@ fn list<'a>(value: &'a Value, member: &str) -> &'a [Value] {
     value[member].as_array().map_or(&[], Vec::as_slice)
 }
 
-/// Of a widget. [`queries`] reads one more, so that callers can refuse it.
+/// The maximum number of metrics in a widget. [`queries`] reads one more, so that callers can reject the widget.
 pub const METRICS_MAX: usize = 100;
-/// Of a metric: its namespace and name, and 30 dimensions with their values.
+/// A metric consists of a namespace, a name, and up to 30 dimensions with their values.
 const WORDS_MAX: usize = 62;
 /// One more than the longest value that a metric can have, so that a longer text is still invalid after it has been cut.
 const WORD_CHARS_MAX: usize = 1_025;
 
-/// What one metric says may be copied into all others, so its length is bounded.
+/// Bounds the length of a word, because shorthand can copy it into every other metric.
 fn cut(word: &str) -> String {
     word.chars().take(WORD_CHARS_MAX).collect()
 }
@@ -27,7 +27,8 @@ fn scalar(value: &Value) -> Value {
     }
 }
 
-/// A widget's metrics as queries: `.` repeats what the one above has in its place, `...` all of it but the last.
+/// Converts a widget's metrics to queries. `.` repeats the word at the same position of the previous metric, and `...`
+/// repeats its leading words.
 pub fn queries(properties: &Value) -> Vec<Value> {
     let (mut above, mut all) = (Vec::<String>::new(), Vec::new());
     for (n, metric) in list(properties, "metrics").iter().take(METRICS_MAX + 1).enumerate() {
@@ -38,12 +39,12 @@ pub fn queries(properties: &Value) -> Vec<Value> {
             [&options[member], &properties[member]].into_iter().find(|value| !value.is_null()).map(scalar)
         };
         let id = options["id"].as_str().map_or_else(|| format!("w{n}"), str::to_owned);
-        let is_shown = options["visible"] != false;
+        let is_visible = options["visible"] != false;
         let period = of("period").unwrap_or(60.into());
         if let Some(expression) = options["expression"].as_str() {
             let label = options["label"].as_str().unwrap_or(expression);
             all.push(
-                json!({"Id": id, "Expression": expression, "Label": label, "Period": period, "ReturnData": is_shown}),
+                json!({"Id": id, "Expression": expression, "Label": label, "Period": period, "ReturnData": is_visible}),
             );
             continue;
         }
@@ -62,7 +63,7 @@ pub fn queries(properties: &Value) -> Vec<Value> {
         if let [namespace, name, ..] = &parts[..] {
             let metric = json!({"Namespace": namespace, "MetricName": name, "Dimensions": dimensions});
             let statistic = of("stat").unwrap_or("Average".into());
-            let mut query = json!({"Id": id, "ReturnData": is_shown, "MetricStat": {"Metric": metric, "Period": period, "Stat": statistic}});
+            let mut query = json!({"Id": id, "ReturnData": is_visible, "MetricStat": {"Metric": metric, "Period": period, "Stat": statistic}});
             let last = parts.last().filter(|_| parts.len() > 2).unwrap_or(name);
             query["Label"] = options["label"].as_str().unwrap_or(last).into();
             all.push(query);
@@ -72,21 +73,21 @@ pub fn queries(properties: &Value) -> Vec<Value> {
     all
 }
 
-/// The longest period of some queries.
+/// Returns the longest period of the queries.
 pub fn period_s(queries: &[Value]) -> f64 {
     queries.iter().filter_map(|query| query["MetricStat"]["Period"].as_f64()).fold(60.0, f64::max)
 }
 
 const MARKS_MAX: usize = 50;
 
-/// Values that have a line of their own.
+/// Returns the horizontal annotations.
 pub fn marks(properties: &Value) -> Vec<(f64, String)> {
     let label = |mark: &Value| mark["label"].as_str().unwrap_or_default().to_owned();
     let marks = list(&properties["annotations"], "horizontal").iter().take(MARKS_MAX);
     marks.filter_map(|mark| Some((mark["value"].as_f64()?, label(mark)))).collect()
 }
 
-/// As `-PT6H` and `-P2D`, in hours.
+/// Parses a relative start time, such as `-PT6H` or `-P2D`, into hours.
 pub fn hours(start: &str) -> Option<f64> {
     let text = start.strip_prefix("-P")?;
     let (number, unit) =
@@ -110,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn short_forms_of_metrics_are_written_out() {
+    fn metric_shorthand_is_expanded() {
         let properties = json!({"stat": "Sum", "metrics": [
             ["AWS/EC2", "CPUUtilization", "InstanceId", "i-1", {"id": "a"}],
             [".", "NetworkIn", ".", "."],

@@ -1,4 +1,5 @@
-//! What the group of metrics takes and needs: three nodes in one process, with real disks, Raft and mTLS.
+//! Measures the throughput and storage of the metrics group: three nodes in one process, with real disks, Raft and
+//! mTLS.
 //!
 //!     cargo run --release -p breakwater-series --example series_rate -- [SECONDS] [FOLDER]
 
@@ -94,7 +95,7 @@ async fn main() -> Result<()> {
     let dir = words.next().map_or_else(std::env::temp_dir, PathBuf::from);
     let dir = dir.join(format!("breakwater-series-rate-{}", std::process::id()));
     let clock = SystemClock::shared();
-    // The values of years are sent within minutes.
+    // A simulated clock lets the benchmark send more than a year of values within minutes.
     let simulated = ManualClock::new(clock.unix_ms());
     let ca = Ca::generate("us-east-1", clock.clone())?;
     let names: Vec<NodeName> = (0..NODES).map(|n| format!("node-{n}").parse()).collect::<Result<_, _>>()?;
@@ -111,17 +112,17 @@ async fn main() -> Result<()> {
     for (n, (transport, _)) in connected.iter().enumerate() {
         nodes.push(start(&dir, &names, n, transport.clone(), simulated.clone()).await?);
     }
-    let inlets: Vec<Batcher> =
+    let batchers: Vec<Batcher> =
         nodes.iter().map(|node| Batcher::start(MetricSender::new(node.transport.clone(), names.clone()))).collect();
     let account = AccountId::new("111122223333")?;
     let now_s = simulated.unix_ms() / 1_000;
-    // Somebody has to lead first.
-    take(&inlets[0], vec![datum(&account, "first", 0, now_s, 1.0)]).await?;
+    // Wait for a leader before measuring.
+    take(&batchers[0], vec![datum(&account, "first", 0, now_s, 1.0)]).await?;
 
     let (begun, taken) = (Instant::now(), Arc::new(AtomicU64::new(0)));
     let mut senders = Vec::new();
     for sender in 0..SENDERS {
-        let (batcher, account, taken) = (inlets[sender % NODES].clone(), account.clone(), taken.clone());
+        let (batcher, account, taken) = (batchers[sender % NODES].clone(), account.clone(), taken.clone());
         senders.push(tokio::spawn(async move {
             let mut minute = 0;
             while begun.elapsed() < Duration::from_secs(seconds) {
@@ -145,7 +146,7 @@ async fn main() -> Result<()> {
     );
 
     for node in &nodes {
-        node.series.fold(true, u64::MAX).await?;
+        node.series.compact(true, u64::MAX).await?;
     }
     let before = nodes[0].series.sizes().1;
     for day in 0..DAYS {
@@ -154,21 +155,21 @@ async fn main() -> Result<()> {
             let values = (0..1_440).map(|minute| (start_s + minute * 60, value(n, day * 1_440 + minute)));
             let data =
                 values.map(|(at, value)| datum(&account, "followed", usize::try_from(n).unwrap_or(0), at, value));
-            take(&inlets[0], data.collect()).await?;
+            take(&batchers[0], data.collect()).await?;
         }
         simulated.advance_ms(DAY_S * 1_000);
-        // As control nodes do by themselves.
+        // Control nodes do this in a background task.
         for node in &nodes {
-            node.series.fold(true, u64::MAX).await?;
+            node.series.compact(true, u64::MAX).await?;
         }
         if day == 14 {
             let grown = nodes[0].series.sizes().1 - before;
             println!("a value by the minute: {:.1} bytes", grown as f64 / (15 * 1_440 * FOLLOWED) as f64);
         }
     }
-    // What was there before is too old by now.
-    let kept = nodes[0].series.sizes().1 as f64 / FOLLOWED as f64;
-    println!("{DAYS} days of a thousand series: {:.0} MB on each node", kept / 1_000.0);
+    // The data of the earlier phase has expired by now.
+    let stored = nodes[0].series.sizes().1 as f64 / FOLLOWED as f64;
+    println!("{DAYS} days of a thousand series: {:.0} MB on each node", stored / 1_000.0);
 
     let name = MetricName::new(&account, "Bench", "followed", &[("Host", "host-0")]);
     let end_s = simulated.unix_ms() / 1_000;
@@ -178,12 +179,12 @@ async fn main() -> Result<()> {
     println!("a graph of 14 days: {} points in {:.1} ms", points.len(), begun.elapsed().as_secs_f64() * 1_000.0);
     let begun = Instant::now();
     for start in (0..MANY).step_by(5_000) {
-        take(&inlets[0], (start..start + 5_000).map(|n| datum(&account, "many", n, end_s, 1.0)).collect()).await?;
+        take(&batchers[0], (start..start + 5_000).map(|n| datum(&account, "many", n, end_s, 1.0)).collect()).await?;
     }
     println!("{MANY} new series: {:.1} s", begun.elapsed().as_secs_f64());
     let begun = Instant::now();
     for node in &nodes {
-        node.series.fold(true, u64::MAX).await?;
+        node.series.compact(true, u64::MAX).await?;
     }
     println!("put into blocks, on all nodes: {:.1} s", begun.elapsed().as_secs_f64());
 

@@ -1,8 +1,8 @@
-//! The points of one series in one block, in columns.
+//! The columnar encoding of a block, which holds points of one series.
 //!
-//! `format | groups`, a group for each unit: `unit | points | times | sums | 0`, or `1 | counts | minima | maxima | distributions` in place
-//! of the 0, where not every point is a single value. Times are runs of equal steps. A column is one value for all, or whole
-//! numbers of a decimal scale ([`packed`]), or the doubles as they are.
+//! A block is `format | groups`, with one group per unit: `unit | points | times | sums | 0`. Unless every point is a
+//! single value, `1 | counts | minima | maxima | distributions` replaces the 0. Times are runs of equal steps. A column
+//! is a constant, integers with a decimal scale ([`packed`]), or raw doubles.
 
 use crate::numbers::{number, signed, take_bytes, take_number, take_signed};
 use crate::packed;
@@ -11,18 +11,18 @@ use std::collections::BTreeMap;
 
 const FORMAT: u8 = 1;
 
-/// By unit and time.
+/// Points keyed by unit and time.
 pub(crate) type Points = BTreeMap<(Unit, i64), Stats>;
 
 const SAME: u8 = 0;
 const DOUBLES: u8 = 1;
-/// And the power of ten that numbers are multiplied with.
+/// The column's tag is this value plus the decimal exponent of its scale.
 const DECIMALS: u8 = 2;
 const SCALES: u8 = 7;
-/// A run may be long in few bytes; a block's points are bounded by its days.
+/// Bounds allocation, because a few bytes can encode a long run. A valid block spans too few days to reach it.
 const POINTS_MAX: usize = 1 << 20;
-/// Whole numbers up to here are doubles without loss.
-const WHOLE_MAX: f64 = 9_007_199_254_740_991.0;
+/// The largest integer that a double represents exactly.
+const INTEGER_MAX: f64 = 9_007_199_254_740_991.0;
 
 pub(crate) fn add(points: &mut Points, unit: Unit, unix_s: i64, stats: &Stats) {
     points.entry((unit, unix_s)).or_default().add(stats);
@@ -61,7 +61,7 @@ pub(crate) fn write(points: &Points) -> Vec<u8> {
     out
 }
 
-/// None where it isn't a block.
+/// Returns None if the bytes are not a valid block.
 pub(crate) fn read(bytes: &[u8]) -> Option<Points> {
     let (format, mut rest) = bytes.split_first()?;
     if *format != FORMAT {
@@ -95,7 +95,7 @@ pub(crate) fn read(bytes: &[u8]) -> Option<Points> {
     rest.is_empty().then_some(points)
 }
 
-/// The first time, then pairs of a step and how often it is made.
+/// Writes the first time, then pairs of step and repeat count.
 fn times(out: &mut Vec<u8>, points: &[(i64, &Stats)]) {
     let Some((first, _)) = points.first() else { return };
     signed(out, *first);
@@ -132,13 +132,13 @@ fn take_times(from: &mut &[u8], count: usize) -> Option<Vec<i64>> {
     Some(times)
 }
 
-/// The smallest scale at which all of them are whole numbers.
+/// Returns the smallest scale at which all values are integers.
 fn decimal_scale(values: &[f64]) -> Option<u8> {
     (0..SCALES).find(|scale| {
         let factor = 10f64.powi(i32::from(*scale));
         values.iter().all(|value| {
-            let whole = (value * factor).round();
-            whole.abs() <= WHOLE_MAX && (whole / factor).to_bits() == value.to_bits()
+            let integer = (value * factor).round();
+            integer.abs() <= INTEGER_MAX && (integer / factor).to_bits() == value.to_bits()
         })
     })
 }
@@ -154,8 +154,8 @@ fn doubles(out: &mut Vec<u8>, values: &[f64]) {
     if let Some(scale) = decimal_scale(values) {
         packed.push(DECIMALS + scale);
         let factor = 10f64.powi(i32::from(scale));
-        let wholes: Vec<i64> = values.iter().map(|value| (value * factor).round() as i64).collect();
-        packed::write(&mut packed, &wholes);
+        let integers: Vec<i64> = values.iter().map(|value| (value * factor).round() as i64).collect();
+        packed::write(&mut packed, &integers);
     }
     if packed.is_empty() || packed.len() > 1 + values.len() * 8 {
         out.push(DOUBLES);
@@ -175,7 +175,7 @@ fn take_doubles(from: &mut &[u8], count: usize) -> Option<Vec<f64>> {
         return double(from).map(|value| vec![value; count]);
     }
     if kind == DOUBLES {
-        // Before there is room for all.
+        // Check the length before allocating.
         if count > from.len() / 8 {
             return None;
         }
@@ -183,7 +183,7 @@ fn take_doubles(from: &mut &[u8], count: usize) -> Option<Vec<f64>> {
     }
     let scale = kind.checked_sub(DECIMALS).filter(|scale| *scale < SCALES)?;
     let factor = 10f64.powi(i32::from(scale));
-    Some(packed::read(from, count)?.into_iter().map(|whole| whole as f64 / factor).collect())
+    Some(packed::read(from, count)?.into_iter().map(|integer| integer as f64 / factor).collect())
 }
 
 #[cfg(test)]
@@ -204,19 +204,19 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_block_is_none() {
-        let whole = write(&minutes(10, |n| Stats::of(n as f64)));
-        assert!(read(&whole).is_some());
-        for length in 0..whole.len() {
-            assert!(read(&whole[..length]).is_none(), "{length}");
+    fn invalid_blocks_are_rejected() {
+        let encoded = write(&minutes(10, |n| Stats::of(n as f64)));
+        assert!(read(&encoded).is_some());
+        for length in 0..encoded.len() {
+            assert!(read(&encoded[..length]).is_none(), "{length}");
         }
-        assert!(read(&[&whole[..], &[0]].concat()).is_none());
+        assert!(read(&[&encoded[..], &[0]].concat()).is_none());
     }
 
     fn value() -> impl Strategy<Value = f64> {
         prop_oneof![
             any::<f64>().prop_filter("finite", |value| value.is_finite()),
-            (-1_000_000i64..1_000_000).prop_map(|whole| whole as f64 / 100.0),
+            (-1_000_000i64..1_000_000).prop_map(|integer| integer as f64 / 100.0),
             Just(0.0),
             Just(-0.0),
         ]
@@ -232,13 +232,13 @@ mod tests {
         #![proptest_config(ProptestConfig { cases: 256, rng_seed: proptest::test_runner::RngSeed::Fixed(5), ..ProptestConfig::default() })]
 
         #[test]
-        fn what_was_written_is_read(points in prop::collection::btree_map((0u8..27, -10i64..100_000), stats(), 0..40)) {
+        fn blocks_round_trip(points in prop::collection::btree_map((0u8..27, -10i64..100_000), stats(), 0..40)) {
             let points: Points = points.into_iter().map(|((unit, at), stats)| ((Unit::numbered(unit), at), stats)).collect();
             prop_assert_eq!(read(&write(&points)).unwrap(), points);
         }
 
         #[test]
-        fn any_bytes_are_read_without_harm(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             let _ = read(&[&[FORMAT], &bytes[..]].concat());
         }
     }

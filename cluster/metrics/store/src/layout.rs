@@ -4,13 +4,13 @@ use breakwater_consensus::KeyPrefix;
 use breakwater_metrics::{MetricName, SeriesId};
 use breakwater_types::AccountId;
 
-/// The last number of each source.
+/// The last sequence number of each source.
 pub(crate) const SOURCE: u8 = 1;
 /// Names of series: `2 | account | namespace | 0 | name | 0 | id`.
 pub(crate) const NAME: u8 = 2;
-/// Values as they came: `3 | shard | log index`.
+/// Raw values that are not compacted yet: `3 | shard | log index`.
 pub(crate) const RECENT: u8 = 3;
-/// Those that can be asked for by the second: `4 | hour (4) | shard | log index`.
+/// High-resolution values: `4 | hour (4) | shard | log index`.
 pub(crate) const SECONDS: u8 = 4;
 /// Blocks of one series: `kind | bucket (4) | id`.
 pub(crate) const MINUTES: u8 = 5;
@@ -19,15 +19,15 @@ pub(crate) const HOURS: u8 = 7;
 /// Bytes of the blocks of one kind and bucket: `8 | kind | bucket (4)`.
 pub(crate) const TOTAL: u8 = 8;
 
-/// A question about one series reads one shard of what isn't folded yet.
+/// A query for one series reads only one shard of the raw values.
 pub(crate) const SHARDS: u8 = 64;
 
 pub(crate) const DAY_S: i64 = 86_400;
 pub(crate) const HOUR_S: i64 = 3_600;
 
-/// How long values are kept by the second.
+/// The retention of high-resolution values.
 pub const SECONDS_S: i64 = 3 * HOUR_S;
-/// How many days they are kept by the minute, by 5 minutes, and by the hour.
+/// The retention in days at resolutions of 1 minute, 5 minutes and 1 hour.
 pub const MINUTES_DAYS: i64 = 15;
 pub const FIVE_MINUTES_DAYS: i64 = 63;
 pub const HOURS_DAYS: i64 = 455;
@@ -36,17 +36,17 @@ pub const HOURS_DAYS: i64 = 455;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tier {
     pub(crate) kind: u8,
-    /// Seconds of one point.
+    /// The period of one point.
     pub(crate) span_s: i64,
-    /// Days of one block: a coarser one has more of them, so that each is worth its key.
+    /// The days that one block spans. Coarser blocks span more days, which amortizes the size of their keys.
     pub(crate) days: i64,
-    pub(crate) kept_days: i64,
+    pub(crate) retention_days: i64,
 }
 
 pub(crate) const TIERS: [Tier; 3] = [
-    Tier { kind: MINUTES, span_s: 60, days: 1, kept_days: MINUTES_DAYS },
-    Tier { kind: FIVES, span_s: 300, days: 8, kept_days: FIVE_MINUTES_DAYS },
-    Tier { kind: HOURS, span_s: HOUR_S, days: 64, kept_days: HOURS_DAYS },
+    Tier { kind: MINUTES, span_s: 60, days: 1, retention_days: MINUTES_DAYS },
+    Tier { kind: FIVES, span_s: 300, days: 8, retention_days: FIVE_MINUTES_DAYS },
+    Tier { kind: HOURS, span_s: HOUR_S, days: 64, retention_days: HOURS_DAYS },
 ];
 
 impl Tier {
@@ -93,7 +93,7 @@ pub(crate) fn source_key(source: &[u8; 16]) -> Vec<u8> {
     [&[SOURCE], &source[..]].concat()
 }
 
-/// Of an account's names, with this namespace or any.
+/// Returns the key prefix of an account's names, optionally within one namespace.
 pub(crate) fn names_prefix(account: &AccountId, namespace: Option<&str>) -> Vec<u8> {
     let mut key = [&[NAME], account.as_str().as_bytes()].concat();
     if let Some(namespace) = namespace {

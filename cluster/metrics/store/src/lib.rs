@@ -1,19 +1,19 @@
-//! Where measured values are kept: a Raft group among the control nodes.
+//! The metrics store: a Raft group on the control nodes.
 //!
-//! A parcel of values is one entry of the group's log. Applying it stores the values as they came, cut into [`layout::SHARDS`] parts by
-//! series. Later each replica folds them by itself into blocks of one series and one day ([`fold`]), and old blocks into coarser ones:
-//! by minute for 15 days, by 5 minutes for 63, by hour for 455. Folding changes how values lie and not what they are, so replicas need
-//! not do it at the same time.
+//! Each batch of data points is one entry of the Raft log. Applying it stores the raw values, split by series into
+//! [`layout::SHARDS`] shards. Each replica later compacts them into blocks of one series and one day ([`compaction`]), and
+//! downsamples old blocks: minutes are retained for 15 days, 5 minutes for 63, hours for 455. Compaction changes only
+//! the representation, so replicas need not coordinate it.
 //!
 //! This crate must not: know what a metric means, or compute more than counts, sums and bounds.
 //!
-//! Invariants: a parcel counts once, however often it was sent; a value that was acknowledged is read until its time is over or the
-//! bytes that may be kept are used up; values may come in any order.
+//! Invariants: a batch is counted once, however often it is sent; an acknowledged value is readable until it expires or
+//! the size limit evicts it; values may arrive in any order.
 //!
 //! Start reading at [`machine`], then [`read`].
 
 mod block;
-mod fold;
+mod compaction;
 mod layout;
 mod machine;
 mod names;

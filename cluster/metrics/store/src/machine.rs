@@ -1,4 +1,4 @@
-//! The group's state: applying a parcel stores its values as they came, and what is new of their names.
+//! The state machine: applying a batch stores its raw values and any new names.
 
 use crate::layout::{
     NAME, RECENT, SHARDS, SOURCE, TOTAL, hour, name_key, recent_key, seconds_key, shard, source_key, total_of,
@@ -15,24 +15,24 @@ use std::sync::Arc;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Command {
-    Keep(Kept),
+    Store(BatchRecord),
 }
 
-/// A parcel as it is kept.
+/// A batch as it is stored in the Raft log.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Kept {
+pub(crate) struct BatchRecord {
     pub(crate) source: [u8; 16],
     pub(crate) number: u64,
-    /// The day on which it came.
+    /// The day on which the batch arrived.
     pub(crate) day: u32,
-    /// Names of series without a value on this day so far.
+    /// The names of the series that had no earlier value on this day.
     pub(crate) names: Vec<MetricName>,
-    pub(crate) values: Vec<Measured>,
+    pub(crate) values: Vec<RawValue>,
 }
 
 /// One value of a series.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Measured {
+pub(crate) struct RawValue {
     pub(crate) series: SeriesId,
     pub(crate) unix_s: i64,
     pub(crate) by_second: bool,
@@ -40,7 +40,7 @@ pub(crate) struct Measured {
     pub(crate) stats: Packed,
 }
 
-/// Most are a single value.
+/// A compact form of [`Stats`], since most data points are a single value.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Packed {
     One(f64),
@@ -60,39 +60,44 @@ impl Packed {
     }
 }
 
-/// What is stored of a name. It may get fields at its end.
+/// The stored record of a name. New fields may be appended.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Named {
+pub(crate) struct NameRecord {
     pub(crate) day: u32,
     pub(crate) dimensions: Vec<(String, String)>,
 }
 
-/// What is known of the state in memory.
+/// The in-memory summary of the stored state.
 #[derive(Debug)]
-pub(crate) struct Known {
+pub(crate) struct Summary {
     /// The last day on which a series got a value.
     pub(crate) series: HashMap<SeriesId, u32>,
     pub(crate) sources: HashMap<[u8; 16], u64>,
-    /// Bytes that aren't folded yet, by shard.
+    /// Bytes of raw values that are not compacted yet, by shard.
     pub(crate) recent: [u64; SHARDS as usize],
     /// Bytes of blocks by kind and bucket.
     pub(crate) totals: BTreeMap<(u8, u32), u64>,
 }
 
-impl Default for Known {
+impl Default for Summary {
     fn default() -> Self {
-        Known { series: HashMap::new(), sources: HashMap::new(), recent: [0; SHARDS as usize], totals: BTreeMap::new() }
+        Summary {
+            series: HashMap::new(),
+            sources: HashMap::new(),
+            recent: [0; SHARDS as usize],
+            totals: BTreeMap::new(),
+        }
     }
 }
 
-impl Known {
+impl Summary {
     pub(crate) fn blocks_bytes(&self) -> u64 {
         self.totals.values().sum()
     }
 }
 
 pub struct MetricsMachine {
-    pub(crate) known: Arc<RwLock<Known>>,
+    pub(crate) summary: Arc<RwLock<Summary>>,
 }
 
 impl std::fmt::Debug for MetricsMachine {
@@ -111,25 +116,31 @@ pub(crate) fn of_kind(prefix: &KeyPrefix, kind: u8) -> KeyRange {
 
 impl MetricsMachine {
     pub(crate) fn new() -> Self {
-        MetricsMachine { known: Arc::default() }
+        MetricsMachine { summary: Arc::default() }
     }
 
-    fn keep(&self, index: u64, kept: Kept, prefix: &KeyPrefix, batch: &mut Batch) -> Result<(), String> {
-        let mut known = self.known.write();
-        if known.sources.get(&kept.source).is_some_and(|last| *last >= kept.number) {
+    fn store_batch(
+        &self,
+        index: u64,
+        record: BatchRecord,
+        prefix: &KeyPrefix,
+        batch: &mut Batch,
+    ) -> Result<(), String> {
+        let mut summary = self.summary.write();
+        if summary.sources.get(&record.source).is_some_and(|last| *last >= record.number) {
             return Ok(());
         }
-        known.sources.insert(kept.source, kept.number);
-        batch.put(prefix.key(&source_key(&kept.source)), to_stored(&(kept.number, kept.day))?);
-        for name in kept.names {
+        summary.sources.insert(record.source, record.number);
+        batch.put(prefix.key(&source_key(&record.source)), to_stored(&(record.number, record.day))?);
+        for name in record.names {
             let id = name.id();
             let key = prefix.key(&name_key(&name, &id));
-            batch.put(key, to_stored(&Named { day: kept.day, dimensions: name.dimensions })?);
-            known.series.insert(id, kept.day);
+            batch.put(key, to_stored(&NameRecord { day: record.day, dimensions: name.dimensions })?);
+            summary.series.insert(id, record.day);
         }
-        let mut shards: BTreeMap<u8, Vec<&Measured>> = BTreeMap::new();
-        let mut seconds: BTreeMap<(u32, u8), Vec<&Measured>> = BTreeMap::new();
-        for value in &kept.values {
+        let mut shards: BTreeMap<u8, Vec<&RawValue>> = BTreeMap::new();
+        let mut seconds: BTreeMap<(u32, u8), Vec<&RawValue>> = BTreeMap::new();
+        for value in &record.values {
             let shard = shard(&value.series);
             shards.entry(shard).or_default().push(value);
             if value.by_second {
@@ -138,7 +149,7 @@ impl MetricsMachine {
         }
         for (shard, values) in shards {
             let stored = to_stored(&values)?;
-            known.recent[usize::from(shard)] += stored.len() as u64;
+            summary.recent[usize::from(shard)] += stored.len() as u64;
             batch.put(prefix.key(&recent_key(shard, index)), stored);
         }
         for ((hour, shard), values) in seconds {
@@ -154,37 +165,37 @@ impl StateMachine for MetricsMachine {
     }
 
     fn open(&self, store: &dyn Engine, prefix: &KeyPrefix) -> Result<(), StorageError> {
-        let mut known = Known::default();
+        let mut summary = Summary::default();
         for found in store.scan(of_kind(prefix, SOURCE), Direction::Forward)? {
             let (key, value) = found?;
             let source = key.last_chunk().ok_or_else(|| corrupt("a source's key"))?;
             let (number, _day): (u64, u32) = from_stored(&value).map_err(corrupt)?;
-            known.sources.insert(*source, number);
+            summary.sources.insert(*source, number);
         }
         for found in store.scan(of_kind(prefix, NAME), Direction::Forward)? {
             let (key, value) = found?;
             let id = key.last_chunk().ok_or_else(|| corrupt("a name's key"))?;
-            let named: Named = from_stored(&value).map_err(corrupt)?;
-            known.series.insert(*id, named.day);
+            let named: NameRecord = from_stored(&value).map_err(corrupt)?;
+            summary.series.insert(*id, named.day);
         }
         for found in store.scan(of_kind(prefix, RECENT), Direction::Forward)? {
             let (key, value) = found?;
             let shard = key.get(prefix.as_bytes().len() + 1).ok_or_else(|| corrupt("a key of values"))?;
-            let bytes = known.recent.get_mut(usize::from(*shard)).ok_or_else(|| corrupt("a shard"))?;
+            let bytes = summary.recent.get_mut(usize::from(*shard)).ok_or_else(|| corrupt("a shard"))?;
             *bytes += value.len() as u64;
         }
         for found in store.scan(of_kind(prefix, TOTAL), Direction::Forward)? {
             let (key, value) = found?;
             let of = total_of(prefix, &key).ok_or_else(|| corrupt("a total's key"))?;
-            known.totals.insert(of, from_stored(&value).map_err(corrupt)?);
+            summary.totals.insert(of, from_stored(&value).map_err(corrupt)?);
         }
-        *self.known.write() = known;
+        *self.summary.write() = summary;
         Ok(())
     }
 
     fn apply(&self, at: Applying, command: &Bytes, prefix: &KeyPrefix, batch: &mut Batch) -> Result<Bytes, String> {
         match from_stored(command)? {
-            Command::Keep(kept) => self.keep(at.index, kept, prefix, batch)?,
+            Command::Store(record) => self.store_batch(at.index, record, prefix, batch)?,
         }
         Ok(Bytes::new())
     }

@@ -1,4 +1,4 @@
-//! Whole numbers as bytes: seven bits in each, the lowest first.
+//! Variable-length integers: seven bits per byte, least significant first.
 
 pub(crate) fn number(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
@@ -27,19 +27,19 @@ pub(crate) fn take_bytes<const N: usize>(from: &mut &[u8]) -> Option<[u8; N]> {
     Some(*bytes)
 }
 
-/// ZigZag encoding: small for small numbers of both signs.
-pub(crate) fn folded(value: i64) -> u64 {
+/// ZigZag encoding maps numbers of small magnitude to small unsigned numbers.
+pub(crate) fn zigzag(value: i64) -> u64 {
     ((value << 1) ^ (value >> 63)) as u64
 }
 
-pub(crate) fn unfolded(value: u64) -> i64 {
+pub(crate) fn unzigzag(value: u64) -> i64 {
     (value >> 1) as i64 ^ -((value & 1) as i64)
 }
 
 pub(crate) fn signed(out: &mut Vec<u8>, value: i64) {
-    number(out, folded(value));
+    number(out, zigzag(value));
 }
 
 pub(crate) fn take_signed(from: &mut &[u8]) -> Option<i64> {
-    take_number(from).map(unfolded)
+    take_number(from).map(unzigzag)
 }

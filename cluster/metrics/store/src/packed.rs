@@ -1,12 +1,12 @@
-//! Whole numbers in few bits: `base | unit | form | numbers`. The unit divides all differences: sizes in bytes are often whole pages. The
-//! form is the shortest of three: what each number is above the smallest, the differences between neighbours, both with the same count of
-//! bits for each, or the differences with as many bytes as each needs.
+//! Bit-packed integers: `base | unit | form | numbers`. The unit divides all differences, which helps because sizes in
+//! bytes are often multiples of a page. The form is the shortest of three: fixed-width offsets from the minimum,
+//! fixed-width deltas, or variable-length deltas.
 
-use crate::numbers::{folded, number, signed, take_bytes, take_number, take_signed, unfolded};
+use crate::numbers::{number, signed, take_bytes, take_number, take_signed, unzigzag, zigzag};
 
-/// Forms up to here are a count of bits, above the smallest number.
+/// A form up to this value is the bit width of offsets from the minimum.
 const BITS_MAX: u8 = 63;
-/// From here on a count of bits, of differences.
+/// A form from this value on, minus this value, is the bit width of deltas.
 const DIFFERENCES: u8 = 64;
 const BYTES: u8 = 255;
 
@@ -14,7 +14,7 @@ fn common_divisor(a: u64, b: u64) -> u64 {
     if b == 0 { a } else { common_divisor(b, a % b) }
 }
 
-/// Bits that the largest takes.
+/// Returns the bit width of the largest value.
 fn width(values: &[u64]) -> u8 {
     let largest = values.iter().copied().max().unwrap_or_default();
     (64 - largest.leading_zeros()) as u8
@@ -37,7 +37,7 @@ fn put_bits(out: &mut Vec<u8>, values: &[u64], width: u8) {
 }
 
 fn take_bits(from: &mut &[u8], count: usize, width: u8) -> Option<Vec<u64>> {
-    // Before there is room for all.
+    // Check the length before allocating.
     let bytes = (count * usize::from(width)).div_ceil(8);
     if width == 0 || width > BITS_MAX {
         return None;
@@ -58,13 +58,13 @@ fn take_bits(from: &mut &[u8], count: usize, width: u8) -> Option<Vec<u64>> {
     (0..count).map(value).collect()
 }
 
-/// At least one number; none is larger than a double holds without loss.
-pub(crate) fn write(out: &mut Vec<u8>, wholes: &[i64]) {
-    let (Some(first), Some(smallest)) = (wholes.first(), wholes.iter().min()) else { return };
-    let steps: Vec<i64> = wholes.windows(2).map(|pair| pair[1] - pair[0]).collect();
+/// `integers` must not be empty, and a double must represent each of them exactly.
+pub(crate) fn write(out: &mut Vec<u8>, integers: &[i64]) {
+    let (Some(first), Some(smallest)) = (integers.first(), integers.iter().min()) else { return };
+    let steps: Vec<i64> = integers.windows(2).map(|pair| pair[1] - pair[0]).collect();
     let unit = steps.iter().fold(0, |unit, step| common_divisor(unit, step.unsigned_abs())).max(1);
-    let above: Vec<u64> = wholes.iter().map(|whole| (whole - smallest) as u64 / unit).collect();
-    let steps: Vec<u64> = steps.iter().map(|step| folded(step / unit as i64)).collect();
+    let above: Vec<u64> = integers.iter().map(|integer| (integer - smallest) as u64 / unit).collect();
+    let steps: Vec<u64> = steps.iter().map(|step| zigzag(step / unit as i64)).collect();
     let mut bytes = Vec::new();
     steps.iter().for_each(|step| number(&mut bytes, *step));
     let size = |values: &[u64]| match width(values) {
@@ -97,18 +97,18 @@ pub(crate) fn read(from: &mut &[u8], count: usize) -> Option<Vec<i64>> {
     let steps = match form {
         0..=BITS_MAX => {
             let above = take_bits(from, count, form)?;
-            let whole = |above| base.checked_add(i64::try_from(above).ok()?.checked_mul(unit)?);
-            return above.into_iter().map(whole).collect();
+            let integer = |above| base.checked_add(i64::try_from(above).ok()?.checked_mul(unit)?);
+            return above.into_iter().map(integer).collect();
         }
-        // Each takes a byte at least.
+        // Each delta takes at least one byte.
         BYTES if steps > from.len() => return None,
         BYTES => (0..steps).map(|_| take_number(from)).collect::<Option<Vec<u64>>>()?,
         _ => take_bits(from, steps, form - DIFFERENCES)?,
     };
-    let mut whole = base;
+    let mut integer = base;
     let step = |step| {
-        whole = whole.checked_add(unfolded(step).checked_mul(unit)?)?;
-        Some(whole)
+        integer = integer.checked_add(unzigzag(step).checked_mul(unit)?)?;
+        Some(integer)
     };
     std::iter::once(Some(base)).chain(steps.into_iter().map(step)).collect()
 }
@@ -119,11 +119,11 @@ mod tests {
 
     #[test]
     fn each_form_is_the_shortest_for_something() {
-        let packed = |wholes: &[i64]| {
+        let packed = |integers: &[i64]| {
             let mut out = Vec::new();
-            write(&mut out, wholes);
+            write(&mut out, integers);
             let mut rest = &out[..];
-            assert_eq!(read(&mut rest, wholes.len()).as_deref(), Some(wholes));
+            assert_eq!(read(&mut rest, integers.len()).as_deref(), Some(integers));
             assert!(rest.is_empty());
             // Base and unit have a byte each here.
             (out[2], out.len())

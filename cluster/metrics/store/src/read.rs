@@ -1,8 +1,8 @@
-//! Reading the points of some series: from their blocks, and from what isn't folded yet.
+//! Reads the points of series from their blocks and from the raw values.
 
 use crate::block;
 use crate::layout::{RECENT, SECONDS, TIERS, TOTAL, hour, shard, total_of};
-use crate::machine::{Measured, corrupt, of_kind};
+use crate::machine::{RawValue, corrupt, of_kind};
 use breakwater_consensus::{Group, KeyPrefix};
 use breakwater_meta::records::from_stored;
 use breakwater_metrics::{SeriesId, Stats, Unit};
@@ -10,16 +10,17 @@ use breakwater_storage::{Direction, Engine, KeyRange, SnapshotView, StorageError
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-/// From a time on, before another.
+/// A time range that includes its start and excludes its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Range {
     pub from_s: i64,
     pub to_s: i64,
-    /// As values came, of the last three hours; otherwise by the minute or, of older ones, by longer periods.
+    /// Whether to read high-resolution values, which cover the last three hours. Otherwise periods are a minute, or
+    /// longer for old values.
     pub by_second: bool,
 }
 
-/// What was measured in one period of a series.
+/// The statistics of one period of a series.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Point {
     pub unix_s: i64,
@@ -27,15 +28,15 @@ pub struct Point {
     pub stats: Stats,
 }
 
-type Found = HashMap<SeriesId, BTreeMap<(i64, Unit), Stats>>;
+type PointsBySeries = HashMap<SeriesId, BTreeMap<(i64, Unit), Stats>>;
 
-/// Where the group's state lies on this node.
-pub(crate) trait Home {
+/// Locates the group's state on this node.
+pub(crate) trait StateLocation {
     fn store(&self) -> &Arc<dyn Engine>;
     fn prefix(&self) -> KeyPrefix;
 }
 
-impl Home for Group {
+impl StateLocation for Group {
     fn store(&self) -> &Arc<dyn Engine> {
         self.store()
     }
@@ -44,26 +45,30 @@ impl Home for Group {
     }
 }
 
-/// The state at one moment.
-pub(crate) fn view(home: &dyn Home) -> Result<(Box<dyn SnapshotView>, KeyPrefix), StorageError> {
+/// Returns a consistent snapshot of the state, with its key prefix.
+pub(crate) fn view(location: &dyn StateLocation) -> Result<(Box<dyn SnapshotView>, KeyPrefix), StorageError> {
     loop {
-        let prefix = home.prefix();
-        let view = home.store().snapshot()?;
-        if home.prefix() == prefix {
+        let prefix = location.prefix();
+        let view = location.store().snapshot()?;
+        if location.prefix() == prefix {
             return Ok((view, prefix));
         }
     }
 }
 
-/// For each series its points in the order of their times. Blocks.
-pub(crate) fn read(home: &dyn Home, series: &[SeriesId], range: Range) -> Result<Vec<Vec<Point>>, StorageError> {
-    let (view, prefix) = view(home)?;
-    let mut found: Found = series.iter().map(|id| (*id, BTreeMap::new())).collect();
+/// Returns the points of each series, sorted by time. This call blocks.
+pub(crate) fn read(
+    location: &dyn StateLocation,
+    series: &[SeriesId],
+    range: Range,
+) -> Result<Vec<Vec<Point>>, StorageError> {
+    let (view, prefix) = view(location)?;
+    let mut found: PointsBySeries = series.iter().map(|id| (*id, BTreeMap::new())).collect();
     if range.by_second {
         for hour in hour(range.from_s)..=hour(range.to_s) {
             let key = |shard: u8| prefix.key(&[&[SECONDS], &hour.to_be_bytes()[..], &[shard]].concat());
             for shard in shards(series) {
-                as_they_came(&*view, KeyRange::new(key(shard), key(shard + 1)), range, 1, &mut found)?;
+                add_raw_values(&*view, KeyRange::new(key(shard), key(shard + 1)), range, 1, &mut found)?;
             }
         }
     } else {
@@ -83,7 +88,7 @@ pub(crate) fn read(home: &dyn Home, series: &[SeriesId], range: Range) -> Result
         }
         for shard in shards(series) {
             let keys = KeyRange::new(prefix.key(&[RECENT, shard]), prefix.key(&[RECENT, shard + 1]));
-            as_they_came(&*view, keys, range, TIERS[0].span_s, &mut found)?;
+            add_raw_values(&*view, keys, range, TIERS[0].span_s, &mut found)?;
         }
     }
     let points = |id| {
@@ -103,17 +108,17 @@ fn shards(series: &[SeriesId]) -> BTreeSet<u8> {
     series.iter().map(shard).collect()
 }
 
-/// Adds values of these series that aren't in blocks, each at the start of its period.
-fn as_they_came(
+/// Adds the raw values of these series, each at the start of its period.
+fn add_raw_values(
     view: &dyn SnapshotView,
     keys: KeyRange,
     range: Range,
     span_s: i64,
-    found: &mut Found,
+    found: &mut PointsBySeries,
 ) -> Result<(), StorageError> {
     for entry in view.scan(keys, Direction::Forward)? {
         let (_, value) = entry?;
-        for value in from_stored::<Vec<Measured>>(&value).map_err(corrupt)? {
+        for value in from_stored::<Vec<RawValue>>(&value).map_err(corrupt)? {
             let at = value.unix_s - value.unix_s.rem_euclid(span_s);
             if (range.from_s..range.to_s).contains(&at)
                 && let Some(points) = found.get_mut(&value.series)

@@ -1,14 +1,14 @@
-//! The group's side: takes parcels from all nodes, and answers questions from this node's own replica.
+//! The service of the metrics group: accepts batches from all nodes, and serves queries from the local replica.
 
-use crate::fold::Folder;
+use crate::compaction::Compactor;
 use crate::layout::TIERS;
-use crate::machine::{Command, Kept, Known, Measured, MetricsMachine, Packed, corrupt};
+use crate::machine::{BatchRecord, Command, MetricsMachine, Packed, RawValue, Summary, corrupt};
 use crate::names::{self, NamePage};
 use crate::read::{self, Point, Range};
 use breakwater_build::boxed;
 use breakwater_consensus::{Group, Groups, ProposeError, ReadError, StartError};
 use breakwater_meta::records::to_stored;
-use breakwater_metrics::{MetricName, Parcel, Reply, SeriesId, from_message, to_message};
+use breakwater_metrics::{DataBatch, MetricName, Reply, SeriesId, from_message, to_message};
 use breakwater_storage::StorageError;
 use breakwater_transport::{Handler, Inbound, Kind, Refusal, Transport};
 use breakwater_types::{AccountId, GroupId, NodeKind, NodeName, RaftNodeId, SharedClock};
@@ -24,23 +24,23 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-/// Parcels that wait for a quorum at the same time.
+/// The maximum number of batches that wait for a quorum at once.
 const PROPOSALS_MAX: usize = 64;
-/// Names that are known; new ones are refused beyond it. A name takes about 60 bytes of each control node's memory.
+/// New series are rejected beyond this limit. Each takes about 60 bytes of memory on every control node.
 const SERIES_MAX: usize = 2_000_000;
-const FOLD_EVERY: Duration = Duration::from_secs(10);
-/// How long values wait at most until they are folded.
-const LATE: Duration = Duration::from_secs(1_800);
+const COMPACTION_INTERVAL: Duration = Duration::from_secs(10);
+/// The time between full compactions, which bounds how long raw values remain.
+const FULL_COMPACTION_INTERVAL: Duration = Duration::from_secs(1_800);
 
 pub struct MetricsService {
-    /// From when on every node of the region knows of it.
-    group: OnceLock<(Arc<Group>, Arc<RwLock<Known>>)>,
+    /// Set once every node of the region supports the group.
+    group: OnceLock<(Arc<Group>, Arc<RwLock<Summary>>)>,
     proposals: Semaphore,
     clock: SharedClock,
 }
 
 impl MetricsService {
-    /// Answers nodes that send values; [`MetricsService::start_group`] lets it keep them.
+    /// Registers the handler for batches. It rejects them until [`MetricsService::start_group`] is called.
     pub fn start(transport: &Transport, clock: SharedClock) -> Arc<Self> {
         let service =
             Arc::new(MetricsService { group: OnceLock::new(), proposals: Semaphore::new(PROPOSALS_MAX), clock });
@@ -55,9 +55,9 @@ impl MetricsService {
         founders: BTreeMap<RaftNodeId, NodeName>,
     ) -> Result<Arc<Group>, StartError> {
         let machine = Arc::new(MetricsMachine::new());
-        let known = machine.known.clone();
+        let summary = machine.summary.clone();
         let group = groups.start(GroupId::METRICS, machine, founders).await?;
-        Ok(self.group.get_or_init(|| (group, known)).0.clone())
+        Ok(self.group.get_or_init(|| (group, summary)).0.clone())
     }
 
     pub fn group(&self) -> Option<&Arc<Group>> {
@@ -70,15 +70,15 @@ impl MetricsService {
     }
 
     fn replica(&self) -> Result<&Arc<Group>, StorageError> {
-        self.group().ok_or_else(|| corrupt("they aren't kept here yet"))
+        self.group().ok_or_else(|| corrupt("the metrics group has not started on this node"))
     }
 
-    /// For each series its points in the order of their times. Blocks.
+    /// Returns the points of each series, sorted by time. This call blocks.
     pub fn read(&self, series: &[SeriesId], range: Range) -> Result<Vec<Vec<Point>>, StorageError> {
         read::read(&**self.replica()?, series, range)
     }
 
-    /// The names of an account's series, in order, `limit` at most. Blocks.
+    /// Returns up to `limit` names of an account's series, in key order. This call blocks.
     pub fn list(
         &self,
         account: &AccountId,
@@ -90,76 +90,78 @@ impl MetricsService {
         names::list(&**self.replica()?, account, namespace, after, limit, accepts)
     }
 
-    /// [`Reply::Kept`] means that a quorum has it. The same parcel may be sent again.
-    async fn keep(&self, parcel: Parcel) -> Reply {
-        let Some((group, known)) = self.group.get() else {
-            return Reply::Busy("metrics aren't kept here yet".to_owned());
+    /// [`Reply::Stored`] means that a quorum has the batch. Sending the same batch again is safe.
+    async fn store_batch(&self, batch: DataBatch) -> Reply {
+        let Some((group, summary)) = self.group.get() else {
+            return Reply::Busy("the metrics group has not started on this node".to_owned());
         };
-        let Ok(_permit) = self.proposals.try_acquire() else { return Reply::Busy("too many parcels wait".to_owned()) };
+        let Ok(_permit) = self.proposals.try_acquire() else {
+            return Reply::Busy("too many batches are in flight".to_owned());
+        };
         let lead = match group.lead().await {
             Ok(lead) => lead,
             Err(ReadError::NotLeader(hint)) => return Reply::NotLeader(hint.leader),
-            Err(ReadError::NotConfirmed(why) | ReadError::Stopped(why)) => return Reply::Busy(why),
+            Err(ReadError::NotConfirmed(reason) | ReadError::Stopped(reason)) => return Reply::Busy(reason),
         };
         let day = TIERS[0].bucket(self.clock.unix_ms().div_euclid(1_000));
-        let Some(kept) = unfolded(parcel, day, &known.read()) else { return Reply::Full };
-        let command = match to_stored(&Command::Keep(kept)) {
+        let Some(record) = to_record(batch, day, &summary.read()) else { return Reply::Full };
+        let command = match to_stored(&Command::Store(record)) {
             Ok(command) => command,
-            Err(why) => return Reply::Busy(why),
+            Err(reason) => return Reply::Busy(reason),
         };
         match group.propose(lead, command.into()).await {
-            Ok(_) => Reply::Kept,
+            Ok(_) => Reply::Stored,
             Err(ProposeError::NotLeader(hint)) => Reply::NotLeader(hint.leader),
-            Err(ProposeError::Unknown(why) | ProposeError::Stopped(why)) => Reply::Busy(why),
+            Err(ProposeError::Unknown(reason) | ProposeError::Stopped(reason)) => Reply::Busy(reason),
             Err(e @ ProposeError::TooLarge(_)) => Reply::Busy(e.to_string()),
         }
     }
 
-    /// Puts what came into blocks where there is much of it, or, if it `is_late`, everything; and lets go what is too old or too much.
+    /// Compacts large shards and enforces the size limit. A full run compacts all shards and also expires old data.
     #[boxed]
-    pub async fn fold(&self, is_late: bool, bytes_max: u64) -> Result<(), StorageError> {
-        let Some((group, known)) = self.group.get().cloned() else { return Ok(()) };
+    pub async fn compact(&self, is_full: bool, bytes_max: u64) -> Result<(), StorageError> {
+        let Some((group, summary)) = self.group.get().cloned() else { return Ok(()) };
         let unix_s = self.clock.unix_ms().div_euclid(1_000);
-        let fold = move || Folder { home: &*group, known: &known }.run(unix_s, is_late, bytes_max);
-        tokio::task::spawn_blocking(fold).await.unwrap_or_else(|e| Err(corrupt(e.to_string())))
+        let compact = move || Compactor { location: &*group, summary: &summary }.run(unix_s, is_full, bytes_max);
+        tokio::task::spawn_blocking(compact).await.unwrap_or_else(|e| Err(corrupt(e.to_string())))
     }
 
-    /// Folds again and again.
+    /// Runs compaction periodically, and never returns.
     #[boxed]
     pub async fn run_compaction(self: Arc<Self>, bytes_max: u64) {
-        let mut folded = Instant::now();
+        let mut last_full = Instant::now();
         loop {
-            tokio::time::sleep(FOLD_EVERY).await;
-            let is_late = folded.elapsed() >= LATE;
-            match self.fold(is_late, bytes_max).await {
-                Ok(()) if is_late => folded = Instant::now(),
+            tokio::time::sleep(COMPACTION_INTERVAL).await;
+            let is_full = last_full.elapsed() >= FULL_COMPACTION_INTERVAL;
+            match self.compact(is_full, bytes_max).await {
+                Ok(()) if is_full => last_full = Instant::now(),
                 Ok(()) => {}
-                Err(e) => tracing::warn!(error = %e, "metrics stay as they came for now"),
+                Err(e) => tracing::warn!(error = %e, "failed to compact metrics, will retry"),
             }
         }
     }
 
-    /// Series, bytes of blocks, and bytes of what isn't in blocks yet, as this replica has them.
+    /// Returns this replica's number of series, bytes of blocks, and bytes of raw values.
     pub fn sizes(&self) -> (u64, u64, u64) {
-        self.group.get().map_or((0, 0, 0), |(_, known)| {
-            let known = known.read();
-            (known.series.len() as u64, known.blocks_bytes(), known.recent.iter().sum())
+        self.group.get().map_or((0, 0, 0), |(_, summary)| {
+            let summary = summary.read();
+            (summary.series.len() as u64, summary.blocks_bytes(), summary.recent.iter().sum())
         })
     }
 }
 
-/// With the names of series without a value on this day so far. None if there would be too many series.
-fn unfolded(parcel: Parcel, day: u32, known: &Known) -> Option<Kept> {
+/// Converts a batch to a log record. Returns None if it would exceed the limit on series.
+fn to_record(batch: DataBatch, day: u32, summary: &Summary) -> Option<BatchRecord> {
     let mut names = BTreeMap::<SeriesId, MetricName>::new();
     let mut new = 0;
-    let mut values = Vec::with_capacity(parcel.data.len());
-    for datum in parcel.data {
+    let mut values = Vec::with_capacity(batch.data.len());
+    for datum in batch.data {
         let series = datum.metric.id();
-        let last_day = known.series.get(&series);
+        let last_day = summary.series.get(&series);
         if last_day != Some(&day) && names.insert(series, datum.metric).is_none() && last_day.is_none() {
             new += 1;
         }
-        values.push(Measured {
+        values.push(RawValue {
             series,
             unix_s: datum.unix_s,
             by_second: datum.by_second,
@@ -167,22 +169,22 @@ fn unfolded(parcel: Parcel, day: u32, known: &Known) -> Option<Kept> {
             stats: Packed::new(datum.stats),
         });
     }
-    let fits = new == 0 || known.series.len() + new <= SERIES_MAX;
+    let fits = new == 0 || summary.series.len() + new <= SERIES_MAX;
     let names = names.into_values().collect();
-    fits.then_some(Kept { source: parcel.source, number: parcel.number, day, names, values })
+    fits.then_some(BatchRecord { source: batch.source, number: batch.number, day, names, values })
 }
 
 impl Handler for MetricsService {
     fn handle(self: Arc<Self>, call: Inbound) -> BoxFuture<'static, Result<Bytes, (Refusal, String)>> {
         Box::pin(async move {
-            let parcel = from_message(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
-            let reply = self.keep(parcel).await;
+            let batch = from_message(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
+            let reply = self.store_batch(batch).await;
             Ok(to_message(&reply).map_err(|e| (Refusal::Failed, e))?.into())
         })
     }
 }
 
-/// How much this replica keeps.
+/// Exports the size of this replica to Prometheus.
 pub struct SeriesMetrics(pub Arc<MetricsService>);
 
 impl std::fmt::Debug for SeriesMetrics {

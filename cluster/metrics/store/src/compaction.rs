@@ -1,10 +1,10 @@
-//! Folding: values as they came become blocks of one series, and old blocks coarser ones. Each replica does it by itself, one thread at a
-//! time; a step is one atomic write.
+//! Compaction: merges raw values into blocks per series, and downsamples old blocks. Each replica compacts
+//! independently, on one thread at a time. Each step is one atomic write.
 
 use crate::block::{self, Points};
 use crate::layout::{DAY_S, NAME, RECENT, SECONDS, SECONDS_S, SHARDS, SOURCE, TIERS, Tier, hour};
-use crate::machine::{Known, Measured, Named, corrupt, of_kind};
-use crate::read::{Home, view};
+use crate::machine::{NameRecord, RawValue, Summary, corrupt, of_kind};
+use crate::read::{StateLocation, view};
 use breakwater_consensus::KeyPrefix;
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_metrics::SeriesId;
@@ -12,19 +12,19 @@ use breakwater_storage::{Batch, Direction, KeyRange, SnapshotView, StorageError}
 use parking_lot::RwLock;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Bytes of one shard that are folded before their time: a question reads them all.
+/// A shard with more raw bytes than this is compacted early, because each query of the shard reads all of them.
 const RECENT_MAX: u64 = 8 << 20;
-/// Series whose blocks one step makes coarser.
+/// The number of series that one step downsamples.
 const STEP: usize = 1_000;
-/// Names without values are listed so long, and sources are known.
-const UNHEARD_DAYS: u32 = 14;
+/// Names and sources expire after this many days without a value.
+const IDLE_DAYS: u32 = 14;
 
-pub(crate) struct Folder<'g> {
-    pub(crate) home: &'g dyn Home,
-    pub(crate) known: &'g RwLock<Known>,
+pub(crate) struct Compactor<'g> {
+    pub(crate) location: &'g dyn StateLocation,
+    pub(crate) summary: &'g RwLock<Summary>,
 }
 
-/// Changes of blocks, with what they do to the totals.
+/// A write batch of block changes, with their effect on the size totals.
 struct Step<'v> {
     view: &'v dyn SnapshotView,
     prefix: KeyPrefix,
@@ -51,9 +51,9 @@ impl Step<'_> {
     }
 }
 
-/// Points of longer periods, by bucket. Of values that came one a minute only their number, sum and bounds stay: with each of them,
-/// longer periods would take more bytes than the shorter ones.
-fn coarser(points: &Points, to: Tier) -> BTreeMap<u32, Points> {
+/// Downsamples points to a coarser tier, grouped by bucket. Values that arrived once a minute keep only their count,
+/// sum and bounds: with their distribution, the coarser tier would be larger than the finer one.
+fn downsample(points: &Points, to: Tier) -> BTreeMap<u32, Points> {
     let (mut buckets, mut spread) = (BTreeMap::<u32, Points>::new(), BTreeSet::new());
     for ((unit, at), stats) in points {
         let start = at - at.rem_euclid(to.span_s);
@@ -62,29 +62,29 @@ fn coarser(points: &Points, to: Tier) -> BTreeMap<u32, Points> {
             spread.insert((*unit, start));
         }
     }
-    for (place, stats) in buckets.values_mut().flatten() {
-        if !spread.contains(place) {
+    for (key, stats) in buckets.values_mut().flatten() {
+        if !spread.contains(key) {
             stats.values.clear();
         }
     }
     buckets
 }
 
-impl Folder<'_> {
-    /// Everything that is due: `is_late` also where there is little of it.
-    pub(crate) fn run(&self, unix_s: i64, is_late: bool, bytes_max: u64) -> Result<(), StorageError> {
+impl Compactor<'_> {
+    /// Runs all compaction that is due. A full run also compacts small shards and expires old data.
+    pub(crate) fn run(&self, unix_s: i64, is_full: bool, bytes_max: u64) -> Result<(), StorageError> {
         for shard in 0..SHARDS {
-            let recent = self.known.read().recent[usize::from(shard)];
-            if recent > RECENT_MAX || (is_late && recent > 0) {
-                self.fold(shard)?;
+            let recent = self.summary.read().recent[usize::from(shard)];
+            if recent > RECENT_MAX || (is_full && recent > 0) {
+                self.compact_shard(shard)?;
             }
         }
-        if is_late {
-            self.forget_seconds(unix_s)?;
+        if is_full {
+            self.expire_seconds(unix_s)?;
             self.age(unix_s)?;
-            self.forget_names(unix_s)?;
+            self.expire_names(unix_s)?;
         }
-        while self.known.read().blocks_bytes() > bytes_max {
+        while self.summary.read().blocks_bytes() > bytes_max {
             if !self.shrink(unix_s)? {
                 break;
             }
@@ -92,35 +92,35 @@ impl Folder<'_> {
         Ok(())
     }
 
-    /// Writes a step, unless the state was replaced meanwhile.
-    fn commit(&self, step: Step<'_>, folded: Option<(u8, u64)>) -> Result<(), StorageError> {
+    /// Writes a step, unless a snapshot has replaced the state in the meantime.
+    fn commit(&self, step: Step<'_>, compacted: Option<(u8, u64)>) -> Result<(), StorageError> {
         let Step { prefix, mut batch, grown, .. } = step;
-        let mut known = self.known.write();
-        if self.home.prefix() != prefix {
+        let mut summary = self.summary.write();
+        if self.location.prefix() != prefix {
             return Ok(());
         }
         for ((kind, bucket), bytes) in grown {
-            let total = known.totals.entry((kind, bucket)).or_default();
+            let total = summary.totals.entry((kind, bucket)).or_default();
             *total = total.saturating_add_signed(bytes);
             let key = TIERS.iter().find(|tier| tier.kind == kind).map(|tier| prefix.key(&tier.total_key(bucket)));
             let key = key.ok_or_else(|| corrupt("a kind of blocks"))?;
             if *total == 0 {
-                known.totals.remove(&(kind, bucket));
+                summary.totals.remove(&(kind, bucket));
                 batch.delete(key);
             } else {
                 batch.put(key, to_stored(total).map_err(corrupt)?);
             }
         }
-        if let Some((shard, bytes)) = folded {
-            let recent = &mut known.recent[usize::from(shard)];
+        if let Some((shard, bytes)) = compacted {
+            let recent = &mut summary.recent[usize::from(shard)];
             *recent = recent.saturating_sub(bytes);
         }
-        drop(known);
-        self.home.store().write(&batch)
+        drop(summary);
+        self.location.store().write(&batch)
     }
 
-    fn fold(&self, shard: u8) -> Result<(), StorageError> {
-        let (view, prefix) = view(self.home)?;
+    fn compact_shard(&self, shard: u8) -> Result<(), StorageError> {
+        let (view, prefix) = view(self.location)?;
         let mut step = Step { view: &*view, prefix, batch: Batch::new(), grown: BTreeMap::new() };
         let (mut series, mut bytes) = (BTreeMap::<(u32, SeriesId), Points>::new(), 0);
         let minutes = TIERS[0];
@@ -128,7 +128,7 @@ impl Folder<'_> {
         for found in view.scan(range, Direction::Forward)? {
             let (key, value) = found?;
             bytes += value.len() as u64;
-            for value in from_stored::<Vec<Measured>>(&value).map_err(corrupt)? {
+            for value in from_stored::<Vec<RawValue>>(&value).map_err(corrupt)? {
                 let at = value.unix_s - value.unix_s.rem_euclid(minutes.span_s);
                 let points = series.entry((minutes.bucket(at), value.series)).or_default();
                 block::add(points, value.unit, at, &value.stats.stats());
@@ -144,28 +144,33 @@ impl Folder<'_> {
         self.commit(step, Some((shard, bytes)))
     }
 
-    /// Makes blocks coarser whose time is over.
+    /// Downsamples the blocks that have exceeded the retention of their tier.
     fn age(&self, unix_s: i64) -> Result<(), StorageError> {
         for (at, tier) in TIERS.iter().enumerate() {
-            let oldest_s = unix_s - tier.kept_days * DAY_S;
+            let oldest_s = unix_s - tier.retention_days * DAY_S;
             loop {
-                let first =
-                    self.known.read().totals.range((tier.kind, 0)..).next().map(|((kind, bucket), _)| (*kind, *bucket));
+                let first = self
+                    .summary
+                    .read()
+                    .totals
+                    .range((tier.kind, 0)..)
+                    .next()
+                    .map(|((kind, bucket), _)| (*kind, *bucket));
                 let Some((_, bucket)) = first.filter(|(kind, _)| *kind == tier.kind) else { break };
                 if tier.starts_s(bucket + 1) > oldest_s {
                     break;
                 }
-                self.coarsen(*tier, TIERS.get(at + 1).copied(), bucket)?;
+                self.downsample_bucket(*tier, TIERS.get(at + 1).copied(), bucket)?;
             }
         }
         Ok(())
     }
 
     /// Moves the blocks of one bucket into coarser ones, or drops them.
-    fn coarsen(&self, from: Tier, to: Option<Tier>, bucket: u32) -> Result<(), StorageError> {
-        tracing::info!(span_s = from.span_s, bucket, "old metrics are kept by longer periods, or no longer");
+    fn downsample_bucket(&self, from: Tier, to: Option<Tier>, bucket: u32) -> Result<(), StorageError> {
+        tracing::info!(span_s = from.span_s, bucket, "downsampling or expiring old metrics");
         loop {
-            let (view, prefix) = view(self.home)?;
+            let (view, prefix) = view(self.location)?;
             let mut step = Step { view: &*view, prefix, batch: Batch::new(), grown: BTreeMap::new() };
             let range =
                 KeyRange::new(prefix.key(&from.key(bucket, &[0; 16])), prefix.key(&from.key(bucket + 1, &[0; 16])));
@@ -176,7 +181,7 @@ impl Folder<'_> {
                 blocks += 1;
                 *step.grown.entry((from.kind, bucket)).or_default() -= value.len() as i64;
                 if let Some(to) = to {
-                    for (bucket, points) in coarser(&block::read(&value).ok_or_else(|| corrupt("a block"))?, to) {
+                    for (bucket, points) in downsample(&block::read(&value).ok_or_else(|| corrupt("a block"))?, to) {
                         step.merge(to, bucket, id, points)?;
                     }
                 }
@@ -184,7 +189,7 @@ impl Folder<'_> {
             }
             let is_last = blocks < STEP;
             if is_last {
-                let left = self.known.read().totals.get(&(from.kind, bucket)).copied().unwrap_or(0);
+                let left = self.summary.read().totals.get(&(from.kind, bucket)).copied().unwrap_or(0);
                 step.grown.insert((from.kind, bucket), -i64::try_from(left).unwrap_or(i64::MAX));
             }
             self.commit(step, None)?;
@@ -194,40 +199,40 @@ impl Folder<'_> {
         }
     }
 
-    /// Where too many bytes are kept: the oldest minutes become coarser before their time, then the oldest blocks go. False where only
-    /// today is left.
+    /// Frees space by downsampling or dropping the oldest bucket of the finest tier early. Returns false if only
+    /// current buckets are left.
     fn shrink(&self, unix_s: i64) -> Result<bool, StorageError> {
         for (at, tier) in TIERS.iter().enumerate() {
             let oldest =
-                self.known.read().totals.keys().find(|(kind, _)| *kind == tier.kind).map(|(_, bucket)| *bucket);
+                self.summary.read().totals.keys().find(|(kind, _)| *kind == tier.kind).map(|(_, bucket)| *bucket);
             if let Some(bucket) = oldest.filter(|bucket| tier.starts_s(bucket + 1) <= unix_s) {
                 tracing::warn!(
                     span_s = tier.span_s,
                     bucket,
-                    "too many bytes of metrics are kept: the oldest become coarser"
+                    "metrics exceed the size limit, downsampling the oldest early"
                 );
-                self.coarsen(*tier, TIERS.get(at + 1).copied(), bucket)?;
+                self.downsample_bucket(*tier, TIERS.get(at + 1).copied(), bucket)?;
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    fn forget_seconds(&self, unix_s: i64) -> Result<(), StorageError> {
+    fn expire_seconds(&self, unix_s: i64) -> Result<(), StorageError> {
         let before = hour(unix_s - SECONDS_S);
-        let prefix = self.home.prefix();
+        let prefix = self.location.prefix();
         let end = prefix.key(&[&[SECONDS], &before.to_be_bytes()[..]].concat());
-        self.home.store().delete_range(KeyRange::new(prefix.key(&[SECONDS]), end))
+        self.location.store().delete_range(KeyRange::new(prefix.key(&[SECONDS]), end))
     }
 
-    /// Names of series that have had no values for long, and sources that are gone.
-    fn forget_names(&self, unix_s: i64) -> Result<(), StorageError> {
-        let oldest = TIERS[0].bucket(unix_s).saturating_sub(UNHEARD_DAYS);
-        let (view, prefix) = view(self.home)?;
+    /// Removes the names and sources that have been idle for [`IDLE_DAYS`].
+    fn expire_names(&self, unix_s: i64) -> Result<(), StorageError> {
+        let oldest = TIERS[0].bucket(unix_s).saturating_sub(IDLE_DAYS);
+        let (view, prefix) = view(self.location)?;
         let (mut names, mut sources) = (Vec::new(), Vec::new());
         for found in view.scan(of_kind(&prefix, NAME), Direction::Forward)? {
             let (key, value) = found?;
-            if from_stored::<Named>(&value).map_err(corrupt)?.day < oldest {
+            if from_stored::<NameRecord>(&value).map_err(corrupt)?.day < oldest {
                 names.push(key);
             }
         }
@@ -241,27 +246,27 @@ impl Folder<'_> {
             return Ok(());
         }
         let id = |key: &[u8]| key.last_chunk::<16>().copied().unwrap_or_default();
-        // Until it is written, nothing of them is applied.
-        let mut known = self.known.write();
-        // One of them may have got a value meanwhile.
-        names.retain(|key| known.series.get(&id(key)).is_none_or(|day| *day < oldest));
+        // The lock keeps new batches from being applied until the deletions are written.
+        let mut summary = self.summary.write();
+        // A series may have received a value since the scan.
+        names.retain(|key| summary.series.get(&id(key)).is_none_or(|day| *day < oldest));
         let mut batch = Batch::new();
         for key in names {
-            known.series.remove(&id(&key));
+            summary.series.remove(&id(&key));
             batch.delete(key);
         }
         for key in sources {
-            known.sources.remove(&id(&key));
+            summary.sources.remove(&id(&key));
             batch.delete(key);
         }
-        self.home.store().write(&batch)
+        self.location.store().write(&batch)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::machine::{Command, Kept, MetricsMachine, Packed};
+    use crate::machine::{BatchRecord, Command, MetricsMachine, Packed};
     use crate::read::{Point, Range, read};
     use breakwater_consensus::{Applying, StateMachine};
     use breakwater_metrics::{MetricName, Stats, Unit};
@@ -276,7 +281,7 @@ mod tests {
         index: std::cell::Cell<u64>,
     }
 
-    impl Home for Replica {
+    impl StateLocation for Replica {
         fn store(&self) -> &Arc<dyn Engine> {
             &self.store
         }
@@ -296,8 +301,8 @@ mod tests {
             Replica { machine: MetricsMachine::new(), store, prefix, index: 1.into() }
         }
 
-        fn tell(&self, number: u64, name: &str, values: &[(i64, f64)]) {
-            let measured = |(unix_s, value): &(i64, f64)| Measured {
+        fn apply(&self, number: u64, name: &str, values: &[(i64, f64)]) {
+            let measured = |(unix_s, value): &(i64, f64)| RawValue {
                 series: metric(name).id(),
                 unix_s: *unix_s,
                 by_second: true,
@@ -305,16 +310,16 @@ mod tests {
                 stats: Packed::new(Stats::of(*value)),
             };
             let values = values.iter().map(measured).collect();
-            let kept = Kept { source: [7; 16], number, day: 100, names: vec![metric(name)], values };
-            let command = to_stored(&Command::Keep(kept)).unwrap();
+            let record = BatchRecord { source: [7; 16], number, day: 100, names: vec![metric(name)], values };
+            let command = to_stored(&Command::Store(record)).unwrap();
             let (mut batch, at) = (Batch::new(), Applying { index: self.index.get(), term: 1 });
             self.index.set(at.index + 1);
             self.machine.apply(at, &command.into(), &self.prefix, &mut batch).unwrap();
             self.store.write(&batch).unwrap();
         }
 
-        fn folder(&self) -> Folder<'_> {
-            Folder { home: self, known: &self.machine.known }
+        fn compactor(&self) -> Compactor<'_> {
+            Compactor { location: self, summary: &self.machine.summary }
         }
 
         fn read(&self, name: &str, from_s: i64, to_s: i64, by_second: bool) -> Vec<Point> {
@@ -322,81 +327,81 @@ mod tests {
         }
 
         /// Times, counts and sums.
-        fn seen(&self, name: &str) -> Vec<(i64, f64, f64)> {
+        fn points(&self, name: &str) -> Vec<(i64, f64, f64)> {
             let points = self.read(name, 0, 1_000 * DAY_S, false);
             points.iter().map(|point| (point.unix_s, point.stats.count, point.stats.sum)).collect()
         }
     }
 
     #[test]
-    fn values_are_read_before_and_after_they_are_folded_and_count_once() {
+    fn values_count_once_before_and_after_compaction() {
         let (replica, start) = (Replica::new(), 100 * DAY_S);
-        replica.tell(1, "a", &[(start, 1.0), (start + 30, 2.0), (start + 60, 5.0)]);
-        replica.tell(1, "a", &[(start, 1.0)]);
+        replica.apply(1, "a", &[(start, 1.0), (start + 30, 2.0), (start + 60, 5.0)]);
+        replica.apply(1, "a", &[(start, 1.0)]);
         let expected = [(start, 2.0, 3.0), (start + 60, 1.0, 5.0)];
-        assert_eq!(replica.seen("a"), expected);
-        replica.folder().run(start + 100, true, u64::MAX).unwrap();
-        assert_eq!(replica.seen("a"), expected);
-        assert_eq!(replica.machine.known.read().recent.iter().sum::<u64>(), 0);
-        // One that comes late joins its minute, folded or not.
-        replica.tell(2, "a", &[(start + 1, 4.0)]);
+        assert_eq!(replica.points("a"), expected);
+        replica.compactor().run(start + 100, true, u64::MAX).unwrap();
+        assert_eq!(replica.points("a"), expected);
+        assert_eq!(replica.machine.summary.read().recent.iter().sum::<u64>(), 0);
+        // A late value is added to its minute, even if that minute is already compacted.
+        replica.apply(2, "a", &[(start + 1, 4.0)]);
         let expected = [(start, 3.0, 7.0), (start + 60, 1.0, 5.0)];
-        assert_eq!(replica.seen("a"), expected);
-        replica.folder().run(start + 200, true, u64::MAX).unwrap();
-        assert_eq!(replica.seen("a"), expected);
-        // The same after a restart, also for an old parcel.
+        assert_eq!(replica.points("a"), expected);
+        replica.compactor().run(start + 200, true, u64::MAX).unwrap();
+        assert_eq!(replica.points("a"), expected);
+        // A duplicate batch is still ignored after a restart.
         replica.machine.open(&*replica.store, &replica.prefix).unwrap();
-        replica.tell(2, "a", &[(start, 9.0)]);
-        assert_eq!(replica.seen("a"), expected);
-        assert!(replica.machine.known.read().blocks_bytes() > 0);
-        // By the second for three hours.
+        replica.apply(2, "a", &[(start, 9.0)]);
+        assert_eq!(replica.points("a"), expected);
+        assert!(replica.machine.summary.read().blocks_bytes() > 0);
+        // High-resolution values are retained for three hours.
         assert_eq!(replica.read("a", start, start + 60, true).len(), 3);
-        replica.folder().run(start + 5 * 3_600, true, u64::MAX).unwrap();
+        replica.compactor().run(start + 5 * 3_600, true, u64::MAX).unwrap();
         assert_eq!(replica.read("a", start, start + 60, true).len(), 0);
     }
 
     #[test]
-    fn old_values_become_coarser_and_go_in_the_end() {
+    fn old_values_are_downsampled_then_expire() {
         let (replica, start) = (Replica::new(), 128 * DAY_S);
         let values: Vec<(i64, f64)> = (0..120).map(|n| (start + n * 60, 1.0)).collect();
-        replica.tell(1, "a", &values);
-        replica.folder().run(start, true, u64::MAX).unwrap();
+        replica.apply(1, "a", &values);
+        replica.compactor().run(start, true, u64::MAX).unwrap();
         let after = |days: i64| {
-            replica.folder().run(start + days * DAY_S, true, u64::MAX).unwrap();
-            let seen = replica.seen("a");
-            (seen.len(), seen.iter().map(|(_, _, sum)| sum).sum::<f64>())
+            replica.compactor().run(start + days * DAY_S, true, u64::MAX).unwrap();
+            let points = replica.points("a");
+            (points.len(), points.iter().map(|(_, _, sum)| sum).sum::<f64>())
         };
         assert_eq!((after(14), after(17), after(62), after(75)), ((120, 120.0), (24, 120.0), (24, 120.0), (2, 120.0)));
         assert_eq!((after(454), after(455 + 65)), ((2, 120.0), (0, 0.0)));
-        assert!(replica.machine.known.read().totals.is_empty());
+        assert!(replica.machine.summary.read().totals.is_empty());
     }
 
     #[test]
-    fn too_many_bytes_make_the_oldest_coarser_first() {
+    fn the_size_limit_downsamples_the_oldest_first() {
         let (replica, start) = (Replica::new(), 128 * DAY_S);
         for day in 0..3 {
             let values: Vec<(i64, f64)> = (0..600).map(|n| (start + day * DAY_S + n * 60, (n * n) as f64)).collect();
-            replica.tell(1 + day as u64, "a", &values);
+            replica.apply(1 + day as u64, "a", &values);
         }
         let now = start + 2 * DAY_S + 40_000;
-        replica.folder().run(now, true, u64::MAX).unwrap();
-        let all = replica.machine.known.read().blocks_bytes();
-        replica.folder().run(now, true, all - 1).unwrap();
+        replica.compactor().run(now, true, u64::MAX).unwrap();
+        let all = replica.machine.summary.read().blocks_bytes();
+        replica.compactor().run(now, true, all - 1).unwrap();
         let first_day = replica.read("a", start, start + DAY_S, false);
-        assert_eq!((first_day.len(), replica.seen("a").len()), (120, 1_320));
-        // Today's stay, however many they are.
-        replica.folder().run(now, true, 0).unwrap();
+        assert_eq!((first_day.len(), replica.points("a").len()), (120, 1_320));
+        // The current day is retained regardless of its size.
+        replica.compactor().run(now, true, 0).unwrap();
         assert_eq!(replica.read("a", start + 2 * DAY_S, now, false).len(), 600);
     }
 
     #[test]
-    fn names_without_values_are_forgotten_after_two_weeks() {
+    fn idle_names_expire_after_two_weeks() {
         let replica = Replica::new();
-        replica.tell(1, "a", &[(100 * DAY_S, 1.0)]);
-        replica.folder().run(114 * DAY_S, true, u64::MAX).unwrap();
-        assert_eq!(replica.machine.known.read().series.len(), 1);
-        replica.folder().run(115 * DAY_S, true, u64::MAX).unwrap();
-        let known = replica.machine.known.read();
-        assert_eq!((known.series.len(), known.sources.len()), (0, 0));
+        replica.apply(1, "a", &[(100 * DAY_S, 1.0)]);
+        replica.compactor().run(114 * DAY_S, true, u64::MAX).unwrap();
+        assert_eq!(replica.machine.summary.read().series.len(), 1);
+        replica.compactor().run(115 * DAY_S, true, u64::MAX).unwrap();
+        let summary = replica.machine.summary.read();
+        assert_eq!((summary.series.len(), summary.sources.len()), (0, 0));
     }
 }
