@@ -1,4 +1,4 @@
-//! Counting what managed policies are attached to, in the transaction that attaches them.
+//! Updates a managed policy's attachment count in the transaction that attaches or detaches it.
 
 use super::errors;
 use super::service_linked_roles;
@@ -7,7 +7,7 @@ use breakwater_aws::{AwsError, Call};
 use breakwater_guard::aws_managed;
 use breakwater_meta::{Compare, Op};
 
-/// A change under way.
+/// The transaction being built.
 #[derive(Default)]
 pub struct Attach {
     pub compares: Vec<Compare>,
@@ -15,7 +15,8 @@ pub struct Attach {
 }
 
 impl Attach {
-    /// One more or one less of the policy, which must exist. AWS's own aren't counted: they can't be deleted.
+    /// Adds `by` to the count of the policy, which must exist. AWS managed policies cannot be deleted, so they are not
+    /// counted.
     pub async fn count(&mut self, ctx: &Context, call: &Call, arn: &str, by: i32) -> Result<(), AwsError> {
         if by > 0 {
             service_linked_roles::check_attachable(arn)?;
@@ -30,7 +31,8 @@ impl Attach {
             _ => e,
         })?;
         let count = policy.record.attachments.checked_add_signed(by);
-        policy.record.attachments = count.ok_or_else(|| AwsError::internal("a policy's attachments are miscounted"))?;
+        policy.record.attachments =
+            count.ok_or_else(|| AwsError::internal("a policy's attachment count is out of range"))?;
         if policy.record.default_document().is_none() {
             return Err(errors::no_such_policy(arn));
         }

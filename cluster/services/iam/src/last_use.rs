@@ -1,7 +1,7 @@
-//! Writes down when credentials and services were last used: what this node has noted, and what data nodes tell it.
+//! Records when credentials and services were last used, from this node's calls and from data nodes' reports.
 //!
-//! In the control store, under keys that only control nodes read: an access key's last use, and a user's or role's last
-//! use of each service and of each of its management operations.
+//! The records are in the control store, readable only by control nodes: each access key's last use, and each user's or
+//! role's last use of each service and management operation.
 
 use anyhow::{Context, Result};
 use breakwater_guard::{Usages, Use};
@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// As it is stored.
+/// The stored record of a last use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastUsed {
     pub unix_s: i64,
@@ -25,12 +25,12 @@ pub struct LastUsed {
     pub region: String,
 }
 
-/// Taken together: this bounds how fast they are written.
-const TOGETHER_MAX: usize = 500;
-/// Records of one transaction, which has twice as many parts.
+/// The number of uses written in one round, which bounds the write rate.
+const USES_PER_ROUND_MAX: usize = 500;
+/// The number of records in one transaction. Each takes a compare and a put.
 const RECORDS_MAX: usize = 300;
 const ATTEMPTS: usize = 5;
-const PATIENCE: Duration = Duration::from_secs(3);
+const STORE_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub fn access_keys(account: &AccountId) -> Vec<u8> {
     format!("control/used/key/{account}/").into_bytes()
@@ -40,18 +40,18 @@ pub fn access_key(account: &AccountId, id: &str) -> Vec<u8> {
     [&access_keys(account)[..], id.as_bytes()].concat()
 }
 
-/// Before the names of services.
+/// The key prefix of a principal's records by service.
 pub fn services(account: &AccountId, principal_id: &str) -> Vec<u8> {
     format!("control/used/by/{account}/{principal_id}/").into_bytes()
 }
 
-/// Before the names of a service's operations.
+/// The key prefix of a principal's records by service and operation.
 pub fn operations(account: &AccountId, principal_id: &str) -> Vec<u8> {
     format!("control/used/operation/{account}/{principal_id}/").into_bytes()
 }
 
-/// What is gone with a user or role.
-pub fn forget(account: &AccountId, principal_id: &str) -> [Op; 2] {
+/// The operations that delete the records of a user or role.
+pub fn delete_records(account: &AccountId, principal_id: &str) -> [Op; 2] {
     [services(account, principal_id), operations(account, principal_id)]
         .map(|start| Op::DeleteRange { end: breakwater_meta::prefix_end(&start), start })
 }
@@ -60,9 +60,9 @@ fn records_of(uses: &[Use]) -> BTreeMap<Vec<u8>, LastUsed> {
     let mut all: BTreeMap<Vec<u8>, LastUsed> = BTreeMap::new();
     let mut set = |key: Vec<u8>, one: &Use| {
         let last = LastUsed { unix_s: one.unix_s, service: one.service.clone(), region: one.region.clone() };
-        let known = all.entry(key).or_insert_with(|| last.clone());
-        if known.unix_s < last.unix_s {
-            *known = last;
+        let existing = all.entry(key).or_insert_with(|| last.clone());
+        if existing.unix_s < last.unix_s {
+            *existing = last;
         }
     };
     for one in uses {
@@ -81,15 +81,17 @@ fn records_of(uses: &[Use]) -> BTreeMap<Vec<u8>, LastUsed> {
     all
 }
 
-/// Writes what is newer than what is known.
+/// Writes the records that are newer than the stored ones.
 async fn write(meta: &MetaClient, records: &[(Vec<u8>, LastUsed)]) -> Result<()> {
     for _ in 0..ATTEMPTS {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + STORE_TIMEOUT;
         let gets = records.iter().map(|(key, _)| Op::Get { key: key.clone() }).collect();
-        let known = meta.txn(Txn { success: gets, ..Txn::default() }, end).await?;
+        let existing = meta.txn(Txn { success: gets, ..Txn::default() }, end).await?;
         let mut txn = Txn::default();
-        for ((key, last), response) in records.iter().zip(known.responses) {
-            let OpResponse::Entry(entry) = response else { anyhow::bail!("an answer to another question") };
+        for ((key, last), response) in records.iter().zip(existing.responses) {
+            let OpResponse::Entry(entry) = response else {
+                anyhow::bail!("unexpected response type from the control store")
+            };
             let before = entry.as_ref().and_then(|e| records::from_stored::<LastUsed>(&e.value).ok());
             if before.is_some_and(|before| before.unix_s >= last.unix_s) {
                 continue;
@@ -104,21 +106,21 @@ async fn write(meta: &MetaClient, records: &[(Vec<u8>, LastUsed)]) -> Result<()>
             return Ok(());
         }
     }
-    Err(anyhow::anyhow!("others wrote the same all the time"))
+    Err(anyhow::anyhow!("the records were modified concurrently"))
 }
 
-/// Writes down what there is, again and again.
-pub async fn keep(usages: Arc<Usages>, meta: MetaClient, formats: Arc<Formats>, every: Duration) {
+/// Writes the collected uses to the control store at each interval.
+pub async fn keep(usages: Arc<Usages>, meta: MetaClient, formats: Arc<Formats>, interval: Duration) {
     loop {
-        tokio::time::sleep(every).await;
+        tokio::time::sleep(interval).await;
         if formats.active() < TRAILS {
             continue;
         }
-        let uses = usages.take(TOGETHER_MAX);
+        let uses = usages.take(USES_PER_ROUND_MAX);
         let records: Vec<_> = records_of(&uses).into_iter().collect();
-        for some in records.chunks(RECORDS_MAX) {
-            if let Err(e) = write(&meta, some).await.context("last uses") {
-                tracing::debug!(error = format!("{e:#}"), "last uses wait for the control store");
+        for chunk in records.chunks(RECORDS_MAX) {
+            if let Err(e) = write(&meta, chunk).await.context("last uses") {
+                tracing::debug!(error = format!("{e:#}"), "failed to store last uses, will retry");
                 usages.add(uses);
                 break;
             }
@@ -126,7 +128,7 @@ pub async fn keep(usages: Arc<Usages>, meta: MetaClient, formats: Arc<Formats>, 
     }
 }
 
-/// Takes what data nodes have noted.
+/// Receives the uses that data nodes report.
 pub struct UsageHandler(pub Arc<Usages>);
 
 impl Handler for UsageHandler {

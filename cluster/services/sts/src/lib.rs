@@ -1,4 +1,4 @@
-//! STS: who am I, and temporary credentials.
+//! STS: the caller's identity, and temporary credentials.
 
 mod assume_role;
 mod assume_role_with_saml;
@@ -39,7 +39,7 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     entry::<get_session_token::GetSessionToken>(),
 ];
 
-/// What AWS has and we lack. This list may only shrink.
+/// AWS's operations that are not implemented. This list may only shrink.
 const MISSING: &[&str] = &["AssumeRoot", "GetDelegatedAccessToken", "GetWebIdentityToken"];
 
 fn token_refused(refused: Refused) -> AwsError {
@@ -54,12 +54,12 @@ fn token_refused(refused: Refused) -> AwsError {
     }
 }
 
-/// As the guard refuses who has no credentials: the role's trust is nobody's business who isn't trusted.
+/// The same error as the guard's for unsigned calls. It reveals nothing about the role's trust policy.
 fn denied(action: &str) -> AwsError {
     AwsError::new("AccessDenied", 403, format!("Not authorized to perform {action}"))
 }
 
-/// `AIDA…`, `AROA…:session`, or the account's number.
+/// The caller's unique id: `AIDA…`, `AROA…:session`, or the account id.
 fn user_id(ctx: &Context, call: &Call) -> Result<String, AwsError> {
     let principal = &call.principal;
     let of = |kind, name: &str| ctx.mirror.get(&key(&principal.account, kind, name));
@@ -70,7 +70,7 @@ fn user_id(ctx: &Context, call: &Call) -> Result<String, AwsError> {
         Identity::User(name) => of(Kind::User, name).and_then(|e| read::<User>(&e.value).ok()).map(|user| user.id),
         Identity::Role(name) => of(Kind::Role, name).and_then(|e| read::<Role>(&e.value).ok()).map(|role| role.id),
     };
-    // What is made anew under the same name is another one.
+    // A session is invalid if its user or role was deleted and recreated, but stays valid if its user was renamed.
     let renamed = |session: &breakwater_aws::Session| {
         ctx.mirror.get(&breakwater_guard::records::renamed_key(&principal.account, &session.user_id)).is_some()
     };
@@ -92,7 +92,7 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
     use std::process::Command;
 
-    /// What a request is asked for while it is read.
+    /// A deserializer that records the members that a request type reads.
     struct Members<'a>(&'a mut BTreeSet<String>);
 
     impl<'de> Deserializer<'de> for Members<'_> {
@@ -136,7 +136,7 @@ mod tests {
         output.status.success().then(|| serde_json::from_slice(&output.stdout).unwrap())
     }
 
-    /// A request's `ProvidedContexts` was ignored: its session was not bound by them.
+    /// Regression test: `ProvidedContexts` was ignored, so the session was not restricted by it.
     #[test]
     fn no_member_of_a_request_is_ignored() {
         let ours = BTreeMap::from([

@@ -1,6 +1,6 @@
-//! Making temporary credentials.
+//! Issues temporary credentials.
 
-use super::federated::Vouched;
+use super::federated::SessionAttributes;
 use super::target::Target;
 use breakwater_aws::{AwsError, Call, Session, SessionMore};
 use breakwater_guard::records::{self, Kind};
@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// As messages and limits have it: seconds, at least 900.
+/// Validates DurationSeconds, which must be from 900 to `most`.
 pub fn duration(value: Option<i64>, default: i64, most: i64) -> Result<i64, AwsError> {
     let value = value.unwrap_or(default);
     if value < 900 {
@@ -24,8 +24,8 @@ pub fn duration(value: Option<i64>, default: i64, most: i64) -> Result<i64, AwsE
         ));
     }
     if value > most {
-        let words = format!("Member must have value less than or equal to {most}");
-        return Err(constraint(&value.to_string(), "durationSeconds", &words));
+        let rule = format!("Member must have value less than or equal to {most}");
+        return Err(constraint(&value.to_string(), "durationSeconds", &rule));
     }
     Ok(value)
 }
@@ -46,7 +46,7 @@ fn too_large() -> AwsError {
     )
 }
 
-/// The policies that a session is made with, where AWS's model bounds the one in the request.
+/// Validates session policies, for operations whose model limits the inline policy's length.
 pub fn policies(inline: Option<&str>, arns: Option<&[PolicyArn]>) -> Result<(Vec<String>, Vec<String>), AwsError> {
     if let Some(inline) = inline.filter(|inline| inline.chars().count() > POLICY_CHARACTERS_MAX) {
         let begin: String = inline.chars().take(POLICY_CHARACTERS_MAX).collect();
@@ -55,7 +55,7 @@ pub fn policies(inline: Option<&str>, arns: Option<&[PolicyArn]>) -> Result<(Vec
     unbounded_policies(inline, arns)
 }
 
-/// As AssumeRole has them: the model doesn't bound their length, a session does.
+/// Validates session policies for AssumeRole, where only the session's size limits their length.
 pub fn unbounded_policies(
     inline: Option<&str>,
     arns: Option<&[PolicyArn]>,
@@ -77,21 +77,21 @@ pub fn unbounded_policies(
     Ok((inline.map(str::to_owned).into_iter().collect(), arns))
 }
 
-/// A regular expression of AWS's model, and which characters it stands for.
+/// A regular expression from AWS's model, and the characters that it allows.
 struct Pattern {
-    words: &'static str,
+    rule: &'static str,
     takes: fn(char) -> bool,
 }
 
-const NAME: Pattern = Pattern { words: "[\\w+=,.@-]*", takes: |c| c.is_ascii_alphanumeric() || "_+=,.@-".contains(c) };
+const NAME: Pattern = Pattern { rule: "[\\w+=,.@-]*", takes: |c| c.is_ascii_alphanumeric() || "_+=,.@-".contains(c) };
 const EXTERNAL_ID: Pattern =
-    Pattern { words: "[\\w+=,.@:\\/-]*", takes: |c| c.is_ascii_alphanumeric() || "_+=,.@:/-".contains(c) };
+    Pattern { rule: "[\\w+=,.@:\\/-]*", takes: |c| c.is_ascii_alphanumeric() || "_+=,.@:/-".contains(c) };
 const POLICY_CHARACTERS: Pattern = Pattern {
-    words: "[\\u0009\\u000A\\u000D\\u0020-\\u00FF]+",
+    rule: "[\\u0009\\u000A\\u000D\\u0020-\\u00FF]+",
     takes: |c| matches!(c, '\t' | '\n' | '\r' | ' '..='\u{ff}'),
 };
 
-/// A value within the bounds of AWS's model, in the model's words.
+/// Checks a value's length and pattern, with AWS's messages.
 fn bounded<'a>(
     value: &'a str,
     at: &str,
@@ -99,24 +99,24 @@ fn bounded<'a>(
     pattern: &Pattern,
 ) -> Result<&'a str, AwsError> {
     let length = value.chars().count();
-    let words = if length < least {
+    let rule = if length < least {
         format!("Member must have length greater than or equal to {least}")
     } else if length > most {
         format!("Member must have length less than or equal to {most}")
     } else if !value.chars().all(pattern.takes) {
-        format!("Member must satisfy regular expression pattern: {}", pattern.words)
+        format!("Member must satisfy regular expression pattern: {}", pattern.rule)
     } else {
         return Ok(value);
     };
-    Err(constraint(value, at, &words))
+    Err(constraint(value, at, &rule))
 }
 
-/// A session's name, or a source identity.
+/// Validates a session name or a source identity.
 pub fn session_name<'a>(value: Option<&'a str>, at: &str) -> Result<&'a str, AwsError> {
     bounded(check::required(value, at)?, at, (2, 64), &NAME)
 }
 
-/// Who gets a federated user's session.
+/// Validates a federated user's name.
 pub fn federated_name(value: Option<&str>) -> Result<&str, AwsError> {
     bounded(check::required(value, "name")?, "name", (2, 32), &NAME)
 }
@@ -125,8 +125,8 @@ pub fn external_id(value: Option<&str>) -> Result<(), AwsError> {
     value.map_or(Ok(()), |id| bounded(id, "externalId", (2, 1_224), &EXTERNAL_ID).map(|_| ()))
 }
 
-/// A session of now, that lasts so long; its maker fills in what else there is.
-pub fn begin(ctx: &Context, call: &Call, arn: String, user_id: String, lasts_s: i64) -> Session {
+/// Creates a session that starts now. The caller fills in the remaining fields.
+pub fn begin(ctx: &Context, call: &Call, arn: String, user_id: String, duration_s: i64) -> Session {
     let now = ctx.now();
     Session {
         access_key_id: shapes::temporary_id(&call.principal.account),
@@ -136,7 +136,7 @@ pub fn begin(ctx: &Context, call: &Call, arn: String, user_id: String, lasts_s: 
         role: None,
         user_id,
         issued_unix_s: now,
-        expires_unix_s: now + lasts_s,
+        expires_unix_s: now + duration_s,
         mfa_unix_s: None,
         policies: Vec::new(),
         policy_arns: Vec::new(),
@@ -148,7 +148,7 @@ pub fn begin(ctx: &Context, call: &Call, arn: String, user_id: String, lasts_s: 
 
 pub const FURTHER_ACTIONS: &[&str] = &["sts:TagSession", "sts:SetSourceIdentity"];
 
-/// What the caller needs beside, for a session with tags of its own or with a source identity.
+/// The additional actions that a session with tags or a source identity requires.
 pub fn further_actions(tags: bool, source_identity: bool) -> Vec<&'static str> {
     [(tags, "sts:TagSession"), (source_identity, "sts:SetSourceIdentity")]
         .into_iter()
@@ -156,41 +156,40 @@ pub fn further_actions(tags: bool, source_identity: bool) -> Vec<&'static str> {
         .collect()
 }
 
-/// The answer's beginning, with the credentials of a session of a role that lasts so long; `policies` are documents and
-/// ARNs.
+/// Issues a session of a role, and returns the response with its credentials. `policies` are documents and ARNs.
 pub fn assumed(
     ctx: &Context,
     call: &Call,
     target: &Target,
-    vouched: Vouched,
-    lasts_s: i64,
+    attributes: SessionAttributes,
+    duration_s: i64,
     policies: (Vec<String>, Vec<String>),
     more: impl FnOnce(&mut Session),
 ) -> Result<Value, AwsError> {
-    let (Target { account, role }, name) = (target, vouched.name);
+    let (Target { account, role }, name) = (target, attributes.name);
     let arn = format!("arn:aws:sts::{account}:assumed-role/{}/{name}", role.name);
     let id = format!("{}:{name}", role.id);
     let user = json!({"AssumedRoleId": id, "Arn": arn});
-    let mut session = begin(ctx, call, arn, id, lasts_s);
+    let mut session = begin(ctx, call, arn, id, duration_s);
     session.account = account.clone();
     session.access_key_id = shapes::temporary_id(account);
     session.role = Some((role.name.clone(), records::arn(account, Kind::Role, &role.path, &role.name)));
     (session.policies, session.policy_arns) = policies;
-    session.tags = vouched.tags;
-    session.source_identity = vouched.source_identity;
-    session.more.transitive_tag_keys = vouched.transitive;
+    session.tags = attributes.tags;
+    session.source_identity = attributes.source_identity;
+    session.more.transitive_tag_keys = attributes.transitive;
     more(&mut session);
-    let mut answer = begun(ctx, &session)?;
-    answer["AssumedRoleUser"] = user;
+    let mut response = issue(ctx, &session)?;
+    response["AssumedRoleUser"] = user;
     if let Some(source) = &session.source_identity {
-        answer["SourceIdentity"] = source.as_str().into();
+        response["SourceIdentity"] = source.as_str().into();
     }
-    Ok(answer)
+    Ok(response)
 }
 
-/// Session tags as AWS bounds them, and which of them go on: those must be among them.
+/// Validates session tags. The transitive keys must be among them.
 pub fn tags(tags: &[Tag], transitive: &[String]) -> Result<(), AwsError> {
-    // With IAM's words, and STS's code: its model knows no other one for them.
+    // Use IAM's message with ValidationError, the only fitting code in STS's model.
     check::tag(&mut BTreeMap::new(), tags).map_err(|e| errors::validation(e.message))?;
     match transitive.iter().all(|key| tags.iter().any(|tag| tag.key.to_lowercase() == key.to_lowercase())) {
         true => Ok(()),
@@ -198,38 +197,38 @@ pub fn tags(tags: &[Tag], transitive: &[String]) -> Result<(), AwsError> {
     }
 }
 
-/// As events have them.
-pub fn told_tags(tags: &[(String, String)]) -> Value {
+/// Formats tags for an audit event.
+pub fn audit_tags(tags: &[(String, String)]) -> Value {
     Value::Object(tags.iter().map(|(key, value)| (key.clone(), value.as_str().into())).collect())
 }
 
-/// What policies and tags take of a token, in percent of what it has for them; none where there are none.
+/// The percentage of the token's available space that policies and tags take, or None if there are none.
 fn packed_percent(session: &Session, token_bytes: usize) -> Option<usize> {
     let tags = session.tags.iter().flat_map(|(key, value)| [key, value]);
     let packed: usize = session.policies.iter().chain(&session.policy_arns).chain(tags).map(String::len).sum();
-    // A token is written in base64.
+    // Tokens are encoded in base64.
     let (most, all) = (TOKEN_BYTES_MAX / 4 * 3, token_bytes / 4 * 3);
     let room = most - all.saturating_sub(packed).min(most - 1);
     (packed > 0).then(|| (packed * 100).div_ceil(room))
 }
 
-/// An answer's beginning: `Credentials`, and `PackedPolicySize` where there is any.
-pub fn begun(ctx: &Context, session: &Session) -> Result<Value, AwsError> {
+/// Seals the session. Returns the response with `Credentials` and, if applicable, `PackedPolicySize`.
+pub fn issue(ctx: &Context, session: &Session) -> Result<Value, AwsError> {
     let token = ctx.keys.sessions().seal(session);
-    let token = token.ok_or_else(|| AwsError::internal("no key to seal a session with"))?;
+    let token = token.ok_or_else(|| AwsError::internal("no key is available to seal the session"))?;
     if token.len() > TOKEN_BYTES_MAX {
         return Err(too_large());
     }
-    let mut answer = json!({"Credentials": {
+    let mut response = json!({"Credentials": {
         "AccessKeyId": session.access_key_id,
         "SecretAccessKey": session.secret,
         "SessionToken": token,
         "Expiration": shapes::time(session.expires_unix_s),
     }});
     if let Some(percent) = packed_percent(session, token.len()) {
-        answer["PackedPolicySize"] = percent.into();
+        response["PackedPolicySize"] = percent.into();
     }
-    Ok(answer)
+    Ok(response)
 }
 
 #[cfg(test)]
@@ -237,13 +236,13 @@ mod tests {
     use super::*;
     use breakwater_types::AccountId;
 
-    fn told<T: std::fmt::Debug>(refused: Result<T, AwsError>) -> (String, String) {
+    fn error_of<T: std::fmt::Debug>(refused: Result<T, AwsError>) -> (String, String) {
         let refused = refused.unwrap_err();
         (refused.code.to_string(), refused.message.to_string())
     }
 
     #[test]
-    fn what_is_packed_is_told_in_percent_of_what_there_is_room_for() {
+    fn packed_size_is_a_percentage_of_the_available_space() {
         let session = |policy: usize| Session {
             access_key_id: String::new(),
             secret: String::new(),
@@ -260,7 +259,7 @@ mod tests {
             source_identity: None,
             more: SessionMore::default(),
         };
-        // 1,024 bytes of 12,288 are of the session itself.
+        // The session's other fields take 1,024 of the 12,288 bytes.
         let token = |packed: usize| (packed + 1_024) / 3 * 4;
         assert_eq!(packed_percent(&session(0), token(0)), None);
         assert_eq!(packed_percent(&session(1_126), token(1_126)), Some(10));
@@ -269,28 +268,28 @@ mod tests {
     }
 
     #[test]
-    fn what_is_out_of_bounds_is_refused_in_the_models_words() {
-        let failed = |value: &str, at: &str, words: &str| {
+    fn invalid_values_get_the_models_messages() {
+        let failed = |value: &str, at: &str, rule: &str| {
             let begin =
                 format!("1 validation error detected: Value '{value}' at '{at}' failed to satisfy constraint: ");
-            ("ValidationError".to_owned(), begin + words)
+            ("ValidationError".to_owned(), begin + rule)
         };
         let name = "Member must satisfy regular expression pattern: [\\w+=,.@-]*";
-        assert_eq!(told(session_name(Some("a b"), "roleSessionName")), failed("a b", "roleSessionName", name));
-        assert_eq!(told(federated_name(Some("a/b"))), failed("a/b", "name", name));
+        assert_eq!(error_of(session_name(Some("a b"), "roleSessionName")), failed("a b", "roleSessionName", name));
+        assert_eq!(error_of(federated_name(Some("a/b"))), failed("a/b", "name", name));
         let short = "Member must have length greater than or equal to 2";
-        assert_eq!(told(session_name(Some(""), "roleSessionName")), failed("", "roleSessionName", short));
-        assert_eq!(told(federated_name(Some("a"))), failed("a", "name", short));
+        assert_eq!(error_of(session_name(Some(""), "roleSessionName")), failed("", "roleSessionName", short));
+        assert_eq!(error_of(federated_name(Some("a"))), failed("a", "name", short));
         let long = "a".repeat(70);
-        let words = |most| format!("Member must have length less than or equal to {most}");
-        assert_eq!(told(session_name(Some(&long), "roleSessionName")), failed(&long, "roleSessionName", &words(64)));
-        assert_eq!(told(federated_name(Some(&long))), failed(&long, "name", &words(32)));
+        let rule = |most| format!("Member must have length less than or equal to {most}");
+        assert_eq!(error_of(session_name(Some(&long), "roleSessionName")), failed(&long, "roleSessionName", &rule(64)));
+        assert_eq!(error_of(federated_name(Some(&long))), failed(&long, "name", &rule(32)));
         assert!(session_name(Some("ann@example.com_+=,.-"), "roleSessionName").is_ok());
         assert!(external_id(Some("a:b/c")).is_ok() && external_id(None).is_ok());
         let id = "Member must satisfy regular expression pattern: [\\w+=,.@:\\/-]*";
-        assert_eq!(told(external_id(Some("a b"))), failed("a b", "externalId", id));
+        assert_eq!(error_of(external_id(Some("a b"))), failed("a b", "externalId", id));
         let long = "a".repeat(1_225);
-        assert_eq!(told(external_id(Some(&long))), failed(&long, "externalId", &words(1_224)));
+        assert_eq!(error_of(external_id(Some(&long))), failed(&long, "externalId", &rule(1_224)));
     }
 
     #[test]
@@ -298,16 +297,16 @@ mod tests {
         let statement = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"*","Resource":"*"}}"#;
         let padded = |length: usize| format!("{statement}{}", " ".repeat(length - statement.len()));
         assert!(policies(Some(&padded(2_048)), None).is_ok() && unbounded_policies(Some(&padded(2_048)), None).is_ok());
-        let (code, message) = told(policies(Some(&padded(2_049)), None));
+        let (code, message) = error_of(policies(Some(&padded(2_049)), None));
         assert_eq!(code, "ValidationError");
         assert!(
             message.ends_with(
                 "at 'policy' failed to satisfy constraint: Member must have length less than or equal to 2048"
             )
         );
-        assert_eq!(told(unbounded_policies(Some(&padded(2_049)), None)).0, "PackedPolicyTooLarge");
+        assert_eq!(error_of(unbounded_policies(Some(&padded(2_049)), None)).0, "PackedPolicyTooLarge");
         for wrong in ["", "{\"a\": \"\u{100}\"}"] {
-            assert_eq!(told(unbounded_policies(Some(wrong), None)).0, "ValidationError", "{wrong}");
+            assert_eq!(error_of(unbounded_policies(Some(wrong), None)).0, "ValidationError", "{wrong}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! GetAccountAuthorizationDetails: users, groups, roles and policies, with all that says who may do what.
+//! GetAccountAuthorizationDetails: users, groups, roles and policies, with all of their permissions.
 
 use crate::prelude::*;
 use crate::roles::trusted;
@@ -17,14 +17,14 @@ pub struct Request {
 
 const KINDS: [&str; 5] = ["User", "Role", "Group", "LocalManagedPolicy", "AWSManagedPolicy"];
 
-/// Under which list an entry stands, by the order in which they are shown.
+/// The lists of the response, in paging order.
 const LISTS: [&str; 4] = ["UserDetailList", "GroupDetailList", "RoleDetailList", "Policies"];
 
 const ROLES: usize = 2;
 
 struct Detail {
     list: usize,
-    /// Of no other entry in the same list.
+    /// Unique within its list.
     name: String,
     shape: Value,
 }
@@ -52,7 +52,7 @@ async fn roles(ctx: &Context, call: &Call) -> Result<Vec<Detail>, AwsError> {
     let profiles: Vec<InstanceProfile> = ctx.all(call, &store::prefix(call, Kind::InstanceProfile)).await?;
     let roles: Vec<Role> = ctx.all(call, &store::prefix(call, Kind::Role)).await?;
     let shape = |mut role: Role| {
-        role.trust = trusted::meant(&ctx.mirror, account, &role);
+        role.trust = trusted::effective_policy(&ctx.mirror, account, &role);
         let of = profiles.iter().filter(|profile| profile.role.as_ref() == Some(&role.name));
         let more = json!({
             "RolePolicyList": inline(&role.policies),
@@ -62,7 +62,7 @@ async fn roles(ctx: &Context, call: &Call) -> Result<Vec<Detail>, AwsError> {
         });
         let mut shape = with(shapes::role(account, &role, true), more);
         if let Value::Object(members) = &mut shape {
-            // Lists of roles have these, details don't.
+            // ListRoles returns these members, but RoleDetail lacks them.
             members.remove("MaxSessionDuration");
             members.remove("Description");
         }
@@ -85,7 +85,7 @@ async fn policies(ctx: &Context, call: &Call, local: bool, aws: bool) -> Result<
         }));
     }
     if aws {
-        // Of AWS's own, those that the account uses.
+        // Only the AWS managed policies that the account uses are listed.
         let used = aws_managed_all().filter(|policy| usage.contains_key(&policy.arn));
         all.extend(used.map(|policy| {
             let shape = shapes::aws_policy(policy, &usage, true);
@@ -114,13 +114,13 @@ impl Operation for GetAccountAuthorizationDetails {
         let max = check::max_items(request.max_items)?;
         let filter = request.filter.unwrap_or_default();
         if let Some(wrong) = filter.iter().find(|kind| !KINDS.contains(&kind.as_str())) {
-            let words = format!("Member must satisfy enum value set: [{}]", KINDS.join(", "));
-            return Err(check::constraint(wrong, "filter", &words));
+            let rule = format!("Member must satisfy enum value set: [{}]", KINDS.join(", "));
+            return Err(check::constraint(wrong, "filter", &rule));
         }
-        let wants = |kind: &str| filter.is_empty() || filter.iter().any(|wanted| wanted == kind);
+        let includes = |kind: &str| filter.is_empty() || filter.iter().any(|requested| requested == kind);
         let account = &call.principal.account;
         let mut all = Vec::new();
-        if wants("User") {
+        if includes("User") {
             let users: Vec<User> = ctx.all(call, &store::prefix(call, Kind::User)).await?;
             all.extend(users.into_iter().map(|user| {
                 let more = json!({
@@ -131,7 +131,7 @@ impl Operation for GetAccountAuthorizationDetails {
                 Detail { list: 0, name: user.name.clone(), shape: with(shapes::user(account, &user, true), more) }
             }));
         }
-        if wants("Group") {
+        if includes("Group") {
             let groups: Vec<Group> = ctx.all(call, &store::prefix(call, Kind::Group)).await?;
             all.extend(groups.into_iter().map(|group| {
                 let more = json!({
@@ -141,28 +141,28 @@ impl Operation for GetAccountAuthorizationDetails {
                 Detail { list: 1, name: group.name.clone(), shape: with(shapes::group(account, &group), more) }
             }));
         }
-        if wants("Role") {
+        if includes("Role") {
             all.extend(roles(ctx, call).await?);
         }
-        all.extend(policies(ctx, call, wants("LocalManagedPolicy"), wants("AWSManagedPolicy")).await?);
+        all.extend(policies(ctx, call, includes("LocalManagedPolicy"), includes("AWSManagedPolicy")).await?);
         let order = |detail: &Detail| format!("{}/{}", detail.list, detail.name);
         let page = store::page(all, order, request.marker.as_deref(), max);
-        let mut answer = json!({"IsTruncated": page.marker.is_some()});
+        let mut response = json!({"IsTruncated": page.marker.is_some()});
         if let Some(marker) = page.marker {
-            answer["Marker"] = marker.into();
+            response["Marker"] = marker.into();
         }
         for list in LISTS {
-            answer[list] = json!([]);
+            response[list] = json!([]);
         }
         for mut detail in page.items {
             if let (ROLES, Some(id)) = (detail.list, detail.shape["RoleId"].as_str()) {
                 let last = ctx.role_last_used(call, id).await?;
                 detail.shape["RoleLastUsed"] = last;
             }
-            if let Some(list) = answer[LISTS[detail.list]].as_array_mut() {
+            if let Some(list) = response[LISTS[detail.list]].as_array_mut() {
                 list.push(detail.shape);
             }
         }
-        Ok(answer)
+        Ok(response)
     }
 }

@@ -1,4 +1,4 @@
-//! The account itself: its alias, and how much of everything it has and may have.
+//! Account-level operations: alias, summary and quotas.
 
 mod create_account_alias;
 mod delete_account_alias;
@@ -13,29 +13,29 @@ pub use delete_account_alias::DeleteAccountAlias;
 pub use get_account_authorization_details::GetAccountAuthorizationDetails;
 pub use get_account_summary::GetAccountSummary;
 pub use list_account_aliases::ListAccountAliases;
-pub use quotas::room_for;
+pub use quotas::check_quota;
 pub use set_security_token_service_preferences::SetSecurityTokenServicePreferences;
 
 use super::check;
 use breakwater_aws::AwsError;
 use breakwater_types::AccountId;
 
-/// Where an account's alias stands.
+/// The key of an account's alias.
 fn key(account: &AccountId) -> Vec<u8> {
     format!("iam/aws/{account}/alias").into_bytes()
 }
 
-/// Whose an alias is: there is but one of that name in the region.
+/// The key that maps an alias to its account. Aliases are unique in the region.
 fn owner_key(alias: &str) -> Vec<u8> {
     format!("iam/alias/{alias}").into_bytes()
 }
 
-/// 3 to 63 lower-case letters, digits and single hyphens between them.
+/// Validates an alias: 3 to 63 lowercase letters and digits, with single hyphens between them.
 fn alias(value: Option<&str>) -> Result<&str, AwsError> {
     let value = check::required(value, "accountAlias")?;
-    let is_sign = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
+    let is_allowed = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
     let fits = (3..=63).contains(&value.len())
-        && value.bytes().all(is_sign)
+        && value.bytes().all(is_allowed)
         && !value.starts_with('-')
         && !value.ends_with('-')
         && !value.contains("--");

@@ -1,34 +1,34 @@
-//! What has policies.
+//! The entities that have policies: users, groups and roles.
 
 use crate::prelude::*;
 use serde::de::DeserializeOwned;
 
-/// Names of the operations on one kind of entity, and where its policies are.
+/// Describes one kind of entity for the generic policy operations.
 pub trait Entity: Send + Sync + 'static {
     type Record: Serialize + DeserializeOwned + Send + Sync;
     const KIND: Kind;
-    /// It may have a permissions boundary, which policies that delegate its administration ask for.
+    /// Whether it can have a permissions boundary, which sets `iam:PermissionsBoundary`.
     const BOUNDED: bool = true;
-    /// `userName`, as messages spell it.
+    /// The name member as error messages spell it, such as `userName`.
     const AT: &'static str;
     /// Names and actions, in the order: put, get, delete, list inline; attach, detach, list attached.
     const OPERATIONS: [(&'static str, &'static str); 7];
-    /// The most characters of all its inline policies together, white space not counted.
+    /// The maximum total size of its inline policies, excluding whitespace.
     const INLINE_MAX: usize;
     const ATTACHED_QUOTA: &'static str;
-    /// Refuses what only a service changes.
+    /// Rejects changes to a service-linked role.
     fn protect(_record: &Self::Record) -> Result<(), AwsError> {
         Ok(())
     }
     fn policies(record: &Self::Record) -> &Policies;
     fn policies_mut(record: &mut Self::Record) -> &mut Policies;
-    /// The request's own name of it.
+    /// The entity's name in the request.
     fn name(names: &Names) -> Option<&str>;
-    /// How an answer names it.
+    /// The response member that names the entity, and its value.
     fn shape(record: &Self::Record) -> (&'static str, String);
 }
 
-/// A request names a user or a group.
+/// The name of the user, group or role in a request.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Names {
@@ -132,7 +132,7 @@ impl Entity for OfRole {
     }
 }
 
-/// The name, checked.
+/// Returns the entity's validated name.
 pub fn name<E: Entity>(names: &Names) -> Result<&str, AwsError> {
     check::name(E::name(names), E::AT, 128)
 }
@@ -141,7 +141,7 @@ pub fn no_such_inline<E: Entity>(policy: &str) -> AwsError {
     errors::missing(&format!("{} policy", word::<E>()), policy)
 }
 
-/// `user`, as messages have it.
+/// The kind as error messages spell it, such as `user`.
 pub fn word<E: Entity>() -> &'static str {
     E::AT.trim_end_matches("Name")
 }

@@ -1,4 +1,4 @@
-//! Policies of users, groups and roles: written into them, or attached. Each operation is written once, for all.
+//! Inline and attached policies of users, groups and roles. Each operation is generic over the kind of entity.
 
 mod attach;
 mod delete_inline;

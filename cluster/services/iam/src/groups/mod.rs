@@ -1,4 +1,4 @@
-//! Groups and who is in them.
+//! Groups and their members.
 
 mod add_user_to_group;
 mod create_group;

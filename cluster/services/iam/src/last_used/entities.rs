@@ -1,4 +1,4 @@
-//! Who uses what a report is about: the user or role itself, a group's members, everybody who has a policy.
+//! The entities that a report covers: the user or role itself, a group's members, or all that have a policy.
 
 use crate::prelude::*;
 use crate::simulation::input::{self, Input, Source};
@@ -12,9 +12,9 @@ pub struct Entity {
     pub path: String,
 }
 
-/// What a report is about.
+/// The user, group, role or policy that a report is about.
 pub struct Subject {
-    /// Its permissions.
+    /// The policies that grant its permissions.
     pub policies: Vec<Arc<Policy>>,
     pub entities: Vec<Entity>,
 }

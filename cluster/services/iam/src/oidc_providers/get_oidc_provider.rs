@@ -26,15 +26,15 @@ impl Operation for GetOidcProvider {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let provider = super::find(ctx, call, request.arn.as_deref()).await?.record;
-        let mut answer = json!({
+        let mut response = json!({
             "Url": provider.url,
             "ClientIDList": provider.client_ids,
             "ThumbprintList": provider.thumbprints,
             "CreateDate": shapes::time(provider.created_unix_s),
         });
         if !provider.tags.is_empty() {
-            answer["Tags"] = shapes::tags(&provider.tags);
+            response["Tags"] = shapes::tags(&provider.tags);
         }
-        Ok(answer)
+        Ok(response)
     }
 }

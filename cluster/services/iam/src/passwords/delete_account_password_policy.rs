@@ -1,4 +1,4 @@
-//! DeleteAccountPasswordPolicy: AWS's default holds again.
+//! DeleteAccountPasswordPolicy: restores AWS's default policy.
 
 use super::policy::{self, PasswordPolicy};
 use crate::prelude::*;

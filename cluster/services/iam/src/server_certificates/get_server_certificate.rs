@@ -1,4 +1,4 @@
-//! GetServerCertificate: all but its private key.
+//! GetServerCertificate: returns everything except the private key.
 
 use super::{arn_of, body_key, chain_key, metadata, named, text};
 use crate::prelude::*;

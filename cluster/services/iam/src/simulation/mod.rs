@@ -1,11 +1,11 @@
-//! What would be allowed: questions to the evaluator that guards the front door, without doing what they ask about.
+//! Policy simulation: runs the evaluator that authorizes real requests, without performing the actions.
 
-mod asked;
 mod context;
+mod evaluate;
 mod get_context_keys_for_custom_policy;
 mod get_context_keys_for_principal_policy;
 pub mod input;
-mod questions;
+mod request;
 mod scenario;
 mod simulate_custom_policy;
 mod simulate_principal_policy;

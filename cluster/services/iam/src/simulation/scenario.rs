@@ -1,4 +1,4 @@
-//! Scenarios of EC2: which resources have to be there for one.
+//! EC2 scenarios, and the resource types that each requires.
 
 use crate::prelude::*;
 

@@ -1,4 +1,4 @@
-//! ListUserTags, ListRoleTags, ListPolicyTags, ListMFADeviceTags.
+//! ListUserTags and its equivalents for the other taggable resources.
 
 use super::tagged::{Names, Tagged};
 use crate::prelude::*;

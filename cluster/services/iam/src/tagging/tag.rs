@@ -1,4 +1,4 @@
-//! TagUser, TagRole, TagPolicy, TagMFADevice.
+//! TagUser and its equivalents for the other taggable resources.
 
 use super::tagged::{Names, Tagged};
 use crate::prelude::*;

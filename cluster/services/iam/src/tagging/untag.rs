@@ -1,4 +1,4 @@
-//! UntagUser, UntagRole, UntagPolicy, UntagMFADevice.
+//! UntagUser and its equivalents for the other taggable resources.
 
 use super::tagged::{Names, Tagged};
 use crate::prelude::*;

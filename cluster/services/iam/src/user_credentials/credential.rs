@@ -5,20 +5,20 @@ use crate::store::Found;
 use breakwater_types::AccountId;
 use serde::de::DeserializeOwned;
 
-/// Names of the operations on one kind, and where its parts are.
+/// Describes one kind of credential for the generic operations.
 pub trait UserCredential: Serialize + DeserializeOwned + Clone + Send + Sync + 'static {
-    /// Under which its records stand.
+    /// The segment of the store key that identifies this kind.
     const WORD: &'static str;
     /// Names and actions, in the order: list, update, delete.
     const OPERATIONS: [(&'static str, &'static str); 3];
-    /// The member of a list's answer.
+    /// The list's member in the response.
     const LIST: &'static str;
     fn id(&self) -> &str;
     fn set_active(&mut self, active: bool);
     fn no_such(id: &str) -> AwsError;
-    /// The request's own name of it.
-    fn asked(names: &Names) -> Result<&str, AwsError>;
-    /// As a list has it.
+    /// The credential's validated id from the request.
+    fn requested_id(names: &Names) -> Result<&str, AwsError>;
+    /// Describes the credential as in a list.
     fn shape(&self, user: &str) -> Value;
 }
 
@@ -32,7 +32,7 @@ pub struct Names {
     pub service_specific_credential_id: Option<String>,
 }
 
-/// Of the whole account.
+/// The key prefix of an account's credentials of this kind.
 pub fn prefix<C: UserCredential>(account: &AccountId) -> Vec<u8> {
     format!("control/{}/{account}/", C::WORD).into_bytes()
 }
@@ -49,14 +49,14 @@ pub async fn of_user<C: UserCredential>(ctx: &Context, call: &Call, user_id: &st
     ctx.all(call, &user_prefix::<C>(&call.principal.account, user_id)).await
 }
 
-/// The user whom a request names or who calls, and one credential of hers.
+/// Reads the named or calling user, and the credential that the request identifies.
 pub async fn find<C: UserCredential>(
     ctx: &Context,
     call: &Call,
     names: &Names,
 ) -> Result<(Found<User>, Found<C>), AwsError> {
     let user = user(ctx, call, names.user_name.as_deref()).await?;
-    let id = C::asked(names)?;
+    let id = C::requested_id(names)?;
     let found = ctx.find::<C>(call, key::<C>(&call.principal.account, &user.record.id, id)).await?;
     Ok((user, found.ok_or_else(|| C::no_such(id))?))
 }
@@ -66,7 +66,7 @@ pub async fn user(ctx: &Context, call: &Call, name: Option<&str>) -> Result<Foun
     ctx.named::<User>(call, Kind::User, name).await
 }
 
-/// Writes one more. The user is written too: whoever deletes her meanwhile, or adds another, looks again.
+/// Stores a new credential. The user is rewritten too, so that a concurrent deletion or addition conflicts.
 pub fn added<C: UserCredential>(
     call: &Call,
     user: &Found<User>,
@@ -82,13 +82,13 @@ pub fn status(active: bool) -> &'static str {
     if active { "Active" } else { "Inactive" }
 }
 
-/// What AWS takes for an id of this kind.
+/// Validates a credential id.
 pub fn id<'a>(value: Option<&'a str>, at: &str, least: usize) -> Result<&'a str, AwsError> {
     let value = check::required(value, at)?;
     let fits = value.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_');
     if fits && (least..=128).contains(&value.len()) {
         return Ok(value);
     }
-    let words = format!("Member must have length between {least} and 128, inclusive");
-    Err(check::constraint(value, at, &words))
+    let rule = format!("Member must have length between {least} and 128, inclusive");
+    Err(check::constraint(value, at, &rule))
 }

@@ -1,4 +1,4 @@
-//! ListServiceSpecificCredentials: of one user, or of all.
+//! ListServiceSpecificCredentials: for one user or for all users.
 
 use super::credential::{self, UserCredential};
 use super::service_specific::{self, ServiceSpecificCredential};

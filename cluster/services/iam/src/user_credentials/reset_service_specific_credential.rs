@@ -1,4 +1,4 @@
-//! ResetServiceSpecificCredential: another secret in place of the one before.
+//! ResetServiceSpecificCredential: replaces the secret.
 
 use super::credential::{self, Names};
 use super::service_specific::{self, ServiceSpecificCredential};
@@ -25,7 +25,7 @@ impl Operation for ResetServiceSpecificCredential {
         let change = || async {
             let (user, mut found) = credential::find::<ServiceSpecificCredential>(ctx, call, &request).await?;
             found.record.secret_sha256 = service_specific::digest(&secret);
-            let answer = json!({"ServiceSpecificCredential": found.record.whole(&user.record.name, &secret)});
+            let answer = json!({"ServiceSpecificCredential": found.record.describe_fully(&user.record.name, &secret)});
             Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer })
         };
         Ok(ctx.commit(call, change).await?.0)

@@ -63,7 +63,7 @@ impl Operation for DeleteUser {
             attach.compares.extend([user.unchanged(), Compare::Absent(login)]);
             attach.ops.push(user.delete());
             attach.ops.push(Place::known(&call.principal.account, &record.id).remove());
-            attach.ops.extend(last_use::forget(&call.principal.account, &record.id));
+            attach.ops.extend(last_use::delete_records(&call.principal.account, &record.id));
             attach.ops.push(Op::Delete { key: records::renamed_key(&call.principal.account, &record.id) });
             Ok(attach.into_change(json!({})))
         })

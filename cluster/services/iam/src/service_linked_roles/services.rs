@@ -1,81 +1,81 @@
-//! The services that have such a role.
+//! The services that have a service-linked role.
 
-pub struct Known {
+pub struct LinkedService {
     /// The service's principal.
     pub service: &'static str,
     pub role: &'static str,
-    /// Of AWS's policies under `aws-service-role/`.
+    /// The name of its AWS managed policy under `aws-service-role/`.
     pub policy: &'static str,
-    /// Whether an account may have several, told apart by a suffix.
+    /// Whether an account may have several, distinguished by a suffix.
     pub suffix: bool,
 }
 
-const fn known(service: &'static str, role: &'static str, policy: &'static str, suffix: bool) -> Known {
-    Known { service, role, policy, suffix }
+const fn linked(service: &'static str, role: &'static str, policy: &'static str, suffix: bool) -> LinkedService {
+    LinkedService { service, role, policy, suffix }
 }
 
-pub const ALL: [Known; 14] = [
-    known("autoscaling.amazonaws.com", "AWSServiceRoleForAutoScaling", "AutoScalingServiceRolePolicy", true),
-    known("cloudtrail.amazonaws.com", "AWSServiceRoleForCloudTrail", "CloudTrailServiceRolePolicy", false),
-    known("config.amazonaws.com", "AWSServiceRoleForConfig", "AWSConfigServiceRolePolicy", false),
-    known(
+pub const ALL: [LinkedService; 14] = [
+    linked("autoscaling.amazonaws.com", "AWSServiceRoleForAutoScaling", "AutoScalingServiceRolePolicy", true),
+    linked("cloudtrail.amazonaws.com", "AWSServiceRoleForCloudTrail", "CloudTrailServiceRolePolicy", false),
+    linked("config.amazonaws.com", "AWSServiceRoleForConfig", "AWSConfigServiceRolePolicy", false),
+    linked(
         "contributorinsights.dynamodb.amazonaws.com",
         "AWSServiceRoleForDynamoDBCloudWatchContributorInsights",
         "DynamoDBCloudWatchContributorInsightsServiceRolePolicy",
         false,
     ),
-    known("dax.amazonaws.com", "AWSServiceRoleForDAX", "DAXServiceRolePolicy", false),
-    known(
+    linked("dax.amazonaws.com", "AWSServiceRoleForDAX", "DAXServiceRolePolicy", false),
+    linked(
         "dynamodb.application-autoscaling.amazonaws.com",
         "AWSServiceRoleForApplicationAutoScaling_DynamoDBTable",
         "AWSApplicationAutoscalingDynamoDBTablePolicy",
         false,
     ),
-    known("elasticache.amazonaws.com", "AWSServiceRoleForElastiCache", "ElastiCacheServiceRolePolicy", false),
-    known(
+    linked("elasticache.amazonaws.com", "AWSServiceRoleForElastiCache", "ElastiCacheServiceRolePolicy", false),
+    linked(
         "elasticbeanstalk.amazonaws.com",
         "AWSServiceRoleForElasticBeanstalk",
         "AWSElasticBeanstalkServiceRolePolicy",
         false,
     ),
-    known(
+    linked(
         "elasticloadbalancing.amazonaws.com",
         "AWSServiceRoleForElasticLoadBalancing",
         "AWSElasticLoadBalancingServiceRolePolicy",
         false,
     ),
-    known(
+    linked(
         "kinesisreplication.dynamodb.amazonaws.com",
         "AWSServiceRoleForDynamoDBKinesisDataStreamsReplication",
         "DynamoDBKinesisReplicationServiceRolePolicy",
         false,
     ),
-    known(
+    linked(
         "maintenance.elasticbeanstalk.amazonaws.com",
         "AWSServiceRoleForElasticBeanstalkMaintenance",
         "AWSElasticBeanstalkMaintenance",
         false,
     ),
-    known("rds.amazonaws.com", "AWSServiceRoleForRDS", "AmazonRDSServiceRolePolicy", false),
-    known(
+    linked("rds.amazonaws.com", "AWSServiceRoleForRDS", "AmazonRDSServiceRolePolicy", false),
+    linked(
         "replication.dynamodb.amazonaws.com",
         "AWSServiceRoleForDynamoDBReplication",
         "DynamoDBReplicationServiceRolePolicy",
         false,
     ),
-    known("ssm.amazonaws.com", "AWSServiceRoleForAmazonSSM", "AmazonSSMServiceRolePolicy", false),
+    linked("ssm.amazonaws.com", "AWSServiceRoleForAmazonSSM", "AmazonSSMServiceRolePolicy", false),
 ];
 
-pub fn find(service: &str) -> Option<&'static Known> {
-    ALL.iter().find(|known| known.service == service)
+pub fn find(service: &str) -> Option<&'static LinkedService> {
+    ALL.iter().find(|linked| linked.service == service)
 }
 
 #[cfg(test)]
 mod tests {
     #[test]
     fn every_role_has_its_policy() {
-        for known in &super::ALL {
-            let arn = format!("arn:aws:iam::aws:policy/aws-service-role/{}", known.policy);
+        for linked in &super::ALL {
+            let arn = format!("arn:aws:iam::aws:policy/aws-service-role/{}", linked.policy);
             assert!(breakwater_guard::aws_managed(&arn).is_some(), "{arn}");
         }
     }

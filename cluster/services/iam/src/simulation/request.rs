@@ -1,8 +1,8 @@
-//! What both simulations are asked, and the checks that are common to them.
+//! The request members and validation that both simulation operations share.
 
 use super::context::ContextEntry;
+use super::evaluate::Simulation;
 use super::input::{self, Input};
-use super::questions::Simulation;
 use super::scenario;
 use crate::prelude::*;
 use breakwater_aws::Identity;
@@ -10,7 +10,7 @@ use breakwater_policy::{Caller, CallerKind, Use};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct Asked {
+pub struct SimulationRequest {
     #[serde(default, deserialize_with = "check::list")]
     policy_input_list: Option<Vec<String>>,
     #[serde(default, deserialize_with = "check::list")]
@@ -30,7 +30,7 @@ pub struct Asked {
     marker: Option<String>,
 }
 
-/// Of a list of results, where none is asked for.
+/// The default page size.
 const PAGE: usize = 100;
 
 fn action(name: &str) -> Result<(), AwsError> {
@@ -46,7 +46,7 @@ fn resource(arn: &str) -> Result<(), AwsError> {
     if fits { Ok(()) } else { Err(errors::invalid_input(format!("Invalid resource ARN: {arn}"))) }
 }
 
-/// An account's number, or its ARN.
+/// Parses a ResourceOwner, which is an account id or an ARN.
 fn owner(text: &str) -> Result<String, AwsError> {
     let account = text.strip_prefix("arn:aws:iam::").and_then(|rest| rest.split(':').next()).unwrap_or(text);
     match breakwater_types::AccountId::new(account) {
@@ -55,7 +55,7 @@ fn owner(text: &str) -> Result<String, AwsError> {
     }
 }
 
-impl Asked {
+impl SimulationRequest {
     pub fn policies(&self) -> Result<Vec<Input>, AwsError> {
         Input::list("PolicyInputList", self.policy_input_list.as_deref().unwrap_or_default())
     }
@@ -64,7 +64,7 @@ impl Asked {
         self.policy_input_list.is_some()
     }
 
-    /// The boundary that the request brings, in place of the entity's own.
+    /// The boundary in the request, which replaces the entity's own.
     pub fn boundary(&self) -> Result<Option<Input>, AwsError> {
         let given = self.permissions_boundary_policy_input_list.as_deref().unwrap_or_default();
         if given.len() > 1 {
@@ -73,13 +73,13 @@ impl Asked {
         Ok(Input::list("PermissionsBoundaryPolicyInputList", given)?.pop())
     }
 
-    /// The user whom the request names as the caller.
+    /// The user in CallerArn, if given.
     pub fn caller(&self) -> Result<Option<Caller>, AwsError> {
         let Some(arn) = &self.caller_arn else { return Ok(None) };
         let user = Identity::of_arn(arn).filter(|identity| matches!(identity, Identity::User(_)));
         let account = arn.split(':').nth(4).unwrap_or_default().to_owned();
         if user.is_none() || breakwater_types::AccountId::new(&account).is_err() {
-            return Err(input::unclear(arn));
+            return Err(input::invalid_entity_arn(arn));
         }
         Ok(Some(Caller { arn: arn.clone(), account, kind: CallerKind::User }))
     }
@@ -88,14 +88,15 @@ impl Asked {
         self.resource_policy.is_some()
     }
 
-    /// Everything that is asked, checked. `known` are condition keys that follow from the caller.
+    /// Validates the request. Returns the simulation, the first result's index and the page size. `caller_keys` are the
+    /// condition keys derived from the caller.
     pub fn simulation(
         self,
         call: &Call,
         identity: Vec<Input>,
         boundary: Option<Input>,
         caller: Caller,
-        known: ConditionKeys,
+        caller_keys: ConditionKeys,
     ) -> Result<(Simulation, usize, usize), AwsError> {
         let actions = self.action_names.unwrap_or_default();
         if actions.is_empty() {
@@ -115,12 +116,12 @@ impl Asked {
             Some(text) => owner(text)?,
             None => caller.account.clone(),
         };
-        let mut context = known;
+        let mut context = caller_keys;
         for entry in self.context_entries.unwrap_or_default() {
             entry.set(&mut context)?;
         }
         let max = check::max_items(self.max_items)?.unwrap_or(PAGE);
-        // A marker says how many results came before.
+        // The marker is the number of results already returned.
         let start = match self.marker.as_deref().map(str::parse) {
             None => 0,
             Some(Ok(start)) => start,
@@ -141,8 +142,8 @@ impl Asked {
     }
 }
 
-/// Who calls where nobody is named: a user of this account without a name.
-pub fn somebody(call: &Call) -> Caller {
+/// The default caller: an unnamed user of this account.
+pub fn default_caller(call: &Call) -> Caller {
     let account = call.principal.account.to_string();
     Caller { arn: format!("arn:aws:iam::{account}:user/"), account, kind: CallerKind::User }
 }

@@ -1,10 +1,10 @@
-//! What follows a user who gets another name or path: everything that is found by her name, and what knows her ARN.
+//! Updates the records that refer to a user by name or ARN when the user is renamed.
 
 use crate::prelude::*;
 use crate::secrets;
 
-/// Her memberships, MFA devices and access keys. Whatever else is kept by her unique id needs no move.
-pub async fn moves(ctx: &Context, call: &Call, before: &User, after: &User) -> Result<Change<()>, AwsError> {
+/// Moves group memberships, MFA devices and access keys. Records stored by user id need no change.
+pub async fn move_records(ctx: &Context, call: &Call, before: &User, after: &User) -> Result<Change<()>, AwsError> {
     let account = &call.principal.account;
     let mut change = Change { compares: Vec::new(), ops: Vec::new(), answer: () };
     for group in &before.groups {
@@ -34,7 +34,7 @@ pub async fn moves(ctx: &Context, call: &Call, before: &User, after: &User) -> R
         change.compares.extend(moved.compares);
         change.ops.extend(moved.ops);
     }
-    // Her sessions have the name that she had, and her id.
+    // Existing sessions have the old name, so they find the user by id.
     change.ops.push(put(records::renamed_key(account, &after.id), &after.name)?);
     Ok(change)
 }
