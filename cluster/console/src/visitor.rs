@@ -45,7 +45,7 @@ pub async fn of<'a>(console: &'a Console, asked: &'a Asked) -> Result<Option<Vis
     if login.generation != session.generation || login.has_signed_out(&session.id) {
         return Ok(None);
     }
-    let policy = policy::known(&console.iam, &person.account).filter(|_| person.user.is_some());
+    let policy = policy::cached(&console.iam, &person.account).filter(|_| person.user.is_some());
     let due = match login.due(policy.as_ref(), now) {
         // She got in before it expired.
         Due::Administrator => Due::Nothing,

@@ -10,7 +10,7 @@ use crate::sealing::Purpose;
 use crate::session::{HALF_WAY_S, HalfWay, Person, Session};
 use breakwater_guard::records::{self, Kind, User};
 use breakwater_iam::credentials::is_account;
-use breakwater_iam::passwords::guesses::{self, Attempt, Place};
+use breakwater_iam::passwords::guesses::{self, Attempt, Counter};
 use breakwater_iam::passwords::hash::{self, Hash};
 use breakwater_iam::passwords::login::{self, Due, Login};
 use breakwater_iam::passwords::policy;
@@ -178,23 +178,23 @@ async fn attempt(console: &Console, asked: &Asked) -> Result<Outcome, AwsError> 
     let known = console.account_named(account);
     let Found { account: number, is_account, person, login } = find(console, known.as_ref(), name).await?;
     let place = match person.as_ref().filter(|_| is_account) {
-        Some(person) => Place::known(&person.account, person.login_id()),
+        Some(person) => Counter::of_user(&person.account, person.login_id()),
         None => {
             let (account, name) = (known.as_ref().map_or(account, AccountId::as_str), name.unwrap_or(ROOT_NAME));
-            Place::unknown(&console.sealer.digest([&account.to_lowercase(), &name.to_lowercase()]))
+            Counter::of_unknown_name(&console.sealer.digest([&account.to_lowercase(), &name.to_lowercase()]))
         }
     };
     let attempt = guesses::count(meta, &place, console.now(), console.deadline()).await.map_err(unreachable)?;
     let before = match attempt {
         Attempt::Counted { before } => before,
-        Attempt::Shut { wait_s } => return Ok(Outcome::TooMany(wait_s)),
+        Attempt::LockedOut { wait_s } => return Ok(Outcome::TooMany(wait_s)),
     };
     let hash = login.as_ref().map_or_else(Hash::decoy, |login| login.hash.clone());
     let is_right = match hash::is_one_of(password, vec![hash]).await {
         Ok(is_right) => is_right,
         Err(e) => {
             // Nothing was looked at: too many others' passwords are.
-            guesses::take_back(meta, &place, before, console.deadline()).await.map_err(unreachable)?;
+            guesses::undo(meta, &place, before, console.deadline()).await.map_err(unreachable)?;
             return Err(e);
         }
     };
@@ -209,8 +209,8 @@ async fn attempt(console: &Console, asked: &Asked) -> Result<Outcome, AwsError> 
             return Ok(Outcome::Wrong(INCORRECT));
         }
     };
-    guesses::forget(meta, &place, console.deadline()).await.map_err(unreachable)?;
-    let policy = policy::known(&console.iam, &person.account).filter(|_| person.user.is_some());
+    guesses::reset(meta, &place, console.deadline()).await.map_err(unreachable)?;
+    let policy = policy::cached(&console.iam, &person.account).filter(|_| person.user.is_some());
     if login.due(policy.as_ref(), console.now()) == Due::Administrator {
         let whom = Whom::Known(&person);
         let failure = Some("Password expired");

@@ -110,7 +110,7 @@ async fn write(meta: &MetaClient, records: &[(Vec<u8>, LastUsed)]) -> Result<()>
 }
 
 /// Writes the collected uses to the control store at each interval.
-pub async fn keep(usages: Arc<Usages>, meta: MetaClient, formats: Arc<Formats>, interval: Duration) {
+pub async fn flush_periodically(usages: Arc<Usages>, meta: MetaClient, formats: Arc<Formats>, interval: Duration) {
     loop {
         tokio::time::sleep(interval).await;
         if formats.active() < TRAILS {

@@ -1,6 +1,6 @@
 //! ChangePassword: changes the calling user's own password.
 
-use super::guesses::{self, Attempt, Place};
+use super::guesses::{self, Attempt, Counter};
 use super::{hash, login, policy, validate_password};
 use crate::prelude::*;
 use breakwater_aws::{Identity, ResourcePolicy};
@@ -46,7 +46,7 @@ impl Operation for ChangePassword {
         let new = validate_password(request.new_password.as_deref(), "newPassword")?;
         let (_, login) = login::of(ctx, call, name).await?;
         let login = login.record;
-        let counter = Place::known(&call.principal.account, &login.user_id);
+        let counter = Counter::of_user(&call.principal.account, &login.user_id);
         // Count the attempt, so that the holder of an access key cannot use this to guess the user's password.
         let attempt = guesses::count(&ctx.meta, &counter, ctx.now(), call.deadline).await;
         let Attempt::Counted { before } = attempt.map_err(unreachable)? else {
@@ -61,11 +61,11 @@ impl Operation for ChangePassword {
             Ok(false) => return Err(AwsError::new("AccessDenied", 403, "The old password was incorrect.")),
             Err(e) => {
                 // The password was not checked, because the node is hashing too many others.
-                guesses::take_back(&ctx.meta, &counter, before, call.deadline).await.map_err(unreachable)?;
+                guesses::undo(&ctx.meta, &counter, before, call.deadline).await.map_err(unreachable)?;
                 return Err(e);
             }
         }
-        guesses::forget(&ctx.meta, &counter, call.deadline).await.map_err(unreachable)?;
+        guesses::reset(&ctx.meta, &counter, call.deadline).await.map_err(unreachable)?;
         let policy = policy::of(ctx, call).await?;
         policy::check(policy.as_ref(), &new)?;
         policy::check_reuse(policy.as_ref(), &login, &new).await?;

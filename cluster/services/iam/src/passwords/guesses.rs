@@ -46,22 +46,22 @@ impl Failures {
 
 /// Identifies the counter of one user or name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct Counter {
     key: Vec<u8>,
     of: [u8; 8],
 }
 
-impl Place {
+impl Counter {
     /// The counter of a user, by id, or of an account's root user ([`super::login::ROOT`]).
-    pub fn known(account: &AccountId, id: &str) -> Place {
-        Place { key: format!("control/guesses/known/{account}/{id}").into_bytes(), of: [0; 8] }
+    pub fn of_user(account: &AccountId, id: &str) -> Counter {
+        Counter { key: format!("control/guesses/known/{account}/{id}").into_bytes(), of: [0; 8] }
     }
 
     /// The counter of an unknown name, from a keyed digest of account and name. There are 65,536 slots.
-    pub fn unknown(digest: &[u8; 32]) -> Place {
+    pub fn of_unknown_name(digest: &[u8; 32]) -> Counter {
         let mut of = [0; 8];
         of.copy_from_slice(&digest[2..10]);
-        Place { key: format!("control/guesses/unknown/{:02x}{:02x}", digest[0], digest[1]).into_bytes(), of }
+        Counter { key: format!("control/guesses/unknown/{:02x}{:02x}", digest[0], digest[1]).into_bytes(), of }
     }
 
     /// The operation that deletes the counter.
@@ -81,12 +81,12 @@ pub enum Attempt {
     /// The attempt counts as failed until [`reset`] records a success or [`undo`] withdraws it.
     Counted { before: Failures },
     /// There were too many failures. No password is checked for this long.
-    Shut { wait_s: i64 },
+    LockedOut { wait_s: i64 },
 }
 
 pub async fn count(
     meta: &MetaClient,
-    counter: &Place,
+    counter: &Counter,
     now_unix_s: i64,
     deadline: Instant,
 ) -> Result<Attempt, MetaError> {
@@ -97,7 +97,7 @@ pub async fn count(
         let failures = entry.as_ref().map(|entry| read(&entry.value)).transpose()?;
         let failures = counter.own(failures);
         if let Some(wait_s) = failures.wait_s(now_unix_s) {
-            return Ok(Attempt::Shut { wait_s });
+            return Ok(Attempt::LockedOut { wait_s });
         }
         let unchanged = match &entry {
             Some(entry) => Compare::ModRevision(key.clone(), entry.mod_revision),
@@ -110,13 +110,13 @@ pub async fn count(
         }
     }
     // This many concurrent attempts are treated as guessing.
-    Ok(Attempt::Shut { wait_s: LOCKOUT_S })
+    Ok(Attempt::LockedOut { wait_s: LOCKOUT_S })
 }
 
 /// Withdraws an attempt whose password was not checked. If a concurrent attempt intervened, it stays counted.
 pub async fn take_back(
     meta: &MetaClient,
-    counter: &Place,
+    counter: &Counter,
     before: Failures,
     deadline: Instant,
 ) -> Result<(), MetaError> {
@@ -134,7 +134,7 @@ pub async fn take_back(
 }
 
 /// Resets the counter after a correct password.
-pub async fn forget(meta: &MetaClient, counter: &Place, deadline: Instant) -> Result<(), MetaError> {
+pub async fn reset(meta: &MetaClient, counter: &Counter, deadline: Instant) -> Result<(), MetaError> {
     meta.txn(Txn { success: vec![counter.remove()], ..Txn::default() }, deadline).await.map(|_| ())
 }
 
@@ -172,10 +172,10 @@ mod tests {
         // With a 16-bit digest, some of these would collide.
         for n in 0..2_000 {
             for account in [&ours, &theirs] {
-                assert!(keys.insert(Place::known(account, &format!("AIDA{n:017}")).key));
+                assert!(keys.insert(Counter::of_user(account, &format!("AIDA{n:017}")).key));
             }
         }
-        let unknown = Place::unknown(&[7; 32]).key;
+        let unknown = Counter::of_unknown_name(&[7; 32]).key;
         assert!(keys.iter().all(|key| !key.starts_with(b"control/guesses/unknown/")) && !keys.contains(&unknown));
     }
 
@@ -183,7 +183,7 @@ mod tests {
     fn unknown_names_share_slots_but_not_counts() {
         let (mut one, mut two) = ([7; 32], [7; 32]);
         (one[9], two[9]) = (1, 2);
-        let (one, two) = (Place::unknown(&one), Place::unknown(&two));
+        let (one, two) = (Counter::of_unknown_name(&one), Counter::of_unknown_name(&two));
         assert_eq!(one.key, two.key);
         let counted = one.own(None).counted(NOW).counted(NOW);
         assert_eq!((one.own(Some(counted)).wrong, two.own(Some(counted)).wrong), (2, 0));

@@ -45,14 +45,14 @@ pub async fn of(ctx: &Context, call: &Call) -> Result<Option<PasswordPolicy>, Aw
 }
 
 /// Reads the account's own policy from the local mirror.
-pub fn known(ctx: &Context, account: &AccountId) -> Option<PasswordPolicy> {
+pub fn cached(ctx: &Context, account: &AccountId) -> Option<PasswordPolicy> {
     records::read(&ctx.mirror.get(&key(account))?.value).ok()
 }
 
 /// A resource policy that lets the caller change their own password, if the password policy allows that.
 pub fn self_service_policy(ctx: &Context, call: &Call) -> Option<ResourcePolicy> {
     let Identity::User(_) = &call.principal.identity else { return None };
-    known(ctx, &call.principal.account).filter(|policy| policy.users_may_change)?;
+    cached(ctx, &call.principal.account).filter(|policy| policy.users_may_change)?;
     let document = json!({
         "Version": "2012-10-17",
         "Statement": {
