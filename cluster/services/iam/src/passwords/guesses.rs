@@ -114,12 +114,7 @@ pub async fn count(
 }
 
 /// Withdraws an attempt whose password was not checked. If a concurrent attempt intervened, it stays counted.
-pub async fn take_back(
-    meta: &MetaClient,
-    counter: &Counter,
-    before: Failures,
-    deadline: Instant,
-) -> Result<(), MetaError> {
+pub async fn undo(meta: &MetaClient, counter: &Counter, before: Failures, deadline: Instant) -> Result<(), MetaError> {
     let Some(entry) = meta.get(&counter.key, deadline).await? else { return Ok(()) };
     let failures: Failures = records::read(&entry.value).map_err(MetaError::Unknown)?;
     if failures.of != counter.of || failures.wrong != before.counted(failures.last_unix_s).wrong {
