@@ -20,8 +20,8 @@ COMMANDS = {name: found for name, text in TEXTS.items() if (found := list(pages.
 
 # Files that a page takes for the reader's own.
 READERS_FILES = {
-    "keys.md": "echo 'Dear Ann' >letter.txt",
-    "objects.md": "mkdir ~/Pictures && echo tree >~/Pictures/tree.jpg",
+    "kms.md": "echo 'Dear Ann' >letter.txt",
+    "s3.md": "mkdir ~/Pictures && echo tree >~/Pictures/tree.jpg",
 }
 
 
