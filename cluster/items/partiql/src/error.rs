@@ -1,16 +1,16 @@
-//! Why a statement is refused. `Display` gives the text of AWS's ValidationException.
+//! The errors of invalid statements. `Display` gives the message of AWS's ValidationException.
 
 use breakwater_items::expression::{ExpressionError, Problem};
 use breakwater_items::key::KeyError;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StatementError {
-    /// Empty where the text can't even be cut into words.
+    /// The reason is empty if the text can't be tokenized.
     #[error("Statement wasn't well formed, can't be processed: {0}")]
     Syntax(&'static str),
     #[error("Number of parameters in request and statement don't match.")]
     ParameterCount,
-    /// What PartiQL has and DynamoDB's dialect lacks, and values that it doesn't take.
+    /// The statement uses a PartiQL feature that DynamoDB's dialect lacks, or a value that DynamoDB rejects.
     #[error("{0}")]
     Unsupported(String),
     #[error("{0}")]

@@ -1,5 +1,5 @@
-//! The grammar of expressions: values, paths, functions, comparisons and what joins them. What an expression may be used
-//! for is checked later, where it is used.
+//! Parses expressions: values, paths, functions, comparisons and logical operators. Whether an expression is valid in
+//! its clause is checked when it is compiled.
 
 use crate::error::StatementError;
 use crate::lexer::{Token, TokenKind, tokens, unquoted};
@@ -7,12 +7,12 @@ use crate::words::{is_reserved, unexpected};
 use breakwater_items::expression::build::{self, MAX_OPERATORS};
 use breakwater_items::expression::{AttributeType, Comparator, Path, Problem, Step};
 
-/// Parentheses, lists, maps and NOTs inside each other: twice as many as a value may have levels.
+/// The maximum nesting of parentheses, lists, maps and NOTs. It is twice the nesting limit of a value.
 pub const NESTING_MAX: usize = 64;
 
 pub type Parse<T> = Result<T, StatementError>;
 
-/// Bytes of the statement, for errors that name a place.
+/// A byte range of the statement, for errors that report a position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
     pub start: usize,
@@ -31,9 +31,9 @@ pub enum Kind {
     Null,
     Bool(bool),
     Text(String),
-    /// With its sign.
+    /// The text includes the sign.
     Number(String),
-    /// By its place among the parameters.
+    /// The index of the parameter in the request.
     Parameter(usize),
     List(Vec<Node>),
     Map(Vec<(String, Node)>),
@@ -118,12 +118,12 @@ impl<'a> Parser<'a> {
         found
     }
 
-    /// A name, quoted or not; none where the next token isn't one.
+    /// Consumes a quoted or unquoted name. Returns `None` if the next token isn't a name.
     pub fn accept_name(&mut self) -> Option<String> {
         let token = self.peek();
         let name = match token.kind {
             TokenKind::Quoted => unquoted(self.text_of(token)),
-            // `@` says that a name is an attribute's: all of them are.
+            // `@` marks an attribute name. It changes nothing, because every name here is one.
             TokenKind::Word if !is_reserved(self.text_of(token)) => {
                 self.text_of(token).trim_start_matches('@').to_owned()
             }
@@ -145,13 +145,13 @@ impl<'a> Parser<'a> {
         result
     }
 
-    /// Counts one, and refuses what would be too many at once: the tree can't get deeper than their number.
+    /// Counts an operator and fails as soon as there are too many. This bounds the depth of the tree.
     fn operator(&mut self) -> Parse<()> {
         self.operators += 1;
         if self.operators > MAX_OPERATORS { Err(Problem::TooManyOperators(self.operators).into()) } else { Ok(()) }
     }
 
-    /// Takes an operator between two operands.
+    /// Consumes an infix operator, and checks that something follows it.
     fn infix(&mut self) -> Parse<()> {
         self.position += 1;
         self.operator()?;
@@ -263,7 +263,7 @@ impl<'a> Parser<'a> {
         })
     }
 
-    /// Right of IN: `[…]`, `(…)` or `<<…>>`.
+    /// Parses the right side of IN: `[…]`, `(…)` or `<<…>>`.
     fn candidates(&mut self) -> Parse<Vec<Node>> {
         let (close, missing) = match self.next().kind {
             TokenKind::Symbol("[") => ("]", "Expected RIGHT_BRACKET"),
@@ -279,7 +279,7 @@ impl<'a> Parser<'a> {
         self.nested(|parser| parser.listed(close, missing))
     }
 
-    /// Expressions up to the closing symbol.
+    /// Parses comma-separated expressions up to the closing symbol.
     fn listed(&mut self, close: &'static str, missing: &'static str) -> Parse<Vec<Node>> {
         let mut nodes = Vec::new();
         if self.accept(close) {
@@ -389,7 +389,7 @@ impl<'a> Parser<'a> {
         Ok(self.node(token.start, kind))
     }
 
-    /// A constant, a call or a path.
+    /// Parses a constant, a function call or a path.
     fn named(&mut self, token: Token) -> Parse<Kind> {
         let word = self.text_of(token);
         if token.kind == TokenKind::Word {
@@ -417,7 +417,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// What follows a path's attribute: `.name`, `[3]`, `['name']`.
+    /// Parses the steps after a path's attribute: `.name`, `[3]`, `['name']`.
     pub fn path(&mut self, attribute: String, mut steps: Vec<Step>) -> Parse<Path> {
         let named = |name: String| match name.is_empty() {
             true => StatementError::unsupported("Path component cannot be an empty string"),
@@ -454,7 +454,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// `'name': value, …` up to the closing brace.
+    /// Parses `'name': value, …` up to the closing brace.
     fn members(&mut self) -> Parse<Vec<(String, Node)>> {
         let mut members = Vec::new();
         if self.accept("}") {
@@ -475,8 +475,8 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// Where a part of the statement stands, as AWS has it: line, column and length, in characters from 1.
-pub fn place(text: &str, span: Span) -> String {
+/// Formats a span as AWS does: `line:column:length`, counted in characters from 1.
+pub fn format_span(text: &str, span: Span) -> String {
     let before = &text[..span.start];
     let line_start = before.rfind('\n').map_or(0, |newline| newline + 1);
     let line = before.matches('\n').count() + 1;

@@ -1,4 +1,4 @@
-//! A statement's words, literals and symbols.
+//! Splits a statement into words, literals and symbols.
 
 use crate::error::StatementError;
 
@@ -24,7 +24,7 @@ pub struct Token {
     pub end: usize,
 }
 
-/// Longer ones first: `<<` and `>>` are brackets of sets wherever they stand.
+/// Longer symbols come first, so `<<` and `>>` are always read as set brackets.
 const SYMBOLS: [&str; 25] = [
     "<<", ">>", "<=", ">=", "<>", "!=", "||", "(", ")", "[", "]", "{", "}", ",", ".", ":", ";", "*", "=", "<", ">",
     "+", "-", "/", "%",
@@ -32,7 +32,7 @@ const SYMBOLS: [&str; 25] = [
 
 const UNREADABLE: StatementError = StatementError::Syntax("");
 
-/// The tokens, with one [`TokenKind::End`] behind them. Comments are spaces.
+/// Returns the tokens, followed by one [`TokenKind::End`]. Comments count as whitespace.
 pub fn tokens(text: &str) -> Result<Vec<Token>, StatementError> {
     let bytes = text.as_bytes();
     let mut tokens = Vec::new();
@@ -77,7 +77,7 @@ fn starts_word(byte: u8) -> bool {
     byte.is_ascii_alphabetic() || b"_$@".contains(&byte)
 }
 
-/// Length with both quotes; a doubled one stands for itself.
+/// Returns the length including both quotes. A doubled quote is an escaped quote.
 fn quoted(rest: &str, quote: u8) -> Result<usize, StatementError> {
     let bytes = rest.as_bytes();
     let mut at = 1;
@@ -91,7 +91,7 @@ fn quoted(rest: &str, quote: u8) -> Result<usize, StatementError> {
     Err(UNREADABLE)
 }
 
-/// Digits, a point and more digits, and an exponent where one is complete.
+/// Returns the length of a number: digits, an optional fraction, and the exponent if it is complete.
 fn number(rest: &str) -> usize {
     let bytes = rest.as_bytes();
     let digits = |from: usize| bytes[from..].iter().take_while(|byte| byte.is_ascii_digit()).count();

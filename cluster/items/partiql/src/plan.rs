@@ -1,8 +1,8 @@
-//! From a statement and a table's keys to what is read or written.
+//! Plans the reads or the write of a statement, given the table's key schema.
 //!
-//! A SELECT whose condition leaves a bounded number of partition keys reads those, one after the other. For each of them
-//! the condition is simplified by what the key already says, and what then says something about the sort key narrows the
-//! read. So every item is read once at most, however the condition is written.
+//! If a SELECT's condition allows only a bounded number of partition keys, the plan reads those in turn. For each key,
+//! the condition is simplified with the key's value, and any remaining constraint on the sort key narrows the read. So
+//! every item is read at most once, however the condition is written.
 
 use crate::error::StatementError;
 use crate::statement::{Action, Column, Order, Returning, Statement};
@@ -27,23 +27,23 @@ pub enum Plan {
 /// The index that a SELECT names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Index {
-    /// By its ordinal.
+    /// The ordinal of the local index.
     Local(u8),
-    /// By its place among those that [`Statement::plan`] was given.
+    /// The position among the indexes passed to [`Statement::plan`].
     Global(usize),
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Reading {
     pub index: Option<Index>,
-    /// Whole attributes; [`Reading::shape`] takes out the parts that were selected.
+    /// The projection has top-level attributes only. [`Reading::shape`] extracts the selected paths.
     pub projection: Option<Projection>,
-    /// Ascending sort keys.
+    /// Whether sort keys are read in ascending order.
     pub forward: bool,
     pub reads: Reads,
     columns: Option<Vec<Column>>,
     condition: Option<Condition>,
-    /// Of the table or the index.
+    /// The key schema of the table or index that is read.
     key: KeySchema,
     partition_keys: Vec<AttributeValue>,
 }
@@ -51,7 +51,7 @@ pub struct Reading {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reads {
     Scan,
-    /// In their order. Those with a sort key read that one; [`Reading::key_read`] says what each of them reads.
+    /// The keys to read, in order. A key without a sort key reads a range, which [`Reading::key_read`] returns.
     Keys(Vec<PrimaryKey>),
 }
 
@@ -71,14 +71,14 @@ pub struct Write {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum WriteAction {
-    /// Only where there is no item yet.
+    /// An insert succeeds only if the item doesn't exist.
     Insert(Item),
     Update(Update),
     Delete,
 }
 
 impl Plan {
-    /// The partition keys that the statement reads or writes; none of a scan.
+    /// Returns the partition keys that the statement reads or writes, or `None` for a scan.
     pub fn partition_keys(&self) -> Option<&[AttributeValue]> {
         match self {
             Plan::Read(Reading { reads: Reads::Scan, .. }) => None,
@@ -89,9 +89,10 @@ impl Plan {
 }
 
 impl Reading {
-    /// What the key at this place of [`Reads::Keys`] reads. Made when it is wanted: the condition may be large.
+    /// Returns the key condition and filter for one of [`Reads::Keys`]. They are built on demand, because the condition
+    /// may be large.
     pub fn key_read(&self, key: &PrimaryKey) -> KeyRead {
-        let rest = self.condition.as_ref().map_or_else(always, |all| simplified(all, &self.known(key)));
+        let rest = self.condition.as_ref().map_or_else(always, |all| simplified(all, &self.key_attributes(key)));
         let (range, rest) = match (&key.range, &self.key.range) {
             (Some(value), _) => (Some(RangeCondition::Equal(value.clone())), rest),
             (None, Some(attribute)) => range_condition(rest, attribute),
@@ -105,7 +106,7 @@ impl Reading {
         self.condition.as_ref()
     }
 
-    /// The key of the one item that it reads, where it names the whole key of an item of the table.
+    /// Returns the primary key if the statement reads exactly one item of the table by its full key.
     pub fn item_key(&self) -> Option<&PrimaryKey> {
         match &self.reads {
             Reads::Keys(keys) if self.index.is_none() => match &keys[..] {
@@ -116,7 +117,7 @@ impl Reading {
         }
     }
 
-    /// The selected parts of an item, under their names.
+    /// Extracts the selected paths of an item, under their column names.
     pub fn shape(&self, mut item: Item) -> Item {
         let Some(columns) = &self.columns else { return item };
         if columns.iter().all(|column| !column.path.is_nested()) {
@@ -128,13 +129,13 @@ impl Reading {
         item
     }
 
-    fn known(&self, key: &PrimaryKey) -> Item {
+    fn key_attributes(&self, key: &PrimaryKey) -> Item {
         key.to_item(&self.key)
     }
 }
 
 impl Statement {
-    /// `global` are the table's global indexes.
+    /// `global` holds the table's global indexes.
     pub fn plan(&self, schema: &TableSchema, global: &[&GlobalIndex]) -> Planned<Plan> {
         let (index, key) = match &self.index {
             None => (None, schema.key.clone()),
@@ -144,9 +145,9 @@ impl Statement {
                     (Some(Index::Local(ordinal)), key)
                 }
                 None => {
-                    let place = global.iter().position(|index| index.name == *name);
-                    let place = place.ok_or(StatementError::UnknownIndex)?;
-                    (Some(Index::Global(place)), first_key(global[place])?)
+                    let position = global.iter().position(|index| index.name == *name);
+                    let position = position.ok_or(StatementError::UnknownIndex)?;
+                    (Some(Index::Global(position)), first_key(global[position])?)
                 }
             },
         };
@@ -166,8 +167,8 @@ impl Statement {
             Action::Insert { item } => Plan::Write(insert(item, &key)?),
             Action::Update { update, condition, returning } => {
                 update.check_keys(&key)?;
-                let (key_value, rest) = whole_key(condition.as_ref(), &key)?;
-                // An UPDATE makes no items.
+                let (key_value, rest) = full_key(condition.as_ref(), &key)?;
+                // An UPDATE never creates an item.
                 let exists = Condition::Exists(Path::attribute(&key.hash.name));
                 Plan::Write(Write {
                     key: key_value,
@@ -177,8 +178,8 @@ impl Statement {
                 })
             }
             Action::Delete { condition, returning } => {
-                let (key_value, rest) = whole_key(condition.as_ref(), &key)?;
-                // Where there is no item, a DELETE does nothing, whatever its condition.
+                let (key_value, rest) = full_key(condition.as_ref(), &key)?;
+                // A DELETE of a missing item does nothing, whatever its condition is.
                 let absent = Condition::NotExists(Path::attribute(&key.hash.name));
                 Plan::Write(Write {
                     key: key_value,
@@ -191,7 +192,7 @@ impl Statement {
     }
 }
 
-/// The key of an index with one attribute a side.
+/// Returns the key schema of an index that has one partition key attribute and at most one sort key attribute.
 fn first_key(index: &GlobalIndex) -> Planned<KeySchema> {
     match (&index.hash[..], &index.range[..]) {
         ([hash], [] | [_]) => Ok(KeySchema { hash: hash.clone(), range: index.range.first().cloned() }),
@@ -218,17 +219,17 @@ fn insert(item: &Item, key: &KeySchema) -> Planned<Write> {
     })
 }
 
-/// The one item that a condition names, and what else it asks for.
-fn whole_key(condition: Option<&Condition>, key: &KeySchema) -> Planned<(PrimaryKey, Condition)> {
-    let mut known = Item::new();
+/// Returns the primary key that a condition specifies, and the rest of the condition.
+fn full_key(condition: Option<&Condition>, key: &KeySchema) -> Planned<(PrimaryKey, Condition)> {
+    let mut fixed = Item::new();
     for attribute in key.attributes() {
         let values =
             condition.and_then(|condition| pinned(condition, &attribute.name, &Item::new())).unwrap_or_default();
         let [value] = &values[..] else { return Err(StatementError::KeyRequired) };
-        known.insert(attribute.name.clone(), (*value).clone());
+        fixed.insert(attribute.name.clone(), (*value).clone());
     }
-    let rest = condition.map_or_else(always, |condition| simplified(condition, &known));
-    Ok((PrimaryKey::from_key(key, &known)?, rest))
+    let rest = condition.map_or_else(always, |condition| simplified(condition, &fixed));
+    Ok((PrimaryKey::from_key(key, &fixed)?, rest))
 }
 
 fn reading(
@@ -250,7 +251,7 @@ fn reading(
             }
             let mut keys = keys(condition, hashes, &key, forward)?;
             if descending(&key.hash.name) {
-                // Stable: the sort keys keep their own order.
+                // The sort is stable, so the sort keys keep their order.
                 keys.sort_by(|one, two| order_of(&two.hash, &one.hash));
             }
             Reads::Keys(keys)
@@ -275,27 +276,27 @@ fn reading(
     })
 }
 
-/// Each partition key with the sort keys that the condition leaves of it, where it leaves so many.
+/// Lists the partition keys, each with its possible sort keys if the condition allows only specific ones.
 fn keys(condition: &Condition, hashes: &[AttributeValue], key: &KeySchema, forward: bool) -> Planned<Vec<PrimaryKey>> {
     let partition = KeySchema { hash: key.hash.clone(), range: None };
     let mut keys = Vec::new();
     for hash in hashes {
-        let mut known = Item::from([(key.hash.name.clone(), hash.clone())]);
-        let whole = PrimaryKey::from_key(&partition, &known)?;
-        if decided(condition, &known) == Some(false) {
+        let mut fixed = Item::from([(key.hash.name.clone(), hash.clone())]);
+        let partition_key = PrimaryKey::from_key(&partition, &fixed)?;
+        if decided(condition, &fixed) == Some(false) {
             continue;
         }
-        let sorts = key.range.as_ref().and_then(|range| Some((range, pinned(condition, &range.name, &known)?)));
+        let sorts = key.range.as_ref().and_then(|range| Some((range, pinned(condition, &range.name, &fixed)?)));
         match sorts {
-            None => keys.push(whole),
+            None => keys.push(partition_key),
             Some((range, mut sorts)) => {
                 if !forward {
                     sorts.reverse();
                 }
                 for sort in sorts {
-                    known.insert(range.name.clone(), sort.clone());
-                    if decided(condition, &known) != Some(false) {
-                        keys.push(PrimaryKey::from_key(key, &known)?);
+                    fixed.insert(range.name.clone(), sort.clone());
+                    if decided(condition, &fixed) != Some(false) {
+                        keys.push(PrimaryKey::from_key(key, &fixed)?);
                     }
                     if keys.len() > READS_MAX {
                         return Err(StatementError::TooManyReads);
@@ -334,7 +335,7 @@ fn check_order(
     }
 }
 
-/// Refuses paths into keys, and comparisons of a key with a value of another type.
+/// Rejects paths into key attributes, and comparisons of a key with a value of another type.
 fn check_keys(condition: &Condition, key: &KeySchema) -> Planned<()> {
     let checked = |operands: &[&Operand]| {
         for attribute in key.attributes() {
@@ -379,9 +380,9 @@ fn order_of(one: &AttributeValue, two: &AttributeValue) -> std::cmp::Ordering {
     one.compare(two).unwrap_or(std::cmp::Ordering::Equal)
 }
 
-/// The values of which an attribute must have one for the condition to hold where the `known` attributes have these
-/// values; in their order, and none where it may have any.
-fn pinned<'c>(condition: &'c Condition, name: &str, known: &Item) -> Option<Vec<&'c AttributeValue>> {
+/// Returns the only values of attribute `name` for which the condition can hold, given the `fixed` attributes. They are
+/// sorted. Returns `None` if the attribute may have any value.
+fn pinned<'c>(condition: &'c Condition, name: &str, fixed: &Item) -> Option<Vec<&'c AttributeValue>> {
     let mut values = match condition {
         Condition::Compare { left, comparator: Comparator::Equal, right } => match (left, right) {
             (path, Operand::Value(value)) | (Operand::Value(value), path) if is_attribute(path, name) => vec![value],
@@ -394,10 +395,10 @@ fn pinned<'c>(condition: &'c Condition, name: &str, known: &Item) -> Option<Vec<
             };
             candidates.iter().map(value).collect::<Option<Vec<_>>>()?
         }
-        Condition::All(parts) => return parts.iter().filter_map(|part| pinned(part, name, known)).min_by_key(Vec::len),
+        Condition::All(parts) => return parts.iter().filter_map(|part| pinned(part, name, fixed)).min_by_key(Vec::len),
         Condition::Any(parts) => {
-            let possible = parts.iter().filter(|part| decided(part, known) != Some(false));
-            possible.map(|part| pinned(part, name, known)).collect::<Option<Vec<_>>>()?.concat()
+            let possible = parts.iter().filter(|part| decided(part, fixed) != Some(false));
+            possible.map(|part| pinned(part, name, fixed)).collect::<Option<Vec<_>>>()?.concat()
         }
         _ => return None,
     };
@@ -406,37 +407,37 @@ fn pinned<'c>(condition: &'c Condition, name: &str, known: &Item) -> Option<Vec<
     Some(values)
 }
 
-/// Whether the condition holds for every item, or for none, whose `known` attributes have these values.
-fn decided(condition: &Condition, known: &Item) -> Option<bool> {
-    // The first part that has the deciding value decides; with all of them known, it is the other one.
+/// Returns the condition's result if the `fixed` attributes alone determine it.
+fn decided(condition: &Condition, fixed: &Item) -> Option<bool> {
+    // Any part with the deciding value determines the result. If all parts have the other value, so does the result.
     let joined = |parts: &[Condition], deciding: bool| {
-        let mut all_known = true;
+        let mut all_determined = true;
         for part in parts {
-            match decided(part, known) {
+            match decided(part, fixed) {
                 Some(value) if value == deciding => return Some(deciding),
                 Some(_) => {}
-                None => all_known = false,
+                None => all_determined = false,
             }
         }
-        all_known.then_some(!deciding)
+        all_determined.then_some(!deciding)
     };
     match condition {
         Condition::All(parts) => joined(parts, false),
         Condition::Any(parts) => joined(parts, true),
-        Condition::Not(part) => decided(part, known).map(|value| !value),
-        leaf if leaf.document_paths().iter().all(|path| known.contains_key(&path.attribute)) => {
-            leaf.evaluate(Some(known)).ok()
+        Condition::Not(part) => decided(part, fixed).map(|value| !value),
+        leaf if leaf.document_paths().iter().all(|path| fixed.contains_key(&path.attribute)) => {
+            leaf.evaluate(Some(fixed)).ok()
         }
         _ => None,
     }
 }
 
-/// What is left of the condition for items whose `known` attributes have these values.
-fn simplified(condition: &Condition, known: &Item) -> Condition {
+/// Returns what remains of the condition once the `fixed` attributes are substituted.
+fn simplified(condition: &Condition, fixed: &Item) -> Condition {
     let joined = |parts: &[Condition], all: bool| {
         let mut left = Vec::new();
-        for part in parts.iter().filter(|part| decided(part, known).is_none()) {
-            match simplified(part, known) {
+        for part in parts.iter().filter(|part| decided(part, fixed).is_none()) {
+            match simplified(part, fixed) {
                 Condition::All(more) if all => left.extend(more),
                 Condition::Any(more) if !all => left.extend(more),
                 part => left.push(part),
@@ -448,17 +449,17 @@ fn simplified(condition: &Condition, known: &Item) -> Condition {
             (_, false) => Condition::Any(left),
         }
     };
-    match (decided(condition, known), condition) {
+    match (decided(condition, fixed), condition) {
         (Some(true), _) => always(),
         (Some(false), _) => never(),
         (None, Condition::All(parts)) => joined(parts, true),
         (None, Condition::Any(parts)) => joined(parts, false),
-        (None, Condition::Not(part)) => Condition::Not(Box::new(simplified(part, known))),
+        (None, Condition::Not(part)) => Condition::Not(Box::new(simplified(part, fixed))),
         (None, leaf) => leaf.clone(),
     }
 }
 
-/// What the condition says of the sort key in a form that narrows the read, and the rest.
+/// Splits a condition into a range on the sort key, which narrows the read, and the rest.
 fn range_condition(condition: Condition, sort: &KeyAttribute) -> (Option<RangeCondition>, Condition) {
     let parts = match condition {
         Condition::All(parts) => parts,

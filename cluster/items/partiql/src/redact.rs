@@ -1,20 +1,21 @@
-//! Statements for audit events: with the values of keys, and no others.
+//! Redacts statements for audit events, so that they contain no values other than keys.
 
 use crate::lexer::{Token, TokenKind, tokens, unquoted};
 
 const REDACTED: &str = "***(Redacted)";
 
-/// The statement without comments and without any value but those that are compared with, or stored in, a key of its
-/// table: `is_key` is asked with the names of table and attribute. What can't be read is left out as a whole.
+/// Returns the statement without comments, and with all values redacted except those that are compared with or stored
+/// in a key attribute. `is_key` receives the table name and the attribute name. A statement that can't be tokenized is
+/// redacted entirely.
 pub fn redacted(text: &str, is_key: impl Fn(&str, &str) -> bool) -> String {
     let Ok(tokens) = tokens(text) else { return REDACTED.to_owned() };
     let table = table(text, &tokens);
     let is_key = |name: &str| table.as_deref().is_some_and(|table| is_key(table, name));
-    let mut shown = String::with_capacity(text.len());
+    let mut output = String::with_capacity(text.len());
     let mut depth = 0_usize;
     for (n, token) in tokens.iter().enumerate().filter(|(_, token)| token.kind != TokenKind::End) {
         if n > 0 && tokens[n - 1].end < token.start {
-            shown.push(' ');
+            output.push(' ');
         }
         match token.kind {
             TokenKind::Symbol("{") => depth += 1,
@@ -25,15 +26,15 @@ pub fn redacted(text: &str, is_key: impl Fn(&str, &str) -> bool) -> String {
         let names_member = token.kind == TokenKind::Text && tokens[n + 1].kind == TokenKind::Symbol(":");
         let is_value = matches!(token.kind, TokenKind::Text | TokenKind::Number) && !names_member;
         if is_value && !of_key(text, [before(1), before(2), before(3)], depth, &is_key) {
-            shown.push_str(REDACTED);
+            output.push_str(REDACTED);
         } else {
-            shown.push_str(&text[token.start..token.end]);
+            output.push_str(&text[token.start..token.end]);
         }
     }
-    shown
+    output
 }
 
-/// What stands behind the first FROM, INTO or UPDATE.
+/// Returns the name after the first FROM, INTO or UPDATE.
 fn table(text: &str, tokens: &[Token]) -> Option<String> {
     let leads = |token: &Token| {
         let word = &text[token.start..token.end];
@@ -48,7 +49,7 @@ fn table(text: &str, tokens: &[Token]) -> Option<String> {
     }
 }
 
-/// Whether a value stands behind `key =`, or behind `'key':` in the outermost braces.
+/// Whether a value follows `key =`, or follows `'key':` in the outermost braces.
 fn of_key(text: &str, before: [Option<Token>; 3], depth: usize, is_key: &impl Fn(&str) -> bool) -> bool {
     let [Some(operator), Some(name), further] = before else { return false };
     let word = &text[name.start..name.end];

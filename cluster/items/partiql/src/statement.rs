@@ -1,11 +1,11 @@
-//! Statements: what their text says, before any table is looked at.
+//! Parses statements. Nothing here depends on a table's schema.
 
 use crate::condition::where_clause;
 use crate::error::StatementError;
-use crate::expression::{Kind, Parse, Parser, place};
+use crate::expression::{Kind, Parse, Parser, format_span};
 use crate::lexer::TokenKind;
 use crate::update::{Clause, update};
-use crate::values::{Given, item};
+use crate::values::{Input, item};
 use crate::words::unexpected;
 use crate::{PARAMETERS_BYTES_MAX, STATEMENT_LENGTH_MAX};
 use breakwater_items::expression::{Action as Change, Condition, Path, SetOperand, SetValue, Step, Update};
@@ -15,10 +15,10 @@ use std::collections::BTreeSet;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Statement {
     pub table: String,
-    /// Of a SELECT.
+    /// Only a SELECT can name an index.
     pub index: Option<String>,
     pub action: Action,
-    /// More than the statement uses; refused after the caller's rights were checked, as at AWS.
+    /// Extra parameters are rejected only after authorization, as at AWS.
     pub(crate) has_unused_parameters: bool,
 }
 
@@ -40,12 +40,12 @@ pub enum Action {
     },
     Delete {
         condition: Option<Condition>,
-        /// [`Returning::AllOld`] or nothing.
+        /// This is either [`Returning::AllOld`] or `None`.
         returning: Option<Returning>,
     },
 }
 
-/// A selected path, and the name under which its value comes back: the last of the path's names.
+/// A selected path and the name under which its value is returned, which is the last name in the path.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Column {
     pub name: String,
@@ -81,15 +81,15 @@ impl Statement {
             return StatementError::unsupported("The parameters have more than 2 MB");
         }
         let mut parser = Parser::new(text)?;
-        let given = Given { text, parameters };
+        let input = Input { text, parameters };
         let mut statement = if parser.accept_word("SELECT") {
-            parser.select(given)?
+            parser.select(input)?
         } else if parser.accept_word("INSERT") {
-            parser.insert(given)?
+            parser.insert(input)?
         } else if parser.accept_word("UPDATE") {
-            parser.update(given)?
+            parser.update(input)?
         } else if parser.accept_word("DELETE") {
-            parser.delete(given)?
+            parser.delete(input)?
         } else if parser.at_word("EXISTS") {
             return StatementError::unsupported("EXISTS can only be used in ExecuteTransaction write requests.");
         } else {
@@ -102,7 +102,7 @@ impl Statement {
         Ok(statement)
     }
 
-    /// Whether it only reads.
+    /// Whether the statement is read-only.
     pub fn reads(&self) -> bool {
         matches!(self.action, Action::Select { .. })
     }
@@ -132,10 +132,10 @@ impl Statement {
     }
 }
 
-/// The attributes that a SET takes its value from.
+/// Collects the attributes that a SET reads its value from.
 fn read_by<'u>(change: &'u Change, names: &mut BTreeSet<&'u str>) {
-    fn operand<'u>(given: &'u SetOperand, names: &mut BTreeSet<&'u str>) {
-        match given {
+    fn operand<'u>(input: &'u SetOperand, names: &mut BTreeSet<&'u str>) {
+        match input {
             SetOperand::Path(path) => drop(names.insert(&path.attribute)),
             SetOperand::Value(_) => {}
             SetOperand::IfNotExists(path, default) => {
@@ -166,7 +166,7 @@ fn column(path: Path) -> Column {
 }
 
 impl Parser<'_> {
-    fn select(&mut self, given: Given<'_>) -> Parse<Statement> {
+    fn select(&mut self, input: Input<'_>) -> Parse<Statement> {
         let columns = if self.accept("*") { None } else { Some(self.columns()?) };
         if !self.accept_word("FROM") {
             return Err(StatementError::Syntax("Expected FROM after SELECT list"));
@@ -176,7 +176,7 @@ impl Parser<'_> {
             _ => "Unexpected term",
         };
         let (table, index) = self.target(missing)?;
-        let condition = self.condition(given)?;
+        let condition = self.condition(input)?;
         let order = self.order()?;
         self.end()?;
         let action = Action::Select { columns, condition, order };
@@ -186,7 +186,7 @@ impl Parser<'_> {
     fn columns(&mut self) -> Parse<Vec<Column>> {
         let mut columns: Vec<Column> = Vec::new();
         loop {
-            let unexpected = |span| format!("Unexpected path component at {}", place(self.text, span));
+            let unexpected = |span| format!("Unexpected path component at {}", format_span(self.text, span));
             let token = self.peek();
             if token.kind == TokenKind::Word && self.peek_next().kind == TokenKind::Symbol("(") {
                 let span = crate::expression::Span { start: token.start, end: token.end };
@@ -194,7 +194,7 @@ impl Parser<'_> {
             }
             let node = self.expression()?;
             let Kind::Path(path) = node.kind else {
-                let at = place(self.text, node.span);
+                let at = format_span(self.text, node.span);
                 return StatementError::unsupported(format!("Unexpected path component at {at}"));
             };
             let column = column(path);
@@ -212,7 +212,7 @@ impl Parser<'_> {
         }
     }
 
-    fn insert(&mut self, given: Given<'_>) -> Parse<Statement> {
+    fn insert(&mut self, input: Input<'_>) -> Parse<Statement> {
         if !self.accept_word("INTO") {
             return Err(StatementError::Syntax("Expected INTO"));
         }
@@ -233,17 +233,17 @@ impl Parser<'_> {
             return StatementError::unsupported("RETURNING is not supported in INSERT");
         }
         self.end()?;
-        let action = Action::Insert { item: item(&node, given)? };
+        let action = Action::Insert { item: item(&node, input)? };
         Ok(Statement { table, index: None, action, has_unused_parameters: false })
     }
 
-    fn update(&mut self, given: Given<'_>) -> Parse<Statement> {
-        let table = self.written()?;
+    fn update(&mut self, input: Input<'_>) -> Parse<Statement> {
+        let table = self.write_target()?;
         let mut clauses = Vec::new();
         loop {
             if self.accept_word("SET") {
                 loop {
-                    let path = self.changed()?;
+                    let path = self.target_path()?;
                     self.expect("=", "Expected EQ")?;
                     clauses.push(Clause::Set(path, self.expression()?));
                     if !self.accept(",") {
@@ -251,7 +251,7 @@ impl Parser<'_> {
                     }
                 }
             } else if self.accept_word("REMOVE") {
-                clauses.push(Clause::Remove(self.changed()?));
+                clauses.push(Clause::Remove(self.target_path()?));
             } else {
                 break;
             }
@@ -259,19 +259,19 @@ impl Parser<'_> {
         if clauses.is_empty() {
             return Err(StatementError::Syntax("Expected data manipulation"));
         }
-        let condition = self.condition(given)?;
+        let condition = self.condition(input)?;
         let returning = self.returning()?;
         self.end()?;
-        let action = Action::Update { update: update(clauses, given)?, condition, returning };
+        let action = Action::Update { update: update(clauses, input)?, condition, returning };
         Ok(Statement { table, index: None, action, has_unused_parameters: false })
     }
 
-    fn delete(&mut self, given: Given<'_>) -> Parse<Statement> {
+    fn delete(&mut self, input: Input<'_>) -> Parse<Statement> {
         if !self.accept_word("FROM") {
             return Err(StatementError::Syntax("Expected FROM"));
         }
-        let table = self.written()?;
-        let condition = self.condition(given)?;
+        let table = self.write_target()?;
+        let condition = self.condition(input)?;
         let returning = self.returning()?;
         self.end()?;
         let clause = match returning {
@@ -295,15 +295,15 @@ impl Parser<'_> {
 
     // ---- clauses
 
-    /// The table that is written.
-    fn written(&mut self) -> Parse<String> {
+    /// Parses the name of the table to write to.
+    fn write_target(&mut self) -> Parse<String> {
         match self.target("Expected identifier for simple path")? {
             (table, None) => Ok(table),
             (_, Some(_)) => StatementError::unsupported("This operation is not supported on an index"),
         }
     }
 
-    /// `table` or `"table"."index"`.
+    /// Parses `table` or `"table"."index"`.
     fn target(&mut self, missing: &'static str) -> Parse<(String, Option<String>)> {
         let mut names = vec![self.accept_name().ok_or(StatementError::Syntax(missing))?];
         while self.accept(".") {
@@ -323,17 +323,17 @@ impl Parser<'_> {
         Ok((table, names.next().transpose()?))
     }
 
-    fn changed(&mut self) -> Parse<Path> {
+    fn target_path(&mut self) -> Parse<Path> {
         let name = self.accept_name().ok_or(StatementError::Syntax("Expected identifier for simple path"))?;
         self.path(name, Vec::new())
     }
 
-    fn condition(&mut self, given: Given<'_>) -> Parse<Option<Condition>> {
+    fn condition(&mut self, input: Input<'_>) -> Parse<Option<Condition>> {
         if !self.accept_word("WHERE") {
             return Ok(None);
         }
         let node = self.expression()?;
-        where_clause(&node, given).map(Some)
+        where_clause(&node, input).map(Some)
     }
 
     fn order(&mut self) -> Parse<Vec<Order>> {
@@ -349,7 +349,7 @@ impl Parser<'_> {
             let attribute = match node.kind {
                 Kind::Path(Path { attribute, steps }) if steps.is_empty() => attribute,
                 _ => {
-                    let at = place(self.text, node.span);
+                    let at = format_span(self.text, node.span);
                     return StatementError::unsupported(format!(
                         "Argument to ORDER BY must be of type VariableReference. Type: PATH at {at}"
                     ));

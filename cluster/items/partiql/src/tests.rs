@@ -153,7 +153,7 @@ fn writes_name_one_item() {
     assert!(matches!(update.condition, Some(Condition::Exists(_))));
     let delete = write("DELETE FROM tab WHERE pk = 'a' AND sk = 1 AND x = 2 RETURNING ALL OLD *");
     assert_eq!(delete.returning, Some(Returning::AllOld));
-    // A DELETE of what isn't there does nothing, whatever else it asks for.
+    // A DELETE of a missing item does nothing, whatever its condition is.
     assert!(delete.condition.unwrap().evaluate(None).unwrap());
     let insert = write("INSERT INTO tab VALUE {'pk': 'a', 'sk': -1.5, 'm': {'l': [null, true, <<1, 2>>]}}");
     assert!(matches!(insert.action, WriteAction::Insert(item) if item.len() == 3));
@@ -177,7 +177,7 @@ fn parameters_stand_for_whole_values() {
     assert_eq!(plan.partition_keys(), Some(&one[..]));
     let count = "Number of parameters in request and statement don't match.";
     assert_eq!(error(select), count);
-    // One too many is found out only with the table: the caller's rights come first.
+    // An extra parameter is reported only by planning, because authorization comes first.
     let more = Statement::parse("SELECT * FROM tab", &one).unwrap();
     assert_eq!(more.plan(&schema(), &[]).unwrap_err().to_string(), count);
     let nested = Statement::parse("INSERT INTO tab VALUE {'pk': ?, 'w': {'k': ?}}", &[one[0].clone(), n(1)]);
@@ -185,7 +185,7 @@ fn parameters_stand_for_whole_values() {
 }
 
 #[test]
-fn errors_are_awss() {
+fn errors_match_aws() {
     let syntax = |reason: &str| format!("Statement wasn't well formed, can't be processed: {reason}");
     for (text, reason) in [
         ("", "Expected data manipulation"),
@@ -286,8 +286,8 @@ fn statements_are_bounded() {
 }
 
 #[test]
-fn events_tell_keys_and_no_other_values() {
-    let told = |text: &str| redacted(text, |table, name| (table, name) == ("tab", "pk"));
+fn redaction_keeps_only_key_values() {
+    let redact = |text: &str| redacted(text, |table, name| (table, name) == ("tab", "pk"));
     for (text, expected) in [
         (
             "SELECT * FROM tab WHERE pk = 'a' AND x = 'secret' -- note",
@@ -301,7 +301,7 @@ fn events_tell_keys_and_no_other_values() {
         ("UPDATE tab SET m.\"pk\" = 'secret'", "UPDATE tab SET m.\"pk\" = ***(Redacted)"),
         ("SELECT 'unterminated", "***(Redacted)"),
     ] {
-        assert_eq!(told(text), expected);
+        assert_eq!(redact(text), expected);
     }
 }
 
@@ -361,9 +361,9 @@ proptest! {
             });
             prop_assert_eq!(found.count(), usize::from(whole.evaluate(Some(&item)).unwrap()), "{:?}", item);
         }
-        // What a policy is asked about covers what is read.
-        let asked = reading_keys(&reading);
-        prop_assert!(keys.iter().all(|key| asked.contains(&key.hash)));
+        // The keys that are authorized include all keys that are read.
+        let authorized = reading_keys(&reading);
+        prop_assert!(keys.iter().all(|key| authorized.contains(&key.hash)));
     }
 
     #[test]
@@ -375,7 +375,7 @@ proptest! {
     }
 
     #[test]
-    fn no_change_of_a_statement_panics(at in 0usize..150, with in "[ -~é]{0,3}") {
+    fn mutated_statements_do_not_panic(at in 0usize..150, with in "[ -~é]{0,3}") {
         for text in [
             "SELECT a, m.k[1] FROM \"tab\".\"by_a\" WHERE pk IN ['a', 'b'] AND a BETWEEN 1 AND 2.5e1 ORDER BY pk DESC, a",
             "UPDATE tab SET x = if_not_exists(x, 0) - 1 REMOVE l[0] WHERE pk = 'a' AND sk = 1 AND size(s) > 2 RETURNING ALL NEW *",

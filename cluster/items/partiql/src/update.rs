@@ -1,8 +1,8 @@
-//! SET and REMOVE clauses as updates.
+//! Compiles SET and REMOVE clauses into updates.
 
 use crate::error::StatementError;
 use crate::expression::{Kind, Node, Parse};
-use crate::values::{Given, value};
+use crate::values::{Input, value};
 use breakwater_items::AttributeValue;
 use breakwater_items::expression::build::{self, Resolved, ResolvedAction, ResolvedValue};
 use breakwater_items::expression::{Path, Problem, Update};
@@ -12,38 +12,38 @@ pub enum Clause {
     Remove(Path),
 }
 
-pub fn update(clauses: Vec<Clause>, given: Given<'_>) -> Parse<Update> {
+pub fn update(clauses: Vec<Clause>, input: Input<'_>) -> Parse<Update> {
     let action = |clause| match clause {
-        Clause::Set(path, value) => set(path, &value, given),
+        Clause::Set(path, value) => set(path, &value, input),
         Clause::Remove(path) => Ok(ResolvedAction::Remove(path)),
     };
     Ok(build::update(clauses.into_iter().map(action).collect::<Parse<_>>()?)?)
 }
 
-fn set(path: Path, node: &Node, given: Given<'_>) -> Parse<ResolvedAction> {
+fn set(path: Path, node: &Node, input: Input<'_>) -> Parse<ResolvedAction> {
     let value = match &node.kind {
         Kind::Call(name, arguments) if name == "set_add" || name == "set_delete" => {
-            return change_set(path, name, arguments, given);
+            return change_set(path, name, arguments, input);
         }
         Kind::Arithmetic(operator @ ("+" | "-"), operands) => {
             let [left, right] = &**operands;
-            let (left, right) = (operand(left, given)?, operand(right, given)?);
+            let (left, right) = (operand(left, input)?, operand(right, input)?);
             if *operator == "+" { ResolvedValue::Sum(left, right) } else { ResolvedValue::Difference(left, right) }
         }
-        _ => ResolvedValue::Operand(operand(node, given)?),
+        _ => ResolvedValue::Operand(operand(node, input)?),
     };
     Ok(ResolvedAction::Set(path, value))
 }
 
 /// `SET path = set_add(path, <<…>>)`: DynamoDB changes sets in place only.
-fn change_set(path: Path, name: &str, arguments: &[Node], given: Given<'_>) -> Parse<ResolvedAction> {
+fn change_set(path: Path, name: &str, arguments: &[Node], input: Input<'_>) -> Parse<ResolvedAction> {
     let [changed, members] = arguments else {
         return Err(Problem::OperandCount { function: name.to_owned(), count: arguments.len() }.into());
     };
     if changed.kind != Kind::Path(path.clone()) {
         return StatementError::unsupported(format!("The first argument of {name} must be the attribute that is set"));
     }
-    match value(members, given)? {
+    match value(members, input)? {
         Some(members @ (AttributeValue::SS(_) | AttributeValue::NS(_) | AttributeValue::BS(_))) => Ok(match name {
             "set_add" => ResolvedAction::Add(path, members),
             _ => ResolvedAction::Delete(path, members),
@@ -56,14 +56,14 @@ fn change_set(path: Path, name: &str, arguments: &[Node], given: Given<'_>) -> P
     }
 }
 
-fn operand(node: &Node, given: Given<'_>) -> Parse<Resolved> {
-    if let Some(value) = value(node, given)? {
+fn operand(node: &Node, input: Input<'_>) -> Parse<Resolved> {
+    if let Some(value) = value(node, input)? {
         return Ok(Resolved::Value(value));
     }
     match &node.kind {
         Kind::Path(path) => Ok(Resolved::Path(path.clone())),
         Kind::Call(name, arguments) if name == "list_append" || name == "if_not_exists" => {
-            let arguments = arguments.iter().map(|node| operand(node, given)).collect::<Parse<_>>()?;
+            let arguments = arguments.iter().map(|node| operand(node, input)).collect::<Parse<_>>()?;
             Ok(Resolved::Function { name: name.clone(), arguments })
         }
         Kind::Call(name, _) => Err(Problem::NotAnUpdateFunction(name.clone()).into()),

@@ -1,7 +1,7 @@
-//! Words that are no names unless they stand in double quotes. Source: PartiQL's specification (its keywords are those of
-//! SQL-92 and some of its own), as DynamoDB applies it.
+//! Reserved words, which are valid names only in double quotes. Source: PartiQL's specification (its keywords are those
+//! of SQL-92 and some of its own), as DynamoDB applies it.
 
-/// Sorted, in lower case.
+/// The list is sorted and in lower case.
 #[rustfmt::skip]
 const RESERVED: [&str; 253] = [
     "absolute", "action", "add", "all", "allocate", "alter", "and", "any", "are", "as", "asc", "assertion", "at",
@@ -36,7 +36,7 @@ pub fn is_reserved(word: &str) -> bool {
     RESERVED.binary_search(&&*word.to_ascii_lowercase()).is_ok()
 }
 
-/// What AWS calls a reserved word where an expression should begin.
+/// Returns AWS's error text for a reserved word at the start of an expression.
 pub fn unexpected(word: &str) -> &'static str {
     let word = word.to_ascii_lowercase();
     if OPERATORS.contains(&&*word) {
