@@ -1,4 +1,4 @@
-//! What a cluster's node remembers: answers by the item's or the page's key, for a time and within a bound.
+//! A cluster node's cache of replies by item key or page key. It is bounded in size, and entries have a TTL.
 
 use breakwater_dax_protocol::is_of_table;
 use bytes::Bytes;
@@ -9,55 +9,56 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Of an entry beside its key and its answer.
-const OVERHEAD: usize = 128;
-/// Writes of items with the same number of this many end each other's reads: then those aren't kept.
-const MARKS: usize = 4_096;
-/// A guess for the first size of tables.
-const ANSWER_BYTES: usize = 1_024;
+/// The memory that an entry takes besides its key and reply.
+const ENTRY_OVERHEAD_BYTES: usize = 128;
+/// Keys hash to this many version counters. A write prevents concurrent reads of all keys with the same counter from
+/// being cached.
+const VERSION_COUNTERS: usize = 4_096;
+/// An estimate, used only for the cache's initial capacity.
+const TYPICAL_REPLY_BYTES: usize = 1_024;
 
 #[derive(Clone)]
-struct Kept {
-    /// As clients get it.
-    answer: Bytes,
-    until: Instant,
+struct CachedReply {
+    /// The encoded reply.
+    reply: Bytes,
+    expires: Instant,
 }
 
 #[derive(Clone)]
 struct Weight;
 
-impl Weighter<Vec<u8>, Kept> for Weight {
-    fn weight(&self, key: &Vec<u8>, kept: &Kept) -> u64 {
-        (key.len() + kept.answer.len() + OVERHEAD) as u64
+impl Weighter<Vec<u8>, CachedReply> for Weight {
+    fn weight(&self, key: &Vec<u8>, cached: &CachedReply) -> u64 {
+        (key.len() + cached.reply.len() + ENTRY_OVERHEAD_BYTES) as u64
     }
 }
 
-pub struct Answers {
-    kept: Cache<Vec<u8>, Kept, Weight>,
-    /// How many writes of items with this number have begun or ended.
-    marks: Box<[AtomicU64]>,
+pub struct ReplyCache {
+    entries: Cache<Vec<u8>, CachedReply, Weight>,
+    /// Each counter is incremented when a write to one of its keys starts or ends.
+    versions: Box<[AtomicU64]>,
     hasher: DefaultHashBuilder,
     pub hits: AtomicU64,
     pub misses: AtomicU64,
 }
 
-/// An item's mark as a read began. The answer is kept only if the mark is still the same: a write changes it.
+/// A key's version at the start of a read. The reply is cached only if no write has changed the version since.
 #[derive(Clone, Copy)]
-pub struct Mark(u64);
+pub struct Version(u64);
 
-impl Answers {
+impl ReplyCache {
     pub fn new(bytes_max: usize) -> Self {
-        Answers {
-            kept: Cache::with_weighter(bytes_max / ANSWER_BYTES, bytes_max as u64, Weight),
-            marks: (0..MARKS).map(|_| AtomicU64::new(0)).collect(),
+        ReplyCache {
+            entries: Cache::with_weighter(bytes_max / TYPICAL_REPLY_BYTES, bytes_max as u64, Weight),
+            versions: (0..VERSION_COUNTERS).map(|_| AtomicU64::new(0)).collect(),
             hasher: DefaultHashBuilder::default(),
             hits: AtomicU64::new(0),
             misses: AtomicU64::new(0),
         }
     }
 
-    fn marked(&self, key: &[u8]) -> &AtomicU64 {
-        &self.marks[self.hasher.hash_one(key) as usize % MARKS]
+    fn counter(&self, key: &[u8]) -> &AtomicU64 {
+        &self.versions[self.hasher.hash_one(key) as usize % VERSION_COUNTERS]
     }
 
     pub fn get(&self, key: &Vec<u8>) -> Option<Bytes> {
@@ -68,56 +69,56 @@ impl Answers {
         found
     }
 
-    /// The same where [`get`](Answers::get) follows if it has none.
+    /// Like [`get`](ReplyCache::get), but doesn't count a miss, for callers that fall back to `get`.
     pub fn hit(&self, key: &Vec<u8>, now: Instant) -> Option<Bytes> {
-        let found = self.kept.get(key).filter(|kept| now < kept.until)?;
+        let found = self.entries.get(key).filter(|cached| now < cached.expires)?;
         self.hits.fetch_add(1, Ordering::Relaxed);
-        Some(found.answer)
+        Some(found.reply)
     }
 
-    /// Before an item is read elsewhere.
-    pub fn mark(&self, key: &[u8]) -> Mark {
-        Mark(self.marked(key).load(Ordering::SeqCst))
+    /// Returns the key's version. Call it before reading the item from DynamoDB.
+    pub fn version(&self, key: &[u8]) -> Version {
+        Version(self.counter(key).load(Ordering::SeqCst))
     }
 
-    pub fn put(&self, key: Vec<u8>, answer: Bytes, ttl: Duration, mark: Mark) {
-        let current = self.marked(&key).load(Ordering::SeqCst);
-        if current != mark.0 || ttl.is_zero() {
+    pub fn put(&self, key: Vec<u8>, reply: Bytes, ttl: Duration, version: Version) {
+        let current = self.counter(&key).load(Ordering::SeqCst);
+        if current != version.0 || ttl.is_zero() {
             return;
         }
-        self.kept.insert(key.clone(), Kept { answer, until: Instant::now() + ttl });
-        // A write may have begun while it was put there.
-        if self.marked(&key).load(Ordering::SeqCst) != mark.0 {
-            self.kept.remove(&key);
+        self.entries.insert(key.clone(), CachedReply { reply, expires: Instant::now() + ttl });
+        // A write may have started during the insert.
+        if self.counter(&key).load(Ordering::SeqCst) != version.0 {
+            self.entries.remove(&key);
         }
     }
 
-    /// Before an item is written, and again afterwards, whatever the outcome is.
-    pub fn forget(&self, key: &Vec<u8>) {
-        self.marked(key).fetch_add(1, Ordering::SeqCst);
-        self.kept.remove(key);
+    /// Call this before writing an item, and again afterwards, whatever the outcome.
+    pub fn invalidate(&self, key: &Vec<u8>) {
+        self.counter(key).fetch_add(1, Ordering::SeqCst);
+        self.entries.remove(key);
     }
 
-    fn end_reads(&self) {
-        for mark in &*self.marks {
-            mark.fetch_add(1, Ordering::SeqCst);
+    fn bump_all_versions(&self) {
+        for version in &*self.versions {
+            version.fetch_add(1, Ordering::SeqCst);
         }
     }
 
     pub fn clear(&self) {
-        self.end_reads();
-        self.kept.clear();
+        self.bump_all_versions();
+        self.entries.clear();
     }
 
-    /// All items of a table.
-    pub fn forget_table(&self, table: &str) {
-        self.end_reads();
-        self.kept.retain(|key, _| !is_of_table(key, table));
+    /// Invalidates all items of a table.
+    pub fn invalidate_table(&self, table: &str) {
+        self.bump_all_versions();
+        self.entries.retain(|key, _| !is_of_table(key, table));
     }
 
-    /// Entries, and their bytes.
+    /// Returns the number of entries and their size in bytes.
     pub fn size(&self) -> (usize, u64) {
-        (self.kept.len(), self.kept.weight())
+        (self.entries.len(), self.entries.weight())
     }
 }
 
@@ -128,29 +129,29 @@ mod tests {
     const TTL: Duration = Duration::from_secs(60);
 
     #[test]
-    fn what_was_read_before_a_write_is_not_kept() {
-        let (answers, key) = (Answers::new(1 << 20), b"item".to_vec());
-        let mark = answers.mark(&key);
-        answers.put(key.clone(), Bytes::from_static(b"old"), TTL, mark);
-        assert_eq!(answers.get(&key).as_deref(), Some(&b"old"[..]));
-        let slow = answers.mark(&key);
-        answers.forget(&key);
-        assert_eq!(answers.get(&key), None);
-        answers.put(key.clone(), Bytes::from_static(b"old"), TTL, slow);
-        assert_eq!(answers.get(&key), None);
-        answers.put(key.clone(), Bytes::from_static(b"new"), Duration::ZERO, answers.mark(&key));
-        assert_eq!(answers.get(&key), None);
+    fn a_read_that_started_before_a_write_is_not_cached() {
+        let (cache, key) = (ReplyCache::new(1 << 20), b"item".to_vec());
+        let version = cache.version(&key);
+        cache.put(key.clone(), Bytes::from_static(b"old"), TTL, version);
+        assert_eq!(cache.get(&key).as_deref(), Some(&b"old"[..]));
+        let slow = cache.version(&key);
+        cache.invalidate(&key);
+        assert_eq!(cache.get(&key), None);
+        cache.put(key.clone(), Bytes::from_static(b"old"), TTL, slow);
+        assert_eq!(cache.get(&key), None);
+        cache.put(key.clone(), Bytes::from_static(b"new"), Duration::ZERO, cache.version(&key));
+        assert_eq!(cache.get(&key), None);
     }
 
     #[test]
-    fn it_stays_within_its_bound() {
-        let answers = Answers::new(100_000);
+    fn the_cache_stays_within_its_size_limit() {
+        let cache = ReplyCache::new(100_000);
         for n in 0..1_000_u32 {
             let key = n.to_be_bytes().to_vec();
-            let mark = answers.mark(&key);
-            answers.put(key, Bytes::from(vec![0; 1_000]), TTL, mark);
+            let version = cache.version(&key);
+            cache.put(key, Bytes::from(vec![0; 1_000]), TTL, version);
         }
-        let (entries, bytes) = answers.size();
+        let (entries, bytes) = cache.size();
         assert!(entries > 20 && bytes <= 100_000, "{entries}, {bytes}");
     }
 }

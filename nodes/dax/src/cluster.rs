@@ -1,10 +1,10 @@
-//! A cluster's node on this host: its cache and its way to DynamoDB.
+//! A cluster's node on this host: its caches and its access to DynamoDB.
 
-use crate::cache::Answers;
+use crate::cache::ReplyCache;
 use crate::control::Control;
 use crate::dynamodb::{DynamoDb, Failure, Role};
+use crate::invalidation::FollowedTables;
 use crate::lookups::Lists;
-use crate::written::Followed;
 use breakwater_dax_contract::{ClusterRecord, ControlRequest, ControlResponse, NodeRequest};
 use breakwater_dax_protocol::PlainGet;
 use breakwater_identity::Credentials;
@@ -27,45 +27,46 @@ use std::time::Duration;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
-/// Clients keep keys of tables for a minute too.
-const SCHEMA_KEPT: Duration = Duration::from_secs(60);
-/// Credentials are replaced while they are good for so long.
-const RENEW_S: i64 = 600;
-/// Before a role that couldn't be had is asked for again.
-const ROLE_PAUSE: Duration = Duration::from_secs(3);
-/// What another node may need to forget something; one that doesn't answer isn't asked for a while.
-const FORGET: Duration = Duration::from_millis(200);
-const AWAY: Duration = Duration::from_secs(3);
+/// Clients also cache key schemas for a minute.
+const SCHEMA_TTL: Duration = Duration::from_secs(60);
+/// Credentials are renewed when they have this much validity left.
+const RENEWAL_MARGIN_S: i64 = 600;
+/// The delay before a failed request for credentials is retried.
+const ROLE_RETRY_DELAY: Duration = Duration::from_secs(3);
+/// The timeout of a call to another dax-node. A node that doesn't respond is skipped for [`UNREACHABLE_DURATION`].
+const PEER_TIMEOUT: Duration = Duration::from_millis(200);
+const UNREACHABLE_DURATION: Duration = Duration::from_secs(3);
 
-/// What the clusters of a host share.
+/// The state that all clusters on a host share.
 pub struct Host {
     pub me: NodeName,
     pub address: IpAddr,
-    /// Other dax-nodes that didn't answer, and when.
-    pub away: parking_lot::Mutex<HashMap<NodeName, Instant>>,
-    /// Writes through clusters' nodes here that another dax-node hasn't heard of. It forgets all items when it answers again.
+    /// The time at which each unreachable dax-node last failed to respond.
+    pub unreachable: parking_lot::Mutex<HashMap<NodeName, Instant>>,
+    /// The dax-nodes that missed an invalidation, each with the cluster. Their item caches are cleared when they
+    /// respond again.
     pub missed: parking_lot::Mutex<BTreeSet<(NodeName, String)>>,
     pub meta: MetaClient,
-    /// Of the region's nodes.
+    /// A mirror of the region's node records.
     pub nodes: Arc<Mirror>,
     pub control: Control,
     pub dynamodb: DynamoDb,
-    /// Of clusters' lists of attributes' names.
+    /// A mirror of all clusters' attribute lists.
     pub lists: Arc<Mirror>,
     pub clock: SharedClock,
     pub certificate: Arc<Credentials>,
     pub cache_bytes: usize,
     pub connections_max: usize,
-    /// None without io_uring.
+    /// This is `None` without io_uring.
     pub workers: Option<Workers>,
-    /// Whether items that are written around DAX are forgotten.
+    /// Whether writes that bypass DAX invalidate cached items.
     pub follows_tables: bool,
 }
 
 impl Host {
-    /// Whether another dax-node hasn't answered lately.
-    pub fn is_away(&self, other: &NodeName) -> bool {
-        self.away.lock().get(other).is_some_and(|since| since.elapsed() < AWAY)
+    /// Whether another dax-node has failed to respond recently.
+    pub fn is_unreachable(&self, other: &NodeName) -> bool {
+        self.unreachable.lock().get(other).is_some_and(|since| since.elapsed() < UNREACHABLE_DURATION)
     }
 
     pub fn learn_address(&self, other: &NodeName) {
@@ -76,67 +77,69 @@ impl Host {
         }
     }
 
-    /// Whether another dax-node answers. That is noted.
-    async fn tell(&self, other: &NodeName, question: Bytes) -> bool {
+    /// Calls another dax-node, and records and returns whether it responded.
+    async fn call_peer(&self, other: &NodeName, payload: Bytes) -> bool {
         self.learn_address(other);
-        let answer = self.control.transport.call(other, Kind::Engines, 0, question, Instant::now() + FORGET).await;
-        let mut away = self.away.lock();
-        match &answer {
-            Ok(_) => drop(away.remove(other)),
-            Err(_) => drop(away.insert(other.clone(), Instant::now())),
+        let response =
+            self.control.transport.call(other, Kind::Engines, 0, payload, Instant::now() + PEER_TIMEOUT).await;
+        let mut unreachable = self.unreachable.lock();
+        match &response {
+            Ok(_) => drop(unreachable.remove(other)),
+            Err(_) => drop(unreachable.insert(other.clone(), Instant::now())),
         }
-        answer.is_ok()
+        response.is_ok()
     }
 
-    /// Has another dax-node forget these items of a cluster, or all of them later if it doesn't answer.
-    async fn have_forget(&self, other: NodeName, cluster: &str, question: Bytes) {
-        if self.is_away(&other) || !self.tell(&other, question).await {
+    /// Sends an invalidation to another dax-node. If that node is unreachable, its item cache is cleared later.
+    async fn send_invalidation(&self, other: NodeName, cluster: &str, payload: Bytes) {
+        if self.is_unreachable(&other) || !self.call_peer(&other, payload).await {
             self.missed.lock().insert((other, cluster.to_owned()));
         }
     }
 
-    /// Looks whether these are there: clients aren't sent to those that aren't. Those that are hear of what they missed.
-    pub async fn look_at(&self, others: impl IntoIterator<Item = NodeName>) {
-        let Ok(question) = to_stored(&NodeRequest::Running).map(Bytes::from) else { return };
-        let look = async |other: NodeName| {
-            if !self.tell(&other, question.clone()).await {
+    /// Checks which of these nodes are reachable, so that clients are sent only to those. A reachable node that missed
+    /// invalidations gets its item cache cleared.
+    pub async fn probe(&self, others: impl IntoIterator<Item = NodeName>) {
+        let Ok(payload) = to_stored(&NodeRequest::Running).map(Bytes::from) else { return };
+        let probe_one = async |other: NodeName| {
+            if !self.call_peer(&other, payload.clone()).await {
                 return;
             }
             let missed: Vec<_> = self.missed.lock().iter().filter(|(node, _)| *node == other).cloned().collect();
             for missed in missed {
-                let Ok(question) = to_stored(&NodeRequest::Invalidate { cluster: missed.1.clone(), keys: vec![] })
+                let Ok(payload) = to_stored(&NodeRequest::Invalidate { cluster: missed.1.clone(), keys: vec![] })
                 else {
                     return;
                 };
-                // A write that it misses from here on is noted again.
+                // The entry is removed first, so that an invalidation missed from now on is recorded again.
                 self.missed.lock().remove(&missed);
-                if !self.tell(&other, question.into()).await {
+                if !self.call_peer(&other, payload.into()).await {
                     self.missed.lock().insert(missed);
                     return;
                 }
             }
         };
-        join_all(others.into_iter().map(look)).await;
+        join_all(others.into_iter().map(probe_one)).await;
     }
 }
 
-/// And when a role couldn't be had, and why.
+/// The cached credentials of a cluster's role, and the time and reason of the last failure to renew them.
 #[derive(Default)]
-struct LastRole {
-    known: Option<Role>,
+struct RoleCache {
+    cached: Option<Role>,
     failed: Option<(Instant, String)>,
 }
 
 pub struct Node {
     pub host: Arc<Host>,
     pub cluster: watch::Receiver<ClusterRecord>,
-    pub items: Answers,
-    pub pages: Answers,
+    pub items: ReplyCache,
+    pub pages: ReplyCache,
     pub lists: Lists,
-    pub followed: Followed,
-    /// False while its port is taken by another program.
+    pub followed: FollowedTables,
+    /// This is false while another program holds the cluster's port.
     pub is_listening: AtomicBool,
-    role: Mutex<LastRole>,
+    role: Mutex<RoleCache>,
     schemas: RwLock<HashMap<String, (Instant, Arc<KeySchema>), DefaultHashBuilder>>,
 }
 
@@ -144,63 +147,63 @@ impl Node {
     pub fn new(host: Arc<Host>, cluster: watch::Receiver<ClusterRecord>) -> Self {
         // Items are read far more often than pages.
         let bytes = host.cache_bytes;
-        let (items, pages) = (Answers::new(bytes / 4 * 3), Answers::new(bytes / 4));
+        let (items, pages) = (ReplyCache::new(bytes / 4 * 3), ReplyCache::new(bytes / 4));
         let lists = Lists::new(cluster.borrow().id.clone(), host.meta.clone(), host.lists.clone());
-        let (followed, role, schemas) = (Followed::default(), Mutex::default(), RwLock::default());
+        let (followed, role, schemas) = (FollowedTables::default(), Mutex::default(), RwLock::default());
         Node { host, cluster, items, pages, lists, followed, is_listening: AtomicBool::new(false), role, schemas }
     }
 
-    /// Items that are written, by their keys. Without keys all are forgotten.
-    pub fn forget(&self, keys: &[Vec<u8>]) {
+    /// Invalidates items by key. An empty list invalidates all items.
+    pub fn invalidate(&self, keys: &[Vec<u8>]) {
         match keys {
             [] => self.items.clear(),
-            keys => keys.iter().for_each(|key| self.items.forget(key)),
+            keys => keys.iter().for_each(|key| self.items.invalidate(key)),
         }
     }
 
-    /// Has the cluster's other nodes forget items that were written through this one. One that doesn't answer
-    /// forgets all when it does again.
-    pub async fn forget_elsewhere(&self, keys: Vec<Vec<u8>>) {
+    /// Invalidates items that were written through this node on the cluster's other nodes. An unreachable node clears
+    /// its item cache when it responds again.
+    pub async fn invalidate_peers(&self, keys: Vec<Vec<u8>>) {
         let (cluster, others) = {
             let cluster = self.cluster.borrow();
             let others: Vec<NodeName> = cluster.nodes.iter().filter(|host| **host != self.host.me).cloned().collect();
             (cluster.id.clone(), others)
         };
-        let Ok(question) = to_stored(&NodeRequest::Invalidate { cluster: cluster.clone(), keys }).map(Bytes::from)
+        let Ok(payload) = to_stored(&NodeRequest::Invalidate { cluster: cluster.clone(), keys }).map(Bytes::from)
         else {
             return;
         };
-        join_all(others.into_iter().map(|other| self.host.have_forget(other, &cluster, question.clone()))).await;
+        join_all(others.into_iter().map(|other| self.host.send_invalidation(other, &cluster, payload.clone()))).await;
     }
 
-    /// Credentials of the cluster's role.
+    /// Returns credentials for the cluster's role.
     async fn role(&self) -> Result<Role, Failure> {
         let mut role = self.role.lock().await;
         let now = self.host.clock.unix_s();
-        if let Some(known) = role.known.as_ref().filter(|known| known.expires_unix_s - now > RENEW_S) {
-            return Ok(known.clone());
+        if let Some(cached) = role.cached.as_ref().filter(|cached| cached.expires_unix_s - now > RENEWAL_MARGIN_S) {
+            return Ok(cached.clone());
         }
-        let still_good = role.known.clone().filter(|known| known.expires_unix_s > now);
-        if let Some((_, why)) = role.failed.as_ref().filter(|(at, _)| at.elapsed() < ROLE_PAUSE) {
-            return still_good.ok_or_else(|| Failure::Away(why.clone()));
+        let unexpired = role.cached.clone().filter(|cached| cached.expires_unix_s > now);
+        if let Some((_, reason)) = role.failed.as_ref().filter(|(at, _)| at.elapsed() < ROLE_RETRY_DELAY) {
+            return unexpired.ok_or_else(|| Failure::Unavailable(reason.clone()));
         }
         let cluster = self.cluster.borrow().id.clone();
-        let why = match self.host.control.ask(&ControlRequest::Role { cluster }).await {
+        let reason = match self.host.control.call(&ControlRequest::Role { cluster }).await {
             Ok(ControlResponse::Role { access_key_id, secret, token, expires_unix_s }) => {
                 let new = Role { access_key_id, secret, token, expires_unix_s };
-                *role = LastRole { known: Some(new.clone()), failed: None };
+                *role = RoleCache { cached: Some(new.clone()), failed: None };
                 return Ok(new);
             }
-            Ok(ControlResponse::Refused(why)) => {
-                *role = LastRole::default();
-                return Err(Failure::Refused(400, json!({"__type": "AccessDeniedException", "message": why})));
+            Ok(ControlResponse::Refused(reason)) => {
+                *role = RoleCache::default();
+                return Err(Failure::Refused(400, json!({"__type": "AccessDeniedException", "message": reason})));
             }
-            Ok(_) => "an answer to another question".to_owned(),
-            Err(why) => why,
+            Ok(_) => "unexpected response type".to_owned(),
+            Err(reason) => reason,
         };
-        // Without control nodes the ones that it has do as long as they last.
-        role.failed = Some((Instant::now(), why.clone()));
-        still_good.ok_or(Failure::Away(why))
+        // While no control node responds, the cached credentials are used until they expire.
+        role.failed = Some((Instant::now(), reason.clone()));
+        unexpired.ok_or(Failure::Unavailable(reason))
     }
 
     pub async fn call(&self, operation: &str, reads: bool, request: &Value) -> Result<Value, Failure> {
@@ -208,25 +211,25 @@ impl Node {
         self.host.dynamodb.call(&role, operation, reads, request).await
     }
 
-    /// The answer to a request for an item, if it needs nothing but this node's memory. `key` is room for the item's.
-    pub fn remembered(&self, get: &PlainGet<'_>, key: &mut Vec<u8>, now: Instant) -> Option<Bytes> {
+    /// Returns the cached reply to a GetItem, if both it and the key schema are cached. `key` is a reusable buffer.
+    pub fn cached_reply(&self, get: &PlainGet<'_>, key: &mut Vec<u8>, now: Instant) -> Option<Bytes> {
         let is_key = {
             let schemas = self.schemas.read();
             let (at, schema) = schemas.get(get.table)?;
-            now.duration_since(*at) < SCHEMA_KEPT && get.write_item_key(schema, key)
+            now.duration_since(*at) < SCHEMA_TTL && get.write_item_key(schema, key)
         };
         if is_key { self.items.hit(key, now) } else { None }
     }
 
-    /// The key of a table. None where there is no such table.
+    /// Returns a table's key schema, or `None` if the table doesn't exist.
     pub async fn schema(&self, table: &str) -> Result<Option<Arc<KeySchema>>, Failure> {
         if let Some((at, schema)) = self.schemas.read().get(table)
-            && at.elapsed() < SCHEMA_KEPT
+            && at.elapsed() < SCHEMA_TTL
         {
             return Ok(Some(schema.clone()));
         }
-        let answer = match self.call("DescribeTable", true, &json!({"TableName": table})).await {
-            Ok(answer) => answer,
+        let response = match self.call("DescribeTable", true, &json!({"TableName": table})).await {
+            Ok(response) => response,
             Err(Failure::Refused(_, body))
                 if body["__type"].as_str().unwrap_or_default().ends_with("NotFoundException") =>
             {
@@ -235,19 +238,21 @@ impl Node {
             }
             Err(failure) => return Err(failure),
         };
-        let schema =
-            Arc::new(read_schema(&answer["Table"]).ok_or(Failure::Unknown("a table without a key".to_owned()))?);
+        let schema = Arc::new(
+            read_schema(&response["Table"])
+                .ok_or(Failure::Unknown("DescribeTable returned no key schema".to_owned()))?,
+        );
         if self.host.follows_tables && !table.contains(':') {
             self.followed.add(table, &schema);
         }
         let mut schemas = self.schemas.write();
-        schemas.retain(|_, (at, _)| at.elapsed() < SCHEMA_KEPT);
+        schemas.retain(|_, (at, _)| at.elapsed() < SCHEMA_TTL);
         schemas.insert(table.to_owned(), (Instant::now(), schema.clone()));
         Ok(Some(schema))
     }
 }
 
-/// From what DescribeTable answers.
+/// Extracts the key schema from a DescribeTable response.
 fn read_schema(table: &Value) -> Option<KeySchema> {
     let attribute = |role: &str| -> Option<KeyAttribute> {
         let named =

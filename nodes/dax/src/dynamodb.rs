@@ -1,4 +1,5 @@
-//! DynamoDB, as DAX's nodes ask it: over HTTPS at the data nodes' front doors, signed by the cluster's role.
+//! The DynamoDB client of DAX nodes. It sends HTTPS requests to the data nodes' front doors, signed with the cluster's
+//! role.
 
 use breakwater_node::Named;
 use breakwater_signatures::Signer;
@@ -26,14 +27,14 @@ use tokio_rustls::TlsConnector;
 
 const JSON: &str = "application/x-amz-json-1.0";
 const TARGET: &str = "DynamoDB_20120810";
-const CONNECT: Duration = Duration::from_secs(1);
-/// A data node answers within ten seconds.
-const ANSWER: Duration = Duration::from_secs(12);
-/// A read that takes longer is asked of another data node.
-const READ: Duration = Duration::from_secs(2);
-/// A data node that didn't answer in time is asked last for so long.
-const SLOW: Duration = Duration::from_secs(5);
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// A data node responds within ten seconds.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(12);
+/// A read that takes longer than this is retried on another data node.
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
+/// A data node that timed out is tried last for this long.
+const SLOW_DURATION: Duration = Duration::from_secs(5);
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
 const IDLE_MAX: usize = 256;
 
 /// Temporary credentials of a cluster's role.
@@ -47,45 +48,45 @@ pub struct Role {
 
 #[derive(Debug)]
 pub enum Failure {
-    /// What DynamoDB answers.
+    /// DynamoDB returned an error, with this status and body.
     Refused(u16, Value),
-    /// It isn't known whether a write was done.
+    /// A write may or may not have been applied.
     Unknown(String),
-    /// No data node took the request.
-    Away(String),
+    /// No data node accepted the request.
+    Unavailable(String),
 }
 
 type Sender = SendRequest<Full<Bytes>>;
 
 pub struct DynamoDb {
-    /// Front doors, near ones first.
+    /// The front doors, nearest first.
     fronts: Vec<Named>,
     region: Region,
     clock: SharedClock,
     tls: TlsConnector,
     idle: Mutex<Vec<(SocketAddr, Sender)>>,
-    /// Front doors that didn't answer in time, and when.
+    /// The time at which each slow front door last timed out.
     slow: Mutex<HashMap<SocketAddr, Instant>>,
 }
 
-/// The node's clock decides whether a certificate is good.
+/// Certificates are validated against the node's clock.
 #[derive(Debug)]
-struct OwnTime(SharedClock);
+struct NodeTime(SharedClock);
 
-impl TimeProvider for OwnTime {
+impl TimeProvider for NodeTime {
     fn current_time(&self) -> Option<UnixTime> {
         u64::try_from(self.0.unix_s()).ok().map(|seconds| UnixTime::since_unix_epoch(Duration::from_secs(seconds)))
     }
 }
 
-/// Front doors show certificates of the region's CA.
+/// Front doors present certificates from the region's CA.
 fn tls(identity_dir: &Path, clock: &SharedClock) -> anyhow::Result<TlsConnector> {
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_file_iter(identity_dir.join("ca.pem"))? {
         roots.add(certificate?)?;
     }
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let mut config = ClientConfig::builder_with_details(provider, Arc::new(OwnTime(clock.clone())))
+    let mut config = ClientConfig::builder_with_details(provider, Arc::new(NodeTime(clock.clone())))
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
         .with_no_client_auth();
@@ -99,16 +100,16 @@ impl DynamoDb {
         Ok(DynamoDb { fronts, region, clock, tls, idle: Mutex::default(), slow: Mutex::default() })
     }
 
-    /// The data nodes.
+    /// Returns the names of the data nodes.
     pub fn nodes(&self) -> impl Iterator<Item = NodeName> {
         self.fronts.iter().map(|front| front.name.clone())
     }
 
     fn is_slow(&self, address: SocketAddr) -> bool {
-        self.slow.lock().get(&address).is_some_and(|since| since.elapsed() < SLOW)
+        self.slow.lock().get(&address).is_some_and(|since| since.elapsed() < SLOW_DURATION)
     }
 
-    /// What is used next time isn't a connection to it.
+    /// Marks a front door as slow, and drops the idle connections to it.
     fn avoid(&self, address: SocketAddr) {
         self.slow.lock().insert(address, Instant::now());
         self.idle.lock().retain(|(other, _)| *other != address);
@@ -120,13 +121,13 @@ impl DynamoDb {
         let stream = self.tls.connect(name, stream).await.map_err(|e| e.to_string())?;
         let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(|e| e.to_string())?;
         tokio::spawn(async move {
-            // It ends with its front door.
+            // The connection's errors reach the sender, so they are ignored here.
             let _ = connection.await;
         });
         Ok(sender)
     }
 
-    /// An idle connection, or a new one to the first front door that answers, but for those that have been `tried`.
+    /// Returns an idle connection, or a new one to the first reachable front door. Those in `tried` are skipped.
     async fn connection(&self, tried: &mut Vec<SocketAddr>) -> Result<(SocketAddr, Sender), String> {
         while let Some((address, sender)) = self.idle.lock().pop() {
             if sender.is_ready() && !sender.is_closed() && !tried.contains(&address) {
@@ -135,16 +136,16 @@ impl DynamoDb {
         }
         let mut fronts: Vec<&Named> = self.fronts.iter().filter(|front| !tried.contains(&front.address)).collect();
         fronts.sort_by_key(|front| self.is_slow(front.address));
-        let mut why = "no data node answers".to_owned();
+        let mut reason = "no data node is reachable".to_owned();
         for front in fronts {
-            match tokio::time::timeout(CONNECT, self.connect(front)).await {
+            match tokio::time::timeout(CONNECT_TIMEOUT, self.connect(front)).await {
                 Ok(Ok(sender)) => return Ok((front.address, sender)),
-                Ok(Err(e)) => why = format!("{}: {e}", front.name),
+                Ok(Err(e)) => reason = format!("{}: {e}", front.name),
                 Err(_) => self.avoid(front.address),
             }
             tried.push(front.address);
         }
-        Err(why)
+        Err(reason)
     }
 
     fn request(
@@ -173,48 +174,54 @@ impl DynamoDb {
             .body(Full::new(body.clone()))
     }
 
-    /// Carries an operation out. One that only reads is asked again elsewhere where a data node is lost or slow.
+    /// Calls an operation. A read is retried on another data node if one fails or is slow.
     pub async fn call(&self, role: &Role, operation: &str, reads: bool, request: &Value) -> Result<Value, Failure> {
-        let body = Bytes::from(serde_json::to_vec(request).map_err(|e| Failure::Away(e.to_string()))?);
-        let (mut tried, mut may_repeat) = (Vec::new(), true);
+        let body = Bytes::from(serde_json::to_vec(request).map_err(|e| Failure::Unavailable(e.to_string()))?);
+        let (mut tried, mut may_retry) = (Vec::new(), true);
         loop {
-            let (address, mut sender) = self.connection(&mut tried).await.map_err(Failure::Away)?;
-            let request = self.request(role, operation, address, &body).map_err(|e| Failure::Away(e.to_string()))?;
+            let (address, mut sender) = self.connection(&mut tried).await.map_err(Failure::Unavailable)?;
+            let request =
+                self.request(role, operation, address, &body).map_err(|e| Failure::Unavailable(e.to_string()))?;
             tried.push(address);
             let exchange = async {
-                let answer = sender.send_request(request).await?;
-                let status = answer.status();
-                let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await;
+                let response = sender.send_request(request).await?;
+                let status = response.status();
+                let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
                 Ok::<_, hyper::Error>((status, body.map(|body| body.to_bytes()).map_err(|e| e.to_string())))
             };
-            let elsewhere = reads && tried.len() < self.fronts.len();
-            match tokio::time::timeout(if elsewhere { READ } else { ANSWER }, exchange).await {
+            let can_retry_elsewhere = reads && tried.len() < self.fronts.len();
+            match tokio::time::timeout(if can_retry_elsewhere { READ_TIMEOUT } else { RESPONSE_TIMEOUT }, exchange)
+                .await
+            {
                 Ok(Ok((status, Ok(body)))) => {
                     let mut idle = self.idle.lock();
                     if idle.len() < IDLE_MAX {
                         idle.push((address, sender));
                     }
                     drop(idle);
-                    let answer: Value = serde_json::from_slice(&body).map_err(|e| Failure::Unknown(e.to_string()))?;
+                    let response: Value = serde_json::from_slice(&body).map_err(|e| Failure::Unknown(e.to_string()))?;
                     return match status {
-                        StatusCode::OK => Ok(answer),
-                        status => Err(Failure::Refused(status.as_u16(), answer)),
+                        StatusCode::OK => Ok(response),
+                        status => Err(Failure::Refused(status.as_u16(), response)),
                     };
                 }
-                // The connection had been closed before the request was sent: the front door may be there again.
-                Ok(Err(e)) if e.is_canceled() && may_repeat => {
-                    may_repeat = false;
+                // The connection was closed before the request was sent. The front door may have restarted, so it is
+                // tried again.
+                Ok(Err(e)) if e.is_canceled() && may_retry => {
+                    may_retry = false;
                     self.idle.lock().retain(|(other, _)| *other != address);
                     tried.pop();
                 }
-                Ok(Err(e)) if reads || e.is_canceled() => tracing::debug!(%address, error = %e, "a data node is lost"),
+                Ok(Err(e)) if reads || e.is_canceled() => {
+                    tracing::debug!(%address, error = %e, "failed to call data node, will try another")
+                }
                 Ok(Err(e)) => return Err(Failure::Unknown(e.to_string())),
                 Ok(Ok((_, Err(_)))) if reads => {}
                 Ok(Ok((_, Err(e)))) => return Err(Failure::Unknown(e)),
                 Err(_) => {
                     self.avoid(address);
-                    if !elsewhere {
-                        return Err(Failure::Unknown("a data node doesn't answer in time".to_owned()));
+                    if !can_retry_elsewhere {
+                        return Err(Failure::Unknown("the data node timed out".to_owned()));
                     }
                 }
             }

@@ -1,8 +1,8 @@
-//! `dax-node`: a cache before DynamoDB's tables, for the official clients of DAX. Each cluster has a node of its own in the dax-nodes of
-//! some hosts, with its own cache.
+//! `dax-node`: a cache in front of DynamoDB tables, for the official DAX clients. A cluster has one node, with its own
+//! cache, in the dax-node process of each of its hosts.
 //!
-//! Reads that may be stale are answered from memory. All others, and writes, go to DynamoDB under the cluster's role; a write
-//! takes what it changes out of this node's cache.
+//! Eventually consistent reads are served from memory. Other reads and all writes go to DynamoDB under the cluster's
+//! role, and a write invalidates the items that it changes.
 //!
 //! This crate must not: know how messages are encoded ([`breakwater_dax_protocol`]), or AWS's API for clusters.
 //!
@@ -12,19 +12,19 @@ mod cache;
 mod cluster;
 mod control;
 mod dynamodb;
+mod invalidation;
 mod listener;
 mod lookups;
 mod metrics;
 mod node;
 mod session;
 mod settings;
-mod written;
 
 use breakwater_node::{run, settings as read_settings};
 use settings::Settings;
 use std::process::ExitCode;
 
-/// Runs the node until it is told to stop.
+/// Runs the node until it receives a shutdown signal.
 #[must_use]
 pub fn main() -> ExitCode {
     let settings = match read_settings("dax-node", Settings::read) {

@@ -11,18 +11,18 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_rustls::TlsAcceptor;
 
-const HANDSHAKE: Duration = Duration::from_secs(5);
-const PAUSE: Duration = Duration::from_millis(50);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Takes connections until the cluster has no node here any more.
+/// Accepts connections until the cluster's node is removed from this host.
 pub async fn serve(node: Arc<Node>) {
     let port = node.cluster.borrow().port();
     let listener = loop {
         match Listener::bind(SocketAddr::new(node.host.address, port)).await {
             Ok(listener) => break listener,
             Err(e) => {
-                tracing::warn!(port, error = %e, "a node of DAX can't be listened on");
-                tokio::time::sleep(PAUSE * 20).await;
+                tracing::warn!(port, error = %e, "failed to bind DAX port, will retry");
+                tokio::time::sleep(RETRY_DELAY * 20).await;
             }
         }
     };
@@ -33,8 +33,8 @@ pub async fn serve(node: Arc<Node>) {
         let (stream, source) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(e) => {
-                tracing::warn!(error = %e, "can't accept connections");
-                tokio::time::sleep(PAUSE).await;
+                tracing::warn!(error = %e, "failed to accept connection, will retry");
+                tokio::time::sleep(RETRY_DELAY).await;
                 continue;
             }
         };
@@ -63,7 +63,8 @@ impl Accepted {
             return session.run(stream).await;
         }
         let Ok(server) = self.node.host.certificate.front_server() else { return };
-        if let Ok(Ok(stream)) = tokio::time::timeout(HANDSHAKE, TlsAcceptor::from(server).accept(stream)).await {
+        if let Ok(Ok(stream)) = tokio::time::timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(server).accept(stream)).await
+        {
             session.run(stream).await;
         }
     }

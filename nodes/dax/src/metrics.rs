@@ -1,4 +1,4 @@
-//! What clusters' nodes do, under CloudWatch's names, as Prometheus reads it.
+//! Cache metrics for Prometheus and CloudWatch, both under CloudWatch's names.
 
 use crate::cluster::Node;
 use breakwater_metrics::{MetricName, Minute, Unit};
@@ -14,20 +14,22 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// By the cluster's id.
+/// The running nodes by cluster id.
 pub type Nodes = Arc<Mutex<BTreeMap<String, Arc<Node>>>>;
 
-const EVERY: Duration = Duration::from_secs(10);
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 type Measure = fn(&Node) -> f64;
 
 const MEASURES: [(&str, &str, Measure); 6] = [
-    ("ItemCacheHits", "Items that were answered from memory", |node| node.items.hits.load(Ordering::Relaxed) as f64),
-    ("ItemCacheMisses", "Items that were asked of DynamoDB", |node| node.items.misses.load(Ordering::Relaxed) as f64),
-    ("QueryCacheHits", "Pages that were answered from memory", |node| node.pages.hits.load(Ordering::Relaxed) as f64),
-    ("QueryCacheMisses", "Pages that were asked of DynamoDB", |node| node.pages.misses.load(Ordering::Relaxed) as f64),
+    ("ItemCacheHits", "Items served from the cache", |node| node.items.hits.load(Ordering::Relaxed) as f64),
+    ("ItemCacheMisses", "Items read from DynamoDB", |node| node.items.misses.load(Ordering::Relaxed) as f64),
+    ("QueryCacheHits", "Pages served from the cache", |node| node.pages.hits.load(Ordering::Relaxed) as f64),
+    ("QueryCacheMisses", "Pages read from DynamoDB", |node| node.pages.misses.load(Ordering::Relaxed) as f64),
     ("CachedItems", "Items and pages in memory", |node| (node.items.size().0 + node.pages.size().0) as f64),
-    ("CacheMemoryBytes", "Their bytes", |node| (node.items.size().1 + node.pages.size().1) as f64),
+    ("CacheMemoryBytes", "Size of the cached items and pages", |node| {
+        (node.items.size().1 + node.pages.size().1) as f64
+    }),
 ];
 
 pub struct CacheMetrics(pub Nodes);
@@ -35,17 +37,17 @@ pub struct CacheMetrics(pub Nodes);
 /// Reports each node's counters to CloudWatch. As at AWS, zeros aren't reported.
 pub async fn run(nodes: Nodes, host: NodeName, minute: Arc<Minute>) {
     loop {
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(REPORT_INTERVAL).await;
         let running: Vec<Arc<Node>> = nodes.lock().values().cloned().collect();
         for node in running {
             let cluster = node.cluster.borrow().clone();
-            let place = cluster.nodes.iter().position(|member| *member == host).unwrap_or_default();
-            let id = format!("{}-{}", cluster.name, (b'a' + u8::try_from(place).unwrap_or_default()) as char);
+            let position = cluster.nodes.iter().position(|member| *member == host).unwrap_or_default();
+            let id = format!("{}-{}", cluster.name, (b'a' + u8::try_from(position).unwrap_or_default()) as char);
             let sets: [&[(&str, &str)]; 3] =
                 [&[], &[("ClusterId", &cluster.name)], &[("ClusterId", &cluster.name), ("NodeId", &id)]];
             for ((name, _, measure), dimensions) in MEASURES[..4].iter().flat_map(|one| sets.map(|set| (one, set))) {
                 let metric = MetricName::new(&cluster.account, "AWS/DAX", name, dimensions);
-                // Of all clusters together each counts by itself.
+                // Growth is tracked per cluster, because some dimensions are shared by all clusters.
                 let own = MetricName::new(&cluster.account, &cluster.id, name, dimensions);
                 if let Some(growth) = minute.growth(&own, measure(&node)).filter(|growth| *growth > 0.0) {
                     minute.add(metric, Unit::COUNT, growth);

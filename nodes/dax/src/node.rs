@@ -1,4 +1,4 @@
-//! Builds a dax-node, runs it, and ends it in order.
+//! Starts a dax-node, runs it, and shuts it down cleanly.
 
 use crate::cluster::{Host, Node};
 use crate::control::Control;
@@ -28,9 +28,9 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-const START_MAX: Duration = Duration::from_secs(3_600);
-/// Also at the other nodes of this host's clusters.
-const LOOK: Duration = Duration::from_secs(1);
+const START_TIMEOUT: Duration = Duration::from_secs(3_600);
+/// How often clusters are reconciled and their other nodes are probed.
+const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
     let common = &settings.common;
@@ -57,18 +57,18 @@ pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
     Ok(())
 }
 
-/// Says which clusters have a node here, and has them forget what others write.
+/// Applies invalidations from other dax-nodes, and reports which clusters have a node here.
 struct NodesHandler(Nodes);
 
 impl Handler for NodesHandler {
     fn handle(self: Arc<Self>, call: Inbound) -> BoxFuture<'static, Result<Bytes, (Refusal, String)>> {
         Box::pin(async move {
-            let question = from_message(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
+            let request = from_message(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
             let nodes = self.0.lock().clone();
-            if let NodeRequest::Invalidate { cluster, keys } = question
+            if let NodeRequest::Invalidate { cluster, keys } = request
                 && let Some(node) = nodes.get(&cluster)
             {
-                node.forget(&keys);
+                node.invalidate(&keys);
             }
             let listening = nodes.into_iter().filter(|(_, node)| node.is_listening.load(Ordering::Relaxed));
             let running: Vec<String> = listening.map(|(id, _)| id).collect();
@@ -93,13 +93,13 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
     let mirror = |prefix: &[u8]| Mirror::start(meta.clone(), prefix.to_vec());
     let (clusters, nodes, lists) = (mirror(CLUSTERS), mirror(NODES), mirror(LISTS));
     for mirror in [&clusters, &nodes, &lists] {
-        mirror.filled(Instant::now() + START_MAX).await;
+        mirror.filled(Instant::now() + START_TIMEOUT).await;
     }
     let host = Host {
         address: common.address,
         nodes,
         me: common.name.clone(),
-        away: Mutex::default(),
+        unreachable: Mutex::default(),
         missed: Mutex::default(),
         meta,
         control: Control { transport: transport.clone(), nodes: joining.control.clone() },
@@ -130,13 +130,13 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
 struct Clusters {
     me: NodeName,
     host: Arc<Host>,
-    /// Of [`CLUSTERS`].
+    /// A mirror of [`CLUSTERS`].
     mirror: Arc<Mirror>,
     running: Nodes,
 }
 
 impl Clusters {
-    /// Each cluster that has a node here has a task, until that isn't so any more.
+    /// Runs a task for each cluster that has a node on this host, and stops it when the node is removed.
     async fn follow(&self) {
         let mut tasks: BTreeMap<String, (watch::Sender<ClusterRecord>, JoinHandle<()>)> = BTreeMap::new();
         let mut changed = self.mirror.changed();
@@ -155,11 +155,11 @@ impl Clusters {
             });
             for (id, cluster) in mine {
                 match tasks.get(&id) {
-                    Some((known, _)) => {
-                        let restarts = known.borrow().restarts != cluster.restarts;
-                        known.send_if_modified(|known| {
-                            let changes = *known != cluster;
-                            *known = cluster;
+                    Some((current, _)) => {
+                        let restarts = current.borrow().restarts != cluster.restarts;
+                        current.send_if_modified(|current| {
+                            let changes = *current != cluster;
+                            *current = cluster;
                             changes
                         });
                         if let Some(node) = self.running.lock().get(&id).filter(|_| restarts) {
@@ -183,8 +183,8 @@ impl Clusters {
                 .flat_map(|(cluster, _)| cluster.borrow().nodes.clone())
                 .filter(|host| *host != self.me)
                 .collect();
-            self.host.look_at(others).await;
-            let _ = tokio::time::timeout(LOOK, changed.changed()).await;
+            self.host.probe(others).await;
+            let _ = tokio::time::timeout(RECONCILE_INTERVAL, changed.changed()).await;
         }
     }
 }

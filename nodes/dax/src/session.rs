@@ -1,7 +1,7 @@
-//! A client's connection: one message after another, each answered before the next.
+//! Serves a client's connection. Messages are handled one at a time, in order.
 
 use crate::cluster::Node;
-use crate::dynamodb::Failure as Lost;
+use crate::dynamodb::Failure as CallError;
 use crate::lookups::View;
 use breakwater_dax_contract::{ClusterRecord, ControlRequest, ControlResponse};
 use breakwater_dax_protocol::{
@@ -19,30 +19,30 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// The largest message of a client that isn't authorised yet.
-const FIRST_BYTES_MAX: usize = 64 << 10;
-/// Room for what a connection sends next.
+/// The maximum message size for a client that isn't authorized yet.
+const UNAUTHORIZED_BYTES_MAX: usize = 64 << 10;
+/// The buffer space that is reserved before each read.
 const READ_BYTES: usize = 4 << 10;
 /// How long the last replies may take to be sent when a session ends.
-const LINGER: Duration = Duration::from_secs(10);
-/// Clients sign again before.
-const RIGHTS_LAST: Duration = Duration::from_secs(300);
-/// What a client could do before it may go on with while no control node answers.
-const RIGHTS_LAST_ALONE: Duration = Duration::from_secs(3_600);
-/// Puts that a table is too busy for are sent again.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long an authorization is valid. Clients renew it before that.
+const PERMISSIONS_TTL: Duration = Duration::from_secs(300);
+/// How long a client can keep its permissions while no control node responds.
+const PERMISSIONS_OFFLINE_TTL: Duration = Duration::from_secs(3_600);
+/// The number of attempts to write the unprocessed items of a batch.
 const BATCH_ATTEMPTS: u32 = 6;
-const BATCH_PAUSE: Duration = Duration::from_millis(20);
-/// Lists of names that a reply may need one after another.
+const BATCH_RETRY_DELAY: Duration = Duration::from_millis(20);
+/// The number of attempts to encode a reply, each of which may find attribute lists that need an id.
 const LIST_ROUNDS: usize = 3;
 
-/// The actions that a client may do, or how its requests are refused.
-type Rights = Result<BTreeSet<String>, Failure>;
+/// The actions that a client may perform, or the error that all its requests get.
+type Permissions = Result<BTreeSet<String>, Failure>;
 
-/// Who has authorised the connection, and for what.
+/// The identity that authorized the connection, and its permissions.
 struct Client {
     access_key_id: String,
-    rights: Rights,
-    /// When a control node said so.
+    permissions: Permissions,
+    /// When a control node last confirmed the permissions.
     checked: Instant,
     until: Instant,
 }
@@ -52,17 +52,17 @@ pub struct Session {
     source: SocketAddr,
     reader: MessageReader,
     client: Option<Client>,
-    /// Room for an item's key.
+    /// A reusable buffer for cache keys.
     key: Vec<u8>,
 }
 
-/// Asks a control node for the rights of a signer. None if no control node answers.
-async fn rights(node: &Node, source: SocketAddr, signed: Authorization) -> Option<Rights> {
+/// Requests the signer's permissions from a control node. Returns `None` if none responds.
+async fn permissions(node: &Node, source: SocketAddr, signed: Authorization) -> Option<Permissions> {
     if let Err(e) = signed.scope() {
-        return Some(Err(Failure::not_authorised("InvalidSignatureException", e.to_string())));
+        return Some(Err(Failure::unauthorized("InvalidSignatureException", e.to_string())));
     }
     let cluster = node.cluster.borrow().clone();
-    let ask = ControlRequest::Permissions {
+    let request = ControlRequest::Permissions {
         cluster: cluster.id,
         source,
         access_key_id: signed.access_key_id,
@@ -70,31 +70,31 @@ async fn rights(node: &Node, source: SocketAddr, signed: Authorization) -> Optio
         text: String::from_utf8_lossy(&signed.string_to_sign).into_owned(),
         signature: signed.signature,
     };
-    match node.host.control.ask(&ask).await {
+    match node.host.control.call(&request).await {
         Ok(ControlResponse::Permissions(actions)) if actions.is_empty() => {
             let message = format!("The caller is not authorized to use the DAX cluster {}", cluster.name);
             Some(Err(Failure::new("AccessDeniedException", message, 400)))
         }
         Ok(ControlResponse::Permissions(actions)) => Some(Ok(actions.into_iter().collect())),
-        Ok(ControlResponse::Refused(why)) => Some(Err(Failure::not_authorised("UnrecognizedClientException", why))),
-        Ok(_) => Some(Err(Failure::internal("an answer to another question"))),
-        Err(why) => {
-            tracing::warn!(why, "a client of DAX can't be checked");
+        Ok(ControlResponse::Refused(reason)) => Some(Err(Failure::unauthorized("UnrecognizedClientException", reason))),
+        Ok(_) => Some(Err(Failure::internal("unexpected response type"))),
+        Err(reason) => {
+            tracing::warn!(reason, "failed to authorize DAX client: no control node responded");
             None
         }
     }
 }
 
-fn failure(lost: Lost, reads: bool) -> Failure {
-    match lost {
-        Lost::Refused(status, body) => Failure::from_dynamodb(status, &body),
-        Lost::Unknown(why) if !reads => Failure::outcome_unknown(why),
-        Lost::Unknown(why) | Lost::Away(why) => Failure::internal(why),
+fn failure(error: CallError, reads: bool) -> Failure {
+    match error {
+        CallError::Refused(status, body) => Failure::from_dynamodb(status, &body),
+        CallError::Unknown(reason) if !reads => Failure::outcome_unknown(reason),
+        CallError::Unknown(reason) | CallError::Unavailable(reason) => Failure::internal(reason),
     }
 }
 
-/// The actions of DAX that a request needs.
-fn needed(operation: &str, body: &Value) -> BTreeSet<&'static str> {
+/// Returns the DAX actions that a request needs.
+fn required_actions(operation: &str, body: &Value) -> BTreeSet<&'static str> {
     let one = match operation {
         "TransactWriteItems" => {
             let parts = body["TransactItems"].as_array().into_iter().flatten().filter_map(Value::as_object);
@@ -122,42 +122,42 @@ fn reads(operation: &str) -> bool {
     matches!(operation, "GetItem" | "BatchGetItem" | "TransactGetItems" | "Query" | "Scan")
 }
 
-/// Whether an answer from memory would do.
-fn may_be_kept(body: &Value) -> bool {
+/// Whether a request can be served from the cache.
+fn is_cacheable(body: &Value) -> bool {
     let is_counted = body["ReturnConsumedCapacity"].as_str().is_some_and(|capacity| capacity != "NONE");
     !is_counted && body["ConsistentRead"] != true && body["ProjectionExpression"].is_null()
 }
 
-/// Until the cluster has no node here any more.
-async fn ended(mut cluster: watch::Receiver<ClusterRecord>) {
+/// Completes when the cluster's node is removed from this host.
+async fn removed(mut cluster: watch::Receiver<ClusterRecord>) {
     while cluster.changed().await.is_ok() {}
 }
 
 async fn send(stream: &mut (impl AsyncWrite + Unpin), reply: &[u8]) -> std::io::Result<()> {
     stream.write_all(reply).await?;
-    // TLS keeps the end of a reply that didn't fit into the socket's buffer.
+    // TLS buffers the end of a reply that didn't fit into the socket's buffer.
     stream.flush().await
 }
 
 impl Session {
     pub fn new(node: Arc<Node>, source: SocketAddr) -> Self {
         let mut reader = MessageReader::default();
-        reader.limit(FIRST_BYTES_MAX);
+        reader.limit(UNAUTHORIZED_BYTES_MAX);
         Session { node, source, reader, client: None, key: Vec::new() }
     }
 
-    /// Answers until the client leaves, or the cluster has no node here any more.
+    /// Serves requests until the client disconnects or the cluster's node is removed from this host.
     pub async fn run<S: AsyncRead + AsyncWrite + Unpin>(mut self, mut stream: S) {
         self.exchange(&mut stream).await;
-        let _ = tokio::time::timeout(LINGER, stream.shutdown()).await;
+        let _ = tokio::time::timeout(SHUTDOWN_TIMEOUT, stream.shutdown()).await;
     }
 
     async fn exchange<S: AsyncRead + AsyncWrite + Unpin>(&mut self, stream: &mut S) {
-        let gone = ended(self.node.cluster.clone());
+        let gone = removed(self.node.cluster.clone());
         tokio::pin!(gone);
         let mut received = BytesMut::new();
         loop {
-            if let Some((reply, bytes)) = self.remembered(&received) {
+            if let Some((reply, bytes)) = self.cached_reply(&received) {
                 received.advance(bytes);
                 if send(stream, &reply).await.is_err() {
                     return;
@@ -167,14 +167,15 @@ impl Session {
             match self.reader.next(&received) {
                 Ok(Some((message, bytes))) => {
                     received.advance(bytes);
-                    let Some(reply) = self.answer(message).await else { continue };
+                    let Some(reply) = self.handle(message).await else { continue };
                     if send(stream, &reply).await.is_err() {
                         return;
                     }
                 }
-                // Checked only between messages, so that a request under way is answered.
+                // Removal is checked only between messages, so that a request in progress gets its reply.
                 Ok(None) => {
-                    // Or it would read what little room is left, and then the rest.
+                    // Without this, a message could take two reads: one to fill the remaining space, and one for the
+                    // rest.
                     received.reserve(READ_BYTES);
                     tokio::select! {
                         biased;
@@ -183,7 +184,7 @@ impl Session {
                     }
                 }
                 Err(e) => {
-                    // Where the next message begins isn't known any more.
+                    // The start of the next message is unknown, so the connection has to be closed.
                     if self.client.is_some() {
                         let _ = send(stream, &Failure::from(e).reply()).await;
                     }
@@ -193,58 +194,59 @@ impl Session {
         }
     }
 
-    async fn authorise(&mut self, signed: Authorization) {
+    async fn authorize(&mut self, signed: Authorization) {
         let (access_key_id, now) = (signed.access_key_id.clone(), Instant::now());
-        if let Some(rights) = rights(&self.node, self.source, signed).await {
-            if rights.is_ok() {
-                // Before the next message, which may have come with this one.
+        if let Some(permissions) = permissions(&self.node, self.source, signed).await {
+            if permissions.is_ok() {
+                // The limit is raised now, because the next message may already have arrived.
                 self.reader.limit(MESSAGE_BYTES_MAX);
             }
-            self.client = Some(Client { access_key_id, rights, checked: now, until: now + RIGHTS_LAST });
+            self.client = Some(Client { access_key_id, permissions, checked: now, until: now + PERMISSIONS_TTL });
             return;
         }
         match &mut self.client {
-            Some(client) if client.access_key_id == access_key_id && client.rights.is_ok() => {
-                client.until = client.until.max((now + RIGHTS_LAST).min(client.checked + RIGHTS_LAST_ALONE));
+            Some(client) if client.access_key_id == access_key_id && client.permissions.is_ok() => {
+                client.until = client.until.max((now + PERMISSIONS_TTL).min(client.checked + PERMISSIONS_OFFLINE_TTL));
             }
             client => {
-                let rights = Err(Failure::internal("The region's control nodes can't be asked who signed this."));
-                *client = Some(Client { access_key_id, rights, checked: now, until: now + RIGHTS_LAST });
+                let permissions =
+                    Err(Failure::internal("The signature could not be verified because no control node is reachable."));
+                *client = Some(Client { access_key_id, permissions, checked: now, until: now + PERMISSIONS_TTL });
             }
         }
     }
 
-    fn rights(&self, now: Instant) -> Result<&BTreeSet<String>, Failure> {
+    fn permissions(&self, now: Instant) -> Result<&BTreeSet<String>, Failure> {
         match &self.client {
-            Some(client) if now < client.until => client.rights.as_ref().map_err(Clone::clone),
+            Some(client) if now < client.until => client.permissions.as_ref().map_err(Clone::clone),
             Some(_) => {
-                Err(Failure::not_authorised("ExpiredTokenException", "The connection's authorisation has expired."))
+                Err(Failure::unauthorized("ExpiredTokenException", "The connection's authorization has expired."))
             }
             None => {
-                Err(Failure::not_authorised("MissingAuthenticationTokenException", "The connection isn't authorised."))
+                Err(Failure::unauthorized("MissingAuthenticationTokenException", "The connection is not authorized."))
             }
         }
     }
 
-    /// Answers the next message if this node has the item that it asks for. Also how many bytes the message took.
-    fn remembered(&mut self, received: &[u8]) -> Option<(Bytes, usize)> {
+    /// Returns the cached reply and the message's length, if the next message is a GetItem for a cached item.
+    fn cached_reply(&mut self, received: &[u8]) -> Option<(Bytes, usize)> {
         let get = self.reader.plain_get(received)?;
         let now = Instant::now();
-        self.rights(now).ok().filter(|rights| rights.contains("dax:GetItem"))?;
-        Some((self.node.remembered(&get, &mut self.key, now)?, get.length))
+        self.permissions(now).ok().filter(|permissions| permissions.contains("dax:GetItem"))?;
+        Some((self.node.cached_reply(&get, &mut self.key, now)?, get.length))
     }
 
-    async fn answer(&mut self, message: Message) -> Option<Bytes> {
+    async fn handle(&mut self, message: Message) -> Option<Bytes> {
         match message {
             Message::Preamble { .. } => return None,
             Message::AuthorizeConnection(signed) => {
-                self.authorise(signed).await;
+                self.authorize(signed).await;
                 return None;
             }
             _ => {}
         }
-        let rights = match self.rights(Instant::now()) {
-            Ok(rights) => rights,
+        let permissions = match self.permissions(Instant::now()) {
+            Ok(permissions) => permissions,
             Err(failure) => return Some(failure.reply().into()),
         };
         let reply = match message {
@@ -252,29 +254,29 @@ impl Session {
             Message::DefineKeySchema { table } => match self.node.schema(&table).await {
                 Ok(Some(schema)) => Ok(key_schema_reply(&schema).into()),
                 Ok(None) => Err(Failure::unknown_table()),
-                Err(lost) => Err(failure(lost, true)),
+                Err(error) => Err(failure(error, true)),
             },
             Message::DefineAttributeListId { names } => match self.node.lists.define(&names).await {
                 Ok(id) => Ok(attribute_list_id_reply(id).into()),
-                Err(why) => Err(Failure::internal(why)),
+                Err(reason) => Err(Failure::internal(reason)),
             },
             Message::DefineAttributeList { id } => match self.node.lists.names_now(id).await {
                 Ok(Some(names)) => Ok(attribute_list_reply(&names).into()),
-                Ok(None) => Err(Failure::invalid("There is no such list of attributes.")),
-                Err(why) => Err(Failure::internal(why)),
+                Ok(None) => Err(Failure::invalid("The attribute list does not exist.")),
+                Err(reason) => Err(Failure::internal(reason)),
             },
-            Message::Operation(operation) => self.operate(&operation, rights).await,
+            Message::Operation(operation) => self.operate(&operation, permissions).await,
             Message::Preamble { .. } | Message::AuthorizeConnection(_) => return None,
         };
         Some(reply.unwrap_or_else(|failure| failure.reply().into()))
     }
 
-    /// The nodes of the cluster that answer now, each as a leader: writes are taken by any.
+    /// Lists the cluster's reachable nodes. Each is reported as a leader, because any node accepts writes.
     async fn endpoints(&self) -> Vec<u8> {
         let cluster = self.node.cluster.borrow().clone();
-        self.node.host.look_at(cluster.nodes.iter().filter(|host| **host != self.node.host.me).cloned()).await;
+        self.node.host.probe(cluster.nodes.iter().filter(|host| **host != self.node.host.me).cloned()).await;
         let endpoint = |(n, host): (usize, &breakwater_types::NodeName)| {
-            if self.node.host.is_away(host) {
+            if self.node.host.is_unreachable(host) {
                 return None;
             }
             let entry = self.node.host.nodes.get(&node_key(host))?;
@@ -296,7 +298,7 @@ impl Session {
         let lists = &self.node.lists;
         let mut schemas = HashMap::new();
         for table in operation.tables() {
-            let schema = self.node.schema(table).await.map_err(|lost| failure(lost, true))?;
+            let schema = self.node.schema(table).await.map_err(|error| failure(error, true))?;
             schemas.insert(table.to_owned(), schema.ok_or_else(Failure::unknown_table)?);
         }
         for id in operation.attribute_lists() {
@@ -305,77 +307,79 @@ impl Session {
         Ok(View { lists, schemas })
     }
 
-    async fn operate(&self, operation: &Operation, rights: &BTreeSet<String>) -> Result<Bytes, Failure> {
+    async fn operate(&self, operation: &Operation, permissions: &BTreeSet<String>) -> Result<Bytes, Failure> {
         let view = self.view(operation).await?;
         let request = operation.request(&view)?;
         let page = request.page_key();
         let (name, mut body) = (request.operation, request.body);
-        if let Some(action) = needed(name, &body).into_iter().find(|action| !rights.contains(*action)) {
+        if let Some(action) = required_actions(name, &body).into_iter().find(|action| !permissions.contains(*action)) {
             let cluster = self.node.cluster.borrow().name.clone();
             let message = format!("The caller is not authorized to perform: {action} on the DAX cluster {cluster}");
             return Err(Failure::new("AccessDeniedException", message, 400));
         }
         let (items, pages) = (&self.node.items, &self.node.pages);
-        // The same table has another key in the cache then.
+        // A table named by ARN would get different cache keys, so such reads aren't cached and such writes invalidate
+        // everything.
         let by_arn = operation.tables().iter().any(|table| table.contains(':'));
         if !reads(name) {
             let keys = match by_arn {
                 true => Vec::new(),
                 false => operation.item_keys(&view)?,
             };
-            self.node.forget(&keys);
+            self.node.invalidate(&keys);
             let outcome = match name {
                 "BatchWriteItem" => self.write_all(body).await,
-                _ => self.node.call(name, false, &body).await.map_err(|lost| failure(lost, false)),
+                _ => self.node.call(name, false, &body).await.map_err(|error| failure(error, false)),
             };
-            self.node.forget(&keys);
-            self.node.forget_elsewhere(keys).await;
+            self.node.invalidate(&keys);
+            self.node.invalidate_peers(keys).await;
             let is_done = outcome.is_ok();
-            // Not as a request without effect, which clients repeat.
+            // An applied write must not be reported as a failure without effect, which clients would retry.
             let replied = self.reply(operation, &view, outcome).await;
             return replied.map_err(|e| if is_done { Failure::outcome_unknown(e.message) } else { e });
         }
-        let kept = !by_arn && may_be_kept(&body);
-        let (answers, key) = match name {
-            "GetItem" if kept => (items, operation.item_keys(&view)?.into_iter().next()),
-            "Query" | "Scan" if kept => (pages, page.map(|key| key.to_vec())),
+        let cacheable = !by_arn && is_cacheable(&body);
+        let (cache, key) = match name {
+            "GetItem" if cacheable => (items, operation.item_keys(&view)?.into_iter().next()),
+            "Query" | "Scan" if cacheable => (pages, page.map(|key| key.to_vec())),
             _ => (items, None),
         };
         let Some(key) = key else {
-            let outcome = self.node.call(name, true, &body).await.map_err(|lost| failure(lost, true));
+            let outcome = self.node.call(name, true, &body).await.map_err(|error| failure(error, true));
             return self.reply(operation, &view, outcome).await;
         };
-        if let Some(answer) = answers.get(&key) {
-            return Ok(answer);
+        if let Some(cached) = cache.get(&key) {
+            return Ok(cached);
         }
-        let mark = answers.mark(&key);
+        let version = cache.version(&key);
         let ttl_ms = {
             let cluster = self.node.cluster.borrow();
             match (name, cluster.item_ttl_ms) {
-                // Items stay until they are written or make room for others. Pages with this time aren't kept.
+                // With a TTL of zero, items stay until they are written or evicted, and pages aren't cached.
                 ("GetItem", 0) => u64::MAX,
                 ("GetItem", ttl_ms) => ttl_ms,
                 _ => cluster.query_ttl_ms,
             }
         };
         if name == "GetItem" {
-            // What is kept for minutes is what holds now.
+            // The item will be cached for minutes, so it must not be stale to begin with.
             body["ConsistentRead"] = true.into();
         }
-        let outcome = self.node.call(name, true, &body).await.map_err(|lost| failure(lost, true));
-        let is_answer = outcome.is_ok();
+        let outcome = self.node.call(name, true, &body).await.map_err(|error| failure(error, true));
+        let is_success = outcome.is_ok();
         let reply = self.reply(operation, &view, outcome).await?;
-        if is_answer {
-            answers.put(key, reply.clone(), Duration::from_millis(ttl_ms), mark);
+        if is_success {
+            cache.put(key, reply.clone(), Duration::from_millis(ttl_ms), version);
         }
         Ok(reply)
     }
 
-    /// Clients can't repeat what a batch leaves unprocessed.
+    /// Retries the unprocessed items of a batch, because clients can't.
     async fn write_all(&self, mut body: Value) -> Result<Value, Failure> {
         for attempt in 0..BATCH_ATTEMPTS {
-            tokio::time::sleep(BATCH_PAUSE * attempt).await;
-            let mut done = self.node.call("BatchWriteItem", false, &body).await.map_err(|lost| failure(lost, false))?;
+            tokio::time::sleep(BATCH_RETRY_DELAY * attempt).await;
+            let mut done =
+                self.node.call("BatchWriteItem", false, &body).await.map_err(|error| failure(error, false))?;
             let left = done["UnprocessedItems"].take();
             if left.as_object().is_none_or(Map::is_empty) {
                 done["UnprocessedItems"] = json!({});
@@ -383,7 +387,7 @@ impl Session {
             }
             body["RequestItems"] = left;
         }
-        Err(Failure::throttled("The table is too busy for a part of the batch."))
+        Err(Failure::throttled("Some items of the batch were throttled. Retry the request."))
     }
 
     async fn reply(
@@ -400,9 +404,9 @@ impl Session {
                         self.node.lists.define(&names).await.map_err(Failure::internal)?;
                     }
                 }
-                Err(e @ ReplyError::Answer(_)) => return Err(Failure::internal(e.to_string())),
+                Err(e @ ReplyError::InvalidResponse(_)) => return Err(Failure::internal(e.to_string())),
             }
         }
-        Err(Failure::internal("the answer has too many different sets of attributes"))
+        Err(Failure::internal("the response has too many distinct sets of attribute names"))
     }
 }

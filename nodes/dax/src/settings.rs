@@ -7,7 +7,7 @@ pub struct Settings {
     pub common: Common,
     /// Front doors of data nodes, those of this zone first.
     pub dynamos: Vec<Named>,
-    /// Of each cluster's node.
+    /// The cache size of each cluster's node.
     pub cache_mb: usize,
     pub connections_max: usize,
     pub follow_tables: bool,
@@ -20,9 +20,9 @@ impl Settings {
         source.check(!common.control.is_empty(), "control: names no control node");
         Settings {
             dynamos: source.required("dynamos", "front doors of dynamo nodes"),
-            cache_mb: source.or("cache_mb", 256, "what a cluster's node keeps at most, in megabytes"),
-            connections_max: source.or("connections_max", 4_096, "open connections of a cluster's node"),
-            follow_tables: source.or("follow_tables", true, "forget items that are written around DAX"),
+            cache_mb: source.or("cache_mb", 256, "cache size of each cluster's node, in megabytes"),
+            connections_max: source.or("connections_max", 4_096, "maximum open connections of a cluster's node"),
+            follow_tables: source.or("follow_tables", true, "invalidate cached items when a write bypasses DAX"),
             io_uring: source.or("io_uring", true, "serve clients with io_uring where the kernel allows it"),
             common,
         }

@@ -4,23 +4,23 @@ use std::fmt;
 
 use sha2::{Digest, Sha256};
 
-/// What a connection's requests are allowed by. Clients send it first, and again every few minutes. It has no reply:
-/// where it is refused, the requests after it are answered with [`Failure::not_authorised`].
+/// The credentials that authorize a connection's requests. Clients send them first, and again every few minutes. There
+/// is no reply: if they are rejected, the following requests fail with [`Failure::unauthorized`].
 ///
-/// [`Failure::not_authorised`]: crate::Failure::not_authorised
+/// [`Failure::unauthorized`]: crate::Failure::not_authorised
 #[derive(Clone, PartialEq, Eq)]
 pub struct Authorization {
     pub access_key_id: String,
     /// In hexadecimal, as sent.
     pub signature: String,
-    /// The bytes that the signature is over.
+    /// The bytes that were signed.
     pub string_to_sign: Vec<u8>,
-    /// Not signed.
+    /// The signature doesn't cover the token.
     pub session_token: Option<String>,
     pub agent: Option<String>,
 }
 
-/// Without the credentials: they must not get into a log.
+/// Omits the credentials, which must not be logged.
 impl fmt::Debug for Authorization {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Authorization")
@@ -30,13 +30,14 @@ impl fmt::Debug for Authorization {
     }
 }
 
-/// What is left to check: that the time is near, the region is this one, and the signature is that of
-/// [`Authorization::string_to_sign`] with the key of date, region and service `dax`.
+/// The parts that the caller still has to verify: that the time is recent, that the region is this one, and that the
+/// signature matches [`Authorization::string_to_sign`] under the signing key for the date, the region and the service
+/// `dax`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SignedScope<'a> {
-    /// As `20261123T135701Z`.
+    /// For example `20261123T135701Z`.
     pub time: &'a str,
-    /// As `20261123`.
+    /// For example `20261123`.
     pub date: &'a str,
     pub region: &'a str,
     pub signature: [u8; 32],
@@ -53,27 +54,27 @@ const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const HOSTS: [&str; 2] = ["dax.amazonaws.com", "https://dax.amazonaws.com"];
 
 impl Authorization {
-    /// Splits the string to sign, and checks all that needs neither key nor clock.
+    /// Parses the string to sign, and performs the checks that need neither a key nor a clock.
     pub fn scope(&self) -> Result<SignedScope<'_>, InvalidAuthorization> {
         let text = std::str::from_utf8(&self.string_to_sign)
             .map_err(|_| InvalidAuthorization("the string to sign is not UTF-8"))?;
         let lines: Vec<&str> = text.splitn(5, '\n').collect();
         let [algorithm, time, scope, digest] = lines[..] else {
-            return Err(InvalidAuthorization("the string to sign has not four lines"));
+            return Err(InvalidAuthorization("the string to sign does not have four lines"));
         };
         if algorithm != ALGORITHM {
             return Err(InvalidAuthorization("unknown algorithm"));
         }
         let scope: Vec<&str> = scope.splitn(5, '/').collect();
         let [date, region, SERVICE, "aws4_request"] = scope[..] else {
-            return Err(InvalidAuthorization("the scope is not that of a DAX request"));
+            return Err(InvalidAuthorization("the scope is not for DAX"));
         };
         let is_date = date.len() == 8 && date.bytes().all(|byte| byte.is_ascii_digit());
         if !is_date || !time.strip_prefix(date).is_some_and(|rest| rest.starts_with('T')) {
-            return Err(InvalidAuthorization("the scope's date is not that of the time"));
+            return Err(InvalidAuthorization("the scope's date does not match the timestamp"));
         }
         if !HOSTS.iter().any(|host| canonical_digest(host, time) == digest) {
-            return Err(InvalidAuthorization("the signed request is not that of a DAX client"));
+            return Err(InvalidAuthorization("the signed request does not match a DAX client request"));
         }
         let mut signature = [0; 32];
         hex::decode_to_slice(&self.signature, &mut signature)
@@ -82,7 +83,7 @@ impl Authorization {
     }
 }
 
-/// Of an empty POST to `/`, as clients build it.
+/// Returns the digest of the canonical request that clients sign, an empty POST to `/`.
 fn canonical_digest(host: &str, time: &str) -> String {
     let headers = format!("host:{host}\nx-amz-date:{time}\n\nhost;x-amz-date");
     let payload = hex::encode(Sha256::digest(b""));

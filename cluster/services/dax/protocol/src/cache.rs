@@ -1,4 +1,4 @@
-//! Keys for caches of items and of pages. Equal requests have equal keys, however a client wrote their numbers.
+//! Cache keys for items and pages. Equal requests have equal keys, however a client encoded their numbers.
 
 use breakwater_items::KeySchema;
 use serde_json::{Map, Value};
@@ -9,10 +9,11 @@ use crate::failure::Failure;
 use crate::key;
 use crate::operation::Request;
 
-/// The key of an item, or of a `Key` in a request, in DynamoDB's JSON; `None` where it lacks the table's key.
+/// Returns the cache key of an item or of a request's `Key`, given in DynamoDB's JSON. Returns `None` if a key
+/// attribute is missing.
 ///
-/// An answer has the whole item only if its request has no ProjectionExpression. A whole item answers requests with and
-/// without one, since [`Operation::reply`](crate::Operation::reply) projects it.
+/// A response contains the complete item only if its request has no ProjectionExpression. A complete item can serve
+/// requests with and without one, because [`Operation::reply`](crate::Operation::reply) applies the projection.
 pub fn item_key(table: &str, schema: &KeySchema, attributes: &Map<String, Value>) -> Option<Vec<u8>> {
     let content = |attribute| key::content(attribute, attributes).ok();
     let range = schema.range.as_ref().map(|range| content(range).ok_or(())).transpose().ok()?;
@@ -21,14 +22,14 @@ pub fn item_key(table: &str, schema: &KeySchema, attributes: &Map<String, Value>
     Some(key)
 }
 
-/// The same of a key as a request has it.
+/// Like [`item_key`], for a packed key from a request.
 pub(crate) fn packed_item_key(table: &str, schema: &KeySchema, packed: &[u8]) -> Result<Vec<u8>, Failure> {
     let mut key = Vec::new();
     write_packed_item_key(table, schema, packed, &mut key)?;
     Ok(key)
 }
 
-/// Appends it.
+/// Appends the cache key to `out`.
 pub(crate) fn write_packed_item_key(
     table: &str,
     schema: &KeySchema,
@@ -42,11 +43,11 @@ pub(crate) fn write_packed_item_key(
 }
 
 fn join(table: &str, schema: &KeySchema, hash: &str, range: Option<&str>, out: &mut Vec<u8>) {
-    // Five texts, each behind its length; a type has one letter.
+    // There are five length-prefixed strings, and each type name has one letter.
     out.reserve(table.len() + hash.len() + range.map_or(0, str::len) + 5 * 8 + 2);
     put_text(table, out);
     for (attribute, content) in [(&schema.hash, hash)].into_iter().chain(schema.range.as_ref().zip(range)) {
-        // A table that is made again can have another type here.
+        // A table that is deleted and created again can have a different key type.
         put_text(attribute.key_type.name(), out);
         put_text(content, out);
     }
@@ -57,7 +58,7 @@ fn put_text(text: &str, out: &mut Vec<u8>) {
     out.extend(text.as_bytes());
 }
 
-/// Whether an [`item_key`] is of this table.
+/// Whether an [`item_key`] belongs to this table.
 pub fn is_of_table(item_key: &[u8], table: &str) -> bool {
     let mut begin = Vec::new();
     put_text(table, &mut begin);
@@ -65,8 +66,8 @@ pub fn is_of_table(item_key: &[u8], table: &str) -> bool {
 }
 
 impl Request {
-    /// The key of the page that a Query or Scan answers with; `None` for other requests, and for consistent reads. It
-    /// doesn't depend on ReturnConsumedCapacity: leave ConsumedCapacity out of answers that are kept.
+    /// Returns the cache key of a Query's or Scan's page, or `None` for other requests and for consistent reads. The
+    /// key doesn't depend on ReturnConsumedCapacity, so cached responses must not contain ConsumedCapacity.
     pub fn page_key(&self) -> Option<[u8; 32]> {
         if !matches!(self.operation, "Query" | "Scan") || self.body.get("ConsistentRead").is_some() {
             return None;

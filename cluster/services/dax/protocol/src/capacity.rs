@@ -1,4 +1,4 @@
-//! What a request has cost, and the sizes of item collections.
+//! Encodes consumed capacity and item collection metrics.
 
 use serde_json::{Map, Value};
 
@@ -6,14 +6,14 @@ use crate::cbor::Writer;
 use crate::reply::ReplyError;
 use crate::value;
 
-const NO_CAPACITY: ReplyError = ReplyError::Answer("consumed capacity is malformed");
-const NO_METRICS: ReplyError = ReplyError::Answer("item collection metrics are malformed");
+const NO_CAPACITY: ReplyError = ReplyError::InvalidResponse("consumed capacity is malformed");
+const NO_METRICS: ReplyError = ReplyError::InvalidResponse("item collection metrics are malformed");
 
 fn units(capacity: &Value) -> Option<f64> {
     capacity.get("CapacityUnits")?.as_f64()
 }
 
-/// A byte string: table, total, the table's own part, those of global and of local indexes.
+/// Writes a byte string with the table name, the total, and the units of the table, the global and the local indexes.
 pub(crate) fn write_packed(capacity: &Value, out: &mut Writer) -> Result<(), ReplyError> {
     out.nested(|out| {
         out.text(capacity.get("TableName").and_then(Value::as_str).ok_or(NO_CAPACITY)?);
@@ -37,10 +37,10 @@ pub(crate) fn write_packed(capacity: &Value, out: &mut Writer) -> Result<(), Rep
     })
 }
 
-/// The form of transactions, a map.
+/// Writes capacity as a map, which is the format for transactions.
 pub(crate) fn write_map(capacity: &Value, out: &mut Writer) -> Result<(), ReplyError> {
     let capacity = capacity.as_object().ok_or(NO_CAPACITY)?;
-    // With the number of each member, in the order in which they are written.
+    // These are the members with their numeric keys, in the order in which they are written.
     let members = [
         ("TableName", 4),
         ("CapacityUnits", 1),
@@ -57,7 +57,7 @@ pub(crate) fn write_map(capacity: &Value, out: &mut Writer) -> Result<(), ReplyE
         match (key, value) {
             (1..=3, value) => out.float(value.as_f64().ok_or(NO_CAPACITY)?),
             (4, value) => out.text(value.as_str().ok_or(NO_CAPACITY)?),
-            // The units of the table, as a map of the same kind.
+            // The table's units are a nested map of the same format.
             (5, value) => write_map(value, out)?,
             (_, value) => {
                 let indexes = value.as_object().ok_or(NO_CAPACITY)?;
@@ -72,19 +72,20 @@ pub(crate) fn write_map(capacity: &Value, out: &mut Writer) -> Result<(), ReplyE
     Ok(())
 }
 
-/// An array of the capacities of all tables; empty where the answer has none, since clients refuse null.
+/// Writes an array with the capacity of each table. If the response has none the array is empty, because clients reject
+/// null.
 pub(crate) fn write_all(
-    answer: &Value,
-    wanted: bool,
+    response: &Value,
+    is_requested: bool,
     write: fn(&Value, &mut Writer) -> Result<(), ReplyError>,
     out: &mut Writer,
 ) -> Result<(), ReplyError> {
-    let all = answer.get("ConsumedCapacity").and_then(Value::as_array).filter(|_| wanted);
+    let all = response.get("ConsumedCapacity").and_then(Value::as_array).filter(|_| is_requested);
     out.array(all.map_or(0, Vec::len));
     all.into_iter().flatten().try_for_each(|capacity| write(capacity, out))
 }
 
-/// A byte string: the partition key, and the estimated size from and to.
+/// Writes a byte string with the partition key and the lower and upper size estimate.
 pub(crate) fn write_metrics(metrics: &Value, out: &mut Writer) -> Result<(), ReplyError> {
     out.nested(|out| {
         let key = metrics.get("ItemCollectionKey").and_then(Value::as_object);
@@ -97,10 +98,11 @@ pub(crate) fn write_metrics(metrics: &Value, out: &mut Writer) -> Result<(), Rep
     })
 }
 
-/// A map from tables to arrays of metrics.
-pub(crate) fn write_all_metrics(answer: &Value, wanted: bool, out: &mut Writer) -> Result<(), ReplyError> {
+/// Writes a map from table names to arrays of metrics.
+pub(crate) fn write_all_metrics(response: &Value, is_requested: bool, out: &mut Writer) -> Result<(), ReplyError> {
     let empty = Map::new();
-    let tables = answer.get("ItemCollectionMetrics").and_then(Value::as_object).filter(|_| wanted).unwrap_or(&empty);
+    let tables =
+        response.get("ItemCollectionMetrics").and_then(Value::as_object).filter(|_| is_requested).unwrap_or(&empty);
     out.map(tables.len());
     for (table, metrics) in tables {
         let metrics = metrics.as_array().ok_or(NO_METRICS)?;

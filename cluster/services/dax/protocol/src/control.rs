@@ -1,4 +1,4 @@
-//! Replies to what clients ask about the cluster, its tables and attribute lists.
+//! Replies to requests about the cluster, its tables and attribute lists.
 
 use std::net::IpAddr;
 
@@ -11,7 +11,7 @@ use crate::cbor::Writer;
 pub struct Endpoint {
     pub node_id: i64,
     pub hostname: String,
-    /// Where clients connect: it must be reachable from them.
+    /// The address must be reachable from clients.
     pub address: IpAddr,
     pub port: u16,
     pub role: Role,
@@ -19,7 +19,7 @@ pub struct Endpoint {
     pub leader_session_id: i64,
 }
 
-/// Clients send writes to a leader. Python's doesn't start without one.
+/// Clients send writes to a leader. The Python client fails to start without one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     Leader,
@@ -38,7 +38,7 @@ pub fn endpoints_reply(endpoints: &[Endpoint]) -> Vec<u8> {
     success(|out| {
         out.array(endpoints.len());
         for endpoint in endpoints {
-            // Python's client fails if a member is missing, or there are others.
+            // The Python client fails if a member is missing or unknown.
             out.map(7);
             out.unsigned(0);
             out.integer(endpoint.node_id);

@@ -1,11 +1,12 @@
-//! Errors as clients read them: a path of codes, a message, and the exception's name and HTTP status.
+//! Errors in the format that clients read: a path of codes, a message, and the exception's name and HTTP status.
 
 use serde_json::{Map, Value};
 
 use crate::cbor::{Malformed, Writer};
 use crate::reply::ReplyError;
 
-/// Clients walk trees of codes, and one fails on a path that ends early or late: only these are known to work.
+/// Clients look codes up in a tree, and one client fails on a path that is too short or too long. Only these paths are
+/// known to work.
 const SERVICE: &[i64] = &[4, 37, 38, 39];
 const AUTHENTICATION: &[i64] = &[4, 23, 31, 33];
 const ACCESS_DENIED: &[i64] = &[4, 37, 38, 42];
@@ -14,7 +15,7 @@ const OUTCOME_UNKNOWN: &[i64] = &[1, 37, 38, 53];
 
 const VALIDATION: i64 = 46;
 const INTERNAL_SERVER_ERROR: i64 = 47;
-/// The last code after [`SERVICE`], by DynamoDB's name.
+/// Maps DynamoDB's exception names to the code that follows [`SERVICE`].
 const EXCEPTIONS: [(&str, i64); 16] = [
     ("ProvisionedThroughputExceededException", 40),
     ("ResourceNotFoundException", 41),
@@ -30,55 +31,55 @@ const EXCEPTIONS: [(&str, i64); 16] = [
     ("TransactionInProgressException", 59),
     ("IdempotentParameterMismatchException", 60),
     ("RequestLimitExceeded", 61),
-    // DynamoDB's two other names of a failure on its side.
+    // DynamoDB has two more names for a server-side failure.
     ("InternalFailure", INTERNAL_SERVER_ERROR),
     ("ServiceUnavailable", INTERNAL_SERVER_ERROR),
 ];
 
-/// Why one item of a transaction failed, or that it didn't.
+/// The result of one item in a cancelled transaction.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CancellationReason {
-    /// DynamoDB's word; that is the text `None` for an item that had no part in the failure.
+    /// DynamoDB's code, which is the string `None` for an item that didn't cause the failure.
     pub code: Option<String>,
     pub message: Option<String>,
-    /// The item as it is stored, in DynamoDB's JSON, if the request asked for it.
+    /// The stored item in DynamoDB's JSON, if the request specified that it be returned.
     pub item: Option<Map<String, Value>>,
 }
 
-/// An error that a client gets instead of an answer. The connection stays open after it.
+/// An error reply. The connection stays open after it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Failure {
     codes: &'static [i64],
     last_code: Option<i64>,
     pub name: String,
     pub message: String,
-    /// HTTP's, as DynamoDB would answer.
+    /// The HTTP status that DynamoDB would return.
     pub status: u16,
     /// One for each item of a cancelled transaction, otherwise empty.
     pub reasons: Vec<CancellationReason>,
 }
 
 impl Failure {
-    /// An error of DynamoDB, by the name that it has there.
+    /// Creates an error from the name of a DynamoDB exception.
     pub fn new(name: impl Into<String>, message: impl Into<String>, status: u16) -> Self {
         let name = name.into();
-        let known = EXCEPTIONS.iter().find(|(exception, _)| *exception == name).map(|(_, code)| *code);
+        let mapped = EXCEPTIONS.iter().find(|(exception, _)| *exception == name).map(|(_, code)| *code);
         let (codes, last_code) = match &*name {
-            // Access that is denied to the node's own credentials is denied to its client too.
+            // If DynamoDB denies the node's own credentials, the client is denied too.
             "AccessDeniedException" | "UnrecognizedClientException" | "ExpiredTokenException" => (ACCESS_DENIED, None),
-            _ if status >= 500 => (SERVICE, known.or(Some(INTERNAL_SERVER_ERROR))),
-            _ => (SERVICE, known.or(Some(VALIDATION))),
+            _ if status >= 500 => (SERVICE, mapped.or(Some(INTERNAL_SERVER_ERROR))),
+            _ => (SERVICE, mapped.or(Some(VALIDATION))),
         };
         Failure { codes, last_code, name, message: message.into(), status, reasons: Vec::new() }
     }
 
-    /// The body with which DynamoDB answers a request that fails.
+    /// Converts the body of a DynamoDB error response.
     pub fn from_dynamodb(status: u16, body: &Value) -> Self {
         let text = |value: &Value, names: &[&str]| {
             names.iter().find_map(|name| value.get(name)).and_then(Value::as_str).map(str::to_owned)
         };
         let name = text(body, &["__type"]).unwrap_or_default();
-        // The name stands after the service's own: com.amazonaws.dynamodb.v20120810#ValidationException.
+        // The name follows a namespace: com.amazonaws.dynamodb.v20120810#ValidationException.
         let name = name.rsplit('#').next().unwrap_or_default();
         let message = text(body, &["message", "Message"]).unwrap_or_default();
         let reasons = body.get("CancellationReasons").and_then(Value::as_array).into_iter().flatten();
@@ -90,11 +91,10 @@ impl Failure {
         Failure { reasons: reasons.map(reason).collect(), ..Failure::new(name, message, status) }
     }
 
-    /// The answer to requests on a connection that has no valid [`Authorization`]. Name and message say what is wrong
-    /// with it.
+    /// The error for requests on a connection without a valid [`Authorization`]. The name and message give the reason.
     ///
     /// [`Authorization`]: crate::Authorization
-    pub fn not_authorised(name: impl Into<String>, message: impl Into<String>) -> Self {
+    pub fn unauthorized(name: impl Into<String>, message: impl Into<String>) -> Self {
         Failure { codes: AUTHENTICATION, last_code: None, ..Failure::new(name, message, 400) }
     }
 
@@ -102,7 +102,7 @@ impl Failure {
         Failure::new("ResourceNotFoundException", "Requested resource not found", 400)
     }
 
-    /// A request that can't be carried out as it is.
+    /// The error for an invalid request.
     pub fn invalid(message: impl Into<String>) -> Self {
         Failure::new("ValidationException", message, 400)
     }
@@ -111,17 +111,18 @@ impl Failure {
         Failure::new("ThrottlingException", message, 400)
     }
 
-    /// A request that failed without any effect.
+    /// The error for a request that failed without any effect.
     pub fn internal(message: impl Into<String>) -> Self {
         Failure { codes: INTERNAL, last_code: None, ..Failure::new("InternalServerError", message, 500) }
     }
 
-    /// A write that may have been applied. JavaScript's client doesn't repeat it, others do.
+    /// The error for a write that may have been applied. The JavaScript client doesn't retry it, but the others do.
     pub fn outcome_unknown(message: impl Into<String>) -> Self {
         Failure { codes: OUTCOME_UNKNOWN, last_code: None, ..Failure::new("InternalServerError", message, 500) }
     }
 
-    /// The reply to what is no [`Operation`]; to one, [`Operation::reply`] adds the items of cancelled transactions.
+    /// Encodes the error for a message other than an [`Operation`]. For those, use [`Operation::reply`], which adds the
+    /// items of cancelled transactions.
     ///
     /// [`Operation`]: crate::Operation
     /// [`Operation::reply`]: crate::Operation::reply
@@ -134,7 +135,7 @@ impl Failure {
         out.out
     }
 
-    /// `write_item` gets the place of an item in the transaction, and the item.
+    /// `write_item` receives an item's index in the transaction, and the item.
     pub(crate) fn write(
         &self,
         out: &mut Writer,
@@ -144,7 +145,7 @@ impl Failure {
         self.codes.iter().chain(&self.last_code).for_each(|code| out.integer(*code));
         out.text(&self.message);
         out.array(if self.reasons.is_empty() { 3 } else { 4 });
-        // The request's id.
+        // The request id is left empty.
         out.null();
         out.text(&self.name);
         out.unsigned(u64::from(self.status));
@@ -152,11 +153,11 @@ impl Failure {
             return Ok(());
         }
         out.array(3 * self.reasons.len());
-        for (place, reason) in self.reasons.iter().enumerate() {
+        for (position, reason) in self.reasons.iter().enumerate() {
             out.optional_text(reason.code.as_deref());
             out.optional_text(reason.message.as_deref());
             match &reason.item {
-                Some(item) => write_item(place, item, out)?,
+                Some(item) => write_item(position, item, out)?,
                 None => out.null(),
             }
         }

@@ -1,4 +1,4 @@
-//! Items without their keys: the id of a list of names, then the values in its order.
+//! Encodes the non-key attributes of an item: the id of a list of names, followed by the values in that order.
 
 use std::collections::BTreeSet;
 
@@ -12,14 +12,14 @@ use crate::lookups::{EMPTY_LIST, Lookups};
 use crate::reply::ReplyError;
 use crate::value;
 
-/// The id with which an item begins.
+/// Returns the attribute list id at the start of an item.
 pub(crate) fn list_of(body: &[u8]) -> Result<u64, Malformed> {
     let budget = Budget::default();
     let id = Reader::new(body, &budget).integer()?;
     u64::try_from(id).map_err(|_| Malformed("attribute list id out of range"))
 }
 
-/// An item in DynamoDB's JSON, from its packed key and its other attributes.
+/// Decodes an item to DynamoDB's JSON from its packed key and its other attributes.
 pub(crate) fn read(
     lookups: &dyn Lookups,
     schema: &KeySchema,
@@ -44,10 +44,10 @@ pub(crate) fn read(
     Ok(item)
 }
 
-/// Ids of lists for the items of one reply. Lists without an id are gathered, and the reply is given up in the end.
+/// Resolves attribute list ids for one reply. Lists without an id are collected, and make [`Lists::finish`] fail.
 pub(crate) struct Lists<'l> {
     lookups: &'l dyn Lookups,
-    /// Items of one page mostly have the same attributes.
+    /// The last list is cached, because the items of a page usually have the same attributes.
     last: (Vec<String>, u64),
     unknown: BTreeSet<Vec<String>>,
 }
@@ -79,7 +79,7 @@ impl<'l> Lists<'l> {
         }
     }
 
-    /// A byte string with an item's attributes but for its key.
+    /// Writes a byte string with an item's non-key attributes.
     pub(crate) fn write_item(
         &mut self,
         schema: &KeySchema,
@@ -93,14 +93,14 @@ impl<'l> Lists<'l> {
         })
     }
 
-    /// A byte string with the attributes that an update changed: a map from their places in the list to their values.
+    /// Writes a byte string with the attributes that an update changed, as a map from list indexes to values.
     pub(crate) fn write_updated(&mut self, item: &Map<String, Value>, out: &mut Writer) -> Result<(), ReplyError> {
         let attributes = sorted(item, |_| true);
         out.nested(|out| {
             out.unsigned(self.id(&names(&attributes)));
             out.map(attributes.len());
-            for (place, (_, value)) in attributes.iter().enumerate() {
-                out.unsigned(place as u64);
+            for (position, (_, value)) in attributes.iter().enumerate() {
+                out.unsigned(position as u64);
                 value::write(value, out)?;
             }
             Ok(())
@@ -108,9 +108,9 @@ impl<'l> Lists<'l> {
     }
 }
 
-/// One set of names is one list.
-fn sorted(item: &Map<String, Value>, wanted: impl Fn(&str) -> bool) -> Vec<(&String, &Value)> {
-    let mut attributes: Vec<_> = item.iter().filter(|(name, _)| wanted(name)).collect();
+/// Sorts the attributes, so that the same set of names always gives the same list.
+fn sorted(item: &Map<String, Value>, include: impl Fn(&str) -> bool) -> Vec<(&String, &Value)> {
+    let mut attributes: Vec<_> = item.iter().filter(|(name, _)| include(name)).collect();
     attributes.sort_unstable_by_key(|(name, _)| *name);
     attributes
 }

@@ -1,7 +1,7 @@
-//! Keys, which travel outside of their items, packed by the table's key schema.
+//! Encodes keys, which are sent separately from their items and packed according to the table's key schema.
 //!
-//! A partition key alone is its bytes: text, binary, or a number as CBOR. With a sort key it is CBOR, and the sort key
-//! follows without a header. Keys of index pages have other attributes too, and are maps.
+//! A partition key without a sort key is sent as raw bytes: text, binary, or a number in CBOR. With a sort key it is
+//! CBOR, and the sort key follows without a header. The keys of index pages have more attributes, and are sent as maps.
 
 use std::borrow::Cow;
 use std::str;
@@ -21,7 +21,7 @@ fn mismatch<E>(_: E) -> Failure {
     Failure::invalid(KeyError::Mismatch.to_string())
 }
 
-/// What [`content`] gives for the partition key and the sort key of a packed key.
+/// Returns the partition key and sort key of a packed key, in the format of [`content`].
 pub(crate) fn contents<'b>(
     schema: &KeySchema,
     bytes: &'b [u8],
@@ -52,7 +52,7 @@ pub(crate) fn contents<'b>(
     Ok((hash, Some(range)))
 }
 
-/// `{"pk": {"S": "a"}}` from a packed key.
+/// Decodes a packed key to `{"pk": {"S": "a"}}`.
 pub(crate) fn read(schema: &KeySchema, bytes: &[u8]) -> Result<Map<String, Value>, Failure> {
     let budget = Budget::default();
     let (hash, range) = contents(schema, bytes, &budget)?;
@@ -62,7 +62,7 @@ pub(crate) fn read(schema: &KeySchema, bytes: &[u8]) -> Result<Map<String, Value
     Ok([(&schema.hash, hash)].into_iter().chain(schema.range.as_ref().zip(range)).map(member).collect())
 }
 
-/// Writes the packed key of an item, or of a key with these attributes at least.
+/// Writes the packed key of any map that contains the key attributes.
 pub(crate) fn write(schema: &KeySchema, item: &Map<String, Value>, out: &mut Writer) -> Result<(), ReplyError> {
     let hash = content(&schema.hash, item)?;
     match (&schema.range, schema.hash.key_type) {
@@ -83,19 +83,19 @@ pub(crate) fn write(schema: &KeySchema, item: &Map<String, Value>, out: &mut Wri
     Ok(())
 }
 
-const NO_KEY: ReplyError = ReplyError::Answer("an item lacks its key");
+const NO_KEY: ReplyError = ReplyError::InvalidResponse("an item lacks its key");
 
 fn binary(text: &str) -> Result<Vec<u8>, ReplyError> {
     BASE64_STANDARD.decode(text).map_err(|_| NO_KEY)
 }
 
-/// A key attribute's text, base64 for binary.
+/// Returns a key attribute as text, which is base64 for a binary key.
 pub(crate) fn content<'i>(attribute: &KeyAttribute, item: &'i Map<String, Value>) -> Result<&'i str, ReplyError> {
     let value = item.get(&attribute.name).and_then(|value| value.get(attribute.key_type.name()));
     value.and_then(Value::as_str).ok_or(NO_KEY)
 }
 
-/// The key at which a page of an index ended.
+/// Decodes the key at which a page of an index ended.
 pub(crate) fn read_compound(bytes: &[u8], budget: &Budget) -> Result<Map<String, Value>, Failure> {
     let mut reader = Reader::new(bytes, budget);
     let (mut left, mut key) = (reader.map()?, Map::new());

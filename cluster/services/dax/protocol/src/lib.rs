@@ -1,24 +1,24 @@
-//! The wire protocol of Amazon DAX, as a server needs it: clients' messages become requests in DynamoDB's own API, and
-//! its answers become DAX's replies.
+//! The server side of Amazon DAX's wire protocol: converts clients' messages to DynamoDB requests, and DynamoDB's
+//! responses to DAX replies.
 //!
-//! This crate must not know sockets, clocks, keys or an async runtime. What it needs to know of tables and attribute
-//! lists comes through [`Lookups`].
+//! This crate must not depend on sockets, clocks, secret keys or an async runtime. It gets key schemas and attribute
+//! lists through [`Lookups`].
 //!
 //! For each connection:
 //! 1. [`MessageReader::next`] gives the next [`Message`] of the received bytes. [`MessageReader::plain_get`] reads a simple GetItem
 //!    without copying it, for a cache hit.
 //! 2. An [`Authorization`] is split by [`Authorization::scope`] and checked by the caller. It has no reply.
-//! 3. Questions about the cluster have replies of their own, as [`endpoints_reply`].
-//! 4. For an [`Operation`] the caller looks up [`Operation::tables`] and [`Operation::attribute_lists`], has DynamoDB
-//!    carry out [`Operation::request`], and sends [`Operation::reply`].
+//! 3. Requests about the cluster have their own reply functions, such as [`endpoints_reply`].
+//! 4. For an [`Operation`], the caller looks up [`Operation::tables`] and [`Operation::attribute_lists`], sends
+//!    [`Operation::request`] to DynamoDB, and returns [`Operation::reply`].
 //!
 //! Invariants:
 //! - No input panics, recurses without a bound, or takes more memory than a fixed multiple of its size.
-//! - Bytes are scanned once, in however many pieces a message arrives.
+//! - Bytes are scanned once, however a message is fragmented.
 //! - Attribute names never become syntax of an expression.
 //!
-//! The protocol has no public description: facts come from the behaviour of the official clients for Python, JavaScript
-//! and Go, and `tests/wire` has messages of theirs.
+//! The protocol has no public specification. This implementation follows the behaviour of the official clients for
+//! Python, JavaScript and Go, and `tests/wire` contains messages captured from them.
 
 mod authorization;
 mod cache;

@@ -1,4 +1,4 @@
-//! What the codec must know about tables and about lists of attribute names.
+//! The key schemas and attribute lists that the codec needs.
 
 use std::sync::Arc;
 
@@ -7,31 +7,32 @@ use sha2::{Digest, Sha256};
 
 use crate::cbor::Writer;
 
-/// The id of the list without names. It is fixed, and clients never ask for it.
+/// The id of the empty list. It is fixed, and clients never request it.
 pub const EMPTY_LIST: u64 = 1;
 
-/// Answers from memory. What has to be fetched first is known before: [`Operation::tables`] and
-/// [`Operation::attribute_lists`] name it for a request, [`ReplyError::UnknownLists`] for a reply.
+/// Lookups are served from memory, so the caller fetches what they need in advance: [`Operation::tables`] and
+/// [`Operation::attribute_lists`] for a request, and [`ReplyError::UnknownLists`] for a reply.
 ///
 /// [`Operation::tables`]: crate::Operation::tables
 /// [`Operation::attribute_lists`]: crate::Operation::attribute_lists
 /// [`ReplyError::UnknownLists`]: crate::ReplyError::UnknownLists
 pub trait Lookups {
-    /// The key of a table; `None` where there is no such table.
+    /// Returns a table's key schema, or `None` if the table doesn't exist.
     fn key_schema(&self, table: &str) -> Option<Arc<KeySchema>>;
 
-    /// The names of a list, in the order in which they were defined. Never asked for [`EMPTY_LIST`].
+    /// Returns the names of a list in the order of their definition. It is never called for [`EMPTY_LIST`].
     fn attribute_names(&self, list: u64) -> Option<Arc<[String]>>;
 
-    /// The id of a list that is stored durably. Never asked for the empty list.
+    /// Returns the id of a list that is stored durably. It is never called for the empty list.
     fn attribute_list(&self, names: &[String]) -> Option<u64>;
 }
 
-/// The id under which to store a list of names: from 2 to 2^52 + 1, since clients take 0 for no answer and JavaScript
-/// has no larger integers. It is 52 bits of SHA-256, so nodes that define a list at the same time agree.
+/// Returns the id under which to store a list of names. Ids range from 2 to 2^52 + 1, because clients treat 0 as
+/// missing and JavaScript has no larger integers. The id is 52 bits of SHA-256, so nodes that define a list
+/// concurrently agree on it.
 ///
-/// `attempt` is 0. Where another list has that id already, which somebody can bring about on purpose, it is 1, then 2,
-/// up to one that is free or has these names. Ids are removed only with their cluster: clients keep them as long as they run.
+/// `attempt` starts at 0. On a collision, which a client can cause on purpose, increment it until the id is free or
+/// holds these names. Ids are deleted only with their cluster, because clients cache them for as long as they run.
 pub fn attribute_list_id(names: &[String], attempt: u32) -> u64 {
     let mut list = Writer::default();
     list.array(names.len());
@@ -52,13 +53,13 @@ mod tests {
     #[test]
     fn ids_depend_on_order_and_borders_of_names() {
         let ids = [id(&["a", "b"], 0), id(&["b", "a"], 0), id(&["ab"], 0), id(&["a", "b"], 1), id(&["a", "b", ""], 0)];
-        for (place, id) in ids.iter().enumerate() {
+        for (position, id) in ids.iter().enumerate() {
             assert!((2..1 << 53).contains(id));
-            assert!(!ids[..place].contains(id));
+            assert!(!ids[..position].contains(id));
         }
     }
 
-    /// Stored ids must stay what they are.
+    /// Ids are stored, so the function must not change.
     #[test]
     fn ids_never_change() {
         assert_eq!(id(&["Hits", "Plays", "Year"], 0), 1_087_250_242_373_265);

@@ -1,4 +1,4 @@
-//! What clients send.
+//! Parses the messages that clients send.
 
 use crate::authorization::Authorization;
 use crate::cbor::{Budget, Head, Malformed, Reader, Scan};
@@ -10,25 +10,25 @@ use crate::plain_get::PlainGet;
 /// expressions twice.
 pub const MESSAGE_BYTES_MAX: usize = 32 << 20;
 
-/// With this a connection begins.
+/// Every connection starts with this string.
 const MAGIC: &str = "J7yne5G";
-/// Magic, layering, session id, agent, client mode.
+/// The preamble consists of magic, layering, session id, agent and client mode.
 const PREAMBLE_ITEMS: usize = 5;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Message {
     /// The first message of a connection. It has no reply, and may be the only one.
     Preamble { agent: Option<String> },
-    /// It has no reply.
+    /// This message has no reply.
     AuthorizeConnection(Authorization),
-    /// Asks for the nodes of the cluster: [`endpoints_reply`](crate::endpoints_reply).
+    /// Requests the cluster's nodes. The reply is [`endpoints_reply`](crate::endpoints_reply).
     Endpoints,
-    /// Asks for a table's key: [`key_schema_reply`](crate::key_schema_reply) or
+    /// Requests a table's key schema. The reply is [`key_schema_reply`](crate::key_schema_reply) or
     /// [`Failure::unknown_table`](crate::Failure::unknown_table).
     DefineKeySchema { table: String },
-    /// Asks for the id of a list of names: [`attribute_list_id_reply`](crate::attribute_list_id_reply).
+    /// Requests the id of a list of names. The reply is [`attribute_list_id_reply`](crate::attribute_list_id_reply).
     DefineAttributeListId { names: Vec<String> },
-    /// Asks for the names of a list: [`attribute_list_reply`](crate::attribute_list_reply).
+    /// Requests the names of a list. The reply is [`attribute_list_reply`](crate::attribute_list_reply).
     DefineAttributeList { id: u64 },
     /// Reads or writes items.
     Operation(Box<Operation>),
@@ -38,40 +38,46 @@ pub enum Message {
 #[derive(Debug)]
 pub struct MessageReader {
     bytes_max: usize,
-    /// Whether it is still to come.
+    /// Whether the next message is the preamble.
     preamble: bool,
     scan: Scan,
-    /// Complete items of the current message.
+    /// The number of complete items in the current message.
     items: usize,
-    /// How many it will have, once its method is known.
-    wanted: Option<usize>,
+    /// The total number of items in the current message, once its method has been read.
+    items_expected: Option<usize>,
 }
 
 impl Default for MessageReader {
     fn default() -> Self {
-        MessageReader { bytes_max: MESSAGE_BYTES_MAX, preamble: true, scan: Scan::default(), items: 0, wanted: None }
+        MessageReader {
+            bytes_max: MESSAGE_BYTES_MAX,
+            preamble: true,
+            scan: Scan::default(),
+            items: 0,
+            items_expected: None,
+        }
     }
 }
 
 impl MessageReader {
-    /// For a connection whose preamble is read.
+    /// Creates a reader for a connection whose preamble has been read.
     pub(crate) fn after_preamble() -> Self {
         MessageReader { preamble: false, ..MessageReader::default() }
     }
 
-    /// Changes the bound on messages, for a connection that isn't authorised yet.
+    /// Sets the maximum message size, which is lower until a connection is authorized.
     pub fn limit(&mut self, bytes_max: usize) {
         self.bytes_max = bytes_max.min(MESSAGE_BYTES_MAX);
     }
 
-    /// The next message and how many bytes it took, or `None` if more must arrive. `received` begins where the last
-    /// message ended, and has all bytes of earlier calls that returned `None`.
+    /// Returns the next message and its length in bytes, or `None` if it is incomplete. `received` starts where the
+    /// last message ended, and includes the bytes of all earlier calls that returned `None`.
     ///
-    /// After an error the next message can't be found: send [`Failure::from`](crate::Failure) the error, unless it was
-    /// the preamble's, and close the connection.
+    /// After an error the start of the next message is unknown. Send the error as a [`Failure`](crate::Failure), unless
+    /// it occurred in the preamble, and close the connection.
     pub fn next(&mut self, received: &[u8]) -> Result<Option<(Message, usize)>, Malformed> {
         let mut end = 0;
-        while self.wanted != Some(self.items) {
+        while self.items_expected != Some(self.items) {
             match self.scan.item(received, self.bytes_max)? {
                 Some(at) => end = at,
                 None => return Ok(None),
@@ -87,8 +93,8 @@ impl MessageReader {
         Ok(Some((message, end)))
     }
 
-    /// The next message if it is a GetItem without parameters and complete. [`next`](MessageReader::next) gives it too: it
-    /// isn't taken until the caller leaves its bytes out.
+    /// Returns the next message if it is a complete GetItem without parameters. This doesn't consume it:
+    /// [`next`](MessageReader::next) returns it too, unless the caller skips its bytes.
     pub fn plain_get<'b>(&mut self, received: &'b [u8]) -> Option<PlainGet<'b>> {
         let get = PlainGet::read(received).filter(|get| !self.preamble && get.length <= self.bytes_max)?;
         self.restart();
@@ -96,11 +102,11 @@ impl MessageReader {
     }
 
     fn restart(&mut self) {
-        (self.items, self.wanted) = (0, None);
+        (self.items, self.items_expected) = (0, None);
         self.scan.restart();
     }
 
-    /// Finds out how many items the message has, and refuses what is none early.
+    /// Determines the number of items in the message, and rejects invalid messages early.
     fn begin(&mut self, received: &[u8]) -> Result<(), Malformed> {
         let budget = Budget::default();
         let mut reader = Reader::new(received, &budget);
@@ -109,9 +115,9 @@ impl MessageReader {
                 if reader.text()? != MAGIC {
                     return Err(Malformed("not a DAX client"));
                 }
-                self.wanted = Some(PREAMBLE_ITEMS);
+                self.items_expected = Some(PREAMBLE_ITEMS);
             }
-            (false, 2) => self.wanted = Some(2 + method(&mut reader)?.1),
+            (false, 2) => self.items_expected = Some(2 + method(&mut reader)?.1),
             _ => {}
         }
         Ok(())
@@ -119,7 +125,7 @@ impl MessageReader {
 }
 
 fn preamble(reader: &mut Reader<'_>) -> Result<Message, Malformed> {
-    // Magic, layering, session id: nothing depends on them.
+    // Magic, layering and session id are not needed.
     for _ in 0..3 {
         reader.skip()?;
     }

@@ -1,6 +1,6 @@
 //! The methods that clients call. The number of a method decides how many items its message has.
 
-/// All requests begin with this.
+/// Every request starts with this service id.
 pub(crate) const SERVICE: i64 = 1;
 pub(crate) const GET_ITEM: i64 = 263_244_906;
 
@@ -24,7 +24,7 @@ pub(crate) enum Method {
 }
 
 impl Method {
-    /// A method and how many arguments follow its number.
+    /// Returns the method with this number, and how many arguments it has.
     pub(crate) fn of(number: i64) -> Option<(Method, usize)> {
         Some(match number {
             1_489_122_155 => (Method::AuthorizeConnection, 5),

@@ -1,8 +1,8 @@
 //! DynamoDB's numbers as CBOR.
 //!
-//! Clients send the digits as the caller wrote them, so one number has many encodings: what is read becomes
-//! DynamoDB's own text. A number out of DynamoDB's range stays as it was written, so that DynamoDB refuses it in its
-//! own words.
+//! Clients send the digits as the application wrote them, so one number has many encodings. Decoding normalizes it to
+//! DynamoDB's text. A number outside DynamoDB's range is passed on unchanged, so that DynamoDB rejects it with its own
+//! message.
 
 use std::str::FromStr;
 
@@ -12,18 +12,18 @@ use breakwater_items::number::DIGITS_MAX;
 
 use crate::cbor::{Head, Malformed, Reader, Writer, tag};
 
-/// The largest number, 1 and 125 zeros, takes 53; the rest is for fractions that end in zeros.
+/// The largest number, a 1 with 125 zeros, takes 53 bytes. The rest allows for fractions with trailing zeros.
 const BIGNUM_BYTES_MAX: usize = 128;
 /// Longer integers are written as decimal fractions, because JavaScript's client turns other big integers into floats.
 const INTEGER_DIGITS_MAX: usize = 21;
 
-/// DynamoDB's text of `digits` × 10^`exponent`.
+/// Returns DynamoDB's text for `digits` × 10^`exponent`.
 pub(crate) fn canonical(digits: &str, exponent: i64) -> String {
     let text = if exponent == 0 { digits.to_owned() } else { format!("{digits}E{exponent}") };
     Number::from_str(&text).map_or(text, |number| number.to_string())
 }
 
-/// Whether a number begins with this.
+/// Whether this head starts a number.
 pub(crate) fn begins_with(head: Head) -> bool {
     match head {
         Head::Unsigned(_) | Head::Negative(_) | Head::Float(_) => true,
@@ -36,7 +36,7 @@ pub(crate) fn read(reader: &mut Reader<'_>) -> Result<String, Malformed> {
     match reader.peek()? {
         Head::Float(value) if value.is_finite() => {
             reader.head()?;
-            // The shortest digits that read back as the same float: those that the caller wrote.
+            // The shortest digits that parse to the same float are the ones that the application wrote.
             Ok(canonical(&format!("{value:e}"), 0))
         }
         Head::Tag(tag::DECIMAL) => {
@@ -67,17 +67,17 @@ fn read_integer(reader: &mut Reader<'_>) -> Result<String, Malformed> {
     }
 }
 
-/// `digits` × 10^`exponent`, as clients print it best.
+/// A number as `digits` × 10^`exponent`, in the form that clients display best.
 pub(crate) struct Digits {
     pub negative: bool,
-    /// Without leading zeros, but for zero itself.
+    /// There are no leading zeros, except in zero itself.
     pub digits: String,
-    /// Zero for integers, unless they have more digits than Python's client takes.
+    /// The exponent is zero for integers, unless they have more digits than the Python client accepts.
     pub exponent: i32,
 }
 
 impl Digits {
-    /// From DynamoDB's text; `None` for what is no DynamoDB number.
+    /// Parses DynamoDB's text. Returns `None` if it isn't a valid DynamoDB number.
     pub(crate) fn of(text: &str) -> Option<Digits> {
         let plain = Number::from_str(text).ok()?.to_string();
         let (negative, magnitude) = plain.strip_prefix('-').map_or((false, &*plain), |rest| (true, rest));
@@ -97,7 +97,7 @@ impl Digits {
     }
 }
 
-/// Writes DynamoDB's text as the clients read it best; `None` for what is no DynamoDB number.
+/// Encodes a number given as DynamoDB's text. Returns `None` if it isn't a valid DynamoDB number.
 pub(crate) fn write(text: &str, out: &mut Writer) -> Option<()> {
     let Digits { negative, digits, exponent } = Digits::of(text)?;
     if exponent != 0 || digits.len() > INTEGER_DIGITS_MAX {
@@ -116,7 +116,7 @@ pub(crate) fn write(text: &str, out: &mut Writer) -> Option<()> {
     let (tag, magnitude) =
         if negative { (tag::NEGATIVE_BIGNUM, magnitude - 1) } else { (tag::POSITIVE_BIGNUM, magnitude) };
     match u64::try_from(&magnitude) {
-        // -2^64 alone.
+        // Only -2^64 reaches this case.
         Ok(magnitude) => out.negative(magnitude),
         Err(_) => {
             out.tag(tag);

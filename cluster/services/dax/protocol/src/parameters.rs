@@ -8,7 +8,7 @@ use crate::expression::{self, Placeholders, Projection};
 use crate::failure::Failure;
 use crate::key;
 
-/// Expressions and keys stay encoded: reading them needs the table.
+/// Expressions and keys stay encoded, because decoding them needs the table's schema.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Parameters {
     pub projection: Option<Vec<u8>>,
@@ -23,14 +23,14 @@ pub(crate) struct Parameters {
     pub limit: Option<i64>,
     pub segment: Option<i64>,
     pub total_segments: Option<i64>,
-    /// As numbers; 0 is not given.
+    /// These are enum values by number, where 0 means not specified.
     pub capacity: i64,
     pub metrics: i64,
     pub return_values: i64,
     pub select: i64,
 }
 
-/// DynamoDB's words for numbers, from 0.
+/// DynamoDB's enum values, indexed by their numbers in DAX.
 const CAPACITY: [&str; 3] = ["NONE", "TOTAL", "INDEXES"];
 const METRICS: [&str; 2] = ["NONE", "SIZE"];
 const RETURN_VALUES: [&str; 6] = ["NONE", "NONE", "ALL_OLD", "UPDATED_OLD", "ALL_NEW", "UPDATED_NEW"];
@@ -39,7 +39,7 @@ const SELECT: [&str; 5] = ["", "", "ALL_PROJECTED_ATTRIBUTES", "COUNT", "SPECIFI
 const COUNT: i64 = 3;
 
 impl Parameters {
-    /// Where a parameter comes twice, the last one counts: Python's client sends a condition as text first, and then
+    /// If a parameter occurs twice, the last one wins. The Python client sends a condition first as text and then
     /// encoded.
     pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         let mut all = Parameters::default();
@@ -73,14 +73,14 @@ impl Parameters {
                 16 => all.segment = Some(reader.integer()?),
                 17 => all.total_segments = Some(reader.integer()?),
                 19 => all.client_request_token = text(reader)?,
-                // Among them 1 and 5, the placeholders of Python's client, which are replaced already.
+                // This includes 1 and 5, the Python client's placeholders, which it has already substituted.
                 _ => reader.skip()?,
             }
         }
         Ok(all)
     }
 
-    /// Whether the reply says what the request has cost.
+    /// Whether the reply includes the consumed capacity.
     pub(crate) fn wants_capacity(&self) -> bool {
         self.capacity != 0
     }
@@ -102,15 +102,15 @@ impl Parameters {
         self.projection.as_deref().map(Projection::read).transpose()
     }
 
-    /// What requests of every kind can have.
+    /// Adds the parameters that any request can have.
     pub(crate) fn add_common(&self, request: &mut Map<String, Value>) -> Result<(), Failure> {
-        add_word(request, "ReturnConsumedCapacity", self.capacity, &CAPACITY)?;
-        add_word(request, "ReturnItemCollectionMetrics", self.metrics, &METRICS)?;
+        add_enum(request, "ReturnConsumedCapacity", self.capacity, &CAPACITY)?;
+        add_enum(request, "ReturnItemCollectionMetrics", self.metrics, &METRICS)?;
         add(request, "ClientRequestToken", self.client_request_token.as_deref());
         Ok(())
     }
 
-    /// All parameters of a request to one table.
+    /// Adds all parameters of a single-table request.
     pub(crate) fn add(
         &self,
         request: &mut Map<String, Value>,
@@ -143,8 +143,8 @@ impl Parameters {
         add(request, "Limit", self.limit);
         add(request, "Segment", self.segment);
         add(request, "TotalSegments", self.total_segments);
-        add_word(request, "ReturnValues", self.return_values, &RETURN_VALUES)?;
-        add_word(request, "Select", self.select, &SELECT)
+        add_enum(request, "ReturnValues", self.return_values, &RETURN_VALUES)?;
+        add_enum(request, "Select", self.select, &SELECT)
     }
 }
 
@@ -154,14 +154,14 @@ pub(crate) fn add(request: &mut Map<String, Value>, name: &str, value: Option<im
     }
 }
 
-/// Leaves out what is not given.
-fn add_word(request: &mut Map<String, Value>, name: &str, number: i64, words: &[&str]) -> Result<(), Failure> {
-    let word = usize::try_from(number).ok().and_then(|number| words.get(number));
-    match word {
+/// Adds an enum value, unless it is the default.
+fn add_enum(request: &mut Map<String, Value>, name: &str, number: i64, variants: &[&str]) -> Result<(), Failure> {
+    let variant = usize::try_from(number).ok().and_then(|number| variants.get(number));
+    match variant {
         None => Err(Failure::invalid(format!("Unknown value of {name}: {number}"))),
         Some(&("" | "NONE")) => Ok(()),
-        Some(word) => {
-            request.insert(name.to_owned(), (*word).into());
+        Some(variant) => {
+            request.insert(name.to_owned(), (*variant).into());
             Ok(())
         }
     }

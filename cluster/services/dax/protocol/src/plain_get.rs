@@ -6,10 +6,11 @@ use crate::cache;
 use crate::cbor::Head;
 use crate::method::{GET_ITEM, SERVICE};
 
-/// More than exist. An incomplete message is parsed again after every read, so the work has to be bounded.
+/// This is more parameters than exist. An incomplete message is parsed again after every read, so the work has to be
+/// bounded.
 const PARAMETERS_MAX: usize = 8;
 
-/// Every cached response with the whole item answers it.
+/// A GetItem that any cached response with the complete item can serve.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct PlainGet<'b> {
     pub table: &'b str,
@@ -47,7 +48,7 @@ impl<'b> Rest<'b> {
                 Some(count) => Some(count - 1),
                 None => None,
             };
-            // ConsistentRead, and parameters that are words of DynamoDB, the first of which is NONE.
+            // The parameters are ConsistentRead, and enums whose first value is NONE.
             match (self.head()?, left) {
                 (Head::Break, None) => return Some(()),
                 (Head::Unsigned(2), _)
@@ -61,7 +62,7 @@ impl<'b> Rest<'b> {
 }
 
 impl<'b> PlainGet<'b> {
-    /// From bytes that begin with a message. `None` for every other message, malformed and incomplete ones too.
+    /// Parses the message at the start of `bytes`. Returns `None` if it is another message, malformed or incomplete.
     pub(crate) fn read(bytes: &'b [u8]) -> Option<Self> {
         let mut rest = Rest(bytes);
         for number in [SERVICE, GET_ITEM] {
@@ -77,7 +78,8 @@ impl<'b> PlainGet<'b> {
         Some(PlainGet { table: str::from_utf8(table).ok()?, packed_key, length: bytes.len() - rest.0.len() })
     }
 
-    /// Replaces `key` by the item's, as [`item_key`](crate::item_key) has it. False where the key isn't one of the table.
+    /// Overwrites `key` with the item's [`item_key`](crate::item_key). Returns false if the key doesn't match the
+    /// schema.
     pub fn write_item_key(&self, schema: &KeySchema, key: &mut Vec<u8>) -> bool {
         key.clear();
         cache::write_packed_item_key(self.table, schema, self.packed_key, key).is_ok()
@@ -94,7 +96,7 @@ mod tests {
             let bytes = hex::decode(format!("011a0fb0cc6a4562656e63684161{parameters}00")).unwrap();
             PlainGet::read(&bytes).map(|get| (get.table.to_owned(), bytes.len() - get.length))
         };
-        // None at all, ReturnConsumedCapacity: NONE, and ConsistentRead: false.
+        // The cases are no parameters, ReturnConsumedCapacity: NONE, and ConsistentRead: false.
         for plain in ["f6", "bf0300ff", "a102f4"] {
             assert_eq!(table(plain), Some(("bench".to_owned(), 1)));
         }

@@ -1,4 +1,4 @@
-//! What replies to data operations have in common.
+//! The parts that all replies to data operations share.
 
 use std::sync::Arc;
 
@@ -8,17 +8,18 @@ use crate::cbor::Writer;
 use crate::item::Lists;
 use crate::lookups::Lookups;
 
-/// Why an answer of DynamoDB is not a reply yet.
+/// The reason why a DynamoDB response can't be encoded as a reply.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplyError {
-    /// Lists of names that have no id. Store them durably under one ([`attribute_list_id`]), then ask for the reply again.
+    /// These lists of names have no id. Store each durably under its [`attribute_list_id`], then encode the reply
+    /// again.
     ///
     /// [`attribute_list_id`]: crate::attribute_list_id
-    #[error("the answer has lists of attribute names without an id")]
+    #[error("the response has attribute lists without an id")]
     UnknownLists(Vec<Vec<String>>),
-    /// DynamoDB doesn't answer this to the request: an internal error.
-    #[error("unexpected answer of DynamoDB: {0}")]
-    Answer(&'static str),
+    /// The response is not valid for the request, which is an internal error.
+    #[error("unexpected response from DynamoDB: {0}")]
+    InvalidResponse(&'static str),
 }
 
 /// A reply that is being written. It begins with an empty array, which stands for success.
@@ -40,7 +41,7 @@ impl<'l> Reply<'l> {
     }
 
     pub(crate) fn schema(&self, table: &str) -> Result<Arc<KeySchema>, ReplyError> {
-        self.lookups.key_schema(table).ok_or(ReplyError::Answer("a table is unknown"))
+        self.lookups.key_schema(table).ok_or(ReplyError::InvalidResponse("a table is unknown"))
     }
 
     pub(crate) fn finish(self) -> Result<Vec<u8>, ReplyError> {

@@ -1,7 +1,7 @@
-//! Sort keys of type N: bytes whose order is the order of the numbers.
+//! Encodes sort keys of type N as bytes that sort in numeric order.
 //!
-//! A number is ±0.d₁d₂… × 10^E. A header holds sign and E; then come units of ten bits, each three digits, and a last
-//! one that says how many digits of the unit before it count.
+//! A number is ±0.d₁d₂… × 10^E. A header holds the sign and E. It is followed by units of ten bits with three digits
+//! each, and by a final unit that gives the number of significant digits in the one before it.
 
 use crate::cbor::Malformed;
 use crate::number::{self, Digits};
@@ -13,11 +13,11 @@ const POSITIVE_SMALL: u8 = 0x81;
 const POSITIVE_LARGE: u8 = 0xfe;
 const NEGATIVE_SMALL: u8 = 0x7e;
 const NEGATIVE_LARGE: u8 = 0x01;
-/// One-byte headers count from here.
+/// One-byte headers are offsets from these bases.
 const POSITIVE_BASE: i32 = 0xc0;
 const NEGATIVE_BASE: i32 = 0x3f;
 const SHORT_EXPONENTS: std::ops::RangeInclusive<i32> = -62..=61;
-/// What a long exponent is combined with, so that its bytes sort.
+/// A long exponent is XORed with a mask so that its bytes sort correctly.
 const POSITIVE_MASK: u32 = 0x8000_0000;
 const NEGATIVE_MASK: u32 = 0x7fff_ffff;
 
@@ -25,10 +25,10 @@ const UNIT_BITS: u32 = 10;
 const UNIT_MAX: u16 = (1 << UNIT_BITS) - 1;
 /// Units below this end the digits.
 const DIGITS_BASE: u16 = 12;
-/// More than any DynamoDB number has.
+/// This is more digits than any DynamoDB number has.
 const DIGITS_MAX: usize = 512;
 
-/// Writes DynamoDB's text; `None` for what is no DynamoDB number.
+/// Encodes a number given as DynamoDB's text. Returns `None` if it isn't a valid DynamoDB number.
 pub(crate) fn write(text: &str, out: &mut Vec<u8>) -> Option<()> {
     let Digits { negative, digits, exponent } = Digits::of(text)?;
     if digits == "0" {
@@ -55,7 +55,7 @@ pub(crate) fn write(text: &str, out: &mut Vec<u8>) -> Option<()> {
         rest => rest as u16 - 1,
     };
     let groups = digits.as_bytes().chunks(3).map(|group| {
-        let digit = |place: usize| group.get(place).map_or(0, |digit| u16::from(digit - b'0'));
+        let digit = |position: usize| group.get(position).map_or(0, |digit| u16::from(digit - b'0'));
         digit(0) * 100 + digit(1) * 10 + digit(2) + DIGITS_BASE
     });
     let (mut bits, mut count) = (0u32, 0);
@@ -74,9 +74,9 @@ pub(crate) fn write(text: &str, out: &mut Vec<u8>) -> Option<()> {
     Some(())
 }
 
-/// DynamoDB's text of a key that a client wrote.
+/// Decodes a client's sort key to DynamoDB's text.
 pub(crate) fn read(bytes: &[u8]) -> Result<String, Malformed> {
-    const ERROR: Malformed = Malformed("the sort key is no number");
+    const ERROR: Malformed = Malformed("the sort key is not a number");
     let (header, rest) = bytes.split_first().ok_or(ERROR)?;
     let long = |mask| {
         let (exponent, rest) = rest.split_first_chunk::<4>().ok_or(ERROR)?;
@@ -86,7 +86,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<String, Malformed> {
         ZERO | NEGATIVE_ZERO => return Ok("0".to_owned()),
         POSITIVE_SMALL | POSITIVE_LARGE => (false, long(POSITIVE_MASK)?),
         NEGATIVE_SMALL | NEGATIVE_LARGE => (true, long(NEGATIVE_MASK)?),
-        // Markers of null, which no key is.
+        // These bytes mean null, which is not a valid key.
         0x00 | 0xff => return Err(ERROR),
         header if header > ZERO => (false, (i32::from(header) - POSITIVE_BASE, rest)),
         header => (true, (NEGATIVE_BASE - i32::from(header), rest)),

@@ -1,4 +1,4 @@
-//! Attribute values: CBOR and DynamoDB's JSON.
+//! Converts attribute values between CBOR and DynamoDB's JSON.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use breakwater_items::json::ValueError;
@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use crate::number;
 use crate::reply::ReplyError;
 
-/// `{"S": "text"}` and the like.
+/// Builds a typed value such as `{"S": "text"}`.
 pub(crate) fn typed(name: &str, content: impl Into<Value>) -> Value {
     Value::Object(Map::from_iter([(name.to_owned(), content.into())]))
 }
@@ -73,7 +73,7 @@ fn read_set(
     reader.list(read).map(|members| typed(name, members))
 }
 
-const NO_VALUE: ReplyError = ReplyError::Answer("an attribute value is malformed");
+const NO_VALUE: ReplyError = ReplyError::InvalidResponse("an attribute value is malformed");
 
 /// Writes a value of DynamoDB's JSON.
 pub(crate) fn write(value: &Value, out: &mut Writer) -> Result<(), ReplyError> {

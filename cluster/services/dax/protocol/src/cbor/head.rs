@@ -1,18 +1,18 @@
-//! How an item begins: its type, and its value or length.
+//! The head of a CBOR item: its type, and its value or length.
 
 use super::Malformed;
 
-/// Lengths of strings are always definite: no client writes them in pieces.
+/// Strings always have a definite length, because no client writes them in chunks.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Head {
     Unsigned(u64),
-    /// -1 minus this.
+    /// The value is -1 minus this number.
     Negative(u64),
     Bytes(usize),
     Text(usize),
-    /// `None` for one that a [`Head::Break`] ends.
+    /// The length is `None` if a [`Head::Break`] ends the array.
     Array(Option<usize>),
-    /// As an array's; counts pairs.
+    /// The length counts pairs, and is `None` as for an array.
     Map(Option<usize>),
     Tag(u64),
     Bool(bool),
@@ -22,7 +22,7 @@ pub(crate) enum Head {
 }
 
 impl Head {
-    /// The head at the beginning of `bytes` and how many it takes; `None` where it isn't complete yet.
+    /// Returns the head at the start of `bytes` and its length, or `None` if it is still incomplete.
     pub(crate) fn parse(bytes: &[u8]) -> Result<Option<(Head, usize)>, Malformed> {
         let Some(&first) = bytes.first() else { return Ok(None) };
         let (major, info) = (first >> 5, first & 0x1f);

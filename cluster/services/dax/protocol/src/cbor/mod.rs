@@ -1,7 +1,7 @@
 //! The part of CBOR (RFC 8949) that DAX's clients write and read.
 //!
-//! No library: a message has no length in front, so its end is found by parsing, and that must continue inside an item
-//! when more bytes arrive ([`scan`]). The reader shares the parser of item heads with it.
+//! No library is used, because messages have no length prefix: the end of one is found by parsing, which must resume
+//! inside an item when more bytes arrive ([`scan`]). The scanner and the reader share the parser for item heads.
 
 mod head;
 mod reader;
@@ -9,11 +9,11 @@ mod scan;
 mod writer;
 
 pub(crate) use head::Head;
-pub(crate) use reader::{Budget, Left, Reader};
+pub(crate) use reader::{Budget, Reader, Remaining};
 pub(crate) use scan::Scan;
 pub(crate) use writer::Writer;
 
-/// Why received bytes are no message, or a part of one can't be read.
+/// The received bytes are not a valid message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed message: {0}")]
 pub struct Malformed(pub(crate) &'static str);

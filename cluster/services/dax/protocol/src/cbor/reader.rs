@@ -4,8 +4,9 @@ use std::cell::Cell;
 
 use super::{Head, Malformed, Scan};
 
-/// How many more elements one message may hold in lists and documents. Each takes about 300 bytes of memory as JSON,
-/// while it may have come as a single byte. A request of 16 MiB of JSON, which is DynamoDB's bound, has about as many.
+/// The number of list and document elements that a message may still contain. An element takes about 300 bytes of
+/// memory as JSON, but may arrive as a single byte. The limit is about what fits into DynamoDB's largest request, 16
+/// MiB of JSON.
 #[derive(Debug)]
 pub(crate) struct Budget(Cell<usize>);
 
@@ -29,9 +30,9 @@ impl Budget {
     }
 }
 
-/// What is left of a list or map that is read.
+/// The number of unread elements in a list or map.
 #[derive(Debug)]
-pub(crate) struct Left(Option<usize>);
+pub(crate) struct Remaining(Option<usize>);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Reader<'b> {
@@ -44,7 +45,7 @@ impl<'b> Reader<'b> {
         Reader { rest: bytes, budget }
     }
 
-    /// All bytes that are not read yet.
+    /// Returns all unread bytes.
     pub(crate) fn rest(self) -> &'b [u8] {
         self.rest
     }
@@ -53,7 +54,7 @@ impl<'b> Reader<'b> {
         self.rest.is_empty()
     }
 
-    /// Refuses bytes after the last item.
+    /// Rejects bytes after the last item.
     pub(crate) fn finish(self) -> Result<(), Malformed> {
         if self.is_empty() { Ok(()) } else { Err(Malformed("unexpected bytes after a value")) }
     }
@@ -92,7 +93,7 @@ impl<'b> Reader<'b> {
         }
     }
 
-    /// A flag, which some clients send as 0 or 1.
+    /// Reads a boolean, which some clients send as 0 or 1.
     pub(crate) fn flag(&mut self) -> Result<bool, Malformed> {
         match self.head()? {
             Head::Bool(flag) => Ok(flag),
@@ -108,7 +109,7 @@ impl<'b> Reader<'b> {
         }
     }
 
-    /// A text, which the protocol has as a text string in some places and as a byte string in others.
+    /// Reads a string. The protocol uses text strings in some places and byte strings in others.
     pub(crate) fn text(&mut self) -> Result<&'b str, Malformed> {
         match self.head()? {
             Head::Bytes(length) | Head::Text(length) => {
@@ -118,7 +119,7 @@ impl<'b> Reader<'b> {
         }
     }
 
-    /// `None` for null.
+    /// Returns `None` for null.
     pub(crate) fn optional<T>(
         &mut self,
         read: impl FnOnce(&mut Self) -> Result<T, Malformed>,
@@ -129,22 +130,22 @@ impl<'b> Reader<'b> {
         }
     }
 
-    pub(crate) fn array(&mut self) -> Result<Left, Malformed> {
+    pub(crate) fn array(&mut self) -> Result<Remaining, Malformed> {
         match self.head()? {
-            Head::Array(count) => Ok(Left(count)),
+            Head::Array(count) => Ok(Remaining(count)),
             _ => Err(Malformed("expected an array")),
         }
     }
 
-    pub(crate) fn map(&mut self) -> Result<Left, Malformed> {
+    pub(crate) fn map(&mut self) -> Result<Remaining, Malformed> {
         match self.head()? {
-            Head::Map(count) => Ok(Left(count)),
+            Head::Map(count) => Ok(Remaining(count)),
             _ => Err(Malformed("expected a map")),
         }
     }
 
     /// Whether another element, or pair, follows.
-    pub(crate) fn more(&mut self, left: &mut Left) -> Result<bool, Malformed> {
+    pub(crate) fn more(&mut self, left: &mut Remaining) -> Result<bool, Malformed> {
         match &mut left.0 {
             Some(0) => Ok(false),
             Some(count) => {
@@ -160,13 +161,13 @@ impl<'b> Reader<'b> {
         }
     }
 
-    /// For arrays of a fixed length: the next element is there.
-    pub(crate) fn expect(&mut self, left: &mut Left) -> Result<(), Malformed> {
+    /// Requires another element in a fixed-length array.
+    pub(crate) fn expect(&mut self, left: &mut Remaining) -> Result<(), Malformed> {
         if self.more(left)? { Ok(()) } else { Err(Malformed("an array is too short")) }
     }
 
-    /// For arrays of a fixed length: no element is left.
-    pub(crate) fn end(&mut self, mut left: Left) -> Result<(), Malformed> {
+    /// Requires the end of a fixed-length array.
+    pub(crate) fn end(&mut self, mut left: Remaining) -> Result<(), Malformed> {
         if self.more(&mut left)? { Err(Malformed("an array is too long")) } else { Ok(()) }
     }
 

@@ -1,11 +1,12 @@
-//! Finds where items end while their bytes arrive.
+//! Finds the ends of items incrementally, as their bytes arrive.
 
 use super::{Head, Malformed};
 
-/// Arrays, maps and tags inside each other: the longest chain of operators in an expression, and what stands in it.
+/// The maximum nesting of arrays, maps and tags. It allows the longest chain of operators in an expression, plus its
+/// operands.
 const DEPTH_MAX: usize = 512;
 
-/// What is left of an array, map or tag.
+/// The unread part of an array, map or tag.
 #[derive(Clone, Copy, Debug)]
 enum Open {
     Items(usize),
@@ -21,14 +22,14 @@ pub(crate) struct Scan {
 }
 
 impl Scan {
-    /// For another buffer. Its memory stays.
+    /// Resets the scan for another buffer, and keeps its allocation.
     pub(crate) fn restart(&mut self) {
         self.at = 0;
         self.open.clear();
     }
 
-    /// Continues to the end of the item at the position; `None` where it isn't complete yet. `bytes` are those of all
-    /// earlier calls, and more.
+    /// Advances to the end of the current item, or returns `None` if it is still incomplete. `bytes` must start with
+    /// the bytes of all earlier calls.
     pub(crate) fn item(&mut self, bytes: &[u8], bytes_max: usize) -> Result<Option<usize>, Malformed> {
         loop {
             let Some((head, length)) = Head::parse(&bytes[self.at.min(bytes.len())..])? else { return Ok(None) };
@@ -62,11 +63,11 @@ impl Scan {
         }
     }
 
-    /// Whether the array, map or tag is complete already.
+    /// Opens an array, map or tag, and returns whether it is already complete.
     fn enter(&mut self, items: usize, bytes_left: usize) -> Result<bool, Malformed> {
         match items {
             0 => Ok(true),
-            // Each takes a byte at least.
+            // Each item takes at least one byte.
             _ if items > bytes_left => Err(Malformed("too large")),
             _ => self.push(Open::Items(items)),
         }
@@ -80,7 +81,7 @@ impl Scan {
         Ok(false)
     }
 
-    /// Counts a complete item in what is around it; whether nothing is left open.
+    /// Counts a complete item in its enclosing containers, and returns whether all of them are now closed.
     fn close(&mut self) -> bool {
         while let Some(open) = self.open.last_mut() {
             match open {
@@ -117,7 +118,7 @@ mod tests {
     #[test]
     fn sizes_and_depth_are_bounded() {
         let item = |bytes: &[u8]| Scan::default().item(bytes, 1_000);
-        // Known by the heads, before the content arrives.
+        // The heads alone show this, before the content arrives.
         for too_large in [&[0x59, 0x03, 0xe6][..], &[0x99, 0x03, 0xe6], &[0xb9, 0x01, 0xf4], &[0xbb; 9], &[0x5b; 9]] {
             assert_eq!(item(too_large), Err(Malformed("too large")));
         }

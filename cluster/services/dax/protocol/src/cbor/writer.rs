@@ -1,4 +1,4 @@
-//! Writes items in their shortest form, with definite lengths: the strictest client reads nothing else.
+//! Writes items in their shortest form and with definite lengths, because the strictest client accepts nothing else.
 
 const UNSIGNED: u8 = 0;
 const NEGATIVE: u8 = 1;
@@ -49,7 +49,7 @@ impl Writer {
         }
     }
 
-    /// -1 minus `value`.
+    /// Writes -1 minus `value`.
     pub(crate) fn negative(&mut self, value: u64) {
         self.head(NEGATIVE, value);
     }
@@ -79,7 +79,7 @@ impl Writer {
         self.head(MAP, count as u64);
     }
 
-    /// A map that [`Writer::end_map`] ends.
+    /// Starts a map of indefinite length, which [`Writer::end_map`] ends.
     pub(crate) fn open_map(&mut self) {
         self.out.push(MAP << 5 | 31);
     }
@@ -105,7 +105,7 @@ impl Writer {
         self.out.extend(value.to_be_bytes());
     }
 
-    /// A byte string that holds what `write` writes.
+    /// Writes a byte string that contains the output of `write`.
     pub(crate) fn nested<E>(&mut self, write: impl FnOnce(&mut Writer) -> Result<(), E>) -> Result<(), E> {
         let mut inner = Writer::default();
         write(&mut inner)?;

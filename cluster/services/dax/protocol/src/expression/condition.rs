@@ -3,9 +3,9 @@
 use breakwater_items::expression::build::MAX_OPERATORS;
 
 use super::{PATH, Tree, VARIABLE};
-use crate::cbor::{Left, Malformed};
+use crate::cbor::{Malformed, Remaining};
 
-/// In the order of their operators: 3 and 5 are not where one expects them.
+/// The index is the operator's number. Note the unusual order of 3 and 5.
 const COMPARATORS: [&str; 6] = ["=", "<>", "<", ">=", ">", "<="];
 const AND: i64 = 6;
 const OR: i64 = 7;
@@ -14,7 +14,7 @@ const BETWEEN: i64 = 9;
 const IN: i64 = 10;
 const SIZE: i64 = 16;
 
-/// Functions that are conditions, and how many arguments they have.
+/// Returns the name and the number of arguments of a function that is a condition.
 fn function(operator: i64) -> Option<(&'static str, usize)> {
     Some(match operator {
         11 => ("attribute_exists", 1),
@@ -26,26 +26,27 @@ fn function(operator: i64) -> Option<(&'static str, usize)> {
     })
 }
 
-/// What a condition stands in. It needs parentheses inside what binds more tightly; DynamoDB refuses superfluous ones.
+/// The operator that encloses a condition. Parentheses are written only inside an operator that binds more tightly,
+/// because DynamoDB rejects redundant ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Place {
-    Alone,
+pub(super) enum Enclosing {
+    Root,
     Or,
     And,
     Not,
 }
 
 impl Tree<'_> {
-    pub(super) fn condition(&mut self, place: Place, depth: usize) -> Result<(), Malformed> {
-        // DynamoDB's bound on all operators of an expression.
+    pub(super) fn condition(&mut self, enclosing: Enclosing, depth: usize) -> Result<(), Malformed> {
+        // This is DynamoDB's limit on the operators of an expression.
         if depth > MAX_OPERATORS {
             return Err(Malformed("an expression has too many operators"));
         }
         let (operator, mut left) = self.node()?;
         match operator {
             AND | OR => {
-                let (own, word) = if operator == AND { (Place::And, " AND ") } else { (Place::Or, " OR ") };
-                self.enclosed(place > own, |tree| {
+                let (own, word) = if operator == AND { (Enclosing::And, " AND ") } else { (Enclosing::Or, " OR ") };
+                self.enclosed(enclosing > own, |tree| {
                     tree.reader.expect(&mut left)?;
                     tree.condition(own, depth + 1)?;
                     tree.text.push_str(word);
@@ -53,10 +54,10 @@ impl Tree<'_> {
                     tree.condition(own, depth + 1)
                 })?;
             }
-            NOT => self.enclosed(place == Place::Not, |tree| {
+            NOT => self.enclosed(enclosing == Enclosing::Not, |tree| {
                 tree.text.push_str("NOT ");
                 tree.reader.expect(&mut left)?;
-                tree.condition(Place::Not, depth + 1)
+                tree.condition(Enclosing::Not, depth + 1)
             })?,
             BETWEEN => {
                 self.operand(&mut left)?;
@@ -107,7 +108,7 @@ impl Tree<'_> {
         Ok(())
     }
 
-    fn call(&mut self, name: &str, arguments: usize, left: &mut Left) -> Result<(), Malformed> {
+    fn call(&mut self, name: &str, arguments: usize, left: &mut Remaining) -> Result<(), Malformed> {
         self.text.push_str(name);
         for argument in 0..arguments {
             self.text.push(if argument == 0 { '(' } else { ',' });
@@ -117,8 +118,8 @@ impl Tree<'_> {
         Ok(())
     }
 
-    /// The next argument of a node.
-    fn operand(&mut self, left: &mut Left) -> Result<(), Malformed> {
+    /// Writes the next argument of a node.
+    fn operand(&mut self, left: &mut Remaining) -> Result<(), Malformed> {
         self.reader.expect(left)?;
         self.any_operand()
     }

@@ -1,8 +1,8 @@
-//! Expressions: from the trees that clients send to DynamoDB's text.
+//! Converts the expression trees that clients send to DynamoDB's expression syntax.
 //!
-//! Attribute names and values stand in the text as `#0` and `:0`, so that no name can be mistaken for syntax.
+//! Attribute names and values appear in the text as `#0` and `:0`, so that no name can be mistaken for syntax.
 //!
-//! A tree is `[version, node, values]`. A node is `[operator, argument…]`; variables are places in the values.
+//! A tree is `[version, node, values]`. A node is `[operator, argument…]`. Variables are indexes into the values.
 
 mod condition;
 mod placeholders;
@@ -14,17 +14,17 @@ pub(crate) use projection::Projection;
 
 use serde_json::Value;
 
-use crate::cbor::{Budget, Head, Left, Malformed, Reader, tag};
+use crate::cbor::{Budget, Head, Malformed, Reader, Remaining, tag};
 use crate::failure::Failure;
 use crate::value;
 
 const VERSION: i64 = 1;
 
-/// The operators that stand in more than one kind of expression.
+/// These operators occur in more than one kind of expression.
 const VARIABLE: i64 = 17;
 const PATH: i64 = 18;
 
-/// Where a value of the tree is in the request.
+/// A value of the tree, which gets a placeholder when it is first used.
 enum Variable {
     Unused(Value),
     Placeholder(String),
@@ -39,7 +39,7 @@ struct Tree<'e> {
 }
 
 impl<'e> Tree<'e> {
-    /// At the tree's first node.
+    /// Positions the reader at the tree's root node.
     fn open(encoded: &'e [u8], budget: &'e Budget, placeholders: &'e mut Placeholders) -> Result<Self, Failure> {
         let mut reader = Reader::new(encoded, budget);
         let mut left = reader.array()?;
@@ -63,15 +63,15 @@ impl<'e> Tree<'e> {
         Ok(Tree { reader: nodes, variables, placeholders, text: String::new() })
     }
 
-    /// Begins a node: its operator, and what is left of it.
-    fn node(&mut self) -> Result<(i64, Left), Malformed> {
+    /// Starts reading a node, and returns its operator and its unread arguments.
+    fn node(&mut self) -> Result<(i64, Remaining), Malformed> {
         let mut left = self.reader.array()?;
         self.reader.expect(&mut left)?;
         Ok((self.reader.integer()?, left))
     }
 
-    /// `#0.#1[2]`, after the node's operator.
-    fn path(&mut self, mut left: Left) -> Result<(), Malformed> {
+    /// Writes a path such as `#0.#1[2]`. The node's operator has been read.
+    fn path(&mut self, mut left: Remaining) -> Result<(), Malformed> {
         let mut first = true;
         while self.reader.more(&mut left)? {
             match self.reader.peek()? {
@@ -94,12 +94,12 @@ impl<'e> Tree<'e> {
         if first { Err(Malformed("an empty document path")) } else { Ok(()) }
     }
 
-    /// `:0`, after the node's operator.
-    fn variable(&mut self, mut left: Left) -> Result<(), Malformed> {
+    /// Writes a placeholder such as `:0`. The node's operator has been read.
+    fn variable(&mut self, mut left: Remaining) -> Result<(), Malformed> {
         self.reader.expect(&mut left)?;
-        let place = usize::try_from(self.reader.integer()?).ok();
+        let position = usize::try_from(self.reader.integer()?).ok();
         self.reader.end(left)?;
-        let variable = place.and_then(|place| self.variables.get_mut(place));
+        let variable = position.and_then(|position| self.variables.get_mut(position));
         let variable = variable.ok_or(Malformed("an expression lacks a value"))?;
         if let Variable::Unused(value) = variable {
             *variable = Variable::Placeholder(self.placeholders.value(value.take()));
@@ -111,14 +111,14 @@ impl<'e> Tree<'e> {
     }
 }
 
-/// A ConditionExpression, FilterExpression or KeyConditionExpression.
+/// Converts a ConditionExpression, FilterExpression or KeyConditionExpression.
 pub(crate) fn condition(encoded: &[u8], budget: &Budget, placeholders: &mut Placeholders) -> Result<String, Failure> {
     let mut tree = Tree::open(encoded, budget, placeholders)?;
-    tree.condition(condition::Place::Alone, 0)?;
+    tree.condition(condition::Enclosing::Root, 0)?;
     Ok(tree.text)
 }
 
-/// An UpdateExpression.
+/// Converts an UpdateExpression.
 pub(crate) fn update(encoded: &[u8], budget: &Budget, placeholders: &mut Placeholders) -> Result<String, Failure> {
     let mut tree = Tree::open(encoded, budget, placeholders)?;
     Ok(tree.update()?)

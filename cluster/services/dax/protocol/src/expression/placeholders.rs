@@ -14,7 +14,7 @@ pub(crate) struct Placeholders {
 }
 
 impl Placeholders {
-    /// Appends the name's placeholder; the same name has one for all expressions.
+    /// Appends the name's placeholder. All expressions of a request share one placeholder per name.
     pub(super) fn name(&mut self, name: &str, text: &mut String) {
         let placeholder = self.by_name.entry(name.to_owned()).or_insert_with(|| {
             let placeholder = format!("#{}", self.names.len());
@@ -30,7 +30,7 @@ impl Placeholders {
         placeholder
     }
 
-    /// Adds them to the request that has the expressions. DynamoDB refuses empty ones.
+    /// Adds the names and values to the request. Empty maps are omitted, because DynamoDB rejects them.
     pub(crate) fn finish(self, request: &mut Map<String, Value>) {
         for (name, entries) in [("ExpressionAttributeNames", self.names), ("ExpressionAttributeValues", self.values)] {
             if !entries.is_empty() {

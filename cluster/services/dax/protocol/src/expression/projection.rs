@@ -1,8 +1,8 @@
 //! Projections.
 //!
-//! A reply has one value for each document path. DynamoDB's answer can't always say which path a value belongs to: of
-//! `l[0].a` and `l[1].a` it gives one list without gaps. So DynamoDB is asked for whole attributes, and the paths are
-//! followed here.
+//! A reply has one value for each document path. DynamoDB's response doesn't always show which path a value belongs to:
+//! for `l[0].a` and `l[1].a` it returns one list without gaps. So top-level attributes are requested from DynamoDB, and
+//! the paths are resolved here.
 
 use breakwater_items::expression::build::projection;
 use breakwater_items::expression::compile::MAX_EXPRESSION_BYTES;
@@ -23,11 +23,11 @@ impl Projection {
             Failure::invalid(ExpressionError::Invalid { kind: ExpressionKind::Projection, problem }.to_string())
         };
         let paths = Self::paths(encoded)?;
-        // One byte for a name, one for a comma: bounds the comparison of all paths with each other.
+        // A path takes at least two bytes, a name and a comma. This check bounds the pairwise comparison of paths.
         if paths.len() > MAX_EXPRESSION_BYTES / 2 {
             return Err(invalid(Problem::TooLong(2 * paths.len())));
         }
-        // DynamoDB would refuse paths that overlap, but gets no paths.
+        // DynamoDB never sees the paths, so overlaps have to be rejected here.
         projection(paths.clone()).map_err(invalid)?;
         Ok(Projection(paths))
     }
@@ -68,11 +68,11 @@ impl Projection {
         Ok(path)
     }
 
-    /// The ProjectionExpression: every attribute once.
+    /// Returns the ProjectionExpression, which names each top-level attribute once.
     pub(crate) fn text(&self, placeholders: &mut Placeholders) -> String {
         let mut text = String::new();
-        for (place, path) in self.0.iter().enumerate() {
-            if self.0[..place].iter().any(|earlier| earlier.attribute == path.attribute) {
+        for (position, path) in self.0.iter().enumerate() {
+            if self.0[..position].iter().any(|earlier| earlier.attribute == path.attribute) {
                 continue;
             }
             if !text.is_empty() {
@@ -83,13 +83,13 @@ impl Projection {
         text
     }
 
-    /// Writes a map from the places of the paths to their values, without those that the item lacks.
+    /// Writes a map from the indexes of the paths to their values, omitting paths that the item lacks.
     pub(crate) fn write(&self, item: &Map<String, Value>, out: &mut Writer) -> Result<(), ReplyError> {
         let values = self.0.iter().map(|path| resolve(path, item)).enumerate();
-        let found: Vec<_> = values.filter_map(|(place, value)| Some((place, value?))).collect();
+        let found: Vec<_> = values.filter_map(|(position, value)| Some((position, value?))).collect();
         out.map(found.len());
-        for (place, value) in found {
-            out.unsigned(place as u64);
+        for (position, value) in found {
+            out.unsigned(position as u64);
             value::write(value, out)?;
         }
         Ok(())

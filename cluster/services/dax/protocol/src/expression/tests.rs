@@ -15,7 +15,7 @@ fn projection(encoded: &[u8], _: &Budget, placeholders: &mut Placeholders) -> Re
     Ok(Projection::read(encoded)?.text(placeholders))
 }
 
-/// The text, and the placeholders as a request has them.
+/// Returns the expression's text, and a request that contains its placeholders.
 fn text(write: Write, encoded: &[u8]) -> Result<(String, Value), Failure> {
     let (mut placeholders, mut request) = (Placeholders::default(), Map::new());
     let text = write(encoded, &Budget::default(), &mut placeholders)?;
@@ -29,7 +29,7 @@ fn expressions_of_clients() {
         names
             .iter()
             .enumerate()
-            .map(|(place, name)| (format!("#{place}"), (*name).into()))
+            .map(|(position, name)| (format!("#{position}"), (*name).into()))
             .collect::<Map<_, _>>()
             .into()
     };
@@ -102,7 +102,7 @@ fn malformed_trees() {
     }
 }
 
-/// DynamoDB gets whole attributes, so it can't see this.
+/// DynamoDB receives only top-level attributes, so it can't detect the overlap.
 #[test]
 fn overlapping_projections_are_refused() {
     // a.b and a
@@ -178,7 +178,7 @@ fn trees() -> impl Strategy<Value = Tree> {
     })
 }
 
-/// As DynamoDB reads the text.
+/// Compiles the text as DynamoDB does.
 fn compiled(text: &str, request: &Value) -> dynamodb::Condition {
     let mut substitutions = substitutions(request);
     let condition = compile::condition(text, ExpressionKind::Condition, &mut substitutions).unwrap();
@@ -244,7 +244,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_panic(bytes: Vec<u8>) {
+    fn arbitrary_bytes_do_not_panic(bytes: Vec<u8>) {
         let _ = text(condition, &bytes);
         let _ = text(update, &bytes);
         let _ = text(projection, &bytes);

@@ -1,7 +1,7 @@
-//! Updates: a list of actions, which DynamoDB's text has by kind.
+//! Converts update expressions. Clients send a list of actions, which DynamoDB's syntax groups by kind.
 
 use super::{PATH, Tree, VARIABLE};
-use crate::cbor::{Left, Malformed};
+use crate::cbor::{Malformed, Remaining};
 
 const SET: i64 = 19;
 const ADD: i64 = 20;
@@ -12,7 +12,7 @@ const LIST_APPEND: i64 = 24;
 const PLUS: i64 = 25;
 const MINUS: i64 = 26;
 
-/// Functions inside each other: more than DynamoDB's text of 4 KiB has room for.
+/// The maximum nesting of functions. It is more than fits into DynamoDB's 4 KiB of expression text.
 const DEPTH_MAX: usize = 300;
 
 impl Tree<'_> {
@@ -55,16 +55,16 @@ impl Tree<'_> {
         Ok(sections.map(|(name, actions)| format!("{name}{actions}")).collect::<Vec<_>>().join(" "))
     }
 
-    /// A node of this kind: a path or a variable.
-    fn step(&mut self, wanted: i64) -> Result<(), Malformed> {
+    /// Writes a node that must be of the `expected` kind, a path or a variable.
+    fn step(&mut self, expected: i64) -> Result<(), Malformed> {
         match self.node()? {
-            (PATH, left) if wanted == PATH => self.path(left),
-            (VARIABLE, left) if wanted == VARIABLE => self.variable(left),
+            (PATH, left) if expected == PATH => self.path(left),
+            (VARIABLE, left) if expected == VARIABLE => self.variable(left),
             _ => Err(Malformed("unknown operand of an update")),
         }
     }
 
-    /// What SET assigns: an operand, or two with a sign between them.
+    /// Writes the value of a SET: one operand, or the sum or difference of two.
     fn sum(&mut self) -> Result<(), Malformed> {
         let (operator, mut left) = self.node()?;
         let sign = match operator {
@@ -82,7 +82,7 @@ impl Tree<'_> {
         self.reader.end(left)
     }
 
-    fn value(&mut self, operator: i64, mut left: Left, depth: usize) -> Result<(), Malformed> {
+    fn value(&mut self, operator: i64, mut left: Remaining, depth: usize) -> Result<(), Malformed> {
         let function = match operator {
             PATH => return self.path(left),
             VARIABLE => return self.variable(left),

@@ -67,7 +67,7 @@ fn typed_values() -> impl Strategy<Value = (KeyType, Value)> {
 
 proptest! {
     #[test]
-    fn keys_survive(hash in typed_values(), range in proptest::option::of(typed_values())) {
+    fn keys_round_trip(hash in typed_values(), range in proptest::option::of(typed_values())) {
         let schema = schema(hash.0, range.as_ref().map(|(key_type, _)| *key_type));
         let mut key = Map::from_iter([("pk".to_owned(), hash.1)]);
         key.extend(range.map(|(_, value)| ("sk".to_owned(), value)));

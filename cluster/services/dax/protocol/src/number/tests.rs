@@ -55,7 +55,7 @@ fn one_number_has_many_encodings() {
     }
 }
 
-/// DynamoDB itself refuses them.
+/// DynamoDB rejects these numbers itself.
 #[test]
 fn numbers_out_of_range_stay_as_written() {
     assert_eq!(decode("c482187e01").as_deref(), Ok("1E126"));
@@ -74,7 +74,7 @@ fn malformed_numbers() {
 
 proptest! {
     #[test]
-    fn numbers_survive(negative: bool, digits in "[1-9][0-9]{0,37}", exponent in -130i32..=88) {
+    fn numbers_round_trip(negative: bool, digits in "[1-9][0-9]{0,37}", exponent in -130i32..=88) {
         let text = format!("{}{digits}E{exponent}", if negative { "-" } else { "" });
         if let Ok(number) = Number::from_str(&text) {
             prop_assert_eq!(decode(&encode(&text)), Ok(number.to_string()));

@@ -61,39 +61,40 @@ impl BatchGet {
 
     pub(super) fn request(&self, lookups: &dyn Lookups) -> Result<Map<String, Value>, Failure> {
         let mut tables = Map::new();
-        for wanted in &self.tables {
-            let key = |key: &Vec<u8>| Ok(Value::Object(key::read(&*schema(lookups, &wanted.table)?, key)?));
-            let keys = wanted.keys.iter().map(key).collect::<Result<Vec<_>, Failure>>()?;
+        for requested in &self.tables {
+            let key = |key: &Vec<u8>| Ok(Value::Object(key::read(&*schema(lookups, &requested.table)?, key)?));
+            let keys = requested.keys.iter().map(key).collect::<Result<Vec<_>, Failure>>()?;
             let mut request = Map::from_iter([("Keys".to_owned(), keys.into())]);
             let mut placeholders = Placeholders::default();
-            let projection = wanted.projection()?.map(|projection| projection.text(&mut placeholders));
+            let projection = requested.projection()?.map(|projection| projection.text(&mut placeholders));
             add(&mut request, "ProjectionExpression", projection);
-            add(&mut request, "ConsistentRead", wanted.consistent.then_some(true));
+            add(&mut request, "ConsistentRead", requested.consistent.then_some(true));
             placeholders.finish(&mut request);
-            tables.insert(wanted.table.clone(), request.into());
+            tables.insert(requested.table.clone(), request.into());
         }
         let mut request = Map::from_iter([("RequestItems".to_owned(), tables.into())]);
         self.parameters.add_common(&mut request)?;
         Ok(request)
     }
 
-    /// An array whose head says two, and three values: all clients read it like this.
-    pub(super) fn reply(&self, answer: &Value, reply: &mut Reply<'_>) -> Result<(), ReplyError> {
+    /// Writes an array head of length two, followed by three values. All clients expect this.
+    pub(super) fn reply(&self, response: &Value, reply: &mut Reply<'_>) -> Result<(), ReplyError> {
         reply.out.array(2);
         let empty = Map::new();
-        let found = object(answer, "Responses").unwrap_or(&empty);
+        let found = object(response, "Responses").unwrap_or(&empty);
         reply.out.map(found.len());
         for (table, items) in found {
             let schema = reply.schema(table)?;
             let Reply { lists, out, .. } = &mut *reply;
-            let wanted = self.tables.iter().find(|wanted| wanted.table == *table);
-            let wanted = wanted.ok_or(ReplyError::Answer("a table was not asked for"))?;
-            let projection = wanted.projection().map_err(|_| ReplyError::Answer("the request is invalid"))?;
-            let items = items.as_array().ok_or(ReplyError::Answer("items are no list"))?;
+            let requested = self.tables.iter().find(|requested| requested.table == *table);
+            let requested = requested.ok_or(ReplyError::InvalidResponse("a table was not requested"))?;
+            let projection =
+                requested.projection().map_err(|_| ReplyError::InvalidResponse("the request is invalid"))?;
+            let items = items.as_array().ok_or(ReplyError::InvalidResponse("the items are not a list"))?;
             out.text(table);
             out.array(if projection.is_some() { items.len() } else { 2 * items.len() });
             for item in items {
-                let item = item.as_object().ok_or(ReplyError::Answer("an item is no object"))?;
+                let item = item.as_object().ok_or(ReplyError::InvalidResponse("an item is not an object"))?;
                 match &projection {
                     Some(projection) => projection.write(item, out)?,
                     None => {
@@ -103,18 +104,21 @@ impl BatchGet {
                 }
             }
         }
-        let unprocessed = object(answer, "UnprocessedKeys").unwrap_or(&empty);
+        let unprocessed = object(response, "UnprocessedKeys").unwrap_or(&empty);
         reply.out.map(unprocessed.len());
         for (table, request) in unprocessed {
             let schema = reply.schema(table)?;
-            let keys = request.get("Keys").and_then(Value::as_array).ok_or(ReplyError::Answer("keys are no list"))?;
+            let keys = request
+                .get("Keys")
+                .and_then(Value::as_array)
+                .ok_or(ReplyError::InvalidResponse("the keys are not a list"))?;
             reply.out.text(table);
             reply.out.array(keys.len());
             for key in keys {
-                let key = key.as_object().ok_or(ReplyError::Answer("a key is no object"))?;
+                let key = key.as_object().ok_or(ReplyError::InvalidResponse("a key is not an object"))?;
                 reply.out.nested(|out| key::write(&schema, key, out))?;
             }
         }
-        capacity::write_all(answer, self.parameters.wants_capacity(), capacity::write_packed, &mut reply.out)
+        capacity::write_all(response, self.parameters.wants_capacity(), capacity::write_packed, &mut reply.out)
     }
 }

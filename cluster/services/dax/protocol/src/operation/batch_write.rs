@@ -21,12 +21,12 @@ pub(super) struct BatchWrite {
 #[derive(Clone, Debug, PartialEq)]
 struct Write {
     key: Vec<u8>,
-    /// The item that is put; `None` deletes.
+    /// The item to put, or `None` for a delete.
     body: Option<Vec<u8>>,
 }
 
 impl BatchWrite {
-    /// Keys and bodies stand in one array in turns.
+    /// Keys and bodies alternate in one array.
     pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         let (mut left, mut tables) = (reader.map()?, Vec::new());
         while reader.more(&mut left)? {
@@ -78,16 +78,16 @@ impl BatchWrite {
         Ok(request)
     }
 
-    pub(super) fn has_unprocessed_puts(answer: &Value) -> bool {
-        let tables = object(answer, "UnprocessedItems").into_iter().flat_map(Map::values);
+    pub(super) fn has_unprocessed_puts(response: &Value) -> bool {
+        let tables = object(response, "UnprocessedItems").into_iter().flat_map(Map::values);
         tables.filter_map(Value::as_array).flatten().any(|write| write.get("PutRequest").is_some())
     }
 
-    /// Three values without an array around them. What is unprocessed is deletes only.
-    pub(super) fn reply(&self, answer: &Value, reply: &mut Reply<'_>) -> Result<(), ReplyError> {
-        const NO_DELETE: ReplyError = ReplyError::Answer("an unprocessed item is malformed");
+    /// Writes three values without an enclosing array. Only deletes can be reported as unprocessed.
+    pub(super) fn reply(&self, response: &Value, reply: &mut Reply<'_>) -> Result<(), ReplyError> {
+        const NO_DELETE: ReplyError = ReplyError::InvalidResponse("an unprocessed item is malformed");
         let empty = Map::new();
-        let unprocessed = object(answer, "UnprocessedItems").unwrap_or(&empty);
+        let unprocessed = object(response, "UnprocessedItems").unwrap_or(&empty);
         reply.out.map(unprocessed.len());
         for (table, writes) in unprocessed {
             let schema = reply.schema(table)?;
@@ -100,7 +100,7 @@ impl BatchWrite {
                 reply.out.null();
             }
         }
-        capacity::write_all(answer, self.parameters.wants_capacity(), capacity::write_packed, &mut reply.out)?;
-        capacity::write_all_metrics(answer, self.parameters.wants_metrics(), &mut reply.out)
+        capacity::write_all(response, self.parameters.wants_capacity(), capacity::write_packed, &mut reply.out)?;
+        capacity::write_all_metrics(response, self.parameters.wants_metrics(), &mut reply.out)
     }
 }

@@ -1,4 +1,4 @@
-//! Data operations: from a client's message to DynamoDB's request, and from its answer to the reply.
+//! Data operations: converts a client's message to a DynamoDB request, and the response to a reply.
 
 mod batch_get;
 mod batch_write;
@@ -28,7 +28,7 @@ use transact_write::TransactWrite;
 /// A request in DynamoDB's own API.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Request {
-    /// DynamoDB's name, as `GetItem`.
+    /// DynamoDB's name for the operation, such as `GetItem`.
     pub operation: &'static str,
     /// The JSON body.
     pub body: Value,
@@ -61,7 +61,7 @@ impl Operation {
         }))
     }
 
-    /// DynamoDB's name, as `GetItem`.
+    /// Returns DynamoDB's name for the operation, such as `GetItem`.
     pub fn name(&self) -> &'static str {
         match &self.0 {
             Call::Table(call) => call.name(),
@@ -90,7 +90,7 @@ impl Operation {
             Call::TransactWrite(call) => call.bodies(),
             Call::BatchGet(_) | Call::TransactGet(_) => Vec::new(),
         };
-        // A malformed item is an error of the request.
+        // A malformed item is reported later, by `request`.
         bodies.into_iter().filter_map(|body| item::list_of(body).ok()).filter(|list| *list != EMPTY_LIST).collect()
     }
 
@@ -105,8 +105,8 @@ impl Operation {
         }
     }
 
-    /// The keys, as [`item_key`] has them, of the items that the request reads or writes, in its order. None for Query
-    /// and Scan.
+    /// Returns the [`item_key`] of each item that the request reads or writes, in request order. The list is empty for
+    /// Query and Scan.
     ///
     /// [`item_key`]: crate::item_key
     pub fn item_keys(&self, lookups: &dyn Lookups) -> Result<Vec<Vec<u8>>, Failure> {
@@ -114,8 +114,8 @@ impl Operation {
         self.items().into_iter().map(key).collect()
     }
 
-    /// The request for DynamoDB. What [`Operation::tables`] and [`Operation::attribute_lists`] name is unknown for good
-    /// if `lookups` doesn't know it now.
+    /// Builds the request for DynamoDB. `lookups` must already hold [`Operation::tables`] and
+    /// [`Operation::attribute_lists`]: whatever it lacks is treated as nonexistent.
     pub fn request(&self, lookups: &dyn Lookups) -> Result<Request, Failure> {
         let body = match &self.0 {
             Call::Table(call) => call.request(lookups),
@@ -127,25 +127,25 @@ impl Operation {
         Ok(Request { operation: self.name(), body: body?.into() })
     }
 
-    /// The bytes that answer the client: DynamoDB's answer, or an error.
+    /// Encodes DynamoDB's response, or an error, as the reply to the client.
     ///
-    /// BatchWriteItem: clients can't repeat puts that the answer calls unprocessed, since they lose the keys. Send them
-    /// again first; while any is left, the whole request gets a throttling error.
+    /// Clients can't retry the unprocessed puts of a BatchWriteItem, because they lose the keys. The caller should
+    /// retry them first. If any remain, the whole request fails with a throttling error.
     pub fn reply(&self, outcome: Result<&Value, &Failure>, lookups: &dyn Lookups) -> Result<Vec<u8>, ReplyError> {
-        let answer = match outcome {
-            Ok(answer) => answer,
+        let response = match outcome {
+            Ok(response) => response,
             Err(failure) => return self.failure(failure, lookups),
         };
         let mut reply = Reply::success(lookups);
         match &self.0 {
-            Call::Table(call) => call.reply(answer, &mut reply)?,
-            Call::BatchGet(call) => call.reply(answer, &mut reply)?,
-            Call::BatchWrite(_) if BatchWrite::has_unprocessed_puts(answer) => {
+            Call::Table(call) => call.reply(response, &mut reply)?,
+            Call::BatchGet(call) => call.reply(response, &mut reply)?,
+            Call::BatchWrite(_) if BatchWrite::has_unprocessed_puts(response) => {
                 return Ok(Failure::throttled("Some items could not be written, please retry the request").reply());
             }
-            Call::BatchWrite(call) => call.reply(answer, &mut reply)?,
-            Call::TransactGet(call) => call.reply(answer, &mut reply)?,
-            Call::TransactWrite(call) => call.reply(answer, &mut reply)?,
+            Call::BatchWrite(call) => call.reply(response, &mut reply)?,
+            Call::TransactGet(call) => call.reply(response, &mut reply)?,
+            Call::TransactWrite(call) => call.reply(response, &mut reply)?,
         }
         reply.finish()
     }
@@ -154,9 +154,9 @@ impl Operation {
         let mut reply = Reply::new(lookups);
         let items = self.items();
         let Reply { lists, out, .. } = &mut reply;
-        failure.write(out, |place, item, out| {
-            let (table, _) = items.get(place).ok_or(ReplyError::Answer("too many cancellation reasons"))?;
-            let schema = lookups.key_schema(table).ok_or(ReplyError::Answer("a table is unknown"))?;
+        failure.write(out, |position, item, out| {
+            let (table, _) = items.get(position).ok_or(ReplyError::InvalidResponse("too many cancellation reasons"))?;
+            let schema = lookups.key_schema(table).ok_or(ReplyError::InvalidResponse("a table is unknown"))?;
             lists.write_item(&schema, item, out)
         })?;
         reply.finish()
@@ -167,12 +167,12 @@ fn schema(lookups: &dyn Lookups, table: &str) -> Result<std::sync::Arc<KeySchema
     lookups.key_schema(table).ok_or_else(Failure::unknown_table)
 }
 
-/// An answer's member that is an object.
-fn object<'a>(answer: &'a Value, name: &str) -> Option<&'a Map<String, Value>> {
-    answer.get(name)?.as_object()
+/// Returns a member of the response if it is an object.
+fn object<'a>(response: &'a Value, name: &str) -> Option<&'a Map<String, Value>> {
+    response.get(name)?.as_object()
 }
 
-/// An array of byte strings or nulls of the length `count`, or null for nulls only.
+/// Reads an array of `count` byte strings or nulls. A single null stands for an array of nulls.
 fn optional_list(reader: &mut Reader<'_>, count: usize) -> Result<Vec<Option<Vec<u8>>>, Malformed> {
     let bytes = |reader: &mut Reader<'_>| reader.bytes().map(<[u8]>::to_vec);
     let list = reader.optional(|reader| reader.list(|reader| reader.optional(bytes)))?;

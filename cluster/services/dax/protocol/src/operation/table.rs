@@ -1,4 +1,4 @@
-//! GetItem, PutItem, UpdateItem, DeleteItem, Query and Scan: their parameters and replies are of one kind.
+//! GetItem, PutItem, UpdateItem, DeleteItem, Query and Scan, which share one format for parameters and replies.
 
 use serde_json::{Map, Value};
 
@@ -88,33 +88,33 @@ impl TableCall {
         Ok(request)
     }
 
-    /// A map with numbers as keys. Members without a value are left out: null makes Go's client crash.
-    pub(super) fn reply(&self, answer: &Value, reply: &mut Reply<'_>) -> Result<(), ReplyError> {
+    /// Writes a map with numeric keys. Members without a value are omitted, because null crashes the Go client.
+    pub(super) fn reply(&self, response: &Value, reply: &mut Reply<'_>) -> Result<(), ReplyError> {
         let schema = reply.schema(&self.table)?;
         let parameters = &self.parameters;
-        let projection = parameters.projection().map_err(|_| ReplyError::Answer("the request is invalid"))?;
+        let projection = parameters.projection().map_err(|_| ReplyError::InvalidResponse("the request is invalid"))?;
         let Reply { lists, out, .. } = reply;
         let mut members = Members::default();
 
-        if let Some(item) = object(answer, "Item") {
+        if let Some(item) = object(response, "Item") {
             let out = members.add(0);
             match &projection {
                 Some(projection) => projection.write(item, out)?,
                 None => lists.write_item(&schema, item, out)?,
             }
         }
-        if let Some(attributes) = object(answer, "Attributes").filter(|attributes| !attributes.is_empty()) {
+        if let Some(attributes) = object(response, "Attributes").filter(|attributes| !attributes.is_empty()) {
             let out = members.add(2);
             match parameters.wants_updated() {
                 true => lists.write_updated(attributes, out)?,
                 false => lists.write_item(&schema, attributes, out)?,
             }
         }
-        if let Some(items) = answer.get("Items").and_then(Value::as_array).filter(|_| parameters.wants_items()) {
+        if let Some(items) = response.get("Items").and_then(Value::as_array).filter(|_| parameters.wants_items()) {
             let out = members.add(7);
             out.array(items.len());
             for item in items {
-                let item = item.as_object().ok_or(ReplyError::Answer("an item is no object"))?;
+                let item = item.as_object().ok_or(ReplyError::InvalidResponse("an item is not an object"))?;
                 match &projection {
                     Some(projection) => projection.write(item, out)?,
                     None => {
@@ -126,20 +126,20 @@ impl TableCall {
             }
         }
         for (name, number) in [("Count", 8), ("ScannedCount", 10)] {
-            if let Some(count) = answer.get(name).and_then(Value::as_u64) {
+            if let Some(count) = response.get(name).and_then(Value::as_u64) {
                 members.add(number).unsigned(count);
             }
         }
-        if let Some(last) = object(answer, "LastEvaluatedKey") {
+        if let Some(last) = object(response, "LastEvaluatedKey") {
             members.add(9).nested(|out| match parameters.index {
                 Some(_) => key::write_compound(last, out),
                 None => key::write(&schema, last, out),
             })?;
         }
-        if let Some(metrics) = answer.get("ItemCollectionMetrics").filter(|_| parameters.wants_metrics()) {
+        if let Some(metrics) = response.get("ItemCollectionMetrics").filter(|_| parameters.wants_metrics()) {
             capacity::write_metrics(metrics, members.add(3))?;
         }
-        if let Some(consumed) = answer.get("ConsumedCapacity").filter(|_| parameters.wants_capacity()) {
+        if let Some(consumed) = response.get("ConsumedCapacity").filter(|_| parameters.wants_capacity()) {
             capacity::write_packed(consumed, members.add(1))?;
         }
         members.write(out);
@@ -147,7 +147,7 @@ impl TableCall {
     }
 }
 
-/// A map whose length is known in the end.
+/// Buffers a map until its length is known.
 #[derive(Default)]
 struct Members {
     count: usize,
@@ -155,7 +155,7 @@ struct Members {
 }
 
 impl Members {
-    /// For the member's value.
+    /// Adds a key, and returns the writer for its value.
     fn add(&mut self, number: u64) -> &mut Writer {
         self.count += 1;
         self.out.unsigned(number);

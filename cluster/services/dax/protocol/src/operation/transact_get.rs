@@ -33,7 +33,7 @@ impl Get {
 }
 
 impl TransactGet {
-    /// An array for each part of the gets.
+    /// The message has one array for each field of the gets.
     pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         let tables = reader.list(|reader| reader.text().map(str::to_owned))?;
         let keys = reader.list(|reader| reader.bytes().map(<[u8]>::to_vec))?;
@@ -67,21 +67,21 @@ impl TransactGet {
         Ok(request)
     }
 
-    pub(super) fn reply(&self, answer: &Value, reply: &mut Reply<'_>) -> Result<(), ReplyError> {
-        let found = answer.get("Responses").and_then(Value::as_array).filter(|found| found.len() == self.gets.len());
-        let found = found.ok_or(ReplyError::Answer("responses of a transaction are missing"))?;
+    pub(super) fn reply(&self, response: &Value, reply: &mut Reply<'_>) -> Result<(), ReplyError> {
+        let found = response.get("Responses").and_then(Value::as_array).filter(|found| found.len() == self.gets.len());
+        let found = found.ok_or(ReplyError::InvalidResponse("responses of a transaction are missing"))?;
         reply.out.array(2);
         reply.out.array(found.len());
-        for (get, response) in self.gets.iter().zip(found) {
+        for (get, entry) in self.gets.iter().zip(found) {
             let schema = reply.schema(&get.table)?;
-            let projection = get.projection().map_err(|_| ReplyError::Answer("the request is invalid"))?;
+            let projection = get.projection().map_err(|_| ReplyError::InvalidResponse("the request is invalid"))?;
             let Reply { lists, out, .. } = &mut *reply;
-            match (object(response, "Item"), projection) {
+            match (object(entry, "Item"), projection) {
                 (None, _) => out.null(),
                 (Some(item), Some(projection)) => projection.write(item, out)?,
                 (Some(item), None) => lists.write_item(&schema, item, out)?,
             }
         }
-        capacity::write_all(answer, self.parameters.wants_capacity(), capacity::write_map, &mut reply.out)
+        capacity::write_all(response, self.parameters.wants_capacity(), capacity::write_map, &mut reply.out)
     }
 }

@@ -24,12 +24,12 @@ struct Write {
     kind: Kind,
     table: String,
     key: Vec<u8>,
-    /// Of a put.
+    /// Only a put has a body.
     body: Option<Vec<u8>>,
-    /// Whether a failed condition's reason has the item.
+    /// Whether the cancellation reason for a failed condition includes the item.
     returns_item: bool,
     condition: Option<Vec<u8>>,
-    /// Of an update.
+    /// Only an update has this expression.
     update: Option<Vec<u8>>,
 }
 
@@ -54,13 +54,13 @@ impl Kind {
 }
 
 impl TransactWrite {
-    /// An array for each part of the writes.
+    /// The message has one array for each field of the writes.
     pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         let kinds = reader.list(|reader| Kind::of(reader.integer()?))?;
         let tables = reader.list(|reader| reader.text().map(str::to_owned))?;
         let keys = reader.list(|reader| reader.bytes().map(<[u8]>::to_vec))?;
         let bodies = optional_list(reader, kinds.len())?;
-        // Return values, which transactions don't have.
+        // This skips the return values, which transactions don't support.
         reader.skip()?;
         let returns = reader.optional(|reader| reader.list(|reader| reader.optional(Reader::integer)))?;
         let returns = returns.unwrap_or_else(|| vec![None; kinds.len()]);
@@ -94,13 +94,13 @@ impl TransactWrite {
         Ok(request)
     }
 
-    /// The first of three values must be an empty array: Go's client reads its head only.
-    pub(super) fn reply(&self, answer: &Value, reply: &mut Reply<'_>) -> Result<(), ReplyError> {
+    /// The first of the three values must be an empty array, because the Go client reads only its head.
+    pub(super) fn reply(&self, response: &Value, reply: &mut Reply<'_>) -> Result<(), ReplyError> {
         let (out, parameters) = (&mut reply.out, &self.parameters);
         out.array(3);
         out.array(0);
-        capacity::write_all(answer, parameters.wants_capacity(), capacity::write_map, out)?;
-        capacity::write_all_metrics(answer, parameters.wants_metrics(), out)
+        capacity::write_all(response, parameters.wants_capacity(), capacity::write_map, out)?;
+        capacity::write_all_metrics(response, parameters.wants_metrics(), out)
     }
 }
 

@@ -78,12 +78,12 @@ fn malformed_values() {
 
 proptest! {
     #[test]
-    fn values_survive(value in values()) {
+    fn values_round_trip(value in values()) {
         prop_assert_eq!(decode(&encode(&value)), Ok(value));
     }
 
     #[test]
-    fn no_bytes_panic(bytes: Vec<u8>) {
+    fn arbitrary_bytes_do_not_panic(bytes: Vec<u8>) {
         let _ = decode(&bytes);
     }
 }

@@ -121,7 +121,7 @@ fn a_cancelled_transaction() {
             "ClientRequestToken": "tok-2",
         })
     );
-    let answer = json!({
+    let response = json!({
         "__type": "com.amazonaws.dynamodb.v20120810#TransactionCanceledException",
         "Message": "Transaction cancelled, please refer cancellation reasons for specific reasons",
         "CancellationReasons": [
@@ -133,7 +133,7 @@ fn a_cancelled_transaction() {
         ],
     });
     assert_eq!(
-        hex::encode(operation.reply(Err(&Failure::from_dynamodb(400, &answer)), &region).unwrap()),
+        hex::encode(operation.reply(Err(&Failure::from_dynamodb(400, &response)), &region).unwrap()),
         "8504182518261827183a784d5472616e73616374696f6e2063616e63656c6c65642c20706c656173652072656665722063616e63656c6c6174696f6e20726561736f6e7320666f7220737065636966696320726561736f6e7384f6781c5472616e73616374696f6e43616e63656c6564457863657074696f6e1901908676436f6e646974696f6e616c436865636b4661696c6564781e54686520636f6e646974696f6e616c2072657175657374206661696c6564420801644e6f6e65f6f6"
     );
 }

@@ -1,4 +1,4 @@
-//! The beginning of connections, and questions about the cluster.
+//! The connection preamble, and requests about the cluster.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -42,7 +42,7 @@ fn authorization() {
 }
 
 #[test]
-fn questions_about_the_cluster() {
+fn cluster_requests() {
     assert_eq!(message("011a1b2bcf02"), Message::Endpoints);
     let endpoint = Endpoint {
         node_id: 1,

@@ -144,11 +144,11 @@ fn a_condition_that_fails() {
             "ExpressionAttributeNames": {"#0": "Artist"},
         })
     );
-    let answer = json!({
+    let response = json!({
         "__type": "com.amazonaws.dynamodb.v20120810#ConditionalCheckFailedException",
         "message": "The conditional request failed",
     });
-    let failure = Failure::from_dynamodb(400, &answer);
+    let failure = Failure::from_dynamodb(400, &response);
     assert_eq!(
         hex::encode(operation.reply(Err(&failure), &region).unwrap()),
         "8504182518261827182b781e54686520636f6e646974696f6e616c2072657175657374206661696c656483f6781f436f6e646974696f6e616c436865636b4661696c6564457863657074696f6e190190"

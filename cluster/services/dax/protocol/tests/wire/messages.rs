@@ -1,4 +1,4 @@
-//! Bytes as a connection delivers them.
+//! Message framing.
 
 use crate::region::{PREAMBLE, reader};
 use breakwater_dax_protocol::{MESSAGE_BYTES_MAX, Message, MessageReader, fuzz};
@@ -38,9 +38,9 @@ fn large_messages() {
         |length: usize| [&[0x01, 0x1a, 0x0f, 0xb0, 0xcc, 0x6a, 0x5a], &(length as u32).to_be_bytes()[..]].concat();
     assert_eq!(reader().next(&get(MESSAGE_BYTES_MAX - 11)), Ok(None));
     assert!(reader().next(&get(MESSAGE_BYTES_MAX - 10)).is_err());
-    let mut unauthorised = reader();
-    unauthorised.limit(1_000);
-    assert!(unauthorised.next(&get(1_000)).is_err());
+    let mut unauthorized = reader();
+    unauthorized.limit(1_000);
+    assert!(unauthorized.next(&get(1_000)).is_err());
 }
 
 proptest! {
@@ -50,7 +50,7 @@ proptest! {
         fuzz::run(&bytes);
     }
 
-    /// With a method in front, more of the bytes are read.
+    /// A valid method in front makes the parser read more of the random bytes.
     #[test]
     fn any_arguments(method in 0usize..15, bytes: Vec<u8>) {
         const METHODS: [&str; 15] = [

@@ -57,13 +57,13 @@ impl Lookups for Region {
     }
 
     fn attribute_list(&self, names: &[String]) -> Option<u64> {
-        self.lists.iter().find(|(_, known)| ***known == *names).map(|(id, _)| *id)
+        self.lists.iter().find(|(_, stored)| ***stored == *names).map(|(id, _)| *id)
     }
 }
 
 pub const PREAMBLE: &str = "674a37796e65354700506b3c1bcd438ff259b61f15666a9edae6a169557365724167656e7475446178507974686f6e436c69656e742d322e312e3000";
 
-/// A reader whose connection has begun.
+/// Returns a reader that has read the preamble.
 pub fn reader() -> MessageReader {
     let mut reader = MessageReader::default();
     let preamble = hex::decode(PREAMBLE).unwrap();
@@ -71,12 +71,13 @@ pub fn reader() -> MessageReader {
     reader
 }
 
-/// Reads a captured message, and checks on the way what holds for all of them.
+/// Parses a captured message. It also checks that no prefix parses as a message, and that corrupted copies cause no
+/// panic.
 pub fn message(sent: &str) -> Message {
     let bytes = hex::decode(sent).unwrap();
     let mut pieces = reader();
     for cut in 0..bytes.len() {
-        assert_eq!(pieces.next(&bytes[..cut]), Ok(None), "{cut} bytes were taken for a whole message");
+        assert_eq!(pieces.next(&bytes[..cut]), Ok(None), "{cut} bytes were parsed as a complete message");
         for change in [0x01, 0x20, 0x80, 0xff] {
             let mut changed = bytes.clone();
             changed[cut] ^= change;
@@ -91,15 +92,15 @@ pub fn message(sent: &str) -> Message {
 pub fn operation(sent: &str) -> Operation {
     match message(sent) {
         Message::Operation(operation) => *operation,
-        other => panic!("no operation: {other:?}"),
+        other => panic!("not an operation: {other:?}"),
     }
 }
 
-/// What a client sends becomes this request, and DynamoDB's answer this reply.
+/// Checks that the client's message becomes this request, and that DynamoDB's response becomes this reply.
 #[track_caller]
-pub fn exchange(sent: &str, name: &str, body: Value, answer: Value, reply: &str) {
+pub fn exchange(sent: &str, name: &str, body: Value, response: Value, reply: &str) {
     let (region, operation) = (Region::captured(), operation(sent));
     let request = operation.request(&region).unwrap();
     assert_eq!((request.operation, &request.body), (name, &body));
-    assert_eq!(hex::encode(operation.reply(Ok(&answer), &region).unwrap()), reply);
+    assert_eq!(hex::encode(operation.reply(Ok(&response), &region).unwrap()), reply);
 }

@@ -1,4 +1,4 @@
-//! What replies depend on beside the answer, and errors.
+//! Attribute lists, capacity, metrics and errors in replies.
 
 use std::sync::LazyLock;
 
@@ -23,28 +23,28 @@ const TRANSACT_GET: &str = "011a6f3d49db8145557365727381427531f6f6";
 /// transactWriteItems that deletes u1 of Users, INDEXES and SIZE.
 const TRANSACT_WRITE: &str = "013a4524c56981078145557365727381427531f6f6f6f6f6bf03020601ff";
 
-fn reply(sent: &str, answer: Value) -> String {
-    hex::encode(operation(sent).reply(Ok(&answer), &Region::captured()).unwrap())
+fn reply(sent: &str, response: Value) -> String {
+    hex::encode(operation(sent).reply(Ok(&response), &Region::captured()).unwrap())
 }
 
 #[test]
 fn new_attribute_lists_get_an_id_first() {
     let (mut region, get) = (Region::captured(), operation(GET));
-    let answer = json!({"Item": {"id": {"S": "u1"}, "z": {"S": "1"}, "a": {"S": "2"}}});
+    let response = json!({"Item": {"id": {"S": "u1"}, "z": {"S": "1"}, "a": {"S": "2"}}});
     let names = vec!["a".to_owned(), "z".to_owned()];
-    assert_eq!(get.reply(Ok(&answer), &region), Err(ReplyError::UnknownLists(vec![names.clone()])));
+    assert_eq!(get.reply(Ok(&response), &region), Err(ReplyError::UnknownLists(vec![names.clone()])));
     let id = attribute_list_id(&names, 0);
     region.add_list(id, &names);
     let body = format!("1b{id:016x}61326131");
-    assert_eq!(hex::encode(get.reply(Ok(&answer), &region).unwrap()), format!("80a1004d{body}"));
+    assert_eq!(hex::encode(get.reply(Ok(&response), &region).unwrap()), format!("80a1004d{body}"));
 }
 
 #[test]
-fn answers_that_dynamodb_does_not_give() {
+fn invalid_responses_are_errors() {
     let region = Region::captured();
-    for answer in [json!({"a": {"S": "no key"}}), json!({"id": {"S": "u1"}, "age": 1})] {
-        let answer = json!({"Responses": {"Users": [answer]}});
-        assert!(matches!(operation(GET_MANY).reply(Ok(&answer), &region), Err(ReplyError::Answer(_))));
+    for response in [json!({"a": {"S": "no key"}}), json!({"id": {"S": "u1"}, "age": 1})] {
+        let response = json!({"Responses": {"Users": [response]}});
+        assert!(matches!(operation(GET_MANY).reply(Ok(&response), &region), Err(ReplyError::InvalidResponse(_))));
     }
 }
 
@@ -56,19 +56,19 @@ fn capacity_and_metrics_of_a_table() {
         "GlobalSecondaryIndexes": {"gsi1": {"CapacityUnits": 0.5}},
         "LocalSecondaryIndexes": {"lsi1": {"CapacityUnits": 0.25}},
     });
-    let answer = json!({"ConsumedCapacity": capacity, "ItemCollectionMetrics": metrics});
+    let response = json!({"ConsumedCapacity": capacity, "ItemCollectionMetrics": metrics});
     assert_eq!(
-        reply(PUT, answer.clone()),
+        reply(PUT, response.clone()),
         "80a203546161fb0000000000000000fb3ff0000000000000015836654d75736963fb3ff0000000000000fb3ff0000000000000a16467736931fb3fe0000000000000a1646c736931fb3fd0000000000000"
     );
-    // Not asked for: a cache has the answer to another request.
-    assert_eq!(reply(GET, answer), "80a0");
+    // The request didn't specify these members, but a cached response to another request may contain them.
+    assert_eq!(reply(GET, response), "80a0");
 }
 
 #[test]
 fn capacity_and_metrics_of_a_transaction() {
     let units = || json!({"CapacityUnits": 2.0, "WriteCapacityUnits": 2.0});
-    let answer = json!({
+    let response = json!({
         "ConsumedCapacity": [{
             "TableName": "Users", "CapacityUnits": 2.0, "WriteCapacityUnits": 2.0, "Table": units(),
             "GlobalSecondaryIndexes": {"gsi1": units()},
@@ -78,7 +78,7 @@ fn capacity_and_metrics_of_a_transaction() {
         },
     });
     assert_eq!(
-        reply(TRANSACT_WRITE, answer),
+        reply(TRANSACT_WRITE, response),
         "80838081a50465557365727301fb400000000000000003fb400000000000000005a201fb400000000000000003fb400000000000000006a16467736931a201fb400000000000000003fb4000000000000000a165557365727381546171fb0000000000000000fb3ff0000000000000"
     );
 }
@@ -102,11 +102,11 @@ fn unprocessed_keys_and_deletes() {
     );
 }
 
-/// Clients would give them to their caller without the key.
+/// Clients would return unprocessed puts to the application without their keys.
 #[test]
 fn unprocessed_puts_fail_the_whole_batch() {
-    let answer = json!({"UnprocessedItems": {"Unproc": [{"PutRequest": {"Item": {"id": {"S": "u"}}}}]}});
-    assert!(reply(DELETES, answer).starts_with("85041825182618271832"));
+    let response = json!({"UnprocessedItems": {"Unproc": [{"PutRequest": {"Item": {"id": {"S": "u"}}}}]}});
+    assert!(reply(DELETES, response).starts_with("85041825182618271832"));
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn codes_of_errors() {
         let codes = reply[1..].iter().filter(|byte| **byte != 0x18).take(usize::from(reply[0] & 0x1f));
         codes.copied().collect::<Vec<u8>>()
     };
-    assert_eq!(codes(Failure::not_authorised("UnrecognizedClientException", "")), [4, 23, 31, 33]);
+    assert_eq!(codes(Failure::unauthorized("UnrecognizedClientException", "")), [4, 23, 31, 33]);
     assert_eq!(codes(Failure::unknown_table()), [4, 37, 38, 39, 41]);
     assert_eq!(codes(Failure::invalid("")), [4, 37, 38, 39, 46]);
     assert_eq!(codes(Failure::throttled("")), [4, 37, 38, 39, 50]);
@@ -134,8 +134,8 @@ fn codes_of_errors() {
     }
 }
 
-/// JSON with the members of answers, in any place.
-fn answers() -> impl Strategy<Value = Value> {
+/// Generates JSON with the member names of responses in arbitrary positions.
+fn responses() -> impl Strategy<Value = Value> {
     const NAMES: &str = "Item|Items|Attributes|Responses|UnprocessedItems|UnprocessedKeys|Keys|DeleteRequest|Key|Count|\
         LastEvaluatedKey|ConsumedCapacity|TableName|CapacityUnits|ItemCollectionMetrics|Users|id|age|S|N|L|M|NS|B";
     let scalar = prop_oneof![Just(json!(null)), Just(json!("1")), Just(json!("u")), Just(json!(1)), Just(json!(true))];
@@ -153,11 +153,11 @@ static OPERATIONS: LazyLock<Vec<Operation>> =
 
 proptest! {
     #[test]
-    fn no_answer_panics(answer in answers()) {
+    fn arbitrary_responses_do_not_panic(response in responses()) {
         let region = Region::captured();
-        let failure = Failure::from_dynamodb(400, &answer);
+        let failure = Failure::from_dynamodb(400, &response);
         for operation in OPERATIONS.iter() {
-            let _ = operation.reply(Ok(&answer), &region);
+            let _ = operation.reply(Ok(&response), &region);
             let _ = operation.reply(Err(&failure), &region);
         }
     }

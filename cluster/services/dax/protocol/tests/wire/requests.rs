@@ -15,7 +15,7 @@ fn query(parameters: &str) -> Request {
 }
 
 #[test]
-fn parameters_that_say_nothing() {
+fn default_parameters_are_omitted() {
     // None, an empty map, and Go's defaults: no capacity, all attributes, forward, not consistent.
     let plain = query("f6");
     for parameters in ["a0", "bfff", "a40300 0f01 0e01 0200", "bf0b f6 ff", "bf 18ff 00 ff"] {
@@ -40,7 +40,7 @@ fn requests_that_are_refused() {
 }
 
 #[test]
-fn what_has_to_be_looked_up() {
+fn operations_list_their_tables_and_attribute_lists() {
     let put = operation("013a7d8e7e564555736572734275314308181ef6");
     assert_eq!((put.tables(), put.attribute_lists()), (["Users"].into(), [8].into()));
     let batch = operation("011a06ed585fa1655573657273864275314308181e4275324101427533f6bf0301ff");
@@ -71,7 +71,7 @@ fn keys_of_cached_pages() {
     // A filter for a map with x and y, in either order.
     let filter = |map: &str| key(&format!("a10a53830183008212616182110081a2{map}"));
     assert_eq!(filter("617801617902"), filter("617902617801"));
-    // Consistent reads are not for caches.
+    // Consistent reads are never cached.
     assert_eq!(key("a10201"), None);
     assert_eq!(request("011a0fb0cc6a455573657273427531f6").page_key(), None);
 }

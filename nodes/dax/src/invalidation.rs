@@ -1,4 +1,4 @@
-//! Follows the tables that a cluster keeps items of: one that is written around DAX is forgotten.
+//! Invalidates cached items when their table is written without going through DAX.
 
 use crate::cluster::{Host, Node};
 use breakwater_dax_contract::{PartitionWrites, WritesRequest};
@@ -15,20 +15,20 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A data node answers within half a second, also where nothing is written.
-const PATIENCE: Duration = Duration::from_secs(2);
-const PAUSE: Duration = Duration::from_millis(100);
+/// A data node responds within half a second, even if nothing was written.
+const POLL_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// What a cluster's node follows.
+/// The tables whose writes a cluster's node follows.
 #[derive(Default)]
-pub struct Followed {
-    /// Tables that items were read of, by name.
+pub struct FollowedTables {
+    /// The key schemas of the tables that clients have used, by name.
     tables: RwLock<BTreeMap<String, Arc<KeySchema>>>,
-    /// Up to where their partitions' writes are known, by group.
-    known: Mutex<BTreeMap<u64, u64>>,
+    /// The sequence number up to which each partition's writes have been seen, by group.
+    positions: Mutex<BTreeMap<u64, u64>>,
 }
 
-impl Followed {
+impl FollowedTables {
     pub fn add(&self, table: &str, schema: &Arc<KeySchema>) {
         let mut tables = self.tables.write();
         if tables.get(table) != Some(schema) {
@@ -36,7 +36,7 @@ impl Followed {
         }
     }
 
-    /// The cache's keys of what was written. None where any of the table's items may have been.
+    /// Returns the cache keys of the written items, or `None` if any item of the table may have changed.
     fn keys(&self, written: &PartitionWrites) -> Option<Vec<Vec<u8>>> {
         let schema = self.tables.read().get(&written.table)?.clone();
         let cached = |stored: &Bytes| {
@@ -49,36 +49,36 @@ impl Followed {
 }
 
 impl Node {
-    /// Hears of writes from all data nodes, each of which tells of the partitions that it leads.
+    /// Polls all data nodes for writes. Each reports on the partitions that it leads.
     pub async fn follow_tables(&self) {
         let from = self.host.dynamodb.nodes();
-        join_all(from.map(|node| self.follow_those_of(node))).await;
+        join_all(from.map(|node| self.follow_node(node))).await;
     }
 
-    async fn follow_those_of(&self, node: NodeName) {
+    async fn follow_node(&self, node: NodeName) {
         loop {
-            if let Err(why) = self.hear_from(&node).await {
-                tracing::debug!(%node, why, "a data node doesn't tell which items are written");
-                tokio::time::sleep(PAUSE).await;
+            if let Err(reason) = self.poll_node(&node).await {
+                tracing::debug!(%node, reason, "failed to poll data node for writes, will retry");
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         }
     }
 
-    async fn hear_from(&self, node: &NodeName) -> Result<(), String> {
+    async fn poll_node(&self, node: &NodeName) -> Result<(), String> {
         let tables: Vec<String> = self.followed.tables.read().keys().cloned().collect();
         if tables.is_empty() {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
             return Ok(());
         }
         let account = self.cluster.borrow().account.clone();
-        let asked = WritesRequest { account, tables, known: self.followed.known.lock().clone() };
-        for written in self.host.written(node, &asked).await? {
+        let request = WritesRequest { account, tables, known: self.followed.positions.lock().clone() };
+        for written in self.host.poll_writes(node, &request).await? {
             match self.followed.keys(&written) {
-                Some(keys) => keys.iter().for_each(|key| self.items.forget(key)),
-                None => self.items.forget_table(&written.table),
+                Some(keys) => keys.iter().for_each(|key| self.items.invalidate(key)),
+                None => self.items.invalidate_table(&written.table),
             }
-            let mut known = self.followed.known.lock();
-            let upto = known.entry(written.group).or_default();
+            let mut positions = self.followed.positions.lock();
+            let upto = positions.entry(written.group).or_default();
             *upto = written.upto.max(*upto);
         }
         Ok(())
@@ -86,11 +86,12 @@ impl Node {
 }
 
 impl Host {
-    async fn written(&self, node: &NodeName, asked: &WritesRequest) -> Result<Vec<PartitionWrites>, String> {
+    async fn poll_writes(&self, node: &NodeName, request: &WritesRequest) -> Result<Vec<PartitionWrites>, String> {
         self.learn_address(node);
-        let question = Bytes::from(to_stored(asked)?);
-        let answer = self.control.transport.call(node, Kind::Written, 0, question, Instant::now() + PATIENCE).await;
-        from_message(&answer.map_err(|e| e.to_string())?)
+        let payload = Bytes::from(to_stored(request)?);
+        let response =
+            self.control.transport.call(node, Kind::Written, 0, payload, Instant::now() + POLL_TIMEOUT).await;
+        from_message(&response.map_err(|e| e.to_string())?)
     }
 }
 
@@ -101,18 +102,18 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_partitions_key_is_the_caches() {
+    fn stored_keys_map_to_cache_keys() {
         let attribute = |name: &str, key_type| KeyAttribute { name: name.to_owned(), key_type };
         let schema = KeySchema { hash: attribute("pk", KeyType::S), range: Some(attribute("sk", KeyType::N)) };
         let number = AttributeValue::N("12.50".parse().unwrap());
         let primary = PrimaryKey { hash: AttributeValue::S("a".to_owned()), range: Some(number) };
-        let followed = Followed::default();
+        let followed = FollowedTables::default();
         let written = |keys| PartitionWrites { table: "letters".to_owned(), group: 1_000, upto: 1, keys };
         let stored = Bytes::from(key::item_key(7, &primary));
-        assert_eq!(followed.keys(&written(Some(vec![stored.clone()]))), None, "the table isn't known");
+        assert_eq!(followed.keys(&written(Some(vec![stored.clone()]))), None, "the table isn't followed");
         followed.add("letters", &Arc::new(schema.clone()));
-        let asked = json!({"pk": {"S": "a"}, "sk": {"N": "12.5"}});
-        let cached = item_key("letters", &schema, asked.as_object().unwrap()).unwrap();
+        let request = json!({"pk": {"S": "a"}, "sk": {"N": "12.5"}});
+        let cached = item_key("letters", &schema, request.as_object().unwrap()).unwrap();
         assert_eq!(followed.keys(&written(Some(vec![stored]))), Some(vec![cached]));
         assert_eq!(followed.keys(&written(None)), None);
         assert_eq!(followed.keys(&written(Some(vec![Bytes::from_static(b"?")]))), None);
