@@ -1,4 +1,4 @@
-//! Hands requests for services of control nodes on to one of them, so that clients may use this node's port for all.
+//! Relays requests for the control nodes' services, so that clients can use this node's port for every service.
 
 use breakwater_aws::AwsError;
 use breakwater_front::{Relay, Relayed, RelayedAnswer};
@@ -14,24 +14,24 @@ pub struct ToControlNodes {
     pub nodes: Vec<NodeName>,
 }
 
-/// The first that takes it: none is asked after one that may have done something.
-async fn ask(
+/// Tries the nodes in order, and stops at the first one that may have executed the request.
+async fn call_first_available(
     transport: &Transport,
     nodes: &[NodeName],
     request: Bytes,
     deadline: Instant,
 ) -> Result<RelayedAnswer, AwsError> {
-    let mut why = "no control node is known".to_owned();
+    let mut reason = "no control node is known".to_owned();
     for node in nodes {
         match transport.call(node, Kind::Front, 0, request.clone(), deadline).await {
-            Ok(answer) => return postcard::from_bytes(&answer).map_err(AwsError::internal),
+            Ok(response) => return postcard::from_bytes(&response).map_err(AwsError::internal),
             Err(CallError::Unknown(text) | CallError::Refused(Refusal::Failed, text)) => {
                 return Err(AwsError::internal(format_args!("{node}: {text}")));
             }
-            Err(CallError::NotSent(text) | CallError::Refused(_, text)) => why = format!("{node}: {text}"),
+            Err(CallError::NotSent(text) | CallError::Refused(_, text)) => reason = format!("{node}: {text}"),
         }
     }
-    Err(AwsError::unavailable(why))
+    Err(AwsError::unavailable(reason))
 }
 
 impl Relay for ToControlNodes {
@@ -39,7 +39,7 @@ impl Relay for ToControlNodes {
         let (transport, nodes) = (self.transport.clone(), self.nodes.clone());
         Box::pin(async move {
             let request = postcard::to_allocvec(&request).map_err(AwsError::internal)?;
-            ask(&transport, &nodes, request.into(), deadline).await
+            call_first_available(&transport, &nodes, request.into(), deadline).await
         })
     }
 }

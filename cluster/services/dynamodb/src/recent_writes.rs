@@ -1,7 +1,7 @@
-//! What this front door wrote just now: eventually consistent reads of it go to the leader.
+//! Tracks this front door's recent writes, so that eventually consistent reads of them go to the leader.
 //!
-//! A follower may not have the log entry yet, and a program that reads right after it wrote nearly always does both
-//! through one connection, and so through one front door. At AWS such reads are hardly ever stale.
+//! A follower may not have the log entry yet. A program that reads right after writing almost always uses one
+//! connection, and so one front door. At AWS such reads are rarely stale.
 
 use crate::rpc::{ItemWrite, PartitionRequest, WriteAction};
 use crate::tables::TableRecord;
@@ -10,34 +10,34 @@ use breakwater_types::{GroupId, stable_hash};
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::time::Instant;
 
-/// Far longer than a follower lags on an idle region.
+/// This is far longer than a follower lags in an idle region.
 const RECENT_MS: u64 = 100;
-/// Two hashes that share a slot displace each other: that costs one read its guarantee, and no memory.
+/// Two hashes with the same slot evict each other. That bounds memory, at the cost of an occasional stale read.
 const SLOTS: usize = 4_096;
-/// The lower bits of a slot are milliseconds, the upper ones the hash.
-const TIME: u64 = (1 << 24) - 1;
+/// The lower bits of a slot hold a time in milliseconds, and the upper bits hold the hash.
+const TIME_MASK: u64 = (1 << 24) - 1;
 
 pub struct RecentWrites {
     slots: Vec<AtomicU64>,
-    born: Instant,
+    started: Instant,
 }
 
 impl RecentWrites {
     pub fn new() -> Self {
-        RecentWrites { slots: (0..SLOTS).map(|_| AtomicU64::new(0)).collect(), born: Instant::now() }
+        RecentWrites { slots: (0..SLOTS).map(|_| AtomicU64::new(0)).collect(), started: Instant::now() }
     }
 
     fn now(&self) -> u64 {
-        // Never 0, which is an empty slot.
-        (self.born.elapsed().as_millis() as u64 + RECENT_MS + 1) & TIME
+        // The offset avoids 0, which marks an empty slot.
+        (self.started.elapsed().as_millis() as u64 + RECENT_MS + 1) & TIME_MASK
     }
 
     fn slot(&self, hash: u64) -> &AtomicU64 {
         &self.slots[hash as usize % SLOTS]
     }
 
-    /// Notes the writes of a request that was done.
-    pub fn note(&self, table: &TableRecord, group: GroupId, request: &PartitionRequest) {
+    /// Records the writes of a successful request.
+    pub fn record(&self, table: &TableRecord, group: GroupId, request: &PartitionRequest) {
         let writes = match request {
             PartitionRequest::Write(write) => std::slice::from_ref(write),
             PartitionRequest::BatchWrite(writes) => writes,
@@ -50,24 +50,24 @@ impl RecentWrites {
         }
     }
 
-    /// Notes an item that a transaction wrote.
-    pub fn note_item(&self, group: GroupId, hash_key: &AttributeValue) {
+    /// Records an item that a transaction wrote.
+    pub fn record_item(&self, group: GroupId, hash_key: &AttributeValue) {
         let now = self.now();
         self.set(hash_of_group(group), now);
         self.set(hash_of(group, hash_key), now);
     }
 
     fn set(&self, hash: u64, now: u64) {
-        self.slot(hash).store(hash & !TIME | now, Ordering::Relaxed);
+        self.slot(hash).store(hash & !TIME_MASK | now, Ordering::Relaxed);
     }
 
     fn is_set(&self, hash: u64, now: u64) -> bool {
-        let noted = self.slot(hash).load(Ordering::Relaxed);
-        noted != 0 && noted & !TIME == hash & !TIME && now.wrapping_sub(noted) & TIME < RECENT_MS
+        let stored = self.slot(hash).load(Ordering::Relaxed);
+        stored != 0 && stored & !TIME_MASK == hash & !TIME_MASK && now.wrapping_sub(stored) & TIME_MASK < RECENT_MS
     }
 
-    /// Whether a read asks for something that was written just now.
-    pub fn concern(&self, group: GroupId, request: &PartitionRequest) -> bool {
+    /// Whether a read concerns something that was written recently.
+    pub fn affect(&self, group: GroupId, request: &PartitionRequest) -> bool {
         let is_recent = |value: &AttributeValue| self.is_set(hash_of(group, value), self.now());
         match request {
             PartitionRequest::Get(get) => get.keys.iter().any(|key| is_recent(&key.hash)),
@@ -77,7 +77,7 @@ impl RecentWrites {
         }
     }
 
-    /// Whether anything was written to the partition just now.
+    /// Whether anything was written to the partition recently.
     pub fn is_written(&self, group: GroupId) -> bool {
         self.is_set(hash_of_group(group), self.now())
     }
@@ -110,11 +110,11 @@ mod tests {
         let hash = |group, name: &str| hash_of(GroupId(group), &AttributeValue::S(name.to_owned()));
         let a = hash(1_000, "a");
         assert!(!recent.is_set(a, 1));
-        // The clock of milliseconds begins again after some hours.
-        for now in [1, TIME] {
+        // The millisecond counter wraps around after a few hours.
+        for now in [1, TIME_MASK] {
             recent.set(a, now);
-            assert!(recent.is_set(a, now) && recent.is_set(a, (now + RECENT_MS - 1) & TIME));
-            assert!(!recent.is_set(a, (now + RECENT_MS) & TIME));
+            assert!(recent.is_set(a, now) && recent.is_set(a, (now + RECENT_MS - 1) & TIME_MASK));
+            assert!(!recent.is_set(a, (now + RECENT_MS) & TIME_MASK));
             assert!(!recent.is_set(hash(1_001, "a"), now) && !recent.is_set(hash(1_000, "b"), now));
         }
     }

@@ -132,13 +132,13 @@ impl Router {
     ) -> Result<PartitionResponse, RouteError> {
         let mut call = PartitionCall { table_id: table.id, request };
         let response = self.ask_leader(partition, &mut call, deadline).await?;
-        self.recent.note(table, partition.group, &call.request);
+        self.recent.record(table, partition.group, &call.request);
         Ok(response)
     }
 
     /// Says what a transaction wrote, so that reads right after it see it.
     pub fn wrote(&self, partition: &PartitionRecord, key: &PrimaryKey) {
-        self.recent.note_item(partition.group, &key.hash);
+        self.recent.record_item(partition.group, &key.hash);
     }
 
     /// As [`Router::leader`], for a partition of a global index, or for what is no write of items.
@@ -315,7 +315,7 @@ impl Router {
         }
         let mut why = "no replica is known".to_owned();
         let mut pause = PAUSE_MIN;
-        let is_recent = self.recent.concern(partition.group, &call.request);
+        let is_recent = self.recent.affect(partition.group, &call.request);
         let mut leader = if is_recent { self.leader_of(partition) } else { None };
         // Replicas that were behind in this round: not asked again when another one names them as the leader.
         let mut refused: Vec<NodeName> = Vec::new();

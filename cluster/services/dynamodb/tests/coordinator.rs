@@ -1,4 +1,5 @@
-//! A transaction's coordinator dies in the middle. A binary of its own with one test: fault points are the process's.
+//! Tests a coordinator that fails during a transaction. This is a separate binary, because fault points are global to
+//! the process.
 #![allow(dead_code)]
 
 #[path = "all/region.rs"]
@@ -13,17 +14,17 @@ use std::time::Duration;
 use tokio::time::Instant;
 use transactions::{ACCOUNTS, MONEY, change, key, open, total};
 
-/// Where the coordinator dies, by its fault point, and whether the transaction is done then.
+/// `point` is the fault point at which the coordinator fails, and `is_done` is whether the transaction commits anyway.
 async fn coordinator_dies(point: &str, is_done: bool) {
     let region = Region::start(2).await.unwrap();
     open(&region).await;
-    // Makes the ledger.
+    // The first transaction creates the ledger.
     region.done("TransactWriteItems", json!({"TransactItems": [change(0, 1), change(1, -1)]})).await;
     faults::arm(&format!("{point}=error#1")).unwrap();
     let request = json!({"TransactItems": [change(0, 10), change(1, -10), change(2, 0)], "ClientRequestToken": "t"});
     assert_eq!(region.ask("TransactWriteItems", request.clone()).await.unwrap_err().status, 500);
     faults::arm("").unwrap();
-    // Others are held up for a moment only.
+    // Other writes are blocked only briefly.
     let began = Instant::now();
     let put = |money: &str| {
         let mut item = key(2);
@@ -44,7 +45,7 @@ async fn coordinator_dies(point: &str, is_done: bool) {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     assert_eq!(total(&region).await, i64::from(ACCOUNTS) * MONEY);
-    // The client's retry learns what became of it, or does it now.
+    // The client's retry either finds the transaction committed or commits it now.
     region.done("TransactWriteItems", request).await;
     assert_eq!(money().await["Item"]["money"]["N"], "111");
     region.stop().await;

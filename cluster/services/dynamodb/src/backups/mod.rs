@@ -1,11 +1,11 @@
-//! Backups on demand: a table's items as files in blobs, and tables that are filled from them.
+//! On-demand backups, which store a table's items as blobs, and restores from them.
 //!
-//! The leading control node does both. A table stays CREATING while it is filled, so that no client uses it. Progress is stored
-//! after each file: another leader continues from there.
+//! The leader of the control nodes does both. A table stays CREATING while it is restored, so that no client uses it.
+//! Progress is stored after each file, and a new leader continues from there.
 //!
-//! Start reading at [`record`], then `keeper`.
+//! Start reading at [`record`], then `worker`.
 
-mod keeper;
 pub mod record;
+mod worker;
 
-pub use keeper::keep;
+pub use worker::keep;

@@ -1,4 +1,4 @@
-//! What is kept of backups, and of tables that are made from them.
+//! The stored records of backups and restores.
 
 use crate::tables::TableRecord;
 use breakwater_meta::records::from_stored;
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-/// In each account and region.
+/// These key prefixes are relative to an account and region.
 pub const BACKUPS: &str = "dynamodb/backup/";
 pub const RESTORES: &str = "dynamodb/restore/";
 const PAGE: usize = 500;
@@ -21,12 +21,12 @@ pub fn backup_key(scope: &Scope, id: &str) -> Vec<u8> {
     [backups(scope), id.as_bytes().to_vec()].concat()
 }
 
-/// Of the table with this name, which may be a later one.
+/// The key is by table name, so the record may belong to an earlier table with the same name.
 pub fn restore_key(scope: &Scope, table: &str) -> Vec<u8> {
     format!("{}/{RESTORES}{table}", scope.key_prefix()).into_bytes()
 }
 
-/// Where a backup's files are.
+/// Returns the prefix of a backup's blobs.
 pub fn folder(scope: &Scope, id: &str) -> String {
     format!("backups/{}/{}/{id}/", scope.account, scope.region)
 }
@@ -35,23 +35,24 @@ pub fn folder(scope: &Scope, id: &str) -> String {
 pub enum State {
     Creating,
     Available,
-    /// Its files are being removed.
+    /// The backup's files are being deleted.
     Deleted,
 }
 
-/// Stored.
+/// The stored record of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backup {
-    /// As `01489602797149-73d8d5bc`: when it was made, and a random part.
+    /// The creation time and a random part, for example `01489602797149-73d8d5bc`.
     pub id: String,
     pub name: String,
-    /// The table's record at that time.
+    /// The table's record at the time of the backup.
     pub table: Vec<u8>,
     pub created_unix_ms: i64,
     pub state: State,
-    /// Blobs with one item a line, as DynamoDB's JSON has it, compressed. Each is catalogued together with this record.
+    /// The number of blobs. Each is compressed, has one item per line in DynamoDB's JSON, and is catalogued in the same
+    /// transaction as this record.
     pub files: u32,
-    /// Where the next file begins in the table.
+    /// The table position at which the next file starts.
     pub cursor: Option<Vec<u8>>,
     pub items: u64,
     pub bytes: u64,
@@ -67,7 +68,7 @@ impl Backup {
     }
 }
 
-/// A table that is filled from a backup. Stored.
+/// The stored record of a restore.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restore {
     pub table: Uuid,
@@ -75,16 +76,16 @@ pub struct Restore {
     pub backup_arn: String,
     pub source_arn: String,
     pub begun_unix_ms: i64,
-    /// Files whose items are all there.
+    /// The number of files whose items have all been written.
     pub files_done: u32,
-    /// From then on the table's global indexes are built, and nothing is put any more.
+    /// Whether all items are written. From then on only the global indexes are being built.
     pub is_filled: bool,
-    /// The process that fills it, and since when, by its clock.
-    pub by: u64,
-    pub since_unix_ms: i64,
+    /// The process that owns the restore, and when it took ownership, by its own clock.
+    pub owner: u64,
+    pub owned_since_unix_ms: i64,
 }
 
-/// All records of a kind, as the control store has them now.
+/// Reads all records under a prefix from the control store.
 pub async fn all<T: serde::de::DeserializeOwned>(
     meta: &MetaClient,
     prefix: &[u8],
@@ -101,7 +102,7 @@ pub async fn all<T: serde::de::DeserializeOwned>(
     }
 }
 
-/// Whether a table is being backed up: it can't go before.
+/// Whether a backup of the table is in progress. The table can't be deleted until it ends.
 pub async fn is_backed_up(meta: &MetaClient, table: &TableRecord, deadline: Instant) -> Result<bool, MetaError> {
     let all: Vec<Backup> = all(meta, &backups(&table.scope), deadline).await?;
     let is_its = |backup: &Backup| backup.source().is_ok_and(|source| source.id == table.id);

@@ -1,4 +1,4 @@
-//! The capacity that tables' partitions on this node give and take, for CloudWatch.
+//! Reports the capacity that this node's partitions consume to CloudWatch.
 
 use super::context::Context;
 use crate::rpc::{PartitionAnswer, PartitionCall, PartitionError, PartitionRequest, PartitionResponse, WriteDone};
@@ -11,22 +11,22 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use uuid::Uuid;
 
-const EVERY: Duration = Duration::from_secs(10);
-/// In rounds of these: five minutes.
-const PROVISIONED_EVERY: u32 = 30;
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// Provisioned capacity is reported once in this many intervals, which is every five minutes.
+const PROVISIONED_INTERVALS: u32 = 30;
 
-/// Of a table, or of a global index.
+/// The capacity that a table or global index has consumed.
 #[derive(Debug, Default)]
-struct Used {
+struct ConsumedUnits {
     read: f64,
     written: f64,
-    /// By the slots of global indexes.
+    /// Write units by the slot of each global index.
     written_indexes: BTreeMap<u8, f64>,
     failed_conditions: f64,
 }
 
-impl Used {
-    /// `times` 2 in a transaction.
+impl ConsumedUnits {
+    /// `times` is 2 for a transactional write.
     fn write(&mut self, done: &WriteDone, times: f64) {
         let larger = done.old_size_bytes.unwrap_or(0).max(done.new_size_bytes.unwrap_or(0));
         self.written += times * write_units(u64::from(larger));
@@ -37,13 +37,13 @@ impl Used {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Consumption(Mutex<HashMap<Uuid, Used>>);
+pub(super) struct Consumption(Mutex<HashMap<Uuid, ConsumedUnits>>);
 
 impl Consumption {
-    pub(super) fn note(&self, call: &PartitionCall, answer: &PartitionAnswer) {
+    pub(super) fn record(&self, call: &PartitionCall, response: &PartitionAnswer) {
         let mut all = self.0.lock();
         let used = all.entry(call.table_id).or_default();
-        match (answer, &call.request) {
+        match (response, &call.request) {
             (Ok(PartitionResponse::Get(items)), PartitionRequest::Get(read)) => {
                 let units = items.iter().map(|item| read_units(u64::from(item.size_bytes), read.consistent));
                 used.read += units.sum::<f64>();
@@ -75,7 +75,8 @@ impl Consumption {
         }
     }
 
-    /// What tables and indexes could take, as AWS reports it every five minutes. Each data node says the same: its sum means nothing.
+    /// Reports the provisioned capacity of tables and indexes, which AWS does every five minutes. Every data node
+    /// reports the same values, so their sum is meaningless.
     fn report_provisioned(context: &Context, minute: &Minute) {
         for (_, table) in context.all_tables() {
             let Billing::Provisioned { read_units, write_units } = table.billing else { continue };
@@ -121,11 +122,11 @@ impl Consumption {
         }
     }
 
-    /// As long as the node has its context.
+    /// Runs until the node's context is dropped.
     pub(super) async fn run(self: Arc<Self>, context: Weak<Context>, minute: Arc<Minute>) {
-        let mut rounds = (0..PROVISIONED_EVERY).cycle();
+        let mut rounds = (0..PROVISIONED_INTERVALS).cycle();
         loop {
-            tokio::time::sleep(EVERY).await;
+            tokio::time::sleep(REPORT_INTERVAL).await;
             let Some(context) = context.upgrade() else { return };
             self.report(&context, &minute);
             if rounds.next() == Some(0) {

@@ -1,6 +1,7 @@
-//! Deletes items whose time to live is over.
+//! Deletes items whose time to live has expired.
 //!
-//! A deletion is an ordinary write with a condition on the attribute as it is then: one that was changed meanwhile stays.
+//! A deletion is an ordinary write with a condition on the TTL attribute, so an item whose TTL was extended in the
+//! meantime stays.
 
 use super::replica::Replica;
 use crate::partition::feed::{self, ExpiryConfig};
@@ -13,10 +14,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Items that expired longer ago are left alone, as at AWS.
-const YEARS_5_S: u64 = 5 * 365 * 24 * 3_600;
-const AT_ONCE: usize = 100;
-const PATIENCE: Duration = Duration::from_secs(2);
+/// Items that expired longer ago than this are not deleted, as at AWS.
+const EXPIRED_AGE_MAX_S: u64 = 5 * 365 * 24 * 3_600;
+const CONCURRENCY_MAX: usize = 100;
+const DELETE_TIMEOUT: Duration = Duration::from_secs(2);
 
 fn compared(attribute: &str, comparator: Comparator, second: u64) -> Condition {
     let value = AttributeValue::N(Number::from(second));
@@ -24,19 +25,20 @@ fn compared(attribute: &str, comparator: Comparator, second: u64) -> Condition {
 }
 
 impl Replica {
-    /// Deletes what expired at least `delay` ago. False where there may be more.
+    /// Deletes items that expired at least `delay` ago. Returns false if more may remain.
     pub(super) async fn expire(
         self: &Arc<Self>,
         expiry: &ExpiryConfig,
         delay: Duration,
     ) -> Result<bool, PartitionError> {
         let now = u64::try_from(self.clock.unix_s()).unwrap_or(0);
-        let (first, last) = (now.saturating_sub(YEARS_5_S).max(1), now.saturating_sub(delay.as_secs()));
+        let (first, last) = (now.saturating_sub(EXPIRED_AGE_MAX_S).max(1), now.saturating_sub(delay.as_secs()));
         let store = self.partition.machine().store().clone();
         let prefix = self.group.prefix();
-        let found = feed::expiring(&*store, &prefix, expiry.number, (first, last), AT_ONCE).map_err(storage_error)?;
-        let is_all = found.len() < AT_ONCE;
-        let is_over = Condition::All(vec![
+        let found =
+            feed::expiring(&*store, &prefix, expiry.number, (first, last), CONCURRENCY_MAX).map_err(storage_error)?;
+        let is_all = found.len() < CONCURRENCY_MAX;
+        let is_expired = Condition::All(vec![
             compared(&expiry.attribute, Comparator::LessOrEqual, last),
             compared(&expiry.attribute, Comparator::GreaterOrEqual, first),
         ]);
@@ -45,12 +47,12 @@ impl Replica {
                 request_id: rand::random(),
                 age_ms: 0,
                 action: WriteAction::Delete { key },
-                condition: Some(is_over.clone()),
+                condition: Some(is_expired.clone()),
                 return_values: ReturnValues::None,
                 return_on_condition_failure: false,
                 want_collection_metrics: false,
             };
-            async move { self.write_by(&write, Instant::now() + PATIENCE, true).await }
+            async move { self.write_by(&write, Instant::now() + DELETE_TIMEOUT, true).await }
         });
         for outcome in futures::future::join_all(deletions).await {
             match outcome {

@@ -1,16 +1,16 @@
-//! Brings the changes of a table's partition to the partitions of its global indexes.
+//! Sends the changes of a table partition to the partitions of its global indexes.
 //!
-//! Each replica has a task for each index. That of the leader sends what comes after the last confirmed position, and goes on
-//! when all partitions of the index have applied it: so changes arrive in their order. What is sent twice has no effect
-//! ([`crate::partition::feed`]), so a new leader simply begins at the replicated position. When an index has caught up and
-//! was made later than the table, the task hands it items that were there before.
+//! Each replica has one task per index. The leader's task sends the changes after the last confirmed position, and
+//! continues once all index partitions have applied them, so changes arrive in order. Duplicates have no effect
+//! ([`crate::partition::feed`]), so a new leader simply starts at the replicated position. When an index that was added
+//! to an existing table has caught up, the task backfills it with the older items.
 
 use super::commits::propose_error;
 use super::context::Context;
 use super::feeds::Confirmed;
 use super::replica::Replica;
-use super::transactions::UNDECIDED;
-use crate::partition::feed::{self, Consumer, ExpiryConfig, Slice, Step, Walk};
+use super::transactions::LOCK_TIMEOUT;
+use crate::partition::feed::{self, BackfillProgress, Consumer, ExpiryConfig, Slice, Step};
 use crate::partition::journal::hlc_at;
 use crate::partition::{ApplyResult, reconfigured, storage_error};
 use crate::router::RouteError;
@@ -28,59 +28,59 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
-/// Between two messages to an index: what is written meanwhile shares the next one.
-const BETWEEN: Duration = Duration::from_millis(10);
-/// Changes and bytes of the feed that one message has, about.
-const PART: (usize, usize) = (1_000, 1 << 20);
-/// Items and bytes that a later index gets at once.
-const WALK: (usize, usize) = (100, 256 << 10);
-/// How often positions are replicated, and records dropped that nobody needs.
-const KEEP_EVERY: Duration = Duration::from_secs(1);
-const GONE_MAX: usize = 10_000;
-/// How long a stream's records can be read.
-const STREAM_MS: u64 = 24 * 3_600 * 1_000;
-const PATIENCE: Duration = Duration::from_secs(2);
-const AGAIN: Duration = Duration::from_millis(50);
-/// Between two looks of a replica that doesn't lead.
-const FOLLOWER: Duration = Duration::from_millis(500);
+/// The minimum time between two messages to an index. Writes in between are batched into the next message.
+const SEND_INTERVAL: Duration = Duration::from_millis(10);
+/// The approximate limit on the changes and bytes in one message.
+const MESSAGE_MAX: (usize, usize) = (1_000, 1 << 20);
+/// The limit on the items and bytes in one backfill step.
+const BACKFILL_BATCH_MAX: (usize, usize) = (100, 256 << 10);
+/// How often positions are replicated and obsolete records are deleted.
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
+const TRIM_RECORDS_MAX: usize = 10_000;
+/// How long a stream's records are retained.
+const STREAM_RETENTION_MS: u64 = 24 * 3_600 * 1_000;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// How often a follower checks whether it has become the leader.
+const FOLLOWER_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Runs as long as the replica does.
-pub(super) async fn tend(replica: Weak<Replica>, context: Weak<Context>) {
+/// Maintains a replica's feed, TTL and locks until the replica is dropped.
+pub(super) async fn maintain(replica: Weak<Replica>, context: Weak<Context>) {
     let (Some(this), Some(node)) = (replica.upgrade(), context.upgrade()) else { return };
     let expiry_delay = node.settings.expiry_delay;
-    let (mut in_force, mut wanted) = (this.partition.machine().config(), this.feeds.wanted());
+    let (mut active, mut desired) = (this.partition.machine().config(), this.feeds.desired());
     let mut is_locked = this.partition.machine().is_locked();
     drop((this, node));
     let mut tasks: BTreeMap<u32, AbortOnDropHandle<()>> = BTreeMap::new();
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     loop {
         let Some(this) = replica.upgrade() else { return };
-        in_force.mark_unchanged();
-        wanted.mark_unchanged();
+        active.mark_unchanged();
+        desired.mark_unchanged();
         let config = this.partition.machine().feeding().config;
-        let is_there = |number| config.indexes.iter().any(|index| index.number == number);
-        tasks.retain(|number, _| is_there(*number));
-        this.feeds.forget(is_there);
+        let exists = |number| config.indexes.iter().any(|index| index.number == number);
+        tasks.retain(|number, _| exists(*number));
+        this.feeds.retain(exists);
         for index in &config.indexes {
             let feed = || feed(replica.clone(), context.clone(), index.number);
             tasks.entry(index.number).or_insert_with(|| AbortOnDropHandle::new(tokio::spawn(feed())));
         }
-        let is_behind = wanted.borrow().number > config.number;
+        let is_behind = desired.borrow().number > config.number;
         if this.group.is_leader() {
-            let kept = async {
+            let maintenance = async {
                 this.configure().await?;
-                this.keep().await?;
+                this.trim().await?;
                 match &config.expiry {
-                    Some(expiry) => this.tend_expiry(expiry, expiry_delay).await,
+                    Some(expiry) => this.run_expiry(expiry, expiry_delay).await,
                     None => Ok(()),
                 }
             };
-            if let Err(e) = kept.await {
-                tracing::debug!(group = %this.group.id(), error = %e, "the feed is kept as it is for now");
+            if let Err(e) = maintenance.await {
+                tracing::debug!(group = %this.group.id(), error = %e, "failed to maintain feed, will retry");
             }
             if let Some(context) = context.upgrade() {
-                tell_complete(&this, &context, &mut told).await;
-                // Locks that were replicated before this replica became leader.
+                report_complete(&this, &context, &mut reported).await;
+                // This covers locks that were replicated before this replica became the leader.
                 this.resolve_locks(&context).await;
             }
         }
@@ -88,47 +88,47 @@ pub(super) async fn tend(replica: Weak<Replica>, context: Weak<Context>) {
         drop(this);
         let has_work = is_behind || has_streams || !config.indexes.is_empty() || config.expiry.is_some();
         tokio::select! {
-            more = in_force.changed() => if more.is_err() { return },
-            more = wanted.changed() => if more.is_err() { return },
-            () = tokio::time::sleep(KEEP_EVERY), if has_work => {}
-            // Who leads by then looks after the locks of a coordinator that is gone.
-            () = locked_for(&mut is_locked) => {}
+            more = active.changed() => if more.is_err() { return },
+            more = desired.changed() => if more.is_err() { return },
+            () = tokio::time::sleep(MAINTENANCE_INTERVAL), if has_work => {}
+            // The replica that is leader by then resolves the locks of a failed coordinator.
+            () = lock_timeout(&mut is_locked) => {}
         }
     }
 }
 
-/// Ends when there are locks, and have been for a while.
-async fn locked_for(is_locked: &mut watch::Receiver<bool>) {
+/// Completes one lock timeout after the partition is seen to hold a lock.
+async fn lock_timeout(is_locked: &mut watch::Receiver<bool>) {
     if is_locked.wait_for(|is_locked| *is_locked).await.is_err() {
-        // The replica is going: its other ends say so.
+        // The replica is shutting down, which the caller detects on its other channels.
         std::future::pending::<()>().await;
     }
-    tokio::time::sleep(UNDECIDED).await;
+    tokio::time::sleep(LOCK_TIMEOUT).await;
 }
 
-/// Tells the control store which new indexes have everything of this partition.
-async fn tell_complete(this: &Replica, context: &Context, told: &mut Vec<u32>) {
+/// Reports to the control store which new indexes this partition has finished backfilling.
+async fn report_complete(this: &Replica, context: &Context, reported: &mut Vec<u32>) {
     let descriptor = this.partition.descriptor();
     let Some(table) = context.known_table(&descriptor.scope, &descriptor.table_name) else { return };
     let is_new = |number: &u32| table.global_index(*number).is_some_and(GlobalIndexRecord::is_being_built);
     let complete: Vec<u32> = this.feeds.complete().into_iter().filter(is_new).collect();
-    if complete == *told {
+    if complete == *reported {
         return;
     }
     let Ok(value) = to_stored(&complete) else { return };
     let txn = Txn { success: vec![Op::put(feed_key(this.group.id()), value)], ..Txn::default() };
-    match context.meta.txn(txn, Instant::now() + PATIENCE).await {
-        Ok(_) => *told = complete,
-        Err(e) => tracing::debug!(error = %e, "that an index is complete could not be told"),
+    match context.meta.txn(txn, Instant::now() + REQUEST_TIMEOUT).await {
+        Ok(_) => *reported = complete,
+        Err(e) => tracing::debug!(error = %e, "failed to report completed backfill, will retry"),
     }
 }
 
 enum Next {
-    /// Something went out.
+    /// The step made progress, and more may remain.
     More,
-    /// The index has everything.
+    /// The index is up to date.
     Idle,
-    Follows,
+    NotLeader,
 }
 
 async fn feed(replica: Weak<Replica>, context: Weak<Context>, index: u32) {
@@ -141,16 +141,16 @@ async fn feed(replica: Weak<Replica>, context: Weak<Context>, index: u32) {
         let group = this.group.id();
         drop((this, context));
         match next {
-            Ok(Next::More) => tokio::time::sleep_until(began + BETWEEN).await,
+            Ok(Next::More) => tokio::time::sleep_until(began + SEND_INTERVAL).await,
             Ok(Next::Idle) => {
-                if let Ok(Err(_)) = tokio::time::timeout(KEEP_EVERY, fed.changed()).await {
+                if let Ok(Err(_)) = tokio::time::timeout(MAINTENANCE_INTERVAL, fed.changed()).await {
                     return;
                 }
             }
-            Ok(Next::Follows) => tokio::time::sleep(FOLLOWER).await,
-            Err(why) => {
-                tracing::debug!(%group, index, why, "an index gets nothing for now");
-                tokio::time::sleep(AGAIN).await;
+            Ok(Next::NotLeader) => tokio::time::sleep(FOLLOWER_POLL_INTERVAL).await,
+            Err(reason) => {
+                tracing::debug!(%group, index, reason, "failed to send changes to index, will retry");
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         }
     }
@@ -166,30 +166,30 @@ impl Replica {
             if consumer.position < end && self.group.leader().leader.is_none() {
                 self.group.touch();
             }
-            return Ok(Next::Follows);
+            return Ok(Next::NotLeader);
         }
-        let known = self.feeds.confirmed(index).unwrap_or_default();
-        let from = known.position.max(consumer.position);
+        let confirmed = self.feeds.confirmed(index).unwrap_or_default();
+        let from = confirmed.position.max(consumer.position);
         if from >= end {
-            let is_complete = consumer.walk == Walk::Done;
+            let is_complete = consumer.backfill == BackfillProgress::Done;
             self.feeds.confirm(index, Confirmed { position: from, bytes: machine.feed_bytes(), is_complete });
             if is_complete {
                 return Ok(Next::Idle);
             }
-            self.walk(index, &consumer).await.map_err(|e| e.to_string())?;
+            self.backfill(index, &consumer).await.map_err(|e| e.to_string())?;
             return Ok(Next::More);
         }
         self.group.touch();
-        let slice = machine.changes_after(&self.group.prefix(), from, PART).map_err(|e| e.to_string())?;
+        let slice = machine.changes_after(&self.group.prefix(), from, MESSAGE_MAX).map_err(|e| e.to_string())?;
         if slice.upto == from {
             return Err("the feed can't be read".to_owned());
         }
-        let now = Confirmed { position: slice.upto, bytes: slice.bytes, is_complete: known.is_complete };
+        let now = Confirmed { position: slice.upto, bytes: slice.bytes, is_complete: confirmed.is_complete };
         let descriptor = self.partition.descriptor();
         let table = context.known_table(&descriptor.scope, &descriptor.table_name);
         let table = table.filter(|table| table.id == descriptor.table_id && table.feeds >= config);
-        let table = table.ok_or("this node has an old record of the table")?;
-        // An index that the record doesn't have any more was deleted.
+        let table = table.ok_or("this node's record of the table is outdated")?;
+        // An index that is missing from the record has been deleted.
         if let Some(index) = table.global_index(index) {
             faults::point("feed.before_send").map_err(|e| e.to_string())?;
             self.send(context, &table, index, slice).await?;
@@ -198,7 +198,7 @@ impl Replica {
         Ok(Next::More)
     }
 
-    /// Ends when all partitions of the index have applied the changes.
+    /// Returns when all partitions of the index have applied the changes.
     async fn send(
         &self,
         context: &Context,
@@ -209,8 +209,8 @@ impl Replica {
         let mut parts: BTreeMap<usize, Vec<EntryWrite>> = BTreeMap::new();
         let mut add = |write: EntryWrite| -> Result<(), String> {
             let hash = hash_of_key(&write.key).ok_or("an entry's key can't be read")?;
-            let place = index.partitions.partition_point(|partition| partition.hash_end < hash);
-            parts.entry(place).or_default().push(write);
+            let ordinal = index.partitions.partition_point(|partition| partition.hash_end < hash);
+            parts.entry(ordinal).or_default().push(write);
             Ok(())
         };
         for (position, change) in slice.changes {
@@ -229,36 +229,36 @@ impl Replica {
                 }
             }
         }
-        let deadline = Instant::now() + PATIENCE;
-        let sent = parts.into_iter().map(|(place, changes)| async move {
-            let partition = index.partitions.get(place).ok_or("an entry without a partition")?;
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        let sent = parts.into_iter().map(|(ordinal, changes)| async move {
+            let partition = index.partitions.get(ordinal).ok_or("an entry without a partition")?;
             let part = FeedPart { source: self.group.id(), upto: slice.upto, changes };
             let sent = context.router.leader_by_id(index.id, partition, PartitionRequest::Feed(part), deadline).await;
             sent.map(|_| ()).map_err(|e| match e {
                 RouteError::Partition(e) => e.to_string(),
-                RouteError::Unavailable(why) | RouteError::Unknown(why) => why,
+                RouteError::Unavailable(reason) | RouteError::Unknown(reason) => reason,
             })
         });
-        futures::future::try_join_all(sent).await.map_err(|why| format!("table {}: {why}", table.name))?;
+        futures::future::try_join_all(sent).await.map_err(|reason| format!("table {}: {reason}", table.name))?;
         Ok(())
     }
 
-    /// Hands some of the items that were there before it to a consumer.
-    async fn walk(&self, number: u32, consumer: &Consumer) -> Result<(), PartitionError> {
-        let Walk::To(last) = &consumer.walk else { return Ok(()) };
+    /// Backfills a consumer with the next batch of items that existed before it.
+    async fn backfill(&self, number: u32, consumer: &Consumer) -> Result<(), PartitionError> {
+        let BackfillProgress::To(last) = &consumer.backfill else { return Ok(()) };
         let prefix = self.group.prefix();
-        let keys = self.partition.keys_after(&prefix, last, WALK)?;
-        let latch = self.latch(&keys, Instant::now() + PATIENCE).await?;
+        let keys = self.partition.keys_after(&prefix, last, BACKFILL_BATCH_MAX)?;
+        let latch = self.latch(&keys, Instant::now() + REQUEST_TIMEOUT).await?;
         let lead = self.lead().await?;
-        // What a transaction has prepared was evaluated before the consumer knew of the item.
+        // A prepared transaction was evaluated before the item was backfilled, so the backfill has to wait for it.
         if keys.iter().any(|key| self.partition.machine().holder(key).is_some()) {
             return Err(PartitionError::NotApplied("an item is locked".to_owned()));
         }
         let feeding = self.partition.machine().feeding();
-        let changes = self.partition.old_items(&prefix, &feeding, number, &keys)?;
-        let walk = keys.last().map_or(Walk::Done, |last| Walk::To(last.clone()));
+        let changes = self.partition.backfill_changes(&prefix, &feeding, number, &keys)?;
+        let backfill = keys.last().map_or(BackfillProgress::Done, |last| BackfillProgress::To(last.clone()));
         faults::point("feed.before_walk").map_err(|e| PartitionError::NotApplied(e.to_string()))?;
-        let step = Step::Touch { config: feeding.config.number, consumer: number, changes, walk };
+        let step = Step::Backfill { config: feeding.config.number, consumer: number, changes, backfill };
         let applied = self.group.propose(lead, self.partition.steps(vec![step])).await.map_err(|e| {
             self.forget(lead);
             propose_error(e)
@@ -268,13 +268,13 @@ impl Replica {
         if is_refused { Err(reconfigured()) } else { Ok(()) }
     }
 
-    /// Lists the items that were there before the time to live, then deletes those that have expired.
-    async fn tend_expiry(self: &Arc<Self>, expiry: &ExpiryConfig, delay: Duration) -> Result<(), PartitionError> {
-        let until = Instant::now() + KEEP_EVERY;
+    /// Backfills the expiry list with items that existed before TTL was enabled, then deletes expired items.
+    async fn run_expiry(self: &Arc<Self>, expiry: &ExpiryConfig, delay: Duration) -> Result<(), PartitionError> {
+        let until = Instant::now() + MAINTENANCE_INTERVAL;
         while Instant::now() < until {
             let Some(consumer) = self.partition.machine().consumer(expiry.number) else { return Ok(()) };
-            if consumer.walk != Walk::Done {
-                self.walk(expiry.number, &consumer).await?;
+            if consumer.backfill != BackfillProgress::Done {
+                self.backfill(expiry.number, &consumer).await?;
             } else if self.expire(expiry, delay).await? {
                 return Ok(());
             }
@@ -282,8 +282,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Replicates positions, and drops records that nobody needs any more.
-    async fn keep(&self) -> Result<(), PartitionError> {
+    /// Replicates the consumers' positions, and deletes feed records that are no longer needed.
+    async fn trim(&self) -> Result<(), PartitionError> {
         let machine = self.partition.machine();
         let (mut positions, mut lowest) = (Vec::new(), *machine.fed().borrow());
         for index in &machine.feeding().config.indexes {
@@ -294,25 +294,25 @@ impl Replica {
             }
             lowest = lowest.min(position.max(consumer.position));
         }
-        let from = *self.feeds.kept_from.lock();
+        let from = *self.feeds.retained_from.lock();
         if positions.is_empty() && lowest < from {
             return Ok(());
         }
-        let day_ago = u64::try_from(self.clock.unix_ms()).unwrap_or(0).saturating_sub(STREAM_MS);
+        let day_ago = u64::try_from(self.clock.unix_ms()).unwrap_or(0).saturating_sub(STREAM_RETENTION_MS);
         let older_than = machine.has_streams().then(|| hlc_at(day_ago));
         let prefix = self.group.prefix();
-        let needless = feed::needless(&**machine.store(), &prefix, (from, lowest), older_than, GONE_MAX);
-        let (gone, dropped) = needless.map_err(storage_error)?;
-        if positions.is_empty() && gone.is_empty() {
+        let obsolete = feed::obsolete(&**machine.store(), &prefix, (from, lowest), older_than, TRIM_RECORDS_MAX);
+        let (deleted, dropped) = obsolete.map_err(storage_error)?;
+        if positions.is_empty() && deleted.is_empty() {
             return Ok(());
         }
         let lead = self.lead().await?;
-        let keep = self.partition.steps(vec![Step::Keep { positions, gone, dropped }]);
-        self.group.propose(lead, keep).await.map_err(|e| {
+        let trim = self.partition.steps(vec![Step::Trim { positions, deleted, dropped }]);
+        self.group.propose(lead, trim).await.map_err(|e| {
             self.forget(lead);
             propose_error(e)
         })?;
-        *self.feeds.kept_from.lock() = dropped + 1;
+        *self.feeds.retained_from.lock() = dropped + 1;
         Ok(())
     }
 }

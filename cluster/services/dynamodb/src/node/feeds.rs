@@ -1,9 +1,9 @@
-//! What a partition's leader knows of its consumers ([`crate::partition::feed`]), and the steps that bring a configuration
-//! into force and let an index partition take what comes from a table's partition.
+//! The leader's state for a partition's consumers ([`crate::partition::feed`]). This also has the steps that activate a
+//! feed configuration, and that apply a table partition's changes to an index partition.
 
 use super::commits::propose_error;
 use super::replica::Replica;
-use crate::partition::feed::{Config, Fed, Step};
+use crate::partition::feed::{Config, FeedEffects, Step};
 use crate::partition::{ApplyResult, reconfigured};
 use crate::rpc::{EntryWrite, FeedPart, PartitionError};
 use bytes::Bytes;
@@ -14,69 +14,70 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-/// From so many bytes on that an index lacks, writes are slowed down; by the second number they are refused.
+/// Writes are delayed when an index lags by the first number of bytes, and rejected at the second.
 const SLOW_BYTES: u64 = 8 << 20;
 const FULL_BYTES: u64 = 64 << 20;
-/// What a write waits at most so that indexes catch up.
-const SLOW_MAX: Duration = Duration::from_millis(20);
-/// How long a reader of an index waits for what was written before.
-const AWAIT_MAX: Duration = Duration::from_millis(100);
+/// The longest delay of a write that lets indexes catch up.
+const WRITE_DELAY_MAX: Duration = Duration::from_millis(20);
+/// How long a read of an index waits for earlier writes to reach it.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// What a consumer has for certain, as this leader was told.
+/// The position that a consumer has acknowledged to this leader.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Confirmed {
     pub(super) position: u64,
-    /// Bytes of the feed up to there.
+    /// The size of the feed up to that position.
     pub(super) bytes: u64,
-    /// It also has everything that was there before it.
+    /// Whether the consumer's backfill is also complete.
     pub(super) is_complete: bool,
 }
 
 #[derive(Default)]
 pub(super) struct Feeds {
-    /// What the table's record asks for. In force is what was replicated.
-    wanted: watch::Sender<Arc<Config>>,
-    /// True while the configuration changes: no write is evaluated then, so that all before it have earlier hybrid times.
+    /// The configuration in the table's record. It becomes active once it is replicated.
+    desired: watch::Sender<Arc<Config>>,
+    /// True while the configuration changes. No write is evaluated during that time, so all earlier writes have earlier
+    /// hybrid times.
     changing: RwLock<bool>,
     confirmed: Mutex<BTreeMap<u32, Confirmed>>,
     moved: Notify,
-    /// Records of the feed before this position were dropped by this leader.
-    pub(super) kept_from: Mutex<u64>,
+    /// This leader has deleted the feed records before this position.
+    pub(super) retained_from: Mutex<u64>,
 }
 
-/// While it lives, the configuration changes.
-struct Changing<'a>(&'a RwLock<bool>);
+/// A guard that marks the configuration as changing until it is dropped.
+struct ReconfigurationGuard<'a>(&'a RwLock<bool>);
 
-impl Drop for Changing<'_> {
+impl Drop for ReconfigurationGuard<'_> {
     fn drop(&mut self) {
         *self.0.write() = false;
     }
 }
 
 impl Feeds {
-    /// Says what the table's record asks for.
-    pub(super) fn want(&self, config: Config) {
-        self.wanted.send_if_modified(|wanted| {
-            let is_newer = config.number > wanted.number;
+    /// Sets the desired configuration from the table's record, unless it is older than the current one.
+    pub(super) fn set_desired(&self, config: Config) {
+        self.desired.send_if_modified(|desired| {
+            let is_newer = config.number > desired.number;
             if is_newer {
-                *wanted = Arc::new(config);
+                *desired = Arc::new(config);
             }
             is_newer
         });
     }
 
-    pub(super) fn wanted(&self) -> watch::Receiver<Arc<Config>> {
-        self.wanted.subscribe()
+    pub(super) fn desired(&self) -> watch::Receiver<Arc<Config>> {
+        self.desired.subscribe()
     }
 
-    /// Held while a write is evaluated; none while the configuration changes.
+    /// Returns a guard to hold while a write is evaluated, or `None` while the configuration changes.
     pub(super) fn evaluating(&self) -> Option<RwLockReadGuard<'_, bool>> {
         Some(self.changing.read()).filter(|changing| !**changing)
     }
 
-    fn change(&self) -> Option<Changing<'_>> {
+    fn change(&self) -> Option<ReconfigurationGuard<'_>> {
         let mut changing = self.changing.write();
-        (!std::mem::replace(&mut *changing, true)).then(|| Changing(&self.changing))
+        (!std::mem::replace(&mut *changing, true)).then(|| ReconfigurationGuard(&self.changing))
     }
 
     pub(super) fn confirm(&self, consumer: u32, now: Confirmed) {
@@ -88,48 +89,55 @@ impl Feeds {
         self.confirmed.lock().get(&consumer).copied()
     }
 
-    pub(super) fn forget(&self, is_there: impl Fn(u32) -> bool) {
-        self.confirmed.lock().retain(|consumer, _| is_there(*consumer));
+    pub(super) fn retain(&self, exists: impl Fn(u32) -> bool) {
+        self.confirmed.lock().retain(|consumer, _| exists(*consumer));
     }
 
-    /// Indexes that have everything.
+    /// Returns the indexes whose backfill is complete.
     pub(super) fn complete(&self) -> Vec<u32> {
-        self.confirmed.lock().iter().filter(|(_, known)| known.is_complete).map(|(number, _)| *number).collect()
+        self.confirmed
+            .lock()
+            .iter()
+            .filter(|(_, acknowledged)| acknowledged.is_complete)
+            .map(|(number, _)| *number)
+            .collect()
     }
 
-    /// Refuses a write whose index is too far behind, so that the feed doesn't grow without end.
-    pub(super) fn admit(&self, fed: &Fed, feed_bytes: u64) -> Result<(), PartitionError> {
+    /// Rejects a write whose index lags too far behind, so that the feed's size is bounded.
+    pub(super) fn admit(&self, fed: &FeedEffects, feed_bytes: u64) -> Result<(), PartitionError> {
         let confirmed = self.confirmed.lock();
         let is_full = fed.moves.iter().any(|change| {
-            confirmed.get(&change.index).is_some_and(|known| feed_bytes.saturating_sub(known.bytes) > FULL_BYTES)
+            confirmed
+                .get(&change.index)
+                .is_some_and(|acknowledged| feed_bytes.saturating_sub(acknowledged.bytes) > FULL_BYTES)
         });
         if is_full { Err(PartitionError::Throttled) } else { Ok(()) }
     }
 
-    /// Bytes that the slowest consumer lacks.
+    /// Returns the lag of the slowest consumer, in bytes.
     fn behind(&self, feed_bytes: impl Fn() -> u64) -> u64 {
-        let slowest = self.confirmed.lock().values().map(|known| known.bytes).min();
+        let slowest = self.confirmed.lock().values().map(|acknowledged| acknowledged.bytes).min();
         slowest.map_or(0, |slowest| feed_bytes().saturating_sub(slowest))
     }
 }
 
 impl Replica {
-    /// Where an index is behind, a write waits a little.
+    /// Delays a write briefly if an index lags.
     pub(super) async fn wait_for_indexes(&self) {
         let behind = self.feeds.behind(|| self.partition.machine().feed_bytes());
         if behind > SLOW_BYTES {
-            tokio::time::sleep(SLOW_MAX.mul_f64(behind.min(FULL_BYTES) as f64 / FULL_BYTES as f64)).await;
+            tokio::time::sleep(WRITE_DELAY_MAX.mul_f64(behind.min(FULL_BYTES) as f64 / FULL_BYTES as f64)).await;
         }
     }
 
-    /// Brings into force what the table's record asks for, if that is newer.
+    /// Activates the desired configuration if it is newer than the active one.
     pub(super) async fn configure(&self) -> Result<(), PartitionError> {
         let machine = self.partition.machine();
-        if self.feeds.wanted.borrow().number <= machine.config_number() {
+        if self.feeds.desired.borrow().number <= machine.config_number() {
             return Ok(());
         }
         let Some(_changing) = self.feeds.change() else { return Err(reconfigured()) };
-        let config = Config::clone(&self.feeds.wanted.borrow());
+        let config = Config::clone(&self.feeds.desired.borrow());
         let lead = self.lead().await?;
         let since = machine.next_hlc(self.clock.unix_ms());
         let number = config.number;
@@ -139,29 +147,37 @@ impl Replica {
             propose_error(e)
         })?;
         if ApplyResult::decode(&applied).is_ok_and(|result| result.refused) {
-            // A transaction is under way; no other one begins until the configuration is in force.
+            // A transaction is in progress. No new one starts until the configuration is active.
             return Err(reconfigured());
         }
-        tracing::info!(group = %self.group.id(), number, "the partition feeds its table's indexes as configured");
+        tracing::info!(group = %self.group.id(), number, "activated feed configuration");
         Ok(())
     }
 
-    /// Waits until what the table's record asks for is in force. The record may reach this node later than the caller.
+    /// Waits until configuration `number` is active. The table's record may reach this node later than it reached the
+    /// caller.
     pub(super) async fn configured(&self, number: u64, deadline: Instant) -> Result<u64, PartitionError> {
         self.must_lead()?;
-        let mut in_force = self.partition.machine().config();
-        let known = tokio::time::timeout_at(deadline, in_force.wait_for(|config| *config >= number)).await;
-        match known {
+        let mut active = self.partition.machine().config();
+        let waited = tokio::time::timeout_at(deadline, active.wait_for(|config| *config >= number)).await;
+        match waited {
             Ok(Ok(config)) => Ok(*config),
-            Ok(Err(_)) | Err(_) => Err(PartitionError::NotApplied("the change of the table isn't in force".to_owned())),
+            Ok(Err(_)) | Err(_) => {
+                Err(PartitionError::NotApplied("the table's new configuration is not active yet".to_owned()))
+            }
         }
     }
 
-    /// On an index partition: takes changes from a partition of the table. Says up to where it has them.
-    pub(super) async fn take(self: &Arc<Self>, part: &FeedPart, deadline: Instant) -> Result<u64, PartitionError> {
+    /// Applies a table partition's changes to this index partition, and returns the position up to which they are
+    /// applied.
+    pub(super) async fn apply_feed(
+        self: &Arc<Self>,
+        part: &FeedPart,
+        deadline: Instant,
+    ) -> Result<u64, PartitionError> {
         self.must_lead()?;
         let source = part.source.0;
-        // No entry has so short a key.
+        // The latch key can't collide with an index entry, because no entry has so short a key.
         let latch = self.latch(&[Bytes::copy_from_slice(&source.to_be_bytes())], deadline).await?;
         let lead = self.lead().await?;
         let cursor = self.partition.machine().cursor(source);
@@ -180,15 +196,15 @@ impl Replica {
         Ok(part.upto)
     }
 
-    /// Waits until an index has all that was written before. Says up to where the feed went.
+    /// Waits until an index has all earlier writes, and returns the feed position that this covers.
     pub(super) async fn drained(&self, index: u32, deadline: Instant) -> Result<u64, PartitionError> {
         self.must_lead()?;
         let machine = self.partition.machine();
         let end = *machine.fed().borrow();
-        let deadline = deadline.min(Instant::now() + AWAIT_MAX);
+        let deadline = deadline.min(Instant::now() + DRAIN_TIMEOUT);
         loop {
             let moved = self.feeds.moved.notified();
-            let position = self.feeds.confirmed(index).map(|known| known.position);
+            let position = self.feeds.confirmed(index).map(|acknowledged| acknowledged.position);
             if machine.consumer(index).is_none_or(|consumer| consumer.position.max(position.unwrap_or(0)) >= end) {
                 return Ok(end);
             }
@@ -207,11 +223,12 @@ mod tests {
     #[test]
     fn a_write_is_refused_only_where_its_own_index_is_far_behind() {
         let feeds = Feeds::default();
-        let fed = |index| Fed { moves: vec![Move { index, remove: None, put: None }], ..Fed::default() };
-        let known = |bytes| Confirmed { bytes, ..Confirmed::default() };
-        assert!(feeds.admit(&fed(1), u64::MAX).is_ok(), "nothing is known of it yet");
-        feeds.confirm(1, known(10));
-        feeds.confirm(2, known(FULL_BYTES));
+        let fed =
+            |index| FeedEffects { moves: vec![Move { index, remove: None, put: None }], ..FeedEffects::default() };
+        let acknowledged = |bytes| Confirmed { bytes, ..Confirmed::default() };
+        assert!(feeds.admit(&fed(1), u64::MAX).is_ok(), "the index has not confirmed a position yet");
+        feeds.confirm(1, acknowledged(10));
+        feeds.confirm(2, acknowledged(FULL_BYTES));
         assert!(feeds.admit(&fed(1), FULL_BYTES + 10).is_ok() && feeds.admit(&fed(2), FULL_BYTES + 11).is_ok());
         assert_eq!(feeds.admit(&fed(1), FULL_BYTES + 11), Err(PartitionError::Throttled));
         assert_eq!(feeds.behind(|| FULL_BYTES), FULL_BYTES - 10);
@@ -230,8 +247,8 @@ mod tests {
     fn an_older_record_changes_nothing() {
         let feeds = Feeds::default();
         let config = |number| Config { number, ..Config::default() };
-        feeds.want(config(2));
-        feeds.want(config(1));
-        assert_eq!(feeds.wanted().borrow().number, 2);
+        feeds.set_desired(config(2));
+        feeds.set_desired(config(1));
+        assert_eq!(feeds.desired().borrow().number, 2);
     }
 }

@@ -1,4 +1,4 @@
-//! How far global indexes are behind their tables, for Prometheus; computed when it asks.
+//! Prometheus metrics for the lag of global indexes, computed on each scrape.
 
 use super::replica::Replica;
 use super::replicas::Replicas;
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Weak};
 
-/// Of the partitions that this node leads. Holds no replica alive.
+/// Covers the partitions that this node leads. It holds only a weak reference to the replicas.
 pub struct IndexMetrics(Weak<Replicas>);
 
 impl IndexMetrics {
@@ -26,16 +26,16 @@ impl fmt::Debug for IndexMetrics {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-struct Behind {
+struct Lag {
     /// Age of the oldest change that the index lacks.
     seconds: f64,
     bytes: f64,
 }
 
-type Name = [String; 3];
+type Labels = [String; 3];
 
 impl Replica {
-    fn indexes_behind(&self) -> Vec<(Name, Behind)> {
+    fn index_lags(&self) -> Vec<(Labels, Lag)> {
         let Some(context) = self.context.get().and_then(Weak::upgrade).filter(|_| self.group.is_leader()) else {
             return Vec::new();
         };
@@ -45,11 +45,13 @@ impl Replica {
         let behind = |number: u32| {
             let index = table.global_index(number)?;
             let name = [descriptor.scope.account.to_string(), table.name.clone(), index.definition.name.clone()];
-            let known = self.feeds.confirmed(number)?;
-            let Ok(slice) = machine.changes_after(&self.group.prefix(), known.position, (1, 1)) else { return None };
-            let Some((_, oldest)) = slice.changes.first() else { return Some((name, Behind::default())) };
+            let confirmed = self.feeds.confirmed(number)?;
+            let Ok(slice) = machine.changes_after(&self.group.prefix(), confirmed.position, (1, 1)) else {
+                return None;
+            };
+            let Some((_, oldest)) = slice.changes.first() else { return Some((name, Lag::default())) };
             let seconds = now.saturating_sub(hlc_ms(oldest.hlc)) as f64 / 1e3;
-            Some((name, Behind { seconds, bytes: machine.feed_bytes().saturating_sub(known.bytes) as f64 }))
+            Some((name, Lag { seconds, bytes: machine.feed_bytes().saturating_sub(confirmed.bytes) as f64 }))
         };
         machine.feeding().config.indexes.iter().filter_map(|index| behind(index.number)).collect()
     }
@@ -58,15 +60,17 @@ impl Replica {
 impl Collector for IndexMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
         let Some(replicas) = self.0.upgrade() else { return Ok(()) };
-        let mut indexes: BTreeMap<Name, Behind> = BTreeMap::new();
-        for (name, one) in replicas.all().iter().flat_map(|replica| replica.indexes_behind()) {
+        let mut indexes: BTreeMap<Labels, Lag> = BTreeMap::new();
+        for (name, one) in replicas.all().iter().flat_map(|replica| replica.index_lags()) {
             let all = indexes.entry(name).or_default();
-            *all = Behind { seconds: all.seconds.max(one.seconds), bytes: all.bytes + one.bytes };
+            *all = Lag { seconds: all.seconds.max(one.seconds), bytes: all.bytes + one.bytes };
         }
-        type Value = fn(&Behind) -> f64;
+        type Value = fn(&Lag) -> f64;
         let gauges: [(&str, &str, Value); 2] = [
-            ("dynamodb_index_lag_seconds", "Age of the oldest change that a global index lacks", |one| one.seconds),
-            ("dynamodb_index_queue_bytes", "Changes that a global index lacks", |one| one.bytes),
+            ("dynamodb_index_lag_seconds", "Age of the oldest change not yet applied to a global index", |one| {
+                one.seconds
+            }),
+            ("dynamodb_index_queue_bytes", "Size of the changes not yet applied to a global index", |one| one.bytes),
         ];
         for (name, help, value) in gauges {
             let kind = ConstGauge::new(0.0).metric_type();

@@ -1,5 +1,6 @@
 //! What binds this crate to a node: replicas on data nodes, and the context of the front door on both kinds.
 
+mod cache_invalidation;
 mod commits;
 mod consumption;
 mod context;
@@ -7,16 +8,15 @@ mod expirer;
 mod feeder;
 mod feeds;
 mod index_metrics;
-mod past;
 mod rebuilding;
 mod repair;
 mod replica;
 mod replicas;
+mod stale_reads;
 mod states;
 mod streams;
 mod table_keys;
 mod transactions;
-mod written;
 
 pub use context::{Context, Front, FrontSettings, stats_key};
 pub use index_metrics::IndexMetrics;

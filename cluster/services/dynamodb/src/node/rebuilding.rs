@@ -1,4 +1,4 @@
-//! What a data node asks before it gives up a damaged store, and before it removes it.
+//! Checks that a data node makes before it abandons a damaged store, and before it deletes that store.
 
 use super::context::{Front, FrontSettings};
 use super::replicas::{Replicas, wanted};
@@ -13,18 +13,18 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-const PATIENCE: Duration = Duration::from_secs(5);
-const AT_ONCE: usize = 16;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const CONCURRENCY_MAX: usize = 16;
 
-fn why_not(e: RouteError) -> String {
+fn message(e: RouteError) -> String {
     match e {
         RouteError::Partition(e) => e.to_string(),
-        RouteError::Unavailable(why) | RouteError::Unknown(why) => why,
+        RouteError::Unavailable(reason) | RouteError::Unknown(reason) => reason,
     }
 }
 
-/// Whether a quorum of each partition that has a replica on this node works while this node doesn't serve, or which one
-/// doesn't. `settings` without a store: this node has none yet.
+/// Checks that every partition with a replica on this node has a working quorum without it. The error names a partition
+/// that doesn't. `settings` must have no store, because this node has none yet.
 #[boxed]
 pub async fn work_without_me(
     settings: FrontSettings,
@@ -32,29 +32,33 @@ pub async fn work_without_me(
     meta: MetaClient,
 ) -> Result<(), String> {
     let me = transport.name().clone();
-    let revision = meta.revision(Instant::now() + PATIENCE).await.map_err(|e| e.to_string())?;
+    let revision = meta.revision(Instant::now() + REQUEST_TIMEOUT).await.map_err(|e| e.to_string())?;
     let front = Front::start(settings, transport, meta).await;
     let context = front.context();
     // Partitions of a table that the mirror lacks would not be checked.
-    if !context.tables.wait_for(revision, Instant::now() + PATIENCE).await {
-        return Err("the control store's contents didn't arrive".to_owned());
+    if !context.tables.wait_for(revision, Instant::now() + REQUEST_TIMEOUT).await {
+        return Err("timed out waiting for the mirror of the control store".to_owned());
     }
     let partitions = wanted(&context.tables, &me)?.into_values();
-    let ask = |(table, place): (Arc<TableRecord>, Place)| {
+    let check = |(table, place): (Arc<TableRecord>, Place)| {
         let context = context.clone();
         async move {
             let (Some(partition), Some((id, _))) = (table.partition(place), table.status_of(place)) else {
                 return Ok(());
             };
-            // No key: only whether a quorum confirms its leader.
+            // A read of no keys only checks that a quorum confirms its leader.
             let request = PartitionRequest::Get(GetRead { keys: vec![], projection: None, consistent: true });
-            match context.router.leader_by_id(id, partition, request, Instant::now() + PATIENCE).await {
+            match context.router.leader_by_id(id, partition, request, Instant::now() + REQUEST_TIMEOUT).await {
                 Ok(_) => Ok(()),
-                Err(e) => Err(format!("table {} partition {}: {}", table.name, partition.group, why_not(e))),
+                Err(e) => Err(format!("table {} partition {}: {}", table.name, partition.group, message(e))),
             }
         }
     };
-    futures::stream::iter(partitions.map(ask)).buffer_unordered(AT_ONCE).try_collect::<Vec<()>>().await.map(|_| ())
+    futures::stream::iter(partitions.map(check))
+        .buffer_unordered(CONCURRENCY_MAX)
+        .try_collect::<Vec<()>>()
+        .await
+        .map(|_| ())
 }
 
 impl Replicas {

@@ -3,7 +3,7 @@
 use super::commits::{Commits, Evaluated, Work};
 use super::context::Context;
 use super::feeds::Feeds;
-use super::past::Past;
+use super::stale_reads::StaleSnapshots;
 use crate::partition::feed::Step;
 use crate::partition::{Guard, Partition, Settings, reconfigured};
 use crate::rpc::{ItemWrite, PartitionCall, PartitionError, PartitionRequest, PartitionResponse, WriteDone};
@@ -35,7 +35,7 @@ pub struct Replica {
     pub(super) commits: Commits,
     reads: Semaphore,
     /// Only where reads lag on purpose.
-    pub(super) past: Mutex<Option<Past>>,
+    pub(super) past: Mutex<Option<StaleSnapshots>>,
     pub(super) feeds: Feeds,
     /// For asking other partitions, where the node does so.
     pub(super) context: OnceLock<Weak<Context>>,
@@ -95,7 +95,7 @@ impl Replica {
                 let all = writes.iter().map(|write| self.write(write, deadline));
                 Ok(PartitionResponse::BatchWrite(futures::future::join_all(all).await))
             }
-            PartitionRequest::Feed(part) => self.take(part, deadline).await.map(PartitionResponse::Fed),
+            PartitionRequest::Feed(part) => self.apply_feed(part, deadline).await.map(PartitionResponse::Fed),
             PartitionRequest::Stream(number) => self.stream(*number).map(PartitionResponse::Stream),
             PartitionRequest::Records(read) => self.records(read).await.map(PartitionResponse::Records),
             PartitionRequest::Prepare(part) => self.prepare(part, deadline).await.map(PartitionResponse::Prepared),
@@ -128,7 +128,7 @@ impl Replica {
             // What it has not learnt yet it would call absent, however long ago it was written: that isn't staleness.
             return Err(PartitionError::NotLeader { leader: None, term: 0 });
         }
-        let past = if consistent { None } else { self.past.lock().as_ref().and_then(Past::moment) };
+        let past = if consistent { None } else { self.past.lock().as_ref().and_then(StaleSnapshots::moment) };
         if let Some(past) = past {
             let (this, asked) = (self.clone(), request.clone());
             let answer = blocking(move || this.partition.read_past(&past, &asked)).await;

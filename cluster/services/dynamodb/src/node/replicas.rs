@@ -1,10 +1,10 @@
 //! All replicas of a data node: started and removed as the tables say, and called by routers.
 
+use super::cache_invalidation::WritesHandler;
 use super::consumption::Consumption;
 use super::context::{Context, PartitionStats, stats_key};
 use super::replica::Replica;
 use super::table_keys::TableKeys;
-use super::written::Writes;
 use super::{feeder, repair};
 use crate::partition::{Machine, Partition};
 use crate::rpc::{self, PartitionAnswer, PartitionCall, PartitionError};
@@ -73,7 +73,7 @@ impl Replicas {
         let replicas =
             Arc::new(Replicas { me, groups, meta: meta.clone(), clock, formats, context, keys, replicas, consumption });
         transport.register(Kind::Item, &[NodeKind::Control, NodeKind::Dynamo], Arc::new(Calls(replicas.clone())));
-        transport.register(Kind::Written, &[NodeKind::Dax], Arc::new(Writes(replicas.clone())));
+        transport.register(Kind::Written, &[NodeKind::Dax], Arc::new(WritesHandler(replicas.clone())));
         tokio::spawn(repair::follow(Arc::downgrade(&replicas), tables.clone(), nodes, meta));
         tokio::spawn(replicas.clone().follow(tables));
         replicas
@@ -123,7 +123,7 @@ impl Replicas {
         let replica = self.replicas.read().get(&group).cloned();
         let Some(replica) = replica else { return Err(PartitionError::NotLeader { leader: None, term: 0 }) };
         let answer = replica.answer(call, deadline).await;
-        self.consumption.note(call, &answer);
+        self.consumption.record(call, &answer);
         answer
     }
 
@@ -178,7 +178,7 @@ impl Replicas {
             if place.index.is_none()
                 && let Some(replica) = self.replicas.read().get(id)
             {
-                replica.feeds.want(table.feed_config());
+                replica.feeds.set_desired(table.feed_config());
             }
         }
     }
@@ -246,8 +246,8 @@ impl Replicas {
         if place.index.is_none() {
             // Set once, at start.
             let _ = replica.context.set(self.context.clone());
-            replica.feeds.want(table.feed_config());
-            tokio::spawn(feeder::tend(Arc::downgrade(&replica), self.context.clone()));
+            replica.feeds.set_desired(table.feed_config());
+            tokio::spawn(feeder::maintain(Arc::downgrade(&replica), self.context.clone()));
         }
         self.replicas.write().insert(record.group, replica);
         tokio::spawn(report_leader(Arc::downgrade(&group), self.me.clone(), self.meta.clone()));

@@ -1,5 +1,6 @@
-//! Brings tables and their global indexes from CREATING to ACTIVE and from DELETING to nothing. Runs on every control node;
-//! the one that leads the control store acts, and transactions make a second one harmless.
+//! Moves tables and their global indexes from CREATING to ACTIVE, and removes those that are DELETING. This runs on
+//! every control node but acts only on the leader of the control store. Transactions make a concurrent second leader
+//! harmless.
 
 use super::context::{Context, Front, stats_key};
 use crate::backups::record::{is_backed_up, restore_key};
@@ -10,25 +11,26 @@ use breakwater_meta::{Compare, Entry, Op, Txn};
 use std::time::Duration;
 use tokio::time::Instant;
 
-const EVERY: Duration = Duration::from_secs(2);
-/// While an index is being built: no watch here reports its progress, so it is polled.
-const SOON: Duration = Duration::from_millis(200);
-const PATIENCE: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The interval while an index is being built. No watch reports its progress, so it is polled.
+const BACKFILL_POLL_INTERVAL: Duration = Duration::from_millis(200);
+const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub async fn reconcile(acts: impl Fn() -> bool + Send, front: Front) {
     let context = front.context();
     let mut tables_changed = context.tables.changed();
     let mut leaders_changed = context.leaders_changed();
     loop {
-        let mut pause = EVERY;
+        let mut pause = POLL_INTERVAL;
         if acts() {
             for entry in context.tables.scan_prefix(tables::ALL).iter().filter(|entry| tables::is_key(&entry.key)) {
                 let Ok(table) = TableRecord::from_stored(&entry.value) else { continue };
                 if table.global_indexes.iter().any(|index| index.status != TableStatus::Active) {
-                    pause = SOON;
+                    pause = BACKFILL_POLL_INTERVAL;
                 }
+                let name = table.name.clone();
                 if let Err(e) = advance(&context, entry, table).await {
-                    tracing::warn!(error = e, "a table stays as it is for now");
+                    tracing::warn!(error = e, table = name, "failed to advance table status, will retry");
                 }
             }
         }
@@ -40,21 +42,21 @@ pub async fn reconcile(acts: impl Fn() -> bool + Send, front: Front) {
     }
 }
 
-/// What leaders told of partitions that are gone.
-fn forget<'p>(partitions: impl Iterator<Item = &'p PartitionRecord>) -> Vec<Op> {
+/// Returns operations that delete what leaders have reported about these partitions.
+fn delete_reports<'p>(partitions: impl Iterator<Item = &'p PartitionRecord>) -> Vec<Op> {
     let keys = partitions.flat_map(|p| [leader_key(p.group), stats_key(p.group), feed_key(p.group)]);
     keys.map(|key| Op::Delete { key }).collect()
 }
 
-/// Whether an index that was made later than its table has everything.
+/// Whether the backfill of an index is complete.
 async fn is_complete(context: &Context, table: &TableRecord, index: &GlobalIndexRecord) -> Result<bool, String> {
     if !index.partitions.iter().all(|partition| context.has_leader(partition.group)) {
         return Ok(false);
     }
     for partition in &table.partitions {
-        let told = context.meta.get(&feed_key(partition.group), Instant::now() + PATIENCE).await;
-        let told = told.map_err(|e| e.to_string())?;
-        let complete: Vec<u32> = told.map(|entry| from_stored(&entry.value)).transpose()?.unwrap_or_default();
+        let report = context.meta.get(&feed_key(partition.group), Instant::now() + STORE_TIMEOUT).await;
+        let report = report.map_err(|e| e.to_string())?;
+        let complete: Vec<u32> = report.map(|entry| from_stored(&entry.value)).transpose()?.unwrap_or_default();
         if !complete.contains(&index.number) {
             return Ok(false);
         }
@@ -67,14 +69,16 @@ async fn advance(context: &Context, entry: &Entry, mut table: TableRecord) -> Re
     match table.status {
         TableStatus::Active => {
             let before = table.global_indexes.len();
-            let gone = |index: &GlobalIndexRecord| index.status == TableStatus::Deleting;
-            success.extend(forget(table.global_indexes.iter().filter(|i| gone(i)).flat_map(|i| &i.partitions)));
-            table.global_indexes.retain(|index| !gone(index));
+            let is_deleting = |index: &GlobalIndexRecord| index.status == TableStatus::Deleting;
+            success.extend(delete_reports(
+                table.global_indexes.iter().filter(|i| is_deleting(i)).flat_map(|i| &i.partitions),
+            ));
+            table.global_indexes.retain(|index| !is_deleting(index));
             let mut has_changed = table.global_indexes.len() < before;
-            for place in 0..table.global_indexes.len() {
-                let index = &table.global_indexes[place];
+            for position in 0..table.global_indexes.len() {
+                let index = &table.global_indexes[position];
                 if index.is_being_built() && is_complete(context, &table, index).await? {
-                    table.global_indexes[place].status = TableStatus::Active;
+                    table.global_indexes[position].status = TableStatus::Active;
                     has_changed = true;
                 }
             }
@@ -98,22 +102,22 @@ async fn advance(context: &Context, entry: &Entry, mut table: TableRecord) -> Re
                 }
             }
             table.status = TableStatus::Active;
-            // Where nothing was written yet, they have everything.
+            // A new table is empty, and a restored one was checked above, so the indexes are complete.
             table.global_indexes.iter_mut().for_each(|index| index.status = TableStatus::Active);
             success.push(Op::put(entry.key.to_vec(), table.to_stored()?));
         }
         TableStatus::Deleting => {
-            let backed_up = is_backed_up(&context.meta, &table, Instant::now() + PATIENCE).await;
+            let backed_up = is_backed_up(&context.meta, &table, Instant::now() + STORE_TIMEOUT).await;
             if backed_up.map_err(|e| e.to_string())? {
                 return Ok(());
             }
-            // Replicas go when they see the record gone; group numbers are never used again.
+            // Replicas delete themselves when they see that the record is gone. Group numbers are never reused.
             success.push(Op::Delete { key: entry.key.to_vec() });
             success.push(Op::Delete { key: restore_key(&table.scope, &table.name) });
-            success.extend(forget(table.places().map(|(_, partition)| partition)));
+            success.extend(delete_reports(table.places().map(|(_, partition)| partition)));
         }
     }
     let compares = vec![Compare::ModRevision(entry.key.to_vec(), entry.mod_revision)];
     let txn = Txn { compares, success, failure: vec![] };
-    context.meta.txn(txn, Instant::now() + PATIENCE).await.map(|_| ()).map_err(|e| e.to_string())
+    context.meta.txn(txn, Instant::now() + STORE_TIMEOUT).await.map(|_| ()).map_err(|e| e.to_string())
 }

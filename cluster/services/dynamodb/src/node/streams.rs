@@ -1,4 +1,4 @@
-//! What readers of a table's stream get from one partition's feed.
+//! Reads a table's stream from the feed of one partition.
 
 use super::replica::{Replica, blocking};
 use crate::partition::command::ChangeKind;
@@ -14,7 +14,7 @@ const BYTES_MAX: usize = 1 << 20;
 
 fn record(position: u64, change: FeedChange) -> Result<Option<StreamRecord>, PartitionError> {
     let unreadable = |e: &dyn std::fmt::Display| PartitionError::Stopped(format!("a feed record can't be read: {e}"));
-    let (Some(shown), Some(kind)) = (change.fed.stream, change.kind) else { return Ok(None) };
+    let (Some(effects), Some(kind)) = (change.fed.stream, change.kind) else { return Ok(None) };
     let item = |value: Bytes| stored::decode(&value).map(|stored| stored.item).map_err(|e| unreadable(&e));
     let (_, primary) = key::decode_item_key(&change.key).ok_or_else(|| unreadable(&"its key"))?;
     Ok(Some(StreamRecord {
@@ -22,14 +22,14 @@ fn record(position: u64, change: FeedChange) -> Result<Option<StreamRecord>, Par
         kind,
         unix_ms: hlc_ms(change.hlc),
         key: primary,
-        new: change.new.filter(|_| shown.view.shows_new()).map(item).transpose()?,
-        old: shown.old.map(item).transpose()?,
-        by_service: shown.by_service,
+        new: change.new.filter(|_| effects.view.shows_new()).map(item).transpose()?,
+        old: effects.old.map(item).transpose()?,
+        by_service: effects.by_service,
     }))
 }
 
 impl Replica {
-    /// Of the leader, so that the end is no older than what was acknowledged.
+    /// Returns the stream's span. Only the leader does, so that the end includes every acknowledged write.
     pub(super) fn stream(&self, number: u32) -> Result<StreamSpan, PartitionError> {
         self.must_lead()?;
         let machine = self.partition.machine();
@@ -38,20 +38,21 @@ impl Replica {
         Ok(StreamSpan { after: span.after, end: span.upto.unwrap_or(end), is_closed: span.upto.is_some(), dropped })
     }
 
-    /// From any replica: one that lags shows less, and never anything out of order.
+    /// Reads records on any replica. A lagging replica returns fewer records, but never out of order.
     pub(super) async fn records(self: &Arc<Self>, read: &StreamRead) -> Result<StreamRecords, PartitionError> {
         let StreamRead { stream, after, limit } = *read;
         let machine = self.partition.machine();
         let applied = *machine.fed().borrow();
         let Some((span, dropped)) = machine.span(stream) else {
             return match self.group.is_leader() {
-                // It never had a record here, or the partition doesn't know of the stream yet.
+                // The stream never had a record here, or the partition hasn't activated it yet.
                 true => Ok(StreamRecords { records: Vec::new(), upto: after, is_over: true }),
-                // It may not have heard of the stream yet.
+                // A follower may not have applied the stream's configuration yet.
                 false => Err(PartitionError::NotLeader { leader: self.group.leader().leader, term: 0 }),
             };
         };
-        // The beginning of the stream may be gone: then it begins later. What a reader had come to may not.
+        // A reader at the start of a trimmed stream continues at the oldest record. A reader whose later position was
+        // trimmed gets an error.
         if after > span.after && after < dropped {
             return Err(PartitionError::Trimmed);
         }
@@ -81,7 +82,7 @@ impl Replica {
     }
 }
 
-/// AWS's word for a record's kind.
+/// Returns AWS's event name for a kind of change.
 pub fn event_name(kind: u8) -> &'static str {
     match ChangeKind::from_stored(kind) {
         Some(ChangeKind::Insert) => "INSERT",

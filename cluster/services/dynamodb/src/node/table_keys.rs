@@ -1,4 +1,5 @@
-//! The data keys of tables that lie under a KMS key: only control nodes can have them opened, and data nodes ask those.
+//! The data keys of tables that are encrypted with a KMS key. Only control nodes can decrypt them, so data nodes
+//! request them from a control node.
 
 use super::context::Context;
 use crate::partition::Cipher;
@@ -23,38 +24,40 @@ use std::time::Duration;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-const PATIENCE: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a table's data key is bound to, as AWS has it.
+/// Returns the encryption context of a table's data key, which is the same as at AWS.
 pub fn context(scope: &Scope, table: &str) -> EncryptionContext {
     let account = scope.account.to_string();
     EncryptionContext::of(&[("aws:dynamodb:subscriberId", &account), ("aws:dynamodb:tableName", table)])
 }
 
-/// What a data node asks.
+/// A data node's request for a table's data key.
 #[derive(Serialize, Deserialize)]
-struct Question {
+struct DataKeyRequest {
     scope: Scope,
     table: String,
     id: Uuid,
 }
 
-async fn open(ctx: &Context, keys: &Keys, asked: &Question, deadline: Instant) -> Result<Secret, AwsError> {
-    let known = ctx.known_table(&asked.scope, &asked.table).filter(|table| table.id == asked.id);
-    let table = match known {
+async fn open(ctx: &Context, keys: &Keys, request: &DataKeyRequest, deadline: Instant) -> Result<Secret, AwsError> {
+    let cached = ctx.known_table(&request.scope, &request.table).filter(|table| table.id == request.id);
+    let table = match cached {
         Some(table) => Some(table),
-        // Another control node has made it just now.
-        None => ctx.table_now(&asked.scope, &asked.table).await.map_err(AwsError::unavailable)?.map(|(table, _)| table),
+        // Another control node may have just created the table.
+        None => {
+            ctx.table_now(&request.scope, &request.table).await.map_err(AwsError::unavailable)?.map(|(table, _)| table)
+        }
     };
-    let encryption = table.as_ref().filter(|table| table.id == asked.id).and_then(|table| table.encryption.as_ref());
+    let encryption = table.as_ref().filter(|table| table.id == request.id).and_then(|table| table.encryption.as_ref());
     let encryption = encryption.ok_or_else(|| AwsError::unavailable("the table has no data key"))?;
-    let key = keys.find(&asked.scope.account, &encryption.key_arn, deadline).await?;
+    let key = keys.find(&request.scope.account, &encryption.key_arn, deadline).await?;
     key.must_be_enabled()?;
-    let context = context(&asked.scope, &asked.table);
+    let context = context(&request.scope, &request.table);
     keys.decrypt(&key, Algorithm::SymmetricDefault, &context, &encryption.wrapped, deadline).await
 }
 
-/// Opens data keys for data nodes.
+/// Decrypts data keys for data nodes.
 pub struct TableKeysHandler {
     pub context: Arc<Context>,
     pub keys: Arc<Keys>,
@@ -63,15 +66,15 @@ pub struct TableKeysHandler {
 impl Handler for TableKeysHandler {
     fn handle(self: Arc<Self>, call: Inbound) -> BoxFuture<'static, Result<Bytes, (Refusal, String)>> {
         Box::pin(async move {
-            let asked: Question = from_message(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
-            let opened = open(&self.context, &self.keys, &asked, call.deadline).await;
+            let request: DataKeyRequest = from_message(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
+            let opened = open(&self.context, &self.keys, &request, call.deadline).await;
             let key = opened.map_err(|e| (Refusal::Failed, format!("{}: {}", e.code, e.message)))?;
             to_stored(&key).map(Bytes::from).map_err(|e| (Refusal::Failed, e))
         })
     }
 }
 
-/// The data keys of the tables whose replicas a data node has.
+/// A data node's cache of the data keys of its tables.
 pub(super) struct TableKeys {
     transport: Arc<Transport>,
     opened: Mutex<HashMap<Uuid, Arc<Cipher>>>,
@@ -82,7 +85,7 @@ impl TableKeys {
         TableKeys { transport, opened: Mutex::default() }
     }
 
-    /// None for a table without one.
+    /// Returns the table's cipher, or `None` if the table has no data key.
     #[boxed]
     pub(super) async fn of(&self, ctx: &Context, table: &TableRecord) -> Result<Option<Arc<Cipher>>, String> {
         if table.encryption.is_none() {
@@ -91,24 +94,26 @@ impl TableKeys {
         if let Some(cipher) = self.opened.lock().get(&table.id) {
             return Ok(Some(cipher.clone()));
         }
-        let question = Question { scope: table.scope.clone(), table: table.name.clone(), id: table.id };
-        let payload = Bytes::from(to_stored(&question)?);
-        let mut why = "no control node is known".to_owned();
+        let request = DataKeyRequest { scope: table.scope.clone(), table: table.name.clone(), id: table.id };
+        let payload = Bytes::from(to_stored(&request)?);
+        let mut reason = "no control node is known".to_owned();
         for node in control_nodes(ctx) {
-            let deadline = Instant::now() + PATIENCE;
+            let deadline = Instant::now() + REQUEST_TIMEOUT;
             match self.transport.call(&node, Kind::TableKeys, 0, payload.clone(), deadline).await {
-                Ok(answer) => {
-                    let key: Secret = from_message(&answer)?;
+                Ok(response) => {
+                    let key: Secret = from_message(&response)?;
                     let cipher = Arc::new(Cipher::new(&key.0).ok_or("not a data key")?);
                     self.opened.lock().insert(table.id, cipher.clone());
                     return Ok(Some(cipher));
                 }
-                // What one says of the KMS key all say.
-                Err(CallError::Refused(Refusal::Failed, text)) => return Err(format!("its data key: {text}")),
-                Err(e) => why = format!("its data key: {node}: {e}"),
+                // All control nodes would report the same about the KMS key, so no other is tried.
+                Err(CallError::Refused(Refusal::Failed, text)) => {
+                    return Err(format!("failed to decrypt the table's data key: {text}"));
+                }
+                Err(e) => reason = format!("failed to request the table's data key: {node}: {e}"),
             }
         }
-        Err(why)
+        Err(reason)
     }
 }
 
@@ -122,7 +127,8 @@ fn is_usable(keys: &Keys, table: &TableRecord, encryption: &EncryptionRecord) ->
     keys.named(&table.scope.account, &encryption.key_arn).is_ok_and(|key| key.must_be_enabled().is_ok())
 }
 
-/// Where `leads` says so, notes in tables' records whether their KMS keys can be used: front doors go by that.
+/// Records in each table whether its KMS key is usable, which front doors check. It acts only while `leads` returns
+/// true.
 pub async fn watch_keys(
     ctx: Arc<Context>,
     keys: Arc<Keys>,
@@ -147,9 +153,16 @@ pub async fn watch_keys(
             let Ok(value) = changed.to_stored() else { continue };
             let compares = vec![Compare::ModRevision(at.clone(), revision)];
             let txn = Txn { compares, success: vec![Op::put(at, value)], failure: vec![] };
-            match ctx.meta.txn(txn, Instant::now() + PATIENCE).await {
-                Ok(_) => tracing::info!(table = table.name, key = encryption.key_arn, is_usable, "a table's KMS key"),
-                Err(e) => tracing::warn!(table = table.name, error = %e, "the state of its KMS key can't be noted"),
+            match ctx.meta.txn(txn, Instant::now() + REQUEST_TIMEOUT).await {
+                Ok(_) => tracing::info!(
+                    table = table.name,
+                    key = encryption.key_arn,
+                    is_usable,
+                    "state of table's KMS key changed"
+                ),
+                Err(e) => {
+                    tracing::warn!(table = table.name, error = %e, "failed to record state of KMS key, will retry")
+                }
             }
         }
     }

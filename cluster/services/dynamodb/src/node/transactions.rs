@@ -1,4 +1,5 @@
-//! A partition's part in transactions: it prepares, learns the decision, and finds it out by itself where nobody tells it.
+//! A partition's role in transactions: it prepares, applies the decision, and looks the decision up in the ledger if
+//! the coordinator doesn't send it.
 
 use super::commits::propose_error;
 use super::context::Context;
@@ -13,12 +14,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A lock that is held for longer belongs to a coordinator who is gone, or cut off.
-pub(super) const UNDECIDED: Duration = Duration::from_millis(400);
-const PATIENCE: Duration = Duration::from_secs(2);
+/// A lock that is held for longer than this is assumed to belong to a failed or unreachable coordinator.
+pub(super) const LOCK_TIMEOUT: Duration = Duration::from_millis(400);
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Replica {
-    /// Locks the items and keeps what will be done, or says of each action why nothing is.
+    /// Locks the items and stores the pending effects, or returns the reason why each failing action failed.
     pub(super) async fn prepare(
         self: &Arc<Self>,
         part: &TransactPart,
@@ -56,7 +57,7 @@ impl Replica {
         Ok(Ok(prepared.done))
     }
 
-    /// A transaction is decided. One that this partition doesn't know is finished already, or never began here.
+    /// Applies a transaction's decision. A transaction without a lock here has already finished, or never started here.
     pub(super) async fn finish(&self, id: u128, commit: bool, deadline: Instant) -> Result<(), PartitionError> {
         self.must_lead()?;
         let lead = self.lead().await?;
@@ -71,43 +72,43 @@ impl Replica {
         Ok(())
     }
 
-    /// Items as they are now, each with what tells whether it changes.
+    /// Reads the current items, each with a stamp that changes when the item does.
     pub(super) async fn observe(&self, keys: &[PrimaryKey]) -> Result<Vec<Observed>, PartitionError> {
         self.must_lead()?;
         self.group.lead().await.map_err(super::replica::read_error)?;
         self.partition.observe(|| self.group.prefix(), keys)
     }
 
-    /// Finishes transactions whose coordinator is silent.
+    /// Resolves transactions whose coordinator hasn't sent a decision in time.
     pub(super) async fn resolve_locks(&self, context: &Context) {
-        for held in self.partition.machine().locks_for(UNDECIDED.as_millis() as i64) {
+        for held in self.partition.machine().locks_for(LOCK_TIMEOUT.as_millis() as i64) {
             let id = held.lock.id;
-            if let Err(why) = self.resolve(context, &held.lock.token, id).await {
-                tracing::warn!(group = %self.group.id(), why, "a transaction stays undecided for now");
+            if let Err(reason) = self.resolve(context, &held.lock.token, id).await {
+                tracing::warn!(group = %self.group.id(), reason, "failed to resolve transaction, will retry");
             }
         }
     }
 
     async fn resolve(&self, context: &Context, token: &str, id: u128) -> Result<(), String> {
         faults::point("transaction.before_resolve").map_err(|e| e.to_string())?;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + RESOLVE_TIMEOUT;
         let commit = ledger::resolve(context, token, id, deadline).await?;
-        tracing::info!(group = %self.group.id(), commit, "a transaction without a coordinator is finished");
+        tracing::info!(group = %self.group.id(), commit, "resolved transaction from the ledger");
         self.finish(id, commit, deadline).await.map_err(|e| e.to_string())
     }
 }
 
-/// Looks after a lock until it is gone.
+/// Tries to resolve a lock periodically, until it is released or this replica is no longer the leader.
 async fn watch_lock(replica: Weak<Replica>, context: Weak<Context>, id: u128) {
     loop {
-        tokio::time::sleep(UNDECIDED).await;
+        tokio::time::sleep(LOCK_TIMEOUT).await;
         let (Some(this), Some(context)) = (replica.upgrade(), context.upgrade()) else { return };
         let Some(held) = this.partition.machine().lock(id) else { return };
         if !this.group.is_leader() {
             return;
         }
-        if let Err(why) = this.resolve(&context, &held.lock.token, id).await {
-            tracing::debug!(group = %this.group.id(), why, "a transaction stays undecided for now");
+        if let Err(reason) = this.resolve(&context, &held.lock.token, id).await {
+            tracing::debug!(group = %this.group.id(), reason, "failed to resolve transaction, will retry");
         }
     }
 }

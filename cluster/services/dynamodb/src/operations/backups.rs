@@ -1,5 +1,5 @@
-//! CreateBackup, DescribeBackup, ListBackups, DeleteBackup, RestoreTableFromBackup. Control nodes answer them: data nodes have no
-//! way to where backups are kept.
+//! CreateBackup, DescribeBackup, ListBackups, DeleteBackup and RestoreTableFromBackup. Control nodes serve them,
+//! because data nodes have no access to the blob store.
 
 use super::create_table::BILLING_MODES;
 use super::errors::{from_meta, invalid};
@@ -24,7 +24,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-const LISTED_MAX: i64 = 100;
+const LIMIT_MAX: i64 = 100;
 const BACKUP_TYPES: &[&str] = &["USER", "SYSTEM", "AWS_BACKUP", "ALL"];
 const PAGE: usize = 500;
 
@@ -36,7 +36,7 @@ fn arn_of(scope: &Scope, table: &str, id: &str) -> String {
     scope.arn("dynamodb", &format!("table/{table}/backup/{id}"))
 }
 
-/// The id in a backup's ARN, if it is one of this account's.
+/// Returns the id in a backup's ARN, if the ARN belongs to this account and region.
 fn id_of<'a>(scope: &Scope, arn: &'a str) -> Option<&'a str> {
     let (table, id) = arn.strip_prefix(&scope.arn("dynamodb", "table/"))?.split_once("/backup/")?;
     (!table.is_empty() && !id.contains('/')).then_some(id)
@@ -47,9 +47,9 @@ async fn commit(
     call: &Call,
     compares: Vec<Compare>,
     ops: Vec<Op>,
-    answer: &Value,
+    response: &Value,
 ) -> Result<bool, AwsError> {
-    let success = [ops, outbox::ops(call, answer)?].concat();
+    let success = [ops, outbox::ops(call, response)?].concat();
     let outcome = ctx.meta.txn(Txn { compares, success, failure: vec![] }, call.deadline).await.map_err(from_meta)?;
     if outcome.succeeded {
         outbox::committed(call);
@@ -63,7 +63,7 @@ async fn find(ctx: &Context, call: &Call, arn: &str) -> Result<(Backup, Entry), 
     let found = ctx.meta.get(&backup_key(&call.scope, id), call.deadline).await.map_err(from_meta)?;
     let entry = found.ok_or_else(|| no_backup(arn))?;
     let backup: Backup = from_stored(&entry.value).map_err(AwsError::internal)?;
-    // The caller's rights were weighed by this ARN.
+    // The caller was authorized for this ARN, so the table name in it has to match too.
     let is_named = backup.source().is_ok_and(|table| arn_of(&call.scope, &table.name, &backup.id) == arn);
     match is_named && backup.state != State::Deleted {
         true => Ok((backup, entry)),
@@ -82,35 +82,35 @@ fn details(scope: &Scope, table: &TableRecord, backup: &Backup) -> Value {
     })
 }
 
-/// As DescribeBackup tells it.
-fn described(scope: &Scope, backup: &Backup) -> Result<Value, AwsError> {
+/// Returns the `BackupDescription`.
+fn describe_backup(scope: &Scope, backup: &Backup) -> Result<Value, AwsError> {
     let table = backup.source().map_err(AwsError::internal)?;
-    let about = description(&table, |_| (backup.items, backup.bytes));
+    let table_json = description(&table, |_| (backup.items, backup.bytes));
     let copy = |names: &[&str]| {
-        let given = names.iter().filter(|name| !about[**name].is_null());
-        given.map(|name| ((*name).to_owned(), about[*name].clone())).collect::<serde_json::Map<String, Value>>()
+        let given = names.iter().filter(|name| !table_json[**name].is_null());
+        given.map(|name| ((*name).to_owned(), table_json[*name].clone())).collect::<serde_json::Map<String, Value>>()
     };
     let mut source =
         Value::Object(copy(&["TableName", "TableId", "TableArn", "TableSizeBytes", "ItemCount", "KeySchema"]));
-    source["TableCreationDateTime"] = about["CreationDateTime"].clone();
-    let units = &about["ProvisionedThroughput"];
+    source["TableCreationDateTime"] = table_json["CreationDateTime"].clone();
+    let units = &table_json["ProvisionedThroughput"];
     source["ProvisionedThroughput"] =
         json!({"ReadCapacityUnits": units["ReadCapacityUnits"], "WriteCapacityUnits": units["WriteCapacityUnits"]});
     source["BillingMode"] = json!(if table.billing == Billing::OnDemand { "PAY_PER_REQUEST" } else { "PROVISIONED" });
     let index = |index: &Value| {
-        let mut kept = json!({"IndexName": index["IndexName"], "KeySchema": index["KeySchema"], "Projection": index["Projection"]});
+        let mut index_json = json!({"IndexName": index["IndexName"], "KeySchema": index["KeySchema"], "Projection": index["Projection"]});
         if let Some(units) = index.get("ProvisionedThroughput") {
-            kept["ProvisionedThroughput"] = json!({"ReadCapacityUnits": units["ReadCapacityUnits"], "WriteCapacityUnits": units["WriteCapacityUnits"]});
+            index_json["ProvisionedThroughput"] = json!({"ReadCapacityUnits": units["ReadCapacityUnits"], "WriteCapacityUnits": units["WriteCapacityUnits"]});
         }
-        kept
+        index_json
     };
     let mut features = json!({});
     for name in ["LocalSecondaryIndexes", "GlobalSecondaryIndexes"] {
-        if let Some(indexes) = about[name].as_array() {
+        if let Some(indexes) = table_json[name].as_array() {
             features[name] = indexes.iter().map(index).collect();
         }
     }
-    if let Some(stream) = about.get("StreamSpecification") {
+    if let Some(stream) = table_json.get("StreamSpecification") {
         features["StreamDescription"] = stream.clone();
     }
     Ok(
@@ -181,27 +181,27 @@ impl Operation for CreateBackup {
                 items: 0,
                 bytes: 0,
             };
-            let answer = json!({"BackupDetails": details(&call.scope, &table, &backup)});
+            let response = json!({"BackupDetails": details(&call.scope, &table, &backup)});
             let key = backup_key(&call.scope, &backup.id);
             let value = to_stored(&backup).map_err(AwsError::internal)?;
-            let is_there = Compare::ModRevision(tables::key(&call.scope, name), revision);
-            if commit(ctx, call, vec![Compare::Absent(key.clone()), is_there], vec![Op::put(key, value)], &answer)
+            let unchanged = Compare::ModRevision(tables::key(&call.scope, name), revision);
+            if commit(ctx, call, vec![Compare::Absent(key.clone()), unchanged], vec![Op::put(key, value)], &response)
                 .await?
             {
-                return Ok(answer);
+                return Ok(response);
             }
         }
-        Err(AwsError::unavailable("the table kept changing"))
+        Err(AwsError::unavailable("the table was modified concurrently"))
     }
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct OneRequest {
+pub struct BackupArnRequest {
     backup_arn: Option<String>,
 }
 
-fn must_be_named(arn: Option<&str>) -> Result<(), AwsError> {
+fn require_arn(arn: Option<&str>) -> Result<(), AwsError> {
     let mut constraints = Constraints::default();
     if arn.is_none() {
         constraints.null("backupArn");
@@ -213,7 +213,7 @@ pub struct DescribeBackup;
 
 impl Operation for DescribeBackup {
     type Context = Context;
-    type Request = OneRequest;
+    type Request = BackupArnRequest;
     type Response = Value;
     const NAME: &'static str = "DescribeBackup";
     const ACTION: &'static str = "dynamodb:DescribeBackup";
@@ -221,17 +221,17 @@ impl Operation for DescribeBackup {
     const PLANE: Plane = Plane::Control;
     const RESOURCE_TYPE: &'static str = "backup";
 
-    fn validate(_call: &Call, request: &OneRequest) -> Result<(), AwsError> {
-        must_be_named(request.backup_arn.as_deref())
+    fn validate(_call: &Call, request: &BackupArnRequest) -> Result<(), AwsError> {
+        require_arn(request.backup_arn.as_deref())
     }
 
-    fn resources(_ctx: &Context, _call: &Call, request: &OneRequest) -> Vec<Arn> {
+    fn resources(_ctx: &Context, _call: &Call, request: &BackupArnRequest) -> Vec<Arn> {
         request.backup_arn.iter().map(|arn| Arn::raw(arn.clone())).collect()
     }
 
-    async fn handle(ctx: &Arc<Context>, call: &Call, request: OneRequest) -> Result<Value, AwsError> {
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: BackupArnRequest) -> Result<Value, AwsError> {
         let (backup, _) = find(ctx, call, &request.backup_arn.unwrap_or_default()).await?;
-        Ok(json!({"BackupDescription": described(&call.scope, &backup)?}))
+        Ok(json!({"BackupDescription": describe_backup(&call.scope, &backup)?}))
     }
 }
 
@@ -239,7 +239,7 @@ pub struct DeleteBackup;
 
 impl Operation for DeleteBackup {
     type Context = Context;
-    type Request = OneRequest;
+    type Request = BackupArnRequest;
     type Response = Value;
     const NAME: &'static str = "DeleteBackup";
     const ACTION: &'static str = "dynamodb:DeleteBackup";
@@ -247,15 +247,15 @@ impl Operation for DeleteBackup {
     const PLANE: Plane = Plane::Control;
     const RESOURCE_TYPE: &'static str = "backup";
 
-    fn validate(_call: &Call, request: &OneRequest) -> Result<(), AwsError> {
-        must_be_named(request.backup_arn.as_deref())
+    fn validate(_call: &Call, request: &BackupArnRequest) -> Result<(), AwsError> {
+        require_arn(request.backup_arn.as_deref())
     }
 
-    fn resources(_ctx: &Context, _call: &Call, request: &OneRequest) -> Vec<Arn> {
+    fn resources(_ctx: &Context, _call: &Call, request: &BackupArnRequest) -> Vec<Arn> {
         request.backup_arn.iter().map(|arn| Arn::raw(arn.clone())).collect()
     }
 
-    async fn handle(ctx: &Arc<Context>, call: &Call, request: OneRequest) -> Result<Value, AwsError> {
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: BackupArnRequest) -> Result<Value, AwsError> {
         let arn = request.backup_arn.unwrap_or_default();
         let in_use = |what: &str| AwsError::client("BackupInUseException", format!("Backup {arn} is {what}"));
         while Instant::now() < call.deadline {
@@ -268,17 +268,17 @@ impl Operation for DeleteBackup {
             if restores.iter().any(|restore| restore.backup == backup.id && !restore.is_filled) {
                 return Err(in_use("being restored"));
             }
-            let mut deleted = described(&call.scope, &backup)?;
+            let mut deleted = describe_backup(&call.scope, &backup)?;
             deleted["BackupDetails"]["BackupStatus"] = json!("DELETED");
-            let answer = json!({"BackupDescription": deleted});
+            let response = json!({"BackupDescription": deleted});
             backup.state = State::Deleted;
             let (key, value) = (entry.key.to_vec(), to_stored(&backup).map_err(AwsError::internal)?);
             let compare = Compare::ModRevision(key.clone(), entry.mod_revision);
-            if commit(ctx, call, vec![compare], vec![Op::put(key, value)], &answer).await? {
-                return Ok(answer);
+            if commit(ctx, call, vec![compare], vec![Op::put(key, value)], &response).await? {
+                return Ok(response);
             }
         }
-        Err(AwsError::unavailable("the backup kept changing"))
+        Err(AwsError::unavailable("the backup was modified concurrently"))
     }
 }
 
@@ -309,7 +309,7 @@ impl Operation for ListBackups {
         let mut constraints = Constraints::default();
         constraints.one_of(request.backup_type.as_deref(), "backupType", BACKUP_TYPES);
         constraints.at_least(request.limit, "limit", 1);
-        constraints.at_most(request.limit, "limit", LISTED_MAX);
+        constraints.at_most(request.limit, "limit", LIMIT_MAX);
         constraints.finish()
     }
 
@@ -318,8 +318,8 @@ impl Operation for ListBackups {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ListRequest) -> Result<Value, AwsError> {
-        let limit = request.limit.unwrap_or(LISTED_MAX) as usize;
-        let wanted = request.table_name.as_deref().map(table_name);
+        let limit = request.limit.unwrap_or(LIMIT_MAX) as usize;
+        let table_filter = request.table_name.as_deref().map(table_name);
         let after = match &request.exclusive_start_backup_arn {
             Some(arn) => Some(id_of(&call.scope, arn).ok_or_else(|| no_backup(arn))?),
             None => None,
@@ -327,7 +327,8 @@ impl Operation for ListBackups {
         if request.backup_type.as_deref().is_some_and(|kind| !["USER", "ALL"].contains(&kind)) {
             return Ok(json!({"BackupSummaries": []}));
         }
-        let (mut range, mut told, mut last) = (RangeRequest::prefix(&backups(&call.scope), PAGE), Vec::new(), None);
+        let (mut range, mut summaries, mut last) =
+            (RangeRequest::prefix(&backups(&call.scope), PAGE), Vec::new(), None);
         if let Some(after) = after {
             range.start = [backup_key(&call.scope, after), vec![0]].concat();
         }
@@ -336,32 +337,32 @@ impl Operation for ListBackups {
             for entry in &page.entries {
                 let backup: Backup = from_stored(&entry.value).map_err(AwsError::internal)?;
                 let table = backup.source().map_err(AwsError::internal)?;
-                let made = backup.created_unix_ms as f64 / 1_000.0;
+                let created = backup.created_unix_ms as f64 / 1_000.0;
                 let fits = backup.state != State::Deleted
-                    && wanted.is_none_or(|name| name == table.name)
-                    && request.time_range_lower_bound.is_none_or(|since| made >= since)
-                    && request.time_range_upper_bound.is_none_or(|until| made < until);
+                    && table_filter.is_none_or(|name| name == table.name)
+                    && request.time_range_lower_bound.is_none_or(|since| created >= since)
+                    && request.time_range_upper_bound.is_none_or(|until| created < until);
                 if !fits {
                     continue;
                 }
-                if told.len() == limit {
-                    last = told.last().map(|summary: &Value| summary["BackupArn"].clone());
+                if summaries.len() == limit {
+                    last = summaries.last().map(|summary: &Value| summary["BackupArn"].clone());
                     break 'pages;
                 }
                 let mut summary = details(&call.scope, &table, &backup);
                 summary["TableName"] = json!(table.name);
                 summary["TableId"] = json!(table.id.to_string());
                 summary["TableArn"] = json!(table.arn());
-                told.push(summary);
+                summaries.push(summary);
             }
             let (true, Some(end)) = (page.more, page.entries.last()) else { break };
             range.start = [&end.key[..], &[0]].concat();
         }
-        let mut answer = json!({"BackupSummaries": told});
+        let mut response = json!({"BackupSummaries": summaries});
         if let Some(last) = last {
-            answer["LastEvaluatedBackupArn"] = last;
+            response["LastEvaluatedBackupArn"] = last;
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 
@@ -378,8 +379,8 @@ pub struct RestoreRequest {
     sse_specification_override: Option<Value>,
 }
 
-/// What the caller must be allowed to do with the new table.
-const ON_TARGET: &[&str] = &[
+/// The permissions that the caller needs on the target table.
+const TARGET_ACTIONS: &[&str] = &[
     "dynamodb:BatchWriteItem",
     "dynamodb:DeleteItem",
     "dynamodb:GetItem",
@@ -400,7 +401,7 @@ impl Operation for RestoreTableFromBackup {
     const ACCESS: Access = Access::Write;
     const PLANE: Plane = Plane::Control;
     const RESOURCE_TYPE: &'static str = "backup, table";
-    const FURTHER_ACTIONS: &'static [&'static str] = ON_TARGET;
+    const FURTHER_ACTIONS: &'static [&'static str] = TARGET_ACTIONS;
 
     fn validate(_call: &Call, request: &RestoreRequest) -> Result<(), AwsError> {
         let mut constraints = Constraints::default();
@@ -412,7 +413,7 @@ impl Operation for RestoreTableFromBackup {
         let throughput = request.provisioned_throughput_override;
         constrain_throughput(&mut constraints, throughput, "provisionedThroughputOverride");
         constraints.finish()?;
-        must_be_named(request.backup_arn.as_deref())?;
+        require_arn(request.backup_arn.as_deref())?;
         let missing = [
             ("GlobalSecondaryIndexOverride", &request.global_secondary_index_override),
             ("LocalSecondaryIndexOverride", &request.local_secondary_index_override),
@@ -428,7 +429,7 @@ impl Operation for RestoreTableFromBackup {
 
     fn further_grants(_ctx: &Context, call: &Call, request: &RestoreRequest) -> Vec<(&'static str, Arn)> {
         let target = table_arn(&call.scope, request.target_table_name.as_deref());
-        target.iter().flat_map(|arn| ON_TARGET.iter().map(|action| (*action, arn.clone()))).collect()
+        target.iter().flat_map(|arn| TARGET_ACTIONS.iter().map(|action| (*action, arn.clone()))).collect()
     }
 
     fn resources(_ctx: &Context, call: &Call, request: &RestoreRequest) -> Vec<Arn> {
@@ -437,7 +438,7 @@ impl Operation for RestoreTableFromBackup {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: RestoreRequest) -> Result<Value, AwsError> {
-        // The client may hang up: a table is made whole or not at all.
+        // The task finishes even if the client disconnects, so the table is created completely or not at all.
         let (ctx, call) = (ctx.clone(), call.clone());
         tokio::spawn(async move { restore(&ctx, &call, request).await }).await.map_err(AwsError::internal)?
     }
@@ -454,7 +455,7 @@ async fn restore(ctx: &Context, call: &Call, request: RestoreRequest) -> Result<
     let key = tables::key(&call.scope, &name);
     let (count, now) = (count_for(billing).max(ctx.settings.partitions_min), call.clock.unix_ms());
     while Instant::now() < call.deadline {
-        let (backup, kept) = find(ctx, call, &arn).await?;
+        let (backup, entry) = find(ctx, call, &arn).await?;
         if backup.state != State::Available {
             return Err(AwsError::client("BackupInUseException", format!("Backup {arn} is being created")));
         }
@@ -475,7 +476,7 @@ async fn restore(ctx: &Context, call: &Call, request: RestoreRequest) -> Result<
             tags: Default::default(),
             streams: Vec::new(),
             time_to_live: None,
-            // They are built when it has its items.
+            // Global indexes are added after the items are restored.
             global_indexes: Vec::new(),
             feeds: 0,
             last_number: 0,
@@ -490,29 +491,29 @@ async fn restore(ctx: &Context, call: &Call, request: RestoreRequest) -> Result<
             begun_unix_ms: now,
             files_done: 0,
             is_filled: false,
-            by: 0,
-            since_unix_ms: 0,
+            owner: 0,
+            owned_since_unix_ms: 0,
         };
-        let mut about = description(&table, |_| (0, 0));
-        about["RestoreSummary"] = summary(&table, &restore);
-        let answer = json!({"TableDescription": about});
-        let unchanged = Compare::ModRevision(kept.key.to_vec(), kept.mod_revision);
+        let mut table_json = description(&table, |_| (0, 0));
+        table_json["RestoreSummary"] = summary(&table, &restore);
+        let response = json!({"TableDescription": table_json});
+        let unchanged = Compare::ModRevision(entry.key.to_vec(), entry.mod_revision);
         let compares = vec![Compare::Absent(key.clone()), unchanged, places.compare()];
         let ops = vec![
-            // Written unchanged: a concurrent DeleteBackup fails its compare, and looks again.
-            Op::put(kept.key.to_vec(), kept.value.to_vec()),
+            // Rewriting the unchanged record makes a concurrent DeleteBackup fail its compare and retry.
+            Op::put(entry.key.to_vec(), entry.value.to_vec()),
             Op::put(key.clone(), table.to_stored().map_err(AwsError::internal)?),
             Op::put(restore_key(&call.scope, &name), to_stored(&restore).map_err(AwsError::internal)?),
             places.take(),
         ];
-        if commit(ctx, call, compares, ops, &answer).await? {
-            return Ok(answer);
+        if commit(ctx, call, compares, ops, &response).await? {
+            return Ok(response);
         }
         if ctx.meta.get(&key, call.deadline).await.map_err(from_meta)?.is_some() {
             return Err(AwsError::client("TableAlreadyExistsException", format!("Table already exists: {name}")));
         }
     }
-    Err(AwsError::unavailable("group numbers could not be had"))
+    Err(AwsError::unavailable("failed to allocate group numbers"))
 }
 
 fn summary(table: &TableRecord, restore: &Restore) -> Value {
@@ -520,7 +521,7 @@ fn summary(table: &TableRecord, restore: &Restore) -> Value {
         "RestoreDateTime": seconds(restore.begun_unix_ms), "RestoreInProgress": table.status == TableStatus::Creating})
 }
 
-/// Where a table was made from a backup.
+/// Returns the `RestoreSummary` if the table was restored from a backup.
 pub fn restored(ctx: &Context, table: &TableRecord) -> Option<Value> {
     restore_of(ctx, table).map(|restore| summary(table, &restore))
 }

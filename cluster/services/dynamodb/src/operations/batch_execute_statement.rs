@@ -2,7 +2,7 @@
 
 use super::errors::invalid;
 use super::execute_statement::constrain;
-use super::partiql::{ACTION, FURTHER_ACTIONS, Found, Position, Prepared, Ready, write};
+use super::partiql::{ACTION, FURTHER_ACTIONS, Position, Prepared, Ready, StatementResult, write};
 use super::partiql_reads::read;
 use super::shapes::{ConsumedCapacity, Meter};
 use super::validate::{Constraints, RETURN_CONSUMED, RETURN_ON_FAILURE};
@@ -46,7 +46,7 @@ impl Member {
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct Answer {
+pub struct Response {
     responses: Vec<Entry>,
     #[serde(skip_serializing_if = "Option::is_none")]
     consumed_capacity: Option<Vec<ConsumedCapacity>>,
@@ -57,7 +57,7 @@ pub struct Answer {
 struct Entry {
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<Failure>,
-    /// Absent where a statement failed before it got to its table.
+    /// The name is absent if the statement failed before it reached its table.
     #[serde(skip_serializing_if = "Option::is_none")]
     table_name: Option<String>,
     #[serde(serialize_with = "serialize_option_item", skip_serializing_if = "Option::is_none")]
@@ -95,7 +95,7 @@ impl Entry {
     }
 }
 
-/// What makes the whole batch invalid: reads among writes, and two statements about one item.
+/// Rejects the whole batch if it mixes reads and writes, or has two statements on the same item.
 fn check(members: &[Member]) -> Result<(), AwsError> {
     let planned = || members.iter().filter_map(Member::prepared).filter_map(|prepared| prepared.ready());
     let reads = planned().filter(|ready| matches!(ready.plan, Plan::Read(_))).count();
@@ -138,7 +138,7 @@ async fn run(ctx: &Context, call: &Call, member: Member) -> (Entry, Option<(Stri
         }
     };
     match found {
-        Ok(Found { mut items, meter, .. }) => {
+        Ok(StatementResult { mut items, meter, .. }) => {
             let entry = Entry { error: None, table_name: Some(table_name.clone()), item: items.pop() };
             (entry, Some((table_name, meter)))
         }
@@ -149,7 +149,7 @@ async fn run(ctx: &Context, call: &Call, member: Member) -> (Entry, Option<(Stri
 impl Operation for BatchExecuteStatement {
     type Context = Context;
     type Request = Request;
-    type Response = Answer;
+    type Response = Response;
     const NAME: &'static str = "BatchExecuteStatement";
     const ACTION: &'static str = ACTION;
     const FURTHER_ACTIONS: &'static [&'static str] = FURTHER_ACTIONS;
@@ -220,7 +220,7 @@ impl Operation for BatchExecuteStatement {
         Ok(())
     }
 
-    async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Answer, AwsError> {
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Response, AwsError> {
         let members = request.statements.unwrap_or_default().into_iter();
         let done = futures::future::join_all(members.map(|member| run(ctx, call, member))).await;
         let mut consumed: BTreeMap<String, Meter> = BTreeMap::new();
@@ -234,8 +234,8 @@ impl Operation for BatchExecuteStatement {
                 *meter.indexes.entry(index).or_default() += units;
             }
         }
-        let wanted = request.return_consumed_capacity.as_deref();
-        let consumed: Vec<_> = consumed.iter().filter_map(|(table, meter)| meter.answer(table, wanted)).collect();
-        Ok(Answer { responses, consumed_capacity: (!consumed.is_empty()).then_some(consumed) })
+        let requested = request.return_consumed_capacity.as_deref();
+        let consumed: Vec<_> = consumed.iter().filter_map(|(table, meter)| meter.answer(table, requested)).collect();
+        Ok(Response { responses, consumed_capacity: (!consumed.is_empty()).then_some(consumed) })
     }
 }

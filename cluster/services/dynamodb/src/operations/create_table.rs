@@ -177,7 +177,11 @@ impl Operation for CreateTable {
     }
 
     fn parts<'r>(_ctx: &Context, call: &Call, request: &'r Request) -> Vec<Part<'r>> {
-        encryption::rights(call, table_name(request.table_name.as_deref().unwrap_or_default()), request.key.as_ref())
+        encryption::permissions(
+            call,
+            table_name(request.table_name.as_deref().unwrap_or_default()),
+            request.key.as_ref(),
+        )
     }
 
     fn resources(_ctx: &Context, call: &Call, request: &Request) -> Vec<Arn> {

@@ -36,7 +36,7 @@ impl Operation for DescribeContinuousBackups {
         table_arn(&call.scope, request.table_name.as_deref())
     }
 
-    /// At AWS continuous backups are always on, and restoring to a point in time is off until it is asked for.
+    /// At AWS continuous backups are always enabled, and point-in-time recovery is disabled by default.
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let name = own_table(&call.scope, request.table_name.as_deref())?;
         let found = ctx.table(&call.scope, name).await.map_err(from_meta)?;

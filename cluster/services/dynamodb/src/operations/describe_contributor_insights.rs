@@ -41,10 +41,10 @@ impl Operation for DescribeContributorInsights {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let name = own_table(&call.scope, request.table_name.as_deref())?;
         ctx.table(&call.scope, name).await.map_err(from_meta)?.ok_or_else(|| no_such_table(name))?;
-        let mut answer = json!({"TableName": name, "ContributorInsightsStatus": "DISABLED"});
+        let mut response = json!({"TableName": name, "ContributorInsightsStatus": "DISABLED"});
         if let Some(index) = request.index_name {
-            answer["IndexName"] = index.into();
+            response["IndexName"] = index.into();
         }
-        Ok(answer)
+        Ok(response)
     }
 }

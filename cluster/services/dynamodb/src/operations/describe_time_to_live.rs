@@ -41,7 +41,7 @@ impl Operation for DescribeTimeToLive {
         let table = ctx.table(&call.scope, name).await.map_err(from_meta)?.ok_or_else(|| no_such_table(name))?;
         let description = match &table.time_to_live {
             None => json!({"TimeToLiveStatus": "DISABLED"}),
-            Some(known) => json!({"TimeToLiveStatus": "ENABLED", "AttributeName": known.attribute}),
+            Some(config) => json!({"TimeToLiveStatus": "ENABLED", "AttributeName": config.attribute}),
         };
         Ok(json!({"TimeToLiveDescription": description}))
     }

@@ -1,4 +1,4 @@
-//! `SSESpecification`: the KMS key under which a table's data key lies.
+//! `SSESpecification`: the KMS key that encrypts a table's data key.
 
 use super::errors::invalid;
 use crate::node::{Context, key_context};
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 
 const INVALID: &str = "One or more parameter values were invalid: ";
-/// What the caller must be allowed to do with a customer's key.
+/// The permissions that the caller needs on a customer managed key.
 pub const KEY_ACTIONS: &[&str] = &["kms:Decrypt", "kms:GenerateDataKey"];
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -52,10 +52,10 @@ fn refused(e: AwsError) -> AwsError {
 }
 
 fn keys(ctx: &Context) -> Result<&Arc<Keys>, AwsError> {
-    ctx.keys.get().ok_or_else(|| AwsError::unavailable("this node has no way to KMS"))
+    ctx.keys.get().ok_or_else(|| AwsError::unavailable("this node has no access to KMS"))
 }
 
-/// The key that a request chooses: a customer's, or DynamoDB's own in the account.
+/// Returns the key that a request specifies: a customer managed key, or the account's AWS managed key for DynamoDB.
 pub async fn chosen(
     ctx: &Context,
     call: &Call,
@@ -74,21 +74,21 @@ pub async fn chosen(
     }
 }
 
-pub fn rights<'r>(call: &Call, table: &str, key: Option<&Arc<Key>>) -> Vec<Part<'r>> {
-    let right = |key: &Arc<Key>, action| {
+pub fn permissions<'r>(call: &Call, table: &str, key: Option<&Arc<Key>>) -> Vec<Part<'r>> {
+    let permission = |key: &Arc<Key>, action| {
         key.right(action, "dynamodb", &call.principal.account, key_context(&call.scope, table))
     };
-    key.into_iter().flat_map(|key| KEY_ACTIONS.iter().filter_map(|action| right(key, action))).collect()
+    key.into_iter().flat_map(|key| KEY_ACTIONS.iter().filter_map(|action| permission(key, action))).collect()
 }
 
-/// A data key for a new table.
+/// Generates the data key for a new table.
 pub async fn new_record(ctx: &Context, call: &Call, table: &str, key: &Key) -> Result<EncryptionRecord, AwsError> {
     let (_, wrapped) = keys(ctx)?.data_key(key, 32, &key_context(&call.scope, table), call.deadline).await?;
     Ok(EncryptionRecord { key_arn: key.arn.clone(), wrapped, is_chosen: true, unusable_unix_ms: None })
 }
 
-/// The table's data key under another KMS key: the values stay as they are. `key` is none where the table is to have DynamoDB's
-/// own again, which descriptions leave out.
+/// Re-encrypts the table's data key with another KMS key. The items are not rewritten. `key` is `None` if the table
+/// returns to DynamoDB's default key, which descriptions omit.
 pub async fn changed(
     ctx: &Context,
     call: &Call,
@@ -99,7 +99,7 @@ pub async fn changed(
         return Err(match key {
             None => invalid(format!("{INVALID}Table is already encrypted by default")),
             Some(_) => invalid(format!(
-                "{INVALID}a table that was made without SSESpecification can't get a KMS key in this region yet"
+                "{INVALID}a table that was created without SSESpecification can't use a KMS key in this region yet"
             )),
         });
     };
@@ -119,7 +119,7 @@ pub async fn changed(
     Ok(EncryptionRecord { key_arn: to.arn.clone(), wrapped, is_chosen: key.is_some(), unusable_unix_ms: None })
 }
 
-/// An error where the table's key can't be used now.
+/// Fails if the table's KMS key is currently unusable.
 pub fn must_be_accessible(table: &TableRecord) -> Result<(), AwsError> {
     match table.encryption.as_ref().filter(|encryption| encryption.unusable_unix_ms.is_some()) {
         None => Ok(()),
@@ -134,7 +134,7 @@ pub fn must_be_accessible(table: &TableRecord) -> Result<(), AwsError> {
     }
 }
 
-/// As descriptions of tables have it.
+/// Returns the `SSEDescription`.
 pub fn description(encryption: &EncryptionRecord) -> Value {
     let mut description = json!({"Status": "ENABLED", "SSEType": "KMS", "KMSMasterKeyArn": encryption.key_arn});
     if let Some(at) = encryption.unusable_unix_ms {

@@ -36,7 +36,7 @@ pub struct Request {
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct Answer {
+pub struct Response {
     #[serde(serialize_with = "items")]
     items: Vec<Item>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -51,7 +51,7 @@ fn items<S: serde::Serializer>(items: &[Item], serializer: S) -> Result<S::Ok, S
     serialize_items(items, serializer)
 }
 
-/// A statement's text and its parameters.
+/// Validates a statement's text and parameters.
 pub fn constrain(
     constraints: &mut Constraints,
     at: &str,
@@ -70,7 +70,7 @@ pub fn constrain(
     }
 }
 
-/// A token is good for its statement alone, with the same parameters and the same table: it says only where to go on.
+/// A token holds only a position. It is valid only for the same statement, parameters and table.
 fn token(ready: &Ready, next: &Position) -> Result<String, AwsError> {
     let bytes = postcard::to_extend(&(ready.digest, next), vec![TOKEN_VERSION]).map_err(AwsError::internal)?;
     Ok(BASE64_STANDARD.encode(bytes))
@@ -88,7 +88,7 @@ fn position(ready: &Ready, token: Option<&str>) -> Result<Position, AwsError> {
 impl Operation for ExecuteStatement {
     type Context = Context;
     type Request = Request;
-    type Response = Answer;
+    type Response = Response;
     const NAME: &'static str = "ExecuteStatement";
     const ACTION: &'static str = ACTION;
     const FURTHER_ACTIONS: &'static [&'static str] = FURTHER_ACTIONS;
@@ -142,7 +142,7 @@ impl Operation for ExecuteStatement {
         Ok(())
     }
 
-    async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Answer, AwsError> {
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Response, AwsError> {
         let prepared = request.prepared.ok_or_else(|| AwsError::internal("the statement was not prepared"))?;
         let ready = prepared.permitted()??;
         let found = match &ready.plan {
@@ -157,7 +157,7 @@ impl Operation for ExecuteStatement {
                 write(ctx, call, &ready.table, planned.clone(), on_failure).await?
             }
         };
-        Ok(Answer {
+        Ok(Response {
             items: found.items,
             next_token: found.next.as_ref().map(|next| token(&ready, next)).transpose()?,
             consumed_capacity: found.meter.answer(&ready.table.name, request.return_consumed_capacity.as_deref()),

@@ -10,7 +10,7 @@ use super::write::{Options, deadline, new_write};
 use crate::node::Context;
 use crate::rpc::{TransactAction, WriteAction};
 use crate::transactions::coordinator::Action;
-use crate::transactions::reads::{Wanted, read};
+use crate::transactions::reads::{ItemRead, read};
 use breakwater_aws::{Access, Arn, AwsError, Call, Decisions, Operation, Part, Plane, json as aws_json};
 use breakwater_items::Item;
 use breakwater_items::capacity::transactional_read_units;
@@ -51,7 +51,7 @@ struct Entry {
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct Answer {
+pub struct Response {
     responses: Vec<Entry>,
     #[serde(skip_serializing_if = "Option::is_none")]
     consumed_capacity: Option<Vec<ConsumedCapacity>>,
@@ -69,18 +69,18 @@ fn action(table: Arc<crate::tables::TableRecord>, write: Write, on_failure: Opti
     Action { table, key, action: TransactAction::Write(new_write(planned, write.condition, &options)), is_insert }
 }
 
-/// Items as of one moment, each as its statement shows it.
+/// Reads the items as of one point in time, and applies each statement's filter and projection.
 async fn select(
     ctx: &Context,
     call: &Call,
-    reads: Vec<(Wanted, Reading)>,
+    reads: Vec<(ItemRead, Reading)>,
     consumed: Option<&str>,
-) -> Result<Answer, AwsError> {
-    let (wanted, readings): (Vec<Wanted>, Vec<Reading>) = reads.into_iter().unzip();
-    let found = read(ctx, &wanted, deadline(call)).await?;
+) -> Result<Response, AwsError> {
+    let (targets, readings): (Vec<ItemRead>, Vec<Reading>) = reads.into_iter().unzip();
+    let found = read(ctx, &targets, deadline(call)).await?;
     let mut meters: BTreeMap<&str, Meter> = BTreeMap::new();
     let mut responses = Vec::with_capacity(found.len());
-    for ((one, reading), found) in wanted.iter().zip(&readings).zip(found) {
+    for ((one, reading), found) in targets.iter().zip(&readings).zip(found) {
         meters.entry(&one.table.name).or_default().table += transactional_read_units(found.size_bytes.into());
         let holds = |item: &Item| match reading.filter() {
             Some(condition) => condition.evaluate(Some(item)).map_err(invalid),
@@ -88,21 +88,21 @@ async fn select(
         };
         let item = match found.item {
             Some(item) if holds(&item)? => {
-                let shown = reading.projection.as_ref().map(|projection| projection.project(&item));
-                Some(reading.shape(shown.unwrap_or(item)))
+                let projected = reading.projection.as_ref().map(|projection| projection.project(&item));
+                Some(reading.shape(projected.unwrap_or(item)))
             }
             _ => None,
         };
         responses.push(Entry { item });
     }
     let consumed: Vec<_> = meters.into_iter().filter_map(|(table, meter)| meter.answer(table, consumed)).collect();
-    Ok(Answer { responses, consumed_capacity: (!consumed.is_empty()).then_some(consumed) })
+    Ok(Response { responses, consumed_capacity: (!consumed.is_empty()).then_some(consumed) })
 }
 
 impl Operation for ExecuteTransaction {
     type Context = Context;
     type Request = Request;
-    type Response = Answer;
+    type Response = Response;
     const NAME: &'static str = "ExecuteTransaction";
     const ACTION: &'static str = ACTION;
     const FURTHER_ACTIONS: &'static [&'static str] = FURTHER_ACTIONS;
@@ -171,7 +171,7 @@ impl Operation for ExecuteTransaction {
         Ok(())
     }
 
-    async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Answer, AwsError> {
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Response, AwsError> {
         let (mut reads, mut writes) = (Vec::new(), Vec::new());
         for member in request.transact_statements.into_iter().flatten() {
             let prepared = member.prepared.ok_or_else(|| AwsError::internal("the statement was not prepared"))?;
@@ -185,7 +185,7 @@ impl Operation for ExecuteTransaction {
                     let key = reading.item_key().cloned().ok_or_else(|| {
                         invalid("Select statements within ExecuteTransaction must specify the primary key in the where clause.")
                     })?;
-                    reads.push((Wanted { table, key }, reading));
+                    reads.push((ItemRead { table, key }, reading));
                 }
             }
         }
@@ -196,7 +196,7 @@ impl Operation for ExecuteTransaction {
             (true, _) => {
                 let token = request.client_request_token.as_deref();
                 let done = run(ctx, call, writes, token, request.digest).await?;
-                Ok(Answer { responses: Vec::new(), consumed_capacity: done.consumed(consumed) })
+                Ok(Response { responses: Vec::new(), consumed_capacity: done.consumed(consumed) })
             }
         }
     }

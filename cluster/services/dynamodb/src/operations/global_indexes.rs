@@ -1,4 +1,4 @@
-//! Global indexes as CreateTable and UpdateTable make them, and as a table's description has them.
+//! Creates global indexes for CreateTable and UpdateTable, and describes them.
 
 use super::create_table::billing;
 use super::errors::invalid;
@@ -16,12 +16,12 @@ use uuid::Uuid;
 
 const INVALID: &str = "One or more parameter values were invalid: ";
 
-/// Global indexes, streams and a time to live are refused until every node of the region can feed them.
+/// Rejects global indexes, streams and TTL until every node of the region supports change feeds.
 pub fn check_format(ctx: &Context, what: &str) -> Result<(), AwsError> {
     check_for(ctx, what, FEEDS)
 }
 
-/// Refuses what nodes of older builds don't know.
+/// Rejects a feature until every node of the region supports its format.
 pub fn check_for(ctx: &Context, what: &str, format: u32) -> Result<(), AwsError> {
     match ctx.settings.formats.active() >= format {
         true => Ok(()),
@@ -31,7 +31,7 @@ pub fn check_for(ctx: &Context, what: &str, format: u32) -> Result<(), AwsError>
     }
 }
 
-/// Read and write units of an index; none where the table is on demand.
+/// Returns the read and write units of an index, or `None` if the table is on demand.
 pub fn throughput(name: &str, given: Option<Throughput>, table: Billing) -> Result<Option<(u64, u64)>, AwsError> {
     match (table, given) {
         (Billing::OnDemand, None) => Ok(None),
@@ -48,7 +48,7 @@ pub fn throughput(name: &str, given: Option<Throughput>, table: Billing) -> Resu
     }
 }
 
-/// Read and write units of an index whose table has a new billing mode.
+/// Returns the read and write units of an index after its table's billing mode has changed.
 pub fn follows(table: Billing, units: Option<(u64, u64)>) -> Option<(u64, u64)> {
     match table {
         Billing::OnDemand => None,

@@ -21,12 +21,12 @@ pub fn find<'t>(table: &'t TableRecord, name: Option<&str>) -> Option<&'t Global
     readable(table).find(|index| Some(&*index.definition.name) == name)
 }
 
-/// Those that aren't about to go.
+/// Returns the global indexes that aren't being deleted.
 pub fn readable(table: &TableRecord) -> impl Iterator<Item = &GlobalIndexRecord> {
     table.global_indexes.iter().filter(|index| index.status != TableStatus::Deleting)
 }
 
-/// What a global index can't answer.
+/// Rejects reads that a global index can't serve.
 pub fn check(
     table: &TableRecord,
     index: &GlobalIndexRecord,
@@ -59,12 +59,12 @@ pub fn check(
     }
 }
 
-/// A request's `ExclusiveStartKey`: the keys of index and table, and nothing else.
-pub fn start_key(table: &TableRecord, index: &GlobalIndexRecord, given: Item) -> Result<Item, AwsError> {
+/// Validates an `ExclusiveStartKey`, which must hold exactly the key attributes of the index and the table.
+pub fn start_key(table: &TableRecord, index: &GlobalIndexRecord, start: Item) -> Result<Item, AwsError> {
     let mut keys = index.definition.entry_key(&table.schema.key);
-    let is_whole = given.len() == index.definition.entry_key(&table.schema.key).count();
-    let fits = keys.all(|key| given.get(&key.name).is_some_and(|value| key.key_type.matches(value)));
-    if is_whole && fits { Ok(given) } else { Err(invalid(BAD_START)) }
+    let is_complete = start.len() == index.definition.entry_key(&table.schema.key).count();
+    let fits = keys.all(|key| start.get(&key.name).is_some_and(|value| key.key_type.matches(value)));
+    if is_complete && fits { Ok(start) } else { Err(invalid(BAD_START)) }
 }
 
 async fn page(
@@ -76,7 +76,7 @@ async fn page(
 ) -> Result<IndexPage, AwsError> {
     match ctx.router.any(index.id, partition, read, deadline(call)).await.map_err(from_route)? {
         PartitionResponse::IndexPage(page) => Ok(page),
-        _ => Err(AwsError::internal("an answer to another question")),
+        _ => Err(AwsError::internal("unexpected response type")),
     }
 }
 
@@ -88,11 +88,11 @@ pub async fn query(
 ) -> Result<IndexPage, AwsError> {
     ctx.router.await_index(table, index.number, deadline(call)).await;
     let hash = partition_hash_of(&index.salt, &query.condition.hash);
-    let partition = index.partition_of(hash).ok_or_else(|| AwsError::internal("a hash without a partition"))?;
+    let partition = index.partition_of(hash).ok_or_else(|| AwsError::internal("no partition covers the hash"))?;
     page(ctx, call, index, partition, PartitionRequest::QueryIndex(query)).await
 }
 
-/// One page over partitions in the order of their hashes.
+/// Reads one page, visiting partitions in hash order.
 pub async fn scan(
     ctx: &Context,
     call: &Call,
@@ -103,26 +103,26 @@ pub async fn scan(
     let start = scan.exclusive_start.as_ref().map(|start| start_hash(index, start));
     let (from, to) = (start.unwrap_or(scan.hash_range.0), scan.hash_range.1);
     let limit = scan.limit;
-    let mut whole = IndexPage::default();
+    let mut merged = IndexPage::default();
     for partition in index.partitions.iter().filter(|p| p.hash_end >= from && p.hash_start <= to) {
-        scan.limit = limit.map(|limit| limit - whole.page.scanned_count);
-        scan.bytes_max = PAGE_BYTES_MAX.saturating_sub(whole.page.examined_bytes) as u32;
+        scan.limit = limit.map(|limit| limit - merged.page.scanned_count);
+        scan.bytes_max = PAGE_BYTES_MAX.saturating_sub(merged.page.examined_bytes) as u32;
         let read = PartitionRequest::ScanIndex(scan.clone());
         scan.exclusive_start = None;
         let IndexPage { page, last_evaluated } = page(ctx, call, index, partition, read).await?;
-        whole.page.items.extend(page.items);
-        whole.page.count += page.count;
-        whole.page.scanned_count += page.scanned_count;
-        whole.page.examined_bytes += page.examined_bytes;
+        merged.page.items.extend(page.items);
+        merged.page.count += page.count;
+        merged.page.scanned_count += page.scanned_count;
+        merged.page.examined_bytes += page.examined_bytes;
         if last_evaluated.is_some() {
-            whole.last_evaluated = last_evaluated;
+            merged.last_evaluated = last_evaluated;
             break;
         }
     }
-    Ok(whole)
+    Ok(merged)
 }
 
-/// Where the item of a start key lies in the index.
+/// Returns the partition hash of a start key in the index.
 pub fn start_hash(index: &GlobalIndexRecord, start: &Item) -> u128 {
     partition_hash_of(&index.salt, index.definition.hash.iter().filter_map(|key| start.get(&key.name)))
 }

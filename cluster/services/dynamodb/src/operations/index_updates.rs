@@ -1,4 +1,5 @@
-//! `GlobalSecondaryIndexUpdates` of UpdateTable: one index is made or deleted at a time, throughput changes beside it.
+//! `GlobalSecondaryIndexUpdates` of UpdateTable. One index can be created or deleted at a time, along with any
+//! throughput changes.
 
 use super::errors::invalid;
 use super::global_indexes::{add, throughput};
@@ -95,12 +96,12 @@ pub fn validate(updates: &[IndexUpdate]) -> Result<(), AwsError> {
     }
 }
 
-/// Whether an index is made, which needs partitions.
+/// Whether the updates create an index, which needs new partitions.
 pub fn creates(updates: &[IndexUpdate]) -> bool {
     updates.iter().any(|update| update.create.is_some())
 }
 
-/// After a change of the table's billing.
+/// Applies the updates. Any change to the table's billing must be applied first.
 pub fn apply(
     table: &mut TableRecord,
     updates: &[IndexUpdate],
@@ -113,27 +114,27 @@ pub fn apply(
         table.global_indexes.iter().position(named).ok_or_else(no_index)
     };
     for update in updates.iter().filter_map(|update| update.update.as_ref()) {
-        let place = find(table, &update.index_name)?;
+        let position = find(table, &update.index_name)?;
         let units = throughput(&update.index_name, update.provisioned_throughput, table.billing)?;
-        set_throughput(&mut table.global_indexes[place], units, now_unix_ms)?;
+        set_throughput(&mut table.global_indexes[position], units, now_unix_ms)?;
     }
     for name in updates.iter().filter_map(|update| Some(&update.delete.as_ref()?.index_name)) {
-        let place = find(table, name)?;
-        // One that is being built may be given up.
+        let position = find(table, name)?;
+        // An index may be deleted while it is being built.
         let is_busy = |(n, index): (usize, &GlobalIndexRecord)| {
-            index.status == TableStatus::Deleting || index.is_being_built() && n != place
+            index.status == TableStatus::Deleting || index.is_being_built() && n != position
         };
         if table.global_indexes.iter().enumerate().any(is_busy) {
             return Err(one_at_a_time());
         }
-        table.global_indexes[place].status = TableStatus::Deleting;
+        table.global_indexes[position].status = TableStatus::Deleting;
         table.feeds += 1;
     }
     if let (Some(index), Some(places)) = (updates.iter().find_map(|update| update.create.as_ref()), places) {
         if table.global_indexes.iter().any(|index| index.status != TableStatus::Active) {
             return Err(one_at_a_time());
         }
-        if table.global_indexes.iter().any(|known| known.definition.name == index.index_name) {
+        if table.global_indexes.iter().any(|existing| existing.definition.name == index.index_name) {
             return Err(invalid("Attempting to create an index which already exists"));
         }
         check_name(table.schema.local_indexes.iter().map(|local| &*local.name), &index.index_name)?;
@@ -143,7 +144,7 @@ pub fn apply(
                 format!("GlobalSecondaryIndex count exceeds the per-table limit of {GLOBAL_INDEXES_MAX}"),
             ));
         }
-        let mut definitions = Definitions::new(definitions)?.with_known(&table.attributes)?;
+        let mut definitions = Definitions::new(definitions)?.with_existing(&table.attributes)?;
         let definition = index.compile_global(&mut definitions)?;
         let local = table.schema.local_indexes.iter().map(|index| &index.projection);
         let global = table.global_indexes.iter().map(|index| &index.definition.projection);
@@ -152,7 +153,7 @@ pub fn apply(
         add(table, definition, units, places, now_unix_ms)?;
         table.attributes = definitions.attributes;
     }
-    // Attributes that no key names any more go with their index.
+    // Attribute definitions that no key uses any more are removed with their index.
     let indexes = table.global_indexes.iter().filter(|index| index.status != TableStatus::Deleting);
     let local = table.schema.local_indexes.iter().map(|index| &index.range);
     let used: Vec<&str> = (table.schema.key.attributes())
@@ -184,7 +185,7 @@ fn set_throughput(index: &mut GlobalIndexRecord, units: Option<(u64, u64)>, now_
     Ok(())
 }
 
-/// After the table's billing mode has changed: indexes follow it, and provisioned ones need numbers of their own.
+/// Applies a change of the table's billing mode to its indexes. Provisioned indexes need their own throughput.
 pub fn follow_billing(table: &mut TableRecord, updates: &[IndexUpdate]) -> Result<(), AwsError> {
     let is_updated =
         |name: &str| updates.iter().filter_map(|update| update.update.as_ref()).any(|update| update.index_name == name);

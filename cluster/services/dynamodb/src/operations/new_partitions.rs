@@ -10,12 +10,12 @@ use breakwater_types::GroupId;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 
-/// What a partition serves at AWS.
+/// The capacity units that one partition serves at AWS.
 const PARTITION_READS: u64 = 3_000;
 const PARTITION_WRITES: u64 = 1_000;
 const PARTITIONS_MAX: u32 = 256;
 
-/// How many partitions declared throughput needs.
+/// Returns the number of partitions that the provisioned throughput needs.
 pub fn count_for(billing: Billing) -> u32 {
     let declared = match billing {
         Billing::OnDemand => 1,
@@ -26,8 +26,8 @@ pub fn count_for(billing: Billing) -> u32 {
     u32::try_from(declared).unwrap_or(u32::MAX).clamp(1, PARTITIONS_MAX)
 }
 
-/// Takes group numbers from the region's counter: they are taken when a transaction with [`NewPartitions::compare`] and
-/// [`NewPartitions::take`] has succeeded.
+/// Allocates group numbers from the region's counter. The allocation takes effect when a transaction with
+/// [`NewPartitions::compare`] and [`NewPartitions::take`] succeeds.
 pub struct NewPartitions {
     candidates: Vec<Candidate>,
     revision: u64,
@@ -70,7 +70,7 @@ impl NewPartitions {
     }
 }
 
-/// Replicas that nodes hold, by name.
+/// Counts the replicas on each node.
 fn held_replicas(ctx: &Context) -> BTreeMap<String, usize> {
     let mut held = BTreeMap::new();
     for entry in ctx.tables.scan_prefix(tables::ALL) {

@@ -1,5 +1,5 @@
-//! What ExecuteStatement and BatchExecuteStatement have in common: a statement, the permissions that it needs, and how it
-//! writes. [`super::partiql_reads`] has the rest.
+//! The parts that the PartiQL operations share: a prepared statement, its permissions, and writes.
+//! [`super::partiql_reads`] has the reads.
 
 use super::conditions::{ATTRIBUTES, LEADING_KEYS, UNKNOWN, returns, selects, text, until_known};
 use super::errors::{duplicate_item, invalid};
@@ -19,35 +19,35 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 
-/// SELECT's; the other three are [`FURTHER_ACTIONS`].
+/// The action of SELECT. The other three are [`FURTHER_ACTIONS`].
 pub const ACTION: &str = "dynamodb:PartiQLSelect";
 pub const FURTHER_ACTIONS: &[&str] = &["dynamodb:PartiQLDelete", "dynamodb:PartiQLInsert", "dynamodb:PartiQLUpdate"];
 
-/// A statement with the table that it was planned for: its rights are checked for the keys that it will read or write.
+/// A statement and the table that it was planned for. It is authorized for the keys that the plan reads or writes.
 pub struct Prepared {
     pub statement: Statement,
     ready: Result<Ready, AwsError>,
-    /// Absent until the authorizer has decided: without it, nothing runs.
+    /// This is `None` until the authorizer has decided, and the statement can't run before that.
     allowed: Option<Result<(), AwsError>>,
 }
 
 pub struct Ready {
     pub table: Arc<TableRecord>,
     pub plan: Plan,
-    /// Of the statement, its parameters and its table.
+    /// A digest of the statement, its parameters and its table.
     pub digest: [u8; 16],
 }
 
-/// Where a SELECT goes on.
+/// The position at which a SELECT continues.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Position {
-    /// Place among the keys that the plan reads.
+    /// The index into the keys that the plan reads.
     pub read: u32,
-    /// The last item examined there, as `LastEvaluatedKey` has it.
+    /// The last item evaluated under that key, in the format of `LastEvaluatedKey`.
     pub last: Option<Item>,
 }
 
-pub struct Found {
+pub struct StatementResult {
     pub items: Vec<Item>,
     pub next: Option<Position>,
     pub meter: Meter,
@@ -70,7 +70,8 @@ fn digest(
 }
 
 impl Prepared {
-    /// Errors of the text come at once; those that need the table only after the caller's rights were checked.
+    /// Syntax errors are returned at once. Errors that depend on the table are held back until the caller is
+    /// authorized.
     pub async fn of(
         ctx: &Context,
         call: &Call,
@@ -98,8 +99,8 @@ impl Prepared {
         self.ready.as_ref().ok()
     }
 
-    /// Each partition key is asked for on its own: a policy for any of several values must not open the others. A scan
-    /// has none, and a statement that can't be planned one that no policy allows.
+    /// Each partition key is authorized separately, so that a policy that matches any one value doesn't allow the
+    /// others. A scan has no key, and a statement that can't be planned gets a key that no policy allows.
     fn leading_keys(&self) -> Vec<Option<String>> {
         match self.ready.as_ref().map(|ready| ready.plan.partition_keys()) {
             Ok(None) => vec![None],
@@ -108,7 +109,7 @@ impl Prepared {
         }
     }
 
-    /// `enclosing`: the operation, if it has several statements.
+    /// `enclosing` names the operation if it has several statements.
     pub fn parts<'r>(
         &'r self,
         call: &Call,
@@ -160,7 +161,7 @@ impl Prepared {
         keys.flat_map(|key| resources.iter().cloned().map(move |resource| (key.clone(), resource))).map(part).collect()
     }
 
-    /// Takes the decisions about its own parts.
+    /// Consumes the authorization decisions for this statement's parts.
     pub fn decided(&mut self, decisions: &mut impl Iterator<Item = Result<(), AwsError>>) {
         let own: Vec<_> = decisions.take(self.leading_keys().len()).collect();
         self.allowed = match own.is_empty() {
@@ -169,7 +170,7 @@ impl Prepared {
         };
     }
 
-    /// The only way to the plan.
+    /// Returns the plan if the statement is authorized. Handlers must get the plan this way.
     pub fn permitted(self) -> Result<Result<Ready, AwsError>, AwsError> {
         self.allowed.unwrap_or_else(|| Err(AwsError::internal("the statement was not authorized")))?;
         Ok(self.ready)
@@ -185,14 +186,14 @@ pub fn return_values(returning: Option<Returning>) -> Option<&'static str> {
     })
 }
 
-/// Answers with what RETURNING asks for.
+/// Performs the write, and returns the attributes that RETURNING specifies.
 pub async fn write(
     ctx: &Context,
     call: &Call,
     table: &TableRecord,
     write: Write,
     return_on_failure: Option<&str>,
-) -> Result<Found, AwsError> {
+) -> Result<StatementResult, AwsError> {
     let inserts = matches!(write.action, Planned::Insert(_));
     let action = match write.action {
         Planned::Insert(item) => WriteAction::Put { item },
@@ -207,5 +208,5 @@ pub async fn write(
     })?;
     let mut meter = Meter::default();
     meter.write(table, &done);
-    Ok(Found { items: done.attributes.into_iter().collect(), next: None, meter })
+    Ok(StatementResult { items: done.attributes.into_iter().collect(), next: None, meter })
 }

@@ -1,7 +1,7 @@
-//! What a SELECT reads: keys one after the other, or everything; of a table, or of one of its indexes.
+//! Executes a SELECT on a table or index, either key by key or as a scan.
 
 use super::global_reads;
-use super::partiql::{Found, Position};
+use super::partiql::{Position, StatementResult};
 use super::read::{last_evaluated, measure, query_page, scan_page, start_key};
 use super::shapes::Meter;
 use crate::node::Context;
@@ -16,7 +16,7 @@ use breakwater_partiql::{Index, KeyRead, Reading, Reads};
 
 const EVERYTHING: (u128, u128) = (0, u128::MAX);
 
-/// What one statement reads from, and how.
+/// The table or index that a statement reads, and the options of the read.
 struct Source<'a> {
     ctx: &'a Context,
     call: &'a Call,
@@ -40,7 +40,7 @@ impl<'a> Source<'a> {
             Some(Index::Local(ordinal)) => {
                 (table.schema.local_indexes.get(usize::from(ordinal)).map(|l| (ordinal, l)), None)
             }
-            Some(Index::Global(place)) => (None, global_reads::readable(table).nth(place)),
+            Some(Index::Global(position)) => (None, global_reads::readable(table).nth(position)),
         };
         let select = match (&reading.projection, reading.index) {
             (Some(_), _) => Select::Specific,
@@ -53,7 +53,7 @@ impl<'a> Source<'a> {
         Ok(Source { ctx, call, table, local, global, reading, select, consistent })
     }
 
-    /// A page, and the last item examined where more may follow.
+    /// Returns a page, and the last evaluated key if more may follow.
     async fn scan(
         &self,
         start: Option<Item>,
@@ -85,7 +85,7 @@ impl<'a> Source<'a> {
         Ok(self.measured(page, meter))
     }
 
-    /// As [`Source::scan`], of one key.
+    /// Like [`Source::scan`], for one key.
     async fn query(
         &self,
         KeyRead { condition, filter }: KeyRead,
@@ -127,7 +127,7 @@ impl<'a> Source<'a> {
     }
 }
 
-/// One page: the keys of the plan one after the other, until the limit or 1 MB is reached.
+/// Reads one page: the plan's keys in turn, until the limit or 1 MB is reached.
 pub async fn read(
     ctx: &Context,
     call: &Call,
@@ -135,9 +135,9 @@ pub async fn read(
     reading: &Reading,
     (consistent, mut limit): (bool, Option<u32>),
     from: Position,
-) -> Result<Found, AwsError> {
+) -> Result<StatementResult, AwsError> {
     let source = Source::of((ctx, call), table, reading, consistent)?;
-    let mut found = Found { items: Vec::new(), next: None, meter: Meter::default() };
+    let mut found = StatementResult { items: Vec::new(), next: None, meter: Meter::default() };
     let mut start = from.last;
     let keys = match &reading.reads {
         Reads::Scan => {

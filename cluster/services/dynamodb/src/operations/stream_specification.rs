@@ -15,7 +15,7 @@ pub struct StreamSpecification {
     stream_view_type: Option<String>,
 }
 
-/// The view of the stream that is asked for; none where none is.
+/// Returns the requested view type, or `None` if no stream is requested.
 pub fn view(given: Option<&StreamSpecification>) -> Result<Option<View>, AwsError> {
     let Some(given) = given else { return Ok(None) };
     match (given.stream_enabled, given.stream_view_type.as_deref()) {
@@ -43,11 +43,11 @@ pub fn open(table: &mut TableRecord, view: View, now_unix_ms: i64) {
     table.streams.push(StreamRecord { number, view, created_unix_ms, closed_unix_ms: None });
 }
 
-/// A day after it was closed, nothing of a stream can be read any more.
-const CLOSED_MS: i64 = 24 * 3_600 * 1_000;
+/// A stream stays readable for a day after it is closed.
+const CLOSED_RETENTION_MS: i64 = 24 * 3_600 * 1_000;
 
 pub fn is_readable(stream: &StreamRecord, now_unix_ms: i64) -> bool {
-    stream.closed_unix_ms.is_none_or(|closed| now_unix_ms < closed + CLOSED_MS)
+    stream.closed_unix_ms.is_none_or(|closed| now_unix_ms < closed + CLOSED_RETENTION_MS)
 }
 
 pub fn change(table: &mut TableRecord, given: &StreamSpecification, now_unix_ms: i64) -> Result<(), AwsError> {
@@ -70,7 +70,7 @@ pub fn change(table: &mut TableRecord, given: &StreamSpecification, now_unix_ms:
     }
 }
 
-/// As `2026-12-18T16:33:36.123`.
+/// Formats the creation time, for example `2026-12-18T16:33:36.123`.
 pub fn stream_label(stream: &StreamRecord) -> String {
     let at = OffsetDateTime::from_unix_timestamp_nanos(i128::from(stream.created_unix_ms) * 1_000_000);
     let at = at.unwrap_or(OffsetDateTime::UNIX_EPOCH);

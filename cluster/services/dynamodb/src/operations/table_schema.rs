@@ -1,4 +1,4 @@
-//! Keys, indexes and projections as CreateTable and UpdateTable get them, checked and compiled.
+//! Validates and compiles the keys, indexes and projections of CreateTable and UpdateTable requests.
 
 use super::errors::invalid;
 use super::validate::Constraints;
@@ -52,14 +52,14 @@ struct Projection {
 
 const LOCAL_INDEXES_MAX: usize = 5;
 pub const GLOBAL_INDEXES_MAX: usize = 20;
-/// Attributes of one side of a global index's key.
+/// The maximum number of attributes in a global index's partition key, and in its sort key.
 const SIDE_MAX: usize = 4;
-/// Attributes that are projected by name: into one index, and into all of a table's.
+/// The maximum number of `NonKeyAttributes` in one index, and in all indexes of a table.
 const INDEX_ATTRIBUTES_MAX: usize = 20;
 const TABLE_ATTRIBUTES_MAX: usize = 100;
 const INVALID: &str = "One or more parameter values were invalid: ";
 
-/// Attribute definitions, and which of them a key names.
+/// Attribute definitions, and which of them are used by a key.
 pub struct Definitions {
     pub attributes: Vec<KeyAttribute>,
     used: BTreeSet<String>,
@@ -69,7 +69,8 @@ impl Definitions {
     pub fn new(given: &[AttributeDefinition]) -> Result<Self, AwsError> {
         let mut attributes: Vec<KeyAttribute> = Vec::new();
         for definition in given {
-            let key_type = KeyType::parse(&definition.attribute_type).ok_or_else(|| invalid("an attribute's type"))?;
+            let key_type =
+                KeyType::parse(&definition.attribute_type).ok_or_else(|| invalid("Invalid AttributeType"))?;
             if attributes.iter().any(|a| a.name == definition.attribute_name) {
                 return Err(invalid(format!(
                     "Cannot have two attributes with the same name: {}",
@@ -81,15 +82,15 @@ impl Definitions {
         Ok(Definitions { attributes, used: BTreeSet::new() })
     }
 
-    /// Adds what is known of the table already; a type can't change.
-    pub fn with_known(mut self, known: &[KeyAttribute]) -> Result<Self, AwsError> {
-        for attribute in known {
+    /// Adds the table's existing attributes. The type of an attribute can't change.
+    pub fn with_existing(mut self, existing: &[KeyAttribute]) -> Result<Self, AwsError> {
+        for attribute in existing {
             match self.attributes.iter().find(|given| given.name == attribute.name) {
                 None => self.attributes.push(attribute.clone()),
                 Some(given) if given.key_type == attribute.key_type => {}
                 Some(_) => {
                     return Err(invalid(format!(
-                        "{INVALID}Attribute {} has another type in the table",
+                        "{INVALID}Attribute {} has a different type in the table",
                         attribute.name
                     )));
                 }
@@ -111,7 +112,7 @@ impl Definitions {
     }
 }
 
-/// Hash and range attribute's names.
+/// Returns the names of the hash and range attributes.
 fn key_names(elements: &[KeyElement]) -> Result<(String, Option<String>), AwsError> {
     match elements {
         [hash] if hash.key_type == "HASH" => Ok((hash.attribute_name.clone(), None)),
@@ -131,7 +132,7 @@ fn key_names(elements: &[KeyElement]) -> Result<(String, Option<String>), AwsErr
     }
 }
 
-/// Everything that a table's keys and indexes say.
+/// A table's compiled keys and indexes.
 pub struct Compiled {
     pub schema: TableSchema,
     pub attributes: Vec<KeyAttribute>,
@@ -161,7 +162,7 @@ pub fn compile(
     let mut local_indexes: Vec<LocalIndex> = Vec::new();
     for index in local {
         let compiled = index.compile_local(&key, &mut definitions)?;
-        check_name(local_indexes.iter().map(|known| &*known.name), &compiled.name)?;
+        check_name(local_indexes.iter().map(|existing| &*existing.name), &compiled.name)?;
         local_indexes.push(compiled);
     }
     if local_indexes.len() > LOCAL_INDEXES_MAX {
@@ -170,8 +171,8 @@ pub fn compile(
     let mut global_indexes: Vec<GlobalIndex> = Vec::new();
     for index in global {
         let compiled = index.compile_global(&mut definitions)?;
-        let known = local_indexes.iter().map(|known| &*known.name);
-        check_name(known.chain(global_indexes.iter().map(|known| &*known.name)), &compiled.name)?;
+        let existing = local_indexes.iter().map(|existing| &*existing.name);
+        check_name(existing.chain(global_indexes.iter().map(|existing| &*existing.name)), &compiled.name)?;
         global_indexes.push(compiled);
     }
     if global_indexes.len() > GLOBAL_INDEXES_MAX {
@@ -197,14 +198,14 @@ pub fn compile(
     Ok(Compiled { schema: TableSchema { key, local_indexes }, attributes, global: global_indexes })
 }
 
-pub fn check_name<'k>(mut known: impl Iterator<Item = &'k str>, name: &str) -> Result<(), AwsError> {
-    match known.any(|known| known == name) {
+pub fn check_name<'k>(mut existing: impl Iterator<Item = &'k str>, name: &str) -> Result<(), AwsError> {
+    match existing.any(|existing| existing == name) {
         true => Err(invalid(format!("{INVALID}Duplicate index name: {name}"))),
         false => Ok(()),
     }
 }
 
-/// Attributes that are projected by name, over all indexes of a table.
+/// Checks the limit on `NonKeyAttributes` across all indexes of a table.
 pub fn check_projected<'p>(projections: impl Iterator<Item = &'p IndexProjection>) -> Result<(), AwsError> {
     let projected = projections.map(|projection| match projection {
         IndexProjection::Include(names) => names.len(),
@@ -257,7 +258,10 @@ impl Index {
         }
         let names: Vec<&str> = elements.iter().map(|element| &*element.attribute_name).collect();
         if names.iter().collect::<BTreeSet<_>>().len() < names.len() {
-            return Err(invalid(format!("{INVALID}An attribute stands twice in the key of index {}", self.index_name)));
+            return Err(invalid(format!(
+                "{INVALID}An attribute appears twice in the key of index {}",
+                self.index_name
+            )));
         }
         let mut side = |elements: &[KeyElement]| -> Result<Vec<KeyAttribute>, AwsError> {
             elements.iter().map(|element| definitions.find(&element.attribute_name, &names)).collect()
@@ -266,7 +270,7 @@ impl Index {
         Ok(GlobalIndex { name: self.index_name.clone(), hash, range, projection: self.projection.compile()? })
     }
 
-    /// What AWS can and we can't.
+    /// Returns the name of a member that is set but not supported.
     pub fn missing(&self) -> Option<&'static str> {
         match self {
             Index { on_demand_throughput: Some(_), .. } => Some("OnDemandThroughput"),
@@ -275,7 +279,7 @@ impl Index {
         }
     }
 
-    /// `at` is the list's member, as `localSecondaryIndexes.1.member`.
+    /// `at` is the path of the list member, such as `localSecondaryIndexes.1.member`.
     pub fn constrain(&self, constraints: &mut Constraints, at: &str) {
         constraints.name(&self.index_name, &format!("{at}.indexName"));
         constrain_keys(constraints, &self.key_schema, &format!("{at}.keySchema"), 2 * SIDE_MAX);
@@ -285,8 +289,8 @@ impl Index {
             let most = format!("Member must have length less than or equal to {INDEX_ATTRIBUTES_MAX}");
             constraints.fail(&format!("[{}]", projected.join(", ")), &attributes, &most);
         }
-        for (place, name) in projected.iter().enumerate() {
-            constraints.attribute_name(name, &format!("{attributes}.{}.member", place + 1));
+        for (position, name) in projected.iter().enumerate() {
+            constraints.attribute_name(name, &format!("{attributes}.{}.member", position + 1));
         }
         constrain_throughput(constraints, self.provisioned_throughput, &format!("{at}.provisionedThroughput"));
     }

@@ -8,7 +8,7 @@ use super::transact_write_items::ACTIONS_MAX;
 use super::validate::{Constraints, RETURN_CONSUMED, table_arn, table_name};
 use super::write::{data_table, deadline};
 use crate::node::Context;
-use crate::transactions::reads::{Wanted, read};
+use crate::transactions::reads::{ItemRead, read};
 use breakwater_aws::{Access, Arn, AwsError, Call, ConditionKeys, Operation, Part, Plane};
 use breakwater_items::Item;
 use breakwater_items::capacity::transactional_read_units;
@@ -53,25 +53,25 @@ struct Entry {
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct Answer {
+pub struct Response {
     responses: Vec<Entry>,
     #[serde(skip_serializing_if = "Option::is_none")]
     consumed_capacity: Option<Vec<ConsumedCapacity>>,
 }
 
-async fn compile(ctx: &Context, call: &Call, get: Get) -> Result<(Wanted, Option<Projection>), AwsError> {
+async fn compile(ctx: &Context, call: &Call, get: Get) -> Result<(ItemRead, Option<Projection>), AwsError> {
     let texts = Texts { projection: get.projection_expression.as_deref(), ..Texts::default() };
     let compiled = compile_all(&[ExpressionKind::Projection], &texts, &[], get.placeholders)?;
     let table = data_table(ctx, call, get.table_name.as_deref()).await?;
     let key = shapes::item(get.key.unwrap_or_default())?;
     let key = PrimaryKey::from_key(&table.schema.key, &key).map_err(invalid)?;
-    Ok((Wanted { table, key }, compiled.projection))
+    Ok((ItemRead { table, key }, compiled.projection))
 }
 
 impl Operation for TransactGetItems {
     type Context = Context;
     type Request = Request;
-    type Response = Answer;
+    type Response = Response;
     const NAME: &'static str = "TransactGetItems";
     const ACTION: &'static str = "dynamodb:GetItem";
     const ACCESS: Access = Access::Read;
@@ -142,30 +142,30 @@ impl Operation for TransactGetItems {
         request.transact_items.iter().flatten().filter_map(|item| item.get.as_ref()).filter_map(part).collect()
     }
 
-    async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Answer, AwsError> {
-        let (mut wanted, mut projections, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Response, AwsError> {
+        let (mut targets, mut projections, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
         for get in request.transact_items.into_iter().flatten().filter_map(|item| item.get) {
             let (one, projection) = compile(ctx, call, get).await?;
             if !seen.insert((one.table.id, breakwater_items::key::item_key(0, &one.key))) {
                 return Err(invalid("Transaction request cannot include multiple operations on one item"));
             }
-            wanted.push(one);
+            targets.push(one);
             projections.push(projection);
         }
-        let found = read(ctx, &wanted, deadline(call)).await?;
+        let found = read(ctx, &targets, deadline(call)).await?;
         let mut meters: BTreeMap<&str, Meter> = BTreeMap::new();
-        for (one, found) in wanted.iter().zip(&found) {
+        for (one, found) in targets.iter().zip(&found) {
             meters.entry(&one.table.name).or_default().table += transactional_read_units(found.size_bytes.into());
         }
-        let shown = found.into_iter().zip(projections).map(|(found, projection)| Entry {
+        let projected = found.into_iter().zip(projections).map(|(found, projection)| Entry {
             item: match projection {
                 Some(projection) => found.item.map(|item| projection.project(&item)),
                 None => found.item,
             },
         });
-        let responses = shown.collect();
+        let responses = projected.collect();
         let given = request.return_consumed_capacity.as_deref();
         let consumed: Vec<_> = meters.into_iter().filter_map(|(table, meter)| meter.answer(table, given)).collect();
-        Ok(Answer { responses, consumed_capacity: (!consumed.is_empty()).then_some(consumed) })
+        Ok(Response { responses, consumed_capacity: (!consumed.is_empty()).then_some(consumed) })
     }
 }

@@ -32,7 +32,6 @@ pub struct Request {
     return_consumed_capacity: Option<String>,
     return_item_collection_metrics: Option<String>,
     client_request_token: Option<String>,
-    /// Of everything but the token.
     #[serde(skip)]
     digest: String,
 }
@@ -79,7 +78,7 @@ impl Kind {
 }
 
 impl TransactItem {
-    /// None where it isn't exactly one.
+    /// Returns `None` unless exactly one action is specified.
     fn member(&self) -> Option<(Kind, &Member)> {
         let given = [
             (Kind::Check, &self.condition_check),
@@ -100,7 +99,7 @@ impl TransactItem {
 }
 
 impl Member {
-    /// The item or its key, as it was sent.
+    /// Returns the item or its key, as sent.
     fn named(&self) -> Option<&WireItem> {
         self.item.as_ref().or(self.key.as_ref())
     }
@@ -108,7 +107,7 @@ impl Member {
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct Answer {
+pub struct Response {
     #[serde(skip_serializing_if = "Option::is_none")]
     consumed_capacity: Option<Vec<ConsumedCapacity>>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -174,7 +173,7 @@ async fn compile(
 impl Operation for TransactWriteItems {
     type Context = Context;
     type Request = Request;
-    type Response = Answer;
+    type Response = Response;
     const NAME: &'static str = "TransactWriteItems";
     const ACTION: &'static str = "dynamodb:PutItem";
     const FURTHER_ACTIONS: &'static [&'static str] =
@@ -270,14 +269,14 @@ impl Operation for TransactWriteItems {
         members.filter_map(part).collect()
     }
 
-    async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Answer, AwsError> {
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Response, AwsError> {
         let (mut actions, metrics) = (Vec::new(), request.return_item_collection_metrics.as_deref());
         for member in request.transact_items.into_iter().flatten().filter_map(TransactItem::into_member) {
             actions.push(compile(ctx, call, member, metrics).await?);
         }
         let token = request.client_request_token.as_deref();
         let done = run(ctx, call, actions, token, request.digest).await?;
-        Ok(Answer {
+        Ok(Response {
             consumed_capacity: done.consumed(request.return_consumed_capacity.as_deref()),
             item_collection_metrics: done.metrics(),
         })
@@ -289,31 +288,31 @@ pub fn digest_of(body: &[u8], has_token: bool) -> Result<String, AwsError> {
     if !has_token {
         return Ok(String::new());
     }
-    let mut told: Value = serde_json::from_slice(body).map_err(|e| aws_json::decode_error(&e))?;
-    if let Some(members) = told.as_object_mut() {
+    let mut metrics: Value = serde_json::from_slice(body).map_err(|e| aws_json::decode_error(&e))?;
+    if let Some(members) = metrics.as_object_mut() {
         members.remove("ClientRequestToken");
     }
-    Ok(hex(&Sha256::digest(told.to_string())))
+    Ok(hex(&Sha256::digest(metrics.to_string())))
 }
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// A transaction that was done, with its actions.
-pub struct Done {
+/// A committed transaction and its actions.
+pub struct Committed {
     actions: Vec<Action>,
     outcome: Outcome,
 }
 
-/// Checks the actions as a whole and does them, whether or not the caller waits.
+/// Validates the actions together and runs them. The transaction completes even if the caller disconnects.
 pub async fn run(
     ctx: &Arc<Context>,
     call: &Call,
     actions: Vec<Action>,
     token: Option<&str>,
     digest: String,
-) -> Result<Done, AwsError> {
+) -> Result<Committed, AwsError> {
     let mut seen = BTreeSet::new();
     let named = |action: &Action| (action.table.id, breakwater_items::key::item_key(0, &action.key));
     if !actions.iter().all(|action| seen.insert(named(action))) {
@@ -336,27 +335,27 @@ pub async fn run(
     let (ctx, deadline) = (ctx.clone(), deadline(call));
     let work = async move {
         let outcome = coordinator::write(&ctx, &actions, &Identity { token, digest }, deadline).await?;
-        Ok(Done { actions, outcome })
+        Ok(Committed { actions, outcome })
     };
     tokio::spawn(work).await.map_err(AwsError::internal)?
 }
 
-impl Done {
-    /// Transactions cost twice what single writes do. A repeated one writes nothing.
-    pub fn consumed(&self, wanted: Option<&str>) -> Option<Vec<ConsumedCapacity>> {
+impl Committed {
+    /// Transactional writes cost twice as much as single writes. A repeated transaction writes nothing.
+    pub fn consumed(&self, requested: Option<&str>) -> Option<Vec<ConsumedCapacity>> {
         let mut meters: BTreeMap<&str, Meter> = BTreeMap::new();
-        for (place, Action { table, .. }) in self.actions.iter().enumerate() {
+        for (position, Action { table, .. }) in self.actions.iter().enumerate() {
             let meter = meters.entry(&table.name).or_default();
             match &self.outcome {
                 Outcome::Repeated => meter.table += 2.0,
                 Outcome::Done(done) => {
                     let mut one = Meter::default();
-                    one.write(table, &done[place]);
+                    one.write(table, &done[position]);
                     meter.add_twice(one);
                 }
             }
         }
-        let consumed: Vec<_> = meters.into_iter().filter_map(|(table, meter)| meter.answer(table, wanted)).collect();
+        let consumed: Vec<_> = meters.into_iter().filter_map(|(table, meter)| meter.answer(table, requested)).collect();
         (!consumed.is_empty()).then_some(consumed)
     }
 
@@ -366,8 +365,8 @@ impl Done {
         let Outcome::Done(done) = &self.outcome else { return collections };
         for (Action { table, key, .. }, done) in self.actions.iter().zip(done) {
             if let Some(bytes) = done.collection_size_bytes {
-                let told = collection_metrics(table, &key.to_item(&table.schema.key), bytes);
-                collections.entry(table.name.clone()).or_default().push(told);
+                let metrics = collection_metrics(table, &key.to_item(&table.schema.key), bytes);
+                collections.entry(table.name.clone()).or_default().push(metrics);
             }
         }
         collections

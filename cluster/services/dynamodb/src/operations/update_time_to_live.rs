@@ -57,19 +57,19 @@ impl Operation for UpdateTimeToLive {
         let Some(Specification { attribute_name, enabled }) = request.time_to_live_specification else {
             return Err(AwsError::internal("a request that wasn't validated"));
         };
-        let answer = json!({"TimeToLiveSpecification": {"AttributeName": attribute_name, "Enabled": enabled}});
-        let answered = |_: &_| answer.clone();
+        let response = json!({"TimeToLiveSpecification": {"AttributeName": attribute_name, "Enabled": enabled}});
+        let respond = |_: &_| response.clone();
         change_named(
             ctx,
             call,
             (name, false),
             || no_such_table(name),
-            answered,
+            respond,
             |table, _| {
-                let current = table.time_to_live.as_ref().map(|known| known.attribute.clone());
+                let current = table.time_to_live.as_ref().map(|existing| existing.attribute.clone());
                 match (current, enabled) {
-                    (Some(known), _) if known != attribute_name => Err(invalid(format!(
-                        "TimeToLive is active on a different AttributeName: current AttributeName is {known}"
+                    (Some(existing), _) if existing != attribute_name => Err(invalid(format!(
+                        "TimeToLive is active on a different AttributeName: current AttributeName is {existing}"
                     ))),
                     (Some(_), true) => Err(invalid("TimeToLive is already enabled")),
                     (None, false) => Err(invalid("TimeToLive is already disabled")),

@@ -4,10 +4,10 @@
 //! or a random number. (The clock says how long ago something was applied here, in memory, for the leader's use.)
 
 use super::command::{Change, Command, Effects, EntryChange, EntryValue};
-use super::feed::{self, Consumer, Feed, Feeding, Slice, Span, Step};
+use super::feed::{self, Consumer, Feed, FeedContext, Slice, Span, Step};
 use super::journal::{self, ChangeRecord, IndexTotals, Journal, Retention, Totals, WrittenKeys, boot_ns, hlc_at};
 use super::layout;
-use super::locks::{Held, Locks, Removals};
+use super::locks::{HeldLock, Locks, Removals};
 use super::sealed::{Cipher, SealedStore};
 use super::wire::{Malformed, Reader, put_varint};
 use breakwater_consensus::{Applying, KeyPrefix, StateMachine};
@@ -160,7 +160,7 @@ impl Machine {
     }
 
     /// The configuration in force.
-    pub fn feeding(&self) -> Feeding {
+    pub fn feeding(&self) -> FeedContext {
         self.memory.lock().feed.feeding()
     }
 
@@ -215,17 +215,17 @@ impl Machine {
     }
 
     /// Who holds an item, if it is locked.
-    pub fn holder(&self, item_key: &[u8]) -> Option<Held> {
+    pub fn holder(&self, item_key: &[u8]) -> Option<HeldLock> {
         self.memory.lock().locks.holder(item_key).cloned()
     }
 
     /// What a transaction holds here, until it is decided.
-    pub fn lock(&self, id: u128) -> Option<Held> {
+    pub fn lock(&self, id: u128) -> Option<HeldLock> {
         self.memory.lock().locks.get(id).cloned()
     }
 
     /// Locks that are held for so long already.
-    pub fn locks_for(&self, ms: i64) -> Vec<Held> {
+    pub fn locks_for(&self, ms: i64) -> Vec<HeldLock> {
         let now = boot_ns(&*self.clock);
         self.memory.lock().locks.older_than(now.saturating_sub(ms * 1_000_000))
     }
@@ -318,7 +318,7 @@ impl Memory {
             }
             write(effects, prefix, batch);
             if effects.change == Change::Remove {
-                self.removals.note(&effects.key, effects.hlc);
+                self.removals.record(&effects.key, effects.hlc);
             }
             count(effects, &mut totals);
             self.resize_collection(effects, store, prefix, batch).map_err(|e| e.to_string())?;

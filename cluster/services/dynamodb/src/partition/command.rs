@@ -15,7 +15,7 @@
 //! Numbers are big-endian; a field is its length (varint) and its bytes. Final values only: nothing here is evaluated
 //! again, so replicas can't differ by a bug in an expression.
 
-use super::feed::{Fed, Step};
+use super::feed::{FeedEffects, Step};
 use super::wire::{Malformed, Reader, put_field, put_signed, put_varint};
 use breakwater_types::formats::FEEDS;
 use bytes::Bytes;
@@ -78,7 +78,7 @@ pub struct Effects {
     /// What a retry of this request is answered.
     pub answer: Bytes,
     /// Only where a consumer needs to know of it.
-    pub fed: Option<Fed>,
+    pub fed: Option<FeedEffects>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -149,7 +149,7 @@ impl Effects {
             + self.change.value().map_or(0, Bytes::len)
             + self.answer.len()
             + indexes.sum::<usize>()
-            + self.fed.as_ref().map_or(0, Fed::bytes)
+            + self.fed.as_ref().map_or(0, FeedEffects::bytes)
     }
 
     fn encode(&self, format: u8, hlc_before: u64, out: &mut Vec<u8>) {
@@ -314,7 +314,7 @@ impl Command {
 
 #[cfg(test)]
 mod tests {
-    use super::super::feed::{Move, Put, Walk};
+    use super::super::feed::{BackfillProgress, Move, Put};
     use super::*;
     use breakwater_types::formats::NEWEST;
     use proptest::collection::vec;
@@ -360,12 +360,12 @@ mod tests {
         )
     }
 
-    fn fed() -> impl Strategy<Value = Fed> {
+    fn fed() -> impl Strategy<Value = FeedEffects> {
         let put = (bytes(), option::of(bytes()), any::<u32>(), option::of(any::<u32>()));
         let put = put.prop_map(|(key, value, bytes, replaces)| Put { key, value, bytes, replaces });
         let one = (any::<u32>(), option::of((bytes(), any::<u32>())), option::of(put));
         vec(one.prop_map(|(index, remove, put)| Move { index, remove, put }), 0..3)
-            .prop_map(|moves| Fed { moves, ..Fed::default() })
+            .prop_map(|moves| FeedEffects { moves, ..FeedEffects::default() })
     }
 
     fn steps() -> impl Strategy<Value = Vec<Step>> {
@@ -373,12 +373,12 @@ mod tests {
             |(source, upto, entries, count)| Step::Entries { source, upto, entries, count, bytes: -count.max(-9) },
         );
         let keep = (vec((any::<u32>(), any::<u64>()), 0..3), vec(any::<u64>(), 0..3))
-            .prop_map(|(positions, gone)| Step::Keep { positions, gone, dropped: 5 });
-        let touch = (any::<u64>(), bytes()).prop_map(|(config, last)| Step::Touch {
+            .prop_map(|(positions, deleted)| Step::Trim { positions, deleted, dropped: 5 });
+        let touch = (any::<u64>(), bytes()).prop_map(|(config, last)| Step::Backfill {
             config,
             consumer: 3,
             changes: vec![],
-            walk: Walk::To(last),
+            backfill: BackfillProgress::To(last),
         });
         vec(prop_oneof![entries, keep, touch], 0..3)
     }

@@ -4,7 +4,7 @@
 //! changed here: the outcome is an answer, and effects to replicate where there are any.
 
 use super::command::{Change, Effects, Indexed};
-use super::consumers::{self, Written};
+use super::consumers::{self, ItemChange};
 use super::current::{self, Current, Origin};
 use super::feed::Config;
 use super::index_entries::{self, IndexedWrite};
@@ -112,7 +112,7 @@ impl Partition {
         };
         let bytes_delta = new_size.unwrap_or(0) as i64 - old_size.unwrap_or(0) as i64;
         let indexed = self.indexed(prefix, write, &target, (old.as_ref(), new.as_deref()), bytes_delta, &mut done)?;
-        let written = Written {
+        let written = ItemChange {
             primary: &target.primary,
             key: &target.key,
             old: old.as_ref(),

@@ -1,17 +1,18 @@
-//! The feed: changes of a partition's items in the order in which they were applied, for those who need each of them: global
-//! indexes, which are its consumers, and streams, whose readers come when they like.
+//! The feed holds the changes to a partition's items in the order in which they were applied. Global indexes consume it
+//! as it grows, and stream readers read it at their own pace.
 //!
-//! What is recorded says [`Config`], which is replicated in the partition's own log: replicas learn of a change of the table
-//! at different moments. A write is evaluated under the configuration that is in force, and its command names that; under
-//! another one it is refused when it is applied. A table without consumers has no feed.
+//! [`Config`] determines what is recorded. It is replicated in the partition's own log, because replicas learn of a
+//! change to the table at different times. A write is evaluated under the active configuration, and its command carries
+//! that configuration's number. If another one is active when the command is applied, it is rejected. A table without
+//! consumers has no feed.
 //!
-//! With a time to live, the partition also keeps a list of its items by the second in which they expire.
+//! If TTL is enabled, the partition also maintains a list of its items by expiry time.
 //!
-//! A consumer's position is that of the last change that it has for certain. The leader tells the others of positions from
-//! time to time, and which records nobody needs any more; whoever leads next repeats what was sent since.
+//! A consumer's position is that of the last change that it has acknowledged. The leader periodically replicates the
+//! positions and the deletion of obsolete records. A new leader resends the changes after the replicated position.
 //!
-//! An index partition has no feed but takes those of others: entries and the source's position change by one command, so
-//! each change takes effect once, however often it is sent.
+//! An index partition has no feed, but applies the feeds of table partitions. Its entries and the source's position
+//! change in one command, so each change takes effect once, however often it is sent.
 
 use super::command::Effects;
 use super::layout;
@@ -27,10 +28,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What a partition records for consumers. Stored; it may get fields at its end.
+/// Determines what a partition records for its consumers. It is stored, so new fields go at the end.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Config {
-    /// Rises with each change.
+    /// The number increases with each change.
     pub number: u64,
     #[serde(with = "growing")]
     pub indexes: Vec<IndexConfig>,
@@ -38,14 +39,14 @@ pub struct Config {
     pub expiry: Option<ExpiryConfig>,
 }
 
-/// A stream of the table. Its number is never used again there, as those of indexes.
+/// A stream of the table. Like an index's number, its number is never reused within the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StreamConfig {
     pub number: u32,
     pub view: View,
 }
 
-/// What a stream's records show beside the key.
+/// The item images that a stream's records contain besides the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum View {
     KeysOnly,
@@ -57,7 +58,7 @@ pub enum View {
 impl View {
     pub const ALL: [View; 4] = [View::KeysOnly, View::NewImage, View::OldImage, View::NewAndOldImages];
 
-    /// AWS's word.
+    /// Returns AWS's `StreamViewType`.
     pub fn word(self) -> &'static str {
         match self {
             View::KeysOnly => "KEYS_ONLY",
@@ -84,7 +85,7 @@ pub struct ExpiryConfig {
 }
 
 impl Config {
-    /// Those that need to hear of items which were there before them.
+    /// Returns the consumers that need a backfill of existing items.
     pub fn consumers(&self) -> impl Iterator<Item = u32> {
         self.indexes.iter().map(|index| index.number).chain(self.expiry.as_ref().map(|expiry| expiry.number))
     }
@@ -96,33 +97,33 @@ impl Config {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IndexConfig {
-    /// Never used again in the table.
+    /// The number is never reused within the table.
     pub number: u32,
-    /// Stands for the index in [`crate::rpc::IndexWrite`].
+    /// Identifies the index in [`crate::rpc::IndexWrite`].
     pub slot: u8,
     pub salt: [u8; 16],
     pub definition: GlobalIndex,
 }
 
-/// What consumers get to know of one write.
+/// The effects of one write on the feed's consumers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Fed {
+pub struct FeedEffects {
     pub moves: Vec<Move>,
-    pub stream: Option<Streamed>,
+    pub stream: Option<StreamEffects>,
     pub expiry: Option<Expiry>,
 }
 
-/// What a stream shows of a write.
+/// The stream's part of a write.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Streamed {
+pub struct StreamEffects {
     pub view: View,
-    /// The stored item as it was, where that is shown.
+    /// The old item in its stored encoding, if the view includes it.
     pub old: Option<Bytes>,
-    /// The item expired.
+    /// Whether the write is a TTL deletion.
     pub by_service: bool,
 }
 
-/// The second in which an item would have expired, and that in which it expires now.
+/// An item's expiry time before and after a write, in seconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Expiry {
     pub consumer: u32,
@@ -130,7 +131,7 @@ pub struct Expiry {
     pub now: Option<u64>,
 }
 
-/// What a write changes in one global index.
+/// The change that a write makes to one global index.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Move {
     pub index: u32,
@@ -142,107 +143,107 @@ pub struct Move {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Put {
     pub key: Bytes,
-    /// The stored entry; absent where that is the item itself.
+    /// The encoded entry, or `None` if it is the complete item.
     pub value: Option<Bytes>,
     pub bytes: u32,
     /// Size of the entry that it replaces.
     pub replaces: Option<u32>,
 }
 
-/// One change, as the feed keeps it.
+/// One change as it is stored in the feed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FeedChange {
-    /// A [`super::command::ChangeKind`]; absent where the item stayed as it was, and only a new consumer gets to know of it.
+    /// A [`super::command::ChangeKind`], or `None` for an unchanged item that is backfilled to a new consumer.
     pub kind: Option<u8>,
     pub hlc: u64,
     /// Item key.
     pub key: Bytes,
-    /// The stored item, where a consumer needs it.
+    /// The stored item, if a consumer needs it.
     pub new: Option<Bytes>,
-    pub fed: Fed,
+    pub fed: FeedEffects,
 }
 
 impl FeedChange {
-    fn of(effects: &Effects, fed: &Fed) -> Self {
+    fn of(effects: &Effects, fed: &FeedEffects) -> Self {
         FeedChange {
             kind: Some(effects.change.kind() as u8),
             hlc: effects.hlc,
             key: effects.key.clone(),
-            new: effects.change.value().filter(|_| fed.takes_items()).cloned(),
+            new: effects.change.value().filter(|_| fed.needs_item()).cloned(),
             fed: fed.clone(),
         }
     }
 
-    /// For a new consumer of an item that was there before it.
-    pub fn unchanged(key: Bytes, hlc: u64, stored: Bytes, fed: Fed) -> Self {
-        let new = Some(stored).filter(|_| fed.takes_items());
+    /// Creates the change that backfills an existing item to a new consumer.
+    pub fn unchanged(key: Bytes, hlc: u64, stored: Bytes, fed: FeedEffects) -> Self {
+        let new = Some(stored).filter(|_| fed.needs_item());
         FeedChange { kind: None, hlc, key, new, fed }
     }
 }
 
-/// The changes of one command; the first one's position is the record's key.
+/// The changes of one command. The record's key is the position of the first change.
 #[derive(Debug, Serialize, Deserialize)]
 struct Record {
-    /// Bytes of all records before it.
+    /// The total size of all earlier records.
     before: u64,
     changes: Vec<FeedChange>,
 }
 
-/// How far the items that were there before a consumer have been handed to it.
+/// The progress of a consumer's backfill with the items that existed before it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Walk {
-    /// Up to this item key, inclusive.
+pub enum BackfillProgress {
+    /// Items up to and including this key are backfilled.
     To(Bytes),
     Done,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Consumer {
-    /// Hybrid time after which every write is in the feed for it.
+    /// Every write after this hybrid time is recorded in the feed for this consumer.
     pub since: u64,
-    pub walk: Walk,
+    pub backfill: BackfillProgress,
     pub position: u64,
 }
 
 impl Consumer {
-    /// Whether the item's last write was recorded for it, or the walk has come by.
-    fn knows(&self, key: &[u8], hlc: u64) -> bool {
-        match &self.walk {
-            Walk::Done => true,
-            Walk::To(last) => hlc > self.since || key <= &last[..],
+    /// Whether the consumer has the item, through either its last write or the backfill.
+    fn has_item(&self, key: &[u8], hlc: u64) -> bool {
+        match &self.backfill {
+            BackfillProgress::Done => true,
+            BackfillProgress::To(last) => hlc > self.since || key <= &last[..],
         }
     }
 }
 
-/// What a command does beside writing items. Stored in the log: new variants at the end only.
+/// An action of a command other than writing items. It is stored in the log, so new variants go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Step {
-    /// From here on this configuration is in force. Every write before was evaluated at a hybrid time up to `since`.
+    /// Activates a configuration. Every earlier write was evaluated at a hybrid time up to `since`.
     Configure { config: Config, since: u64 },
-    /// Hands items that were there before it to a consumer. `config` is the number of the configuration in force.
-    Touch { config: u64, consumer: u32, changes: Vec<FeedChange>, walk: Walk },
-    /// Positions of consumers, and records of the feed to drop: after it nothing is left up to a position.
-    Keep { positions: Vec<(u32, u64)>, gone: Vec<u64>, dropped: u64 },
-    /// Entries of a global index, from the feed of one partition of its table up to a position.
+    /// Backfills existing items to a consumer. `config` is the number of the active configuration.
+    Backfill { config: u64, consumer: u32, changes: Vec<FeedChange>, backfill: BackfillProgress },
+    /// Stores the consumers' positions and deletes feed records. Afterwards no record is left up to position `dropped`.
+    Trim { positions: Vec<(u32, u64)>, deleted: Vec<u64>, dropped: u64 },
+    /// Applies entries of a global index, taken from the feed of one table partition up to a position.
     Entries { source: u64, upto: u64, entries: Vec<(Bytes, Option<Bytes>)>, count: i64, bytes: i64 },
-    /// What a transaction has prepared here, under the configuration of this number.
+    /// Stores a prepared transaction, which was evaluated under configuration `config`.
     Lock { config: u64, lock: Lock },
-    /// A transaction is decided.
+    /// Commits or aborts a prepared transaction.
     Unlock { id: u128, commit: bool },
 }
 
 impl Step {
-    /// At least as many as encoding takes, but for what is small.
+    /// Returns an upper bound on the encoded size, or zero for steps that are always small.
     pub fn bytes(&self) -> usize {
         match self {
             Step::Entries { entries, .. } => {
                 entries.iter().map(|(key, value)| 16 + key.len() + value.as_ref().map_or(0, Bytes::len)).sum()
             }
-            Step::Touch { changes, .. } => changes.iter().map(FeedChange::bytes).sum(),
+            Step::Backfill { changes, .. } => changes.iter().map(FeedChange::bytes).sum(),
             Step::Lock { lock, .. } => {
                 64 + lock.command.len() + lock.keys.iter().map(|key| 8 + key.len()).sum::<usize>()
             }
-            Step::Configure { .. } | Step::Keep { .. } | Step::Unlock { .. } => 0,
+            Step::Configure { .. } | Step::Trim { .. } | Step::Unlock { .. } => 0,
         }
     }
 }
@@ -253,14 +254,14 @@ impl FeedChange {
     }
 }
 
-impl Fed {
-    /// Whether somebody gets the item itself.
-    fn takes_items(&self) -> bool {
+impl FeedEffects {
+    /// Whether any consumer needs the complete item.
+    fn needs_item(&self) -> bool {
         self.moves.iter().any(|change| change.put.as_ref().is_some_and(|put| put.value.is_none()))
             || self.stream.as_ref().is_some_and(|stream| stream.view.shows_new())
     }
 
-    /// Whether the feed has to have it: that an item expires at another time only the partition itself needs to know.
+    /// Whether the change belongs in the feed. A changed expiry time alone concerns only this partition.
     fn is_sent(&self) -> bool {
         !self.moves.is_empty() || self.stream.is_some()
     }
@@ -279,69 +280,69 @@ impl Fed {
     }
 }
 
-/// Entries and bytes of an index partition.
+/// The number and total size of the entries in an index partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EntryTotals {
     pub entries: u64,
     pub bytes: u64,
 }
 
-/// Which part of the feed a stream has.
+/// The range of the feed that belongs to a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Span {
     pub stream: u32,
-    /// It begins after this position.
+    /// The stream starts after this position.
     pub after: u64,
-    /// It ends with this one; none while it is open.
+    /// The stream's last position, or `None` while it is open.
     pub upto: Option<u64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct State {
-    /// Position of the last change; 0 where there was none.
+    /// The position of the last change, or 0 if there was none.
     end: u64,
-    /// Bytes of all records so far.
+    /// The total size of all records ever appended.
     bytes: u64,
     consumers: BTreeMap<u32, Consumer>,
     spans: Vec<Span>,
-    /// Records up to this position are gone.
+    /// Records up to this position have been deleted.
     dropped: u64,
 }
 
-/// The feed in memory, but for its records.
+/// The in-memory state of a feed. Its records stay in the store.
 #[derive(Default)]
 pub struct Feed {
     config: Arc<Config>,
     state: State,
-    /// Of an index partition: positions by source.
+    /// On an index partition, the applied position of each source partition.
     cursors: BTreeMap<u64, u64>,
     totals: Option<EntryTotals>,
 }
 
-/// Changes after a position.
+/// Consecutive changes read from the feed.
 #[derive(Debug, Default)]
 pub struct Slice {
-    /// With their positions.
+    /// Each change is paired with its position.
     pub changes: Vec<(u64, FeedChange)>,
-    /// Position of the last one that was looked at.
+    /// The position of the last change that was read.
     pub upto: u64,
-    /// Bytes of all records up to there.
+    /// The total size of all records up to that position.
     pub bytes: u64,
 }
 
-/// A configuration with what evaluating a write needs of its consumers.
+/// A configuration, with the consumer state that is needed to evaluate a write.
 #[derive(Clone, Default)]
-pub struct Feeding {
+pub struct FeedContext {
     pub config: Arc<Config>,
-    /// Those whose walk is under way.
+    /// The consumers whose backfill is in progress.
     incomplete: Vec<(u32, Consumer)>,
 }
 
-impl Feeding {
-    /// Whether a consumer has heard of the item as it stands.
-    pub fn knows(&self, consumer: u32, key: &[u8], hlc: u64) -> bool {
+impl FeedContext {
+    /// Whether a consumer has the current version of the item.
+    pub fn has_item(&self, consumer: u32, key: &[u8], hlc: u64) -> bool {
         let found = self.incomplete.iter().find(|(number, _)| *number == consumer);
-        found.is_none_or(|(_, consumer)| consumer.knows(key, hlc))
+        found.is_none_or(|(_, consumer)| consumer.has_item(key, hlc))
     }
 }
 
@@ -393,25 +394,26 @@ impl Feed {
         &self.config
     }
 
-    pub fn feeding(&self) -> Feeding {
-        let incomplete = self.state.consumers.iter().filter(|(_, consumer)| consumer.walk != Walk::Done);
-        Feeding {
+    pub fn feeding(&self) -> FeedContext {
+        let incomplete =
+            self.state.consumers.iter().filter(|(_, consumer)| consumer.backfill != BackfillProgress::Done);
+        FeedContext {
             config: self.config.clone(),
             incomplete: incomplete.map(|(number, consumer)| (*number, consumer.clone())).collect(),
         }
     }
 
-    /// Position of the last change, and bytes of all records so far.
+    /// Returns the position of the last change, and the total size of all records ever appended.
     pub fn end(&self) -> (u64, u64) {
         (self.state.end, self.state.bytes)
     }
 
-    /// The stream's part of the feed, and up to where records are gone.
+    /// Returns the stream's span, and the position up to which records have been deleted.
     pub fn span(&self, stream: u32) -> Option<(Span, u64)> {
         self.state.spans.iter().find(|span| span.stream == stream).map(|span| (*span, self.state.dropped))
     }
 
-    /// Whether records have to stay for readers of a stream.
+    /// Whether records have to be retained for stream readers.
     pub fn has_streams(&self) -> bool {
         !self.state.spans.is_empty()
     }
@@ -420,7 +422,7 @@ impl Feed {
         self.state.consumers.get(&number)
     }
 
-    /// Up to where an index partition has the feed of another one.
+    /// Returns the position up to which this index partition has applied the feed of `source`.
     pub fn cursor(&self, source: u64) -> u64 {
         self.cursors.get(&source).copied().unwrap_or(0)
     }
@@ -429,12 +431,12 @@ impl Feed {
         self.totals
     }
 
-    /// The hybrid time by which the newest consumer began.
+    /// Returns the hybrid time at which the newest consumer started.
     pub fn since(&self) -> u64 {
         self.state.consumers.values().map(|consumer| consumer.since).max().unwrap_or_default()
     }
 
-    /// The changes of one command.
+    /// Appends the changes of one command as one record.
     pub fn append(&mut self, changes: Vec<FeedChange>, prefix: &KeyPrefix, batch: &mut Batch) -> Result<(), Malformed> {
         if changes.is_empty() {
             return Ok(());
@@ -463,7 +465,8 @@ impl Feed {
         self.append(changes, prefix, batch)
     }
 
-    /// False where the step belongs to a configuration that isn't in force any more. `is_empty`: the partition has no items.
+    /// Returns false if the step belongs to an outdated configuration. `is_empty` means that the partition has no
+    /// items.
     pub fn apply(
         &mut self,
         step: &Step,
@@ -476,30 +479,30 @@ impl Feed {
                 if config.number <= self.config.number {
                     return Ok(false);
                 }
-                let walk = if is_empty { Walk::Done } else { Walk::To(Bytes::new()) };
-                let new = Consumer { since: *since, walk, position: self.state.end };
+                let backfill = if is_empty { BackfillProgress::Done } else { BackfillProgress::To(Bytes::new()) };
+                let new = Consumer { since: *since, backfill, position: self.state.end };
                 let mut before = std::mem::take(&mut self.state.consumers);
-                let known = |number| (number, before.remove(&number).unwrap_or_else(|| new.clone()));
-                self.state.consumers = config.consumers().map(known).collect();
+                let existing = |number| (number, before.remove(&number).unwrap_or_else(|| new.clone()));
+                self.state.consumers = config.consumers().map(existing).collect();
                 self.change_stream(config.stream.map(|stream| stream.number));
                 self.config = Arc::new(config.clone());
                 batch.put(layout::state(prefix, CONFIG), to_stored(config)?);
             }
-            Step::Touch { config, consumer, changes, walk } => {
-                let known = self.state.consumers.get_mut(consumer).filter(|_| *config == self.config.number);
-                let Some(known) = known else { return Ok(false) };
-                known.walk = walk.clone();
+            Step::Backfill { config, consumer, changes, backfill } => {
+                let existing = self.state.consumers.get_mut(consumer).filter(|_| *config == self.config.number);
+                let Some(existing) = existing else { return Ok(false) };
+                existing.backfill = backfill.clone();
                 changes.iter().for_each(|change| expire(&change.key, &change.fed, prefix, batch));
                 let sent = changes.iter().filter(|change| change.fed.is_sent()).cloned();
                 self.append(sent.collect(), prefix, batch)?;
             }
-            Step::Keep { positions, gone, dropped } => {
+            Step::Trim { positions, deleted, dropped } => {
                 for (number, position) in positions {
                     if let Some(consumer) = self.state.consumers.get_mut(number) {
                         consumer.position = consumer.position.max(*position);
                     }
                 }
-                gone.iter().for_each(|first| batch.delete(layout::feed(prefix, *first)));
+                deleted.iter().for_each(|first| batch.delete(layout::feed(prefix, *first)));
                 let dropped = self.state.dropped.max(*dropped);
                 self.state.dropped = dropped;
                 self.state.spans.retain(|span| span.upto.is_none_or(|upto| upto > dropped));
@@ -522,7 +525,7 @@ impl Feed {
                 batch.put(layout::state(prefix, TOTALS), to_stored(totals)?);
                 return Ok(true);
             }
-            // Not of the feed.
+            // These steps don't affect the feed.
             Step::Lock { .. } | Step::Unlock { .. } => return Ok(true),
         }
         batch.put(layout::state(prefix, STATE), to_stored(&self.state)?);
@@ -531,13 +534,13 @@ impl Feed {
 }
 
 impl Feed {
-    /// Closes the stream that was open, if it is another one, and opens this one.
+    /// Opens the stream `now`, and closes any other open stream.
     fn change_stream(&mut self, now: Option<u32>) {
         let end = self.state.end;
         for span in self.state.spans.iter_mut().filter(|span| span.upto.is_none() && Some(span.stream) != now) {
             span.upto = Some(end);
         }
-        // Nothing can be read of one that never had a record.
+        // A closed stream without records has nothing to read.
         self.state.spans.retain(|span| span.upto != Some(span.after));
         if let Some(stream) = now.filter(|number| !self.state.spans.iter().any(|span| span.stream == *number)) {
             self.state.spans.push(Span { stream, after: end, upto: None });
@@ -545,8 +548,8 @@ impl Feed {
     }
 }
 
-/// Keeps the list of items by the second in which they expire.
-fn expire(item_key: &[u8], fed: &Fed, prefix: &KeyPrefix, batch: &mut Batch) {
+/// Updates the list of items by expiry time.
+fn expire(item_key: &[u8], fed: &FeedEffects, prefix: &KeyPrefix, batch: &mut Batch) {
     let Some(expiry) = fed.expiry else { return };
     if let Some(before) = expiry.before {
         batch.delete(layout::expiry(prefix, expiry.consumer, before, item_key));
@@ -556,7 +559,7 @@ fn expire(item_key: &[u8], fed: &Fed, prefix: &KeyPrefix, batch: &mut Batch) {
     }
 }
 
-/// Keys of items that expire within these seconds, the first ones first.
+/// Returns the keys of items that expire within a range of seconds, earliest first.
 pub fn expiring(
     store: &dyn Engine,
     prefix: &KeyPrefix,
@@ -571,15 +574,15 @@ pub fn expiring(
     keys.map(|entry| entry.map(|(key, _)| Bytes::copy_from_slice(&key[head..]))).collect()
 }
 
-/// Changes after a position up to another one: what fits into about so many changes and bytes. A position is the end of a
-/// record.
+/// Reads the changes in `(after, end]`, up to about `count_max` changes and `bytes_max` bytes. Both positions must be
+/// at the end of a record.
 pub fn read(
     store: &dyn Engine,
     prefix: &KeyPrefix,
     (after, end): (u64, u64),
     (count_max, bytes_max): (usize, usize),
 ) -> Result<Slice, StorageError> {
-    // From the known position: what was dropped before it may have left many tombstones.
+    // The scan starts at the position, because deleted records before it may have left many tombstones.
     let range = KeyRange { start: layout::feed(prefix, after + 1), end: Some(layout::feed(prefix, end + 1)) };
     let head = layout::feed_all(prefix).start.len();
     let mut slice = Slice { upto: after, ..Slice::default() };
@@ -599,12 +602,12 @@ pub fn read(
     Ok(slice)
 }
 
-/// Whether a build that is broken on purpose leaves this change out.
+/// Whether a deliberately broken test build drops this change.
 pub fn is_lost(position: u64) -> bool {
     cfg!(feature = "broken-derived") && position.is_multiple_of(97)
 }
 
-/// As [`read`], from a position that may lie within a record.
+/// Like [`read`], but `after` may be in the middle of a record.
 pub fn read_from(
     store: &dyn Engine,
     prefix: &KeyPrefix,
@@ -613,7 +616,7 @@ pub fn read_from(
 ) -> Result<Slice, StorageError> {
     let range = KeyRange { start: layout::feed_all(prefix).start, end: Some(layout::feed(prefix, after + 2)) };
     let head = layout::feed_all(prefix).start.len();
-    // The record that has the next change, where it begins before it.
+    // The record that contains the next change may start before that change.
     let begins = store.scan(range, Direction::Backward)?.next().transpose()?;
     let begins = begins.map(|(key, _)| number_behind(&key, head)).transpose()?;
     let mut slice = read(store, prefix, (begins.map_or(after, |first| first - 1), end), most)?;
@@ -622,9 +625,9 @@ pub fn read_from(
     Ok(slice)
 }
 
-/// Records that nobody needs: those that end by `upto` and, where there are streams, are older than a hybrid time. The first
-/// positions of some of them, and the last one's end.
-pub fn needless(
+/// Finds up to `most` records that can be deleted: they end by `upto` and, if there are streams, are older than a
+/// hybrid time. Returns their first positions, and the end of the last one.
+pub fn obsolete(
     store: &dyn Engine,
     prefix: &KeyPrefix,
     (from, upto): (u64, u64),
@@ -633,7 +636,7 @@ pub fn needless(
 ) -> Result<(Vec<u64>, u64), StorageError> {
     let range = KeyRange { start: layout::feed(prefix, from), end: Some(layout::feed(prefix, upto + 1)) };
     let head = layout::feed_all(prefix).start.len();
-    let (mut gone, mut end) = (Vec::new(), from.saturating_sub(1));
+    let (mut deleted, mut end) = (Vec::new(), from.saturating_sub(1));
     for record in store.scan(range, Direction::Forward)?.take(most) {
         let (key, value) = record?;
         let record: Record = from_stored(&value).map_err(damaged)?;
@@ -641,8 +644,8 @@ pub fn needless(
             break;
         }
         let first = number_behind(&key, head)?;
-        gone.push(first);
+        deleted.push(first);
         end = first + record.changes.len() as u64 - 1;
     }
-    Ok((gone, end))
+    Ok((deleted, end))
 }

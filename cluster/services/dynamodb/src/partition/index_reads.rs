@@ -1,4 +1,4 @@
-//! Queries and scans of a global index, from one of its own partitions.
+//! Queries and scans on a partition of a global index.
 
 use super::page::{PAGE_BYTES_MAX, Reading, View};
 use super::read::{BAD_START, NO_MATCH, OUTSIDE, condition_range, go_on, invalid};
@@ -15,13 +15,13 @@ impl Partition {
         self.descriptor().index.as_ref().ok_or(PartitionError::WrongPartition)
     }
 
-    /// Key of the entry at which a page ended.
+    /// Returns the key of the entry at which the previous page ended.
     fn entry_start(&self, index: &GlobalIndex, start: &Item) -> Result<Vec<u8>, PartitionError> {
         let table = &self.schema().key;
-        let is_whole = start.len() == index.entry_key(table).count();
+        let is_complete = start.len() == index.entry_key(table).count();
         let primary = PrimaryKey::from_item(table, start).map_err(|_| invalid(BAD_START))?;
         let key = key::global_key(&self.descriptor().salt, index, &primary, start);
-        key.filter(|_| is_whole).ok_or_else(|| invalid(BAD_START))
+        key.filter(|_| is_complete).ok_or_else(|| invalid(BAD_START))
     }
 
     fn index_page(

@@ -1,8 +1,8 @@
-//! Items that a transaction has prepared: locked until it is decided.
+//! Locks on the items of a prepared transaction, held until it commits or aborts.
 //!
-//! A lock is replicated with the effects that the transaction will have here, evaluated under the latches of its keys. Whoever
-//! leads next knows it. A commit applies the effects as they are: nobody can change the items in between. Nobody waits for a
-//! lock either: who meets one is told so.
+//! A lock is replicated together with the transaction's effects on this partition, which were evaluated under the
+//! latches of its keys, so a new leader has it too. A commit applies the effects unchanged, because no other write can
+//! modify the items in between. Requests never wait for a lock: they fail with a conflict.
 
 use super::layout;
 use breakwater_consensus::KeyPrefix;
@@ -13,31 +13,32 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-/// What a transaction has prepared in one partition. Stored; it may get fields at its end.
+/// A transaction's prepared state in one partition. It is stored, so new fields go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lock {
-    /// Of the transaction: random, and new with each attempt.
+    /// The transaction's id, which is random and different for each attempt.
     pub id: u128,
-    /// Where its decision is found in the ledger.
+    /// The key of the transaction's decision in the ledger.
     pub token: String,
-    /// Item keys, also of those that are only checked.
+    /// The locked item keys, including those of condition checks.
     pub keys: Vec<Bytes>,
     /// A [`super::command::Command`] with the effects.
     pub command: Bytes,
 }
 
-/// One that is held, with the boot time at which this replica learnt of it.
+/// A held lock, and the time since boot at which this replica first saw it.
 #[derive(Clone, Debug)]
-pub struct Held {
+pub struct HeldLock {
     pub lock: Arc<Lock>,
     pub since_ns: i64,
 }
 
 #[derive(Default)]
 pub struct Locks {
-    held: BTreeMap<u128, Held>,
+    held: BTreeMap<u128, HeldLock>,
     by_key: HashMap<Bytes, u128>,
-    /// Decided by commands of the batch under way: a reader who finds no lock must find the new values.
+    /// Locks released by the batch that is being applied. They stay visible until it is stored, because a reader that
+    /// finds no lock must find the new values.
     released: Vec<u128>,
 }
 
@@ -58,28 +59,28 @@ impl Locks {
 
     pub fn hold(&mut self, lock: Lock, since_ns: i64) {
         for key in &lock.keys {
-            // A copy: a slice would keep the whole command in memory.
+            // The key is copied, because a slice would keep the whole command in memory.
             self.by_key.insert(Bytes::copy_from_slice(key), lock.id);
         }
-        self.held.insert(lock.id, Held { lock: Arc::new(lock), since_ns });
+        self.held.insert(lock.id, HeldLock { lock: Arc::new(lock), since_ns });
     }
 
-    /// As the log has it: replicas apply it in batches of different lengths, and come to the same answer.
+    /// Released locks count as gone, so replicas get the same result however they batch the log.
     pub fn is_empty(&self) -> bool {
         self.held.len() == self.released.len()
     }
 
-    /// The lock of a transaction that isn't decided yet.
-    pub fn get(&self, id: u128) -> Option<&Held> {
+    /// Returns the lock of an undecided transaction.
+    pub fn get(&self, id: u128) -> Option<&HeldLock> {
         self.held.get(&id).filter(|_| !self.released.contains(&id))
     }
 
-    /// Who holds an item.
-    pub fn holder(&self, key: &[u8]) -> Option<&Held> {
+    /// Returns the lock on an item.
+    pub fn holder(&self, key: &[u8]) -> Option<&HeldLock> {
         self.by_key.get(key).and_then(|id| self.held.get(id))
     }
 
-    /// Gone when the batch is in the store.
+    /// Releases a lock. It is removed once the batch is in the store.
     pub fn release(&mut self, id: u128) {
         self.released.push(id);
     }
@@ -88,7 +89,7 @@ impl Locks {
         for id in std::mem::take(&mut self.released) {
             if let Some(held) = self.held.remove(&id) {
                 for key in &held.lock.keys {
-                    // The next transaction may have it already.
+                    // The next transaction may have locked the key already.
                     if self.by_key.get(key) == Some(&id) {
                         self.by_key.remove(key);
                     }
@@ -97,14 +98,14 @@ impl Locks {
         }
     }
 
-    /// Those that were held at this boot time already.
-    pub fn older_than(&self, ns: i64) -> Vec<Held> {
+    /// Returns the locks that were already held at this time since boot.
+    pub fn older_than(&self, ns: i64) -> Vec<HeldLock> {
         self.held.values().filter(|held| held.since_ns <= ns).cloned().collect()
     }
 }
 
-/// Of removed items: when the last one of a kind went. An item that isn't there has no time of its own, and one that came and
-/// went between two looks must not pass for one that never was there.
+/// The time of the last deletion in each bucket of keys. A missing item has no timestamp of its own, and an item that
+/// was created and deleted between two reads must not look as if it never existed.
 pub struct Removals([u64; 256]);
 
 impl Removals {
@@ -112,18 +113,18 @@ impl Removals {
         Removals([hlc; 256])
     }
 
-    fn place(key: &[u8]) -> usize {
+    fn bucket(key: &[u8]) -> usize {
         // Keys begin with a hash.
         key.first().copied().unwrap_or_default().into()
     }
 
-    pub fn note(&mut self, key: &[u8], hlc: u64) {
-        let last = &mut self.0[Self::place(key)];
+    pub fn record(&mut self, key: &[u8], hlc: u64) {
+        let last = &mut self.0[Self::bucket(key)];
         *last = (*last).max(hlc);
     }
 
     pub fn last(&self, key: &[u8]) -> u64 {
-        self.0[Self::place(key)]
+        self.0[Self::bucket(key)]
     }
 }
 
@@ -138,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lock_is_there_until_the_store_has_what_it_decided() {
+    fn a_released_lock_stays_until_its_batch_is_stored() {
         let (a, b) = (Bytes::from_static(b"a"), Bytes::from_static(b"b"));
         let lock = Lock { id: 7, token: "t".to_owned(), keys: vec![a.clone(), b.clone()], command: Bytes::new() };
         let mut locks = Locks::default();

@@ -21,6 +21,7 @@
 
 pub mod answer;
 mod apply;
+mod backfill;
 pub mod command;
 mod consumers;
 mod current;
@@ -36,7 +37,6 @@ mod page;
 mod prepare;
 mod read;
 mod sealed;
-mod walk;
 mod wire;
 
 #[cfg(test)]

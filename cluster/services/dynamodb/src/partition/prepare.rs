@@ -1,4 +1,4 @@
-//! A transaction's part in one partition: evaluated as a whole, with nothing written.
+//! Evaluates a transaction's actions on one partition together, without writing anything.
 
 use super::command::Command;
 use super::current::{self, Current};
@@ -10,10 +10,10 @@ use breakwater_items::key::{self, PrimaryKey};
 use breakwater_types::formats::FEEDS;
 use bytes::Bytes;
 
-/// Of a part that can be done as a whole.
+/// The result of evaluating actions that can all succeed.
 pub struct Prepared {
     pub lock: Lock,
-    /// Number of the configuration under which it was evaluated.
+    /// The number of the feed configuration under which they were evaluated.
     pub config: u64,
     pub done: Vec<WriteDone>,
 }
@@ -33,7 +33,8 @@ impl Partition {
         Ok(Bytes::from(key::item_key(self.hash_of(primary)?, primary)))
     }
 
-    /// Under the latches of `keys`. An error for each action that can't be done, and nothing for the others.
+    /// The caller must hold the latches of `keys`. If any action fails, the inner error has an entry for each action,
+    /// which is `None` for those that would succeed.
     pub fn prepare(
         &self,
         prefix: &KeyPrefix,
@@ -73,8 +74,8 @@ impl Partition {
                 },
             };
             match outcome {
-                Ok(answer) => {
-                    done.push(answer);
+                Ok(result) => {
+                    done.push(result);
                     refused.push(None);
                 }
                 Err(

@@ -1,8 +1,9 @@
-//! Values of tables with a data key of their own: sealed under it in the Raft log and in the store, beside what the store
-//! itself does.
+//! Encrypts the values of tables that have their own data key, in the Raft log and in the store. This is in addition to
+//! the store's own encryption.
 //!
-//! `mark 0xE5 | nonce (12) | ciphertext | tag (16)`, AES-256-GCM-SIV, which bears random nonces. All other values and commands
-//! begin with a format version, far below the mark. Replicas seal the same value differently.
+//! The format is `mark 0xE5 | nonce (12) | ciphertext | tag (16)` with AES-256-GCM-SIV, which is safe with random
+//! nonces. All other values and commands start with a format version far below the mark. Each replica produces a
+//! different ciphertext for the same value.
 
 use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use breakwater_storage::{Batch, BatchOp, Direction, Engine, KeyRange, Scan, SnapshotView, StorageError};
@@ -14,11 +15,11 @@ const MARK: u8 = 0xE5;
 pub struct Cipher(LessSafeKey);
 
 fn damaged(what: &str) -> StorageError {
-    StorageError::Corrupt { place: "a value under its table's key".to_owned(), what: what.to_owned() }
+    StorageError::Corrupt { place: "a value encrypted with its table's key".to_owned(), what: what.to_owned() }
 }
 
 impl Cipher {
-    /// None where it isn't a key of 32 bytes.
+    /// Returns `None` unless the key has 32 bytes.
     pub fn new(key: &[u8]) -> Option<Self> {
         UnboundKey::new(&AES_256_GCM_SIV, key).ok().map(|key| Cipher(LessSafeKey::new(key)))
     }
@@ -31,22 +32,23 @@ impl Cipher {
         sealed.extend_from_slice(plain);
         let body = &mut sealed[1 + NONCE_LEN..];
         let tag = self.0.seal_in_place_separate_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), body);
-        sealed.extend_from_slice(tag.expect("it takes values of gigabytes").as_ref());
+        sealed.extend_from_slice(tag.expect("values are far below the cipher's size limit").as_ref());
         Bytes::from(sealed)
     }
 
-    /// What isn't sealed is given back as it is.
+    /// Decrypts a value. An unencrypted value is returned unchanged.
     pub fn open(&self, sealed: Bytes) -> Result<Bytes, StorageError> {
         let Some((&MARK, rest)) = sealed.split_first() else { return Ok(sealed) };
-        let (nonce, body) = rest.split_first_chunk::<NONCE_LEN>().ok_or_else(|| damaged("cut off"))?;
+        let (nonce, body) = rest.split_first_chunk::<NONCE_LEN>().ok_or_else(|| damaged("truncated"))?;
         let mut body = body.to_vec();
         let opened = self.0.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), &mut body);
-        let length = opened.map_err(|_| damaged("it doesn't open"))?.len();
+        let length = opened.map_err(|_| damaged("decryption failed"))?.len();
         body.truncate(length);
         Ok(Bytes::from(body))
     }
 
-    /// Moves what was written into another batch. Markers without a value stay so.
+    /// Appends the operations of `plain` to `batch` with their values encrypted. Empty values, which are markers, stay
+    /// empty.
     pub fn seal_into(&self, plain: &Batch, batch: &mut Batch) {
         for op in plain.ops() {
             match op {
@@ -62,7 +64,7 @@ impl Cipher {
     }
 }
 
-/// A store as a partition with a data key sees it.
+/// A store that encrypts and decrypts values with a table's data key.
 pub struct SealedStore {
     pub store: Arc<dyn Engine>,
     pub cipher: Arc<Cipher>,
@@ -122,7 +124,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_was_changed_anywhere_doesnt_open(plain in proptest::collection::vec(any::<u8>(), 0..64), at: prop::sample::Index) {
+        fn a_modified_ciphertext_fails_to_decrypt(plain in proptest::collection::vec(any::<u8>(), 0..64), at: prop::sample::Index) {
             let cipher = Cipher::new(&[1; 32]).unwrap();
             let sealed = cipher.seal(&plain);
             prop_assert_eq!(&cipher.open(sealed.clone()).unwrap()[..], &plain[..]);
@@ -136,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sealed_store_shows_what_was_written_and_stores_none_of_it() {
+    fn a_sealed_store_returns_plaintext_and_stores_ciphertext() {
         let below = Arc::new(MemoryEngine::new(1));
         let store = SealedStore { store: below.clone(), cipher: Arc::new(Cipher::new(&[1; 32]).unwrap()) };
         let mut batch = Batch::new();

@@ -30,12 +30,12 @@ fn wire(item: &Item) -> Value {
     serde_json::to_value(WireItemRef(item)).unwrap_or_default()
 }
 
-/// `Record`. Its id is the same for every reader.
-fn shown(stream: &Stream, call: &Call, group: u64, record: &StreamRecord) -> Value {
+/// Returns a `Record`. Its event id is the same for every reader.
+fn describe_record(stream: &Stream, call: &Call, group: u64, record: &StreamRecord) -> Value {
     let keys = record.key.to_item(&stream.table.schema.key);
     let bytes = [Some(&keys), record.new.as_ref(), record.old.as_ref()].into_iter().flatten().map(item_size);
     let mut change = json!({
-        // Whole seconds, as AWS has them.
+        // AWS reports whole seconds.
         "ApproximateCreationDateTime": record.unix_ms / 1_000,
         "Keys": wire(&keys),
         "SequenceNumber": sequence_number(record.position),
@@ -104,14 +104,14 @@ impl Operation for GetRecords {
         let read = ctx.router.any(stream.table.id, partition, PartitionRequest::Records(read), deadline(call)).await;
         let found = match read.map_err(from_route)? {
             PartitionResponse::Records(found) => found,
-            _ => return Err(AwsError::internal("an answer to another question")),
+            _ => return Err(AwsError::internal("unexpected response type")),
         };
-        let records = found.records.iter().map(|record| shown(&stream, call, partition.group.0, record));
-        let mut answer = json!({"Records": records.collect::<Vec<Value>>()});
+        let records = found.records.iter().map(|record| describe_record(&stream, call, partition.group.0, record));
+        let mut response = json!({"Records": records.collect::<Vec<Value>>()});
         if !found.is_over || stream.record.closed_unix_ms.is_none() {
             (iterator.after, iterator.issued_unix_ms) = (found.upto, now);
-            answer["NextShardIterator"] = iterator.text(arn)?.into();
+            response["NextShardIterator"] = iterator.text(arn)?.into();
         }
-        Ok(answer)
+        Ok(response)
     }
 }

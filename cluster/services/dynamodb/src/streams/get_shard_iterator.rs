@@ -1,5 +1,5 @@
-//! GetShardIterator, and the iterator itself: it holds everything that reading on needs, and no secret. What it names is
-//! authorized with each call.
+//! GetShardIterator, and the format of iterators. An iterator holds all the state needed to continue reading, and no
+//! secret: each call is authorized for the stream that it names.
 
 use super::shard::{Stream, position_of, resource};
 use crate::node::Context;
@@ -15,24 +15,24 @@ use std::sync::Arc;
 pub struct GetShardIterator;
 
 const TYPES: &[&str] = &["AFTER_SEQUENCE_NUMBER", "LATEST", "AT_SEQUENCE_NUMBER", "TRIM_HORIZON"];
-const LASTS_MS: i64 = 15 * 60 * 1_000;
+const ITERATOR_TTL_MS: i64 = 15 * 60 * 1_000;
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub struct ShardIterator {
     pub shard: String,
-    /// Position of the last record that the reader has.
+    /// The position of the last record that the reader has received.
     pub after: u64,
     pub issued_unix_ms: i64,
 }
 
 impl ShardIterator {
-    /// As AWS's: the stream's ARN, a number, and what only we read.
+    /// Encodes the iterator as AWS does: the stream's ARN, a number, and an opaque part.
     pub fn text(&self, arn: &str) -> Result<String, AwsError> {
         let bytes = postcard::to_allocvec(self).map_err(AwsError::internal)?;
         Ok(format!("{arn}|1|{}", STANDARD.encode(bytes)))
     }
 
-    /// The stream's ARN and the iterator.
+    /// Returns the stream's ARN and the iterator.
     pub fn read(text: &str) -> Option<(&str, ShardIterator)> {
         let (arn, rest) = text.split_once('|')?;
         let bytes = STANDARD.decode(rest.strip_prefix("1|")?).ok()?;
@@ -40,7 +40,7 @@ impl ShardIterator {
     }
 
     pub fn is_expired(&self, now_unix_ms: i64) -> bool {
-        now_unix_ms > self.issued_unix_ms + LASTS_MS
+        now_unix_ms > self.issued_unix_ms + ITERATOR_TTL_MS
     }
 }
 
@@ -132,7 +132,7 @@ mod tests {
     fn an_iterator_reads_back_and_expires() {
         let iterator = ShardIterator { shard: "shardId-1".to_owned(), after: 7, issued_unix_ms: 1_000 };
         let text = iterator.text("arn:aws:x").unwrap();
-        assert!(!iterator.is_expired(1_000 + LASTS_MS) && iterator.is_expired(1_001 + LASTS_MS));
+        assert!(!iterator.is_expired(1_000 + ITERATOR_TTL_MS) && iterator.is_expired(1_001 + ITERATOR_TTL_MS));
         assert_eq!(ShardIterator::read(&text), Some(("arn:aws:x", iterator)));
     }
 

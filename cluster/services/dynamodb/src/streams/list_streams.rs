@@ -47,11 +47,11 @@ impl Operation for ListStreams {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let now = call.clock.unix_ms();
-        let wanted = request.table_name.as_deref().map(table_name);
+        let table_filter = request.table_name.as_deref().map(table_name);
         let mut all = Vec::new();
         for entry in ctx.tables.scan_prefix(&tables::prefix(&call.scope)) {
             let table = TableRecord::from_stored(&entry.value).map_err(AwsError::internal)?;
-            if wanted.is_some_and(|name| name != table.name) {
+            if table_filter.is_some_and(|name| name != table.name) {
                 continue;
             }
             let streams = table.streams.iter().filter(|stream| is_readable(stream, now));
@@ -67,10 +67,10 @@ impl Operation for ListStreams {
             .into_iter()
             .map(|(arn, table, label)| json!({"StreamArn": arn, "TableName": table, "StreamLabel": label}))
             .collect();
-        let mut answer = json!({ "Streams": streams });
+        let mut response = json!({ "Streams": streams });
         if let Some(last) = last {
-            answer["LastEvaluatedStreamArn"] = last.into();
+            response["LastEvaluatedStreamArn"] = last.into();
         }
-        Ok(answer)
+        Ok(response)
     }
 }

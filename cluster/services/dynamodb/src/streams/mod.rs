@@ -1,4 +1,5 @@
-//! DynamoDB Streams: a service of its own for clients, over the feeds of tables' partitions ([`crate::partition::feed`]).
+//! DynamoDB Streams, which clients see as a separate service. It reads the feeds of table partitions
+//! ([`crate::partition::feed`]).
 
 mod describe_stream;
 mod get_records;

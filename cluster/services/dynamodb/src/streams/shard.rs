@@ -1,4 +1,4 @@
-//! Streams and shards by their names. A stream has a shard for each partition of its table.
+//! Looks up streams and shards. A stream has one shard for each partition of its table.
 
 use crate::node::Context;
 use crate::operations::stream_specification::{is_readable, stream_arn};
@@ -18,13 +18,13 @@ pub fn not_found(arn: &str) -> AwsError {
     AwsError::client("ResourceNotFoundException", message)
 }
 
-/// The table's name in a stream's ARN of this account and region.
+/// Returns the table name in a stream's ARN, if the ARN belongs to this account and region.
 pub fn table_of<'a>(call: &Call, arn: &'a str) -> Option<&'a str> {
     let prefix = call.scope.arn("dynamodb", "table/");
     arn.strip_prefix(&prefix)?.split_once("/stream/").map(|(table, _)| table)
 }
 
-/// What a policy names.
+/// Returns the resource to authorize.
 pub fn resource(arn: Option<&str>) -> Vec<Arn> {
     vec![Arn::raw(arn.unwrap_or("*").to_owned())]
 }
@@ -49,7 +49,8 @@ impl Stream {
         self.table.partitions.iter().find(|partition| self.shard_id(partition) == shard)
     }
 
-    /// As the partition's leader knows it. None where nothing of it is left, or nothing was ever written.
+    /// Reads the shard's span from the partition's leader. Returns `None` if all its records are trimmed, or it never
+    /// had any.
     pub async fn span(
         &self,
         ctx: &Context,
@@ -60,14 +61,14 @@ impl Stream {
         let deadline = crate::operations::write::deadline(call);
         match ctx.router.leader(&self.table, partition, request, deadline).await {
             Ok(PartitionResponse::Stream(span)) => Ok(Some(span)),
-            Ok(_) => Err(AwsError::internal("an answer to another question")),
+            Ok(_) => Err(AwsError::internal("unexpected response type")),
             Err(crate::router::RouteError::Partition(crate::rpc::PartitionError::Trimmed)) => Ok(None),
             Err(e) => Err(crate::operations::errors::from_route(e)),
         }
     }
 }
 
-/// As AWS's: longer numbers come later.
+/// Sequence numbers have a fixed width, so they sort in the same order as numbers and as strings.
 pub fn sequence_number(position: u64) -> String {
     format!("1{position:020}")
 }

@@ -1,4 +1,4 @@
-//! From the actions of a transaction to its answer.
+//! Runs the two-phase commit of a write transaction.
 
 use super::ledger::{self, Entry};
 use crate::node::Context;
@@ -16,57 +16,58 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A partition that doesn't prepare within this time keeps the others locked.
-const PREPARE: Duration = Duration::from_millis(1_500);
-/// Between two attempts, at first.
-const PAUSE: Duration = Duration::from_millis(10);
+/// The timeout is short, because the other partitions stay locked while one is slow to prepare.
+const PREPARE_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// The delay doubles after each attempt.
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 
 pub struct Action {
     pub table: Arc<TableRecord>,
     pub key: PrimaryKey,
     pub action: TransactAction,
-    /// PartiQL's INSERT, whose condition has a name of its own.
+    /// Whether this is a PartiQL INSERT, whose failed condition has its own error code.
     pub is_insert: bool,
 }
 
-/// A request, so that a repeated one is known.
+/// Identifies a request, so that a retry is recognized.
 pub struct Identity {
-    /// Of the client's token, or random.
+    /// A hash of the client's token, or a random value.
     pub token: String,
     pub digest: String,
 }
 
 pub enum Outcome {
-    /// What each action did.
+    /// The result of each action.
     Done(Vec<WriteDone>),
-    /// It was done before.
+    /// An earlier request with this token has already committed.
     Repeated,
 }
 
-/// What one partition has to do.
+/// The actions on one partition.
 struct Part<'a> {
     table: &'a TableRecord,
     partition: &'a PartitionRecord,
-    /// Places among the actions.
-    places: Vec<usize>,
+    /// Their indexes among the transaction's actions.
+    positions: Vec<usize>,
 }
 
 fn parts(actions: &[Action]) -> Result<Vec<Part<'_>>, AwsError> {
     let mut parts: BTreeMap<u64, Part<'_>> = BTreeMap::new();
-    for (place, Action { table, key, .. }) in actions.iter().enumerate() {
+    for (position, Action { table, key, .. }) in actions.iter().enumerate() {
         let partition = table.partition_of(partition_hash(&table.salt, &key.hash));
-        let partition = partition.ok_or_else(|| AwsError::internal("a hash without a partition"))?;
+        let partition = partition.ok_or_else(|| AwsError::internal("no partition covers the hash"))?;
         let part = parts.entry(partition.group.0);
-        part.or_insert_with(|| Part { table, partition, places: Vec::new() }).places.push(place);
+        part.or_insert_with(|| Part { table, partition, positions: Vec::new() }).positions.push(position);
     }
     Ok(parts.into_values().collect())
 }
 
 /// AWS's error for a transaction that was cancelled, with a reason for each of its items.
 pub fn cancelled(reasons: Vec<Option<PartitionError>>, actions: &[Action]) -> AwsError {
-    let reason = |(place, reason): (usize, Option<PartitionError>)| {
+    let reason = |(position, reason): (usize, Option<PartitionError>)| {
         let Some(e) = reason else { return ("None", json!({"Code": "None"})) };
-        if matches!(e, PartitionError::ConditionalCheckFailed { .. }) && actions.get(place).is_some_and(|a| a.is_insert)
+        if matches!(e, PartitionError::ConditionalCheckFailed { .. })
+            && actions.get(position).is_some_and(|a| a.is_insert)
         {
             let AwsError { message, .. } = duplicate_item();
             return ("DuplicateItem", json!({"Code": "DuplicateItem", "Message": message}));
@@ -79,16 +80,16 @@ pub fn cancelled(reasons: Vec<Option<PartitionError>>, actions: &[Action]) -> Aw
             _ => "ValidationError",
         };
         let message = from_partition(e.clone()).message.into_owned();
-        let mut told = json!({"Code": code, "Message": message});
+        let mut description = json!({"Code": code, "Message": message});
         if let PartitionError::ConditionalCheckFailed { item: Some(item) } = &e {
-            told["Item"] = serde_json::to_value(WireItemRef(item)).unwrap_or_default();
+            description["Item"] = serde_json::to_value(WireItemRef(item)).unwrap_or_default();
         }
-        (code, told)
+        (code, description)
     };
-    let (codes, told): (Vec<&str>, Vec<Value>) = reasons.into_iter().enumerate().map(reason).unzip();
+    let (codes, entries): (Vec<&str>, Vec<Value>) = reasons.into_iter().enumerate().map(reason).unzip();
     let message =
         format!("Transaction cancelled, please refer cancellation reasons for specific reasons [{}]", codes.join(", "));
-    capital(AwsError::client("TransactionCanceledException", message)).with_extra("CancellationReasons", told.into())
+    capital(AwsError::client("TransactionCanceledException", message)).with_extra("CancellationReasons", entries.into())
 }
 
 fn mismatch() -> AwsError {
@@ -103,11 +104,11 @@ fn in_progress() -> AwsError {
     capital(AwsError::client("TransactionInProgressException", message))
 }
 
-/// What became of an attempt.
+/// The result of one attempt.
 enum Attempt {
-    Over(Outcome),
-    /// Nothing was done, and another attempt may succeed.
-    Again(AwsError),
+    Finished(Outcome),
+    /// Nothing was applied, and a retry may succeed.
+    Retry(AwsError),
 }
 
 struct Coordinator<'a> {
@@ -119,7 +120,7 @@ struct Coordinator<'a> {
     deadline: Instant,
 }
 
-/// Does all of it or nothing. It goes on to the end once it was called: callers give it a task of its own.
+/// Applies all actions or none. The future must run to completion, so callers spawn it as a task.
 pub async fn write(
     ctx: &Context,
     actions: &[Action],
@@ -128,35 +129,37 @@ pub async fn write(
 ) -> Result<Outcome, AwsError> {
     let ledger = ledger::open(ctx, deadline).await?;
     let coordinator = Coordinator { ctx, ledger, actions, parts: parts(actions)?, identity, deadline };
-    let mut pause = PAUSE;
+    let mut delay = RETRY_DELAY;
     loop {
         match coordinator.attempt().await? {
-            Attempt::Over(outcome) => return Ok(outcome),
-            Attempt::Again(why) if Instant::now() + pause >= deadline => return Err(why),
-            Attempt::Again(_) => tokio::time::sleep(pause).await,
+            Attempt::Finished(outcome) => return Ok(outcome),
+            Attempt::Retry(error) if Instant::now() + delay >= deadline => return Err(error),
+            Attempt::Retry(_) => tokio::time::sleep(delay).await,
         }
-        pause *= 2;
+        delay *= 2;
     }
 }
 
 impl Coordinator<'_> {
     async fn attempt(&self) -> Result<Attempt, AwsError> {
         let id: u128 = rand::random();
-        let until = self.deadline.min(Instant::now() + PREPARE);
+        let until = self.deadline.min(Instant::now() + PREPARE_TIMEOUT);
         let prepared = futures::future::join_all(self.parts.iter().map(|part| self.prepare(id, part, until))).await;
         faults::point("transaction.after_prepare").map_err(AwsError::internal)?;
         let (mut done, mut refused) = (vec![WriteDone::default(); self.actions.len()], vec![None; self.actions.len()]);
         let (mut is_refused, mut failed) = (false, None);
         for (part, outcome) in self.parts.iter().zip(prepared) {
             match outcome {
-                Ok(Ok(answers)) => part.places.iter().zip(answers).for_each(|(place, answer)| done[*place] = answer),
+                Ok(Ok(results)) => {
+                    part.positions.iter().zip(results).for_each(|(position, result)| done[*position] = result)
+                }
                 Ok(Err(reasons)) => {
                     is_refused = true;
-                    part.places.iter().zip(reasons).for_each(|(place, reason)| refused[*place] = reason);
+                    part.positions.iter().zip(reasons).for_each(|(position, reason)| refused[*position] = reason);
                 }
                 Err(RouteError::Partition(PartitionError::Throttled)) => {
                     is_refused = true;
-                    part.places.iter().for_each(|place| refused[*place] = Some(PartitionError::Throttled));
+                    part.positions.iter().for_each(|position| refused[*position] = Some(PartitionError::Throttled));
                 }
                 Err(e) => failed = Some(from_route(e)),
             }
@@ -165,9 +168,9 @@ impl Coordinator<'_> {
             self.finish(id, false).await;
             return self.refused(refused).await;
         }
-        if let Some(why) = failed {
+        if let Some(error) = failed {
             self.finish(id, false).await;
-            return Ok(Attempt::Again(why));
+            return Ok(Attempt::Retry(error));
         }
         faults::point("transaction.before_decide").map_err(AwsError::internal)?;
         let Identity { token, digest } = self.identity;
@@ -175,21 +178,21 @@ impl Coordinator<'_> {
             Ok(Ok(())) => {
                 faults::point("transaction.after_decide").map_err(AwsError::internal)?;
                 self.committed(id).await?;
-                Ok(Attempt::Over(Outcome::Done(done)))
+                Ok(Attempt::Finished(Outcome::Done(done)))
             }
-            // A partition had waited for too long, or another copy of the request was faster.
+            // A partition timed out and aborted this attempt, or a duplicate of the request committed first.
             Ok(Err(entry)) => {
                 self.finish(id, false).await;
                 match entry.winner.is_some() {
                     true => self.repeated(entry).await,
-                    false => Ok(Attempt::Again(AwsError::unavailable("the transaction was given up"))),
+                    false => Ok(Attempt::Retry(AwsError::unavailable("the transaction was aborted"))),
                 }
             }
             Err(e @ (RouteError::Unavailable(_) | RouteError::Partition(_))) => {
                 self.finish(id, false).await;
-                Ok(Attempt::Again(from_route(e)))
+                Ok(Attempt::Retry(from_route(e)))
             }
-            // The partitions find out.
+            // The partitions will resolve the outcome from the ledger.
             Err(e @ RouteError::Unknown(_)) => Err(from_route(e)),
         }
     }
@@ -200,46 +203,48 @@ impl Coordinator<'_> {
         part: &Part<'_>,
         until: Instant,
     ) -> Result<Result<Vec<WriteDone>, Vec<Option<PartitionError>>>, RouteError> {
-        let action = |place: &usize| match self.actions[*place].action.clone() {
-            // Each attempt is another write.
+        let action = |position: &usize| match self.actions[*position].action.clone() {
+            // Each attempt needs a new request id.
             TransactAction::Write(mut write) => {
                 write.request_id = rand::random();
                 TransactAction::Write(write)
             }
             check => check,
         };
-        let actions = part.places.iter().map(action).collect();
+        let actions = part.positions.iter().map(action).collect();
         let request = PartitionRequest::Prepare(TransactPart { id, token: self.identity.token.clone(), actions });
         match self.ctx.router.leader_once(part.table.id, part.partition, request, until).await? {
             PartitionResponse::Prepared(prepared) => Ok(prepared),
-            _ => Err(RouteError::Unknown("an answer to another question".to_owned())),
+            _ => Err(RouteError::Unknown("unexpected response type".to_owned())),
         }
     }
 
-    /// Tells all partitions. True where all have applied it.
+    /// Sends the decision to all partitions, and returns whether all have applied it.
     async fn finish(&self, id: u128, commit: bool) -> bool {
-        let tell = |part: &Part<'_>| {
+        let send = |part: &Part<'_>| {
             let request = PartitionRequest::Finish { id, commit };
             let (table, partition) = (part.table.id, part.partition.clone());
             async move { self.ctx.router.leader_by_id(table, &partition, request, self.deadline).await.is_ok() }
         };
-        futures::future::join_all(self.parts.iter().map(tell)).await.into_iter().all(|told| told)
+        futures::future::join_all(self.parts.iter().map(send)).await.into_iter().all(|applied| applied)
     }
 
-    /// Answered only when every partition shows the new values.
+    /// Succeeds only once every partition has the new values.
     async fn committed(&self, id: u128) -> Result<(), AwsError> {
         if !self.finish(id, true).await {
             return Err(AwsError::internal("the transaction is committed, and a partition hasn't applied it yet"));
         }
         for part in &self.parts {
-            part.places.iter().for_each(|place| self.ctx.router.wrote(part.partition, &self.actions[*place].key));
+            part.positions
+                .iter()
+                .for_each(|position| self.ctx.router.wrote(part.partition, &self.actions[*position].key));
         }
-        let until = Instant::now() + PREPARE;
+        let until = Instant::now() + PREPARE_TIMEOUT;
         ledger::close(self.ctx, &self.ledger, &self.identity.token, id, until).await;
         Ok(())
     }
 
-    /// The token has a transaction already: this one, or another.
+    /// Handles a token that already has a committed transaction, from either this request or a different one.
     async fn repeated(&self, entry: Entry) -> Result<Attempt, AwsError> {
         if entry.digest.as_deref() != Some(&*self.identity.digest) {
             return Err(mismatch());
@@ -247,10 +252,10 @@ impl Coordinator<'_> {
         if let Some(winner) = entry.winner_id() {
             self.committed(winner).await?;
         }
-        Ok(Attempt::Over(Outcome::Repeated))
+        Ok(Attempt::Finished(Outcome::Repeated))
     }
 
-    /// A condition may have failed because this very request was done before.
+    /// A condition may have failed because this same request has already committed.
     async fn refused(&self, reasons: Vec<Option<PartitionError>>) -> Result<Attempt, AwsError> {
         let found = ledger::find(self.ctx, &self.ledger, &self.identity.token, self.deadline).await;
         if let Some(entry) = found.map_err(from_route)?.filter(|entry| entry.winner.is_some()) {

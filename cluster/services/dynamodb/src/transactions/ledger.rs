@@ -1,8 +1,8 @@
-//! The ledger: what became of transactions, by their tokens. A table of a reserved account, which nobody can sign for, made
-//! when the region has its first transaction.
+//! The ledger stores the outcome of transactions by token. It is a table of a reserved account that has no credentials,
+//! and it is created for the region's first transaction.
 //!
-//! An item has the id that won, the digest of its request, and the ids that lost before. Which of them comes first is decided
-//! by a condition, so there is one decision, whoever asks for it.
+//! An item holds the id of the attempt that committed, the digest of its request, and the ids of aborted attempts.
+//! Commit and abort are conditional writes, so each attempt has exactly one outcome, whichever node decides it.
 
 use crate::node::Context;
 use crate::operations::global_indexes::check_format;
@@ -23,12 +23,12 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-/// No account can have it.
+/// No real account can have this id.
 const ACCOUNT: &str = "000000000000";
 const NAME: &str = "transactions";
 const PARTITIONS: u32 = 3;
-/// How long a token is known, after its transaction was closed.
-const TOKEN_S: i64 = 600;
+/// How long a token is retained after its transaction is closed.
+const TOKEN_TTL_S: i64 = 600;
 
 fn key(name: &str) -> KeyAttribute {
     KeyAttribute { name: name.to_owned(), key_type: KeyType::S }
@@ -47,14 +47,14 @@ fn scope(ctx: &Context) -> Result<Scope, AwsError> {
     Ok(Scope { account, ..(*ctx.settings.scope).clone() })
 }
 
-/// The ledger, where it is usable.
-fn known(ctx: &Context) -> Option<Arc<TableRecord>> {
+/// Returns the ledger table if it is active.
+fn active_table(ctx: &Context) -> Option<Arc<TableRecord>> {
     ctx.known_table(&scope(ctx).ok()?, NAME).filter(|table| table.status == TableStatus::Active)
 }
 
-/// The ledger, made if there is none.
+/// Returns the ledger table, and creates it if necessary.
 pub async fn open(ctx: &Context, deadline: Instant) -> Result<Arc<TableRecord>, AwsError> {
-    if let Some(table) = known(ctx) {
+    if let Some(table) = active_table(ctx) {
         return Ok(table);
     }
     check_format(ctx, "TransactWriteItems")?;
@@ -92,14 +92,14 @@ pub async fn open(ctx: &Context, deadline: Instant) -> Result<Arc<TableRecord>, 
             success: vec![Op::put(stored, table.to_stored().map_err(AwsError::internal)?), places.take()],
             failure: vec![],
         };
-        // Another front door may have made it: either way it is there soon.
+        // The compare fails if another front door has created the table. Either way it will soon be active.
         ctx.meta.txn(txn, deadline).await.map_err(crate::operations::errors::from_meta)?;
     }
-    let found = ctx.tables.until(deadline, || known(ctx)).await;
+    let found = ctx.tables.until(deadline, || active_table(ctx)).await;
     found.ok_or_else(|| AwsError::unavailable("the ledger of transactions isn't ready"))
 }
 
-/// What the ledger says of a token.
+/// The ledger's entry for a token.
 #[derive(Debug, Default, PartialEq)]
 pub struct Entry {
     pub winner: Option<String>,
@@ -124,13 +124,13 @@ impl Entry {
         self.winner.as_deref() == Some(&*id_text(id))
     }
 
-    /// Of the transaction that won.
+    /// Returns the id of the attempt that committed.
     pub fn winner_id(&self) -> Option<u128> {
         u128::from_str_radix(self.winner.as_deref()?, 16).ok()
     }
 }
 
-/// Changes the entry where the condition holds. Else it says what is there.
+/// Updates the entry if the condition holds, and otherwise returns the current entry.
 async fn change(
     ctx: &Context,
     table: &TableRecord,
@@ -144,7 +144,7 @@ async fn change(
     let condition = compile::condition(condition, ExpressionKind::Condition, &mut substitutions).map_err(broken)?;
     let key = PrimaryKey { hash: text(token), range: None };
     let partition = table.partition_of(partition_hash(&table.salt, &key.hash));
-    let partition = partition.ok_or_else(|| RouteError::Unavailable("a hash without a partition".to_owned()))?;
+    let partition = partition.ok_or_else(|| RouteError::Unavailable("no partition covers the hash".to_owned()))?;
     let write = ItemWrite {
         request_id: rand::random(),
         age_ms: 0,
@@ -167,7 +167,7 @@ fn expires(ctx: &Context, after_s: i64) -> AttributeValue {
     AttributeValue::N(Number::from(ctx.settings.clock.unix_s() + after_s))
 }
 
-/// Decides for a transaction, if nobody has decided against it and its token has no other one.
+/// Commits an attempt, unless it has been aborted or another attempt with its token has committed.
 pub async fn decide(
     ctx: &Context,
     table: &TableRecord,
@@ -180,25 +180,26 @@ pub async fn decide(
     change(ctx, table, token, (update, condition, values), deadline).await
 }
 
-/// All partitions have applied the decision: the token is kept for as long as AWS keeps it.
+/// Sets the token to expire after AWS's idempotency window. Call it once all partitions have applied the decision.
 pub async fn close(ctx: &Context, table: &TableRecord, token: &str, id: u128, deadline: Instant) {
-    let values = Item::from([(":id".to_owned(), text(id_text(id))), (":at".to_owned(), expires(ctx, TOKEN_S))]);
+    let values = Item::from([(":id".to_owned(), text(id_text(id))), (":at".to_owned(), expires(ctx, TOKEN_TTL_S))]);
     let closed = change(ctx, table, token, ("SET expires = :at", "winner = :id", values), deadline).await;
     if let Err(e) = closed {
-        tracing::debug!(error = ?e, "a transaction stays in the ledger for longer");
+        tracing::debug!(error = ?e, "failed to set the expiry of a ledger entry, it will be retained");
     }
 }
 
-/// For a partition that nobody tells the decision: whether the transaction is to be committed. Where there is no decision, it
-/// never will be.
+/// Returns whether an attempt committed, for a partition that didn't receive the decision. An undecided attempt is
+/// aborted.
 pub async fn resolve(ctx: &Context, token: &str, id: u128, deadline: Instant) -> Result<bool, String> {
-    let table = known(ctx).ok_or("the ledger isn't known here")?;
+    let table = active_table(ctx).ok_or("the ledger table is not active on this node")?;
     let ids = AttributeValue::SS([id_text(id)].into());
-    let values = Item::from([(":ids".to_owned(), ids), (":at".to_owned(), expires(ctx, TOKEN_S))]);
+    let values = Item::from([(":ids".to_owned(), ids), (":at".to_owned(), expires(ctx, TOKEN_TTL_S))]);
     let update = "SET expires = :at ADD aborted :ids";
     match change(ctx, &table, token, (update, "attribute_not_exists(winner)", values), deadline).await {
         Ok(Ok(())) => Ok(false),
-        // It stays for the other partitions, however long they are away: only the coordinator knows that all have it.
+        // The entry stays for the other partitions, however long they are unreachable. Only the coordinator knows when
+        // all have applied the decision.
         Ok(Err(entry)) => Ok(entry.won(id)),
         Err(e) => Err(format!("{e:?}")),
     }
@@ -212,10 +213,10 @@ pub async fn find(
 ) -> Result<Option<Entry>, RouteError> {
     let key = PrimaryKey { hash: text(token), range: None };
     let partition = table.partition_of(partition_hash(&table.salt, &key.hash));
-    let partition = partition.ok_or_else(|| RouteError::Unavailable("a hash without a partition".to_owned()))?;
+    let partition = partition.ok_or_else(|| RouteError::Unavailable("no partition covers the hash".to_owned()))?;
     let read = PartitionRequest::Get(GetRead { keys: vec![key], projection: None, consistent: true });
     match ctx.router.leader(table, partition, read, deadline).await? {
         PartitionResponse::Get(got) => Ok(got.first().and_then(|got| got.item.as_ref()).map(Entry::of)),
-        _ => Err(RouteError::Unavailable("an answer to another question".to_owned())),
+        _ => Err(RouteError::Unavailable("unexpected response type".to_owned())),
     }
 }

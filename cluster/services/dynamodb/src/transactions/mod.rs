@@ -1,9 +1,9 @@
-//! Transactions over any partitions and tables of the region: two-phase commit with locks that nobody waits for, and the
-//! decision in a replicated ledger.
+//! Transactions across any partitions and tables of the region. They use two-phase commit with non-blocking locks, and
+//! store the decision in a replicated ledger.
 //!
-//! The coordinator is the front door that got the call, and keeps nothing. It lets all partitions prepare at once, writes the
-//! decision into the ledger, and answers when all of them have applied it. A partition that hears nothing asks the ledger, and
-//! decides against the transaction if there is no decision yet.
+//! The coordinator is the front door that received the call, and it stores nothing. It prepares all partitions
+//! concurrently, writes the decision to the ledger, and responds when all of them have applied it. A partition that
+//! receives no decision consults the ledger, and aborts the transaction if it is still undecided.
 
 pub mod coordinator;
 pub mod ledger;

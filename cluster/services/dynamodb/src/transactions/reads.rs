@@ -1,5 +1,5 @@
-//! TransactGetItems: items as they were at one moment. They are read twice: where none was locked and none has changed, all of
-//! them were there between the two.
+//! Reads items as of one point in time, for TransactGetItems. The items are read twice. If none was locked or has
+//! changed, all of them had these values between the two reads.
 
 use crate::node::Context;
 use crate::operations::errors::from_route;
@@ -14,52 +14,52 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 const ATTEMPTS: usize = 4;
-const PAUSE: Duration = Duration::from_millis(10);
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 
-pub struct Wanted {
+pub struct ItemRead {
     pub table: Arc<TableRecord>,
     pub key: PrimaryKey,
 }
 
 type Parts<'a> = BTreeMap<u64, (&'a TableRecord, &'a PartitionRecord, Vec<usize>)>;
 
-async fn look(
+async fn observe(
     ctx: &Context,
-    wanted: &[Wanted],
+    targets: &[ItemRead],
     parts: &Parts<'_>,
     deadline: Instant,
 ) -> Result<Vec<Observed>, AwsError> {
-    let ask = |(table, partition, places): &(&TableRecord, &PartitionRecord, Vec<usize>)| {
-        let keys = places.iter().map(|place| wanted[*place].key.clone()).collect();
-        let (id, partition, places) = (table.id, (*partition).clone(), places.clone());
+    let read_part = |(table, partition, positions): &(&TableRecord, &PartitionRecord, Vec<usize>)| {
+        let keys = positions.iter().map(|position| targets[*position].key.clone()).collect();
+        let (id, partition, positions) = (table.id, (*partition).clone(), positions.clone());
         async move {
             let read = PartitionRequest::Observe(keys);
             match ctx.router.leader_by_id(id, &partition, read, deadline).await.map_err(from_route)? {
-                PartitionResponse::Observed(found) => Ok::<_, AwsError>((places, found)),
-                _ => Err(AwsError::internal("an answer to another question")),
+                PartitionResponse::Observed(found) => Ok::<_, AwsError>((positions, found)),
+                _ => Err(AwsError::internal("unexpected response type")),
             }
         }
     };
-    let found = futures::future::try_join_all(parts.values().map(ask)).await?;
+    let found = futures::future::try_join_all(parts.values().map(read_part)).await?;
     let mut all: Vec<(usize, Observed)> =
-        found.into_iter().flat_map(|(places, found)| places.into_iter().zip(found)).collect();
-    all.sort_by_key(|(place, _)| *place);
+        found.into_iter().flat_map(|(positions, found)| positions.into_iter().zip(found)).collect();
+    all.sort_by_key(|(position, _)| *position);
     Ok(all.into_iter().map(|(_, found)| found).collect())
 }
 
-pub async fn read(ctx: &Context, wanted: &[Wanted], deadline: Instant) -> Result<Vec<Observed>, AwsError> {
+pub async fn read(ctx: &Context, targets: &[ItemRead], deadline: Instant) -> Result<Vec<Observed>, AwsError> {
     let mut parts: Parts<'_> = BTreeMap::new();
-    for (place, Wanted { table, key }) in wanted.iter().enumerate() {
+    for (position, ItemRead { table, key }) in targets.iter().enumerate() {
         let partition = table.partition_of(partition_hash(&table.salt, &key.hash));
-        let partition = partition.ok_or_else(|| AwsError::internal("a hash without a partition"))?;
-        parts.entry(partition.group.0).or_insert_with(|| (table, partition, Vec::new())).2.push(place);
+        let partition = partition.ok_or_else(|| AwsError::internal("no partition covers the hash"))?;
+        parts.entry(partition.group.0).or_insert_with(|| (table, partition, Vec::new())).2.push(position);
     }
-    let mut busy = vec![false; wanted.len()];
+    let mut busy = vec![false; targets.len()];
     for attempt in 0..ATTEMPTS {
         if attempt > 0 {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
-        let first = look(ctx, wanted, &parts, deadline).await?;
+        let first = observe(ctx, targets, &parts, deadline).await?;
         if cfg!(feature = "broken-derived") {
             return Ok(first);
         }
@@ -67,11 +67,11 @@ pub async fn read(ctx: &Context, wanted: &[Wanted], deadline: Instant) -> Result
         if busy.contains(&true) {
             continue;
         }
-        // One partition shows all of its items as of one moment.
+        // A single partition reads all of its items at one point in time.
         if parts.len() == 1 {
             return Ok(first);
         }
-        let second = look(ctx, wanted, &parts, deadline).await?;
+        let second = observe(ctx, targets, &parts, deadline).await?;
         busy = first.iter().zip(&second).map(|(one, two)| two.is_locked || one.stamp != two.stamp).collect();
         if !busy.contains(&true) {
             return Ok(second);

@@ -1,4 +1,4 @@
-//! Global secondary indexes: what they hold after writes, when they are made later, and when they go.
+//! Global secondary indexes: their contents after writes, backfills and deletion.
 
 use crate::region::Region;
 use serde_json::{Value, json};
@@ -42,17 +42,17 @@ async fn pages(region: &Region, operation: &str, mut request: Value) -> Vec<Valu
     }
 }
 
-/// What the index holds, by the table's key.
+/// Returns the index's entries by table key.
 async fn held(region: &Region, table: &str, index: &str) -> BTreeMap<String, Value> {
     let items = pages(region, "Scan", json!({"TableName": table, "IndexName": index, "Limit": 7})).await;
     let count = items.len();
     let held: BTreeMap<String, Value> =
         items.into_iter().map(|item| (format!("{}/{}", item["pk"]["S"], item["sk"]["N"]), item)).collect();
-    assert_eq!(held.len(), count, "an item stands twice in {index}");
+    assert_eq!(held.len(), count, "an item appears twice in {index}");
     held
 }
 
-/// What it should hold: the items that have all of its key's attributes.
+/// Returns the entries that an index should have: the items with all of its key attributes.
 async fn expected(region: &Region, table: &str, keys: &[&str], shows: &[&str]) -> BTreeMap<String, Value> {
     let items = pages(region, "Scan", json!({"TableName": table, "ConsistentRead": true})).await;
     let has_keys = |item: &Value| keys.iter().all(|key| item.get(key).is_some());
@@ -81,7 +81,7 @@ async fn until_index_is(region: &Region, table: &str, index: &str, status: Optio
     loop {
         let described = region.done("DescribeTable", json!({"TableName": table})).await;
         let indexes = described["Table"]["GlobalSecondaryIndexes"].as_array().cloned().unwrap_or_default();
-        let found = indexes.into_iter().find(|known| known["IndexName"] == index);
+        let found = indexes.into_iter().find(|listed| listed["IndexName"] == index);
         if found.as_ref().and_then(|found| found["IndexStatus"].as_str()) == status {
             return found.unwrap_or_default();
         }
@@ -91,7 +91,7 @@ async fn until_index_is(region: &Region, table: &str, index: &str, status: Optio
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_index_holds_what_its_table_says() {
+async fn an_index_matches_its_table() {
     let region = Region::start(2).await.unwrap();
     let attributes = [attribute("owner", "S"), attribute("at", "N")];
     let indexes = json!([
@@ -113,13 +113,13 @@ async fn an_index_holds_what_its_table_says() {
     for n in 0..60 {
         region.done("PutItem", json!({"TableName": "orders", "Item": item(n)})).await;
     }
-    // An index shows at once what was written through the same front door.
+    // An index immediately reflects writes made through the same front door.
     let query = json!({"TableName": "orders", "IndexName": "by-owner", "KeyConditionExpression": "#o = :o AND #a > :a",
         "ExpressionAttributeNames": {"#o": "owner", "#a": "at"},
         "ExpressionAttributeValues": {":o": {"S": "o1"}, ":a": {"N": "4"}}, "Limit": 3});
     let found = pages(&region, "Query", query).await;
-    let wanted = (0..60u32).filter(|n| !n.is_multiple_of(4) && !n.is_multiple_of(7) && n % 3 == 1 && n % 10 > 4);
-    assert_eq!(found.len(), wanted.count());
+    let matching = (0..60u32).filter(|n| !n.is_multiple_of(4) && !n.is_multiple_of(7) && n % 3 == 1 && n % 10 > 4);
+    assert_eq!(found.len(), matching.count());
     let times: Vec<i64> = found.iter().map(|item| item["at"]["N"].as_str().unwrap().parse().unwrap()).collect();
     assert!(times.is_sorted(), "{times:?}");
 
@@ -148,19 +148,19 @@ async fn an_index_holds_what_its_table_says() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_index_that_is_made_later_gets_what_was_there() {
+async fn a_new_index_is_backfilled() {
     let region = Region::start(2).await.unwrap();
     region.create(table("later", &[], Value::Null)).await;
     for n in 0..250 {
         let mut item = json!({"pk": {"S": format!("p{}", n % 7)}, "sk": {"N": n.to_string()}});
-        // Not all of them fit.
+        // Some items have the wrong type for the index key.
         item["kind"] = if n % 10 == 0 { json!({"N": "1"}) } else { json!({"S": format!("k{}", n % 3)}) };
         region.done("PutItem", json!({"TableName": "later", "Item": item})).await;
     }
     let update = |action: Value| json!({"TableName": "later", "AttributeDefinitions": [attribute("kind", "S")], "GlobalSecondaryIndexUpdates": [action]});
     let by_kind = index("by-kind", &[("kind", "HASH")], json!({"ProjectionType": "ALL"}));
     region.done("UpdateTable", update(json!({"Create": by_kind}))).await;
-    // Written while it is being built.
+    // These writes happen during the backfill.
     for n in 250..300 {
         let item = json!({"pk": {"S": "new"}, "sk": {"N": n.to_string()}, "kind": {"S": "k1"}});
         region.done("PutItem", json!({"TableName": "later", "Item": item})).await;
@@ -183,7 +183,7 @@ async fn an_index_that_is_made_later_gets_what_was_there() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn keys_of_several_attributes_and_what_they_cost() {
+async fn multi_attribute_keys_and_their_capacity() {
     let region = Region::start(1).await.unwrap();
     let attributes = [attribute("a", "S"), attribute("b", "S"), attribute("c", "N"), attribute("d", "S")];
     let keys = [("a", "HASH"), ("b", "HASH"), ("c", "RANGE"), ("d", "RANGE")];
@@ -217,7 +217,7 @@ async fn keys_of_several_attributes_and_what_they_cost() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_an_index_refuses() {
+async fn invalid_index_requests_are_rejected() {
     let region = Region::start(1).await.unwrap();
     let attributes = [attribute("owner", "S")];
     let keys_only = json!({"ProjectionType": "KEYS_ONLY"});

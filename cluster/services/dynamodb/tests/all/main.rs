@@ -1,4 +1,5 @@
-//! Operations on a whole region in one process. One binary: each would have all of the region in it.
+//! Runs operations against a whole region in one process. The tests share one binary, because each binary links the
+//! whole region.
 
 mod global_indexes;
 mod items;

@@ -1,4 +1,4 @@
-//! Streams and the time to live: what readers get, in which order, and what becomes of items that expire.
+//! Streams and TTL: the contents and order of records, and the deletion of expired items.
 
 use crate::region::Region;
 use serde_json::{Value, json};
@@ -39,7 +39,7 @@ async fn iterators(region: &Region, stream: &str, kind: &str) -> Vec<Value> {
     iterators
 }
 
-/// Reads on where the iterators are; one whose shard has ended is left out.
+/// Reads from each iterator and advances it. The iterator of a finished shard is removed.
 async fn read(region: &Region, iterators: &mut Vec<Value>, limit: u32) -> Vec<Value> {
     let mut records = Vec::new();
     for iterator in std::mem::take(iterators) {
@@ -50,7 +50,7 @@ async fn read(region: &Region, iterators: &mut Vec<Value>, limit: u32) -> Vec<Va
     records
 }
 
-/// The table as its stream tells it, with every old image compared with what came before it.
+/// Applies stream records to `state`, and checks each old image against the previous state.
 fn replay(records: &[Value], state: &mut BTreeMap<String, Value>) {
     for record in records {
         let change = &record["dynamodb"];
@@ -72,7 +72,7 @@ fn replay(records: &[Value], state: &mut BTreeMap<String, Value>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_replayed_gives_the_table() {
+async fn replaying_a_stream_rebuilds_the_table() {
     let region = Region::start(3).await.unwrap();
     region.create(table("events", Some("NEW_AND_OLD_IMAGES"))).await;
     let stream = stream_of(&region, "events").await;
@@ -86,7 +86,7 @@ async fn a_stream_replayed_gives_the_table() {
         let update = json!({"TableName": "events", "Key": key, "UpdateExpression": "SET n = :n",
             "ExpressionAttributeValues": {":n": {"N": (n / 2).to_string()}}});
         region.done("UpdateItem", update.clone()).await;
-        // The same again changes nothing, and leaves no record.
+        // Repeating the update changes nothing, and adds no record.
         region.done("UpdateItem", update).await;
     }
     let mut all = iterators(&region, &stream, "TRIM_HORIZON").await;
@@ -104,14 +104,14 @@ async fn a_stream_replayed_gives_the_table() {
         }
         assert!(Instant::now() < until, "{} items by the stream, {} in the table", state.len(), items.len());
     }
-    // Whoever began with the latest record, before the first one, has them all too.
+    // A reader that started at LATEST before the first write also gets all records.
     let mut seen = 0;
     while seen < count {
         seen += read(&region, &mut latest, 1_000).await.len();
         assert!(Instant::now() < until, "{seen} of {count} records");
     }
 
-    // A closed stream ends; the next one is another.
+    // A closed stream ends, and enabling streams again creates a new one.
     let specification = |on| json!({"TableName": "events", "StreamSpecification": on});
     region.done("UpdateTable", specification(json!({"StreamEnabled": false}))).await;
     let until = Instant::now() + Duration::from_secs(10);
@@ -131,8 +131,10 @@ async fn a_stream_replayed_gives_the_table() {
     let mut iterators = iterators(&region, &second, "TRIM_HORIZON").await;
     let records = read(&region, &mut iterators, 10).await;
     assert_eq!(records.len(), 1);
-    let shown = records[0]["dynamodb"].as_object().unwrap();
-    assert!(shown["Keys"] == key(99, 1) && !shown.contains_key("NewImage") && shown["StreamViewType"] == "KEYS_ONLY");
+    let change = records[0]["dynamodb"].as_object().unwrap();
+    assert!(
+        change["Keys"] == key(99, 1) && !change.contains_key("NewImage") && change["StreamViewType"] == "KEYS_ONLY"
+    );
     let listed = region.done("ListStreams", json!({"TableName": "events"})).await;
     assert_eq!(listed["Streams"].as_array().unwrap().len(), 2);
     region.stop().await;
@@ -149,7 +151,7 @@ async fn items_expire_and_those_that_were_changed_stay() {
         json!({"TableName": "sessions", "Item": item})
     };
     let number = |second: u64| json!({"N": second.to_string()});
-    // Some are there before the time to live is.
+    // These items exist before TTL is enabled.
     for (n, expires) in
         [(0, number(now - 10)), (1, number(now + 3_600)), (2, number(now - 200_000_000)), (3, json!({"S": "1"}))]
     {

@@ -1,4 +1,4 @@
-//! Transactions: all or nothing, over partitions and tables. `../coordinator.rs` has what happens when one dies.
+//! Transactions are atomic across partitions and tables. `../coordinator.rs` tests coordinator failures.
 
 use crate::region::Region;
 use serde_json::{Value, json};
@@ -49,20 +49,20 @@ fn sum(responses: &[Value]) -> i64 {
     responses.iter().map(|one| one["Item"]["money"]["N"].as_str().unwrap().parse::<i64>().unwrap()).sum()
 }
 
-/// Of one moment.
+/// Returns the total balance at one point in time.
 pub async fn total(region: &Region) -> i64 {
     let gets: Vec<Value> = (0..ACCOUNTS).map(|n| json!({"Get": {"TableName": table(n), "Key": key(n)}})).collect();
     let until = Instant::now() + Duration::from_secs(10);
     loop {
         match region.ask("TransactGetItems", json!({"TransactItems": gets})).await {
-            Ok(answer) => return sum(answer["Responses"].as_array().unwrap()),
+            Ok(response) => return sum(response["Responses"].as_array().unwrap()),
             Err(e) => assert!(e.code == "TransactionCanceledException" && Instant::now() < until, "{e}"),
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn money_is_neither_made_nor_lost() {
+async fn transfers_preserve_the_total() {
     let region = Arc::new(Region::start(2).await.unwrap());
     open(&region).await;
     let (done, busy, over) =
@@ -91,12 +91,12 @@ async fn money_is_neither_made_nor_lost() {
     let reader = tokio::spawn({
         let (region, over) = (region.clone(), over.clone());
         async move {
-            let mut looks = 0;
+            let mut reads = 0;
             while !over.load(Ordering::Relaxed) {
                 assert_eq!(total(&region).await, i64::from(ACCOUNTS) * MONEY);
-                looks += 1;
+                reads += 1;
             }
-            looks
+            reads
         }
     });
     for client in clients {
@@ -110,7 +110,7 @@ async fn money_is_neither_made_nor_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn why_a_transaction_is_cancelled_and_what_a_token_does() {
+async fn cancellation_reasons_and_idempotency_tokens() {
     let region = Region::start(2).await.unwrap();
     open(&region).await;
     let check = json!({"ConditionCheck": {"TableName": "bank", "Key": key(0), "ConditionExpression": "money > :m",

@@ -1,8 +1,8 @@
-//! Hands items that were there before a consumer to it, a few at a time. The caller has latched their keys.
+//! Reads existing items in batches to backfill a new consumer. The caller holds the latches of their keys.
 
-use super::consumers::of_old_item;
+use super::consumers::of_backfill;
 use super::current::Current;
-use super::feed::{FeedChange, Feeding};
+use super::feed::{FeedChange, FeedContext};
 use super::{Partition, layout, storage_error};
 use crate::rpc::PartitionError;
 use breakwater_consensus::KeyPrefix;
@@ -11,7 +11,8 @@ use breakwater_storage::{Direction, KeyRange};
 use bytes::Bytes;
 
 impl Partition {
-    /// Keys of the items after this one: about so many bytes of items, and at least one where there is any.
+    /// Returns the item keys after `last`, for about `bytes_max` bytes of items. There is at least one if any item
+    /// remains.
     pub fn keys_after(
         &self,
         prefix: &KeyPrefix,
@@ -33,11 +34,11 @@ impl Partition {
         Ok(keys)
     }
 
-    /// What a consumer gets of these items, as far as it hasn't heard of them.
-    pub fn old_items(
+    /// Returns the backfill changes for those of the items that the consumer doesn't have yet.
+    pub fn backfill_changes(
         &self,
         prefix: &KeyPrefix,
-        feeding: &Feeding,
+        feeding: &FeedContext,
         consumer: u32,
         keys: &[Bytes],
     ) -> Result<Vec<FeedChange>, PartitionError> {
@@ -46,12 +47,12 @@ impl Partition {
             let stored = self.machine.store().get(&layout::item(prefix, item_key)).map_err(storage_error)?;
             let Some(stored) = stored else { continue };
             let old = Current::read(&stored)?;
-            if feeding.knows(consumer, item_key, old.hlc) {
+            if feeding.has_item(consumer, item_key, old.hlc) {
                 continue;
             }
             let unreadable = || PartitionError::Stopped("an item's key can't be read".to_owned());
             let (_, primary) = key::decode_item_key(item_key).ok_or_else(unreadable)?;
-            if let Some(fed) = of_old_item(&feeding.config, consumer, &self.schema().key, &primary, &old) {
+            if let Some(fed) = of_backfill(&feeding.config, consumer, &self.schema().key, &primary, &old) {
                 changes.push(FeedChange::unchanged(item_key.clone(), old.hlc, stored, fed));
             }
         }

@@ -1,5 +1,5 @@
-//! Makes backups and fills tables, one file after another. Each file is noted in the same transaction that has it: another leader
-//! goes on behind it, and one that leads no longer can't add any.
+//! Creates backups and restores tables, one file at a time. Each file is recorded in the same transaction that stores
+//! it, so a new leader continues after it and a deposed leader can't add files.
 
 use super::record::{BACKUPS, Backup, RESTORES, Restore, State, backup_key, folder};
 use crate::node::Context;
@@ -27,25 +27,25 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::time::Instant;
 
-const EVERY: Duration = Duration::from_secs(1);
-const ATTEMPT: Duration = Duration::from_secs(10);
-const PUT: Duration = Duration::from_secs(60);
-/// Of items in one file, before they are compressed.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const STORE_TIMEOUT: Duration = Duration::from_secs(10);
+const BLOB_TIMEOUT: Duration = Duration::from_secs(60);
+/// The size of the items in one file, before compression.
 const FILE_BYTES: usize = 4 << 20;
-/// Items that are written at the same time.
-const TOGETHER: usize = 64;
+/// The number of items that a restore writes concurrently.
+const CONCURRENCY_MAX: usize = 64;
 const PAGE_BYTES: u32 = 1 << 20;
-/// A process that fills a table asks so often whether it still is the one.
-const ASKS: Duration = Duration::from_secs(3);
-/// After so long, nothing that another process has begun to write can arrive any more.
-const QUIET_MS: i64 = 20_000;
-const PAUSE: Duration = Duration::from_millis(100);
+/// How often a process that restores a table checks that it still owns the restore.
+const OWNERSHIP_CHECK_INTERVAL: Duration = Duration::from_secs(3);
+/// After this time, no write that a previous owner of a restore started can still arrive.
+const TAKEOVER_DELAY_MS: i64 = 20_000;
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// This process, among all that ever fill tables.
-static SELF: LazyLock<u64> = LazyLock::new(rand::random);
+/// Identifies this process as the owner of a restore.
+static PROCESS_ID: LazyLock<u64> = LazyLock::new(rand::random);
 
-/// What a control node does without anybody's request.
-fn own_call(ctx: &Context, scope: &Scope) -> Call {
+/// Creates a call for work that a control node does on its own behalf.
+fn internal_call(ctx: &Context, scope: &Scope) -> Call {
     let principal = Principal {
         access_key_id: String::new(),
         account: scope.account.clone(),
@@ -57,7 +57,7 @@ fn own_call(ctx: &Context, scope: &Scope) -> Call {
         request_id: RequestId::random(),
         scope: Arc::new(scope.clone()),
         principal: Arc::new(principal),
-        deadline: Instant::now() + ATTEMPT,
+        deadline: Instant::now() + STORE_TIMEOUT,
         source: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
         secure: true,
         user_agent: None,
@@ -69,7 +69,7 @@ fn own_call(ctx: &Context, scope: &Scope) -> Call {
     }
 }
 
-/// The part of a key that says whose it is.
+/// Returns the account and region of a key, if it is of this kind.
 fn scope_of(key: &[u8], kind: &str) -> Option<Scope> {
     let rest = std::str::from_utf8(key).ok()?.strip_prefix("aws/")?;
     let mut parts = rest.splitn(3, '/');
@@ -77,11 +77,11 @@ fn scope_of(key: &[u8], kind: &str) -> Option<Scope> {
     parts.next()?.starts_with(kind).then_some(scope)
 }
 
-fn told(e: &AwsError) -> String {
+fn with_cause(e: &AwsError) -> String {
     format!("{e}: {}", e.cause.as_deref().unwrap_or_default())
 }
 
-/// Runs on every control node; the one that leads acts.
+/// Runs on every control node, but acts only on the leader.
 #[boxed]
 pub async fn keep(ctx: Arc<Context>, blobs: Arc<Blobs>, leads: Arc<dyn Fn() -> bool + Send + Sync>) {
     let mut changed = ctx.tables.changed();
@@ -98,9 +98,9 @@ pub async fn keep(ctx: Arc<Context>, blobs: Arc<Blobs>, leads: Arc<dyn Fn() -> b
                 };
                 match done {
                     Ok(more) => has_more |= more,
-                    Err(why) => {
+                    Err(error) => {
                         let key = String::from_utf8_lossy(&entry.key).into_owned();
-                        tracing::warn!(why, key, "a backup or a restore is tried again");
+                        tracing::warn!(error, key, "failed to advance backup or restore, will retry");
                     }
                 }
             }
@@ -108,26 +108,26 @@ pub async fn keep(ctx: Arc<Context>, blobs: Arc<Blobs>, leads: Arc<dyn Fn() -> b
         if !has_more {
             tokio::select! {
                 _ = changed.changed() => {}
-                () = tokio::time::sleep(EVERY) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 }
 
-/// A record as the control store has it: the mirror may be late.
-async fn now(ctx: &Context, key: &[u8]) -> Result<Option<Entry>, String> {
-    ctx.meta.get(key, Instant::now() + ATTEMPT).await.map_err(|e| e.to_string())
+/// Reads a record from the control store, because the mirror may lag.
+async fn read_record(ctx: &Context, key: &[u8]) -> Result<Option<Entry>, String> {
+    ctx.meta.get(key, Instant::now() + STORE_TIMEOUT).await.map_err(|e| e.to_string())
 }
 
-/// Whether it was written: not where somebody else has changed the record.
+/// Applies the operations unless the record has changed, and returns whether it did.
 async fn write(ctx: &Context, entry: &Entry, success: Vec<Op>) -> Result<bool, String> {
     let compares = vec![Compare::ModRevision(entry.key.to_vec(), entry.mod_revision)];
-    let written = ctx.meta.txn(Txn { compares, success, failure: vec![] }, Instant::now() + ATTEMPT).await;
+    let written = ctx.meta.txn(Txn { compares, success, failure: vec![] }, Instant::now() + STORE_TIMEOUT).await;
     written.map(|outcome| outcome.succeeded).map_err(|e: MetaError| e.to_string())
 }
 
-/// Items, one a line.
+/// A compressed file with one item per line.
 struct File {
     packed: GzEncoder<Vec<u8>>,
     bytes: usize,
@@ -146,9 +146,9 @@ impl File {
     }
 }
 
-/// The next file of a backup. Says whether there is more to do.
+/// Writes the next file of a backup, and returns whether more work remains.
 async fn back_up(ctx: &Arc<Context>, blobs: &Blobs, scope: &Scope, key: &[u8]) -> Result<bool, String> {
-    let Some(entry) = now(ctx, key).await? else { return Ok(false) };
+    let Some(entry) = read_record(ctx, key).await? else { return Ok(false) };
     let mut backup: Backup = from_stored(&entry.value)?;
     match backup.state {
         State::Available => return Ok(false),
@@ -173,7 +173,7 @@ async fn back_up(ctx: &Arc<Context>, blobs: &Blobs, scope: &Scope, key: &[u8]) -
             hash_range: (0, u128::MAX),
             consistent: true,
         };
-        let page = scan_page(ctx, &own_call(ctx, scope), &table, scan).await.map_err(|e| told(&e))?;
+        let page = scan_page(ctx, &internal_call(ctx, scope), &table, scan).await.map_err(|e| with_cause(&e))?;
         page.items.iter().try_for_each(|item| file.add(item))?;
         backup.items += u64::from(page.count);
         backup.bytes += page.examined_bytes;
@@ -191,35 +191,37 @@ async fn back_up(ctx: &Arc<Context>, blobs: &Blobs, scope: &Scope, key: &[u8]) -
         compares: vec![Compare::ModRevision(key.to_vec(), entry.mod_revision)],
         ops: vec![Op::put(key.to_vec(), to_stored(&backup)?)],
     };
-    match blobs.put(&name, contents.into(), BTreeMap::new(), also, Instant::now() + PUT).await {
+    match blobs.put(&name, contents.into(), BTreeMap::new(), also, Instant::now() + BLOB_TIMEOUT).await {
         Ok(_) if backup.state == State::Available => {
-            tracing::info!(table = table.name, backup = backup.id, items = backup.items, "a table was backed up");
+            tracing::info!(table = table.name, backup = backup.id, items = backup.items, "backed up table");
             Ok(false)
         }
-        // Otherwise another leader is at it.
+        // A failed compare or an existing file means that another leader is working on the backup.
         Ok(_) | Err(BlobError::CompareFailed | BlobError::Exists) => Ok(true),
         Err(e) => Err(e.to_string()),
     }
 }
 
-/// All that belongs to a backup.
+/// Deletes all files of a backup.
 async fn remove_files(blobs: &Blobs, scope: &Scope, id: &str) -> Result<(), String> {
     loop {
-        let found =
-            blobs.list(&folder(scope, id), None, 100, Instant::now() + ATTEMPT).await.map_err(|e| e.to_string())?;
+        let found = blobs
+            .list(&folder(scope, id), None, 100, Instant::now() + STORE_TIMEOUT)
+            .await
+            .map_err(|e| e.to_string())?;
         if found.is_empty() {
             return Ok(());
         }
         for file in found {
-            blobs.delete(&file.key, Instant::now() + ATTEMPT).await.map_err(|e| e.to_string())?;
+            blobs.delete(&file.key, Instant::now() + STORE_TIMEOUT).await.map_err(|e| e.to_string())?;
         }
     }
 }
 
-/// The next file of a table that is filled. Says whether there is more to do.
+/// Restores the next file of a table, and returns whether more work remains.
 async fn restore(ctx: &Arc<Context>, blobs: &Blobs, scope: &Scope, key: &[u8]) -> Result<bool, String> {
-    let asked = Instant::now();
-    let Some(entry) = now(ctx, key).await? else { return Ok(false) };
+    let ownership_checked = Instant::now();
+    let Some(entry) = read_record(ctx, key).await? else { return Ok(false) };
     let mut restore: Restore = from_stored(&entry.value)?;
     if restore.is_filled {
         return Ok(false);
@@ -232,27 +234,27 @@ async fn restore(ctx: &Arc<Context>, blobs: &Blobs, scope: &Scope, key: &[u8]) -
         return write(ctx, &entry, vec![Op::Delete { key: key.to_vec() }]).await.map(|_| false);
     };
     if !table.places().all(|(_, partition)| ctx.has_leader(partition.group)) {
-        // Its partitions are being founded.
+        // The table's partitions are still starting.
         return Ok(false);
     }
     let now_unix_ms = ctx.settings.clock.unix_ms();
-    if restore.by != *SELF {
+    if restore.owner != *PROCESS_ID {
         // Without an earlier process, no old write can still arrive.
-        restore.since_unix_ms = if restore.by == 0 { 0 } else { now_unix_ms };
-        restore.by = *SELF;
+        restore.owned_since_unix_ms = if restore.owner == 0 { 0 } else { now_unix_ms };
+        restore.owner = *PROCESS_ID;
         return write(ctx, &entry, vec![Op::put(key.to_vec(), to_stored(&restore)?)]).await;
     }
-    let found = now(ctx, &backup_key(scope, &restore.backup)).await?;
-    let backup: Backup = from_stored(&found.ok_or("the backup is gone")?.value)?;
+    let found = read_record(ctx, &backup_key(scope, &restore.backup)).await?;
+    let backup: Backup = from_stored(&found.ok_or("the backup no longer exists")?.value)?;
     if restore.files_done < backup.files {
         let file = backup.file(scope, restore.files_done);
-        let read = blobs.get(&file, Instant::now() + PUT).await.map_err(|e| e.to_string())?;
-        let (_, contents) = read.ok_or_else(|| format!("{file} is gone"))?;
-        Filling { ctx, scope, table: &table, entry: &entry, asked }.fill(&contents).await?;
+        let read = blobs.get(&file, Instant::now() + BLOB_TIMEOUT).await.map_err(|e| e.to_string())?;
+        let (_, contents) = read.ok_or_else(|| format!("{file} is missing"))?;
+        TableLoader { ctx, scope, table: &table, entry: &entry, ownership_checked }.load(&contents).await?;
         restore.files_done += 1;
         return write(ctx, &entry, vec![Op::put(key.to_vec(), to_stored(&restore)?)]).await;
     }
-    if now_unix_ms < restore.since_unix_ms + QUIET_MS {
+    if now_unix_ms < restore.owned_since_unix_ms + TAKEOVER_DELAY_MS {
         return Ok(false);
     }
     restore.is_filled = true;
@@ -260,24 +262,25 @@ async fn restore(ctx: &Arc<Context>, blobs: &Blobs, scope: &Scope, key: &[u8]) -
         table = table.name,
         backup = restore.backup,
         items = backup.items,
-        "a table was filled from a backup"
+        "restored table items from backup"
     );
     finish(ctx, &backup.source()?, (&table, revision), (&entry, &restore)).await
 }
 
-/// Adds the source's global indexes, which are built as on any table that has items.
+/// Adds the source's global indexes, which are then backfilled as on any table with items.
 async fn finish(
     ctx: &Context,
     source: &TableRecord,
     (table, revision): (&TableRecord, u64),
     (entry, restore): (&Entry, &Restore),
 ) -> Result<bool, String> {
-    let deadline = Instant::now() + ATTEMPT;
-    let mut places = NewPartitions::begin(ctx, deadline).await.map_err(|e| told(&e))?;
+    let deadline = Instant::now() + STORE_TIMEOUT;
+    let mut places = NewPartitions::begin(ctx, deadline).await.map_err(|e| with_cause(&e))?;
     let (mut table, now) = (table.clone(), ctx.settings.clock.unix_ms());
     for index in source.global_indexes.iter().filter(|index| index.status != TableStatus::Deleting) {
         let units = follows(table.billing, index.throughput);
-        global_indexes::add(&mut table, index.definition.clone(), units, &mut places, now).map_err(|e| told(&e))?;
+        global_indexes::add(&mut table, index.definition.clone(), units, &mut places, now)
+            .map_err(|e| with_cause(&e))?;
     }
     let at = tables::key(&table.scope, &table.name);
     let compares = vec![
@@ -288,55 +291,57 @@ async fn finish(
     let success =
         vec![Op::put(at, table.to_stored()?), Op::put(entry.key.to_vec(), to_stored(restore)?), places.take()];
     let written = ctx.meta.txn(Txn { compares, success, failure: vec![] }, deadline).await;
-    // Where somebody was faster, it is tried again.
+    // If a compare failed, more work remains: the step is retried.
     written.map(|outcome| !outcome.succeeded).map_err(|e| e.to_string())
 }
 
-/// A table that gets the items of one file.
-struct Filling<'a> {
+/// Writes the items of one file to the table that is being restored.
+struct TableLoader<'a> {
     ctx: &'a Context,
     scope: &'a Scope,
     table: &'a TableRecord,
-    /// Unchanged while this process is the one that fills it.
+    /// The restore's record, which stays unchanged while this process owns the restore.
     entry: &'a Entry,
-    asked: Instant,
+    ownership_checked: Instant,
 }
 
-impl Filling<'_> {
-    async fn fill(&mut self, contents: &[u8]) -> Result<(), String> {
+impl TableLoader<'_> {
+    async fn load(&mut self, contents: &[u8]) -> Result<(), String> {
         let mut lines = BufReader::new(GzDecoder::new(contents)).lines();
         loop {
-            let some: Vec<String> =
-                lines.by_ref().take(TOGETHER).collect::<Result<_, _>>().map_err(|e| e.to_string())?;
-            if some.is_empty() {
+            let batch: Vec<String> =
+                lines.by_ref().take(CONCURRENCY_MAX).collect::<Result<_, _>>().map_err(|e| e.to_string())?;
+            if batch.is_empty() {
                 return Ok(());
             }
-            if self.asked.elapsed() > ASKS {
-                let asked = Instant::now();
-                let entry = now(self.ctx, &self.entry.key).await?;
+            if self.ownership_checked.elapsed() > OWNERSHIP_CHECK_INTERVAL {
+                let ownership_checked = Instant::now();
+                let entry = read_record(self.ctx, &self.entry.key).await?;
                 if entry.is_none_or(|entry| entry.mod_revision != self.entry.mod_revision) {
-                    return Err("another process fills it".to_owned());
+                    return Err("another process has taken over the restore".to_owned());
                 }
-                self.asked = asked;
+                self.ownership_checked = ownership_checked;
             }
-            let puts = some.iter().map(|line| self.put(line));
+            let puts = batch.iter().map(|line| self.put(line));
             futures::future::try_join_all(puts).await?;
         }
     }
 
-    /// Again where a partition has too much to do.
+    /// Writes one item, and retries for a limited time, because a partition may be overloaded.
     async fn put(&self, line: &str) -> Result<(), String> {
         let item: WireItem = serde_json::from_str(line).map_err(|e| e.to_string())?;
         let item = item.into_item().map_err(|e| e.to_string())?;
         let key = PrimaryKey::from_item(&self.table.schema.key, &item).map_err(|e| e.to_string())?;
         loop {
             let put = new_write(WriteAction::Put { item: item.clone() }, None, &Options::default());
-            let mut call = own_call(self.ctx, self.scope);
-            call.deadline = Instant::now() + ASKS;
+            let mut call = internal_call(self.ctx, self.scope);
+            call.deadline = Instant::now() + OWNERSHIP_CHECK_INTERVAL;
             match send(self.ctx, &call, self.table, &key, put).await {
                 Ok(_) => return Ok(()),
-                Err(_) if self.asked.elapsed() < 2 * ASKS => tokio::time::sleep(PAUSE).await,
-                Err(e) => return Err(told(&e)),
+                Err(_) if self.ownership_checked.elapsed() < 2 * OWNERSHIP_CHECK_INTERVAL => {
+                    tokio::time::sleep(RETRY_DELAY).await
+                }
+                Err(e) => return Err(with_cause(&e)),
             }
         }
     }
@@ -347,7 +352,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_backups_and_restores_are_looked_at() {
+    fn only_backup_and_restore_keys_have_a_scope() {
         let scope = Scope::new("111122223333".parse().unwrap(), "us-east-1".parse().unwrap());
         let key = super::super::record::backup_key(&scope, "1-a");
         assert_eq!(scope_of(&key, BACKUPS), Some(scope.clone()));
