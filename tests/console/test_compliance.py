@@ -11,5 +11,5 @@ def test_a_rule_is_followed(at, session, person, account):
     at.sign_in(account, person, page="compliance")
     assert "INSUFFICIENT_DATA" in at.text("#rules")
     at.follow(rule)
-    assert "looked at nothing yet" in at.text("main")
+    assert "not evaluated any resources yet" in at.text("main")
     config.delete_config_rule(ConfigRuleName=rule)

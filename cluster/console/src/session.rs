@@ -1,4 +1,4 @@
-//! Who is signed in, as it stands sealed in a cookie.
+//! The session of a signed-in user, which is stored in an encrypted cookie.
 
 use super::Console;
 use super::sealing::Purpose;
@@ -10,19 +10,19 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use subtle::ConstantTimeEq;
 
-/// As AWS.
-pub const LASTS_S: i64 = 12 * 3_600;
-/// For the second factor.
-pub const HALF_WAY_S: i64 = 300;
+/// The session lifetime, which is the same as in AWS.
+pub const LIFETIME_S: i64 = 12 * 3_600;
+/// The time that a user has to enter the MFA code.
+pub const MFA_TIMEOUT_S: i64 = 300;
 const TOKEN_BYTES: usize = 16;
 
-/// Whom somebody signs in as.
+/// The IAM user or root user of a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Person {
     pub account: AccountId,
     /// None for the root user.
     pub user: Option<String>,
-    /// `AIDA…`, or the account's number.
+    /// The user id (`AIDA…`), or the account id for the root user.
     pub id: String,
     pub arn: String,
 }
@@ -37,7 +37,7 @@ impl Person {
         self.user.as_deref().unwrap_or("root")
     }
 
-    /// What her password is kept under.
+    /// Returns the id under which the user's password is stored.
     pub fn login_id(&self) -> &str {
         if self.user.is_some() { &self.id } else { breakwater_iam::passwords::login::ROOT }
     }
@@ -47,28 +47,28 @@ impl Person {
     }
 }
 
-/// A password that was right.
+/// A sign-in whose password is verified and whose MFA code is still required.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct HalfWay {
+pub struct PendingMfa {
     pub person: Person,
-    /// Of the password.
+    /// The generation of the password.
     pub generation: u64,
     pub expires_unix_s: i64,
-    /// Where she wants to go on, as [`super::next`] has it.
+    /// The page to continue to, validated by [`super::next`].
     pub next: Option<String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Session {
-    /// `ASIA…`: the access key id that its calls show; no secret goes with it.
+    /// The access key id (`ASIA…`) that the session's calls report. It has no secret key.
     pub id: String,
     pub person: Person,
     pub issued_unix_s: i64,
     pub expires_unix_s: i64,
     pub mfa_unix_s: Option<i64>,
-    /// Of the password that it was begun with: with another one it ends.
+    /// The generation of the password at sign-in. The session ends when it changes.
     pub generation: u64,
-    /// Stands in the forms of its pages, where no other site can read it.
+    /// The CSRF token in the session's forms, which other sites can't read.
     token: [u8; TOKEN_BYTES],
 }
 
@@ -78,7 +78,7 @@ impl Session {
             id: temporary_id(&person.account),
             person,
             issued_unix_s: now_unix_s,
-            expires_unix_s: now_unix_s + LASTS_S,
+            expires_unix_s: now_unix_s + LIFETIME_S,
             mfa_unix_s,
             generation,
             token: rand::random(),
@@ -89,13 +89,13 @@ impl Session {
         HEXLOWER.encode(&self.token)
     }
 
-    /// Whether a form with this token is of one of its pages.
-    pub fn is_form_of(&self, token: Option<&str>) -> bool {
+    /// Whether a form's CSRF token belongs to this session.
+    pub fn has_csrf_token(&self, token: Option<&str>) -> bool {
         let given = token.unwrap_or_default().as_bytes();
         given.ct_eq(self.token().as_bytes()).into()
     }
 
-    /// Who makes its calls, as AWS has it: a temporary session of the user's.
+    /// Returns the principal of the session's calls: as in AWS, a temporary session of the user.
     pub fn principal(&self) -> Arc<Principal> {
         let person = &self.person;
         let session = breakwater_aws::Session {
@@ -129,14 +129,14 @@ impl Console {
         self.sealer.cookie("session")
     }
 
-    pub fn half_way_cookie(&self) -> String {
+    pub fn pending_mfa_cookie(&self) -> String {
         self.sealer.cookie("half-way")
     }
 
-    /// The session's cookie: name, value, life in seconds.
+    /// Returns the name, value and lifetime in seconds of the session cookie.
     pub fn sealed(&self, session: &Session) -> Option<(String, String, i64)> {
-        let lasts_s = session.expires_unix_s - self.now();
-        Some((self.session_cookie(), self.sealer.seal(Purpose::Session, session)?, lasts_s))
+        let lifetime_s = session.expires_unix_s - self.now();
+        Some((self.session_cookie(), self.sealer.seal(Purpose::Session, session)?, lifetime_s))
     }
 }
 
@@ -145,15 +145,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_form_is_of_its_own_session_alone() {
+    fn a_csrf_token_is_valid_only_for_its_session() {
         let person = Person::root(AccountId::new("111122223333").unwrap());
         let begin = || Session::begin(person.clone(), 1, None, 5);
         let (one, other) = (begin(), begin());
-        assert!(one.is_form_of(Some(&one.token())));
+        assert!(one.has_csrf_token(Some(&one.token())));
         for wrong in [None, Some(""), Some(other.token().as_str()), Some(&one.token()[1..])] {
-            assert!(!one.is_form_of(wrong), "{wrong:?}");
+            assert!(!one.has_csrf_token(wrong), "{wrong:?}");
         }
         assert!(one.principal().session.as_ref().unwrap().is_signed_in());
-        assert_eq!(one.expires_unix_s - one.issued_unix_s, LASTS_S);
+        assert_eq!(one.expires_unix_s - one.issued_unix_s, LIFETIME_S);
     }
 }

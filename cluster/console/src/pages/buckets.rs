@@ -1,4 +1,4 @@
-//! Buckets of S3, and the objects in them, folder by folder.
+//! S3 buckets and their objects, listed by folder.
 
 use super::*;
 use breakwater_iam::shapes;
@@ -8,11 +8,11 @@ const SECTION: &str = "buckets";
 const PAGE: usize = 200;
 
 pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
-    let answer = match visitor.call("s3", "ListBuckets", json!({})).await {
-        Ok(answer) => answer,
+    let response = match visitor.call("s3", "ListBuckets", json!({})).await {
+        Ok(response) => response,
         Err(e) => return failed(visitor, "Buckets", SECTION, &e),
     };
-    let all = list(&answer, "Buckets");
+    let all = list(&response, "Buckets");
     let rows = html! {
         table #buckets {
             thead { tr { th scope="col" { "Name" } th scope="col" { "Created" } } }
@@ -39,21 +39,21 @@ fn address(bucket: &str, prefix: &str, token: Option<&str>) -> String {
 }
 
 pub async fn show(visitor: &Visitor<'_>) -> Reply {
-    let query = |name: &str| visitor.asked.query.get(name).unwrap_or_default();
+    let query = |name: &str| visitor.request.query.get(name).unwrap_or_default();
     let (name, prefix) = (query("name"), query("prefix"));
     let mut request = json!({"Bucket": name, "Prefix": prefix, "Delimiter": "/", "MaxKeys": PAGE});
-    if let Some(marker) = visitor.asked.query.get("marker") {
+    if let Some(marker) = visitor.request.query.get("marker") {
         request["ContinuationToken"] = marker.into();
     }
-    let answer = match visitor.call("s3", "ListObjectsV2", request).await {
-        Ok(answer) => answer,
+    let response = match visitor.call("s3", "ListObjectsV2", request).await {
+        Ok(response) => response,
         Err(e) => return failed(visitor, name, SECTION, &e),
     };
-    let (folders, objects) = (list(&answer, "CommonPrefixes"), list(&answer, "Contents"));
+    let (folders, objects) = (list(&response, "CommonPrefixes"), list(&response, "Contents"));
     let rest = |key: &str| key.strip_prefix(prefix).unwrap_or(key).to_owned();
     let rows = html! {
         table #objects {
-            thead { tr { th scope="col" { "Name" } th scope="col" { "Bytes" } th scope="col" { "Written" } } }
+            thead { tr { th scope="col" { "Name" } th scope="col" { "Bytes" } th scope="col" { "Last modified" } } }
             tbody {
                 @for folder in folders {
                     tr { td.name { a href=(address(name, text(folder, "Prefix"), None)) { (rest(text(folder, "Prefix"))) } } td {} td {} }
@@ -69,9 +69,9 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
         }
     };
     let content = html! {
-        @if !prefix.is_empty() { p #folder { (prefix) " · " a href=(address(name, "", None)) { "Whole bucket" } } }
-        @if folders.is_empty() && objects.is_empty() { p.faint { "Nothing is here." } } @else { (scrolled("Objects", &rows)) }
-        @if let Some(next) = answer["NextContinuationToken"].as_str() {
+        @if !prefix.is_empty() { p #folder { (prefix) " · " a href=(address(name, "", None)) { "Bucket root" } } }
+        @if folders.is_empty() && objects.is_empty() { p.faint { "There are no objects." } } @else { (scrolled("Objects", &rows)) }
+        @if let Some(next) = response["NextContinuationToken"].as_str() {
             p.more { a href=(address(name, prefix, Some(next))) rel="next" { "Next page" } }
         }
     };

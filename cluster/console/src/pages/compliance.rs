@@ -1,4 +1,4 @@
-//! Rules of AWS Config, and the resources that aren't as they want them.
+//! AWS Config rules and the compliance of their resources.
 
 use super::*;
 use layout::{or_dash, scrolled};
@@ -6,11 +6,11 @@ use layout::{or_dash, scrolled};
 const SECTION: &str = "compliance";
 
 pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
-    let answer = match visitor.call("config", "DescribeComplianceByConfigRule", next_of(visitor)).await {
-        Ok(answer) => answer,
+    let response = match visitor.call("config", "DescribeComplianceByConfigRule", next_of(visitor)).await {
+        Ok(response) => response,
         Err(e) => return failed(visitor, "Compliance", SECTION, &e),
     };
-    let all = list(&answer, "ComplianceByConfigRules");
+    let all = list(&response, "ComplianceByConfigRules");
     let rows = html! {
         table #rules {
             thead { tr { th scope="col" { "Rule" } th scope="col" { "Compliance" } th scope="col" { "Resources" } } }
@@ -27,7 +27,7 @@ pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
     };
     let content = html! {
         @if all.is_empty() { p.faint { "There are no rules." } } @else { (scrolled("Rules", &rows)) }
-        @if let Some(next) = answer["NextToken"].as_str() {
+        @if let Some(next) = response["NextToken"].as_str() {
             p.more { a href={(layout::address(SECTION, "marker", next))} rel="next" { "Next page" } }
         }
     };
@@ -35,22 +35,22 @@ pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
 }
 
 fn next_of(visitor: &Visitor<'_>) -> Value {
-    visitor.asked.query.get("marker").map_or_else(|| json!({}), |marker| json!({"NextToken": marker}))
+    visitor.request.query.get("marker").map_or_else(|| json!({}), |marker| json!({"NextToken": marker}))
 }
 
 pub async fn show(visitor: &Visitor<'_>) -> Reply {
-    let name = visitor.asked.query.get("name").unwrap_or_default();
+    let name = visitor.request.query.get("name").unwrap_or_default();
     let mut request = next_of(visitor);
     request["ConfigRuleName"] = name.into();
-    let answer = match visitor.call("config", "GetComplianceDetailsByConfigRule", request).await {
-        Ok(answer) => answer,
+    let response = match visitor.call("config", "GetComplianceDetailsByConfigRule", request).await {
+        Ok(response) => response,
         Err(e) => return failed(visitor, name, SECTION, &e),
     };
-    let all = list(&answer, "EvaluationResults");
+    let all = list(&response, "EvaluationResults");
     let rows = html! {
         table #results {
             thead {
-                tr { th scope="col" { "Resource" } th scope="col" { "Type" } th scope="col" { "Compliance" } th scope="col" { "Why" }
+                tr { th scope="col" { "Resource" } th scope="col" { "Type" } th scope="col" { "Compliance" } th scope="col" { "Reason" }
                     th scope="col" { "Since" } }
             }
             tbody {
@@ -68,8 +68,8 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
         }
     };
     let content = html! {
-        @if all.is_empty() { p.faint { "The rule has looked at nothing yet." } } @else { (scrolled("Results", &rows)) }
-        @if let Some(next) = answer["NextToken"].as_str() {
+        @if all.is_empty() { p.faint { "The rule has not evaluated any resources yet." } } @else { (scrolled("Results", &rows)) }
+        @if let Some(next) = response["NextToken"].as_str() {
             p.more { a href={(layout::address("rule", "name", name)) "&marker=" (breakwater_iam::shapes::encoded(next))} rel="next" { "Next page" } }
         }
     };

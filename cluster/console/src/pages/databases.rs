@@ -1,4 +1,4 @@
-//! The account's databases: who replicates to whom, and what has happened to each.
+//! RDS instances, with their replicas, events and snapshots.
 
 use super::monitoring::{chart, read};
 use super::*;
@@ -9,20 +9,20 @@ const LAG_HOURS: f64 = 3.0;
 
 pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
     let mut request = json!({"MaxRecords": 50});
-    if let Some(marker) = visitor.asked.query.get("marker") {
+    if let Some(marker) = visitor.request.query.get("marker") {
         request["Marker"] = marker.into();
     }
-    let answer = match visitor.call("rds", "DescribeDBInstances", request).await {
-        Ok(answer) => answer,
+    let response = match visitor.call("rds", "DescribeDBInstances", request).await {
+        Ok(response) => response,
         Err(e) => return failed(visitor, "Databases", "databases", &e),
     };
-    let all = list(&answer, "DBInstances");
+    let all = list(&response, "DBInstances");
     let rows = html! {
         table {
             thead {
                 tr {
                     th scope="col" { "Instance" } th scope="col" { "State" } th scope="col" { "Endpoint" }
-                    th scope="col" { "Primary in" } th scope="col" { "Standby in" } th scope="col" { "Replica of" }
+                    th scope="col" { "Primary zone" } th scope="col" { "Standby zone" } th scope="col" { "Replica of" }
                 }
             }
             tbody {
@@ -42,20 +42,20 @@ pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
     let content = html! {
         div.card { @if all.is_empty() { p.faint { "There are no databases." } } @else { (scrolled("Databases", &rows)) } }
     };
-    page(visitor, "Databases", "databases", &html! { (content) (more("databases", &answer)) })
+    page(visitor, "Databases", "databases", &html! { (content) (more("databases", &response)) })
 }
 
-/// Of a read replica.
+/// Renders the lag of a read replica.
 async fn lag(visitor: &Visitor<'_>, name: &str) -> Result<Markup, AwsError> {
     let dimensions = json!([{"Name": "DBInstanceIdentifier", "Value": name}]);
     let metric = json!({"Namespace": "AWS/RDS", "MetricName": "ReplicaLag", "Dimensions": dimensions});
     let query = json!({"Id": "lag", "MetricStat": {"Metric": metric, "Period": 60, "Stat": "Maximum"}});
     let lines = read(visitor, vec![query], LAG_HOURS).await?.into_iter().map(|(_, line)| line).collect();
-    Ok(html! { div #lag { (chart("Seconds behind its source", lines, LAG_HOURS, 60.0, vec![])) } })
+    Ok(html! { div #lag { (chart("Seconds behind the source", lines, LAG_HOURS, 60.0, vec![])) } })
 }
 
 pub async fn show(visitor: &Visitor<'_>) -> Reply {
-    let name = visitor.asked.query.get("name").unwrap_or_default();
+    let name = visitor.request.query.get("name").unwrap_or_default();
     let events = json!({"SourceIdentifier": name, "SourceType": "db-instance", "Duration": HOURS * 60});
     let (instance, events, snapshots) = futures::join!(
         visitor.call("rds", "DescribeDBInstances", json!({"DBInstanceIdentifier": name})),
@@ -63,18 +63,18 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
         visitor.call("rds", "DescribeDBSnapshots", json!({"DBInstanceIdentifier": name}))
     );
     let instance = match &instance {
-        Ok(answer) => &answer["DBInstances"][0],
+        Ok(response) => &response["DBInstances"][0],
         Err(e) => return failed(visitor, name, "databases", e),
     };
     let name = text(instance, "DBInstanceIdentifier");
     let replicas = list(instance, "ReadReplicaDBInstanceIdentifiers");
     let source = text(instance, "ReadReplicaSourceDBInstanceIdentifier");
-    let snapshots = snapshots.map(|answer| {
+    let snapshots = snapshots.map(|response| {
         html! {
             table {
-                thead { tr { th scope="col" { "Snapshot" } th scope="col" { "State" } th scope="col" { "Made" } } }
+                thead { tr { th scope="col" { "Snapshot" } th scope="col" { "State" } th scope="col" { "Created" } } }
                 tbody {
-                    @for one in list(&answer, "DBSnapshots") {
+                    @for one in list(&response, "DBSnapshots") {
                         tr {
                             td.name { (text(one, "DBSnapshotIdentifier")) } td { (text(one, "Status")) }
                             td { (second(one, "SnapshotCreateTime")) }
@@ -93,8 +93,8 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
             dl {
                 dt { "State" } dd #state { (text(instance, "DBInstanceStatus")) }
                 dt { "Endpoint" } dd { (or_dash(&endpoint(&instance["Endpoint"]))) }
-                dt { "Primary in" } dd #primary { (or_dash(text(instance, "AvailabilityZone"))) }
-                dt { "Standby in" } dd #standby { (or_dash(text(instance, "SecondaryAvailabilityZone"))) }
+                dt { "Primary zone" } dd #primary { (or_dash(text(instance, "AvailabilityZone"))) }
+                dt { "Standby zone" } dd #standby { (or_dash(text(instance, "SecondaryAvailabilityZone"))) }
                 @if !source.is_empty() { dt { "Replica of" } dd.name { (layout::link("database", "name", source)) } }
                 dt { "Read replicas" }
                 dd.name {
@@ -103,25 +103,25 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
                         (layout::link("database", "name", replica)) " "
                     }
                 }
-                dt { "Can be restored to" } dd { (second(instance, "LatestRestorableTime")) }
+                dt { "Latest restorable time" } dd { (second(instance, "LatestRestorableTime")) }
                 dt { "PostgreSQL" } dd { (text(instance, "EngineVersion")) }
-                dt { "Made" } dd { (second(instance, "InstanceCreateTime")) }
+                dt { "Created" } dd { (second(instance, "InstanceCreateTime")) }
             }
             @if instance["SecondaryAvailabilityZone"].is_string() {
                 (button(visitor, "database/failover", &[("name", name)], "quiet", "Fail over to the standby"))
             }
         }
-        @if let Some(lag) = lag { (part("How far it is behind", lag)) }
-        (part("What happened", events.map(|answer| timeline(&answer))))
+        @if let Some(lag) = lag { (part("Replica lag", lag)) }
+        (part("Events", events.map(|response| timeline(&response))))
         (part("Snapshots", snapshots))
     };
     page(visitor, name, "databases", &content)
 }
 
 pub async fn fail_over(visitor: &Visitor<'_>) -> Reply {
-    let name = visitor.asked.field("name");
+    let name = visitor.request.field("name");
     match visitor.call("rds", "RebootDBInstance", json!({"DBInstanceIdentifier": name, "ForceFailover": true})).await {
-        Ok(_) => Reply::go(&format!("database?name={}", breakwater_iam::shapes::encoded(name))),
+        Ok(_) => Reply::redirect(&format!("database?name={}", breakwater_iam::shapes::encoded(name))),
         Err(e) => failed(visitor, name, "databases", &e),
     }
 }

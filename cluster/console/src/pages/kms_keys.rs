@@ -1,29 +1,29 @@
-//! The account's KMS keys, and one of them.
+//! The list of KMS keys, and the page of one key.
 
 use super::*;
 use layout::{button, or_dash, part, scrolled};
 
-/// Names of a key, from those of all.
+/// Returns the aliases of one key.
 fn names<'a>(aliases: &'a [Value], id: &'a str) -> Vec<&'a str> {
     aliases.iter().filter(|alias| text(alias, "TargetKeyId") == id).map(|alias| text(alias, "AliasName")).collect()
 }
 
 pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
     let mut request = json!({"Limit": 50});
-    if let Some(marker) = visitor.asked.query.get("marker") {
+    if let Some(marker) = visitor.request.query.get("marker") {
         request["Marker"] = marker.into();
     }
-    let (answer, aliases) = futures::join!(
+    let (response, aliases) = futures::join!(
         visitor.call("kms", "ListKeys", request),
         visitor.call("kms", "ListAliases", json!({"Limit": 100}))
     );
-    let mut answer = match answer {
-        Ok(answer) => answer,
+    let mut response = match response {
+        Ok(response) => response,
         Err(e) => return failed(visitor, "Keys", "kms-keys", &e),
     };
-    // Without them keys have their ids still.
+    // If aliases can't be listed, the keys are still shown by id.
     let aliases = aliases.unwrap_or_default();
-    let keys = list(&answer, "Keys");
+    let keys = list(&response, "Keys");
     let rows = html! {
         table {
             thead { tr { th scope="col" { "Key" } th scope="col" { "Aliases" } } }
@@ -40,12 +40,12 @@ pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
     let content = html! {
         div.card { @if keys.is_empty() { p.faint { "There are no keys." } } @else { (scrolled("Keys", &rows)) } }
     };
-    answer["Marker"] = answer["NextMarker"].take();
-    page(visitor, "Keys", "kms-keys", &html! { (content) (more("kms-keys", &answer)) })
+    response["Marker"] = response["NextMarker"].take();
+    page(visitor, "Keys", "kms-keys", &html! { (content) (more("kms-keys", &response)) })
 }
 
 pub async fn show(visitor: &Visitor<'_>) -> Reply {
-    let id = visitor.asked.query.get("id").unwrap_or_default();
+    let id = visitor.request.query.get("id").unwrap_or_default();
     let request = json!({"KeyId": id});
     let (key, policy, aliases) = futures::join!(
         visitor.call("kms", "DescribeKey", request.clone()),
@@ -53,12 +53,12 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
         visitor.call("kms", "ListAliases", request)
     );
     let key = match key {
-        Ok(mut answer) => answer["KeyMetadata"].take(),
+        Ok(mut response) => response["KeyMetadata"].take(),
         Err(e) => return failed(visitor, id, "kms-keys", &e),
     };
     let id = text(&key, "KeyId");
     let (to, name) = if key["Enabled"] == true { ("DisableKey", "Disable") } else { ("EnableKey", "Enable") };
-    let policy = policy.map(|answer| html! { pre { (text(&answer, "Policy")) } });
+    let policy = policy.map(|response| html! { pre { (text(&response, "Policy")) } });
     let aliases = aliases.unwrap_or_default();
     let content = html! {
         section.card {
@@ -67,8 +67,8 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
                 dt { "Aliases" } dd { (or_dash(&names(list(&aliases, "Aliases"), id).join(", "))) }
                 dt { "Description" } dd { (or_dash(text(&key, "Description"))) }
                 dt { "Kind" } dd { (text(&key, "KeySpec")) ", " (text(&key, "KeyUsage")) }
-                dt { "Made" } dd { (second(&key, "CreationDate")) }
-                @if key["DeletionDate"].is_number() { dt { "Is deleted" } dd { (second(&key, "DeletionDate")) } }
+                dt { "Created" } dd { (second(&key, "CreationDate")) }
+                @if key["DeletionDate"].is_number() { dt { "Deletion date" } dd { (second(&key, "DeletionDate")) } }
                 dt { "ARN" } dd.name { (text(&key, "Arn")) }
             }
             @if text(&key, "KeyManager") == "CUSTOMER" && text(&key, "KeyState") != "PendingDeletion" {
@@ -82,10 +82,10 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
 
 /// Enables or disables a key.
 pub async fn change(visitor: &Visitor<'_>) -> Reply {
-    let (id, to) = (visitor.asked.field("id"), visitor.asked.field("to"));
+    let (id, to) = (visitor.request.field("id"), visitor.request.field("to"));
     let operation = if to == "EnableKey" { "EnableKey" } else { "DisableKey" };
     match visitor.call("kms", operation, json!({"KeyId": id})).await {
-        Ok(_) => Reply::go(&format!("kms-key?id={}", breakwater_iam::shapes::encoded(id))),
+        Ok(_) => Reply::redirect(&format!("kms-key?id={}", breakwater_iam::shapes::encoded(id))),
         Err(e) => failed(visitor, id, "kms-keys", &e),
     }
 }

@@ -1,4 +1,4 @@
-//! Alarms, dashboards, and what each service's parts measure.
+//! CloudWatch alarms, dashboards and metrics.
 
 use super::*;
 use breakwater_metrics_charts::{Chart, Line, hours, marks, period_s, queries};
@@ -13,8 +13,8 @@ const PAGES_MAX: usize = 8;
 const CONCURRENCY_MAX: usize = 8;
 /// When a dashboard's drawings exceed this size, its remaining widgets are left out.
 const DRAWN_BYTES_MAX: usize = 16 << 20;
-/// Endings of names of what is counted: its sum means something, and its average doesn't.
-const COUNTED: [&str; 9] =
+/// Name suffixes of counters, which are charted as sums because their average is meaningless.
+const COUNTER_SUFFIXES: [&str; 9] =
     ["Units", "Requests", "Hits", "Misses", "Evictions", "NewConnections", "NetworkIn", "NetworkOut", "Reclaimed"];
 
 fn now_s() -> f64 {
@@ -31,7 +31,7 @@ fn tag(state: &str) -> Markup {
     html! { span class=(class) { (state) } }
 }
 
-/// Asks GetMetricData for some queries over the last hours; the answer's series by the queries' ids.
+/// Calls GetMetricData for the last `hours`, and returns each series with the id of its query.
 pub(super) async fn read(
     visitor: &Visitor<'_>,
     queries: Vec<Value>,
@@ -42,13 +42,13 @@ pub(super) async fn read(
     }
     let now = now_s();
     let request = json!({"StartTime": now - hours * HOUR_S, "EndTime": now, "ScanBy": "TimestampAscending", "MetricDataQueries": queries});
-    let answer = visitor.call("monitoring", "GetMetricData", request).await?;
+    let response = visitor.call("monitoring", "GetMetricData", request).await?;
     let line = |result: &Value| {
         let numbers = |member: &str| list(result, member).iter().filter_map(Value::as_f64).collect::<Vec<_>>();
         let points = numbers("Timestamps").into_iter().zip(numbers("Values")).collect();
         (text(result, "Id").to_owned(), Line { label: text(result, "Label").to_owned(), points })
     };
-    Ok(list(&answer, "MetricDataResults").iter().map(line).collect())
+    Ok(list(&response, "MetricDataResults").iter().map(line).collect())
 }
 
 pub(super) fn chart(title: &str, lines: Vec<Line>, hours: f64, period_s: f64, marks: Vec<(f64, String)>) -> Markup {
@@ -59,9 +59,9 @@ pub(super) fn chart(title: &str, lines: Vec<Line>, hours: f64, period_s: f64, ma
 async fn namespaces(visitor: &Visitor<'_>) -> Result<BTreeSet<String>, AwsError> {
     let (mut found, mut request) = (BTreeSet::new(), json!({}));
     for _ in 0..PAGES_MAX {
-        let answer = visitor.call("monitoring", "ListMetrics", request.clone()).await?;
-        found.extend(list(&answer, "Metrics").iter().map(|metric| text(metric, "Namespace").to_owned()));
-        match answer["NextToken"].as_str() {
+        let response = visitor.call("monitoring", "ListMetrics", request.clone()).await?;
+        found.extend(list(&response, "Metrics").iter().map(|metric| text(metric, "Namespace").to_owned()));
+        match response["NextToken"].as_str() {
             Some(next) => request["NextToken"] = next.into(),
             None => break,
         }
@@ -76,11 +76,11 @@ pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
         visitor.call("monitoring", "ListDashboards", json!({})),
         namespaces(visitor)
     );
-    let alarms = alarms.map(|answer| {
-        let all: Vec<&Value> = list(&answer, "MetricAlarms").iter().chain(list(&answer, "CompositeAlarms")).collect();
+    let alarms = alarms.map(|response| {
+        let all: Vec<&Value> = list(&response, "MetricAlarms").iter().chain(list(&response, "CompositeAlarms")).collect();
         let rows = html! {
             table #alarms {
-                thead { tr { th scope="col" { "Alarm" } th scope="col" { "State" } th scope="col" { "Since" } th scope="col" { "Why" } } }
+                thead { tr { th scope="col" { "Alarm" } th scope="col" { "State" } th scope="col" { "Since" } th scope="col" { "Reason" } } }
                 tbody {
                     @for one in &all {
                         tr {
@@ -95,8 +95,8 @@ pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
         };
         html! { @if all.is_empty() { p.faint { "There are no alarms." } } @else { (scrolled("Alarms", &rows)) } }
     });
-    let dashboards = dashboards.map(|answer| {
-        let all = list(&answer, "DashboardEntries");
+    let dashboards = dashboards.map(|response| {
+        let all = list(&response, "DashboardEntries");
         html! {
             @if all.is_empty() { p.faint { "There are no dashboards." } }
             ul { @for one in all { li { (layout::link("dashboard", "name", text(one, "DashboardName"))) } } }
@@ -104,27 +104,27 @@ pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
     });
     let services = namespaces.map(|all| {
         html! {
-            @if all.is_empty() { p.faint { "Nothing has been measured yet: nodes report at the end of each minute." } }
+            @if all.is_empty() { p.faint { "There are no metrics yet: nodes report at the end of each minute." } }
             ul { @for one in &all { li { (layout::link("metrics", "name", one)) } } }
         }
     });
     let content = html! {
-        (part("Alarms", alarms)) (part("Dashboards", dashboards)) (part("What is measured", services))
+        (part("Alarms", alarms)) (part("Dashboards", dashboards)) (part("Metrics", services))
     };
-    page(visitor, "Monitoring", SECTION, &content).again()
+    page(visitor, "Monitoring", SECTION, &content).with_refresh()
 }
 
-/// Everything in a namespace: a picture for each name, a line for each set of dimensions.
+/// Shows a namespace: one chart per metric name, with one line per set of dimensions.
 pub async fn metrics(visitor: &Visitor<'_>) -> Reply {
-    let namespace = visitor.asked.query.get("name").unwrap_or_default();
-    let answer = match visitor.call("monitoring", "ListMetrics", json!({"Namespace": namespace})).await {
-        Ok(answer) => answer,
+    let namespace = visitor.request.query.get("name").unwrap_or_default();
+    let response = match visitor.call("monitoring", "ListMetrics", json!({"Namespace": namespace})).await {
+        Ok(response) => response,
         Err(e) => return failed(visitor, namespace, SECTION, &e),
     };
-    let names: BTreeSet<&str> = list(&answer, "Metrics").iter().map(|metric| text(metric, "MetricName")).collect();
+    let names: BTreeSet<&str> = list(&response, "Metrics").iter().map(|metric| text(metric, "MetricName")).collect();
     let names: Vec<&str> = names.into_iter().filter(|name| !name.contains('"')).take(CHARTS_MAX).collect();
     let query = |(n, name): (usize, &&str)| {
-        let statistic = if COUNTED.iter().any(|ending| name.ends_with(ending)) { "Sum" } else { "Average" };
+        let statistic = if COUNTER_SUFFIXES.iter().any(|ending| name.ends_with(ending)) { "Sum" } else { "Average" };
         let search = format!("SEARCH('Namespace=\"{namespace}\" MetricName=\"{name}\"', '{statistic}', 60)");
         json!({"Id": format!("q{n}"), "Expression": search})
     };
@@ -141,13 +141,13 @@ pub async fn metrics(visitor: &Visitor<'_>) -> Reply {
         charts.push(chart(name, lines, 3.0, 60.0, vec![]));
     }
     let content = html! {
-        @if charts.is_empty() { p.faint { "Nothing has been measured here." } }
+        @if charts.is_empty() { p.faint { "This namespace has no metrics." } }
         div.widgets { @for one in &charts { div.card.half { (one) } } }
     };
-    page(visitor, namespace, SECTION, &content).again()
+    page(visitor, namespace, SECTION, &content).with_refresh()
 }
 
-/// The series that an alarm looks at.
+/// Returns the queries that an alarm evaluates.
 fn watched(alarm: &Value) -> Vec<Value> {
     let queries = list(alarm, "Metrics");
     if !queries.is_empty() {
@@ -161,7 +161,7 @@ fn watched(alarm: &Value) -> Vec<Value> {
 
 async fn alarm_chart(visitor: &Visitor<'_>, alarm: &Value) -> Result<Markup, AwsError> {
     if alarm["AlarmRule"].is_string() {
-        return Ok(html! { p { "Its rule: " code { (text(alarm, "AlarmRule")) } } });
+        return Ok(html! { p { "Rule: " code { (text(alarm, "AlarmRule")) } } });
     }
     let queries = watched(alarm);
     let periods =
@@ -175,7 +175,7 @@ async fn alarm_chart(visitor: &Visitor<'_>, alarm: &Value) -> Result<Markup, Aws
 }
 
 pub async fn alarm(visitor: &Visitor<'_>) -> Reply {
-    let name = visitor.asked.query.get("name").unwrap_or_default();
+    let name = visitor.request.query.get("name").unwrap_or_default();
     let types = ["MetricAlarm", "CompositeAlarm"];
     let (found, history) = futures::join!(
         visitor.call("monitoring", "DescribeAlarms", json!({"AlarmNames": [name], "AlarmTypes": types})),
@@ -191,12 +191,12 @@ pub async fn alarm(visitor: &Visitor<'_>) -> Reply {
         return failed(visitor, name, SECTION, &e);
     };
     let actions = ["AlarmActions", "OKActions", "InsufficientDataActions"];
-    let history = history.map(|answer| {
+    let history = history.map(|response| {
         html! {
             table #history {
-                thead { tr { th scope="col" { "Time" } th scope="col" { "What happened" } } }
+                thead { tr { th scope="col" { "Time" } th scope="col" { "Event" } } }
                 tbody {
-                    @for item in list(&answer, "AlarmHistoryItems") {
+                    @for item in list(&response, "AlarmHistoryItems") {
                         tr { td { (second(item, "Timestamp")) } td { (text(item, "HistorySummary")) } }
                     }
                 }
@@ -208,7 +208,7 @@ pub async fn alarm(visitor: &Visitor<'_>) -> Reply {
             dl {
                 dt { "State" } dd #state { (tag(text(alarm, "StateValue"))) }
                 dt { "Since" } dd { (second(alarm, "StateTransitionedTimestamp")) }
-                dt { "Why" } dd { (text(alarm, "StateReason")) }
+                dt { "Reason" } dd { (text(alarm, "StateReason")) }
                 dt { "Description" } dd { (or_dash(text(alarm, "AlarmDescription"))) }
                 dt { "Actions" }
                 dd {
@@ -217,10 +217,10 @@ pub async fn alarm(visitor: &Visitor<'_>) -> Reply {
                 }
             }
         }
-        (part("The last hours", alarm_chart(visitor, alarm).await))
-        (part("What happened", history))
+        (part("Recent data", alarm_chart(visitor, alarm).await))
+        (part("History", history))
     };
-    page(visitor, name, SECTION, &content).again()
+    page(visitor, name, SECTION, &content).with_refresh()
 }
 
 async fn widget(visitor: &Visitor<'_>, widget: &Value, hours: f64) -> Result<Markup, AwsError> {
@@ -249,17 +249,17 @@ async fn widget(visitor: &Visitor<'_>, widget: &Value, hours: f64) -> Result<Mar
                 ul { @for one in all { li { (layout::link("alarm", "name", text(one, "AlarmName"))) " " (tag(text(one, "StateValue"))) } } }
             })
         }
-        other => Ok(html! { p.faint { "Widgets of the type " (other) " aren't drawn in this console." } }),
+        other => Ok(html! { p.faint { "Widgets of the type " (other) " aren't supported by this console." } }),
     }
 }
 
 pub async fn dashboard(visitor: &Visitor<'_>) -> Reply {
-    let name = visitor.asked.query.get("name").unwrap_or_default();
-    let answer = match visitor.call("monitoring", "GetDashboard", json!({"DashboardName": name})).await {
-        Ok(answer) => answer,
+    let name = visitor.request.query.get("name").unwrap_or_default();
+    let response = match visitor.call("monitoring", "GetDashboard", json!({"DashboardName": name})).await {
+        Ok(response) => response,
         Err(e) => return failed(visitor, name, SECTION, &e),
     };
-    let body: Value = serde_json::from_str(text(&answer, "DashboardBody")).unwrap_or_default();
+    let body: Value = serde_json::from_str(text(&response, "DashboardBody")).unwrap_or_default();
     let hours = body["start"].as_str().and_then(hours).unwrap_or(3.0);
     let mut all: Vec<&Value> = list(&body, "widgets").iter().collect();
     all.sort_by_key(|widget| (widget["y"].as_i64(), widget["x"].as_i64()));
@@ -275,10 +275,10 @@ pub async fn dashboard(visitor: &Visitor<'_>) -> Reply {
     let content = html! {
         div.widgets {
             @for (widget, drawn) in all.iter().zip(&drawn) {
-                // In thirds of the page, of which AWS's grid has 24 columns.
+                // AWS's grid has 24 columns, which are mapped to three widths.
                 @let width = match widget["width"].as_i64().unwrap_or(6) { ..=8 => "third", 9..=16 => "half", _ => "whole" };
                 div class={"card " (width)} {
-                    @match drawn { Ok(drawn) => (drawn), Err(e) => p.notice.failed { (layout::words(e)) } }
+                    @match drawn { Ok(drawn) => (drawn), Err(e) => p.notice.failed { (layout::error_text(e)) } }
                 }
             }
         }
@@ -286,5 +286,5 @@ pub async fn dashboard(visitor: &Visitor<'_>) -> Reply {
             p.notice.failed { "This dashboard is too large for one page: " (all.len() - drawn.len()) " widgets are left out." }
         }
     };
-    page(visitor, name, SECTION, &content).again()
+    page(visitor, name, SECTION, &content).with_refresh()
 }

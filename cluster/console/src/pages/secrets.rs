@@ -1,14 +1,14 @@
-//! Secrets and parameters. A value is shown only when somebody asks for it: that is a call of its own, with its event.
+//! Secrets and parameters. A value is shown only on request, through a separate call that is audited.
 
 use super::*;
 use layout::{button, moment, or_dash, scrolled};
 
-/// What Secrets Manager and the Parameter Store differ in.
+/// The differences between Secrets Manager and the Parameter Store.
 struct Kind {
-    /// Of the list, which is a section too.
+    /// The path of the list page, which is also the section.
     page: &'static str,
     title: &'static str,
-    /// Of one thing.
+    /// The path of the page for one resource.
     one: &'static str,
     service: &'static str,
     list: (&'static str, &'static str),
@@ -46,14 +46,14 @@ pub async fn parameters(visitor: &Visitor<'_>) -> Reply {
 
 async fn show_all(visitor: &Visitor<'_>, kind: &Kind) -> Reply {
     let mut request = json!({"MaxResults": 50});
-    if let Some(token) = visitor.asked.query.get("marker") {
+    if let Some(token) = visitor.request.query.get("marker") {
         request["NextToken"] = token.into();
     }
-    let mut answer = match visitor.call(kind.service, kind.list.0, request).await {
-        Ok(answer) => answer,
+    let mut response = match visitor.call(kind.service, kind.list.0, request).await {
+        Ok(response) => response,
         Err(e) => return failed(visitor, kind.title, kind.page, &e),
     };
-    let all = list(&answer, kind.list.1);
+    let all = list(&response, kind.list.1);
     let changed = |one: &Value| if one["LastChangedDate"].is_number() { "LastChangedDate" } else { "LastModifiedDate" };
     let rows = html! {
         table {
@@ -72,11 +72,11 @@ async fn show_all(visitor: &Visitor<'_>, kind: &Kind) -> Reply {
     let content = html! {
         div.card { @if all.is_empty() { p.faint { "There are none." } } @else { (scrolled(kind.title, &rows)) } }
     };
-    answer["Marker"] = answer["NextToken"].take();
-    page(visitor, kind.title, kind.page, &html! { (content) (more(kind.page, &answer)) })
+    response["Marker"] = response["NextToken"].take();
+    page(visitor, kind.title, kind.page, &html! { (content) (more(kind.page, &response)) })
 }
 
-/// The button behind which the value is, or the value.
+/// Renders the value, or the button that reveals it.
 fn value(visitor: &Visitor<'_>, kind: &Kind, name: &str, revealed: Option<&str>) -> Markup {
     html! {
         section.card {
@@ -90,7 +90,7 @@ fn value(visitor: &Visitor<'_>, kind: &Kind, name: &str, revealed: Option<&str>)
 }
 
 pub async fn secret(visitor: &Visitor<'_>) -> Reply {
-    show_secret(visitor, visitor.asked.query.get("name").unwrap_or_default(), None).await
+    show_secret(visitor, visitor.request.query.get("name").unwrap_or_default(), None).await
 }
 
 async fn show_secret(visitor: &Visitor<'_>, name: &str, revealed: Option<&str>) -> Reply {
@@ -107,7 +107,7 @@ async fn show_secret(visitor: &Visitor<'_>, name: &str, revealed: Option<&str>) 
                 dt { "Changed" } dd { (second(&secret, "LastChangedDate")) }
                 dt { "Rotation" }
                 dd { @if secret["RotationEnabled"] == true { "next " (second(&secret, "NextRotationDate")) } @else { "off" } }
-                @if secret["DeletedDate"].is_number() { dt { "Is deleted" } dd { (second(&secret, "DeletedDate")) } }
+                @if secret["DeletedDate"].is_number() { dt { "Deletion date" } dd { (second(&secret, "DeletedDate")) } }
                 dt { "ARN" } dd.name { (text(&secret, "ARN")) }
             }
         }
@@ -131,16 +131,16 @@ async fn show_secret(visitor: &Visitor<'_>, name: &str, revealed: Option<&str>) 
 }
 
 pub async fn parameter(visitor: &Visitor<'_>) -> Reply {
-    show_parameter(visitor, visitor.asked.query.get("name").unwrap_or_default(), None).await
+    show_parameter(visitor, visitor.request.query.get("name").unwrap_or_default(), None).await
 }
 
 async fn show_parameter(visitor: &Visitor<'_>, name: &str, revealed: Option<&str>) -> Reply {
     let filter = json!({"ParameterFilters": [{"Key": "Name", "Option": "Equals", "Values": [name]}]});
-    let answer = match visitor.call("ssm", "DescribeParameters", filter).await {
-        Ok(answer) => answer,
+    let response = match visitor.call("ssm", "DescribeParameters", filter).await {
+        Ok(response) => response,
         Err(e) => return failed(visitor, name, "parameters", &e),
     };
-    let Some(parameter) = list(&answer, "Parameters").first() else {
+    let Some(parameter) = list(&response, "Parameters").first() else {
         let missing = AwsError::client("ParameterNotFound", "There is no parameter of this name.");
         return failed(visitor, name, "parameters", &missing);
     };
@@ -160,11 +160,11 @@ async fn show_parameter(visitor: &Visitor<'_>, name: &str, revealed: Option<&str
 }
 
 pub async fn reveal_secret(visitor: &Visitor<'_>) -> Reply {
-    let name = visitor.asked.field("name");
+    let name = visitor.request.field("name");
     match visitor.call(SECRETS.service, SECRETS.read, json!({"SecretId": name})).await {
-        Ok(answer) => {
-            let binary = text(&answer, "SecretBinary");
-            let value = answer["SecretString"].as_str().unwrap_or(binary);
+        Ok(response) => {
+            let binary = text(&response, "SecretBinary");
+            let value = response["SecretString"].as_str().unwrap_or(binary);
             show_secret(visitor, name, Some(value)).await
         }
         Err(e) => failed(visitor, name, SECRETS.page, &e),
@@ -172,9 +172,9 @@ pub async fn reveal_secret(visitor: &Visitor<'_>) -> Reply {
 }
 
 pub async fn reveal_parameter(visitor: &Visitor<'_>) -> Reply {
-    let name = visitor.asked.field("name");
+    let name = visitor.request.field("name");
     match visitor.call(PARAMETERS.service, PARAMETERS.read, json!({"Name": name, "WithDecryption": true})).await {
-        Ok(answer) => show_parameter(visitor, name, Some(text(&answer["Parameter"], "Value"))).await,
+        Ok(response) => show_parameter(visitor, name, Some(text(&response["Parameter"], "Value"))).await,
         Err(e) => failed(visitor, name, PARAMETERS.page, &e),
     }
 }

@@ -6,15 +6,15 @@ use layout::{or_dash, part, scrolled};
 const SECTION: &str = "stacks";
 
 pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
-    let request = match visitor.asked.query.get("marker") {
+    let request = match visitor.request.query.get("marker") {
         Some(marker) => json!({"NextToken": marker}),
         None => json!({}),
     };
-    let mut answer = match visitor.call("cloudformation", "DescribeStacks", request).await {
-        Ok(answer) => answer,
+    let mut response = match visitor.call("cloudformation", "DescribeStacks", request).await {
+        Ok(response) => response,
         Err(e) => return failed(visitor, "Stacks", SECTION, &e),
     };
-    let all = list(&answer, "Stacks");
+    let all = list(&response, "Stacks");
     let rows = html! {
         table #stacks {
             thead { tr { th scope="col" { "Stack" } th scope="col" { "State" } th scope="col" { "Created" } th scope="col" { "Description" } } }
@@ -30,8 +30,8 @@ pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
     };
     let content =
         html! { @if all.is_empty() { p.faint { "There are no stacks." } } @else { (scrolled("Stacks", &rows)) } };
-    answer["Marker"] = answer["NextToken"].take();
-    page(visitor, "Stacks", SECTION, &html! { div.card { (content) } (more(SECTION, &answer)) })
+    response["Marker"] = response["NextToken"].take();
+    page(visitor, "Stacks", SECTION, &html! { div.card { (content) } (more(SECTION, &response)) })
 }
 
 fn outputs(stack: &Value) -> Markup {
@@ -48,15 +48,15 @@ fn outputs(stack: &Value) -> Markup {
             }
         }
     };
-    html! { @if list(stack, "Outputs").is_empty() { p.faint { "It has no outputs." } } @else { (scrolled("Outputs", &rows)) } }
+    html! { @if list(stack, "Outputs").is_empty() { p.faint { "The stack has no outputs." } } @else { (scrolled("Outputs", &rows)) } }
 }
 
-fn resources(answer: &Value) -> Markup {
+fn resources(response: &Value) -> Markup {
     let rows = html! {
         table #resources {
             thead { tr { th scope="col" { "Resource" } th scope="col" { "Type" } th scope="col" { "Id" } th scope="col" { "State" } } }
             tbody {
-                @for one in list(answer, "StackResources") {
+                @for one in list(response, "StackResources") {
                     tr {
                         td.name { (text(one, "LogicalResourceId")) } td { (text(one, "ResourceType")) }
                         td.name { (or_dash(text(one, "PhysicalResourceId"))) } td { (text(one, "ResourceStatus")) }
@@ -68,13 +68,13 @@ fn resources(answer: &Value) -> Markup {
     scrolled("Resources", &rows)
 }
 
-/// Newest first.
-fn events(answer: &Value) -> Markup {
+/// Renders the stack's events, newest first.
+fn events(response: &Value) -> Markup {
     let rows = html! {
         table #timeline {
-            thead { tr { th scope="col" { "Time" } th scope="col" { "Resource" } th scope="col" { "State" } th scope="col" { "Why" } } }
+            thead { tr { th scope="col" { "Time" } th scope="col" { "Resource" } th scope="col" { "State" } th scope="col" { "Reason" } } }
             tbody {
-                @for event in list(answer, "StackEvents") {
+                @for event in list(response, "StackEvents") {
                     tr {
                         td { (second(event, "Timestamp")) } td.name { (text(event, "LogicalResourceId")) }
                         td { (text(event, "ResourceStatus")) } td { (or_dash(text(event, "ResourceStatusReason"))) }
@@ -87,9 +87,9 @@ fn events(answer: &Value) -> Markup {
 }
 
 pub async fn show(visitor: &Visitor<'_>) -> Reply {
-    let name = visitor.asked.query.get("name").unwrap_or_default();
+    let name = visitor.request.query.get("name").unwrap_or_default();
     let request = json!({"StackName": name});
-    let (described, made, happened) = futures::join!(
+    let (described, created, happened) = futures::join!(
         visitor.call("cloudformation", "DescribeStacks", request.clone()),
         visitor.call("cloudformation", "DescribeStackResources", request.clone()),
         visitor.call("cloudformation", "DescribeStackEvents", request)
@@ -109,8 +109,8 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
             }
         }
         (part("Outputs", Ok(outputs(stack))))
-        (part("Resources", made.map(|answer| resources(&answer))))
-        (part("Events", happened.map(|answer| events(&answer))))
+        (part("Resources", created.map(|response| resources(&response))))
+        (part("Events", happened.map(|response| events(&response))))
     };
     page(visitor, name, SECTION, &content)
 }

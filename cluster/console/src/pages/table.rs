@@ -1,4 +1,4 @@
-//! One table: its state, its indexes, and its items as the table or an index has them.
+//! One table, with its status, its indexes, and the items of the table or of an index.
 
 use super::table_items::{Keys, Search, items};
 use super::*;
@@ -6,12 +6,12 @@ use breakwater_types::rfc3339;
 use layout::{or_dash, part, scrolled, time};
 
 pub async fn show(visitor: &Visitor<'_>) -> Reply {
-    let name = visitor.asked.query.get("name").unwrap_or_default();
+    let name = visitor.request.query.get("name").unwrap_or_default();
     let table = match visitor.call("dynamodb", "DescribeTable", json!({"TableName": name})).await {
-        Ok(mut answer) => answer["Table"].take(),
+        Ok(mut response) => response["Table"].take(),
         Err(e) => return failed(visitor, name, "tables", &e),
     };
-    let search = Search::of(visitor.asked);
+    let search = Search::of(visitor.request);
     let Some(keys) = Keys::of(&table, search.index) else { return refused::missing(visitor) };
     let found = match search.request(name, &keys) {
         Ok((operation, request)) => visitor.call("dynamodb", operation, request).await.map_err(|e| Notice::from(&e)),
@@ -44,8 +44,8 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
 fn state(table: &Value, expiry: &Result<Value, AwsError>) -> Markup {
     let stream = &table["StreamSpecification"]["StreamViewType"];
     let expires = match expiry {
-        Ok(answer) => or_dash(text(&answer["TimeToLiveDescription"], "AttributeName")).to_owned(),
-        Err(e) => layout::words(e),
+        Ok(response) => or_dash(text(&response["TimeToLiveDescription"], "AttributeName")).to_owned(),
+        Err(e) => layout::error_text(e),
     };
     let on_demand = table["BillingModeSummary"]["BillingMode"] == "PAY_PER_REQUEST";
     html! {
@@ -53,10 +53,10 @@ fn state(table: &Value, expiry: &Result<Value, AwsError>) -> Markup {
             dt { "Status" } dd { (status(text(table, "TableStatus"))) }
             dt { "ARN" } dd { code { (text(table, "TableArn")) } }
             dt { "Created" } dd { (time(&rfc3339(table["CreationDateTime"].as_f64().unwrap_or_default() as i64))) }
-            dt { "Items" } dd { (table["ItemCount"]) ", " (table["TableSizeBytes"]) " bytes, counted now and then" }
+            dt { "Items" } dd { (table["ItemCount"]) ", " (table["TableSizeBytes"]) " bytes, updated periodically" }
             dt { "Capacity" } dd { @if on_demand { "on demand" } @else { (throughput(table)) } }
             dt { "Stream" } dd { (or_dash(stream.as_str().unwrap_or_default())) }
-            dt { "Items expire by" } dd { (expires) }
+            dt { "TTL attribute" } dd { (expires) }
         }
     }
 }
@@ -91,9 +91,9 @@ fn indexes(name: &str, table: &Value) -> Markup {
                         td.name { (keys(index)) }
                         td { (text(&index["Projection"], "ProjectionType")) }
                         td {
-                            // A local one is as its table is.
+                            // A local index has the status of its table.
                             (status(index["IndexStatus"].as_str().unwrap_or_else(|| text(table, "TableStatus"))))
-                            @if index["Backfilling"] == true { " being filled" }
+                            @if index["Backfilling"] == true { " backfilling" }
                         }
                         td { (index["ItemCount"]) }
                     }

@@ -1,10 +1,10 @@
-//! Items of a table: what a form asks for, as a Query or a Scan, and what is found.
+//! Converts the item search form to a Query or Scan, and renders the results.
 
 use super::*;
 use layout::scrolled;
 
-const SHOWN: u32 = 25;
-/// What is longer is cut.
+const PAGE_SIZE: u32 = 25;
+/// Longer values are truncated.
 const VALUE_CHARACTERS_MAX: usize = 500;
 const COMPARISONS: [(&str, &str); 6] =
     [("=", "="), ("<", "<"), ("<=", "≤"), (">", ">"), (">=", "≥"), ("begins_with", "begins with")];
@@ -18,14 +18,14 @@ type Attributes = Vec<(String, String)>;
 pub struct Keys {
     hash: Attributes,
     range: Attributes,
-    /// The table's own, which each entry of an index has too.
+    /// The table's key, which every index entry also has.
     table: Attributes,
     /// A global index has no strongly consistent reads.
     is_global: bool,
 }
 
 impl Keys {
-    /// None where the table has no such index.
+    /// Returns None if the table has no such index.
     pub fn of(table: &Value, index: &str) -> Option<Keys> {
         let named = |member| list(table, member).iter().find(|one| text(one, "IndexName") == index);
         let global = named("GlobalSecondaryIndexes");
@@ -38,16 +38,16 @@ impl Keys {
             let found = definitions.iter().find(|one| text(one, "AttributeName") == name);
             found.map_or("S", |one| text(one, "AttributeType")).to_owned()
         };
-        let attributes = |schema: &Value, wanted: &str| {
+        let attributes = |schema: &Value, key_type: &str| {
             let keys =
-                list(schema, "KeySchema").iter().filter(|key| wanted.is_empty() || text(key, "KeyType") == wanted);
+                list(schema, "KeySchema").iter().filter(|key| key_type.is_empty() || text(key, "KeyType") == key_type);
             keys.map(|key| text(key, "AttributeName")).map(|name| (name.to_owned(), kind(name))).collect()
         };
         let (hash, range) = (attributes(schema, "HASH"), attributes(schema, "RANGE"));
         Some(Keys { hash, range, table: attributes(table, ""), is_global: global.is_some() })
     }
 
-    /// Names, without repetition.
+    /// Returns the distinct names of the key attributes.
     fn columns(&self) -> Vec<&str> {
         let mut columns: Vec<&str> = Vec::new();
         for (name, _) in self.hash.iter().chain(&self.range).chain(&self.table) {
@@ -59,7 +59,7 @@ impl Keys {
     }
 }
 
-/// What was asked for, as the form has it.
+/// The values of the search form.
 pub struct Search<'a> {
     /// Empty for the table itself.
     pub index: &'a str,
@@ -70,21 +70,21 @@ pub struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    pub fn of(asked: &'a Asked) -> Search<'a> {
-        let get = |name: &str| asked.query.get(name).unwrap_or_default();
+    pub fn of(request: &'a PageRequest) -> Search<'a> {
+        let get = |name: &str| request.query.get(name).unwrap_or_default();
         let [hash, range] = FIELDS.map(|names| names.iter().map(|name| get(name)).collect());
-        Search { index: get("index"), hash, range, comparison: get("comparison"), from: asked.query.get("from") }
+        Search { index: get("index"), hash, range, comparison: get("comparison"), from: request.query.get("from") }
     }
 
-    /// The operation and its request, or what is wrong in words.
+    /// Returns the operation and its request, or an error message.
     pub fn request(&self, table: &str, keys: &Keys) -> Result<(&'static str, Value), String> {
-        let mut request = json!({"TableName": table, "Limit": SHOWN, "ConsistentRead": !keys.is_global});
+        let mut request = json!({"TableName": table, "Limit": PAGE_SIZE, "ConsistentRead": !keys.is_global});
         if !self.index.is_empty() {
             request["IndexName"] = self.index.into();
         }
         if let Some(from) = self.from {
             let key = serde_json::from_str::<Value>(from).ok().filter(Value::is_object);
-            request["ExclusiveStartKey"] = key.ok_or("The page to go on from can't be read.")?;
+            request["ExclusiveStartKey"] = key.ok_or("The page token can't be read.")?;
         }
         let filled = |values: &[&str]| values.iter().take_while(|value| !value.is_empty()).count();
         let (hash, range) = (filled(&self.hash), filled(&self.range));
@@ -104,7 +104,7 @@ impl<'a> Search<'a> {
         let values = self.hash.iter().take(hash).chain(self.range.iter().take(range));
         let mut conditions = Vec::new();
         for (n, ((name, kind), value)) in keys.hash.iter().chain(&keys.range).zip(values).enumerate() {
-            // Only the last attribute of the sort key is compared otherwise than by equality.
+            // All attributes except the last one of the sort key are compared for equality.
             let sign = if n >= hash && n + 1 == hash + range { comparison } else { "=" };
             conditions.push(match sign {
                 "begins_with" => format!("begins_with(#k{n}, :k{n})"),
@@ -123,7 +123,7 @@ impl<'a> Search<'a> {
         layout::address("table", "name", table) + &fields.collect::<String>()
     }
 
-    /// The same search's next page.
+    /// Returns the address of the next page of this search.
     pub fn next(&self, table: &str, found: &Value) -> Option<String> {
         let last = found.get("LastEvaluatedKey")?.to_string();
         let mut fields = vec![("index", self.index), ("comparison", self.comparison), ("from", last.as_str())];
@@ -137,7 +137,7 @@ impl<'a> Search<'a> {
         let inputs = |part: usize, attributes: &Attributes, values: &[&str]| {
             html! {
                 @for ((name, kind), (field, value)) in attributes.iter().zip(FIELDS[part].iter().zip(values)) {
-                    label.wide { (name) " " small { (kind_in_words(kind)) }
+                    label.wide { (name) " " small { (type_hint(kind)) }
                         input name=(field) value=(value) maxlength="2048" autocomplete="off"; }
                 }
             }
@@ -151,8 +151,8 @@ impl<'a> Search<'a> {
                     @if !keys.range.is_empty() {
                         label.day { "Compare"
                             select name="comparison" {
-                                @for (sign, shown) in COMPARISONS {
-                                    option value=(sign) selected[sign == self.comparison] { (shown) }
+                                @for (sign, label) in COMPARISONS {
+                                    option value=(sign) selected[sign == self.comparison] { (label) }
                                 }
                             } }
                     }
@@ -165,7 +165,7 @@ impl<'a> Search<'a> {
     }
 }
 
-fn kind_in_words(kind: &str) -> &'static str {
+fn type_hint(kind: &str) -> &'static str {
     match kind {
         "N" => "(number)",
         "B" => "(binary, in Base64)",
@@ -173,8 +173,8 @@ fn kind_in_words(kind: &str) -> &'static str {
     }
 }
 
-/// A value as people read it: texts and numbers as they are, the rest as JSON.
-fn shown(value: &Value) -> String {
+/// Formats a value for display: scalars as they are, anything else as JSON.
+fn display_value(value: &Value) -> String {
     let simple = ["S", "N", "B"].iter().find_map(|kind| value[kind].as_str().map(str::to_owned));
     let text = simple.unwrap_or_else(|| value.to_string());
     match text.char_indices().nth(VALUE_CHARACTERS_MAX) {
@@ -191,7 +191,7 @@ pub fn items(found: &Value, keys: &Keys) -> Markup {
     let others = |item: &Value| -> Vec<(String, String)> {
         let attributes = item.as_object().into_iter().flatten();
         let others = attributes.filter(|(name, _)| !columns.contains(&name.as_str()));
-        others.map(|(name, value)| (name.clone(), shown(value))).collect()
+        others.map(|(name, value)| (name.clone(), display_value(value))).collect()
     };
     let rows = html! {
         table {
@@ -202,7 +202,7 @@ pub fn items(found: &Value, keys: &Keys) -> Markup {
             tbody {
                 @for item in items {
                     tr {
-                        @for name in &columns { td.name { @if !item[*name].is_null() { (shown(&item[*name])) } } }
+                        @for name in &columns { td.name { @if !item[*name].is_null() { (display_value(&item[*name])) } } }
                         td.name { @for (name, value) in others(item) { div { (name) ": " (value) } } }
                     }
                 }
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn half_a_key_is_no_query() {
+    fn an_incomplete_key_is_rejected() {
         let (table, problem) = (table(), |r: Result<_, String>| r.err().unwrap_or_default());
         let global = Keys::of(&table, "g").unwrap();
         for half in
@@ -264,9 +264,9 @@ mod tests {
     }
 
     #[test]
-    fn values_are_shown_as_people_read_them() {
-        assert_eq!(shown(&json!({"S": "<b>"})), "<b>");
-        assert_eq!(shown(&json!({"L": [{"N": "1"}]})), r#"{"L":[{"N":"1"}]}"#);
-        assert_eq!(shown(&json!({"S": "é".repeat(600)})).chars().count(), VALUE_CHARACTERS_MAX + 1);
+    fn values_are_formatted_for_display() {
+        assert_eq!(display_value(&json!({"S": "<b>"})), "<b>");
+        assert_eq!(display_value(&json!({"L": [{"N": "1"}]})), r#"{"L":[{"N":"1"}]}"#);
+        assert_eq!(display_value(&json!({"S": "é".repeat(600)})).chars().count(), VALUE_CHARACTERS_MAX + 1);
     }
 }

@@ -15,27 +15,27 @@ fn last(arn: &str) -> &str {
 }
 
 pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
-    let request = match visitor.asked.query.get("marker") {
+    let request = match visitor.request.query.get("marker") {
         Some(marker) => json!({"NextToken": marker}),
         None => json!({}),
     };
-    let mut answer = match visitor.call("sns", "ListTopics", request).await {
-        Ok(answer) => answer,
+    let mut response = match visitor.call("sns", "ListTopics", request).await {
+        Ok(response) => response,
         Err(e) => return failed(visitor, "Topics", SECTION, &e),
     };
-    let all: Vec<&str> = list(&answer, "Topics").iter().map(|topic| last(text(topic, "TopicArn"))).collect();
+    let all: Vec<&str> = list(&response, "Topics").iter().map(|topic| last(text(topic, "TopicArn"))).collect();
     let content = html! {
         div.card {
             @if all.is_empty() { p.faint { "There are no topics." } }
             ul { @for name in &all { li { (layout::link("topic", "name", name)) } } }
         }
     };
-    answer["Marker"] = answer["NextToken"].take();
-    page(visitor, "Topics", SECTION, &html! { (content) (more(SECTION, &answer)) })
+    response["Marker"] = response["NextToken"].take();
+    page(visitor, "Topics", SECTION, &html! { (content) (more(SECTION, &response)) })
 }
 
-fn subscriptions(answer: &Value) -> Markup {
-    let all = list(answer, "Subscriptions");
+fn subscriptions(response: &Value) -> Markup {
+    let all = list(response, "Subscriptions");
     let rows = html! {
         table #subscriptions {
             thead { tr { th scope="col" { "Protocol" } th scope="col" { "Endpoint" } th scope="col" { "Subscription" } } }
@@ -50,7 +50,7 @@ fn subscriptions(answer: &Value) -> Markup {
             }
         }
     };
-    html! { @if all.is_empty() { p.faint { "Nobody has subscribed." } } @else { (scrolled("Subscriptions", &rows)) } }
+    html! { @if all.is_empty() { p.faint { "There are no subscriptions." } } @else { (scrolled("Subscriptions", &rows)) } }
 }
 
 /// Shows subjects and texts only to visitors who are allowed to subscribe to the topic.
@@ -73,7 +73,7 @@ async fn undelivered_messages(visitor: &Visitor<'_>, name: &str, arn: &str) -> R
     let rows = html! {
         table #undelivered {
             thead {
-                tr { th scope="col" { "Given up" } th scope="col" { "Endpoint" } th scope="col" { "Why" }
+                tr { th scope="col" { "Failed at" } th scope="col" { "Endpoint" } th scope="col" { "Reason" }
                     @if may_read { th scope="col" { "Subject" } th scope="col" { "Message" } } }
             }
             tbody {
@@ -95,20 +95,20 @@ async fn undelivered_messages(visitor: &Visitor<'_>, name: &str, arn: &str) -> R
 }
 
 pub async fn show(visitor: &Visitor<'_>) -> Reply {
-    let name = visitor.asked.query.get("name").unwrap_or_default();
+    let name = visitor.request.query.get("name").unwrap_or_default();
     let (account, region) = (&visitor.session.person.account, visitor.console.region.as_str());
     let arn = format!("arn:aws:sns:{region}:{account}:{name}");
     let mut request = json!({"TopicArn": arn});
-    if let Some(marker) = visitor.asked.query.get("marker") {
+    if let Some(marker) = visitor.request.query.get("marker") {
         request["NextToken"] = marker.into();
     }
-    let answer = match visitor.call("sns", "ListSubscriptionsByTopic", request).await {
-        Ok(answer) => answer,
+    let response = match visitor.call("sns", "ListSubscriptionsByTopic", request).await {
+        Ok(response) => response,
         Err(e) => return failed(visitor, name, SECTION, &e),
     };
     let content = html! {
-        (part("Subscriptions", Ok(subscriptions(&answer))))
-        @if let Some(next) = answer["NextToken"].as_str() {
+        (part("Subscriptions", Ok(subscriptions(&response))))
+        @if let Some(next) = response["NextToken"].as_str() {
             p.more { a href={(layout::address("topic", "name", name)) "&marker=" (shapes::encoded(next))} rel="next" { "Next page" } }
         }
         (part("Undelivered messages", undelivered_messages(visitor, name, &arn).await))
