@@ -25,6 +25,27 @@ const REPLACEABLE: [&str; 2] = ["url", "trusted_proxies"];
 /// A setting that no node has. A node that gets it lists all problems of its settings and exits instead of starting.
 const CHECK_ONLY: &str = "check_only";
 
+/// Returns the name of a kind in messages and in the manual. The edge goes by its host's name, `edge`. `--set` accepts
+/// the short name and the program's name for every kind.
+fn kind_name(kind: NodeKind) -> &'static str {
+    if kind == NodeKind::Edge { "edge" } else { kind.binary() }
+}
+
+/// Returns the form of value that a node's problem report asks for, without the value that the report quotes.
+fn expected_form(problem: &str) -> Option<&'static str> {
+    let forms = [
+        ("is not a whole number", "a whole number"),
+        ("is out of range", "a whole number within the setting's range"),
+        ("is neither true nor false", "true or false"),
+        ("is not a list", "a list, such as a,b"),
+        ("is not a text", "a string"),
+        ("invalid socket address syntax", "an IP address with a port, such as 127.0.0.1:25"),
+        ("invalid IP address syntax", "an IP address"),
+    ];
+    let (reason, _source) = problem.rsplit_once(" (from ")?;
+    forms.into_iter().find(|(ending, _)| reason.ends_with(ending)).map(|(_, form)| form)
+}
+
 /// One `--set` or `--unset`.
 pub struct Change {
     /// None for each kind that has the setting.
@@ -39,10 +60,10 @@ impl Change {
         let (kind, key) = name.split_once(':').map_or((None, name), |(kind, key)| (Some(kind.trim()), key));
         let key = key.trim().replace('-', "_");
         let is_key = !key.is_empty() && key.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-        ensure!(is_key, "a setting is named KEY or KIND:KEY, as smtp or control-node:log");
+        ensure!(is_key, "a setting is named KEY or KIND:KEY, such as smtp or control-node:log");
         let find = |name: &str| {
             let kind = KINDS.into_iter().find(|kind| kind.binary() == name || kind.to_string() == name);
-            kind.with_context(|| format!("the kinds of nodes are {}", KINDS.map(NodeKind::binary).join(", ")))
+            kind.with_context(|| format!("the kinds of nodes are {}", KINDS.map(kind_name).join(", ")))
         };
         Ok(Change { kind: kind.map(find).transpose()?, key, value: None })
     }
@@ -120,7 +141,8 @@ impl NodeSettings {
                 Some(_) => {}
             }
         }
-        let (owner, example) = change.kind.map_or(("any node", "control-node"), |kind| (kind.binary(), kind.binary()));
+        let (owner, example) =
+            change.kind.map_or(("any node", "control-node"), |kind| (kind_name(kind), kind.binary()));
         ensure!(is_known, "{key} is not a setting of {owner}: `{example} --help` lists those of that program");
         Ok(())
     }
@@ -183,15 +205,19 @@ impl Schema {
         let output = run().with_context(|| format!("failed to run {name}"))?;
         let output = String::from_utf8_lossy(&output.stderr);
         let problems = output.strip_prefix(&format!("{name}: ")).unwrap_or(&output);
-        // A problem may quote the value, so only its key is reported.
-        let mut keys = problems.lines().map(|line| line.split(':').next().unwrap_or_default());
-        let Some(key) = keys.find(|key| *key != CHECK_ONLY) else { return Ok(()) };
+        // A problem may quote the value, so only its key and the expected form are reported.
+        let mut problems = problems.lines().map(|line| line.split_once(':').unwrap_or((line, "")));
+        let Some((key, problem)) = problems.find(|(key, _)| *key != CHECK_ONLY) else { return Ok(()) };
+        let kind = kind_name(self.kind);
         match self.descriptions.get(key) {
-            Some(description) => bail!("{name} refuses this value of {key}: {description}"),
-            None if has_line(config, key) => {
-                bail!("{key} is no longer a setting of {name}: `--unset {key}` removes it")
+            Some(description) => {
+                let expected = expected_form(problem).map(|form| format!(": expected {form}")).unwrap_or_default();
+                bail!("{kind} refuses this value of {key}{expected}. Nothing was stored.\n  {key}: {description}")
             }
-            None => bail!("{name} refuses this combination of settings: `{name} --help` describes them"),
+            None if has_line(config, key) => {
+                bail!("{key} is no longer a setting of {kind}: `--unset {key}` removes it")
+            }
+            None => bail!("{kind} refuses this combination of settings: `{name} --help` describes them"),
         }
     }
 }
@@ -223,5 +249,21 @@ mod tests {
             let merged = stored(&[("smtp", value)]).merge(NodeKind::Control, "", "");
             assert_eq!(merged.parse::<Table>().unwrap(), Table::from_iter([("smtp".to_owned(), value.into())]));
         }
+    }
+
+    #[test]
+    fn the_edge_is_accepted_under_both_names() {
+        for name in ["edge:drain_ms", "edge-node:drain_ms"] {
+            assert_eq!(Change::unset(name).unwrap().kind, Some(NodeKind::Edge));
+        }
+        let error = Change::unset("egde:drain_ms").err().unwrap().to_string();
+        assert!(error.ends_with("cache-node, edge"), "{error}");
+    }
+
+    #[test]
+    fn the_expected_form_is_reported_without_the_value() {
+        assert_eq!(expected_form(" \"secret\" is not a whole number (from /dev/stdin)"), Some("a whole number"));
+        assert_eq!(expected_form(" \"is not a list\" is neither true nor false (from file)"), Some("true or false"));
+        assert_eq!(expected_form(" secret is not a zone (from /dev/stdin)"), None);
     }
 }
