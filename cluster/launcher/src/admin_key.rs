@@ -1,4 +1,4 @@
-//! An access key of the administrator that is chosen instead of made, for test suites that bring one.
+//! A user-supplied access key for the administrator, for test suites that have fixed credentials.
 
 use crate::Region;
 use anyhow::{Result, bail};
@@ -6,10 +6,10 @@ use std::fmt;
 
 const ID: &str = "BREAKWATER_ACCESS_KEY_ID";
 const SECRET: &str = "BREAKWATER_SECRET_ACCESS_KEY";
-/// Secrets aren't for the environment of nodes.
+/// The launcher removes these variables from the environment of nodes.
 pub(crate) const VARIABLES: [&str; 2] = [ID, SECRET];
 
-/// IAM's bound on the length of an id; its lower one, 16, would refuse what test suites use.
+/// IAM's maximum length of a key id. Its minimum, 16, isn't enforced, because test suites use shorter ids.
 const CHARACTERS_MAX: usize = 128;
 
 #[derive(Clone, PartialEq, Eq)]
@@ -25,36 +25,38 @@ impl fmt::Debug for AdminKey {
 }
 
 impl AdminKey {
-    /// Of `BREAKWATER_ACCESS_KEY_ID` and `BREAKWATER_SECRET_ACCESS_KEY`: arguments are visible to all users of a machine.
+    /// Reads `BREAKWATER_ACCESS_KEY_ID` and `BREAKWATER_SECRET_ACCESS_KEY`. These aren't flags, because all users of a
+    /// machine can see arguments.
     pub fn from_environment() -> Result<Option<AdminKey>> {
         let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
         match (variable(ID), variable(SECRET)) {
             (Some(id), Some(secret)) => AdminKey::new(id, secret).map(Some),
             (None, None) => Ok(None),
-            _ => bail!("{ID} and {SECRET} are set together, or neither"),
+            _ => bail!("set both {ID} and {SECRET}, or neither"),
         }
     }
 
-    /// An id is a part of signatures between slashes, and both stand in AWS's files, one a line.
+    /// Restricts the characters: signatures put the id between slashes, and AWS's credentials file has one value per
+    /// line.
     fn new(id: String, secret: String) -> Result<AdminKey> {
         if !id.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') || id.len() > CHARACTERS_MAX {
-            bail!("{ID}: letters, digits and \"_\", {CHARACTERS_MAX} characters at most");
+            bail!("{ID} must be at most {CHARACTERS_MAX} letters, digits and \"_\"");
         }
         if !secret.chars().all(|c| c.is_ascii_graphic()) || secret.len() > CHARACTERS_MAX {
-            bail!("{SECRET}: ASCII characters without blanks, {CHARACTERS_MAX} at most");
+            bail!("{SECRET} must be at most {CHARACTERS_MAX} ASCII characters without spaces");
         }
         Ok(AdminKey { id, secret })
     }
 }
 
 impl Region {
-    /// An error where the region was made with another key than the one that is chosen now.
+    /// Fails if the region exists and was created with a different key.
     pub fn must_have_key(&self, chosen: Option<&AdminKey>) -> Result<()> {
         let Some(chosen) = chosen.filter(|_| self.is_kept()) else { return Ok(()) };
         let admin = self.admin()?;
         if (&admin.access_key_id, &admin.secret_access_key) != (&chosen.id, &chosen.secret) {
             bail!(
-                "the region {:?} was made with another access key than {ID} names: {} removes it and its data",
+                "the region {:?} was created with a different access key than the one in {ID}: {} removes it and its data",
                 self.settings.name,
                 self.hints.command("down --wipe")
             );

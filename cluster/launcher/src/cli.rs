@@ -22,25 +22,25 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-/// Runs a private AWS region of real distributed parts, on this machine.
+/// Runs a private, distributed AWS region on this machine.
 #[derive(Parser)]
 #[command(name = "breakwater", version, propagate_version = true)]
 struct Cli {
     #[command(flatten)]
-    which: Which,
+    args: RegionArgs,
     #[command(subcommand)]
     command: Command,
 }
 
 #[derive(Args)]
-struct Which {
+struct RegionArgs {
     /// Name of the region on this machine.
     #[arg(long, global = true, default_value = "breakwater", env = "BREAKWATER_NAME", hide_env_values = true)]
     name: String,
-    /// Folder of all regions. The default is breakwater in the user's data folder: $XDG_DATA_HOME, or else ~/.local/share.
+    /// Folder that holds all regions. The default is breakwater under $XDG_DATA_HOME or ~/.local/share.
     #[arg(long, global = true, value_name = "FOLDER", env = "BREAKWATER_ROOT", hide_env_values = true)]
     root: Option<PathBuf>,
-    /// The region's hosts are the containers of docker-compose.yml.
+    /// Use the containers of docker-compose.yml as the region's hosts.
     #[arg(long, global = true)]
     docker: bool,
 }
@@ -49,17 +49,17 @@ struct Which {
 enum Command {
     /// Starts the region, or those of its hosts that aren't running.
     Up(up::Up),
-    /// Restarts, one at a time, the hosts that run another build or other settings, until the newest format is active.
+    /// Restarts hosts with an outdated build or settings one at a time, then waits for the newest storage format.
     Upgrade(upgrade::Upgrade),
     /// Stops the region. Its data is kept.
     Down(down::Down),
-    /// Shows hosts, zones, roles and leaders. Exits with 1 if a host isn't well.
+    /// Shows hosts, zones, roles and leaders. Exits with 1 if the region is unhealthy.
     Status(status::ShowStatus),
     /// Shows the logs of hosts.
     Logs(logs::Logs),
-    /// Injects a fault, or ends one.
+    /// Injects or reverts a fault.
     Chaos(chaos::Chaos),
-    /// Creates and lists AWS accounts of the region.
+    /// Creates, lists and deletes the region's AWS accounts.
     #[command(subcommand)]
     Account(account::Account),
     /// Shows or sets the instance profile of a host, whose role's credentials the host's metadata service serves.
@@ -76,7 +76,7 @@ enum Command {
     Init(init::Init),
 }
 
-impl Which {
+impl RegionArgs {
     /// The region's folder.
     fn folder(&self) -> Result<PathBuf> {
         let root = self.root.clone().filter(|root| !root.as_os_str().is_empty()).or_else(default_root);
@@ -84,12 +84,12 @@ impl Which {
         Ok(std::path::absolute(root.join(&self.name))?)
     }
 
-    /// `settings` are for a region that was never started.
+    /// `settings` apply only if the region has never been started.
     fn open(&self, settings: Settings) -> Result<Region> {
         Region::open(self.folder()?, settings, find_programs()?, self.docker)
     }
 
-    /// An error where it was never started.
+    /// Fails if the region has never been started.
     fn existing(&self) -> Result<Region> {
         let region = self.open(Settings::new(&self.name))?;
         region.must_exist()?;
@@ -97,7 +97,7 @@ impl Which {
     }
 }
 
-/// Runs the command that the arguments of this process name.
+/// Parses the arguments of this process and runs the subcommand.
 #[must_use]
 pub fn main() -> ExitCode {
     match run(Cli::parse()) {
@@ -112,20 +112,20 @@ pub fn main() -> ExitCode {
     }
 }
 
-fn run(Cli { which, command }: Cli) -> Result<ExitCode> {
+fn run(Cli { args, command }: Cli) -> Result<ExitCode> {
     match command {
-        Command::Up(command) => command.run(&which)?,
-        Command::Upgrade(command) => command.run(&which)?,
-        Command::Down(command) => command.run(&which)?,
-        Command::Status(command) => return command.run(&which),
-        Command::Logs(command) => command.run(&which)?,
-        Command::Chaos(command) => command.run(&which)?,
-        Command::Account(command) => command.run(&which)?,
-        Command::HostProfile(command) => command.run(&which)?,
-        Command::Kms(command) => command.run(&which)?,
-        Command::TrailFiles(command) => return command.run(&which),
+        Command::Up(command) => command.run(&args)?,
+        Command::Upgrade(command) => command.run(&args)?,
+        Command::Down(command) => command.run(&args)?,
+        Command::Status(command) => return command.run(&args),
+        Command::Logs(command) => command.run(&args)?,
+        Command::Chaos(command) => command.run(&args)?,
+        Command::Account(command) => command.run(&args)?,
+        Command::HostProfile(command) => command.run(&args)?,
+        Command::Kms(command) => command.run(&args)?,
+        Command::TrailFiles(command) => return command.run(&args),
         Command::Generate(command) => command.run()?,
-        Command::Init(command) => command.run(&which)?,
+        Command::Init(command) => command.run(&args)?,
     }
     Ok(ExitCode::SUCCESS)
 }

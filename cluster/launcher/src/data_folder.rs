@@ -1,12 +1,12 @@
-//! Where regions keep their files.
+//! The default location of regions' files.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-/// Chooses the folder of all regions, for programs that get no `--root`.
+/// Overrides the folder of all regions when `--root` is not given.
 pub const ROOT: &str = "BREAKWATER_ROOT";
 
-/// `BREAKWATER_ROOT`, or else `breakwater` in the user's data folder; none where the user has no home.
+/// Returns `BREAKWATER_ROOT`, or `breakwater` in the user's data folder, or None if the user has no home.
 /// <https://specifications.freedesktop.org/basedir-spec/latest/>
 pub fn default_root() -> Option<PathBuf> {
     root_of(|name| std::env::var_os(name).filter(|value| !value.is_empty()))
@@ -16,7 +16,7 @@ fn root_of(variable: impl Fn(&str) -> Option<OsString>) -> Option<PathBuf> {
     if let Some(root) = variable(ROOT) {
         return std::path::absolute(root).ok();
     }
-    // The specification has relative paths ignored.
+    // The specification requires that relative paths are ignored.
     let data = variable("XDG_DATA_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
     let data = data.or_else(|| Some(Path::new(&variable("HOME")?).join(".local/share")))?;
     Some(data.join("breakwater"))

@@ -1,9 +1,10 @@
-//! Commands of this program as messages suggest them.
+//! Formats the commands that messages suggest to the user.
 
 use crate::data_folder::default_root;
 use std::path::Path;
 
-/// Set by the scripts of a checkout to their folder: their users type `scripts/status`, others `breakwater status`.
+/// The scripts of a checkout set this to their folder, so that hints show `scripts/status` instead of `breakwater
+/// status`.
 pub const SCRIPTS: &str = "BREAKWATER_SCRIPTS";
 
 /// Suggests commands for one region.
@@ -11,7 +12,7 @@ pub const SCRIPTS: &str = "BREAKWATER_SCRIPTS";
 pub struct Hints {
     /// `breakwater `, or the folder of the scripts.
     program: String,
-    /// What names the region, where it isn't the one that commands take by default.
+    /// The options that select the region, unless it is the default one.
     options: String,
 }
 
@@ -35,12 +36,12 @@ impl Hints {
         Hints { program, options }
     }
 
-    /// For a line of its own. `words` are a subcommand and its arguments, as `chaos kill az-b`.
+    /// Formats a command for a line of its own. `words` are a subcommand and its arguments, such as `chaos kill az-b`.
     pub fn line(&self, words: &str) -> String {
         format!("{}{words}{}", self.program, self.options)
     }
 
-    /// For the middle of a sentence, between backquotes.
+    /// Formats a command in backquotes, for use within a sentence.
     pub fn command(&self, words: &str) -> String {
         format!("`{}`", self.line(words))
     }

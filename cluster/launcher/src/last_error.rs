@@ -1,9 +1,8 @@
-//! Why a program has ended, from what it logged.
+//! Finds the reason that a program exited in its log.
 
 use serde_json::Value;
 
-/// The last error in the lines of a log: JSON, but for the words with which a program that can't start ends, as
-/// `dynamo-node: …`.
+/// Returns the last error in a log. Lines are JSON, except for panics and startup errors such as `dynamo-node: …`.
 pub fn last_error(log: &str, program: &str) -> Option<String> {
     log.lines().rev().find_map(|line| {
         if let Some(words) = line.strip_prefix(program).and_then(|rest| rest.strip_prefix(": ")) {

@@ -6,7 +6,7 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// Of each file, at first.
+/// The number of existing lines to print from each file.
 const LINES: &str = "40";
 
 impl Region {
@@ -26,11 +26,11 @@ impl Region {
         Ok(files)
     }
 
-    /// Becomes `tail`, which prints the last lines, and with `follow` those that come.
+    /// Replaces this process with `tail`, which prints the last lines and, with `follow`, new ones.
     pub fn show_logs(&self, host: Option<&str>, follow: bool) -> Result<()> {
         let files = self.log_files(host)?;
         let mut tail = Command::new("tail");
         tail.args(["-n", LINES]).args(follow.then_some("-F")).args(files);
-        Err(tail.exec()).context("tail can't be run")
+        Err(tail.exec()).context("failed to run tail")
     }
 }

@@ -1,4 +1,4 @@
-//! What a region or an AWS profile can be called, and how long a region's path can be.
+//! Validates the names of regions and AWS profiles, and the length of a region's path.
 
 use crate::Region;
 use anyhow::{Result, bail};
@@ -6,23 +6,23 @@ use breakwater_types::NodeKind;
 
 const CHARACTERS_MAX: usize = 64;
 
-/// The name becomes a folder's, and a section's in AWS's files, where a blank or a bracket would end it.
+/// The name is used for a folder and for a section in AWS's config files, where a space or bracket would break it.
 pub fn must_fit(what: &str, name: &str) -> Result<()> {
     let fits = |c: char| c.is_alphanumeric() || "-_.".contains(c);
     let begins = name.chars().next().is_some_and(|c| c.is_alphanumeric() || c == '_');
     if !begins || !name.chars().all(fits) || name.chars().count() > CHARACTERS_MAX {
         bail!(
-            "{name:?} can't be the name of {what}: take letters, digits, \"-\", \"_\" and \".\", with a letter or a digit \
+            "{name:?} can't be the name of {what}: use letters, digits, \"-\", \"_\" and \".\", with a letter or a digit \
              first, {CHARACTERS_MAX} characters at most"
         );
     }
     Ok(())
 }
 
-/// The address of a Unix socket has 108 bytes, with the zero that ends it.
+/// The address of a Unix socket has 108 bytes, including the terminating NUL.
 const SOCKET_PATH_BYTES_MAX: usize = 107;
 
-/// An error where the admin sockets of the region's processes would have too long a path.
+/// Fails if the path of an admin socket would be too long.
 pub fn sockets_must_fit(region: &Region) -> Result<()> {
     let sockets = region.hosts.iter().flat_map(|host| {
         let run = host.dir(&region.root).join("run");

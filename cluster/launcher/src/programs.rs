@@ -1,13 +1,13 @@
-//! Where the programs of hosts are.
+//! Locates the programs that hosts run.
 
 use crate::Host;
 use anyhow::{Context, Result, bail};
 use std::path::{Path, PathBuf};
 
-/// Of each host, whatever else it runs.
+/// The program that runs on every host.
 pub(crate) const AGENT: &str = "host-agent";
 
-/// The folder of the programs that hosts run: this one's own, or, where the Debian package has put them, `../lib/breakwater`.
+/// Returns the folder of the hosts' programs: that of this executable, or `../lib/breakwater` in the Debian package.
 pub fn find_programs() -> Result<PathBuf> {
     let own = std::env::current_exe()?;
     let own = own.parent().context("this program has no folder")?;
@@ -16,17 +16,17 @@ pub fn find_programs() -> Result<PathBuf> {
     Ok(if !is_there(own) && is_there(&packaged) { packaged } else { own.to_owned() })
 }
 
-/// Whether a program of others is among those that the user can run.
+/// Whether a program is in the user's `PATH`.
 pub(crate) fn is_installed(program: &str) -> bool {
     std::env::var_os("PATH").is_some_and(|path| std::env::split_paths(&path).any(|dir| dir.join(program).is_file()))
 }
 
-/// An error where a region can't be started for want of them.
+/// Fails if the hosts' programs are not installed.
 pub(crate) fn must_be_there(folder: &Path) -> Result<()> {
     if !folder.join(AGENT).is_file() {
         bail!(
             "{AGENT} is missing in {}: `cargo install --git URL breakwater`, the Debian package, or scripts/up in a checkout \
-             brings it",
+             installs it",
             folder.display()
         );
     }

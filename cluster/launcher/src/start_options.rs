@@ -1,4 +1,4 @@
-//! What a person chooses at a region's first start, and can't change later.
+//! The options of a region's first start, which can't be changed later.
 
 use crate::{PORT_OFFSET_MAX, Region, Settings};
 use anyhow::{Result, bail};
@@ -7,10 +7,10 @@ use clap::{Args, value_parser};
 use std::fmt::Display;
 use std::net::Ipv4Addr;
 
-/// A month: an item that expired five years ago isn't deleted at all.
+/// The limit is a month, because an item that expired five years ago is never deleted.
 const EXPIRY_DELAY_MAX_S: u32 = 31 * 24 * 3_600;
 
-/// Only what is given on the command line.
+/// The options given on the command line, without defaults.
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Options for the first start of a region")]
 pub struct StartOptions {
@@ -20,10 +20,10 @@ pub struct StartOptions {
     /// IPv4 address of this machine at which the ports are published; 0.0.0.0 for all [default: 127.0.0.1].
     #[arg(long, value_name = "ADDRESS")]
     pub listen: Option<Ipv4Addr>,
-    /// AWS's name of the region [default: us-east-1].
+    /// AWS region name [default: us-east-1].
     #[arg(long)]
     pub region: Option<RegionName>,
-    /// Twelve digits of the first account [default: 111122223333].
+    /// The 12-digit ID of the first account [default: 111122223333].
     #[arg(long)]
     pub account: Option<AccountId>,
     /// DynamoDB nodes in each zone [default: 1].
@@ -32,7 +32,7 @@ pub struct StartOptions {
     /// Minimum number of partitions of a table [default: 1].
     #[arg(long, value_name = "N")]
     pub partitions_min: Option<u32>,
-    /// Seconds that expired items of DynamoDB stay; AWS deletes them within days [default: 0].
+    /// Seconds before expired DynamoDB items are deleted; AWS takes up to a few days [default: 0].
     #[arg(long, value_name = "SECONDS", value_parser = value_parser!(u32).range(..=i64::from(EXPIRY_DELAY_MAX_S)))]
     pub expiry_delay: Option<u32>,
     /// Storage engine of the nodes, fjall or sled [default: fjall].
@@ -40,13 +40,13 @@ pub struct StartOptions {
     pub engine: Option<String>,
 }
 
-/// An option that was given, where the region has another value.
-fn other<T: PartialEq + Display>(option: &str, asked: Option<&T>, own: &T) -> Option<String> {
-    asked.filter(|asked| *asked != own).map(|_| format!("{option} {own}"))
+/// Returns the option with its current value if a different value was requested.
+fn other<T: PartialEq + Display>(option: &str, requested: Option<&T>, own: &T) -> Option<String> {
+    requested.filter(|requested| *requested != own).map(|_| format!("{option} {own}"))
 }
 
 impl StartOptions {
-    /// For a first start.
+    /// Returns the settings for a first start.
     pub fn settings(&self, name: &str) -> Settings {
         let defaults = Settings::new(name);
         Settings {
@@ -64,23 +64,23 @@ impl StartOptions {
 }
 
 impl Region {
-    /// An error where the region was made with other options: its settings are those of its first start.
-    pub fn must_have(&self, asked: &StartOptions) -> Result<()> {
+    /// Fails if the region was created with different options.
+    pub fn must_have(&self, requested: &StartOptions) -> Result<()> {
         let own = &self.settings;
         let others = [
-            other("--port-offset", asked.port_offset.as_ref(), &own.port_offset),
-            other("--listen", asked.listen.as_ref(), &own.listen),
-            other("--region", asked.region.as_ref(), &own.region),
-            other("--account", asked.account.as_ref(), &own.account),
-            other("--dynamo-nodes", asked.dynamo_nodes.as_ref(), &own.dynamo_nodes_per_zone),
-            other("--partitions-min", asked.partitions_min.as_ref(), &own.partitions_min),
-            other("--expiry-delay", asked.expiry_delay.as_ref(), &own.expiry_delay_s),
-            other("--engine", asked.engine.as_ref(), &own.engine),
+            other("--port-offset", requested.port_offset.as_ref(), &own.port_offset),
+            other("--listen", requested.listen.as_ref(), &own.listen),
+            other("--region", requested.region.as_ref(), &own.region),
+            other("--account", requested.account.as_ref(), &own.account),
+            other("--dynamo-nodes", requested.dynamo_nodes.as_ref(), &own.dynamo_nodes_per_zone),
+            other("--partitions-min", requested.partitions_min.as_ref(), &own.partitions_min),
+            other("--expiry-delay", requested.expiry_delay.as_ref(), &own.expiry_delay_s),
+            other("--engine", requested.engine.as_ref(), &own.engine),
         ];
         let others: Vec<String> = others.into_iter().flatten().collect();
         if !others.is_empty() {
             bail!(
-                "the region {:?} is there already, with {}: {} removes it and its data, then another one can be chosen",
+                "the region {:?} already exists with {}: to change that, remove it and its data with {}",
                 own.name,
                 others.join(" "),
                 self.hints.command("down --wipe")

@@ -1,9 +1,9 @@
-//! Endpoints of databases: each is a port, which leads to the server that takes writes now. Control nodes say which there are.
+//! Database endpoints: each is a port that routes to the current primary. The routes come from the control nodes.
 //!
-//! A server on this host gets the connections themselves; what is said to others passes through here.
+//! A server on this host receives the connection itself; connections to other hosts are proxied.
 //!
-//! Invariant: a connection ends as soon as another server leads, so that nobody goes on talking to the former one. Where this node
-//! dies before that, the server's own host ends it.
+//! Invariant: a connection is closed as soon as the primary changes, so that no client stays connected to the previous
+//! one. If this node dies first, the server's host closes the connection.
 
 use crate::handover::{hand_over, supervise};
 use breakwater_handover::SentConnection;
@@ -20,21 +20,21 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
-/// While there are databases, so that a new primary is found soon; and else.
-const EVERY: Duration = Duration::from_millis(200);
-const IDLE: Duration = Duration::from_secs(1);
-const PATIENCE: Duration = Duration::from_millis(400);
-const PAUSE: Duration = Duration::from_millis(50);
-/// How long a client waits while no server takes its connection: a failover takes less.
-const SEARCH_MAX: Duration = Duration::from_secs(15);
-const ANSWER_BYTES_MAX: u64 = 4 << 20;
+/// Routes are polled often while databases exist, so that a failover is noticed quickly.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(400);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// How long a client waits for a server to accept its connection. A failover takes less.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(15);
+const RESPONSE_BYTES_MAX: u64 = 4 << 20;
 const BUFFER_BYTES: usize = 32 << 10;
-const QUESTION: &[u8] = b"GET /status HTTP/1.1\r\nHost: control\r\nConnection: close\r\n\r\n";
+const STATUS_REQUEST: &[u8] = b"GET /status HTTP/1.1\r\nHost: control\r\nConnection: close\r\n\r\n";
 
-/// Where an endpoint leads. None while a new primary is on its way.
+/// The route of an endpoint. `to` is None during a failover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 struct Route {
-    /// An address of its own. None: that of all endpoints.
+    /// The endpoint's own address, or None for the shared one.
     #[serde(default)]
     at: Option<IpAddr>,
     port: u16,
@@ -45,103 +45,107 @@ struct Route {
 pub struct Databases {
     /// Where the endpoints are published.
     pub address: IpAddr,
-    /// The pages of control nodes.
+    /// The status pages of the control nodes.
     pub controls: Vec<Named>,
-    /// All their connections.
+    /// The maximum number of connections across all endpoints.
     pub open_max: usize,
     pub stopping: watch::Receiver<bool>,
 }
 
-/// What a control node knows, or none where it doesn't answer.
-async fn ask(control: SocketAddr) -> Option<Vec<Route>> {
-    let asked = async {
+/// Fetches the routes from a control node. Returns None if it doesn't respond.
+async fn fetch_routes(control: SocketAddr) -> Option<Vec<Route>> {
+    let fetch = async {
         let mut stream = breakwater_net::connect(control).await.ok()?;
-        stream.write_all(QUESTION).await.ok()?;
-        let mut answer = Vec::new();
-        stream.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await.ok()?;
-        read(&answer)
+        stream.write_all(STATUS_REQUEST).await.ok()?;
+        let mut response = Vec::new();
+        stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response).await.ok()?;
+        read(&response)
     };
-    tokio::time::timeout(PATIENCE, asked).await.ok()?
+    tokio::time::timeout(ATTEMPT_TIMEOUT, fetch).await.ok()?
 }
 
-fn read(answer: &[u8]) -> Option<Vec<Route>> {
-    let body = answer.windows(4).position(|end| end == b"\r\n\r\n")? + 4;
-    let status: Value = serde_json::from_slice(&answer[body..]).ok()?;
-    // A control node of an earlier build, or one that starts, knows of none.
+fn read(response: &[u8]) -> Option<Vec<Route>> {
+    let body = response.windows(4).position(|end| end == b"\r\n\r\n")? + 4;
+    let status: Value = serde_json::from_slice(&response[body..]).ok()?;
+    // A control node of an earlier build, or one that is starting, reports no routes.
     serde_json::from_value(status.get("databases")?.clone()).ok()
 }
 
-/// Where clients come in.
-type Place = (Option<IpAddr>, u16);
+/// The address and port that an endpoint listens on.
+type ListenAddress = (Option<IpAddr>, u16);
 
-/// The newest of what several say.
-fn newest(answers: Vec<Vec<Route>>) -> BTreeMap<Place, Route> {
-    let mut all: BTreeMap<Place, Route> = BTreeMap::new();
-    for route in answers.into_iter().flatten() {
-        let known = all.entry((route.at, route.port)).or_insert(route);
-        if (route.generation, route.to.is_some()) > (known.generation, known.to.is_some()) {
-            *known = route;
+/// Merges the responses of the control nodes, using the newest route of each endpoint.
+fn newest(responses: Vec<Vec<Route>>) -> BTreeMap<ListenAddress, Route> {
+    let mut all: BTreeMap<ListenAddress, Route> = BTreeMap::new();
+    for route in responses.into_iter().flatten() {
+        let current = all.entry((route.at, route.port)).or_insert(route);
+        if (route.generation, route.to.is_some()) > (current.generation, current.to.is_some()) {
+            *current = route;
         }
     }
     all
 }
 
 impl Databases {
-    /// Follows the control nodes until this node stops.
+    /// Polls the control nodes and updates the listeners until this node stops.
     pub async fn run(self) {
-        let mut open: BTreeMap<Place, watch::Sender<Route>> = BTreeMap::new();
+        let mut open: BTreeMap<ListenAddress, watch::Sender<Route>> = BTreeMap::new();
         let connections = Arc::new(Semaphore::new(self.open_max));
         let mut stopping = self.stopping.clone();
         loop {
-            let answers = join_all(self.controls.iter().map(|control| ask(control.address))).await;
-            let answers: Vec<Vec<Route>> = answers.into_iter().flatten().collect();
-            // Where nobody answers, all stays as it is.
-            if !answers.is_empty() {
-                let routes = newest(answers);
-                open.retain(|place, _| routes.contains_key(place));
-                for (place, route) in routes {
-                    match open.get(&place) {
-                        Some(known) => drop(known.send_if_modified(|known| std::mem::replace(known, route) != route)),
-                        None => match Listener::bind(SocketAddr::new(place.0.unwrap_or(self.address), place.1)).await {
-                            Ok(listener) => {
-                                let (sender, receiver) = watch::channel(route);
-                                tokio::spawn(serve(listener, receiver, connections.clone()));
-                                open.insert(place, sender);
+            let responses = join_all(self.controls.iter().map(|control| fetch_routes(control.address))).await;
+            let responses: Vec<Vec<Route>> = responses.into_iter().flatten().collect();
+            // If no control node responds, the current routes stay in effect.
+            if !responses.is_empty() {
+                let routes = newest(responses);
+                open.retain(|address, _| routes.contains_key(address));
+                for (address, route) in routes {
+                    match open.get(&address) {
+                        Some(current) => {
+                            current.send_if_modified(|current| std::mem::replace(current, route) != route);
+                        }
+                        None => {
+                            match Listener::bind(SocketAddr::new(address.0.unwrap_or(self.address), address.1)).await {
+                                Ok(listener) => {
+                                    let (sender, receiver) = watch::channel(route);
+                                    tokio::spawn(serve(listener, receiver, connections.clone()));
+                                    open.insert(address, sender);
+                                }
+                                Err(e) => {
+                                    tracing::warn!(port = address.1, error = %e, "failed to listen on database endpoint, will retry")
+                                }
                             }
-                            Err(e) => {
-                                tracing::warn!(port = place.1, error = %e, "a database's endpoint can't be listened on")
-                            }
-                        },
+                        }
                     }
                 }
             }
-            let pause = if open.is_empty() { IDLE } else { EVERY };
-            if tokio::time::timeout(pause, stopping.wait_for(|stopping| *stopping)).await.is_ok() {
+            let interval = if open.is_empty() { IDLE_POLL_INTERVAL } else { POLL_INTERVAL };
+            if tokio::time::timeout(interval, stopping.wait_for(|stopping| *stopping)).await.is_ok() {
                 return;
             }
         }
     }
 }
 
-/// Until the endpoint is gone.
+/// Accepts connections until the endpoint is removed.
 async fn serve(listener: Listener, route: watch::Receiver<Route>, connections: Arc<Semaphore>) {
     let mut gone = route.clone();
     let gone = async { while gone.changed().await.is_ok() {} };
     let take = async {
         loop {
-            // Meanwhile further clients wait in the kernel's queue.
-            let Ok(place) = connections.clone().acquire_owned().await else { return };
+            // At the limit, further clients wait in the kernel's backlog.
+            let Ok(permit) = connections.clone().acquire_owned().await else { return };
             match listener.accept().await {
                 Ok((client, _)) => {
                     let route = route.clone();
                     tokio::spawn(async move {
                         forward(client, route).await;
-                        drop(place);
+                        drop(permit);
                     });
                 }
                 Err(e) => {
-                    tracing::warn!(error = %e, "can't accept connections");
-                    tokio::time::sleep(PAUSE).await;
+                    tracing::warn!(error = %e, "failed to accept connection, will retry");
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
             }
         }
@@ -152,52 +156,54 @@ async fn serve(listener: Listener, route: watch::Receiver<Route>, connections: A
     }
 }
 
-/// A client's way to a server.
-enum Way {
-    /// The server has its connection.
+/// How a client is connected to its server.
+enum Link {
+    /// The connection was handed over to the server.
     HandedOver(SentConnection, IpAddr),
-    Copied(Stream, Stream),
+    Proxied(Stream, Stream),
 }
 
-/// One attempt. The client's connection comes back where it fails.
-async fn reach(to: SocketAddr, client: TcpStream) -> Result<Way, TcpStream> {
+/// Makes one attempt to connect the client, and returns its connection on failure.
+async fn try_connect(to: SocketAddr, client: TcpStream) -> Result<Link, TcpStream> {
     let client = match hand_over(to, client).await {
-        Ok(given) => return Ok(Way::HandedOver(given, to.ip())),
+        Ok(given) => return Ok(Link::HandedOver(given, to.ip())),
         Err(client) => client,
     };
-    let Ok(Ok(server)) = tokio::time::timeout(PATIENCE, breakwater_net::connect(to)).await else { return Err(client) };
+    let Ok(Ok(server)) = tokio::time::timeout(ATTEMPT_TIMEOUT, breakwater_net::connect(to)).await else {
+        return Err(client);
+    };
     let copy = client.try_clone().and_then(Stream::from_tcp);
-    copy.map(|client| Way::Copied(client, server)).map_err(|_| client)
+    copy.map(|client| Link::Proxied(client, server)).map_err(|_| client)
 }
 
-async fn connect(route: &mut watch::Receiver<Route>, mut client: TcpStream) -> Option<(Way, u64)> {
-    let until = Instant::now() + SEARCH_MAX;
+async fn connect(route: &mut watch::Receiver<Route>, mut client: TcpStream) -> Option<(Link, u64)> {
+    let until = Instant::now() + FAILOVER_TIMEOUT;
     while Instant::now() < until && route.has_changed().is_ok() {
         let Route { to, generation, .. } = *route.borrow_and_update();
         if let Some(to) = to {
-            client = match reach(to, client).await {
-                Ok(way) => return Some((way, generation)),
+            client = match try_connect(to, client).await {
+                Ok(link) => return Some((link, generation)),
                 Err(client) => client,
             };
         }
-        let _ = tokio::time::timeout(PAUSE, route.changed()).await;
+        let _ = tokio::time::timeout(RETRY_DELAY, route.changed()).await;
     }
     None
 }
 
 async fn forward(client: Stream, mut route: watch::Receiver<Route>) {
     let (Ok(source), Ok(client)) = (client.peer_addr(), client.into_tcp()) else { return };
-    let Some((way, generation)) = connect(&mut route, client).await else { return };
-    // Also where the endpoint is gone.
+    let Some((link, generation)) = connect(&mut route, client).await else { return };
+    // This also resolves when the endpoint is removed.
     let moved = async { drop(route.wait_for(|route| route.generation != generation).await) };
-    match way {
-        Way::HandedOver(mut given, to) => {
+    match link {
+        Link::HandedOver(mut given, to) => {
             supervise(&mut given, source.ip(), to, moved).await;
         }
-        Way::Copied(mut client, mut server) => tokio::select! {
+        Link::Proxied(mut client, mut server) => tokio::select! {
             ended = tokio::io::copy_bidirectional_with_sizes(&mut client, &mut server, BUFFER_BYTES, BUFFER_BYTES) => {
                 if let Err(e) = ended {
-                    tracing::debug!(error = %e, "a connection ended");
+                    tracing::debug!(error = %e, "database connection failed");
                 }
             }
             () = moved => {}
@@ -210,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_primary_counts_whoever_says_it() {
+    fn the_newest_route_wins_whichever_node_reports_it() {
         let route = |port, to: Option<&str>, generation| Route {
             at: None,
             port,
@@ -218,11 +224,11 @@ mod tests {
             generation,
         };
         let (old, new) = (route(1, Some("127.0.0.1:1"), 1), route(1, Some("127.0.0.2:1"), 2));
-        let on_its_way = route(1, None, 2);
-        assert_eq!(newest(vec![vec![old], vec![on_its_way]])[&(None, 1)], on_its_way);
-        assert_eq!(newest(vec![vec![on_its_way], vec![new], vec![old]])[&(None, 1)], new);
+        let failing_over = route(1, None, 2);
+        assert_eq!(newest(vec![vec![old], vec![failing_over]])[&(None, 1)], failing_over);
+        assert_eq!(newest(vec![vec![failing_over], vec![new], vec![old]])[&(None, 1)], new);
         let page = br#"{"databases":[{"port":1,"to":null,"generation":2}]}"#;
-        assert_eq!(read(&[b"HTTP/1.1 200 OK\r\n\r\n", &page[..]].concat()), Some(vec![on_its_way]));
+        assert_eq!(read(&[b"HTTP/1.1 200 OK\r\n\r\n", &page[..]].concat()), Some(vec![failing_over]));
         assert_eq!(read(b"HTTP/1.1 200 OK\r\n\r\n{}"), None);
     }
 }

@@ -34,18 +34,18 @@ fn read(source: &mut Source) -> (Common, Ports) {
     let ports = Ports {
         front: source.required("front", "where the region's AWS endpoint is published"),
         dynamodb: source.required("dynamodb", "where the DynamoDB endpoint of the data nodes is published"),
-        console: source.optional("console", "another port for the AWS endpoint, where browsers block the first one"),
+        console: source.optional("console", "second address of the AWS endpoint, for when browsers block its port"),
         databases: source.optional("databases", "address at which the endpoints of databases are published"),
-        controls: source.or("controls", vec![], "pages of control nodes, which know the databases"),
+        controls: source.or("controls", vec![], "status pages of control nodes, polled for database routes"),
         fronts: source.required("fronts", "front doors of control nodes"),
         dynamos: source.required("dynamos", "front doors of dynamo nodes"),
-        connections_max: source.or("connections_max", 4_096, "open connections of each port"),
-        first_byte_ms: source.or("first_byte_ms", 10_000, "in which a client says something"),
+        connections_max: source.or("connections_max", 4_096, "maximum number of open connections per port"),
+        first_byte_ms: source.or("first_byte_ms", 10_000, "milliseconds to wait for a client's first byte"),
     };
     (common, ports)
 }
 
-/// Runs the node until it is told to stop.
+/// Runs the node until it receives a signal to stop.
 #[must_use]
 pub fn main() -> ExitCode {
     let (common, ports) = match settings("edge-node", read) {
@@ -54,7 +54,8 @@ pub fn main() -> ExitCode {
     };
     run("edge-node", &common.clone(), |shutdown| async move {
         let pages = Pages::new(json!({"name": common.name, "kind": "edge", "zone": null}));
-        // Front doors trust this address. Of a machine's loopback addresses another one would be taken by itself.
+        // Front doors trust this address. Without it, the kernel would choose a different loopback address as the
+        // source.
         if common.address.is_loopback() {
             breakwater_net::set_source(common.address);
         }
@@ -103,7 +104,7 @@ pub fn main() -> ExitCode {
         stop.send_replace(true);
         let bound = Duration::from_millis(common.drain_ms);
         if tokio::time::timeout(bound, forwarding.join_all()).await.is_err() {
-            tracing::warn!("connections are cut that didn't end in time");
+            tracing::warn!("drain timed out, closing the remaining connections");
         }
         Ok(())
     })

@@ -1,11 +1,11 @@
 //! Decides from probe results which front doors get new connections and which have hung. Pure: no clock, no network.
 //!
-//! Silence alone doesn't tell a paused process from an overloaded machine, so each front door is compared with the others. The
-//! last one that may be alive is never dropped.
+//! A missing response doesn't distinguish a paused process from an overloaded machine, so each front door is compared
+//! with the others. The last one that may be alive is never dropped.
 
 use std::time::Duration;
 
-/// A front door that is silent for longer gets no new connections, unless the others are about as slow.
+/// A front door that doesn't respond for longer gets no new connections, unless the others are about as slow.
 const SLOW: Duration = Duration::from_millis(400);
 /// The shortest silence after which a front door counts as hung.
 pub const HUNG_MIN: Duration = Duration::from_millis(800);
@@ -16,7 +16,7 @@ const OWN_DELAY_MAX: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Reported {
     Ready,
-    /// Starting, or stopping in order: it finishes the requests that it has.
+    /// Starting, or draining: it finishes the requests that it has.
     NotReady,
     /// The connection was refused or reset.
     #[default]

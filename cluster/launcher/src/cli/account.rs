@@ -1,6 +1,6 @@
 //! `breakwater account`.
 
-use super::Which;
+use super::RegionArgs;
 use super::output::{print, say};
 use crate::names;
 use anyhow::Result;
@@ -10,19 +10,19 @@ use clap::Subcommand;
 pub enum Account {
     /// Creates an account with the user administrator, and an AWS profile with the user's access key.
     Create {
-        /// Twelve digits; a new number if it is left out.
+        /// The 12-digit account ID. Generated if omitted.
         #[arg(required_unless_present = "temporary")]
         account: Option<String>,
-        /// Name of the AWS profile; the region's name and the account if it is left out, as breakwater-444455556666.
+        /// Name of the AWS profile. The default is REGION-ACCOUNT, such as breakwater-444455556666.
         #[arg(long)]
         profile: Option<String>,
-        /// For a test run: prints nothing but the AWS profile's name, and the root user has no password.
+        /// For test runs: print only the AWS profile's name, and give the root user no password.
         #[arg(long)]
         temporary: bool,
     },
-    /// Deletes an account with all that it holds, and the AWS profile that was written for it.
+    /// Deletes an account, all its resources, and its AWS profile.
     Delete {
-        /// Twelve digits, or the name of the AWS profile.
+        /// The 12-digit account ID, or the name of its AWS profile.
         account: String,
     },
     /// Lists the accounts.
@@ -30,8 +30,8 @@ pub enum Account {
 }
 
 impl Account {
-    pub fn run(self, which: &Which) -> Result<()> {
-        let region = which.existing()?;
+    pub fn run(self, args: &RegionArgs) -> Result<()> {
+        let region = args.existing()?;
         match self {
             Account::Create { account, profile, temporary } => {
                 let account = account.map(|account| account.parse()).transpose()?;
@@ -42,11 +42,11 @@ impl Account {
                 if temporary {
                     return Ok(print(&profile)?);
                 }
-                say(&format!("Account {account} is there, with the user administrator.\n\n  AWS profile    {profile}"));
+                say(&format!("Created account {account} with the user administrator.\n\n  AWS profile    {profile}"));
             }
             Account::Delete { account } => {
                 let account = region.delete_account(&account)?;
-                say(&format!("Account {account} and all that it held are deleted."));
+                say(&format!("Deleted account {account} and all its resources."));
             }
             Account::List => region.accounts()?.iter().try_for_each(|account| print(account))?,
         }

@@ -1,6 +1,6 @@
 //! `breakwater chaos`.
 
-use super::Which;
+use super::RegionArgs;
 use super::output::say;
 use crate::chaos::{self, Action};
 use crate::{Host, Region, fault_records};
@@ -9,7 +9,7 @@ use clap::Args;
 use clap::builder::PossibleValue;
 use std::time::Duration;
 
-/// Actions that aren't done to hosts.
+/// Actions whose target is not a host.
 const STALE: &str = "stale";
 const RANDOM: &str = "random";
 
@@ -18,22 +18,22 @@ pub struct Chaos {
     /// What to do with the target.
     #[arg(value_parser = actions())]
     action: String,
-    /// Zone (az-b), host (dynamo-node-b1), kind of host (control-node), leader (meta-leader, dynamodb-leader:TABLE,
-    /// dynamodb-leader:TABLE/PARTITION) or all. The table for stale; none for random. For start, resume and heal, a role
-    /// means the hosts that were hit under that role.
+    /// A zone (az-b), a host (dynamo-node-b1), a kind of host (control-node), a leader (meta-leader,
+    /// dynamodb-leader:TABLE, dynamodb-leader:TABLE/PARTITION) or all. stale takes a table, and random takes no target.
+    /// For start, resume and heal, a role selects the hosts that had it when the fault was injected.
     target: Option<String>,
-    /// For stale: how many milliseconds reads lag; 0 ends it.
+    /// For stale: the lag of reads in milliseconds; 0 removes the lag.
     ms: Option<u64>,
-    /// For random: the same seed repeats the same faults. A random one if it is left out.
+    /// For random: the same seed repeats the same faults. Random if omitted.
     #[arg(long)]
     seed: Option<u64>,
-    /// For random: how long it takes.
+    /// For random: total duration in seconds.
     #[arg(long, default_value_t = 60)]
     seconds: u64,
     /// For random: number of faults.
     #[arg(long, default_value_t = 5)]
     faults: usize,
-    /// For random: hit leaders of this table too.
+    /// For random: also target the leaders of this table.
     #[arg(long)]
     table: Option<String>,
 }
@@ -41,18 +41,18 @@ pub struct Chaos {
 fn actions() -> Vec<PossibleValue> {
     let of_hosts = Action::ALL.iter().map(|action| PossibleValue::new(action.word()).help(action.about()));
     let others = [
-        PossibleValue::new(STALE).help("Eventually consistent reads of a table lag"),
-        PossibleValue::new(RANDOM).help("Faults at random, each ended before the next"),
+        PossibleValue::new(STALE).help("Make eventually consistent reads of a table lag"),
+        PossibleValue::new(RANDOM).help("Inject random faults, reverting each before the next"),
     ];
     of_hosts.chain(others).collect()
 }
 
 impl Chaos {
-    pub fn run(&self, which: &Which) -> Result<()> {
-        let region = which.existing()?;
+    pub fn run(&self, args: &RegionArgs) -> Result<()> {
+        let region = args.existing()?;
         let target = self.target.as_deref();
         if let Some(ms) = self.ms.filter(|_| self.action != STALE) {
-            bail!("{} has one target: what is {ms}?", self.action);
+            bail!("{} takes one target: unexpected argument {ms}", self.action);
         }
         match self.action.as_str() {
             STALE => stale(&region, target, self.ms),
@@ -65,7 +65,7 @@ impl Chaos {
 fn random(region: &Region, seed: Option<u64>, duration: Duration, faults: usize, table: Option<&str>) -> Result<()> {
     let seed = seed.unwrap_or_else(|| {
         let seed = chaos::any_seed();
-        // Beside the lines of JSON.
+        // Standard output is reserved for the JSON lines.
         eprintln!("--seed {seed} repeats these faults");
         seed
     });
@@ -74,11 +74,11 @@ fn random(region: &Region, seed: Option<u64>, duration: Duration, faults: usize,
 
 fn stale(region: &Region, table: Option<&str>, ms: Option<u64>) -> Result<()> {
     let (Some(table), Some(ms)) = (table, ms) else {
-        bail!("which table, and by how many milliseconds? As {}", region.hints.command("chaos stale Music 500"));
+        bail!("stale needs a table and a lag in milliseconds, as in {}", region.hints.command("chaos stale Music 500"));
     };
     let replicas = chaos::stale(region, table, ms)?;
     say(&match ms {
-        0 => format!("eventually consistent reads of {table} lag no more"),
+        0 => format!("eventually consistent reads of {table} no longer lag"),
         ms => format!("eventually consistent reads of {table} lag by {ms} ms on {replicas} replicas"),
     });
     Ok(())
@@ -87,7 +87,7 @@ fn stale(region: &Region, table: Option<&str>, ms: Option<u64>) -> Result<()> {
 fn act(region: &Region, word: &str, target: Option<&str>) -> Result<()> {
     let action = Action::parse(word).with_context(|| format!("{word:?} is not an action"))?;
     let example = || region.hints.command(&format!("chaos {word} az-b"));
-    let target = target.with_context(|| format!("what to {word}? As {}", example()))?;
+    let target = target.with_context(|| format!("{word} needs a target, as in {}", example()))?;
     let (hosts, down) = chaos::split_down(region, action, &resolve(region, action, target)?);
     if hosts.is_empty() && matches!(action, Action::Pause | Action::Cut | Action::Isolate) {
         bail!("{target} is down: {} starts it", region.hints.command(&format!("chaos start {target}")));
@@ -120,7 +120,8 @@ fn act(region: &Region, word: &str, target: Option<&str>) -> Result<()> {
     Ok(())
 }
 
-/// A role moves to another host when its host fails. So the end of a fault goes to the hosts that had the role when it began.
+/// A role moves to another host when its host fails, so a fault is reverted on the hosts that had the role when it was
+/// injected.
 fn resolve<'a>(region: &'a Region, action: Action, target: &str) -> Result<Vec<&'a Host>> {
     let mut faulty = fault_records::hosts(region, action, target);
     faulty.retain(|host| chaos::nothing_to_undo(region, action, host).is_none());

@@ -1,6 +1,6 @@
 //! `breakwater down`.
 
-use super::Which;
+use super::RegionArgs;
 use super::output::say;
 use crate::{Settings, upgrade};
 use anyhow::{Context, Result};
@@ -14,9 +14,9 @@ pub struct Down {
 }
 
 impl Down {
-    pub fn run(&self, which: &Which) -> Result<()> {
-        let region = which.open(Settings::new(&which.name))?;
-        // The data of containers may outlast them.
+    pub fn run(&self, args: &RegionArgs) -> Result<()> {
+        let region = args.open(Settings::new(&args.name))?;
+        // The data of containers may still exist after the containers are removed.
         if !region.root.exists() {
             region.must_exist()?;
         }
@@ -31,9 +31,7 @@ impl Down {
         if region.root.exists() {
             std::fs::remove_dir_all(&region.root).with_context(|| format!("removing {}", region.root.display()))?;
         }
-        say(&format!(
-            "The region is down, and its data removed. AWS profiles that it wrote stay where they are: {profiles}."
-        ));
+        say(&format!("The region is down, and its data removed. Its AWS profiles were not removed: {profiles}."));
         Ok(())
     }
 }

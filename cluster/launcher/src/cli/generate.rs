@@ -7,7 +7,7 @@ use clap_complete::Shell;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Where each shell looks below a folder of shared data.
+/// The completion file of each shell, relative to the data folder.
 const COMPLETIONS: [(Shell, &str); 3] = [
     (Shell::Bash, "bash-completion/completions/breakwater"),
     (Shell::Zsh, "zsh/site-functions/_breakwater"),
@@ -16,7 +16,8 @@ const COMPLETIONS: [(Shell, &str); 3] = [
 
 #[derive(Args)]
 pub struct Generate {
-    /// Folder of shared data, as ~/.local/share. The files are written to man/man1, and where bash, zsh and fish look.
+    /// Data folder, such as ~/.local/share. Files are written to man/man1 and to the completion folders of bash, zsh
+    /// and fish.
     folder: PathBuf,
 }
 

@@ -1,28 +1,28 @@
 //! `breakwater host-profile`.
 
-use super::Which;
+use super::RegionArgs;
 use super::output::print;
 use anyhow::Result;
 use clap::Args;
 
 #[derive(Args)]
 pub struct HostProfile {
-    /// Name of the host, as dynamo-node-b1.
+    /// Name of the host, such as dynamo-node-b1.
     host: String,
-    /// Name of the instance profile that the host gets.
+    /// Name of the instance profile to attach.
     #[arg(conflicts_with = "none")]
     profile: Option<String>,
     /// Remove the host's instance profile.
     #[arg(long)]
     none: bool,
-    /// Account that the profile belongs to; the region's first one if it is left out.
+    /// Account that owns the profile. The default is the region's first account.
     #[arg(long)]
     account: Option<String>,
 }
 
 impl HostProfile {
-    pub fn run(&self, which: &Which) -> Result<()> {
-        let region = which.existing()?;
+    pub fn run(&self, args: &RegionArgs) -> Result<()> {
+        let region = args.existing()?;
         let account = self.account.as_ref().map_or(Ok(region.settings.account.clone()), |account| account.parse())?;
         let set = region.host_profile(&self.host, &account, self.profile.as_deref(), self.none)?;
         let word = |name: &str| set[name].as_str().unwrap_or("-").to_owned();

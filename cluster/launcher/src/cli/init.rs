@@ -1,6 +1,6 @@
 //! `breakwater init`.
 
-use super::Which;
+use super::RegionArgs;
 use crate::{Settings, initialise_for_containers};
 use anyhow::Result;
 use clap::Args;
@@ -14,7 +14,7 @@ pub struct Init {
 }
 
 impl Init {
-    pub fn run(&self, which: &Which) -> Result<()> {
-        initialise_for_containers(&which.folder()?, &Settings::new(&which.name), &self.host_dir)
+    pub fn run(&self, args: &RegionArgs) -> Result<()> {
+        initialise_for_containers(&args.folder()?, &Settings::new(&args.name), &self.host_dir)
     }
 }

@@ -1,6 +1,6 @@
 //! `breakwater kms`.
 
-use super::Which;
+use super::RegionArgs;
 use super::input::hidden_line;
 use super::output::{print, say};
 use crate::{Host, Region};
@@ -14,25 +14,25 @@ use std::io;
 
 #[derive(Subcommand)]
 pub enum Kms {
-    /// Seals the root key of the kms-nodes: they start only when it has been unsealed.
+    /// Seals the root key, so that kms-nodes start only after it has been unsealed.
     Seal {
-        /// Prints so many shares of the key that unseals it, each for another operator.
+        /// Number of key shares to print, one for each operator.
         #[arg(long, default_value_t = 5, conflicts_with = "token")]
         shares: u8,
-        /// How many of the shares unseal it.
+        /// Number of shares needed to unseal.
         #[arg(long, default_value_t = 3, conflicts_with = "token")]
         threshold: u8,
-        /// By the PKCS#11 tokens that the settings of the kms-nodes name, without operators.
+        /// Seal with the PKCS#11 tokens in the kms-nodes' settings instead of shares.
         #[arg(long)]
         token: bool,
     },
-    /// Unseals the root key with operators' shares, one a line of the standard input.
+    /// Unseals the root key with shares from standard input, one per line.
     Unseal,
 }
 
 impl Kms {
-    pub fn run(self, which: &Which) -> Result<()> {
-        let region = which.existing()?;
+    pub fn run(self, args: &RegionArgs) -> Result<()> {
+        let region = args.existing()?;
         match self {
             Kms::Seal { token: true, .. } => seal_by_tokens(&region),
             Kms::Seal { shares, threshold, .. } => seal(&region, threshold, shares),
@@ -58,36 +58,38 @@ fn seal(region: &Region, threshold: u8, shares: u8) -> Result<()> {
     for text in &texts {
         print(text)?;
     }
-    // What was not printed can't unseal anything: until here the root key opens as before.
+    // Delete the unseal key only after the shares are printed, so that a failure can't lock the root key for good.
     delete_unseal_key(&region.root)?;
     say(&format!(
-        "\nThese shares are shown only now. Kms-nodes that are started while no other one runs wait for {threshold} of them: {}",
+        "\nThese shares won't be shown again. A kms-node that starts while no other is running needs {threshold} of them: {}",
         region.hints.command("kms unseal")
     ));
     Ok(())
 }
 
 fn unseal(region: &Region) -> Result<()> {
-    let ask = |host: &Host, share: Option<&str>| region.ask(host, "/unseal", &json!({ "share": share }).to_string());
-    let waits = kms_hosts(region).find_map(|host| Some((host, ask(host, None).ok()?)));
+    let submit = |host: &Host, share: Option<&str>| region.ask(host, "/unseal", &json!({ "share": share }).to_string());
+    let waits = kms_hosts(region).find_map(|host| Some((host, submit(host, None).ok()?)));
     let Some((host, mut state)) = waits else {
-        bail!("no kms-node waits to be unsealed: {} shows how they are", region.hints.command("status"));
+        bail!("no kms-node is waiting to be unsealed: {} shows their state", region.hints.command("status"));
     };
     while state["needed"] != 0 {
-        say(&format!("{} more of {} shares are needed. The next one:", state["needed"], state["of"]));
-        let Some(line) = hidden_line()? else { bail!("the root key stays sealed: {} more shares", state["needed"]) };
+        say(&format!("{} more of {} shares are needed. Enter the next share:", state["needed"], state["of"]));
+        let Some(line) = hidden_line()? else {
+            bail!("the root key stays sealed: {} more shares are needed", state["needed"])
+        };
         if line.trim().is_empty() {
             continue;
         }
-        state = match ask(host, Some(&line)) {
+        state = match submit(host, Some(&line)) {
             Ok(state) => state,
             Err(e) if isatty(io::stdin()) => {
                 say(&format!("{e:#}"));
-                ask(host, None)?
+                submit(host, None)?
             }
             Err(e) => return Err(e),
         };
     }
-    say("The root key is unsealed: the kms-nodes start.");
+    say("The root key is unsealed: the kms-nodes are starting.");
     Ok(())
 }

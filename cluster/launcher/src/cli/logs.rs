@@ -1,12 +1,12 @@
 //! `breakwater logs`.
 
-use super::Which;
+use super::RegionArgs;
 use anyhow::Result;
 use clap::Args;
 
 #[derive(Args)]
 pub struct Logs {
-    /// Name of the host, as dynamo-node-a1; all hosts if it is left out.
+    /// Name of the host, such as dynamo-node-a1. All hosts if omitted.
     host: Option<String>,
     /// Print new lines as they are written, until interrupted.
     #[arg(short, long)]
@@ -14,7 +14,7 @@ pub struct Logs {
 }
 
 impl Logs {
-    pub fn run(&self, which: &Which) -> Result<()> {
-        which.existing()?.show_logs(self.host.as_deref(), self.follow)
+    pub fn run(&self, args: &RegionArgs) -> Result<()> {
+        args.existing()?.show_logs(self.host.as_deref(), self.follow)
     }
 }

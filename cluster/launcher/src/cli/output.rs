@@ -1,15 +1,15 @@
-//! What the program prints.
+//! Writes to standard output.
 
 use std::io::Write;
 
-/// As `println!`, but an error instead of a panic where the reader has closed the pipe.
+/// Like `println!`, but returns an error instead of panicking if the pipe is closed.
 pub fn print(text: &str) -> std::io::Result<()> {
     let mut out = std::io::stdout().lock();
     writeln!(out, "{text}")?;
     out.flush()
 }
 
-/// Reports progress: the work goes on where the reader has closed the pipe, as in `breakwater up | head`.
+/// Reports progress and ignores a closed pipe, so that `breakwater up | head` still starts the region.
 pub fn say(text: &str) {
     let _ = print(text);
 }

@@ -1,6 +1,6 @@
 //! `breakwater status`.
 
-use super::Which;
+use super::RegionArgs;
 use super::output::print;
 use crate::{HostStatus, Region, Status};
 use anyhow::Result;
@@ -35,8 +35,8 @@ pub struct ShowStatus {
 }
 
 impl ShowStatus {
-    pub fn run(&self, which: &Which) -> Result<ExitCode> {
-        let region = which.existing()?;
+    pub fn run(&self, args: &RegionArgs) -> Result<ExitCode> {
+        let region = args.existing()?;
         loop {
             let status = if self.watch { Status::gather(&region) } else { settled(&region) };
             if self.json {

@@ -1,6 +1,6 @@
 //! `breakwater trail-files`.
 
-use super::Which;
+use super::RegionArgs;
 use super::output::{print, say};
 use crate::Region;
 use anyhow::{Result, bail};
@@ -12,7 +12,7 @@ use std::process::ExitCode;
 pub enum TrailFiles {
     /// Lists files: creation time, size, path.
     List {
-        /// BUCKET or BUCKET/PREFIX; all files if it is left out.
+        /// BUCKET or BUCKET/PREFIX. All files if omitted.
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
     },
@@ -25,15 +25,15 @@ pub enum TrailFiles {
     /// Validates digests, their chain, and the log files that they name, as `aws cloudtrail validate-logs` does. Exits with 1
     /// if one is invalid, or if there are none.
     Validate {
-        /// Buckets, or folders that copy has made; a folder where both have the name.
+        /// Buckets, or folders written by copy. If a name matches both, the folder is used.
         #[arg(required = true, value_name = "BUCKET|FOLDER")]
         sources: Vec<String>,
     },
 }
 
 impl TrailFiles {
-    pub fn run(&self, which: &Which) -> Result<ExitCode> {
-        let region = which.existing()?;
+    pub fn run(&self, args: &RegionArgs) -> Result<ExitCode> {
+        let region = args.existing()?;
         match self {
             TrailFiles::List { prefix } => list(&region, prefix)?,
             TrailFiles::Copy { prefix, folder } => copy(&region, prefix, folder)?,
@@ -61,13 +61,13 @@ fn copy(region: &Region, prefix: &str, folder: &Path) -> Result<()> {
     let copied = region.copy_trail_files(prefix, folder)?;
     if copied == 0 {
         let list = region.hints.command("trail-files list");
-        bail!("there is nothing under {prefix:?}: {list} shows what there is");
+        bail!("there is nothing under {prefix:?}: {list} lists all files");
     }
     say(&format!("{copied} files copied"));
     Ok(())
 }
 
-/// Whether it is all valid.
+/// Returns whether all files are valid.
 fn validate(region: &Region, what: &str) -> Result<bool> {
     let is_folder = Path::new(what).is_dir();
     let report = if is_folder { region.validate_folder(Path::new(what))? } else { region.validate_bucket(what)? };
@@ -75,11 +75,11 @@ fn validate(region: &Region, what: &str) -> Result<bool> {
     say(&format!("Validating the {} {what}", if is_folder { "folder" } else { "bucket" }));
     report.invalid.iter().chain(&report.summaries).for_each(|line| say(line));
     if report.summaries.is_empty() {
-        say("No digests found: a trail that was made with --enable-log-file-validation delivers one an hour");
+        say("No digests found: a trail created with --enable-log-file-validation delivers one every hour");
     }
     if report.unnamed > 0 {
         let files = if report.unnamed == 1 { "log file is" } else { "log files are" };
-        say(&format!("{} {files} named by no valid digest (yet): nothing is known of them", report.unnamed));
+        say(&format!("{} {files} not yet covered by a valid digest, and can't be validated", report.unnamed));
     }
     Ok(report.is_valid())
 }

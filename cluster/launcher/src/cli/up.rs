@@ -1,6 +1,6 @@
 //! `breakwater up`.
 
-use super::Which;
+use super::RegionArgs;
 use super::input::hidden_line;
 use super::output::say;
 use crate::node_settings::{Change, NodeSettings};
@@ -10,9 +10,9 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use std::time::{Duration, Instant};
 
-const READY_MAX: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
-const STORED_SETTINGS: &str = "Settings that stay with the region";
+const STORED_SETTINGS: &str = "Settings stored with the region";
 
 /// The manual page breaks lines of more than 70 characters.
 const ENVIRONMENT: &str = "\
@@ -29,8 +29,8 @@ Environment:
 pub struct Up {
     #[command(flatten)]
     options: StartOptions,
-    /// Stores a setting of nodes with the region, as smtp=127.0.0.1:25. It applies to each kind of node that has it, or to
-    /// one: control-node:log=debug. KEY=- reads a secret value from the standard input.
+    /// Stores a node setting with the region, such as smtp=127.0.0.1:25. It applies to every kind of node that has the
+    /// setting, or to one kind: control-node:log=debug. KEY=- reads a secret value from standard input.
     #[arg(long, value_name = "[KIND:]KEY=VALUE", help_heading = STORED_SETTINGS)]
     set: Vec<String>,
     /// Removes a setting that --set has stored.
@@ -52,37 +52,37 @@ impl Up {
         removals.chain(assignments).collect()
     }
 
-    pub fn run(&self, which: &Which) -> Result<()> {
+    pub fn run(&self, args: &RegionArgs) -> Result<()> {
         let began = Instant::now();
-        let region = which.open(self.options.settings(&which.name))?;
-        let mut tell = |line: &str| say(&format!("  {line}"));
+        let region = args.open(self.options.settings(&args.name))?;
+        let mut report = |line: &str| say(&format!("  {line}"));
         region.must_have(&self.options)?;
         let key = AdminKey::from_environment()?;
         region.must_have_key(key.as_ref())?;
         let changes = self.changes()?;
-        if which.docker {
+        if args.docker {
             ensure!(changes.is_empty(), "containers take their settings from the environment in docker-compose.yml");
             region.must_exist().context("docker compose up -d starts the containers")?;
         } else {
             if !region.is_kept() {
-                names::must_fit("a region", &which.name)?;
+                names::must_fit("a region", &args.name)?;
             }
             names::sockets_must_fit(&region)?;
-            // Before the settings of a first start are kept: another offset may be chosen then.
+            // Check before the first start stores its options, while the user can still choose another offset.
             region.ports_must_be_free()?;
             // A refused setting must not leave a new region behind.
             NodeSettings::load(&region.root)?.with_changes(&region, &find_programs()?, &changes)?;
             region.initialise(key)?;
             if !changes.is_empty() {
-                store_settings(&region, &changes, &mut tell)?;
+                store_settings(&region, &changes, &mut report)?;
             }
         }
-        if let Some(note) = note_on_node_settings(&region, which.docker) {
-            tell(&note);
+        if let Some(note) = note_on_node_settings(&region, args.docker) {
+            report(&note);
         }
-        let before = region.ends();
-        region.start(&mut tell)?;
-        region.wait_started(READY_MAX, &before, &mut tell)?;
+        let before = region.restart_counts();
+        region.start(&mut report)?;
+        region.wait_started(READY_TIMEOUT, &before, &mut report)?;
         region.write_profile()?;
         say(&welcome(&region, began.elapsed()));
         Ok(())
@@ -123,7 +123,7 @@ fn welcome(region: &Region, took: Duration) -> String {
         if is_installed("aws") { "" } else { "  (`apt-get install awscli` or `pipx install awscli` installs it)" };
     format!(
         "\nThe region {} is ready ({:.1} s): {} hosts in three zones.\n\n  \
-         AWS endpoint   {}\n  DynamoDB       {}  (stays when every control node is down)\n  \
+         AWS endpoint   {}\n  DynamoDB       {}  (available even if all control nodes are down)\n  \
          AWS profile    {name}\n  \
          Console        {}{note}\n\nTry:\n  AWS_PROFILE={name} aws dynamodb list-tables{aws}\n  \
          {}\n  {}",
@@ -138,16 +138,14 @@ fn welcome(region: &Region, took: Duration) -> String {
     )
 }
 
-/// Says so where BREAKWATER_NODE_SETTINGS is set and some nodes don't get it.
+/// Returns a warning if BREAKWATER_NODE_SETTINGS is set but won't reach some nodes.
 fn note_on_node_settings(region: &Region, docker: bool) -> Option<String> {
     std::env::var("BREAKWATER_NODE_SETTINGS").ok().filter(|settings| !settings.trim().is_empty())?;
     if docker {
-        return Some("BREAKWATER_NODE_SETTINGS does nothing here: containers have their settings already".to_owned());
+        return Some("BREAKWATER_NODE_SETTINGS is ignored: the containers are already configured".to_owned());
     }
     let running = region.hosts.iter().filter(|host| region.driver.is_up(host)).count();
     (running > 0).then(|| {
-        format!(
-            "BREAKWATER_NODE_SETTINGS takes effect only for nodes that are started now: {running} hosts run already"
-        )
+        format!("BREAKWATER_NODE_SETTINGS applies only to nodes that start now: {running} hosts are already running")
     })
 }

@@ -1,6 +1,6 @@
 //! `breakwater upgrade`.
 
-use super::Which;
+use super::RegionArgs;
 use super::output::say;
 use crate::upgrade;
 use anyhow::{Result, ensure};
@@ -13,19 +13,19 @@ pub struct Upgrade {
     /// How long to wait for the region after each host, and for the new format at the end.
     #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = value_parser!(u32).range(1..))]
     timeout: u32,
-    /// Continue an upgrade that has stopped at a group, a database or a cache that doesn't recover.
+    /// Continue an upgrade that is blocked by a Raft group, database or cache that doesn't recover.
     #[arg(long)]
     ignore_current_problems: bool,
 }
 
 impl Upgrade {
-    pub fn run(&self, which: &Which) -> Result<()> {
+    pub fn run(&self, args: &RegionArgs) -> Result<()> {
         ensure!(
-            !which.docker,
+            !args.docker,
             "containers run the programs of their image: build it, then `docker compose up -d --no-deps HOST` for one host \
              at a time, the edge first"
         );
-        let region = which.existing()?;
+        let region = args.existing()?;
         let timeout = Duration::from_secs(self.timeout.into());
         let replaced =
             upgrade::run(&region, timeout, self.ignore_current_problems, &mut |line| say(&format!("  {line}")))?;

@@ -1,4 +1,4 @@
-//! What has fewer copies than it should, or needs an operator.
+//! Finds Raft groups with missing replicas, and other problems that need an operator.
 
 use super::{HostStatus, Status};
 use serde_json::Value;
@@ -32,18 +32,18 @@ pub(super) fn groups(hosts: &[HostStatus]) -> Vec<GroupHealth<'_>> {
         if group["role"] == "stopped" {
             stopped.insert((id, host.name.as_str()));
         }
-        // The newest term knows best who leads, and its leader who follows.
+        // Prefer the report with the newest term, and within that term the leader's, which knows the followers.
         let rank = (group["term"].as_u64(), group["leader"] == *host.name);
-        let known = best.entry(id).or_insert((rank, group));
-        if rank > known.0 {
-            *known = (rank, group);
+        let current = best.entry(id).or_insert((rank, group));
+        if rank > current.0 {
+            *current = (rank, group);
         }
     }
     let mut all = Vec::new();
     for (id, (_, group)) in best {
         let running = |node: &str| reachable.get(node).filter(|_| !stopped.contains(&(id, node)));
-        // A leader notices only after a while that a member is gone, and not at all while the group rests. A host with another
-        // id has lost the member's data.
+        // A leader detects a lost member only after a delay, and not at all while the group is idle. A host with a
+        // different Raft id has lost the member's data.
         let is_healthy = |member: &Value| {
             let host = member["node"].as_str().and_then(running);
             member["healthy"] != false && host.is_some_and(|host| host.raft_id == member["raft_id"].as_u64())
@@ -64,7 +64,7 @@ pub(super) fn groups(hosts: &[HostStatus]) -> Vec<GroupHealth<'_>> {
 }
 
 impl GroupHealth<'_> {
-    /// As `2/3`, `3, at rest` or `3/3 +1 learns`.
+    /// Formats the member count, such as `2/3`, `3, at rest` or `3/3 +1 learns`.
     pub fn members(&self) -> String {
         let members = match (self.is_resting, self.unhealthy.len()) {
             (true, 0) => format!("{}, at rest", self.voters),
