@@ -1,10 +1,10 @@
-# Sourced after common.sh by tests that need Docker: an engine, and the image that others are made from.
+# Sourced after common.sh by tests that need Docker. Provides a running engine and a base image.
 # shellcheck shell=bash
 
-# Of the engine that need_docker has started, for whoever is to end it.
+# The pid of the engine that need_docker started, so that the caller can stop it.
 docker_pid=''
 
-# Starts Docker where it doesn't run, and installs it too where root asks. The engine's log goes to the folder $1.
+# Starts Docker if it isn't running, and installs it first if run as root. The engine's log goes to the folder $1.
 need_docker() {
   docker info >/dev/null 2>&1 && return 0
   [ "$(id -u)" = 0 ] || { say "Docker can't be reached, and only root can start it"; return 1; }
@@ -31,12 +31,12 @@ restart_docker() {
   need_docker "$1"
 }
 
-# Prints the path of an archive with a minimal Debian, which is made once and kept beside what is built.
+# Prints the path of an archive with a minimal Debian, which is created once and cached with the build output.
 debian_archive() (
   # shellcheck disable=SC2154
   local archive="$target/debian-bookworm.tar" folder
   mkdir -p "$target"
-  # The tests of the package and of the image may ask at the same time. The lock ends with this subshell.
+  # The package and image tests may call this concurrently. The lock is released when this subshell exits.
   exec 8>"$archive.lock"
   flock 8
   if [ ! -e "$archive" ]; then
@@ -51,7 +51,7 @@ debian_archive() (
   echo "$archive"
 )
 
-# Debian's image, or the same made here where none can be fetched.
+# Provides Debian's image, or builds an equivalent one if it can't be pulled.
 need_base_image() {
   docker image inspect debian:bookworm-slim >/dev/null 2>&1 && return 0
   timeout 60 docker pull -q debian:bookworm-slim >/dev/null 2>&1 && return 0

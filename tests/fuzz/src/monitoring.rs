@@ -8,7 +8,7 @@ use breakwater_types::AccountId;
 use serde_json::Value;
 use std::ops::Range;
 
-/// Small, so that the fuzzer reaches it often.
+/// The step budget is small, so that the fuzzer often reaches it.
 const STEPS: usize = 100_000;
 
 fn line(label: &str, points: &[(i64, f64)]) -> Line {

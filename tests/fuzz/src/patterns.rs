@@ -1,9 +1,9 @@
-//! What users write to select something: SNS's filter policies, the Parameter Store's patterns, and Auto Scaling's schedules.
+//! Fuzzes user-written patterns: SNS filter policies, Parameter Store patterns, and Auto Scaling schedules.
 
 use breakwater_autoscaling::Schedule;
 use breakwater_sns::filter::{Budget, Filter};
 
-/// The first line, and the rest.
+/// Splits the input after its first line.
 fn two_parts(data: &[u8]) -> Option<(&str, &str)> {
     let text = std::str::from_utf8(data).ok()?;
     Some(text.split_once('\n').unwrap_or((text, "")))

@@ -1,4 +1,4 @@
-//! PartiQL: read, planned, and what is read compared with the whole condition.
+//! Fuzzes PartiQL: parses and plans a statement, and checks the planned reads against the full condition.
 
 use breakwater_items::{AttributeValue, Item, KeyAttribute, KeySchema, KeyType, TableSchema};
 use breakwater_partiql::{Action, Plan, Reads, Statement, redacted};

@@ -1,4 +1,4 @@
-//! CloudFormation's templates: parsed, ordered and evaluated.
+//! Fuzzes the parsing, ordering and evaluation of CloudFormation templates.
 
 use breakwater_templates::{Known, Scope, Template, TemplateError, Values};
 use serde_json::Value;

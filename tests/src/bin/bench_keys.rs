@@ -1,4 +1,4 @@
-//! `scripts/bench keys`: calls of KMS under load, beside an emulator that does the same in one process, in turns.
+//! `scripts/bench keys`: benchmarks KMS calls, alternating with a single-process emulator.
 
 use anyhow::{Context, Result, ensure};
 use breakwater_testkit::client::{AccessKey, Client};
@@ -33,24 +33,24 @@ const WORK: [&str; 3] = ["GenerateDataKey", "Encrypt", "Decrypt"];
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 async fn call(client: &mut Client, operation: &str, body: &Value) -> Result<Value> {
-    let answer = client.json(&format!("TrentService.{operation}"), body.to_string().as_bytes()).await?;
-    ensure!(answer.status == 200, "{operation}: {}", String::from_utf8_lossy(&answer.body));
-    serde_json::from_slice(&answer.body).context("an answer that isn't JSON")
+    let response = client.json(&format!("TrentService.{operation}"), body.to_string().as_bytes()).await?;
+    ensure!(response.status == 200, "{operation}: {}", String::from_utf8_lossy(&response.body));
+    serde_json::from_slice(&response.body).context("the response is not JSON")
 }
 
-/// What each of [`WORK`] is asked with.
+/// Returns the request body for each operation of [`WORK`].
 async fn prepare(address: SocketAddr, key: &AccessKey) -> Result<[String; 3]> {
     let mut client = Client::of(address, key.clone(), "kms", TIMEOUT);
     let made = call(&mut client, "CreateKey", &json!({})).await?;
     let id = &made["KeyMetadata"]["KeyId"];
-    // 32 bytes, as most of what is encrypted directly.
+    // Most data that is encrypted directly is a 32-byte key.
     let encrypt = json!({"KeyId": id, "Plaintext": "MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE="});
     let sealed = call(&mut client, "Encrypt", &encrypt).await?;
     let data_key = json!({"KeyId": id, "KeySpec": "AES_256"});
     Ok([data_key, encrypt, json!({"CiphertextBlob": sealed["CiphertextBlob"]})].map(|body| body.to_string()))
 }
 
-/// Calls a second, and the median and 99th percentile of their milliseconds.
+/// Returns the calls per second, and the median and 99th percentile of latency in milliseconds.
 async fn load(address: SocketAddr, key: &AccessKey, work: usize, body: &str, args: &Args) -> Result<[f64; 3]> {
     let (started, duration) = (Instant::now(), Duration::from_secs(args.seconds));
     let target = format!("TrentService.{}", WORK[work]);
@@ -61,7 +61,7 @@ async fn load(address: SocketAddr, key: &AccessKey, work: usize, body: &str, arg
             let mut took = Vec::new();
             while started.elapsed() < duration {
                 let at = Instant::now();
-                if client.json(&target, body.as_bytes()).await.is_ok_and(|answer| answer.status == 200) {
+                if client.json(&target, body.as_bytes()).await.is_ok_and(|response| response.status == 200) {
                     took.push(at.elapsed().as_secs_f64() * 1_000.0);
                 }
             }
@@ -78,7 +78,7 @@ async fn load(address: SocketAddr, key: &AccessKey, work: usize, body: &str, arg
     Ok([took.len() as f64 / started.elapsed().as_secs_f64(), at(0.5), at(0.99)])
 }
 
-/// By their rates: the median round.
+/// Returns the round with the median rate.
 fn median(mut rounds: Vec<[f64; 3]>) -> [f64; 3] {
     rounds.sort_by(|a, b| a[0].total_cmp(&b[0]));
     rounds.get(rounds.len() / 2).copied().unwrap_or([f64::NAN; 3])

@@ -1,5 +1,5 @@
-//! A part of `scripts/bench caches`: sends one request over and over, as an official client has sent it, and checks each answer.
-//! One thread for all connections: on two cores the server has the other one.
+//! Part of `scripts/bench caches`: replays one request recorded from an official client, and checks each response. One
+//! thread drives all connections, which leaves the second of two cores to the server.
 
 use anyhow::{Context, Result, ensure};
 use breakwater_tests::measure::cpu_us;
@@ -21,7 +21,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 struct Args {
     #[arg(long)]
     server: SocketAddr,
-    /// What a connection begins with, before the first request.
+    /// The bytes to send on each connection before the first request.
     #[arg(long)]
     first: Option<PathBuf>,
     #[arg(long)]
@@ -30,13 +30,13 @@ struct Args {
     connections: usize,
     #[arg(long, default_value_t = 100_000)]
     requests: usize,
-    /// Requests a second, of all connections. Without it each connection sends as soon as it has its answer.
+    /// Total requests per second. Without it, each connection sends as soon as it has a response.
     #[arg(long)]
     rate: Option<f64>,
     /// Send and receive with io_uring instead of epoll, where it is available: the load then takes less CPU time.
     #[arg(long, conflicts_with = "rate")]
     io_uring: bool,
-    /// What an answer has to have in it: an error is none.
+    /// Text that the response must contain, so that errors aren't measured.
     #[arg(long)]
     holds: String,
     /// Processes whose CPU time is measured too.
@@ -44,37 +44,37 @@ struct Args {
     pid: Vec<u32>,
 }
 
-const ANSWERED: Duration = Duration::from_secs(10);
-/// After a part of an answer, for the next one. Measured is only afterwards.
-const SETTLED: Duration = Duration::from_millis(20);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The first response counts as complete after this long without data. Measuring starts afterwards.
+const QUIET_PERIOD: Duration = Duration::from_millis(20);
 
-/// What an answer has to be: its length, and what it ends with. An HTTP answer's head has the time.
+/// The expected length and suffix of a response. HTTP headers are not compared, because they contain the time.
 struct Expected {
     length: usize,
     end: Vec<u8>,
 }
 
 impl Expected {
-    fn of(answer: &[u8]) -> Self {
-        let head = answer.windows(4).position(|four| four == b"\r\n\r\n").filter(|_| answer.starts_with(b"HTTP/"));
-        Expected { length: answer.len(), end: answer[head.unwrap_or_default()..].to_vec() }
+    fn of(response: &[u8]) -> Self {
+        let head = response.windows(4).position(|four| four == b"\r\n\r\n").filter(|_| response.starts_with(b"HTTP/"));
+        Expected { length: response.len(), end: response[head.unwrap_or_default()..].to_vec() }
     }
 }
 
-/// All that comes until nothing does.
+/// Reads until no more data arrives.
 fn settled(stream: &mut TcpStream) -> Result<Vec<u8>> {
-    let (mut answer, mut part) = (Vec::new(), [0; 4096]);
-    stream.set_read_timeout(Some(ANSWERED))?;
+    let (mut response, mut part) = (Vec::new(), [0; 4096]);
+    stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
     loop {
         match stream.read(&mut part) {
             Ok(0) => anyhow::bail!("the server has closed a connection"),
-            Ok(read) => answer.extend_from_slice(&part[..read]),
-            Err(e) if !answer.is_empty() && matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
-                return Ok(answer);
+            Ok(read) => response.extend_from_slice(&part[..read]),
+            Err(e) if !response.is_empty() && matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
+                return Ok(response);
             }
             Err(e) => return Err(e.into()),
         }
-        stream.set_read_timeout(Some(SETTLED))?;
+        stream.set_read_timeout(Some(QUIET_PERIOD))?;
     }
 }
 
@@ -86,20 +86,20 @@ fn connect(args: &Args, first: &[u8], request: &[u8]) -> Result<(TcpStream, Expe
     settled(&mut stream)?;
     // The first one may have come with others.
     stream.write_all(request)?;
-    let answer = settled(&mut stream)?;
-    let text = String::from_utf8_lossy(&answer);
-    ensure!(text.contains(&args.holds), "this isn't the answer: {text}");
-    Ok((stream, Expected::of(&answer)))
+    let response = settled(&mut stream)?;
+    let text = String::from_utf8_lossy(&response);
+    ensure!(text.contains(&args.holds), "unexpected response: {text}");
+    Ok((stream, Expected::of(&response)))
 }
 
-/// When a connection has to send.
+/// The times at which a connection sends.
 struct Schedule {
     next: Instant,
     every: Duration,
 }
 
 impl Schedule {
-    /// Of one connection among several, which take turns.
+    /// The schedules of the connections are staggered.
     fn new(begun: Instant, rate: f64, connection: usize, connections: usize) -> Self {
         let at = |turns: usize| Duration::from_secs_f64(turns as f64 / rate);
         Schedule { next: begun + at(connection), every: at(connections) }
@@ -109,11 +109,11 @@ impl Schedule {
 struct Connection {
     stream: mio::net::TcpStream,
     schedule: Option<Schedule>,
-    /// Whether its request isn't answered yet.
+    /// Whether a request is in flight.
     waits: bool,
-    /// When that was due: what an answer takes counts from there, also where the request is late.
+    /// When the request was due. Latency counts from this time, even if the request was sent late.
     sent: Instant,
-    answer: Vec<u8>,
+    response: Vec<u8>,
     length: usize,
 }
 
@@ -134,9 +134,9 @@ impl Connection {
         Ok(true)
     }
 
-    /// Takes what has come. Whether the answer is whole.
+    /// Reads the available data, and returns whether the response is complete.
     fn receive(&mut self, expected: &Expected) -> Result<bool> {
-        match self.stream.read(&mut self.answer[self.length..]) {
+        match self.stream.read(&mut self.response[self.length..]) {
             Ok(0) => anyhow::bail!("the server has closed a connection"),
             Ok(read) => self.length += read,
             Err(e) if e.kind() == ErrorKind::WouldBlock => {}
@@ -145,7 +145,7 @@ impl Connection {
         if self.length < expected.length {
             return Ok(false);
         }
-        ensure!(self.answer[..self.length].ends_with(&expected.end), "another answer than the first one");
+        ensure!(self.response[..self.length].ends_with(&expected.end), "a response differs from the first one");
         self.waits = false;
         Ok(true)
     }
@@ -161,8 +161,8 @@ fn run_with_epoll(args: &Args, ready: Vec<TcpStream>, request: &[u8], expected: 
         let mut stream = mio::net::TcpStream::from_std(stream);
         poll.registry().register(&mut stream, Token(number), Interest::READABLE)?;
         let schedule = args.rate.map(|rate| Schedule::new(begun, rate, number, args.connections));
-        let answer = vec![0; expected.length + 1];
-        connections.push(Connection { stream, schedule, waits: false, sent: begun, answer, length: 0 });
+        let response = vec![0; expected.length + 1];
+        connections.push(Connection { stream, schedule, waits: false, sent: begun, response, length: 0 });
     }
     let (mut left, mut took) = (args.requests, Vec::with_capacity(args.requests));
     let begun = Instant::now();
@@ -170,9 +170,9 @@ fn run_with_epoll(args: &Args, ready: Vec<TcpStream>, request: &[u8], expected: 
         left -= usize::from(left > 0 && connection.send(request, begun)?);
     }
     while took.len() < args.requests {
-        // Timers of the kernel are too coarse for a rate: this looks at the clock instead.
-        poll.poll(&mut events, args.rate.map(|_| Duration::ZERO).or(Some(ANSWERED)))?;
-        ensure!(args.rate.is_some() || !events.is_empty(), "the server doesn't answer");
+        // Kernel timers are too coarse for a fixed rate, so this polls the clock instead.
+        poll.poll(&mut events, args.rate.map(|_| Duration::ZERO).or(Some(RESPONSE_TIMEOUT)))?;
+        ensure!(args.rate.is_some() || !events.is_empty(), "the server doesn't respond");
         for event in &events {
             let connection = &mut connections[event.token().0];
             if !connection.waits || !connection.receive(expected)? {
@@ -184,8 +184,8 @@ fn run_with_epoll(args: &Args, ready: Vec<TcpStream>, request: &[u8], expected: 
         }
         if args.rate.is_some() {
             let now = Instant::now();
-            let is_late = |one: &Connection| one.waits && now.duration_since(one.sent) > ANSWERED;
-            ensure!(!connections.iter().any(is_late), "the server doesn't answer");
+            let is_late = |one: &Connection| one.waits && now.duration_since(one.sent) > RESPONSE_TIMEOUT;
+            ensure!(!connections.iter().any(is_late), "the server doesn't respond");
             for connection in connections.iter_mut().filter(|connection| !connection.waits) {
                 left -= usize::from(left > 0 && connection.send(request, now)?);
             }
@@ -204,11 +204,11 @@ fn run_on_ring(
 ) -> Result<Vec<Duration>> {
     let (left, took) = (Cell::new(args.requests), RefCell::new(Vec::with_capacity(args.requests)));
     let repeat = async |stream: TcpStream| {
-        let (mut stream, mut answer, mut sent) = (ring.stream(stream)?, vec![0; expected.length], Instant::now());
+        let (mut stream, mut response, mut sent) = (ring.stream(stream)?, vec![0; expected.length], Instant::now());
         while left.replace(left.get().saturating_sub(1)) > 0 {
             stream.write_all(request).await?;
-            stream.read_exact(&mut answer).await?;
-            ensure!(answer.ends_with(&expected.end), "another answer than the first one");
+            stream.read_exact(&mut response).await?;
+            ensure!(response.ends_with(&expected.end), "a response differs from the first one");
             let now = Instant::now();
             took.borrow_mut().push(now.duration_since(sent));
             sent = now;
@@ -217,9 +217,9 @@ fn run_on_ring(
     };
     let stalled = async {
         loop {
-            let answered = took.borrow().len();
-            tokio::time::sleep(ANSWERED).await;
-            if took.borrow().len() == answered {
+            let completed = took.borrow().len();
+            tokio::time::sleep(RESPONSE_TIMEOUT).await;
+            if took.borrow().len() == completed {
                 return;
             }
         }
@@ -230,7 +230,7 @@ fn run_on_ring(
     ring.block_on(async {
         tokio::select! {
             done = connections.try_collect::<()>() => done,
-            () = stalled => anyhow::bail!("the server doesn't answer"),
+            () = stalled => anyhow::bail!("the server doesn't respond"),
         }
     })??;
     Ok(took.take())
@@ -243,8 +243,8 @@ fn main() -> Result<()> {
     let request = read(&args.request)?;
     let (mut ready, mut expected) = (Vec::new(), None);
     for _ in 0..args.connections {
-        let (stream, answer) = connect(&args, &first, &request)?;
-        expected.get_or_insert(answer);
+        let (stream, response) = connect(&args, &first, &request)?;
+        expected.get_or_insert(response);
         ready.push(stream);
     }
     let expected = expected.context("no connections")?;

@@ -1,4 +1,4 @@
-//! Whether every replica of the region is back, as `scripts/status` shows it.
+//! Checks that every replica of the region has recovered, according to `scripts/status`.
 
 use anyhow::{Result, bail};
 use breakwater_launcher::{Region, Status};
@@ -6,10 +6,10 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// From the restart of all hosts on, without a person.
+/// The time that the region has to recover by itself after all hosts are restarted.
 const HEALTHY_AFTER_MAX: Duration = Duration::from_secs(30);
 
-/// What isn't well: a host, a group without a leader, or a member that stopped, lags or isn't a voter.
+/// Describes an unhealthy host, a group without a leader, or a member that has stopped, lags or isn't a voter.
 fn fault(status: &Status) -> Option<String> {
     if let Some(host) = status.hosts.iter().find(|host| !host.is_well()) {
         return Some(format!("{}: {}", host.name, host.reason.as_deref().unwrap_or("not well")));
@@ -18,8 +18,8 @@ fn fault(status: &Status) -> Option<String> {
     for host in &status.hosts {
         for group in &host.groups {
             let what = group["what"].as_str().unwrap_or_default();
-            if let Some(why) = group["stopped"].as_str() {
-                return Some(format!("{what} on {}: {why}", host.name));
+            if let Some(reason) = group["stopped"].as_str() {
+                return Some(format!("{what} on {}: {reason}", host.name));
             }
             let leader = leaders.entry(group["group"].as_u64()?).or_default();
             let term = group["term"].as_u64().unwrap_or(0);
@@ -31,21 +31,21 @@ fn fault(status: &Status) -> Option<String> {
     leaders.into_iter().find_map(|(id, leader)| {
         let Some((_, group)) = leader else { return Some(format!("group {id} has no leader")) };
         let members = group["members"].as_array().map(Vec::as_slice).unwrap_or_default();
-        // A group that rests doesn't ask how its members are: all of them had everything then.
+        // An idle group doesn't probe its members. All of them were in sync when it became idle.
         let is_well = |member: &&Value| member["voter"] == true && member["healthy"] != false;
         let ill = members.iter().find(|member| !is_well(member))?;
         Some(format!("{} on {}", group["what"].as_str().unwrap_or_default(), ill["node"]))
     })
 }
 
-/// The Raft ids of the hosts that store. A host has another one only after its store was lost: a rebuild would hide that a store
-/// couldn't be opened after a crash.
+/// Returns the Raft ids of the hosts that have a store. An id changes only when the store is lost, which reveals a
+/// rebuild that would otherwise hide a store that failed to open after a crash.
 pub fn members(region: &Region) -> BTreeMap<String, u64> {
     let hosts = Status::gather(region).hosts;
     hosts.into_iter().filter_map(|host| Some((host.name, host.raft_id?))).collect()
 }
 
-/// An error that says what isn't well after the time.
+/// Waits for the region to be healthy. After the timeout, the error names what is not.
 pub fn await_healthy(region: &Region) -> Result<Duration> {
     let began = Instant::now();
     while let Some(fault) = fault(&Status::gather(region)) {
