@@ -25,7 +25,7 @@ pub use page::Page;
 pub use query::{add_tags, page, paged};
 pub use resources::{Edit, Resource, Resources, Tags, listed};
 pub use scan::Scan;
-pub use store::{Change, Found, Store, put};
+pub use store::{Change, Store, Versioned, put};
 pub use tags::{Tag, request_tags, tagging};
 pub use window::{name_with_time, window_began};
 pub use wire::{Blob, seconds};

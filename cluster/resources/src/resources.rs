@@ -1,7 +1,7 @@
 //! A service's resources in the control store.
 
 use crate::kind::Kind;
-use crate::{Change, Found, Store};
+use crate::{Change, Store, Versioned};
 use breakwater_aws::{AwsError, Call};
 use futures::future::BoxFuture;
 use serde::Serialize;
@@ -46,7 +46,7 @@ pub trait Resources: Send + Sync + 'static {
         &self,
         call: &Call,
         named: &str,
-    ) -> impl Future<Output = Result<Option<Found<T>>, AwsError>> + Send {
+    ) -> impl Future<Output = Result<Option<Versioned<T>>, AwsError>> + Send {
         async { self.store().find(call, T::KIND.key(&call.scope, named)).await }
     }
 
@@ -54,7 +54,7 @@ pub trait Resources: Send + Sync + 'static {
         &self,
         call: &Call,
         named: &str,
-    ) -> impl Future<Output = Result<Found<T>, AwsError>> + Send {
+    ) -> impl Future<Output = Result<Versioned<T>, AwsError>> + Send {
         async { self.resource(call, named).await?.ok_or_else(|| (T::KIND.not_found)(named)) }
     }
 

@@ -16,13 +16,13 @@ const ATTEMPTS: usize = 20;
 const PAGE: usize = 500;
 
 /// A record with the revision at which it was read: 0 where there is none.
-pub struct Found<T> {
+pub struct Versioned<T> {
     pub key: Vec<u8>,
     pub revision: u64,
     pub record: T,
 }
 
-impl<T: Serialize> Found<T> {
+impl<T: Serialize> Versioned<T> {
     /// Holds if nobody has changed it since.
     pub fn unchanged(&self) -> Compare {
         Compare::ModRevision(self.key.clone(), self.revision)
@@ -74,10 +74,10 @@ type Planned<'p, R> = BoxFuture<'p, Result<Change<R>, AwsError>>;
 
 impl Store<'_> {
     /// Linearizable.
-    pub async fn find<T: DeserializeOwned>(&self, call: &Call, key: Vec<u8>) -> Result<Option<Found<T>>, AwsError> {
+    pub async fn find<T: DeserializeOwned>(&self, call: &Call, key: Vec<u8>) -> Result<Option<Versioned<T>>, AwsError> {
         let Some(entry) = self.entry(call, &key).await? else { return Ok(None) };
         let record = from_stored(&entry.value).map_err(AwsError::internal)?;
-        Ok(Some(Found { key, revision: entry.mod_revision, record }))
+        Ok(Some(Versioned { key, revision: entry.mod_revision, record }))
     }
 
     #[boxed]

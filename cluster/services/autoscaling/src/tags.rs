@@ -2,7 +2,7 @@
 
 use crate::prelude::*;
 use crate::record::{Kind, prefix};
-use breakwater_resources::Found;
+use breakwater_resources::Versioned;
 
 const TAGS_MAX: usize = 50;
 
@@ -16,7 +16,7 @@ pub struct Request {
     tag_keys: Vec<String>,
 }
 
-async fn find(ctx: &Context, call: &Call, arn: &str) -> Result<Found<Target>, AwsError> {
+async fn find(ctx: &Context, call: &Call, arn: &str) -> Result<Versioned<Target>, AwsError> {
     let all: Vec<Target> = ctx.store().all(call, &prefix(&Kind::Target, &call.scope)).await?;
     let target = all.into_iter().find(|target| target.arn() == arn);
     let found = match target {

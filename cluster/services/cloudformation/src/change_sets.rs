@@ -119,7 +119,7 @@ pub async fn stack_of(ctx: &Context, call: &Call, set: &str) -> Result<Option<St
     let Some((_, name_and_id)) = set.split_once(":changeSet/") else { return Ok(None) };
     let name = name_and_id.split('/').next().unwrap_or_default();
     for stack in ctx.stacks(call).await? {
-        let found: Option<Found<ChangeSet>> = ctx.store().find(call, key(&stack, name)).await?;
+        let found: Option<Versioned<ChangeSet>> = ctx.store().find(call, key(&stack, name)).await?;
         if found.is_some_and(|found| arn(call, &found.record) == set) {
             return Ok(Some(stack.arn()));
         }
@@ -133,7 +133,7 @@ pub async fn find(
     call: &Call,
     set: &str,
     stack: Option<&str>,
-) -> Result<(Found<Stack>, Found<ChangeSet>), AwsError> {
+) -> Result<(Versioned<Stack>, Versioned<ChangeSet>), AwsError> {
     let missing = || AwsError::new("ChangeSetNotFound", 404, format!("ChangeSet [{set}] does not exist"));
     let stack = match stack {
         Some(stack) => stack,
@@ -142,7 +142,7 @@ pub async fn find(
     };
     let stack = ctx.find(call, stack).await?.ok_or_else(|| invalid(format!("Stack [{stack}] does not exist")))?;
     let name = set.split_once(":changeSet/").map_or(set, |(_, rest)| rest.split('/').next().unwrap_or_default());
-    let found: Option<Found<ChangeSet>> = ctx.store().find(call, key(&stack.record, name)).await?;
+    let found: Option<Versioned<ChangeSet>> = ctx.store().find(call, key(&stack.record, name)).await?;
     let found = found.filter(|found| name == set || arn(call, &found.record) == set);
     Ok((stack, found.ok_or_else(missing)?))
 }

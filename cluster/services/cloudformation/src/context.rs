@@ -85,7 +85,7 @@ impl Context {
     }
 
     /// Finds a stack by name or ARN. An ARN also finds deleted stacks.
-    pub async fn find(&self, call: &Call, stack: &str) -> Result<Option<Found<Stack>>, AwsError> {
+    pub async fn find(&self, call: &Call, stack: &str) -> Result<Option<Versioned<Stack>>, AwsError> {
         let (name, id) = parts(stack);
         let found = self.store().find::<Stack>(call, stack_key(&call.scope, name)).await?;
         match (found, id) {
@@ -93,13 +93,13 @@ impl Context {
             // Authorization used the ARN of the request, so it must match exactly.
             (Some(found), Some(_)) if found.record.arn() == stack => Ok(Some(found)),
             (_, Some(id)) => {
-                let deleted: Option<Found<Stack>> = self.store().find(call, deleted_key(&call.scope, id)).await?;
+                let deleted: Option<Versioned<Stack>> = self.store().find(call, deleted_key(&call.scope, id)).await?;
                 Ok(deleted.filter(|found| found.record.arn() == stack))
             }
         }
     }
 
-    pub async fn stack(&self, call: &Call, stack: &str) -> Result<Found<Stack>, AwsError> {
+    pub async fn stack(&self, call: &Call, stack: &str) -> Result<Versioned<Stack>, AwsError> {
         self.find(call, stack).await?.ok_or_else(|| invalid(format!("Stack with id {stack} does not exist")))
     }
 

@@ -4,7 +4,7 @@ pub use crate::context::{Context, invalid};
 pub use crate::record::{Stack, StackResource};
 pub use breakwater_aws::{Access, Arn, AwsError, Call, Operation, Plane};
 pub use breakwater_meta::{Compare, Op};
-pub use breakwater_resources::{Change, Found, Tag, put, seconds};
+pub use breakwater_resources::{Change, Tag, Versioned, put, seconds};
 pub use serde::Deserialize;
 pub use serde_json::{Map, Value, json};
 pub use std::collections::BTreeMap;

@@ -34,7 +34,7 @@ async fn get(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value,
     let text = match (&request.change_set_name, &request.stack_name) {
         (Some(name), stack) => {
             let (_, found) = change_sets::find(ctx, call, name, stack.as_deref()).await?;
-            let found: Found<ChangeSet> = found;
+            let found: Versioned<ChangeSet> = found;
             found.record.plan.template
         }
         (None, Some(stack)) => ctx.stack(call, stack).await?.record.plan.template,

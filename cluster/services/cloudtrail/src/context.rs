@@ -71,7 +71,7 @@ impl Context {
         self.name(call, given)
     }
 
-    pub async fn trail(&self, call: &Call, name: &str) -> Result<Found<Trail>, AwsError> {
+    pub async fn trail(&self, call: &Call, name: &str) -> Result<Versioned<Trail>, AwsError> {
         let account = &call.principal.account;
         let found = self.store().find(call, trails::key(account, name)).await?;
         found.ok_or_else(|| errors::not_found(&shapes::arn(&call.scope, name), account.as_str()))
@@ -84,7 +84,7 @@ impl Context {
     }
 
     /// A trail that is named as a resource that has tags: by its ARN only.
-    pub async fn resource(&self, call: &Call, arn: Option<&str>) -> Result<Found<Trail>, AwsError> {
+    pub async fn resource(&self, call: &Call, arn: Option<&str>) -> Result<Versioned<Trail>, AwsError> {
         let arn = arn.unwrap_or_default();
         if parts(arn).is_none() {
             return Err(errors::arn(arn));

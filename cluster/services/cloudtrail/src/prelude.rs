@@ -7,7 +7,7 @@ pub(super) use super::shapes;
 pub(super) use breakwater_audit::trails::{self, Delivery, Trail, Wants};
 pub(super) use breakwater_aws::{Access, Arn, AwsError, Call, ConditionKeys, Operation, Plane};
 pub(super) use breakwater_meta::{Compare, Op};
-pub(super) use breakwater_resources::{Change, Found, put};
+pub(super) use breakwater_resources::{Change, Versioned, put};
 pub(super) use breakwater_resources::{Tag, request_tags, tagging};
 pub(super) use serde::Deserialize;
 pub(super) use serde_json::{Value, json};

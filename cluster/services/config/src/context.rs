@@ -72,15 +72,15 @@ impl Context {
         Store { meta: &self.meta, conflict }
     }
 
-    pub async fn recorder(&self, call: &Call) -> Result<Option<Found<Recorder>>, AwsError> {
+    pub async fn recorder(&self, call: &Call) -> Result<Option<Versioned<Recorder>>, AwsError> {
         self.store().find(call, Place(&call.scope).recorder()).await
     }
 
-    pub async fn channel(&self, call: &Call) -> Result<Option<Found<Channel>>, AwsError> {
+    pub async fn channel(&self, call: &Call) -> Result<Option<Versioned<Channel>>, AwsError> {
         self.store().find(call, Place(&call.scope).channel()).await
     }
 
-    pub async fn rule(&self, call: &Call, name: &str) -> Result<Found<Rule>, AwsError> {
+    pub async fn rule(&self, call: &Call, name: &str) -> Result<Versioned<Rule>, AwsError> {
         let found = self.store().find(call, Place(&call.scope).rule(name)).await?;
         found.ok_or_else(|| no_rule(name))
     }

@@ -95,7 +95,7 @@ async fn put_rule(ctx: &Context, call: &Call, request: PutRule) -> Result<Value,
         let name = request.text("ConfigRuleName").or(known);
         let name = name.ok_or_else(|| error("InvalidParameterValueException", "The ConfigRuleName is missing."))?;
         let key = Place(&call.scope).rule(name);
-        let found: Option<Found<Rule>> = ctx.store().find(call, key.clone()).await?;
+        let found: Option<Versioned<Rule>> = ctx.store().find(call, key.clone()).await?;
         if found.is_none() && all.len() >= RULES_MAX {
             let message = format!(
                 "Failed to put config rule '{name}' because the maximum number of config rules: {RULES_MAX} is reached."
@@ -397,8 +397,8 @@ impl AboutRule for Tagged {
 
 /// What has tags.
 enum Labelled {
-    Recorder(Found<Recorder>),
-    Rule(Found<Rule>),
+    Recorder(Versioned<Recorder>),
+    Rule(Versioned<Rule>),
 }
 
 async fn labelled(ctx: &Context, call: &Call, request: &Tagged) -> Result<Labelled, AwsError> {

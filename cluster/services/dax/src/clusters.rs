@@ -230,8 +230,8 @@ impl Context {
     pub fn changed(
         &self,
         call: &Call,
-        cache: &Found<CacheRecord>,
-        nodes: &Found<ClusterRecord>,
+        cache: &Versioned<CacheRecord>,
+        nodes: &Versioned<ClusterRecord>,
     ) -> Result<Change<Value>, AwsError> {
         let running = self.hosts.seen.lock().get(&nodes.record.id).cloned().unwrap_or_default();
         let answer = json!({"Cluster": self.shown(&call.scope, &cache.record, &nodes.record, &running)});

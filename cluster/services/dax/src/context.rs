@@ -26,8 +26,8 @@ pub struct Context {
 
 /// A cluster as the API has it, and as its nodes do.
 pub struct Cluster {
-    pub cache: Found<CacheRecord>,
-    pub nodes: Found<ClusterRecord>,
+    pub cache: Versioned<CacheRecord>,
+    pub nodes: Versioned<ClusterRecord>,
 }
 
 pub fn fault(code: &'static str, message: impl Into<String>) -> AwsError {
@@ -99,14 +99,14 @@ impl Context {
         call: &Call,
         kind: &str,
         named: &str,
-    ) -> Result<Option<Found<T>>, AwsError> {
+    ) -> Result<Option<Versioned<T>>, AwsError> {
         self.store().find(call, key(&call.scope, kind, named)).await
     }
 
     #[boxed]
     pub async fn cluster(&self, call: &Call, named: &str) -> Result<Cluster, AwsError> {
         let missing = || fault("ClusterNotFoundFault", format!("Cluster {named} not found."));
-        let cache: Found<CacheRecord> = self.find(call, CLUSTER, named).await?.ok_or_else(missing)?;
+        let cache: Versioned<CacheRecord> = self.find(call, CLUSTER, named).await?.ok_or_else(missing)?;
         let nodes = self.store().find(call, dax::key(&cache.record.id)).await?.ok_or_else(missing)?;
         Ok(Cluster { cache, nodes })
     }

@@ -5,7 +5,7 @@ pub use crate::record::{CLUSTER, CacheRecord, PARAMETER_GROUP, SUBNET_GROUP, key
 pub use breakwater_aws::{Access, Arn, AwsError, Call, ConditionKeys, Operation, Plane};
 pub use breakwater_dax_contract::ClusterRecord;
 pub use breakwater_meta::{Compare, Op};
-pub use breakwater_resources::{Change, Found, Tag, put, request_tags};
+pub use breakwater_resources::{Change, Tag, Versioned, put, request_tags};
 pub use serde::Deserialize;
 pub use serde_json::{Value, json};
 pub use std::collections::BTreeMap;

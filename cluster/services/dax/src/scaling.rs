@@ -8,7 +8,7 @@ use crate::prelude::*;
 fn changed(
     ctx: &Context,
     call: &Call,
-    (cache, nodes): (&Found<CacheRecord>, &Found<ClusterRecord>),
+    (cache, nodes): (&Versioned<CacheRecord>, &Versioned<ClusterRecord>),
     what: String,
 ) -> Result<Change<Value>, AwsError> {
     let mut change = ctx.changed(call, cache, nodes)?;

@@ -6,7 +6,7 @@ use crate::record::SubnetGroupRecord;
 /// The region's one network.
 const NETWORK: &str = "vpc-00000000";
 
-pub async fn existing(ctx: &Context, call: &Call, named: &str) -> Result<Found<SubnetGroupRecord>, AwsError> {
+pub async fn existing(ctx: &Context, call: &Call, named: &str) -> Result<Versioned<SubnetGroupRecord>, AwsError> {
     let found = ctx.find(call, SUBNET_GROUP, named).await?;
     found.ok_or_else(|| fault("SubnetGroupNotFoundFault", format!("Subnet group {named} not found.")))
 }

@@ -26,8 +26,8 @@ pub struct Context {
 
 /// A replication group with its shards in order, each as it was read. Without cluster mode it has one.
 pub struct Group {
-    pub set: Found<ReplicationGroup>,
-    pub shards: Vec<Found<CacheRecord>>,
+    pub set: Versioned<ReplicationGroup>,
+    pub shards: Vec<Versioned<CacheRecord>>,
 }
 
 impl Group {
@@ -47,8 +47,8 @@ impl Group {
 
 /// A cache and its servers, each as it was read.
 pub struct Set<T> {
-    pub set: Found<T>,
-    pub servers: Found<CacheRecord>,
+    pub set: Versioned<T>,
+    pub servers: Versioned<CacheRecord>,
 }
 
 const fn kind(word: &'static str, not_found: fn(&str) -> AwsError) -> Kind {
@@ -123,8 +123,8 @@ impl Context {
         (kind, set): (Kind, &CacheSet),
         id: &str,
         ends_too: bool,
-    ) -> Result<Found<CacheRecord>, AwsError> {
-        let found: Option<Found<CacheRecord>> = self.store().find(call, servers::key(id)).await?;
+    ) -> Result<Versioned<CacheRecord>, AwsError> {
+        let found: Option<Versioned<CacheRecord>> = self.store().find(call, servers::key(id)).await?;
         let found = found.ok_or_else(|| AwsError::internal("a cache has no servers"))?;
         if found.record.final_copy.is_some() && !ends_too {
             let code = if kind == GROUP { "InvalidReplicationGroupState" } else { "InvalidCacheClusterState" };
@@ -138,7 +138,7 @@ impl Context {
     }
 
     async fn group_with(&self, call: &Call, named: &str, ends_too: bool) -> Result<Group, AwsError> {
-        let set: Found<ReplicationGroup> = self.existing(call, named).await?;
+        let set: Versioned<ReplicationGroup> = self.existing(call, named).await?;
         let mut shards = Vec::new();
         for id in set.record.0.server_ids() {
             shards.push(self.servers(call, (GROUP, &set.record.0), &id, ends_too).await?);
@@ -177,12 +177,12 @@ impl Context {
     }
 
     pub async fn cluster_to_delete(&self, call: &Call, named: &str, last: bool) -> Result<Set<Cluster>, AwsError> {
-        let set: Found<Cluster> = self.existing(call, named).await?;
+        let set: Versioned<Cluster> = self.existing(call, named).await?;
         Ok(Set { servers: self.servers(call, (CLUSTER, &set.record.0), &set.record.0.id, !last).await?, set })
     }
 
     pub async fn cluster(&self, call: &Call, named: &str) -> Result<Set<Cluster>, AwsError> {
-        let set: Found<Cluster> = self.existing(call, named).await?;
+        let set: Versioned<Cluster> = self.existing(call, named).await?;
         Ok(Set { servers: self.servers(call, (CLUSTER, &set.record.0), &set.record.0.id, false).await?, set })
     }
 

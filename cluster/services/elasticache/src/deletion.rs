@@ -15,7 +15,7 @@ pub struct Leaving<'a> {
     pub kind: Kind,
     pub set: &'a CacheSet,
     /// One, without cluster mode.
-    pub shards: &'a [Found<CacheRecord>],
+    pub shards: &'a [Versioned<CacheRecord>],
     /// Deletes its record.
     pub delete: Op,
 }
@@ -35,7 +35,7 @@ impl Context {
             for shard in shards {
                 ops.extend([shard.delete(), Op::Delete { key: number_key(shard.record.number) }]);
             }
-            return Ok((shards.iter().map(Found::unchanged).collect(), ops));
+            return Ok((shards.iter().map(Versioned::unchanged).collect(), ops));
         };
         let [servers] = shards else { return Err(not_in_cluster_mode("A last snapshot")) };
         if servers.record.engine != Engine::Redis {

@@ -8,7 +8,7 @@ pub use crate::shapes::{invalid_combination, invalid_parameter};
 pub use breakwater_aws::{Access, Arn, AwsError, Call, Operation, Plane};
 pub use breakwater_cache_contract::servers::{CacheRecord, Engine, Member};
 pub use breakwater_meta::{Compare, Op};
-pub use breakwater_resources::{Change, Found, Tag, put};
+pub use breakwater_resources::{Change, Tag, Versioned, put};
 pub use breakwater_resources::{Kind, OnResource, Resource, Resources, Tags, add_tags, name_of, page, paged};
 pub use serde::Deserialize;
 pub use serde_json::{Value, json};

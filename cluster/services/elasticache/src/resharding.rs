@@ -123,7 +123,7 @@ impl OnResource for ModifyReplicationGroupShardConfiguration {
             if !added.is_empty() {
                 record.grown_unix_ms = ctx.clock.unix_ms();
             }
-            compares.extend(shards.iter().map(Found::unchanged).chain([set.unchanged()]));
+            compares.extend(shards.iter().map(Versioned::unchanged).chain([set.unchanged()]));
             ops.push(set.put()?);
             for shard in &records {
                 ops.push(put(servers::key(&shard.id), shard)?);

@@ -10,8 +10,8 @@ impl Context {
     pub fn changed_group(
         &self,
         call: &Call,
-        set: &Found<ReplicationGroup>,
-        shards: &[Found<CacheRecord>],
+        set: &Versioned<ReplicationGroup>,
+        shards: &[Versioned<CacheRecord>],
     ) -> Result<Change<Value>, AwsError> {
         let records: Vec<CacheRecord> = shards.iter().map(|shard| shard.record.clone()).collect();
         let shown = group(self, &call.scope, &set.record.0, &records);

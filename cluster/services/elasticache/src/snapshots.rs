@@ -158,7 +158,7 @@ fn not_available(snapshot: &SnapshotRecord, copy: Option<&CopyRecord>) -> AwsErr
 }
 
 impl Context {
-    async fn copy_of(&self, call: &Call, snapshot: &SnapshotRecord) -> Result<Option<Found<CopyRecord>>, AwsError> {
+    async fn copy_of(&self, call: &Call, snapshot: &SnapshotRecord) -> Result<Option<Versioned<CopyRecord>>, AwsError> {
         self.store().find(call, copy_key(&snapshot.copy)).await
     }
 

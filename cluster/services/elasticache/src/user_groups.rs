@@ -62,7 +62,7 @@ impl Context {
             } else if id == DEFAULT_USER {
                 users.push(UserRecord::default_one().login());
             } else {
-                let user: Found<UserRecord> = self.existing(call, id).await?;
+                let user: Versioned<UserRecord> = self.existing(call, id).await?;
                 compares.push(user.unchanged());
                 users.push(user.record.login());
             }
@@ -80,7 +80,7 @@ impl Context {
 
     /// For a cache that is to have this group. The group is written again, so that a change of its users that doesn't see the cache yet fails.
     pub async fn logins_of(&self, call: &Call, group: &str) -> Result<(Vec<User>, Vec<Compare>, Op), AwsError> {
-        let group: Found<UserGroupRecord> = self.existing(call, group).await?;
+        let group: Versioned<UserGroupRecord> = self.existing(call, group).await?;
         let (users, mut compares) = self.logins(call, &group.record.users, None).await?;
         compares.push(group.unchanged());
         Ok((users, compares, group.put()?))
@@ -98,7 +98,7 @@ impl Context {
         compares.extend(unchanged);
         for cache in self.list::<ReplicationGroup>(call).await?.iter().filter(|cache| cache.0.user_group == group.id) {
             for id in cache.0.server_ids() {
-                let servers: Option<Found<CacheRecord>> = self.store().find(call, servers::key(&id)).await?;
+                let servers: Option<Versioned<CacheRecord>> = self.store().find(call, servers::key(&id)).await?;
                 let Some(mut servers) = servers else { continue };
                 servers.record.users.clone_from(&users);
                 compares.push(servers.unchanged());
@@ -109,7 +109,7 @@ impl Context {
     }
 
     /// Those that have a user.
-    pub async fn groups_of(&self, call: &Call, user: &str) -> Result<Vec<Found<UserGroupRecord>>, AwsError> {
+    pub async fn groups_of(&self, call: &Call, user: &str) -> Result<Vec<Versioned<UserGroupRecord>>, AwsError> {
         let mut found = Vec::new();
         for group in
             self.list::<UserGroupRecord>(call).await?.iter().filter(|group| group.users.iter().any(|id| id == user))
@@ -195,7 +195,7 @@ impl OnResource for ModifyUserGroup {
         check_engine(request.engine.as_deref())?;
         let (add, remove) = (user_ids(&request.user_ids_to_add)?, user_ids(&request.user_ids_to_remove)?);
         ctx.commit(call, || async {
-            let mut group: Found<UserGroupRecord> = ctx.existing(call, &request.user_group_id).await?;
+            let mut group: Versioned<UserGroupRecord> = ctx.existing(call, &request.user_group_id).await?;
             if let Some(missing) = remove.iter().find(|id| !group.record.users.contains(id)) {
                 return Err((USER.not_found)(missing));
             }
@@ -259,7 +259,7 @@ impl OnResource for DeleteUserGroup {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DeleteRequest) -> Result<Value, AwsError> {
         ctx.commit(call, || async {
-            let group: Found<UserGroupRecord> = ctx.existing(call, &request.user_group_id).await?;
+            let group: Versioned<UserGroupRecord> = ctx.existing(call, &request.user_group_id).await?;
             let caches: Vec<ReplicationGroup> = ctx.list(call).await?;
             if let Some(cache) = caches.iter().find(|cache| cache.0.user_group == group.record.id) {
                 let message = format!("User group {} belongs to {}.", group.record.id, cache.0.name);

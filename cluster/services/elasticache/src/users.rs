@@ -204,7 +204,7 @@ impl OnResource for ModifyUser {
         check_engine(request.engine.as_deref())?;
         let passwords = request.proof.passwords()?;
         ctx.commit(call, || async {
-            let mut user: Found<UserRecord> = ctx.existing(call, &request.user_id).await?;
+            let mut user: Versioned<UserRecord> = ctx.existing(call, &request.user_id).await?;
             if let Some(passwords) = &passwords {
                 user.record.passwords.clone_from(passwords);
             }
@@ -296,7 +296,7 @@ impl OnResource for DeleteUser {
     /// Groups lose it, and caches with them. The last one that logs in without a name has to be replaced first.
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DeleteRequest) -> Result<Value, AwsError> {
         ctx.commit(call, || async {
-            let user: Found<UserRecord> = ctx.existing(call, &request.user_id).await?;
+            let user: Versioned<UserRecord> = ctx.existing(call, &request.user_id).await?;
             let (mut compares, mut ops) = (vec![user.unchanged()], vec![user.delete()]);
             for mut group in ctx.groups_of(call, &user.record.id).await? {
                 if user.record.name == DEFAULT_USER {

@@ -39,7 +39,7 @@ pub use store::Context;
 
 use breakwater_aws::{Arn, AwsError, Call, ConditionKeys, Identity, OperationEntry, Protocol, Service, entry};
 use breakwater_guard::records::{self, Kind, ManagedPolicy, User};
-use store::Found;
+use store::Versioned;
 
 pub static SERVICE: Service<Context> = Service {
     name: "iam",
@@ -333,7 +333,7 @@ impl Context {
     }
 
     /// Reads a customer managed policy by its ARN.
-    async fn policy(&self, call: &Call, arn: &str) -> Result<Found<ManagedPolicy>, AwsError> {
+    async fn policy(&self, call: &Call, arn: &str) -> Result<Versioned<ManagedPolicy>, AwsError> {
         let account = &call.principal.account;
         if arn.len() < 20 || !arn.starts_with("arn:") {
             return Err(errors::invalid_input(format!("ARN {arn} is not valid.")));
@@ -342,7 +342,7 @@ impl Context {
             Some(key) => self.find::<ManagedPolicy>(call, key).await?,
             None => None,
         };
-        let is_it = |found: &Found<ManagedPolicy>| {
+        let is_it = |found: &Versioned<ManagedPolicy>| {
             records::arn(account, Kind::Policy, &found.record.path, &found.record.name) == arn
         };
         found.filter(is_it).ok_or_else(|| errors::no_such_policy(arn))

@@ -7,7 +7,7 @@ use breakwater_build::boxed;
 use breakwater_guard::records::{self, Kind};
 use breakwater_meta::{MetaClient, Mirror};
 use breakwater_resources::Store;
-pub use breakwater_resources::{Change, Found, put};
+pub use breakwater_resources::{Change, Versioned, put};
 use breakwater_signatures::SecretKeys;
 use breakwater_types::formats::Formats;
 use breakwater_types::{AccountId, SharedClock};
@@ -51,11 +51,16 @@ impl Context {
     }
 
     /// Reads a record. The read is linearizable.
-    pub async fn find<T: DeserializeOwned>(&self, call: &Call, key: Vec<u8>) -> Result<Option<Found<T>>, AwsError> {
+    pub async fn find<T: DeserializeOwned>(&self, call: &Call, key: Vec<u8>) -> Result<Option<Versioned<T>>, AwsError> {
         self.store().find(call, key).await
     }
 
-    pub async fn named<T: DeserializeOwned>(&self, call: &Call, kind: Kind, name: &str) -> Result<Found<T>, AwsError> {
+    pub async fn named<T: DeserializeOwned>(
+        &self,
+        call: &Call,
+        kind: Kind,
+        name: &str,
+    ) -> Result<Versioned<T>, AwsError> {
         let key = records::key(&call.principal.account, kind, name);
         self.find(call, key).await?.ok_or_else(|| errors::no_such(kind, name))
     }

@@ -5,7 +5,7 @@ use breakwater_build::boxed;
 use breakwater_kms_contract::record::{self, AliasRecord, KeyRecord};
 use breakwater_kms_contract::{Key, Keys, KmsNodes, SERVICES};
 use breakwater_meta::{MetaClient, Mirror};
-use breakwater_resources::{Change, Found, Store};
+use breakwater_resources::{Change, Store, Versioned};
 use breakwater_transport::Transport;
 use breakwater_types::{AccountId, Region, SharedClock, Zone};
 use serde_json::Value;
@@ -78,7 +78,7 @@ impl Context {
         .await
     }
 
-    async fn record(&self, call: &Call, key: &Key) -> Result<Found<KeyRecord>, AwsError> {
+    async fn record(&self, call: &Call, key: &Key) -> Result<Versioned<KeyRecord>, AwsError> {
         let found = self.store().find(call, record::key_key(&key.account, &key.record.id)).await?;
         found.ok_or_else(|| AwsError::client("NotFoundException", format!("Key '{}' does not exist", key.arn)))
     }

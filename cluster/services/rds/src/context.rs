@@ -9,7 +9,7 @@ use breakwater_blobs::Blobs;
 use breakwater_build::boxed;
 use breakwater_meta::{Compare, MetaClient, Op};
 use breakwater_resources::Resources as _;
-use breakwater_resources::{Found, put};
+use breakwater_resources::{Versioned, put};
 use breakwater_sql_contract::{ARCHIVES, ArchiveRecord, DATABASES_MAX, DatabaseRecord, PREFIX, key, number_key};
 use breakwater_types::{Formats, SharedClock};
 use serde_json::{Value, json};
@@ -33,13 +33,13 @@ pub struct Context {
 
 /// An instance and its database, each as it was read.
 pub struct Instance {
-    pub instance: Found<InstanceRecord>,
-    pub database: Option<Found<DatabaseRecord>>,
+    pub instance: Versioned<InstanceRecord>,
+    pub database: Option<Versioned<DatabaseRecord>>,
 }
 
 impl Instance {
     /// As [`Instance::available`], but also in the states that a modification or a reboot may have to end.
-    pub fn repairable(self) -> Result<(Found<InstanceRecord>, Found<DatabaseRecord>), AwsError> {
+    pub fn repairable(self) -> Result<(Versioned<InstanceRecord>, Versioned<DatabaseRecord>), AwsError> {
         let needs_repair =
             |its: &DatabaseRecord| its.restore_failed || !its.is_stopped && (its.is_full || its.fault.is_some());
         match self.database {
@@ -51,7 +51,7 @@ impl Instance {
     }
 
     /// Both, unless somebody has asked for their end, or they aren't whole yet.
-    pub fn available(self) -> Result<(Found<InstanceRecord>, Found<DatabaseRecord>), AwsError> {
+    pub fn available(self) -> Result<(Versioned<InstanceRecord>, Versioned<DatabaseRecord>), AwsError> {
         let status = status(&self.instance.record, self.database.as_ref().map(|found| &found.record));
         match (self.database, status) {
             (Some(database), "available") => Ok((self.instance, database)),
@@ -65,7 +65,7 @@ impl Instance {
 
 impl Context {
     #[boxed]
-    pub async fn instance(&self, call: &Call, named: &str) -> Result<Option<Found<InstanceRecord>>, AwsError> {
+    pub async fn instance(&self, call: &Call, named: &str) -> Result<Option<Versioned<InstanceRecord>>, AwsError> {
         self.store().find(call, instance_key(&call.scope, named)).await
     }
 

@@ -4,7 +4,7 @@
 use crate::parameters;
 use crate::prelude::*;
 use breakwater_meta::{Compare, Op};
-use breakwater_resources::{Found, seconds};
+use breakwater_resources::{Versioned, seconds};
 use breakwater_resources::{listed, name_with_time};
 use breakwater_sql_contract::{AUTOMATED, BackupRecord, BackupState, Master, Restore, backup_key};
 use breakwater_types::Scope;
@@ -158,7 +158,7 @@ fn already_exists(name: &str) -> AwsError {
 }
 
 impl Context {
-    pub async fn backup(&self, call: &Call, id: &str) -> Result<Option<Found<BackupRecord>>, AwsError> {
+    pub async fn backup(&self, call: &Call, id: &str) -> Result<Option<Versioned<BackupRecord>>, AwsError> {
         self.store().find(call, backup_key(id)).await
     }
 
@@ -167,7 +167,7 @@ impl Context {
         &self,
         call: &Call,
         named: &str,
-    ) -> Result<(SnapshotRecord, Found<BackupRecord>), AwsError> {
+    ) -> Result<(SnapshotRecord, Versioned<BackupRecord>), AwsError> {
         let snapshot = self.existing::<SnapshotRecord>(call, named).await?.record;
         match self.backup(call, &snapshot.backup).await? {
             Some(backup) if backup.record.completed().is_some() => Ok((snapshot, backup)),

@@ -4,8 +4,8 @@ use crate::parameters::Filter;
 use crate::prelude::*;
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{Compare, MetaClient, MetaError, Op, RangeRequest};
-use breakwater_resources::Found;
 use breakwater_resources::Tags;
+use breakwater_resources::Versioned;
 use breakwater_types::{Scope, rfc3339};
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -281,7 +281,7 @@ async fn change(
     edit: impl Fn(&mut SubscriptionRecord) -> Result<(), AwsError> + Sync,
 ) -> Result<Value, AwsError> {
     ctx.commit(call, || async {
-        let mut found: Found<SubscriptionRecord> = ctx.existing(call, named).await?;
+        let mut found: Versioned<SubscriptionRecord> = ctx.existing(call, named).await?;
         edit(&mut found.record)?;
         found.record.check()?;
         let answer = json!({"EventSubscription": found.record.shown(&call.scope)});
@@ -384,7 +384,7 @@ impl OnResource for DeleteEventSubscription {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DeleteRequest) -> Result<Value, AwsError> {
         ctx.commit(call, || async {
-            let found: Found<SubscriptionRecord> = ctx.existing(call, &request.subscription_name).await?;
+            let found: Versioned<SubscriptionRecord> = ctx.existing(call, &request.subscription_name).await?;
             let mut gone = found.record.shown(&call.scope);
             gone["Status"] = "deleting".into();
             let answer = json!({"EventSubscription": gone});

@@ -27,7 +27,7 @@ impl Context {
         Store { meta: &self.meta, conflict }
     }
 
-    pub async fn find_bucket(&self, call: &Call, name: &str) -> Result<Option<Found<Bucket>>, AwsError> {
+    pub async fn find_bucket(&self, call: &Call, name: &str) -> Result<Option<Versioned<Bucket>>, AwsError> {
         let mut found = self.store().find::<Bucket>(call, bucket_key(name)).await?;
         if let Some(found) = &mut found {
             found.record.revision = found.revision;

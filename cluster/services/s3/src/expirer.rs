@@ -236,7 +236,7 @@ impl Pass<'_> {
                 let key = rest.split('\0').next().unwrap_or_default();
                 if self.rules.ends_upload(key, upload.begun_unix_ms, self.now_unix_ms) {
                     let call = self.ctx.own_call(&self.bucket.account);
-                    let found = Found { key: entry.key.to_vec(), revision: entry.mod_revision, record: upload };
+                    let found = Versioned { key: entry.key.to_vec(), revision: entry.mod_revision, record: upload };
                     abort(self.ctx, &call, self.bucket, &found).await?;
                 }
             }

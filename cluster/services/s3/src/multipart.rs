@@ -28,7 +28,12 @@ fn bare(etag: &str) -> &str {
     etag.trim_matches('"')
 }
 
-async fn find(ctx: &Context, call: &Call, bucket: &Bucket, asked: &Asked<Nothing>) -> Result<Found<Upload>, AwsError> {
+async fn find(
+    ctx: &Context,
+    call: &Call,
+    bucket: &Bucket,
+    asked: &Asked<Nothing>,
+) -> Result<Versioned<Upload>, AwsError> {
     let id = text(&asked.members, "UploadId");
     let found = ctx.store().find(call, bucket.upload(&asked.key, id)).await?;
     found.ok_or_else(|| no_upload(id))
@@ -339,7 +344,7 @@ impl OnBucket for AbortMultipartUpload {
 }
 
 /// False where it has ended meanwhile.
-pub async fn abort(ctx: &Context, call: &Call, bucket: &Bucket, upload: &Found<Upload>) -> Result<bool, AwsError> {
+pub async fn abort(ctx: &Context, call: &Call, bucket: &Bucket, upload: &Versioned<Upload>) -> Result<bool, AwsError> {
     let id = &upload.record.id;
     let left = Left::Parts { upload: id.clone(), used: Vec::new(), answer: String::new() };
     let pending = put(pending_key(&bucket.account, id), &Pending { not_before_unix_ms: 0, left })?;

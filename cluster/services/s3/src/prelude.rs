@@ -6,7 +6,7 @@ pub use crate::on_bucket::{Asked, OnBucket};
 pub use crate::record::{Bucket, Object, Versioning};
 pub use breakwater_aws::{Access, Arn, AwsError, Call, Operation, Plane};
 pub use breakwater_meta::{Compare, Op};
-pub use breakwater_resources::{Change, Found, put, seconds};
+pub use breakwater_resources::{Change, Versioned, put, seconds};
 pub use serde::Deserialize;
 pub use serde_json::{Map, Value, json};
 pub use std::collections::BTreeMap;

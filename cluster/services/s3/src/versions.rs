@@ -81,7 +81,12 @@ impl Context {
         Ok(vec![put(pending_key(&bucket.account, &random_id()), &pending)?])
     }
 
-    pub async fn current(&self, call: &Call, bucket: &Bucket, key: &str) -> Result<Option<Found<Object>>, AwsError> {
+    pub async fn current(
+        &self,
+        call: &Call,
+        bucket: &Bucket,
+        key: &str,
+    ) -> Result<Option<Versioned<Object>>, AwsError> {
         self.store().find(call, bucket.object(key)).await
     }
 
@@ -108,7 +113,7 @@ impl Context {
         bucket: &Bucket,
         key: &str,
         version: &str,
-    ) -> Result<Option<Found<Object>>, AwsError> {
+    ) -> Result<Option<Versioned<Object>>, AwsError> {
         let mut before = None;
         for _ in 0..ATTEMPTS {
             let current = self.current(call, bucket, key).await?;
@@ -133,7 +138,7 @@ impl Context {
         bucket: &Bucket,
         key: &str,
         version: &str,
-    ) -> Result<Option<Found<Object>>, AwsError> {
+    ) -> Result<Option<Versioned<Object>>, AwsError> {
         if version != NULL {
             let found = self.store().find::<Object>(call, bucket.version(key, version)).await?;
             return Ok(found.filter(|found| found.record.id() == version));
@@ -143,12 +148,17 @@ impl Context {
         self.store().find(call, bucket.version(key, &order)).await
     }
 
-    async fn newest_earlier(&self, call: &Call, bucket: &Bucket, key: &str) -> Result<Option<Found<Object>>, AwsError> {
+    async fn newest_earlier(
+        &self,
+        call: &Call,
+        bucket: &Bucket,
+        key: &str,
+    ) -> Result<Option<Versioned<Object>>, AwsError> {
         let range = RangeRequest::prefix(&bucket.versions(key), 1);
         let page = self.meta.range(range, call.deadline).await.map_err(|e| errors::of_store(&e))?;
         let Some(Entry { key, value, mod_revision, .. }) = page.entries.into_iter().next() else { return Ok(None) };
         let record = breakwater_meta::records::from_stored(&value).map_err(AwsError::internal)?;
-        Ok(Some(Found { key: key.to_vec(), revision: mod_revision, record }))
+        Ok(Some(Versioned { key: key.to_vec(), revision: mod_revision, record }))
     }
 
     /// Makes an object, or a marker, the key's current version. Its time and its id are set here.

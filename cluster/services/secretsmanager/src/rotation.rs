@@ -5,7 +5,7 @@ use crate::record::{RotationRecord, rotation_key};
 use crate::secrets::SecretRequest;
 use crate::versions::{PENDING, version_id};
 use breakwater_meta::Compare;
-use breakwater_resources::Found;
+use breakwater_resources::Versioned;
 
 const DAY_S: i64 = 86_400;
 
@@ -65,7 +65,7 @@ impl RotationRecord {
 }
 
 impl Context {
-    pub async fn rotation(&self, call: &Call, secret: &Secret) -> Result<Option<Found<RotationRecord>>, AwsError> {
+    pub async fn rotation(&self, call: &Call, secret: &Secret) -> Result<Option<Versioned<RotationRecord>>, AwsError> {
         let found = self.store().find::<RotationRecord>(call, rotation_key(&secret.scope, &secret.record.name)).await?;
         Ok(found.filter(|found| found.record.secret == secret.record.id))
     }
@@ -124,7 +124,7 @@ impl OnSecret for RotateSecret {
         let of_secret = crate::record::secret_key(&secret.scope, &secret.record.name);
         ctx.commit(call, || async {
             let known = ctx.rotation(call, &secret).await?;
-            let unchanged = known.as_ref().map_or_else(|| Compare::Absent(at.clone()), Found::unchanged);
+            let unchanged = known.as_ref().map_or_else(|| Compare::Absent(at.clone()), Versioned::unchanged);
             let mut rotation = known.map(|known| known.record).unwrap_or_default();
             rotation.secret = secret.record.id;
             rotation.arn.clone_from(&secret.arn);

@@ -72,12 +72,12 @@ impl Context {
         self.store().commit(call, plan).await.map(|(answer, _)| answer)
     }
 
-    pub async fn topic(&self, call: &Call, arn: &str) -> Result<Found<Topic>, AwsError> {
+    pub async fn topic(&self, call: &Call, arn: &str) -> Result<Versioned<Topic>, AwsError> {
         let (name, _) = parts(&call.scope, "TopicArn", arn)?;
         self.store().find(call, Place(&call.scope).topic(name)).await?.ok_or_else(no_topic)
     }
 
-    pub async fn subscription(&self, call: &Call, arn: &str) -> Result<Found<Subscription>, AwsError> {
+    pub async fn subscription(&self, call: &Call, arn: &str) -> Result<Versioned<Subscription>, AwsError> {
         let (topic, id) = parts(&call.scope, "SubscriptionArn", arn)?;
         let id = id.ok_or_else(|| invalid("SubscriptionId"))?;
         self.store().find(call, Place(&call.scope).subscription(topic, id)).await?.ok_or_else(no_subscription)

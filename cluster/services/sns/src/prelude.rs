@@ -5,7 +5,7 @@ pub use crate::on_topic::OnTopic;
 pub use crate::record::{Place, Subscription, Topic};
 pub use breakwater_aws::{Access, Arn, AwsError, Call, Operation, Plane};
 pub use breakwater_meta::{Compare, Op};
-pub use breakwater_resources::{Change, Found, Tag, put};
+pub use breakwater_resources::{Change, Tag, Versioned, put};
 pub use serde::{Deserialize, Serialize};
 pub use serde_json::{Value, json};
 pub use std::collections::BTreeMap;

@@ -2,7 +2,7 @@
 
 use super::seed::{SEED_BYTES, Seed};
 use crate::prelude::*;
-use crate::store::Found;
+use crate::store::Versioned;
 use breakwater_types::AccountId;
 
 /// Validates a serial number, which for a virtual device is its ARN.
@@ -24,7 +24,7 @@ fn no_such(serial: &str) -> AwsError {
 }
 
 /// Reads a device by its serial number. The read is linearizable.
-pub async fn device(ctx: &Context, call: &Call, serial: &str) -> Result<Found<MfaDevice>, AwsError> {
+pub async fn device(ctx: &Context, call: &Call, serial: &str) -> Result<Versioned<MfaDevice>, AwsError> {
     let account = &call.principal.account;
     let name = serial.rsplit('/').next().unwrap_or_default();
     let found = ctx.find::<MfaDevice>(call, records::key(account, Kind::Mfa, name)).await?;
@@ -32,7 +32,7 @@ pub async fn device(ctx: &Context, call: &Call, serial: &str) -> Result<Found<Mf
 }
 
 /// Reads a device, which must be enabled for this user.
-pub async fn device_of(ctx: &Context, call: &Call, user: &str, serial: &str) -> Result<Found<MfaDevice>, AwsError> {
+pub async fn device_of(ctx: &Context, call: &Call, user: &str, serial: &str) -> Result<Versioned<MfaDevice>, AwsError> {
     let found = device(ctx, call, serial).await?;
     if found.record.user.as_ref().is_some_and(|owner| owner.eq_ignore_ascii_case(user)) {
         return Ok(found);
@@ -45,7 +45,7 @@ pub fn seed_key(account: &AccountId, device: &str) -> Vec<u8> {
     format!("control/mfa-seed/{account}/{}", device.to_lowercase()).into_bytes()
 }
 
-pub async fn seed(ctx: &Context, call: &Call, device: &MfaDevice) -> Result<Found<Seed>, AwsError> {
+pub async fn seed(ctx: &Context, call: &Call, device: &MfaDevice) -> Result<Versioned<Seed>, AwsError> {
     let found = ctx.find::<Seed>(call, seed_key(&call.principal.account, &device.name)).await?;
     found.ok_or_else(|| AwsError::internal("the MFA device has no seed"))
 }

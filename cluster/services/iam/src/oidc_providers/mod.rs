@@ -17,7 +17,7 @@ pub use remove_client_id::RemoveClientId;
 pub use update_thumbprint::UpdateThumbprint;
 
 use super::prelude::*;
-use super::store::Found;
+use super::store::Versioned;
 
 /// AWS's limits.
 const CLIENT_IDS_MAX: usize = 100;
@@ -72,7 +72,7 @@ fn thumbprints(values: &[String]) -> Result<Vec<String>, AwsError> {
 }
 
 /// A provider of the caller's account, by its ARN.
-pub(super) async fn find(ctx: &Context, call: &Call, arn: Option<&str>) -> Result<Found<OidcProvider>, AwsError> {
+pub(super) async fn find(ctx: &Context, call: &Call, arn: Option<&str>) -> Result<Versioned<OidcProvider>, AwsError> {
     let arn = check::required(arn, "openIDConnectProviderArn")?;
     let prefix = format!("arn:aws:iam::{}:oidc-provider/", call.principal.account);
     let Some(url) = arn.strip_prefix(&prefix).filter(|url| !url.is_empty() && url.len() <= URL_CHARACTERS_MAX) else {

@@ -3,7 +3,7 @@
 use super::hash::Hash;
 use super::policy::PasswordPolicy;
 use crate::prelude::*;
-use crate::store::Found;
+use crate::store::Versioned;
 use breakwater_types::AccountId;
 
 /// The number of previous passwords retained, which is the most that a policy can require.
@@ -121,7 +121,7 @@ pub fn no_such(user: &str) -> AwsError {
 }
 
 /// Reads a user of the caller's account and its login profile. The reads are linearizable.
-pub async fn of(ctx: &Context, call: &Call, name: &str) -> Result<(Found<User>, Found<Login>), AwsError> {
+pub async fn of(ctx: &Context, call: &Call, name: &str) -> Result<(Versioned<User>, Versioned<Login>), AwsError> {
     let user = ctx.named::<User>(call, Kind::User, name).await?;
     let found = ctx.find::<Login>(call, key(&call.principal.account, &user.record.id)).await?;
     let login = found.ok_or_else(|| no_such(&user.record.name))?;

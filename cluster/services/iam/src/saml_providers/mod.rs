@@ -13,7 +13,7 @@ pub use list_saml_providers::ListSamlProviders;
 pub use update_saml_provider::UpdateSamlProvider;
 
 use super::prelude::*;
-use super::store::Found;
+use super::store::Versioned;
 use breakwater_federation::saml::Metadata;
 
 const METADATA_CHARACTERS_MIN: usize = 1_000;
@@ -57,7 +57,7 @@ pub fn arn(account: &breakwater_types::AccountId, name: &str) -> String {
 }
 
 /// A provider of the caller's account, by its ARN.
-pub(super) async fn find(ctx: &Context, call: &Call, arn: Option<&str>) -> Result<Found<SamlProvider>, AwsError> {
+pub(super) async fn find(ctx: &Context, call: &Call, arn: Option<&str>) -> Result<Versioned<SamlProvider>, AwsError> {
     let arn = check::required(arn, "sAMLProviderArn")?;
     let prefix = format!("arn:aws:iam::{}:saml-provider/", call.principal.account);
     let Some(name) = arn.strip_prefix(&prefix).filter(|name| self::name(Some(name)).is_ok()) else {

@@ -13,7 +13,7 @@ pub use update_server_certificate::UpdateServerCertificate;
 pub use upload_server_certificate::UploadServerCertificate;
 
 use super::prelude::*;
-use super::store::Found;
+use super::store::Versioned;
 use breakwater_types::AccountId;
 
 /// The quota for each account.
@@ -58,7 +58,7 @@ async fn text(ctx: &Context, call: &Call, key: &[u8]) -> Result<String, AwsError
     Ok(String::from_utf8_lossy(&entry.value).into_owned())
 }
 
-pub async fn named(ctx: &Context, call: &Call, name: Option<&str>) -> Result<Found<ServerCertificate>, AwsError> {
+pub async fn named(ctx: &Context, call: &Call, name: Option<&str>) -> Result<Versioned<ServerCertificate>, AwsError> {
     let name = check::name(name, "serverCertificateName", 128)?;
     let found = ctx.find(call, key(&call.principal.account, name)).await?;
     found.ok_or_else(|| {

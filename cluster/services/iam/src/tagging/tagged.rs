@@ -4,7 +4,7 @@ use crate::oidc_providers;
 use crate::prelude::*;
 use crate::saml_providers;
 use crate::server_certificates::{self, ServerCertificate};
-use crate::store::Found;
+use crate::store::Versioned;
 use serde::de::DeserializeOwned;
 
 /// Describes one kind of resource for the generic tag operations.
@@ -19,7 +19,7 @@ pub trait Tagged: Send + Sync + 'static {
         ctx: &Context,
         call: &Call,
         names: &Names,
-    ) -> impl Future<Output = Result<Found<Self::Record>, AwsError>> + Send;
+    ) -> impl Future<Output = Result<Versioned<Self::Record>, AwsError>> + Send;
     fn tags(record: &mut Self::Record) -> &mut BTreeMap<String, String>;
 }
 
@@ -57,7 +57,7 @@ impl Tagged for OfServerCertificate {
     fn arn(ctx: &Context, call: &Call, names: &Names) -> Arn {
         server_certificates::arn_of(ctx, call, names.server_certificate_name.as_deref())
     }
-    async fn find(ctx: &Context, call: &Call, names: &Names) -> Result<Found<ServerCertificate>, AwsError> {
+    async fn find(ctx: &Context, call: &Call, names: &Names) -> Result<Versioned<ServerCertificate>, AwsError> {
         server_certificates::named(ctx, call, names.server_certificate_name.as_deref()).await
     }
     fn tags(record: &mut ServerCertificate) -> &mut BTreeMap<String, String> {
@@ -75,7 +75,7 @@ impl Tagged for OfUser {
     fn arn(ctx: &Context, call: &Call, names: &Names) -> Arn {
         ctx.arn(call, Kind::User, names.user_name.as_deref())
     }
-    async fn find(ctx: &Context, call: &Call, names: &Names) -> Result<Found<User>, AwsError> {
+    async fn find(ctx: &Context, call: &Call, names: &Names) -> Result<Versioned<User>, AwsError> {
         let name = check::name(names.user_name.as_deref(), "userName", 128)?;
         ctx.named(call, Kind::User, name).await
     }
@@ -92,7 +92,7 @@ impl Tagged for OfRole {
     fn arn(ctx: &Context, call: &Call, names: &Names) -> Arn {
         ctx.arn(call, Kind::Role, names.role_name.as_deref())
     }
-    async fn find(ctx: &Context, call: &Call, names: &Names) -> Result<Found<Role>, AwsError> {
+    async fn find(ctx: &Context, call: &Call, names: &Names) -> Result<Versioned<Role>, AwsError> {
         let name = check::name(names.role_name.as_deref(), "roleName", 64)?;
         ctx.named(call, Kind::Role, name).await
     }
@@ -109,7 +109,7 @@ impl Tagged for OfPolicy {
     fn arn(_ctx: &Context, _call: &Call, names: &Names) -> Arn {
         Arn::raw(names.policy_arn.clone().unwrap_or_default())
     }
-    async fn find(ctx: &Context, call: &Call, names: &Names) -> Result<Found<ManagedPolicy>, AwsError> {
+    async fn find(ctx: &Context, call: &Call, names: &Names) -> Result<Versioned<ManagedPolicy>, AwsError> {
         ctx.policy(call, check::required(names.policy_arn.as_deref(), "policyArn")?).await
     }
     fn tags(record: &mut ManagedPolicy) -> &mut BTreeMap<String, String> {
@@ -128,7 +128,7 @@ impl Tagged for OfMfaDevice {
     fn arn(_ctx: &Context, _call: &Call, names: &Names) -> Arn {
         Arn::raw(names.serial_number.clone().unwrap_or_default())
     }
-    async fn find(ctx: &Context, call: &Call, names: &Names) -> Result<Found<MfaDevice>, AwsError> {
+    async fn find(ctx: &Context, call: &Call, names: &Names) -> Result<Versioned<MfaDevice>, AwsError> {
         mfa::device(ctx, call, mfa::serial(names.serial_number.as_deref())?).await
     }
     fn tags(record: &mut MfaDevice) -> &mut BTreeMap<String, String> {
@@ -147,7 +147,7 @@ impl Tagged for OfInstanceProfile {
     fn arn(ctx: &Context, call: &Call, names: &Names) -> Arn {
         ctx.arn(call, Kind::InstanceProfile, Some(names.instance_profile_name.as_deref().unwrap_or_default()))
     }
-    async fn find(ctx: &Context, call: &Call, names: &Names) -> Result<Found<InstanceProfile>, AwsError> {
+    async fn find(ctx: &Context, call: &Call, names: &Names) -> Result<Versioned<InstanceProfile>, AwsError> {
         let name = check::name(names.instance_profile_name.as_deref(), "instanceProfileName", 128)?;
         ctx.named(call, Kind::InstanceProfile, name).await
     }
@@ -167,7 +167,7 @@ impl Tagged for OfOidcProvider {
     fn arn(_ctx: &Context, _call: &Call, names: &Names) -> Arn {
         Arn::raw(names.oidc_provider_arn.clone().unwrap_or_default())
     }
-    async fn find(ctx: &Context, call: &Call, names: &Names) -> Result<Found<OidcProvider>, AwsError> {
+    async fn find(ctx: &Context, call: &Call, names: &Names) -> Result<Versioned<OidcProvider>, AwsError> {
         oidc_providers::find(ctx, call, names.oidc_provider_arn.as_deref()).await
     }
     fn tags(record: &mut OidcProvider) -> &mut BTreeMap<String, String> {
@@ -186,7 +186,7 @@ impl Tagged for OfSamlProvider {
     fn arn(_ctx: &Context, _call: &Call, names: &Names) -> Arn {
         Arn::raw(names.saml_provider_arn.clone().unwrap_or_default())
     }
-    async fn find(ctx: &Context, call: &Call, names: &Names) -> Result<Found<SamlProvider>, AwsError> {
+    async fn find(ctx: &Context, call: &Call, names: &Names) -> Result<Versioned<SamlProvider>, AwsError> {
         saml_providers::find(ctx, call, names.saml_provider_arn.as_deref()).await
     }
     fn tags(record: &mut SamlProvider) -> &mut BTreeMap<String, String> {

@@ -1,7 +1,7 @@
 //! What the kinds of credentials have in common.
 
 use crate::prelude::*;
-use crate::store::Found;
+use crate::store::Versioned;
 use breakwater_types::AccountId;
 use serde::de::DeserializeOwned;
 
@@ -54,14 +54,14 @@ pub async fn find<C: UserCredential>(
     ctx: &Context,
     call: &Call,
     names: &Names,
-) -> Result<(Found<User>, Found<C>), AwsError> {
+) -> Result<(Versioned<User>, Versioned<C>), AwsError> {
     let user = user(ctx, call, names.user_name.as_deref()).await?;
     let id = C::requested_id(names)?;
     let found = ctx.find::<C>(call, key::<C>(&call.principal.account, &user.record.id, id)).await?;
     Ok((user, found.ok_or_else(|| C::no_such(id))?))
 }
 
-pub async fn user(ctx: &Context, call: &Call, name: Option<&str>) -> Result<Found<User>, AwsError> {
+pub async fn user(ctx: &Context, call: &Call, name: Option<&str>) -> Result<Versioned<User>, AwsError> {
     let name = user_or_caller(call, name, 128)?;
     ctx.named::<User>(call, Kind::User, name).await
 }
@@ -69,7 +69,7 @@ pub async fn user(ctx: &Context, call: &Call, name: Option<&str>) -> Result<Foun
 /// Stores a new credential. The user is rewritten too, so that a concurrent deletion or addition conflicts.
 pub fn added<C: UserCredential>(
     call: &Call,
-    user: &Found<User>,
+    user: &Versioned<User>,
     credential: &C,
     answer: Value,
 ) -> Result<Change<Value>, AwsError> {

@@ -5,7 +5,7 @@ use super::{context, invalid_key, right};
 use crate::prelude::*;
 use breakwater_kms_contract::Key;
 use breakwater_meta::{Compare, Op};
-use breakwater_resources::{Found, request_tags, tagging};
+use breakwater_resources::{Versioned, request_tags, tagging};
 use regex::RegexBuilder;
 use std::collections::BTreeMap;
 use time::OffsetDateTime;
@@ -237,7 +237,7 @@ impl Operation for PutParameter {
         ctx.commit(call, || async {
             let now = ctx.clock.unix_s();
             let found = ctx.store().find::<ParameterRecord>(call, at.clone()).await?;
-            let unchanged = found.as_ref().map_or_else(|| Compare::Absent(at.clone()), Found::unchanged);
+            let unchanged = found.as_ref().map_or_else(|| Compare::Absent(at.clone()), Versioned::unchanged);
             let Some(mut found) = found.filter(|found| !found.record.is_over(now)) else {
                 let newest = VersionRecord { number: 1, ..version.clone() };
                 let (id, name, labels) = (Uuid::new_v4(), name.clone(), BTreeMap::new());
