@@ -39,7 +39,7 @@ pub trait Resources: Send + Sync + 'static {
     where
         F: Future<Output = Result<Change<Value>, AwsError>> + Send + 'p,
     {
-        async { self.store().commit(call, plan).await.map(|(answer, _)| answer) }
+        async { self.store().commit(call, plan).await.map(|(response, _)| response) }
     }
 
     fn resource<T: Resource>(
@@ -82,8 +82,8 @@ pub trait Resources: Send + Sync + 'static {
             self.commit(call, || async {
                 let mut found = self.existing::<T>(call, named).await?;
                 edit(found.record.tags())?;
-                let answer = json!({"TagList": listed(found.record.tags())});
-                Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer })
+                let response = json!({"TagList": listed(found.record.tags())});
+                Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response })
             })
             .await
         }

@@ -58,7 +58,7 @@ fn failed(e: &MetaError) -> AwsError {
 pub struct Change<R> {
     pub compares: Vec<Compare>,
     pub ops: Vec<Op>,
-    pub answer: R,
+    pub response: R,
 }
 
 /// The control store, for the operations of one service.
@@ -120,7 +120,7 @@ impl Store<'_> {
     }
 
     /// Does what `plan` says, planning anew where somebody else was faster. The call's event is committed with it.
-    /// Returns the answer, and the store's revision from then on.
+    /// Returns the response, and the store's revision from then on.
     pub async fn commit<'p, F>(&self, call: &Call, mut plan: impl FnMut() -> F + Send) -> Result<(Value, u64), AwsError>
     where
         F: Future<Output = Result<Change<Value>, AwsError>> + Send + 'p,
@@ -135,11 +135,11 @@ impl Store<'_> {
         plan: &mut (dyn FnMut() -> Planned<'p, Value> + Send),
     ) -> Result<(Value, u64), AwsError> {
         for _ in 0..ATTEMPTS {
-            let Change { compares, mut ops, answer } = plan().await?;
-            ops.extend(outbox::ops(call, &answer)?);
+            let Change { compares, mut ops, response } = plan().await?;
+            ops.extend(outbox::ops(call, &response)?);
             if let Some(revision) = self.write(call, compares, ops).await? {
                 outbox::committed(call);
-                return Ok((answer, revision));
+                return Ok((response, revision));
             }
         }
         Err((self.conflict)())
@@ -151,9 +151,9 @@ impl Store<'_> {
         F: Future<Output = Result<Change<R>, AwsError>>,
     {
         for _ in 0..ATTEMPTS {
-            let Change { compares, ops, answer } = plan().await?;
+            let Change { compares, ops, response } = plan().await?;
             if let Some(revision) = self.write(call, compares, ops).await? {
-                return Ok((answer, revision));
+                return Ok((response, revision));
             }
         }
         Err((self.conflict)())

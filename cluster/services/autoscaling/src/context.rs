@@ -53,7 +53,7 @@ impl Context {
     where
         F: Future<Output = Result<Change<Value>, AwsError>> + Send + 'p,
     {
-        self.store().commit(call, plan).await.map(|(answer, _)| answer)
+        self.store().commit(call, plan).await.map(|(response, _)| response)
     }
 }
 
@@ -67,7 +67,7 @@ pub fn listed(
     let page = Page::of(all, token, max.unwrap_or(PAGE).clamp(1, PAGE));
     let page =
         page.ok_or_else(|| AwsError::client("InvalidNextTokenException", "The next token supplied was invalid"))?;
-    let mut answer = json!({"NextToken": page.next});
-    answer[member] = page.items.into();
-    Ok(answer)
+    let mut response = json!({"NextToken": page.next});
+    response[member] = page.items.into();
+    Ok(response)
 }

@@ -74,11 +74,15 @@ async fn put_policy(ctx: &Arc<Context>, call: &Call, request: PutRequest) -> Res
     policy.configuration = configuration.to_string();
     policy.capacity = capacity::of(ctx, &call.scope, &place).await?;
     policy.alarms = alarms::write(ctx, &policy, policy.capacity).await?;
-    let answer = json!({"PolicyARN": policy.arn(), "Alarms": shown_alarms(&policy)});
+    let response = json!({"PolicyARN": policy.arn(), "Alarms": shown_alarms(&policy)});
     let is_new = matches!(compare, Compare::Absent(_));
     let done = ctx
         .commit(call, || async {
-            Ok(Change { compares: vec![compare.clone()], ops: vec![put(at.clone(), &policy)?], answer: answer.clone() })
+            Ok(Change {
+                compares: vec![compare.clone()],
+                ops: vec![put(at.clone(), &policy)?],
+                response: response.clone(),
+            })
         })
         .await;
     if done.is_err() && is_new {
@@ -149,15 +153,15 @@ async fn delete(ctx: &Arc<Context>, call: &Call, request: DeleteRequest) -> Resu
     };
     let at = key(&Kind::Policy, &call.scope, &place, &request.policy_name);
     let alarms = ctx.store().find::<Policy>(call, at.clone()).await?.map(|found| found.record.alarms);
-    let answer = ctx
+    let response = ctx
         .commit(call, || async {
             let found = ctx.store().find::<Policy>(call, at.clone()).await?;
             let found = found.ok_or_else(|| no_object("scaling policy", &place))?;
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], response: json!({}) })
         })
         .await?;
     alarms::delete(ctx, &call.scope, &alarms.unwrap_or_default()).await;
-    Ok(answer)
+    Ok(response)
 }
 
 operation!(DeleteScalingPolicy, DeleteRequest, Access::Write, delete);

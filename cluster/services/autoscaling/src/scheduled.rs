@@ -74,7 +74,7 @@ async fn put_action(ctx: &Arc<Context>, call: &Call, request: PutRequest) -> Res
         if action.min.is_none() && action.max.is_none() {
             return Err(invalid("A scheduled action needs a MinCapacity or a MaxCapacity."));
         }
-        Ok(Change { compares: vec![compare], ops: vec![put(at, &action)?], answer: json!({}) })
+        Ok(Change { compares: vec![compare], ops: vec![put(at, &action)?], response: json!({}) })
     })
     .await
 }
@@ -143,7 +143,7 @@ async fn delete(ctx: &Arc<Context>, call: &Call, request: DeleteRequest) -> Resu
         let at = key(&Kind::Scheduled, &call.scope, &place, &request.scheduled_action_name);
         let found = ctx.store().find::<Scheduled>(call, at).await?;
         let found = found.ok_or_else(|| no_object("scheduled action", &place))?;
-        Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], answer: json!({}) })
+        Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], response: json!({}) })
     })
     .await
 }

@@ -34,7 +34,7 @@ async fn change(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Val
         if found.record.tags.len() > TAGS_MAX {
             return Err(AwsError::client("TooManyTagsException", format!("A resource has at most {TAGS_MAX} tags.")));
         }
-        Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer: json!({}) })
+        Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: json!({}) })
     })
     .await
 }

@@ -54,8 +54,8 @@ async fn register(ctx: &Arc<Context>, call: &Call, request: RegisterRequest) -> 
         if target.min < 0 || target.min > target.max {
             return Err(invalid("Maximum capacity cannot be less than minimum capacity"));
         }
-        let answer = json!({"ScalableTargetARN": target.arn()});
-        Ok(Change { compares: vec![compare], ops: vec![put(at, &target)?], answer })
+        let response = json!({"ScalableTargetARN": target.arn()});
+        Ok(Change { compares: vec![compare], ops: vec![put(at, &target)?], response })
     })
     .await
 }
@@ -108,11 +108,12 @@ async fn deregister(ctx: &Arc<Context>, call: &Call, place: Place) -> Result<Val
     for policy in policies.iter().filter(|policy| policy.place == place) {
         alarms.extend(policy.alarms.clone());
     }
-    let answer = ctx
+    let response = ctx
         .commit(call, || async {
             let found = ctx.store().find::<Target>(call, key(&Kind::Target, &call.scope, &place, "")).await?;
             let found = found.ok_or_else(|| no_object("scalable target", &place))?;
-            let mut change = Change { compares: vec![found.unchanged()], ops: vec![found.delete()], answer: json!({}) };
+            let mut change =
+                Change { compares: vec![found.unchanged()], ops: vec![found.delete()], response: json!({}) };
             let policies: Vec<Policy> = ctx.store().all(call, &prefix(&Kind::Policy, &call.scope)).await?;
             let scheduled: Vec<Scheduled> = ctx.store().all(call, &prefix(&Kind::Scheduled, &call.scope)).await?;
             let of_policies = policies.iter().filter(|one| one.place == place).map(Policy::key);
@@ -123,7 +124,7 @@ async fn deregister(ctx: &Arc<Context>, call: &Call, place: Place) -> Result<Val
         })
         .await?;
     crate::alarms::delete(ctx, &call.scope, &alarms).await;
-    Ok(answer)
+    Ok(response)
 }
 
 operation!(DeregisterScalableTarget, Place, Access::Write, deregister);

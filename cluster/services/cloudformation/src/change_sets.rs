@@ -109,7 +109,7 @@ async fn create(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Resu
             }
         }
         ops.push(put(at, &set)?);
-        Ok(Change { compares, ops, answer: json!({"Id": arn(call, &set), "StackId": stack.arn()}) })
+        Ok(Change { compares, ops, response: json!({"Id": arn(call, &set), "StackId": stack.arn()}) })
     })
     .await
 }
@@ -182,14 +182,14 @@ fn summary(call: &Call, stack: &Stack, set: &ChangeSet) -> Value {
 async fn describe(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
     let (stack, set) = find(ctx, call, &request.change_set_name, request.stack_name.as_deref()).await?;
     let (stack, set) = (stack.record, set.record);
-    let mut answer = summary(call, &stack, &set);
-    answer["Parameters"] = parameters(&set.plan.template, &set.plan.parameters).into();
-    answer["Tags"] = tags(&set.plan.tags).into();
-    answer["Capabilities"] = json!(set.plan.capabilities);
-    answer["Changes"] = serde_json::from_str(&set.changes).map_err(AwsError::internal)?;
-    answer["NotificationARNs"] = json!([]);
-    answer["RollbackConfiguration"] = json!({});
-    Ok(answer)
+    let mut response = summary(call, &stack, &set);
+    response["Parameters"] = parameters(&set.plan.template, &set.plan.parameters).into();
+    response["Tags"] = tags(&set.plan.tags).into();
+    response["Capabilities"] = json!(set.plan.capabilities);
+    response["Changes"] = serde_json::from_str(&set.changes).map_err(AwsError::internal)?;
+    response["NotificationARNs"] = json!([]);
+    response["RollbackConfiguration"] = json!({});
+    Ok(response)
 }
 
 async fn execute(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
@@ -222,7 +222,7 @@ async fn execute(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Va
         changed.change_set = Some(arn(call, &set.record));
         set.record.execution = "EXECUTE_COMPLETE".to_owned();
         let compares = vec![stack.unchanged(), set.unchanged()];
-        Ok(Change { compares, ops: vec![stack.put()?, set.put()?, stack.record.event(now)?], answer: json!({}) })
+        Ok(Change { compares, ops: vec![stack.put()?, set.put()?, stack.record.event(now)?], response: json!({}) })
     })
     .await
 }
@@ -236,7 +236,7 @@ async fn delete(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Val
             Err(e) if e.code == "ChangeSetNotFound" => (vec![], vec![]),
             Err(e) => return Err(e),
         };
-        Ok(Change { compares, ops, answer: json!({}) })
+        Ok(Change { compares, ops, response: json!({}) })
     })
     .await
 }

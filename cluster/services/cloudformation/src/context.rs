@@ -81,7 +81,7 @@ impl Context {
     where
         F: Future<Output = Result<Change<Value>, AwsError>> + Send + 'p,
     {
-        self.store().commit(call, plan).await.map(|(answer, _)| answer)
+        self.store().commit(call, plan).await.map(|(response, _)| response)
     }
 
     /// Finds a stack by name or ARN. An ARN also finds deleted stacks.
@@ -115,7 +115,7 @@ impl Context {
 /// One page of a list.
 pub fn listed(member: &str, all: Vec<(String, Value)>, token: Option<&str>) -> Result<Value, AwsError> {
     let page = Page::of(all, token, PAGE).ok_or_else(|| invalid("The specified NextToken is invalid."))?;
-    let mut answer = json!({"NextToken": page.next});
-    answer[member] = page.items.into();
-    Ok(answer)
+    let mut response = json!({"NextToken": page.next});
+    response[member] = page.items.into();
+    Ok(response)
 }

@@ -97,13 +97,13 @@ async fn create(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Resu
             // A retried request.
             return match (&stack.token, &found.record.token) {
                 (Some(new), Some(old)) if new == old => {
-                    Ok(Change { compares: vec![], ops: vec![], answer: json!({"StackId": found.record.arn()}) })
+                    Ok(Change { compares: vec![], ops: vec![], response: json!({"StackId": found.record.arn()}) })
                 }
                 _ => Err(exists(&stack.name)),
             };
         }
         let ops = vec![put(stack.key(), &stack)?, stack.event(stack.created_unix_ms)?];
-        Ok(Change { compares: vec![Compare::Absent(stack.key())], ops, answer: json!({"StackId": stack.arn()}) })
+        Ok(Change { compares: vec![Compare::Absent(stack.key())], ops, response: json!({"StackId": stack.arn()}) })
     })
     .await
 }
@@ -153,8 +153,8 @@ async fn update(ctx: &Arc<Context>, call: &Call, request: UpdateRequest) -> Resu
         }
         let now = ctx.clock.unix_ms();
         begin_update(&mut found.record, call, now, plan, request.client_request_token.clone());
-        let answer = json!({"StackId": found.record.arn()});
-        Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?, found.record.event(now)?], answer })
+        let response = json!({"StackId": found.record.arn()});
+        Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?, found.record.event(now)?], response })
     })
     .await
 }
@@ -176,7 +176,7 @@ impl OfStack for DeleteRequest {
 
 async fn delete(ctx: &Arc<Context>, call: &Call, request: DeleteRequest) -> Result<Value, AwsError> {
     ctx.commit(call, || async {
-        let nothing = Change { compares: vec![], ops: vec![], answer: json!({}) };
+        let nothing = Change { compares: vec![], ops: vec![], response: json!({}) };
         let Some(mut found) = ctx.find(call, &request.stack_name).await? else { return Ok(nothing) };
         let (stack, now) = (&mut found.record, ctx.clock.unix_ms());
         if stack.status.starts_with("DELETE_") && stack.status != "DELETE_FAILED" {
@@ -199,7 +199,7 @@ async fn delete(ctx: &Arc<Context>, call: &Call, request: DeleteRequest) -> Resu
             stack.reason = format!("Export {export} cannot be deleted as it is in use by {importer}");
             (canceled.status, canceled.reason) = (stack.status.clone(), stack.reason.clone());
             let ops = vec![begun, canceled.event(now)?, found.put()?];
-            return Ok(Change { compares: vec![found.unchanged()], ops, answer: json!({}) });
+            return Ok(Change { compares: vec![found.unchanged()], ops, response: json!({}) });
         }
         stack.retained.clone_from(&request.retain_resources);
         stack.token.clone_from(&request.client_request_token);
@@ -214,7 +214,7 @@ async fn delete(ctx: &Arc<Context>, call: &Call, request: DeleteRequest) -> Resu
             true => ops.extend(end(stack, now)?),
             false => ops.push(found.put()?),
         }
-        Ok(Change { compares: vec![found.unchanged()], ops, answer: json!({}) })
+        Ok(Change { compares: vec![found.unchanged()], ops, response: json!({}) })
     })
     .await
 }
@@ -248,8 +248,8 @@ async fn protect(ctx: &Arc<Context>, call: &Call, request: ProtectRequest) -> Re
     ctx.commit(call, || async {
         let mut found = ctx.stack(call, &request.stack_name).await?;
         found.record.is_protected = request.enable_termination_protection;
-        let answer = json!({"StackId": found.record.arn()});
-        Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer })
+        let response = json!({"StackId": found.record.arn()});
+        Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response })
     })
     .await
 }

@@ -102,10 +102,10 @@ impl Context {
     where
         F: Future<Output = Result<Change<Value>, AwsError>> + Send + 'p,
     {
-        self.store().commit(call, plan).await.map(|(answer, _)| answer)
+        self.store().commit(call, plan).await.map(|(response, _)| response)
     }
 
-    /// Changes one trail; `change` gives the answer.
+    /// Changes one trail; `change` gives the response.
     pub async fn change_trail(
         &self,
         call: &Call,
@@ -116,9 +116,9 @@ impl Context {
         self.commit(call, || async {
             let mut found = self.trail(call, &name).await?;
             found.record.forget(self.delivery(call, &found.record).await?.settled);
-            let answer = change(&mut found.record)?;
+            let response = change(&mut found.record)?;
             check::spells(&found.record)?;
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response })
         })
         .await
     }
@@ -132,7 +132,7 @@ impl Context {
         self.commit(call, || async {
             let mut found = self.resource(call, arn).await?;
             change(&mut found.record)?;
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: json!({}) })
         })
         .await
     }

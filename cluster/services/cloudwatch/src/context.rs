@@ -85,7 +85,7 @@ impl Context {
     where
         F: Future<Output = Result<Change<Value>, AwsError>> + Send + 'p,
     {
-        self.store().commit(call, plan).await.map(|(answer, _)| answer)
+        self.store().commit(call, plan).await.map(|(response, _)| response)
     }
 
     pub fn now_s(&self) -> i64 {

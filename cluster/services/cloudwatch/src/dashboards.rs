@@ -146,8 +146,8 @@ impl Operation for PutDashboard {
             add_tags(&mut tags, &request.tags)?;
             let body = request.dashboard_body.clone();
             let dashboard = Dashboard { name: name.clone(), body, changed_unix_ms: ctx.clock.unix_ms(), tags };
-            let answer = json!({"DashboardValidationMessages": checked.warnings});
-            Ok(Change { compares: vec![compare], ops: vec![put(at, &dashboard)?], answer })
+            let response = json!({"DashboardValidationMessages": checked.warnings});
+            Ok(Change { compares: vec![compare], ops: vec![put(at, &dashboard)?], response })
         })
         .await
     }
@@ -227,7 +227,7 @@ impl Operation for DeleteDashboards {
     /// All of them, or none.
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DeleteRequest) -> Result<Value, AwsError> {
         ctx.commit(call, || async {
-            let mut change = Change { compares: vec![], ops: vec![], answer: json!({}) };
+            let mut change = Change { compares: vec![], ops: vec![], response: json!({}) };
             for name in &request.dashboard_names {
                 let found = ctx.store().find::<Dashboard>(call, key(&call.scope, name)).await?;
                 let found = found.ok_or_else(|| not_found(name))?;

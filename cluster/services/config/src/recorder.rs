@@ -129,9 +129,9 @@ impl Operation for PutConfigurationRecorder {
                 Value::Null => json!({"recordingFrequency": "CONTINUOUS"}).to_string(),
                 mode => mode.to_string(),
             };
-            Ok(Change { compares: vec![compare], ops: vec![put(key, &recorder)?], answer: json!({}) })
+            Ok(Change { compares: vec![compare], ops: vec![put(key, &recorder)?], response: json!({}) })
         };
-        ctx.store().commit(call, plan).await.map(|(answer, _)| answer)
+        ctx.store().commit(call, plan).await.map(|(response, _)| response)
     }
 }
 
@@ -196,9 +196,9 @@ async fn set_recording(ctx: &Context, call: &Call, name: &str, is_recording: boo
             found.record.stopped_unix_ms = now;
         }
         found.record.is_recording = is_recording;
-        Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer: json!({}) })
+        Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: json!({}) })
     };
-    ctx.store().commit(call, plan).await.map(|(answer, _)| answer)
+    ctx.store().commit(call, plan).await.map(|(response, _)| response)
 }
 
 async fn start(ctx: &Context, call: &Call, request: One) -> Result<Value, AwsError> {
@@ -213,9 +213,9 @@ async fn delete(ctx: &Context, call: &Call, request: One) -> Result<Value, AwsEr
     let plan = || async {
         let found = ctx.recorder(call).await?.filter(|found| found.record.name == request.name);
         let found = found.ok_or_else(|| no_recorder(&request.name))?;
-        Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], answer: json!({}) })
+        Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], response: json!({}) })
     };
-    ctx.store().commit(call, plan).await.map(|(answer, _)| answer)
+    ctx.store().commit(call, plan).await.map(|(response, _)| response)
 }
 
 #[derive(Deserialize)]
@@ -263,9 +263,9 @@ async fn put_channel(ctx: &Context, call: &Call, request: PutChannel) -> Result<
             None => (Compare::Absent(key.clone()), None),
         };
         let channel = Channel { name: name.clone(), wanted: wanted.to_string(), delivered_unix_ms, error: None };
-        Ok(Change { compares: vec![compare], ops: vec![put(key, &channel)?], answer: json!({}) })
+        Ok(Change { compares: vec![compare], ops: vec![put(key, &channel)?], response: json!({}) })
     };
-    ctx.store().commit(call, plan).await.map(|(answer, _)| answer)
+    ctx.store().commit(call, plan).await.map(|(response, _)| response)
 }
 
 #[derive(Deserialize)]
@@ -320,9 +320,9 @@ async fn delete_channel(ctx: &Context, call: &Call, request: One) -> Result<Valu
             );
             return Err(error("LastDeliveryChannelDeleteFailedException", message));
         }
-        Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], answer: json!({}) })
+        Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], response: json!({}) })
     };
-    ctx.store().commit(call, plan).await.map(|(answer, _)| answer)
+    ctx.store().commit(call, plan).await.map(|(response, _)| response)
 }
 
 async fn deliver_now(ctx: &Context, call: &Call, request: One) -> Result<Value, AwsError> {

@@ -126,9 +126,9 @@ async fn put_rule(ctx: &Context, call: &Call, request: PutRule) -> Result<Value,
         }
         rule.wanted = kept.to_string();
         rule.asked += 1;
-        Ok(Change { compares: vec![compare], ops: vec![put(key, &rule)?], answer: json!({}) })
+        Ok(Change { compares: vec![compare], ops: vec![put(key, &rule)?], response: json!({}) })
     };
-    ctx.store().commit(call, plan).await.map(|(answer, _)| answer)
+    ctx.store().commit(call, plan).await.map(|(response, _)| response)
 }
 
 #[derive(Deserialize)]
@@ -142,11 +142,11 @@ pub struct Rules {
     next_token: Option<String>,
 }
 
-fn with_next(mut answer: Value, next: Option<String>) -> Value {
+fn with_next(mut response: Value, next: Option<String>) -> Value {
     if let Some(next) = next {
-        answer["NextToken"] = next.into();
+        response["NextToken"] = next.into();
     }
-    answer
+    response
 }
 
 impl Rule {
@@ -215,10 +215,10 @@ async fn delete_rule(ctx: &Context, call: &Call, request: OneRule) -> Result<Val
         Ok(Change {
             compares: vec![found.unchanged()],
             ops: vec![found.delete(), all_results(call, &request)],
-            answer: json!({}),
+            response: json!({}),
         })
     };
-    ctx.store().commit(call, plan).await.map(|(answer, _)| answer)
+    ctx.store().commit(call, plan).await.map(|(response, _)| response)
 }
 
 fn all_results(call: &Call, request: &OneRule) -> Op {
@@ -229,9 +229,9 @@ fn all_results(call: &Call, request: &OneRule) -> Op {
 async fn delete_results(ctx: &Context, call: &Call, request: OneRule) -> Result<Value, AwsError> {
     let plan = || async {
         let found = ctx.rule(call, &request.config_rule_name).await?;
-        Ok(Change { compares: vec![found.unchanged()], ops: vec![all_results(call, &request)], answer: json!({}) })
+        Ok(Change { compares: vec![found.unchanged()], ops: vec![all_results(call, &request)], response: json!({}) })
     };
-    ctx.store().commit(call, plan).await.map(|(answer, _)| answer)
+    ctx.store().commit(call, plan).await.map(|(response, _)| response)
 }
 
 async fn start(ctx: &Context, call: &Call, request: Rules) -> Result<Value, AwsError> {
@@ -245,9 +245,9 @@ async fn start(ctx: &Context, call: &Call, request: Rules) -> Result<Value, AwsE
             compares.push(found.unchanged());
             ops.push(found.put()?);
         }
-        Ok(Change { compares, ops, answer: json!({}) })
+        Ok(Change { compares, ops, response: json!({}) })
     };
-    ctx.store().commit(call, plan).await.map(|(answer, _)| answer)
+    ctx.store().commit(call, plan).await.map(|(response, _)| response)
 }
 
 /// What many results come to, with the number of those that made it so.
@@ -438,9 +438,9 @@ async fn retag(ctx: &Context, call: &Call, request: Tagged) -> Result<Value, Aws
                 (found.unchanged(), found.put()?)
             }
         };
-        Ok(Change { compares: vec![compare], ops: vec![op], answer: json!({}) })
+        Ok(Change { compares: vec![compare], ops: vec![op], response: json!({}) })
     };
-    ctx.store().commit(call, plan).await.map(|(answer, _)| answer)
+    ctx.store().commit(call, plan).await.map(|(response, _)| response)
 }
 
 operation!(DescribeComplianceByConfigRule, Rules, Access::List, by_rule);

@@ -116,10 +116,10 @@ impl Operation for CreateCluster {
             }
             let (number, is_free, takes) = ctx.free_number(call).await?;
             let cluster = ClusterRecord { number, ..cluster.clone() };
-            let answer = json!({"Cluster": ctx.shown(&call.scope, &cache, &cluster, &[])});
+            let response = json!({"Cluster": ctx.shown(&call.scope, &cache, &cluster, &[])});
             let made = told(ctx, call, &cache.name, "Cluster created.")?;
             let ops = vec![put(owner.clone(), &cache)?, put(dax::key(&cluster.id), &cluster)?, takes, made];
-            Ok(Change { compares: vec![Compare::Absent(owner.clone()), is_free], ops, answer })
+            Ok(Change { compares: vec![Compare::Absent(owner.clone()), is_free], ops, response })
         })
         .await
     }
@@ -234,9 +234,9 @@ impl Context {
         nodes: &Versioned<ClusterRecord>,
     ) -> Result<Change<Value>, AwsError> {
         let running = self.hosts.seen.lock().get(&nodes.record.id).cloned().unwrap_or_default();
-        let answer = json!({"Cluster": self.shown(&call.scope, &cache.record, &nodes.record, &running)});
+        let response = json!({"Cluster": self.shown(&call.scope, &cache.record, &nodes.record, &running)});
         let compares = vec![cache.unchanged(), nodes.unchanged()];
-        Ok(Change { compares, ops: vec![cache.put()?, nodes.put()?], answer })
+        Ok(Change { compares, ops: vec![cache.put()?, nodes.put()?], response })
     }
 }
 
@@ -260,7 +260,7 @@ impl Operation for DeleteCluster {
             let compares = vec![cache.unchanged(), nodes.unchanged()];
             let told = told(ctx, call, &cache.record.name, "Cluster deleted.")?;
             let ops = vec![cache.delete(), nodes.delete(), takes, without_lists(&nodes.record.id), told];
-            Ok(Change { compares, ops, answer: json!({"Cluster": gone}) })
+            Ok(Change { compares, ops, response: json!({"Cluster": gone}) })
         })
         .await
     }

@@ -69,12 +69,12 @@ pub fn page(
         return Err(invalid("MaxResults must be between 20 and 100"));
     }
     let page = Page::of(all, token, max).ok_or_else(|| invalid("NextToken is not valid"))?;
-    let mut answer = json!({});
-    answer[member] = page.items.into();
+    let mut response = json!({});
+    response[member] = page.items.into();
     if let Some(next) = page.next {
-        answer["NextToken"] = next.into();
+        response["NextToken"] = next.into();
     }
-    Ok(answer)
+    Ok(response)
 }
 
 fn conflict() -> AwsError {
@@ -90,7 +90,7 @@ impl Context {
     where
         F: Future<Output = Result<Change<Value>, AwsError>> + Send + 'p,
     {
-        self.store().commit(call, plan).await.map(|(answer, _)| answer)
+        self.store().commit(call, plan).await.map(|(response, _)| response)
     }
 
     /// None where there is no record of that kind and name.

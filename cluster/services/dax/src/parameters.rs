@@ -87,8 +87,8 @@ impl Operation for CreateParameterGroup {
             if ctx.find::<ParameterGroupRecord>(call, PARAMETER_GROUP, &group.name).await?.is_some() {
                 return Err(fault("ParameterGroupAlreadyExistsFault", format!("{} already exists.", group.name)));
             }
-            let answer = json!({"ParameterGroup": shown(&group)});
-            Ok(Change { compares: vec![Compare::Absent(at.clone())], ops: vec![put(at.clone(), &group)?], answer })
+            let response = json!({"ParameterGroup": shown(&group)});
+            Ok(Change { compares: vec![Compare::Absent(at.clone())], ops: vec![put(at.clone(), &group)?], response })
         })
         .await
     }
@@ -135,7 +135,7 @@ impl Operation for UpdateParameterGroup {
                 compares.push(cluster.unchanged());
                 ops.push(cluster.put()?);
             }
-            Ok(Change { compares, ops, answer: json!({"ParameterGroup": shown(&found.record)}) })
+            Ok(Change { compares, ops, response: json!({"ParameterGroup": shown(&found.record)}) })
         })
         .await
     }
@@ -161,8 +161,8 @@ impl Operation for DeleteParameterGroup {
             if all.iter().any(|cache| cache.parameter_group == found.record.name) {
                 return Err(fault("InvalidParameterGroupStateFault", format!("A cluster uses {named}.")));
             }
-            let answer = json!({"DeletionMessage": format!("Parameter group {named} has been deleted.")});
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], answer })
+            let response = json!({"DeletionMessage": format!("Parameter group {named} has been deleted.")});
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], response })
         })
         .await
     }

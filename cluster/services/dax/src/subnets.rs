@@ -54,8 +54,8 @@ impl Operation for CreateSubnetGroup {
             if ctx.find::<SubnetGroupRecord>(call, SUBNET_GROUP, &group.name).await?.is_some() {
                 return Err(fault("SubnetGroupAlreadyExistsFault", format!("{} already exists.", group.name)));
             }
-            let answer = json!({"SubnetGroup": shown(ctx, &group)});
-            Ok(Change { compares: vec![Compare::Absent(at.clone())], ops: vec![put(at.clone(), &group)?], answer })
+            let response = json!({"SubnetGroup": shown(ctx, &group)});
+            Ok(Change { compares: vec![Compare::Absent(at.clone())], ops: vec![put(at.clone(), &group)?], response })
         })
         .await
     }
@@ -76,8 +76,8 @@ impl Operation for UpdateSubnetGroup {
                 check(&request.subnet_ids)?;
                 found.record.subnets.clone_from(&request.subnet_ids);
             }
-            let answer = json!({"SubnetGroup": shown(ctx, &found.record)});
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer })
+            let response = json!({"SubnetGroup": shown(ctx, &found.record)});
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response })
         })
         .await
     }
@@ -101,8 +101,8 @@ impl Operation for DeleteSubnetGroup {
             if all.iter().any(|cache| cache.subnet_group == found.record.name) {
                 return Err(fault("SubnetGroupInUseFault", format!("A cluster uses {}.", found.record.name)));
             }
-            let answer = json!({"DeletionMessage": format!("Subnet group {} has been deleted.", found.record.name)});
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], answer })
+            let response = json!({"DeletionMessage": format!("Subnet group {} has been deleted.", found.record.name)});
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], response })
         })
         .await
     }

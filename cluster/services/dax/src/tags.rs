@@ -42,7 +42,7 @@ async fn change(
     ctx.commit(call, || async {
         let mut cache = ctx.cluster(call, name).await?.cache;
         cache.record.tags = edit(std::mem::take(&mut cache.record.tags))?;
-        Ok(Change { compares: vec![cache.unchanged()], ops: vec![cache.put()?], answer: shown(&cache.record.tags) })
+        Ok(Change { compares: vec![cache.unchanged()], ops: vec![cache.put()?], response: shown(&cache.record.tags) })
     })
     .await
 }

@@ -168,7 +168,7 @@ impl OnResource for DeleteCacheCluster {
             let leaving = Leaving { kind: CLUSTER, set: &set.record.0, shards: &[servers], delete: set.delete() };
             let (mut compares, ops) = ctx.leaves(call, leaving, request.final_snapshot_identifier.as_deref()).await?;
             compares.push(set.unchanged());
-            Ok(Change { compares, ops, answer: json!({"CacheCluster": gone}) })
+            Ok(Change { compares, ops, response: json!({"CacheCluster": gone}) })
         })
         .await
     }

@@ -98,11 +98,11 @@ impl OnResource for RebootCacheCluster {
                     request.restart(&mut servers.record, Some(n))?;
                     let member = servers.record.member(n).ok_or_else(missing)?;
                     let one = Shown { ctx, scope: &call.scope, set: &set.record.0, servers: &servers.record };
-                    let answer = rebooting(one.cluster(Some(member), true));
+                    let response = rebooting(one.cluster(Some(member), true));
                     Ok(Change {
                         compares: vec![set.unchanged(), servers.unchanged()],
                         ops: vec![servers.put()?],
-                        answer,
+                        response,
                     })
                 })
                 .await;
@@ -114,9 +114,9 @@ impl OnResource for RebootCacheCluster {
             servers.record.settings = settings(ctx, call, &set.record.0).await?.0;
             set.record.0.has_pending = false;
             let one = Shown { ctx, scope: &call.scope, set: &set.record.0, servers: &servers.record };
-            let answer = rebooting(one.cluster(None, true));
+            let response = rebooting(one.cluster(None, true));
             let compares = vec![set.unchanged(), servers.unchanged()];
-            Ok(Change { compares, ops: vec![set.put()?, servers.put()?], answer })
+            Ok(Change { compares, ops: vec![set.put()?, servers.put()?], response })
         })
         .await
     }

@@ -231,7 +231,7 @@ impl OnResource for DeleteReplicationGroup {
             let leaving = Leaving { kind: GROUP, set: &set.record.0, shards: &found.shards, delete: set.delete() };
             let (mut compares, ops) = ctx.leaves(call, leaving, request.final_snapshot_identifier.as_deref()).await?;
             compares.push(set.unchanged());
-            Ok(Change { compares, ops, answer: json!({"ReplicationGroup": gone}) })
+            Ok(Change { compares, ops, response: json!({"ReplicationGroup": gone}) })
         })
         .await
     }

@@ -276,9 +276,9 @@ impl OnResource for ModifyCacheCluster {
             request.resize(ctx, &mut set.record.0, &mut servers.record).await?;
             request.common.apply(ctx, call, &mut set.record.0, &mut servers.record).await?;
             let one = Shown { ctx, scope: &call.scope, set: &set.record.0, servers: &servers.record };
-            let answer = json!({"CacheCluster": one.cluster(None, true)});
+            let response = json!({"CacheCluster": one.cluster(None, true)});
             let compares = vec![set.unchanged(), servers.unchanged()];
-            Ok(Change { compares, ops: vec![set.put()?, servers.put()?], answer })
+            Ok(Change { compares, ops: vec![set.put()?, servers.put()?], response })
         })
         .await
     }

@@ -152,8 +152,8 @@ impl OnResource for CreateCacheParameterGroup {
                 let message = format!("Parameter group {} already exists", group.name);
                 return Err(AwsError::client("CacheParameterGroupAlreadyExists", message));
             }
-            let answer = json!({"CacheParameterGroup": group.shown(&call.scope)});
-            Ok(Change { compares: vec![Compare::Absent(at.clone())], ops: vec![put(at, &group)?], answer })
+            let response = json!({"CacheParameterGroup": group.shown(&call.scope)});
+            Ok(Change { compares: vec![Compare::Absent(at.clone())], ops: vec![put(at, &group)?], response })
         })
         .await
     }
@@ -201,7 +201,7 @@ async fn change(ctx: &Context, call: &Call, named: &str, edit: EditValues<'_>) -
         Ok(Change {
             compares: vec![found.unchanged()],
             ops: vec![found.put()?],
-            answer: json!({"CacheParameterGroupName": found.record.name}),
+            response: json!({"CacheParameterGroupName": found.record.name}),
         })
     })
     .await?;
@@ -213,19 +213,19 @@ async fn change(ctx: &Context, call: &Call, named: &str, edit: EditValues<'_>) -
         }
         let (at, owner) = (servers::key(&servers.id), kind.key(&call.scope, &set.name));
         let plan = || async {
-            let nothing = Change { compares: vec![], ops: vec![], answer: () };
+            let nothing = Change { compares: vec![], ops: vec![], response: () };
             // Either record as it is now: others may have changed it.
             if set.engine == Engine::Memcached {
                 let found = ctx.store().find::<CacheSet>(call, owner.clone()).await?;
                 let Some(mut found) = found.filter(|found| found.record.id == set.id) else { return Ok(nothing) };
                 found.record.has_pending = true;
-                return Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer: () });
+                return Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: () });
             }
             let found = ctx.store().find::<CacheRecord>(call, at.clone()).await?;
             let Some(mut found) = found else { return Ok(nothing) };
             found.record.settings.clone_from(&settings);
             found.record.memory_bytes = memory_bytes;
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer: () })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: () })
         };
         ctx.store().note(call, plan).await?;
     }
@@ -316,7 +316,7 @@ impl OnResource for DeleteCacheParameterGroup {
             let found = ctx.existing::<ParameterGroupRecord>(call, &request.cache_parameter_group_name).await?;
             let name = &found.record.name;
             ctx.check_unused(call, name).await?;
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], response: json!({}) })
         })
         .await
     }

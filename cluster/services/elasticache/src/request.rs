@@ -283,7 +283,7 @@ pub async fn create<T: Resource>(
     (record, set): (T, &CacheSet),
     servers: Vec<CacheRecord>,
     exists: impl Fn() -> AwsError + Send + Sync,
-    answer: impl Fn(&[CacheRecord]) -> Value + Send + Sync,
+    response: impl Fn(&[CacheRecord]) -> Value + Send + Sync,
 ) -> Result<Value, AwsError> {
     ctx.commit(call, || async {
         if ctx.resource::<T>(call, &set.name).await?.is_some() {
@@ -310,7 +310,7 @@ pub async fn create<T: Resource>(
         for shard in &servers {
             ops.push(put(servers::key(&shard.id), shard)?);
         }
-        Ok(Change { compares, ops, answer: answer(&servers) })
+        Ok(Change { compares, ops, response: answer(&servers) })
     })
     .await
 }

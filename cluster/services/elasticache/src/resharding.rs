@@ -128,8 +128,8 @@ impl OnResource for ModifyReplicationGroupShardConfiguration {
             for shard in &records {
                 ops.push(put(servers::key(&shard.id), shard)?);
             }
-            let answer = json!({"ReplicationGroup": group(ctx, &call.scope, &set.record.0, &records)});
-            Ok(Change { compares, ops, answer })
+            let response = json!({"ReplicationGroup": group(ctx, &call.scope, &set.record.0, &records)});
+            Ok(Change { compares, ops, response })
         })
         .await
     }

@@ -20,7 +20,7 @@ impl Context {
             compares.push(shard.unchanged());
             ops.push(shard.put()?);
         }
-        Ok(Change { compares, ops, answer: json!({"ReplicationGroup": shown}) })
+        Ok(Change { compares, ops, response: json!({"ReplicationGroup": shown}) })
     }
 }
 
@@ -190,7 +190,7 @@ pub async fn remove(ctx: &Context, call: &Call, named: &str) -> Result<Value, Aw
         servers.record.members.retain(|member| member.n != n);
         servers.record.version += 1;
         let compares = vec![set.unchanged(), servers.unchanged()];
-        Ok(Change { compares, ops: vec![servers.put()?], answer: json!({"CacheCluster": gone}) })
+        Ok(Change { compares, ops: vec![servers.put()?], response: json!({"CacheCluster": gone}) })
     })
     .await
 }

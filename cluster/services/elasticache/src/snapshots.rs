@@ -251,9 +251,9 @@ impl OnResource for CreateSnapshot {
             let now = ctx.clock.unix_ms();
             let (mut snapshot, copy) = snapshot(&call.scope, name.clone(), now, (kind, &set, &servers), member);
             add_tags(&mut snapshot.tags, &request.tags)?;
-            let answer = json!({"Snapshot": shown(&call.scope, &snapshot, Some(&copy))});
+            let response = json!({"Snapshot": shown(&call.scope, &snapshot, Some(&copy))});
             let compares = vec![Compare::Absent(SNAPSHOT.key(&call.scope, &name))];
-            Ok(Change { compares, ops: writes(&call.scope, &snapshot, &copy)?, answer })
+            Ok(Change { compares, ops: writes(&call.scope, &snapshot, &copy)?, response })
         })
         .await
     }
@@ -313,9 +313,9 @@ impl OnResource for CopySnapshot {
             };
             add_tags(&mut new.tags, &request.tags)?;
             copy.record.owners.push(at.clone());
-            let answer = json!({"Snapshot": shown(&call.scope, &new, Some(&copy.record))});
+            let response = json!({"Snapshot": shown(&call.scope, &new, Some(&copy.record))});
             let compares = vec![copy.unchanged(), Compare::Absent(at.clone())];
-            Ok(Change { compares, ops: vec![put(at, &new)?, copy.put()?], answer })
+            Ok(Change { compares, ops: vec![put(at, &new)?, copy.put()?], response })
         })
         .await
     }
@@ -405,7 +405,7 @@ impl OnResource for DeleteSnapshot {
                 compares.push(copy.unchanged());
                 ops.push(if copy.record.owners.is_empty() { copy.delete() } else { copy.put()? });
             }
-            Ok(Change { compares, ops, answer: json!({"Snapshot": gone}) })
+            Ok(Change { compares, ops, response: json!({"Snapshot": gone}) })
         })
         .await
     }

@@ -99,8 +99,8 @@ impl OnResource for CreateCacheSubnetGroup {
                 let message = format!("Cache Subnet Group {} already exists.", group.name);
                 return Err(AwsError::client("CacheSubnetGroupAlreadyExists", message));
             }
-            let answer = json!({"CacheSubnetGroup": group.shown(ctx, &call.scope)});
-            Ok(Change { compares: vec![Compare::Absent(at.clone())], ops: vec![put(at, &group)?], answer })
+            let response = json!({"CacheSubnetGroup": group.shown(ctx, &call.scope)});
+            Ok(Change { compares: vec![Compare::Absent(at.clone())], ops: vec![put(at, &group)?], response })
         })
         .await
     }
@@ -136,8 +136,8 @@ impl OnResource for ModifyCacheSubnetGroup {
             if let Some(description) = &request.cache_subnet_group_description {
                 found.record.description.clone_from(description);
             }
-            let answer = json!({"CacheSubnetGroup": found.record.shown(ctx, &call.scope)});
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer })
+            let response = json!({"CacheSubnetGroup": found.record.shown(ctx, &call.scope)});
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response })
         })
         .await
     }
@@ -166,7 +166,7 @@ impl OnResource for DeleteCacheSubnetGroup {
                 let message = format!("Cache subnet group {name} is currently in use by {}.", user.name);
                 return Err(AwsError::client("CacheSubnetGroupInUse", message));
             }
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], response: json!({}) })
         })
         .await
     }

@@ -165,7 +165,7 @@ impl OnResource for CreateUserGroup {
             let (_, mut compares) = ctx.logins(call, &group.users, None).await?;
             let at = USER_GROUP.key(&call.scope, &group.id);
             compares.push(Compare::Absent(at.clone()));
-            Ok(Change { compares, ops: vec![put(at, &group)?], answer: group.shown(&call.scope, &[]) })
+            Ok(Change { compares, ops: vec![put(at, &group)?], response: group.shown(&call.scope, &[]) })
         })
         .await
     }
@@ -204,7 +204,7 @@ impl OnResource for ModifyUserGroup {
             let (mut compares, mut ops) = (vec![group.unchanged()], vec![group.put()?]);
             ctx.let_in(call, &group.record, None, (&mut compares, &mut ops)).await?;
             let caches: Vec<ReplicationGroup> = ctx.list(call).await?;
-            Ok(Change { compares, ops, answer: group.record.shown(&call.scope, &caches) })
+            Ok(Change { compares, ops, response: group.record.shown(&call.scope, &caches) })
         })
         .await
     }
@@ -267,7 +267,7 @@ impl OnResource for DeleteUserGroup {
             }
             let mut gone = group.record.shown(&call.scope, &[]);
             gone["Status"] = "deleting".into();
-            Ok(Change { compares: vec![group.unchanged()], ops: vec![group.delete()], answer: gone })
+            Ok(Change { compares: vec![group.unchanged()], ops: vec![group.delete()], response: gone })
         })
         .await
     }

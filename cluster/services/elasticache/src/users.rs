@@ -173,7 +173,7 @@ impl OnResource for CreateUser {
             Ok(Change {
                 compares: vec![Compare::Absent(at.clone())],
                 ops: vec![put(at, &user)?],
-                answer: user.shown(&call.scope, &[]),
+                response: user.shown(&call.scope, &[]),
             })
         })
         .await
@@ -221,7 +221,7 @@ impl OnResource for ModifyUser {
                 compares.push(group.unchanged());
             }
             let groups: Vec<UserGroupRecord> = groups.into_iter().map(|group| group.record).collect();
-            Ok(Change { compares, ops, answer: user.record.shown(&call.scope, &groups) })
+            Ok(Change { compares, ops, response: user.record.shown(&call.scope, &groups) })
         })
         .await
     }
@@ -310,7 +310,7 @@ impl OnResource for DeleteUser {
             }
             let mut gone = user.record.shown(&call.scope, &[]);
             gone["Status"] = "deleting".into();
-            Ok(Change { compares, ops, answer: gone })
+            Ok(Change { compares, ops, response: gone })
         })
         .await
     }

@@ -41,7 +41,7 @@ impl Attach {
         Ok(())
     }
 
-    pub fn into_change<R>(self, answer: R) -> Change<R> {
-        Change { compares: self.compares, ops: self.ops, answer }
+    pub fn into_change<R>(self, response: R) -> Change<R> {
+        Change { compares: self.compares, ops: self.ops, response }
     }
 }

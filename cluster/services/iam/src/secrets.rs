@@ -54,7 +54,7 @@ pub async fn switch(ctx: &Context, call: &Call, id: &str, to_active: bool) -> Re
     Ok(Change {
         compares: vec![Compare::ModRevision(from.clone(), entry.mod_revision)],
         ops: vec![Op::Delete { key: from }, Op::put(to, entry.value.to_vec())],
-        answer: (),
+        response: (),
     })
 }
 
@@ -67,7 +67,7 @@ pub async fn of_user(ctx: &Context, call: &Call, id: &str, is_active: bool, arn:
     Ok(Change {
         compares: vec![Compare::ModRevision(key.clone(), entry.mod_revision)],
         ops: vec![Op::put(key, value)],
-        answer: (),
+        response: (),
     })
 }
 

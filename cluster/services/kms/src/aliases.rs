@@ -101,7 +101,7 @@ impl Operation for CreateAlias {
                 return Err(AwsError::client("AlreadyExistsException", message));
             }
             let compares = vec![Compare::Absent(at.clone())];
-            Ok(Change { compares, ops: vec![put(at.clone(), &alias)?], answer: json!({}) })
+            Ok(Change { compares, ops: vec![put(at.clone(), &alias)?], response: json!({}) })
         })
         .await
     }
@@ -153,7 +153,7 @@ impl Operation for UpdateAlias {
             }
             found.record.key = key.record.id;
             found.record.updated_unix_ms = ctx.clock.unix_ms();
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: json!({}) })
         })
         .await
     }
@@ -203,7 +203,7 @@ impl Operation for DeleteAlias {
         ctx.change(call, || async {
             let found = ctx.store().find::<AliasRecord>(call, at.clone()).await?;
             let found = found.ok_or_else(|| missing(ctx, call, name))?;
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], response: json!({}) })
         })
         .await
     }

@@ -58,12 +58,12 @@ impl Context {
     where
         F: Future<Output = Result<Change<Value>, AwsError>> + Send + 'p,
     {
-        let (answer, revision) = self.store().commit(call, plan).await?;
+        let (response, revision) = self.store().commit(call, plan).await?;
         self.keys.mirror.wait_for(revision, call.deadline.min(Instant::now() + SEEN)).await;
-        Ok(answer)
+        Ok(response)
     }
 
-    /// Changes a key's record; `edit` gives the answer.
+    /// Changes a key's record; `edit` gives the response.
     pub async fn change_key(
         &self,
         call: &Call,
@@ -72,8 +72,8 @@ impl Context {
     ) -> Result<Value, AwsError> {
         self.change(call, || async {
             let mut found = self.record(call, key).await?;
-            let answer = edit(&mut found.record)?;
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer })
+            let response = edit(&mut found.record)?;
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response })
         })
         .await
     }

@@ -99,16 +99,16 @@ impl OnKey for CreateGrant {
             };
             let made = all.iter().find(same);
             let id = made.map_or(&grant.id, |made| &made.id);
-            let answer = json!({"GrantId": id, "GrantToken": token(&key.record.id, id)});
+            let response = json!({"GrantId": id, "GrantToken": token(&key.record.id, id)});
             if made.is_some() {
-                return Ok(Change { compares: vec![], ops: vec![], answer });
+                return Ok(Change { compares: vec![], ops: vec![], response });
             }
             if all.len() >= GRANTS_MAX {
                 let message = format!("{} has {GRANTS_MAX} grants, which is the limit.", key.arn);
                 return Err(AwsError::client("LimitExceededException", message));
             }
             let at = record::grant_key(&key.account, &key.record.id, &grant.id);
-            Ok(Change { compares: vec![Compare::Absent(at.clone())], ops: vec![put(at, &grant)?], answer })
+            Ok(Change { compares: vec![Compare::Absent(at.clone())], ops: vec![put(at, &grant)?], response })
         })
         .await
     }
@@ -191,7 +191,7 @@ async fn end(ctx: &Context, call: &Call, key: &Key, id: &str) -> Result<Value, A
     ctx.change(call, || async {
         let found = ctx.store().find::<GrantRecord>(call, at.clone()).await?;
         let found = found.ok_or_else(|| no_such_grant(id))?;
-        Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], answer: json!({}) })
+        Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], response: json!({}) })
     })
     .await
 }

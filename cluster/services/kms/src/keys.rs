@@ -114,9 +114,10 @@ impl Operation for CreateKey {
         record.tags = checked(request.tags.as_deref().unwrap_or_default())?;
         let at = record::key_key(account, &record.id);
         let shown = metadata(&ctx.keys.shown(account, record.clone()));
-        let answer = json!({"KeyMetadata": shown});
-        let plan =
-            || async { Ok(Change { compares: vec![], ops: vec![put(at.clone(), &record)?], answer: answer.clone() }) };
+        let response = json!({"KeyMetadata": shown});
+        let plan = || async {
+            Ok(Change { compares: vec![], ops: vec![put(at.clone(), &record)?], response: response.clone() })
+        };
         ctx.change(call, plan).await
     }
 }
@@ -256,15 +257,15 @@ impl OnKey for GetPublicKey {
             return Err(AwsError::client("UnsupportedOperationException", message));
         }
         let algorithms: Vec<&str> = record.spec.algorithms(record.usage).iter().map(|one| one.name()).collect();
-        let mut answer = json!({
+        let mut response = json!({
             "KeyId": key.arn,
             "PublicKey": Blob::text(&record.public),
             "CustomerMasterKeySpec": record.spec.name(),
             "KeySpec": record.spec.name(),
             "KeyUsage": record.usage.name(),
         });
-        answer[record.usage.algorithms_member()] = json!(algorithms);
-        Ok(answer)
+        response[record.usage.algorithms_member()] = json!(algorithms);
+        Ok(response)
     }
 }
 

@@ -265,7 +265,7 @@ impl Context {
             }
             let (number, is_free, takes) = self.free_number(call).await?;
             let database = DatabaseRecord { number, ..database.clone() };
-            let answer = self.shown(call, instance, &database).await?;
+            let response = self.shown(call, instance, &database).await?;
             let at = database.owner.clone();
             let compares = vec![breakwater_meta::Compare::Absent(at.clone()), is_free];
             let mut ops = vec![put(at, instance)?, put(key(&database.id), &database)?, takes];
@@ -273,7 +273,7 @@ impl Context {
             if database.is_archived {
                 ops.extend(first_backup(&call.scope, self.clock.unix_ms(), instance, &database)?);
             }
-            Ok(Change { compares, ops, answer })
+            Ok(Change { compares, ops, response })
         })
         .await
     }
@@ -431,8 +431,8 @@ impl OnResource for DeleteDBInstance {
             }
             compares.extend([instance.unchanged(), database.unchanged()]);
             ops.extend([instance.put()?, database.put()?]);
-            let answer = ctx.shown(call, &instance.record, &database.record).await?;
-            Ok(Change { compares, ops, answer })
+            let response = ctx.shown(call, &instance.record, &database.record).await?;
+            Ok(Change { compares, ops, response })
         })
         .await
     }

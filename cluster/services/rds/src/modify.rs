@@ -117,10 +117,10 @@ impl OnResource for ModifyDBInstance {
                 ops.extend(first_backup(&call.scope, ctx.clock.unix_ms(), record, its)?);
             }
             its.is_archived = is_archived;
-            let answer = ctx.shown(call, &instance.record, &database.record).await?;
+            let response = ctx.shown(call, &instance.record, &database.record).await?;
             let compares = vec![instance.unchanged(), database.unchanged()];
             ops.extend([instance.put()?, database.put()?]);
-            Ok(Change { compares, ops, answer })
+            Ok(Change { compares, ops, response })
         })
         .await
     }
@@ -213,9 +213,9 @@ impl OnResource for RebootDBInstance {
                 Some(true) => database.record.failover_requested = true,
                 _ => database.record.restarts += 1,
             }
-            let answer = ctx.shown(call, &instance.record, &database.record).await?;
+            let response = ctx.shown(call, &instance.record, &database.record).await?;
             let compares = vec![instance.unchanged(), database.unchanged()];
-            Ok(Change { compares, ops: vec![instance.put()?, database.put()?], answer })
+            Ok(Change { compares, ops: vec![instance.put()?, database.put()?], response })
         })
         .await
     }

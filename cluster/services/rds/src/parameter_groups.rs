@@ -221,8 +221,8 @@ impl OnResource for CreateDBParameterGroup {
                 let message = format!("Parameter group {} already exists", group.name);
                 return Err(AwsError::client("DBParameterGroupAlreadyExists", message));
             }
-            let answer = json!({"DBParameterGroup": group.shown(&call.scope)});
-            Ok(Change { compares: vec![Compare::Absent(at.clone())], ops: vec![put(at, &group)?], answer })
+            let response = json!({"DBParameterGroup": group.shown(&call.scope)});
+            Ok(Change { compares: vec![Compare::Absent(at.clone())], ops: vec![put(at, &group)?], response })
         })
         .await
     }
@@ -285,7 +285,7 @@ impl ModifyRequest {
             }
             let (mut compares, mut ops) = (vec![found.unchanged()], vec![found.put()?]);
             ctx.pass_on(call, &found.record, &changes, &mut compares, &mut ops).await?;
-            Ok(Change { compares, ops, answer: json!({"DBParameterGroupName": found.record.name}) })
+            Ok(Change { compares, ops, response: json!({"DBParameterGroupName": found.record.name}) })
         })
         .await
     }
@@ -408,7 +408,7 @@ impl OnResource for DeleteDBParameterGroup {
                     ),
                 ));
             }
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], response: json!({}) })
         })
         .await
     }

@@ -38,11 +38,11 @@ impl OnResource for StopDBInstance {
                 return Err(invalid_state(format!("Cannot stop {name}: it is a read replica, or has one.")));
             }
             database.record.is_stopped = true;
-            let answer = ctx.shown(call, &instance.record, &database.record).await?;
+            let response = ctx.shown(call, &instance.record, &database.record).await?;
             Ok(Change {
                 compares: vec![instance.unchanged(), database.unchanged()],
                 ops: vec![database.put()?],
-                answer,
+                response,
             })
         })
         .await
@@ -81,11 +81,11 @@ impl OnResource for StartDBInstance {
             database.record.is_stopped = false;
             // Done when its server runs.
             database.record.restarts += 1;
-            let answer = ctx.shown(call, &instance.record, &database.record).await?;
+            let response = ctx.shown(call, &instance.record, &database.record).await?;
             Ok(Change {
                 compares: vec![instance.unchanged(), database.unchanged()],
                 ops: vec![database.put()?],
-                answer,
+                response,
             })
         })
         .await

@@ -184,13 +184,13 @@ impl OnResource for PromoteReadReplica {
             if let Some(window) = &request.preferred_backup_window {
                 instance.record.backup_window.clone_from(window);
             }
-            let answer = ctx.shown(call, &instance.record, &database.record).await?;
+            let response = ctx.shown(call, &instance.record, &database.record).await?;
             let compares = vec![instance.unchanged(), database.unchanged()];
             let mut ops = vec![instance.put()?, database.put()?];
             if database.record.is_archived {
                 ops.extend(first_backup(&call.scope, ctx.clock.unix_ms(), &instance.record, &database.record)?);
             }
-            Ok(Change { compares, ops, answer })
+            Ok(Change { compares, ops, response })
         })
         .await
     }

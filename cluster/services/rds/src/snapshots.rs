@@ -247,9 +247,9 @@ impl OnResource for CreateDBSnapshot {
             // The instance may have been replaced by one of the same name.
             let is_its_log = |from: &Restore| from.log.as_ref().is_some_and(|log| log.database == backup.database);
             backup.as_of = as_of.clone().filter(is_its_log);
-            let answer = json!({"DBSnapshot": shown(&call.scope, &snapshot, Some(&backup))});
+            let response = json!({"DBSnapshot": shown(&call.scope, &snapshot, Some(&backup))});
             let ops = writes(&call.scope, &snapshot, &backup)?;
-            Ok(Change { compares: vec![instance.unchanged(), is_new], ops, answer })
+            Ok(Change { compares: vec![instance.unchanged(), is_new], ops, response })
         };
         let response = ctx.commit(call, plan).await?;
         if as_of.is_none() {
@@ -313,9 +313,9 @@ impl OnResource for CopyDBSnapshot {
             }
             add_tags(&mut copy.tags, &request.tags)?;
             backup.record.owners.push(at.clone());
-            let answer = json!({"DBSnapshot": shown(&call.scope, &copy, Some(&backup.record))});
+            let response = json!({"DBSnapshot": shown(&call.scope, &copy, Some(&backup.record))});
             let compares = vec![backup.unchanged(), Compare::Absent(at.clone())];
-            Ok(Change { compares, ops: vec![put(at, &copy)?, backup.put()?], answer })
+            Ok(Change { compares, ops: vec![put(at, &copy)?, backup.put()?], response })
         })
         .await
     }
@@ -359,7 +359,7 @@ impl OnResource for DeleteDBSnapshot {
             Ok(Change {
                 compares: vec![found.unchanged()],
                 ops: vec![found.delete()],
-                answer: json!({"DBSnapshot": gone}),
+                response: json!({"DBSnapshot": gone}),
             })
         })
         .await

@@ -115,9 +115,9 @@ impl OnResource for CreateDBSubnetGroup {
                 let message = format!("The DB subnet group '{}' already exists.", group.name);
                 return Err(AwsError::client("DBSubnetGroupAlreadyExists", message));
             }
-            let answer = json!({"DBSubnetGroup": group.shown(ctx, &call.scope)});
+            let response = json!({"DBSubnetGroup": group.shown(ctx, &call.scope)});
             let compares = vec![breakwater_meta::Compare::Absent(at.clone())];
-            Ok(Change { compares, ops: vec![put(at, &group)?], answer })
+            Ok(Change { compares, ops: vec![put(at, &group)?], response })
         })
         .await
     }
@@ -155,8 +155,8 @@ impl OnResource for ModifyDBSubnetGroup {
             if let Some(description) = &request.description {
                 found.record.description.clone_from(description);
             }
-            let answer = json!({"DBSubnetGroup": found.record.shown(ctx, &call.scope)});
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer })
+            let response = json!({"DBSubnetGroup": found.record.shown(ctx, &call.scope)});
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response })
         })
         .await
     }
@@ -196,7 +196,7 @@ impl OnResource for DeleteDBSubnetGroup {
                     ),
                 ));
             }
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], response: json!({}) })
         })
         .await
     }

@@ -227,8 +227,8 @@ impl OnResource for CreateEventSubscription {
             }
             ctx.check_sources(call, &new.sources).await?;
             let at = SUBSCRIPTION.key(&call.scope, &new.name);
-            let answer = json!({"EventSubscription": new.shown(&call.scope)});
-            Ok(Change { compares: vec![Compare::Absent(at.clone())], ops: vec![put(at, &new)?], answer })
+            let response = json!({"EventSubscription": new.shown(&call.scope)});
+            Ok(Change { compares: vec![Compare::Absent(at.clone())], ops: vec![put(at, &new)?], response })
         })
         .await
     }
@@ -284,8 +284,8 @@ async fn change(
         let mut found: Versioned<SubscriptionRecord> = ctx.existing(call, named).await?;
         edit(&mut found.record)?;
         found.record.check()?;
-        let answer = json!({"EventSubscription": found.record.shown(&call.scope)});
-        Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer })
+        let response = json!({"EventSubscription": found.record.shown(&call.scope)});
+        Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response })
     })
     .await
 }
@@ -387,8 +387,8 @@ impl OnResource for DeleteEventSubscription {
             let found: Versioned<SubscriptionRecord> = ctx.existing(call, &request.subscription_name).await?;
             let mut gone = found.record.shown(&call.scope);
             gone["Status"] = "deleting".into();
-            let answer = json!({"EventSubscription": gone});
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], answer })
+            let response = json!({"EventSubscription": gone});
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], response })
         })
         .await
     }

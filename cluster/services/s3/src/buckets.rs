@@ -117,14 +117,14 @@ impl Operation for CreateBucket {
             settings: settings.map(|(member, value)| (member.to_owned(), value.to_string())).into(),
             revision: 0,
         };
-        let answer = json!({"Location": format!("/{name}"), "BucketArn": bucket.arn(None)});
+        let response = json!({"Location": format!("/{name}"), "BucketArn": bucket.arn(None)});
         let plan = || async {
             if let Some(found) = ctx.find_bucket(call, &name).await? {
                 let is_own = found.record.account == call.scope.account;
                 let (code, message) = match is_own {
                     // As AWS, for scripts that create it each time.
                     true if ctx.region.as_str() == FIRST_REGION => {
-                        return Ok(Change { compares: vec![], ops: vec![], answer: answer.clone() });
+                        return Ok(Change { compares: vec![], ops: vec![], response: response.clone() });
                     }
                     true => (
                         "BucketAlreadyOwnedByYou",
@@ -139,9 +139,9 @@ impl Operation for CreateBucket {
                 return Err(AwsError::new(code, 409, message).with_extra("BucketName", json!(name)));
             }
             let ops = vec![put(bucket_key(&name), &bucket)?, put(bucket.open_key(), &())?];
-            Ok(Change { compares: vec![Compare::Absent(bucket_key(&name))], ops, answer: answer.clone() })
+            Ok(Change { compares: vec![Compare::Absent(bucket_key(&name))], ops, response: response.clone() })
         };
-        ctx.store().commit(call, plan).await.map(|(answer, _)| answer)
+        ctx.store().commit(call, plan).await.map(|(response, _)| response)
     }
 }
 
@@ -190,15 +190,15 @@ impl Operation for ListBuckets {
             json!({"Name": bucket.name, "CreationDate": seconds(bucket.created_unix_ms), "BucketRegion": ctx.region.as_str(),
                    "BucketArn": bucket.arn(None)})
         });
-        let mut answer =
+        let mut response =
             json!({"Buckets": told.collect::<Value>(), "Owner": {"ID": canonical_id(call.scope.account.as_str())}});
         if !request.prefix.is_empty() {
-            answer["Prefix"] = json!(request.prefix);
+            response["Prefix"] = json!(request.prefix);
         }
         if let Some(last) = all.last().filter(|_| more) {
-            answer["ContinuationToken"] = json!(last.name);
+            response["ContinuationToken"] = json!(last.name);
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 
@@ -280,9 +280,9 @@ impl OnBucket for DeleteBucket {
                 return Err(not_empty());
             }
             let ops = vec![found.delete(), put(pending_key(&bucket.account, &bucket.id), &uploads)?];
-            Ok(Change { compares: vec![found.unchanged(), Compare::Absent(open.clone())], ops, answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged(), Compare::Absent(open.clone())], ops, response: json!({}) })
         };
-        ctx.store().commit(call, plan).await.map(|(answer, _)| answer)
+        ctx.store().commit(call, plan).await.map(|(response, _)| response)
     }
 }
 

@@ -47,9 +47,9 @@ impl Context {
             let found = self.find_bucket(call, &bucket.name).await?.filter(|found| found.record.id == bucket.id);
             let mut found = found.ok_or_else(|| no_bucket(&bucket.name))?;
             edit(&mut found.record)?;
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: json!({}) })
         };
-        self.store().commit(call, plan).await.map(|(answer, _)| answer)
+        self.store().commit(call, plan).await.map(|(response, _)| response)
     }
 
     /// False where a comparison failed.

@@ -66,7 +66,7 @@ impl Context {
         Err(not_found())
     }
 
-    /// Changes a secret; `edit` gives the answer, and what else is to be written.
+    /// Changes a secret; `edit` gives the response, and what else is to be written.
     pub async fn change(
         &self,
         call: &Call,
@@ -77,9 +77,9 @@ impl Context {
         self.commit(call, || async {
             let found = self.store().find::<SecretRecord>(call, key.clone()).await?;
             let mut found = found.filter(|found| found.record.id == secret.record.id).ok_or_else(not_found)?;
-            let (answer, mut ops) = edit(&mut found.record)?;
+            let (response, mut ops) = edit(&mut found.record)?;
             ops.push(found.put()?);
-            Ok(Change { compares: vec![found.unchanged()], ops, answer })
+            Ok(Change { compares: vec![found.unchanged()], ops, response })
         })
         .await
     }
@@ -88,7 +88,7 @@ impl Context {
     where
         F: Future<Output = Result<Change<Value>, AwsError>> + Send + 'p,
     {
-        self.store().commit(call, plan).await.map(|(answer, _)| answer)
+        self.store().commit(call, plan).await.map(|(response, _)| response)
     }
 
     /// The key that a customer has chosen, if any.

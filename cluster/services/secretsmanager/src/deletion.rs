@@ -78,9 +78,9 @@ impl OnSecret for DeleteSecret {
             return Err(invalid_parameter("The RecoveryWindowInDays value must be between 7 and 30 days (inclusive)."));
         }
         let now = ctx.clock.unix_ms();
-        let mut answer = named(&secret);
+        let mut response = named(&secret);
         if force {
-            answer["DeletionDate"] = seconds(now);
+            response["DeletionDate"] = seconds(now);
             let at = secret_key(&secret.scope, &secret.record.name);
             return ctx
                 .commit(call, || async {
@@ -88,17 +88,17 @@ impl OnSecret for DeleteSecret {
                     let found = found.filter(|found| found.record.id == secret.record.id).ok_or_else(not_found)?;
                     let mut ops = belongings(&secret.scope, &found.record);
                     ops.push(found.delete());
-                    Ok(Change { compares: vec![found.unchanged()], ops, answer: answer.clone() })
+                    Ok(Change { compares: vec![found.unchanged()], ops, response: response.clone() })
                 })
                 .await;
         }
         secret.must_not_be_deleted()?;
         let due = now.div_euclid(1_000) + days * 86_400;
-        answer["DeletionDate"] = due.into();
+        response["DeletionDate"] = due.into();
         ctx.change(call, &secret, |record| {
             record.deleted_unix_ms = Some(now);
             record.due_unix_s = due;
-            Ok((answer.clone(), vec![]))
+            Ok((response.clone(), vec![]))
         })
         .await
     }

@@ -151,7 +151,7 @@ impl OnSecret for RotateSecret {
             let now = ctx.clock.unix_s();
             rotation.is_enabled = true;
             rotation.next_unix_s = rotation.interval_s().map_or(0, |interval| now + interval);
-            let mut answer = named(&secret);
+            let mut response = named(&secret);
             let found = ctx.store().find::<SecretRecord>(call, of_secret.clone()).await?.ok_or_else(not_found)?;
             let compares = vec![unchanged, found.unchanged()];
             let mut ops = Vec::new();
@@ -162,10 +162,10 @@ impl OnSecret for RotateSecret {
                 ops.push(found.put()?);
             }
             if begins {
-                answer["VersionId"] = version.as_str().into();
+                response["VersionId"] = version.as_str().into();
             }
             ops.push(put(at.clone(), &rotation)?);
-            Ok(Change { compares, ops, answer })
+            Ok(Change { compares, ops, response })
         })
         .await
     }
@@ -213,11 +213,11 @@ impl OnSecret for CancelRotateSecret {
                 return Err(invalid_request("Rotation isn't enabled for this secret."));
             };
             found.record.is_enabled = false;
-            let mut answer = named(&secret);
+            let mut response = named(&secret);
             if let Some(version) = found.record.running.take() {
-                answer["VersionId"] = version.into();
+                response["VersionId"] = version.into();
             }
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response })
         })
         .await
     }

@@ -118,7 +118,7 @@ impl Operation for CreateSecret {
         };
         add_tags(&mut record.tags, request.tags.as_deref().unwrap_or_default())?;
         let arn = record.arn(scope);
-        let mut answer = json!({"ARN": arn, "Name": record.name});
+        let mut response = json!({"ARN": arn, "Name": record.name});
         let plain = Given { text: request.secret_string, binary: request.secret_binary }.encoded()?;
         // A repeated request finds what it made.
         if let Some(known) = ctx.store().find::<SecretRecord>(call, at.clone()).await? {
@@ -133,7 +133,7 @@ impl Operation for CreateSecret {
         let mut ops = Vec::new();
         if let Some(plain) = &plain {
             let version = version_id(request.client_request_token);
-            answer["VersionId"] = version.as_str().into();
+            response["VersionId"] = version.as_str().into();
             let of = (scope, &record.id, arn.as_str());
             let sealed = ctx.seal(call, of, record.kms_key.as_deref(), version, plain).await?;
             ops = record.add(scope, &sealed, &[])?;
@@ -154,7 +154,7 @@ impl Operation for CreateSecret {
                     }
                 });
             }
-            Ok(Change { compares: vec![Compare::Absent(at.clone())], ops: ops.clone(), answer: answer.clone() })
+            Ok(Change { compares: vec![Compare::Absent(at.clone())], ops: ops.clone(), response: response.clone() })
         })
         .await
     }
@@ -175,7 +175,7 @@ impl SecretRecord {
     }
 }
 
-/// `stages` is how the answer calls the labels by version.
+/// `stages` is how the response calls the labels by version.
 fn described(secret: &Secret, stages: &str) -> Value {
     let record = &secret.record;
     let mut shown = json!({
@@ -283,12 +283,12 @@ impl OnSecret for UpdateSecret {
         secret.must_not_be_deleted()?;
         secret.must_be_customers()?;
         let key = request.kms_key_id.as_deref().or(secret.record.kms_key.as_deref());
-        let mut answer = named(&secret);
+        let mut response = named(&secret);
         let plain = Given { text: request.secret_string, binary: request.secret_binary }.encoded()?;
         let mut sealed = None;
         if let Some(plain) = &plain {
             let version = version_id(request.client_request_token);
-            answer["VersionId"] = version.as_str().into();
+            response["VersionId"] = version.as_str().into();
             if !ctx.is_repeated(call, &secret, &version, plain).await? {
                 let of = (&secret.scope, &secret.record.id, secret.arn.as_str());
                 sealed = Some(ctx.seal(call, of, key, version, plain).await?);
@@ -307,7 +307,7 @@ impl OnSecret for UpdateSecret {
                 Some(sealed) => record.add(&secret.scope, sealed, &[crate::versions::CURRENT.to_owned()])?,
                 None => vec![],
             };
-            Ok((answer.clone(), ops))
+            Ok((response.clone(), ops))
         })
         .await
     }
@@ -411,11 +411,11 @@ impl Operation for ListSecrets {
             }
             description
         };
-        let mut answer = json!({"SecretList": page.items.iter().map(describe).collect::<Value>()});
+        let mut response = json!({"SecretList": page.items.iter().map(describe).collect::<Value>()});
         if let Some(next) = page.next {
-            answer["NextToken"] = next.into();
+            response["NextToken"] = next.into();
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 

@@ -32,13 +32,13 @@ impl Context {
             AwsError::client("ResourceNotFoundException", message)
         })?;
         let plain = self.open(call, secret, version).await?;
-        let mut answer = named(secret);
-        answer["VersionId"] = version.id.as_str().into();
-        answer["VersionStages"] = json!(version.stages);
-        answer["CreatedDate"] = seconds(version.created_unix_ms);
-        show(&plain, &mut answer)?;
+        let mut response = named(secret);
+        response["VersionId"] = version.id.as_str().into();
+        response["VersionStages"] = json!(version.stages);
+        response["CreatedDate"] = seconds(version.created_unix_ms);
+        show(&plain, &mut response)?;
         self.note_access(call, secret).await;
-        Ok(answer)
+        Ok(response)
     }
 
     /// Once a day; a failure costs the date alone.
@@ -53,7 +53,7 @@ impl Context {
             let found = store.find::<SecretRecord>(call, key.clone()).await?;
             let mut found = found.filter(|found| found.record.id == secret.record.id).ok_or_else(not_found)?;
             found.record.read_today(now);
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer: () })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: () })
         });
         if let Err(e) = noted.await {
             tracing::debug!(error = %e, "the day of a secret's last use isn't noted");
@@ -118,11 +118,11 @@ impl OnSecret for PutSecretValue {
         let plain = plain.ok_or_else(|| invalid_request("You must provide either SecretString or SecretBinary."))?;
         let version = version_id(request.client_request_token);
         let stages = request.version_stages.unwrap_or_else(|| vec![CURRENT.to_owned()]);
-        let mut answer = named(&secret);
-        answer["VersionId"] = version.as_str().into();
+        let mut response = named(&secret);
+        response["VersionId"] = version.as_str().into();
         if ctx.is_repeated(call, &secret, &version, &plain).await? {
-            answer["VersionStages"] = json!(secret.record.version(&version).map(|version| &version.stages));
-            return Ok(answer);
+            response["VersionStages"] = json!(secret.record.version(&version).map(|version| &version.stages));
+            return Ok(response);
         }
         let of = (&secret.scope, &secret.record.id, secret.arn.as_str());
         let sealed = ctx.seal(call, of, secret.record.kms_key.as_deref(), version.clone(), &plain).await?;
@@ -130,9 +130,9 @@ impl OnSecret for PutSecretValue {
         ctx.change(call, &secret, |record| {
             record.changed_unix_ms = now;
             let ops = record.add(&secret.scope, &sealed, &stages)?;
-            let mut answer = answer.clone();
-            answer["VersionStages"] = json!(record.version(&version).map(|version| &version.stages));
-            Ok((answer, ops))
+            let mut response = response.clone();
+            response["VersionStages"] = json!(record.version(&version).map(|version| &version.stages));
+            Ok((response, ops))
         })
         .await
     }

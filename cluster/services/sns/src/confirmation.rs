@@ -60,7 +60,7 @@ impl OnTopic for ConfirmSubscription {
             found.ends_signed |= request.authenticate_on_unsubscribe.as_deref() == Some("true");
             let arn = place.subscription_arn(&found.topic, &found.id);
             let ops = vec![put(place.subscription(&found.topic, &found.id), &found)?];
-            Ok(Change { compares: vec![topic.unchanged()], ops, answer: json!({"SubscriptionArn": arn}) })
+            Ok(Change { compares: vec![topic.unchanged()], ops, response: json!({"SubscriptionArn": arn}) })
         })
         .await
     }
@@ -174,11 +174,11 @@ impl Route for Pages {
     ) -> Pin<Box<dyn Future<Output = Response<RouteBody>> + Send>> {
         let pages = Pages { ctx: self.ctx.clone(), region: self.region.clone(), signer: self.signer.clone() };
         Box::pin(async move {
-            let answer = match *request.method() {
+            let response = match *request.method() {
                 Method::GET => pages.answer(request.uri().path(), request.uri().query().unwrap_or_default()).await,
                 _ => Err(AwsError::new("InvalidAction", 405, "Only GET.")),
             };
-            let (status, kind, text) = match answer {
+            let (status, kind, text) = match response {
                 Ok((kind, text)) => (StatusCode::OK, kind, text),
                 Err(e) => {
                     let status = StatusCode::from_u16(e.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);

@@ -69,7 +69,7 @@ impl Context {
     where
         F: Future<Output = Result<Change<Value>, AwsError>> + Send + 'p,
     {
-        self.store().commit(call, plan).await.map(|(answer, _)| answer)
+        self.store().commit(call, plan).await.map(|(response, _)| response)
     }
 
     pub async fn topic(&self, call: &Call, arn: &str) -> Result<Versioned<Topic>, AwsError> {

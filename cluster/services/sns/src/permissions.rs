@@ -56,7 +56,7 @@ impl OnTopic for AddPermission {
                 "Resource": Place(&call.scope).topic_arn(&found.record.name),
             }));
             found.record.attributes.insert("Policy".to_owned(), policy.to_string());
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: json!({}) })
         })
         .await
     }
@@ -86,7 +86,7 @@ impl OnTopic for RemovePermission {
                 statements.retain(|statement| statement["Sid"] != request.label);
             }
             found.record.attributes.insert("Policy".to_owned(), policy.to_string());
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: json!({}) })
         })
         .await
     }

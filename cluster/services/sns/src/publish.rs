@@ -166,7 +166,7 @@ impl Context {
         }
         let ops = deliveries(subscriptions, &message)?;
         if !ops.is_empty() {
-            let plan = || async { Ok(Change { compares: vec![], ops: ops.clone(), answer: () }) };
+            let plan = || async { Ok(Change { compares: vec![], ops: ops.clone(), response: () }) };
             self.store().note(call, plan).await?;
         }
         Ok(json!({"MessageId": message.id}))
@@ -182,22 +182,22 @@ impl Context {
     ) -> Result<Value, AwsError> {
         let publishers = self.fifo_publishers.of(&Place(&call.scope).topic_arn(&topic.name));
         let _permit = publishers.acquire().await;
-        let answer = |id: &str, sequence| json!({"MessageId": id, "SequenceNumber": fifo::shown(sequence)});
+        let response = |id: &str, sequence| json!({"MessageId": id, "SequenceNumber": fifo::shown(sequence)});
         let plan = || async {
             let mut message = message.clone();
             let next = fifo::next(self.store(), call, topic, ids, &message.id, message.unix_ms).await?;
             let (order, compares, mut ops) = match next {
                 Next::Duplicate(known) => {
-                    return Ok(Change { compares: vec![], ops: vec![], answer: answer(&known.id, known.sequence) });
+                    return Ok(Change { compares: vec![], ops: vec![], response: answer(&known.id, known.sequence) });
                 }
                 Next::New(order, compares, ops) => (order, compares, ops),
             };
-            let answer = answer(&message.id, order.sequence);
+            let response = answer(&message.id, order.sequence);
             message.order = Some(order);
             ops.extend(deliveries(subscriptions, &message)?);
-            Ok(Change { compares, ops, answer })
+            Ok(Change { compares, ops, response })
         };
-        self.store().note(call, plan).await.map(|(answer, _)| answer)
+        self.store().note(call, plan).await.map(|(response, _)| response)
     }
 }
 
@@ -283,9 +283,9 @@ impl OnTopic for PublishBatch {
         let (mut successful, mut failed) = (Vec::new(), Vec::new());
         for entry in entries {
             match ctx.publish(call, &audience, &entry.published).await {
-                Ok(mut answer) => {
-                    answer["Id"] = entry.id.as_str().into();
-                    successful.push(answer);
+                Ok(mut response) => {
+                    response["Id"] = entry.id.as_str().into();
+                    successful.push(response);
                 }
                 Err(e) => failed
                     .push(json!({"Id": entry.id, "Code": e.code, "Message": e.message, "SenderFault": e.status < 500})),

@@ -160,7 +160,7 @@ impl OnTopic for Subscribe {
             let subscription = same.unwrap_or(&new);
             let arn = place.subscription_arn(&subscription.topic, &subscription.id);
             let is_told = subscription.is_confirmed || request.return_subscription_arn;
-            let answer = json!({"SubscriptionArn": if is_told { arn.as_str() } else { "pending confirmation" }});
+            let response = json!({"SubscriptionArn": if is_told { arn.as_str() } else { "pending confirmation" }});
             let mut ops = Vec::new();
             if same.is_none() {
                 ops.push(put(place.subscription(&new.topic, &new.id), &new)?);
@@ -173,7 +173,7 @@ impl OnTopic for Subscribe {
                     ctx.clock.unix_ms(),
                 )?);
             }
-            Ok(Change { compares: vec![topic.unchanged()], ops, answer })
+            Ok(Change { compares: vec![topic.unchanged()], ops, response })
         })
         .await
     }
@@ -202,7 +202,7 @@ impl OnTopic for Unsubscribe {
         ctx.commit(call, || async {
             let found = match ctx.subscription(call, &request.subscription_arn).await {
                 Ok(found) => found,
-                Err(e) if e.status == 404 => return Ok(Change { compares: vec![], ops: vec![], answer: json!({}) }),
+                Err(e) if e.status == 404 => return Ok(Change { compares: vec![], ops: vec![], response: json!({}) }),
                 Err(e) => return Err(e),
             };
             if !found.record.is_confirmed {
@@ -219,7 +219,7 @@ impl OnTopic for Unsubscribe {
                     ctx.clock.unix_ms(),
                 )?);
             }
-            Ok(Change { compares: vec![found.unchanged()], ops, answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops, response: json!({}) })
         })
         .await
     }
@@ -267,7 +267,7 @@ impl OnTopic for SetSubscriptionAttributes {
             if request.attribute_name == "RedrivePolicy" {
                 check_redrive(ctx, &found.record)?;
             }
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: json!({}) })
         })
         .await
     }

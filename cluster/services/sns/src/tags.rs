@@ -27,7 +27,7 @@ impl OnTopic for TagResource {
         ctx.commit(call, || async {
             let mut found = ctx.topic(call, &request.resource_arn).await?;
             add_tags(&mut found.record.tags, &request.tags)?;
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: json!({}) })
         })
         .await
     }
@@ -57,7 +57,7 @@ impl OnTopic for UntagResource {
         ctx.commit(call, || async {
             let mut found = ctx.topic(call, &request.resource_arn).await?;
             found.record.tags.retain(|key, _| !request.tag_keys.contains(key));
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: json!({}) })
         })
         .await
     }

@@ -65,10 +65,14 @@ impl OnTopic for CreateTopic {
         add_tags(&mut topic.tags, &request.tags)?;
         ctx.commit(call, || async {
             let at = Place(&call.scope).topic(&topic.name);
-            let answer = json!({"TopicArn": Place(&call.scope).topic_arn(&topic.name)});
+            let response = json!({"TopicArn": Place(&call.scope).topic_arn(&topic.name)});
             let found = ctx.store().find::<Topic>(call, at.clone()).await?;
             let Some(found) = found else {
-                return Ok(Change { compares: vec![Compare::Absent(at.clone())], ops: vec![put(at, &topic)?], answer });
+                return Ok(Change {
+                    compares: vec![Compare::Absent(at.clone())],
+                    ops: vec![put(at, &topic)?],
+                    response,
+                });
             };
             let known = &found.record;
             let differs = |(name, value): (&String, &String)| known.attributes.get(name) != Some(value);
@@ -78,7 +82,7 @@ impl OnTopic for CreateTopic {
             if !topic.tags.is_empty() && topic.tags != known.tags {
                 return Err(invalid("Tags Reason: Topic already exists with different tags"));
             }
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![], answer })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![], response })
         })
         .await
     }
@@ -103,7 +107,7 @@ impl OnTopic for DeleteTopic {
         ctx.commit(call, || async {
             let found = match ctx.topic(call, &request.topic_arn).await {
                 Ok(found) => found,
-                Err(e) if e.status == 404 => return Ok(Change { compares: vec![], ops: vec![], answer: json!({}) }),
+                Err(e) if e.status == 404 => return Ok(Change { compares: vec![], ops: vec![], response: json!({}) }),
                 Err(e) => return Err(e),
             };
             let (place, name) = (Place(&call.scope), &found.record.name);
@@ -111,7 +115,7 @@ impl OnTopic for DeleteTopic {
             let mut ops = vec![found.delete(), below(place.subscriptions(name)), below(place.undelivered(name))];
             ops.push(below(deduplication(&call.scope, name)));
             ops.push(Op::Delete { key: place.sequence(name) });
-            Ok(Change { compares: vec![found.unchanged()], ops, answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops, response: json!({}) })
         })
         .await
     }
@@ -158,7 +162,7 @@ impl OnTopic for SetTopicAttributes {
         ctx.commit(call, || async {
             let mut found = ctx.topic(call, &request.topic_arn).await?;
             set_topic(&mut found.record, &request.attribute_name, &request.attribute_value).map_err(of_one)?;
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: json!({}) })
         })
         .await
     }
@@ -173,12 +177,12 @@ pub struct ListRequest {
 /// The response with a page of a list. There is no page for an invalid token.
 pub fn listed(member: &str, page: Option<Page<Value>>) -> Result<Value, AwsError> {
     let page = page.ok_or_else(|| invalid("NextToken Reason: Invalid token"))?;
-    let mut answer = json!({});
-    answer[member] = page.items.into();
+    let mut response = json!({});
+    response[member] = page.items.into();
     if let Some(next) = page.next {
-        answer["NextToken"] = next.into();
+        response["NextToken"] = next.into();
     }
-    Ok(answer)
+    Ok(response)
 }
 
 pub struct ListTopics;

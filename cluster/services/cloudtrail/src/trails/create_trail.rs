@@ -68,8 +68,8 @@ impl Operation for CreateTrail {
                 return Err(errors::too_many_trails(account.as_str(), TRAILS_MAX, call.scope.region.as_str()));
             }
             let ops = vec![put(key.clone(), &trail)?, put(latest, &trail.id)?];
-            let answer = shapes::made(call, &trail);
-            Ok(Change { compares: vec![unchanged, Compare::Absent(key)], ops, answer })
+            let response = shapes::made(call, &trail);
+            Ok(Change { compares: vec![unchanged, Compare::Absent(key)], ops, response })
         })
         .await
     }

@@ -52,7 +52,7 @@ impl Operation for DeleteTrail {
                 ops.push(Op::Delete { key: trails::delivery_key(trail) });
                 ops.push(Op::DeleteRange { end: prefix_end(&files), start: files });
             }
-            Ok(Change { compares: vec![found.unchanged()], ops, answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops, response: json!({}) })
         })
         .await
     }

@@ -41,7 +41,7 @@ impl Operation for DeleteAlarms {
                 return Err(AwsError::validation("You can't delete more than one composite alarm at a time."));
             }
             let now = ctx.clock.unix_ms();
-            let mut change = Change { compares: vec![], ops: vec![], answer: json!({}) };
+            let mut change = Change { compares: vec![], ops: vec![], response: json!({}) };
             let remaining = all.iter().filter(|alarm| !names.contains(&alarm.name));
             let in_use: BTreeSet<String> = remaining.flat_map(composite::children).collect();
             for alarm in doomed {
@@ -63,7 +63,7 @@ impl Operation for DeleteAlarms {
 /// What isn't there is left out, as CloudWatch does it.
 async fn enable(ctx: &Arc<Context>, call: &Call, names: &[String], is_enabled: bool) -> Result<Value, AwsError> {
     ctx.commit(call, || async {
-        let mut change = Change { compares: vec![], ops: vec![], answer: json!({}) };
+        let mut change = Change { compares: vec![], ops: vec![], response: json!({}) };
         for name in names {
             let Some(mut found) = ctx.store().find::<Alarm>(call, key(&call.scope, name)).await? else { continue };
             let mut definition = found.record.read().map_err(AwsError::internal)?;

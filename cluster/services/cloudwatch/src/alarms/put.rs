@@ -163,7 +163,7 @@ async fn put_alarm(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<
             }
         };
         let history = configured(&alarm, now, what).op(&call.scope).map_err(AwsError::internal)?;
-        Ok(Change { compares: vec![compare], ops: vec![put(at, &alarm)?, history], answer: json!({}) })
+        Ok(Change { compares: vec![compare], ops: vec![put(at, &alarm)?, history], response: json!({}) })
     })
     .await
 }

@@ -51,7 +51,7 @@ async fn edit(
             change(&mut found.record.tags)?;
             (found.unchanged(), found.put()?)
         };
-        Ok(Change { compares: vec![compare], ops: vec![op], answer: json!({}) })
+        Ok(Change { compares: vec![compare], ops: vec![op], response: json!({}) })
     })
     .await
 }

@@ -42,7 +42,7 @@ impl Operation for CreateAccessKey {
             let arn = records::arn(&call.principal.account, Kind::User, &user.record.path, &user.record.name);
             user.record.access_keys.push(key);
             let ops = vec![user.put()?, secrets::put(&id, &secret, &call.principal.account, &arn)?];
-            Ok(Change { compares: vec![user.unchanged()], ops, answer: json!({"AccessKey": shape}) })
+            Ok(Change { compares: vec![user.unchanged()], ops, response: json!({"AccessKey": shape}) })
         })
         .await
     }

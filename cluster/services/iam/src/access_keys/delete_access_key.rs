@@ -39,7 +39,7 @@ impl Operation for DeleteAccessKey {
             let mut ops = secrets::delete(id).to_vec();
             ops.push(Op::Delete { key: crate::last_use::access_key(&call.principal.account, id) });
             ops.push(user.put()?);
-            Ok(Change { compares: vec![user.unchanged()], ops, answer: json!({}) })
+            Ok(Change { compares: vec![user.unchanged()], ops, response: json!({}) })
         })
         .await
     }

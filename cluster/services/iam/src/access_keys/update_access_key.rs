@@ -52,7 +52,7 @@ impl Operation for UpdateAccessKey {
             }
             compares.push(user.unchanged());
             ops.push(user.put()?);
-            Ok(Change { compares, ops, answer: json!({}) })
+            Ok(Change { compares, ops, response: json!({}) })
         })
         .await
     }

@@ -31,7 +31,7 @@ impl Operation for CreateAccountAlias {
             let owner = ctx.find::<String>(call, super::owner_key(alias)).await?;
             if let Some(owner) = owner {
                 return match owner.record == account.as_str() {
-                    true => Ok(Change { compares: vec![owner.unchanged()], ops: vec![], answer: json!({}) }),
+                    true => Ok(Change { compares: vec![owner.unchanged()], ops: vec![], response: json!({}) }),
                     false => Err(AwsError::new(
                         "EntityAlreadyExists",
                         409,
@@ -56,7 +56,7 @@ impl Operation for CreateAccountAlias {
                     ops.push(put(key, &alias.to_owned())?);
                 }
             }
-            Ok(Change { compares, ops, answer: json!({}) })
+            Ok(Change { compares, ops, response: json!({}) })
         })
         .await
     }

@@ -32,7 +32,7 @@ impl Operation for DeleteAccountAlias {
                 AwsError::new("NoSuchEntity", 404, format!("The account alias {alias} does not exist."))
             })?;
             let ops = vec![found.delete(), Op::Delete { key: super::owner_key(alias) }];
-            Ok(Change { compares: vec![found.unchanged()], ops, answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops, response: json!({}) })
         })
         .await
     }

@@ -48,7 +48,7 @@ impl Operation for SetSecurityTokenServicePreferences {
         ctx.needs_format(TRAILS)?;
         let change = || async {
             let ops = vec![put(key(&call.principal.account), &version)?];
-            Ok(Change { compares: Vec::new(), ops, answer: json!({}) })
+            Ok(Change { compares: Vec::new(), ops, response: json!({}) })
         };
         Ok(ctx.commit(call, change).await?.0)
     }

@@ -33,19 +33,19 @@ impl Operation for GenerateCredentialReport {
         let text = csv::report(ctx, call).await?;
         let pieces: Vec<&[u8]> = text.as_bytes().chunks(PIECE_BYTES).collect();
         let count = u32::try_from(pieces.len()).map_err(AwsError::internal)?;
-        let (answer, _) = ctx
+        let (response, _) = ctx
             .commit(call, || async {
                 let mut ops = vec![put(key(account), &Report { generated_unix_s: now, pieces: count })?];
                 for (number, piece) in (0..count).zip(&pieces) {
                     ops.push(Op::put(piece_key(account, number), piece.to_vec()));
                 }
-                let answer = json!({
+                let response = json!({
                     "State": "STARTED",
                     "Description": "No report exists. Starting a new report generation task",
                 });
-                Ok(Change { compares: Vec::new(), ops, answer })
+                Ok(Change { compares: Vec::new(), ops, response })
             })
             .await?;
-        Ok(answer)
+        Ok(response)
     }
 }

@@ -41,7 +41,7 @@ impl<E: Entity> Operation for DeleteInline<E> {
             if E::policies_mut(&mut found.record).inline.remove(policy).is_none() {
                 return Err(entity::no_such_inline::<E>(policy));
             }
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: json!({}) })
         })
         .await
     }

@@ -48,7 +48,7 @@ impl<E: Entity> Operation for PutInline<E> {
                     format!("Maximum policy size of {most} bytes exceeded for {} {name}", entity::word::<E>());
                 return Err(AwsError::new("LimitExceeded", 409, message));
             }
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: json!({}) })
         })
         .await
     }

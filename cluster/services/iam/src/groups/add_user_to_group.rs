@@ -39,7 +39,7 @@ impl Operation for AddUserToGroup {
             }
             let member = put(store::member_key(account, group_name, user_name), &user.record.name)?;
             let ops = vec![user.put()?, group.put()?, member];
-            Ok(Change { compares: vec![group.unchanged(), user.unchanged()], ops, answer: json!({}) })
+            Ok(Change { compares: vec![group.unchanged(), user.unchanged()], ops, response: json!({}) })
         })
         .await
     }

@@ -42,8 +42,8 @@ impl Operation for CreateGroup {
                 created_unix_s: ctx.now(),
                 policies: Policies::default(),
             };
-            let answer = json!({"Group": shapes::group(account, &group)});
-            Ok(Change { compares: vec![Compare::Absent(key.clone())], ops: vec![put(key, &group)?], answer })
+            let response = json!({"Group": shapes::group(account, &group)});
+            Ok(Change { compares: vec![Compare::Absent(key.clone())], ops: vec![put(key, &group)?], response })
         })
         .await
     }

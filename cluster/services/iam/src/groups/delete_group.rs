@@ -42,7 +42,9 @@ impl Operation for DeleteGroup {
             };
             match first {
                 Some(first) => Err(errors::delete_conflict(first)),
-                None => Ok(Change { compares: vec![group.unchanged()], ops: vec![group.delete()], answer: json!({}) }),
+                None => {
+                    Ok(Change { compares: vec![group.unchanged()], ops: vec![group.delete()], response: json!({}) })
+                }
             }
         })
         .await

@@ -35,7 +35,7 @@ impl Operation for RemoveUserFromGroup {
             user.record.groups.remove(&group.record.name);
             let member = Op::Delete { key: store::member_key(account, group_name, user_name) };
             let ops = vec![user.put()?, group.put()?, member];
-            Ok(Change { compares: vec![group.unchanged(), user.unchanged()], ops, answer: json!({}) })
+            Ok(Change { compares: vec![group.unchanged(), user.unchanged()], ops, response: json!({}) })
         })
         .await
     }

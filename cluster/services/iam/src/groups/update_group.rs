@@ -72,7 +72,7 @@ impl Operation for UpdateGroup {
                 }
             }
             ops.push(put(key, &after)?);
-            Ok(Change { compares, ops, answer: json!({}) })
+            Ok(Change { compares, ops, response: json!({}) })
         })
         .await
     }

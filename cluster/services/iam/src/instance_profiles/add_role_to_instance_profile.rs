@@ -47,7 +47,7 @@ impl Operation for AddRoleToInstanceProfile {
             let index = put(store::role_profile_key(account, &role.record.name, name), &profile.record.name)?;
             // The role is rewritten too, so that a concurrent DeleteRole conflicts and retries.
             let ops = vec![profile.put()?, role.put()?, index];
-            Ok(Change { compares: vec![profile.unchanged(), role.unchanged()], ops, answer: json!({}) })
+            Ok(Change { compares: vec![profile.unchanged(), role.unchanged()], ops, response: json!({}) })
         })
         .await
     }

@@ -65,9 +65,9 @@ impl Operation for CreateInstanceProfile {
                     format!("Instance Profile {name} already exists."),
                 ));
             }
-            let answer = json!({"InstanceProfile": shapes::instance_profile(account, &profile, None)});
+            let response = json!({"InstanceProfile": shapes::instance_profile(account, &profile, None)});
             let ops = vec![put(key.clone(), &profile)?];
-            Ok(Change { compares: vec![Compare::Absent(key)], ops, answer })
+            Ok(Change { compares: vec![Compare::Absent(key)], ops, response })
         })
         .await
     }

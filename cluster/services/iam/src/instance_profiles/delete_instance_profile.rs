@@ -31,7 +31,7 @@ impl Operation for DeleteInstanceProfile {
             if profile.record.role.is_some() {
                 return Err(errors::delete_conflict("remove roles from instance profile"));
             }
-            Ok(Change { compares: vec![profile.unchanged()], ops: vec![profile.delete()], answer: json!({}) })
+            Ok(Change { compares: vec![profile.unchanged()], ops: vec![profile.delete()], response: json!({}) })
         })
         .await
     }

@@ -33,7 +33,7 @@ impl Operation for RemoveRoleFromInstanceProfile {
             let held = profile.record.role.take().filter(|held| held.eq_ignore_ascii_case(role));
             let held = held.ok_or_else(|| errors::missing("role", role))?;
             let index = Op::Delete { key: store::role_profile_key(&call.principal.account, &held, name) };
-            Ok(Change { compares: vec![profile.unchanged()], ops: vec![profile.put()?, index], answer: json!({}) })
+            Ok(Change { compares: vec![profile.unchanged()], ops: vec![profile.put()?, index], response: json!({}) })
         })
         .await
     }

@@ -48,7 +48,7 @@ impl Operation for GenerateServiceLastAccessedDetails {
             created_unix_s: ctx.now(),
             by: job::requester(call),
         };
-        let (answer, _) = ctx
+        let (response, _) = ctx
             .commit(call, || async {
                 let mut before: Vec<Job> = ctx.all(call, &job::prefix(account)).await?;
                 before.sort_by_key(|job| job.created_unix_s);
@@ -56,9 +56,9 @@ impl Operation for GenerateServiceLastAccessedDetails {
                 let old = before.iter().take(over).map(|job| Op::Delete { key: job::key(account, &job.id) });
                 let mut ops: Vec<Op> = old.collect();
                 ops.push(put(job::key(account, &job.id), &job)?);
-                Ok(Change { compares: Vec::new(), ops, answer: json!({"JobId": job.id}) })
+                Ok(Change { compares: Vec::new(), ops, response: json!({"JobId": job.id}) })
             })
             .await?;
-        Ok(answer)
+        Ok(response)
     }
 }

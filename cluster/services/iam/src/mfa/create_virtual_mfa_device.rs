@@ -68,7 +68,7 @@ impl Operation for CreateVirtualMfaDevice {
         if !device.tags.is_empty() {
             shape["Tags"] = shapes::tags(&device.tags);
         }
-        let mut answer = ctx
+        let mut response = ctx
             .change(call, || async {
                 let key = records::key(account, Kind::Mfa, name);
                 if ctx.find::<MfaDevice>(call, key.clone()).await?.is_some() {
@@ -80,13 +80,13 @@ impl Operation for CreateVirtualMfaDevice {
                 }
                 let seed = put(device::seed_key(account, name), &Seed::new(&bytes))?;
                 let ops = vec![put(key.clone(), &device)?, seed];
-                Ok(Change { compares: vec![Compare::Absent(key)], ops, answer: json!({"VirtualMFADevice": shape}) })
+                Ok(Change { compares: vec![Compare::Absent(key)], ops, response: json!({"VirtualMFADevice": shape}) })
             })
             .await?;
         let picture = qr_code::qr_png(&Zeroizing::new(qr_code::address(name, account.as_str(), &text)))?;
-        let shape = &mut answer["VirtualMFADevice"];
+        let shape = &mut response["VirtualMFADevice"];
         shape["Base32StringSeed"] = BASE64.encode(text.as_bytes()).into();
         shape["QRCodePNG"] = BASE64.encode(&picture).into();
-        Ok(answer)
+        Ok(response)
     }
 }

@@ -36,7 +36,7 @@ impl Operation for DeactivateMfaDevice {
             device.record.user = None;
             device.record.enabled_unix_s = None;
             let index = Op::Delete { key: store::user_mfa_key(account, name, &device.record.name) };
-            Ok(Change { compares: vec![device.unchanged()], ops: vec![device.put()?, index], answer: json!({}) })
+            Ok(Change { compares: vec![device.unchanged()], ops: vec![device.put()?, index], response: json!({}) })
         })
         .await
     }

@@ -33,7 +33,7 @@ impl Operation for DeleteVirtualMfaDevice {
                 return Err(AwsError::new("DeleteConflict", 409, "MFA VirtualDevice in use. Must deactivate first."));
             }
             let seed = Op::Delete { key: device::seed_key(&call.principal.account, &device.record.name) };
-            Ok(Change { compares: vec![device.unchanged()], ops: vec![device.delete(), seed], answer: json!({}) })
+            Ok(Change { compares: vec![device.unchanged()], ops: vec![device.delete(), seed], response: json!({}) })
         })
         .await
     }

@@ -60,7 +60,7 @@ impl Operation for EnableMfaDevice {
             // The user is rewritten too, so that a concurrent DeleteUser or EnableMFADevice conflicts.
             let ops = vec![user.put()?, device.put()?, seed.put()?, put(index, &device.record.name)?];
             let compares = vec![user.unchanged(), device.unchanged(), seed.unchanged()];
-            Ok(Change { compares, ops, answer: json!({}) })
+            Ok(Change { compares, ops, response: json!({}) })
         })
         .await
     }

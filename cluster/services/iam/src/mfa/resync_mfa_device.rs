@@ -42,9 +42,9 @@ impl Operation for ResyncMfaDevice {
                 return Err(device::wrong_codes());
             }
             let compares = vec![device.unchanged(), seed.unchanged()];
-            Ok(Change { compares, ops: vec![seed.put()?], answer: json!({}) })
+            Ok(Change { compares, ops: vec![seed.put()?], response: json!({}) })
         })
         .await
-        .map(|(answer, _)| answer)
+        .map(|(response, _)| response)
     }
 }

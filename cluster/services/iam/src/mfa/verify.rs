@@ -51,7 +51,7 @@ pub async fn verify(
             Ok(Change {
                 compares: vec![device.unchanged(), seed.unchanged()],
                 ops: vec![seed.put()?],
-                answer: is_valid,
+                response: is_valid,
             })
         })
         .await?;

@@ -33,13 +33,13 @@ impl Operation for AddClientId {
             let ids = &mut provider.record.client_ids;
             if ids.iter().any(|existing| existing == id) {
                 // Adding it again changes nothing.
-                return Ok(Change { compares: vec![provider.unchanged()], ops: vec![], answer: json!({}) });
+                return Ok(Change { compares: vec![provider.unchanged()], ops: vec![], response: json!({}) });
             }
             if ids.len() >= super::CLIENT_IDS_MAX {
                 return Err(errors::quota("ClientIdsPerOpenIdConnectProvider", super::CLIENT_IDS_MAX));
             }
             ids.push(id.to_owned());
-            Ok(Change { compares: vec![provider.unchanged()], ops: vec![provider.put()?], answer: json!({}) })
+            Ok(Change { compares: vec![provider.unchanged()], ops: vec![provider.put()?], response: json!({}) })
         })
         .await
     }

@@ -83,12 +83,12 @@ impl Operation for CreateOidcProvider {
                 thumbprints: thumbprints.clone(),
                 tags: tags.clone(),
             };
-            let mut answer = json!({"OpenIDConnectProviderArn": super::arn(call, url)});
+            let mut response = json!({"OpenIDConnectProviderArn": super::arn(call, url)});
             if !tags.is_empty() {
-                answer["Tags"] = shapes::tags(&tags);
+                response["Tags"] = shapes::tags(&tags);
             }
             let ops = vec![put(key.clone(), &provider)?];
-            Ok(Change { compares: vec![Compare::Absent(key.clone())], ops, answer })
+            Ok(Change { compares: vec![Compare::Absent(key.clone())], ops, response })
         })
         .await
     }

@@ -28,10 +28,12 @@ impl Operation for DeleteOidcProvider {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         ctx.change(call, || async {
             match super::find(ctx, call, request.arn.as_deref()).await {
-                Ok(provider) => {
-                    Ok(Change { compares: vec![provider.unchanged()], ops: vec![provider.delete()], answer: json!({}) })
-                }
-                Err(e) if e.code == "NoSuchEntity" => Ok(Change { compares: vec![], ops: vec![], answer: json!({}) }),
+                Ok(provider) => Ok(Change {
+                    compares: vec![provider.unchanged()],
+                    ops: vec![provider.delete()],
+                    response: json!({}),
+                }),
+                Err(e) if e.code == "NoSuchEntity" => Ok(Change { compares: vec![], ops: vec![], response: json!({}) }),
                 Err(e) => Err(e),
             }
         })

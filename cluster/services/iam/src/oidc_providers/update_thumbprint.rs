@@ -32,7 +32,7 @@ impl Operation for UpdateThumbprint {
         ctx.change(call, || async {
             let mut provider = super::find(ctx, call, request.arn.as_deref()).await?;
             provider.record.thumbprints = thumbprints.clone();
-            Ok(Change { compares: vec![provider.unchanged()], ops: vec![provider.put()?], answer: json!({}) })
+            Ok(Change { compares: vec![provider.unchanged()], ops: vec![provider.put()?], response: json!({}) })
         })
         .await
     }

@@ -79,7 +79,7 @@ impl Operation for ChangePassword {
             now.record.change(hash.clone(), ctx.now());
             now.record.reset_required = false;
             let compares = vec![user.unchanged(), now.unchanged()];
-            Ok(Change { compares, ops: vec![now.put()?], answer: json!({}) })
+            Ok(Change { compares, ops: vec![now.put()?], response: json!({}) })
         };
         Ok(ctx.commit(call, planned).await?.0)
     }

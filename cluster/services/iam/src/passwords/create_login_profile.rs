@@ -47,9 +47,9 @@ impl Operation for CreateLoginProfile {
                 return Err(AwsError::new("EntityAlreadyExists", 409, message));
             }
             let login = Login::new(&user.record.id, hash.clone(), reset, ctx.now());
-            let answer = json!({"LoginProfile": login.shape(name)});
+            let response = json!({"LoginProfile": login.shape(name)});
             let compares = vec![user.unchanged(), Compare::Absent(key.clone())];
-            Ok(Change { compares, ops: vec![put(key, &login)?], answer })
+            Ok(Change { compares, ops: vec![put(key, &login)?], response })
         };
         Ok(ctx.commit(call, planned).await?.0)
     }

@@ -27,7 +27,7 @@ impl Operation for DeleteAccountPasswordPolicy {
         ctx.change(call, || async {
             let found = ctx.find::<PasswordPolicy>(call, policy::key(account)).await?;
             let found = found.ok_or_else(|| policy::no_such(account))?;
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], response: json!({}) })
         })
         .await
     }

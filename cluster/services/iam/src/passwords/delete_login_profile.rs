@@ -29,7 +29,7 @@ impl Operation for DeleteLoginProfile {
         let name = user_or_caller(call, request.user_name.as_deref(), 64)?;
         let planned = || async {
             let (_, login) = login::of(ctx, call, name).await?;
-            Ok(Change { compares: vec![login.unchanged()], ops: vec![login.delete()], answer: json!({}) })
+            Ok(Change { compares: vec![login.unchanged()], ops: vec![login.delete()], response: json!({}) })
         };
         Ok(ctx.commit(call, planned).await?.0)
     }

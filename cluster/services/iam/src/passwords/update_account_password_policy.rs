@@ -83,7 +83,7 @@ impl Operation for UpdateAccountPasswordPolicy {
         let policy = request.policy()?;
         let key = policy::key(&call.principal.account);
         ctx.change(call, || async {
-            Ok(Change { compares: vec![], ops: vec![put(key.clone(), &policy)?], answer: json!({}) })
+            Ok(Change { compares: vec![], ops: vec![put(key.clone(), &policy)?], response: json!({}) })
         })
         .await
     }

@@ -55,7 +55,7 @@ impl Operation for UpdateLoginProfile {
                 login.record.reset_required = required;
             }
             let compares = vec![user.unchanged(), login.unchanged()];
-            Ok(Change { compares, ops: vec![login.put()?], answer: json!({}) })
+            Ok(Change { compares, ops: vec![login.put()?], response: json!({}) })
         };
         Ok(ctx.commit(call, planned).await?.0)
     }

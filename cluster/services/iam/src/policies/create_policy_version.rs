@@ -51,9 +51,9 @@ impl Operation for CreatePolicyVersion {
             if default {
                 record.default = version.number;
             }
-            let answer = json!({"PolicyVersion": shapes::version(&version, default, false)});
+            let response = json!({"PolicyVersion": shapes::version(&version, default, false)});
             record.versions.push(version);
-            Ok(Change { compares: vec![policy.unchanged()], ops: vec![policy.put()?], answer })
+            Ok(Change { compares: vec![policy.unchanged()], ops: vec![policy.put()?], response })
         })
         .await
     }

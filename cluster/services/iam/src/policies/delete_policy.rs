@@ -39,7 +39,7 @@ impl Operation for DeletePolicy {
                      versions. The default version is deleted with the policy.",
                 ));
             }
-            Ok(Change { compares: vec![policy.unchanged()], ops: vec![policy.delete()], answer: json!({}) })
+            Ok(Change { compares: vec![policy.unchanged()], ops: vec![policy.delete()], response: json!({}) })
         })
         .await
     }

@@ -38,7 +38,7 @@ impl Operation for DeletePolicyVersion {
             if policy.record.versions.len() == before {
                 return Err(super::no_such_version(arn, version));
             }
-            Ok(Change { compares: vec![policy.unchanged()], ops: vec![policy.put()?], answer: json!({}) })
+            Ok(Change { compares: vec![policy.unchanged()], ops: vec![policy.put()?], response: json!({}) })
         })
         .await
     }

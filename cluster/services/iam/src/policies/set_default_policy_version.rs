@@ -35,7 +35,7 @@ impl Operation for SetDefaultPolicyVersion {
             }
             policy.record.default = version;
             policy.record.updated_unix_s = ctx.now();
-            Ok(Change { compares: vec![policy.unchanged()], ops: vec![policy.put()?], answer: json!({}) })
+            Ok(Change { compares: vec![policy.unchanged()], ops: vec![policy.put()?], response: json!({}) })
         })
         .await
     }

@@ -35,7 +35,7 @@ impl Operation for UpdateAssumeRolePolicy {
             let (trust, ids) = trusted::resolve(ctx, call, trust).await?;
             role.record.trust = trust;
             let ids = put(trusted::key(&call.principal.account, name), &ids)?;
-            Ok(Change { compares: vec![role.unchanged()], ops: vec![role.put()?, ids], answer: json!({}) })
+            Ok(Change { compares: vec![role.unchanged()], ops: vec![role.put()?, ids], response: json!({}) })
         })
         .await
     }

@@ -43,8 +43,8 @@ impl Operation for UpdateRole {
             }
             role.record.max_session_s = max_session_s.unwrap_or(role.record.max_session_s);
             // Clients expect an empty result element, which a null member produces.
-            let answer = json!({"UpdateRoleResponse": null});
-            Ok(Change { compares: vec![role.unchanged()], ops: vec![role.put()?], answer })
+            let response = json!({"UpdateRoleResponse": null});
+            Ok(Change { compares: vec![role.unchanged()], ops: vec![role.put()?], response })
         })
         .await
     }

@@ -36,8 +36,8 @@ impl Operation for UpdateRoleDescription {
             let account = &call.principal.account;
             let effective_role =
                 Role { trust: trusted::effective_policy(&ctx.mirror, account, &role.record), ..role.record.clone() };
-            let answer = json!({"Role": shapes::role(account, &effective_role, true)});
-            Ok(Change { compares: vec![role.unchanged()], ops: vec![role.put()?], answer })
+            let response = json!({"Role": shapes::role(account, &effective_role, true)});
+            Ok(Change { compares: vec![role.unchanged()], ops: vec![role.put()?], response })
         })
         .await
     }

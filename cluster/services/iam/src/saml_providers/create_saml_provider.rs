@@ -71,13 +71,13 @@ impl Operation for CreateSamlProvider {
                 valid_until_unix_s,
                 tags: tags.clone(),
             };
-            let mut answer = json!({"SAMLProviderArn": super::arn(account, name)});
+            let mut response = json!({"SAMLProviderArn": super::arn(account, name)});
             if !tags.is_empty() {
-                answer["Tags"] = shapes::tags(&tags);
+                response["Tags"] = shapes::tags(&tags);
             }
             let document = put(super::metadata_key(account, name), &metadata.to_owned())?;
             let ops = vec![put(key.clone(), &provider)?, document];
-            Ok(Change { compares: vec![Compare::Absent(key.clone())], ops, answer })
+            Ok(Change { compares: vec![Compare::Absent(key.clone())], ops, response })
         })
         .await
     }

@@ -30,7 +30,7 @@ impl Operation for DeleteSamlProvider {
             let provider = super::find(ctx, call, request.arn.as_deref()).await?;
             let metadata = Op::Delete { key: super::metadata_key(&call.principal.account, &provider.record.name) };
             let ops = vec![provider.delete(), metadata];
-            Ok(Change { compares: vec![provider.unchanged()], ops, answer: json!({}) })
+            Ok(Change { compares: vec![provider.unchanged()], ops, response: json!({}) })
         })
         .await
     }

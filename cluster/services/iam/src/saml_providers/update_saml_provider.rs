@@ -42,9 +42,9 @@ impl Operation for UpdateSamlProvider {
             let mut provider = super::find(ctx, call, request.arn.as_deref()).await?;
             provider.record.valid_until_unix_s = valid_until_unix_s;
             let name = &provider.record.name;
-            let answer = json!({"SAMLProviderArn": super::arn(account, name)});
+            let response = json!({"SAMLProviderArn": super::arn(account, name)});
             let document = put(super::metadata_key(account, name), &metadata.to_owned())?;
-            Ok(Change { compares: vec![provider.unchanged()], ops: vec![provider.put()?, document], answer })
+            Ok(Change { compares: vec![provider.unchanged()], ops: vec![provider.put()?, document], response })
         })
         .await
     }

@@ -32,7 +32,7 @@ impl Operation for DeleteServerCertificate {
             let parts = [body_key, chain_key, private_key].map(|key| key(account, &found.record.id));
             let mut ops = vec![found.delete()];
             ops.extend(parts.map(|key| Op::Delete { key }));
-            Ok(Change { compares: vec![found.unchanged()], ops, answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops, response: json!({}) })
         };
         ctx.change(call, change).await
     }

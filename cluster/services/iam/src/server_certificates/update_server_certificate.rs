@@ -54,7 +54,7 @@ impl Operation for UpdateServerCertificate {
                 ops.push(found.delete());
             }
             ops.push(put(key, &found.record)?);
-            Ok(Change { compares, ops, answer: json!({}) })
+            Ok(Change { compares, ops, response: json!({}) })
         };
         ctx.change(call, change).await
     }

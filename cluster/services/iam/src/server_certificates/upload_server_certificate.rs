@@ -87,9 +87,9 @@ impl Operation for UploadServerCertificate {
             expires_unix_s: pem::expires(&der)?,
             tags,
         };
-        let mut answer = json!({"ServerCertificateMetadata": metadata(account, &certificate)});
+        let mut response = json!({"ServerCertificateMetadata": metadata(account, &certificate)});
         if !certificate.tags.is_empty() {
-            answer["Tags"] = shapes::tags(&certificate.tags);
+            response["Tags"] = shapes::tags(&certificate.tags);
         }
         let change = || async {
             let key = key(account, name);
@@ -106,7 +106,7 @@ impl Operation for UploadServerCertificate {
             if let Some(chain) = chain {
                 ops.push(Op::put(chain_key(account, &certificate.id), chain.as_bytes()));
             }
-            Ok(Change { compares: vec![Compare::Absent(key)], ops, answer: answer.clone() })
+            Ok(Change { compares: vec![Compare::Absent(key)], ops, response: response.clone() })
         };
         ctx.change(call, change).await
     }

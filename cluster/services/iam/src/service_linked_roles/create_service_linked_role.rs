@@ -99,8 +99,8 @@ impl Operation for CreateServiceLinkedRole {
                 boundary: None,
                 tags: BTreeMap::new(),
             };
-            let answer = json!({"Role": shapes::role(account, &role, true)});
-            Ok(Change { compares: vec![Compare::Absent(key.clone())], ops: vec![put(key, &role)?], answer })
+            let response = json!({"Role": shapes::role(account, &role, true)});
+            Ok(Change { compares: vec![Compare::Absent(key.clone())], ops: vec![put(key, &role)?], response })
         })
         .await
     }

@@ -43,7 +43,7 @@ impl Operation for DeleteServiceLinkedRole {
             let mut ops = task::store_task(ctx, call, &task).await?;
             ops.push(role.delete());
             ops.extend(crate::last_use::delete_records(&call.principal.account, &role.record.id));
-            Ok(Change { compares: vec![role.unchanged()], ops, answer: json!({"DeletionTaskId": id}) })
+            Ok(Change { compares: vec![role.unchanged()], ops, response: json!({"DeletionTaskId": id}) })
         })
         .await
     }

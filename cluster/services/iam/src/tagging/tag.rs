@@ -42,7 +42,7 @@ impl<T: Tagged> Operation for TagResource<T> {
         ctx.change(call, || async {
             let mut found = T::find(ctx, call, &request.names).await?;
             check::tag(T::tags(&mut found.record), tags)?;
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: json!({}) })
         })
         .await
     }

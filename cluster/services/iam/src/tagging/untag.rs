@@ -44,7 +44,7 @@ impl<T: Tagged> Operation for UntagResource<T> {
         ctx.change(call, || async {
             let mut found = T::find(ctx, call, &request.names).await?;
             check::untag(T::tags(&mut found.record), tag_keys);
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: json!({}) })
         })
         .await
     }

@@ -71,11 +71,11 @@ pub fn added<C: UserCredential>(
     call: &Call,
     user: &Versioned<User>,
     credential: &C,
-    answer: Value,
+    response: Value,
 ) -> Result<Change<Value>, AwsError> {
     let key = key::<C>(&call.principal.account, &user.record.id, credential.id());
     let ops = vec![user.put()?, put(key, credential)?];
-    Ok(Change { compares: vec![user.unchanged()], ops, answer })
+    Ok(Change { compares: vec![user.unchanged()], ops, response })
 }
 
 pub fn status(active: bool) -> &'static str {

@@ -22,7 +22,7 @@ impl<C: UserCredential> Operation for Delete<C> {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Names) -> Result<Value, AwsError> {
         let change = || async {
             let (_, found) = credential::find::<C>(ctx, call, &request).await?;
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], response: json!({}) })
         };
         Ok(ctx.commit(call, change).await?.0)
     }

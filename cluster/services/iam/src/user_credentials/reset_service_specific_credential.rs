@@ -25,8 +25,9 @@ impl Operation for ResetServiceSpecificCredential {
         let change = || async {
             let (user, mut found) = credential::find::<ServiceSpecificCredential>(ctx, call, &request).await?;
             found.record.secret_sha256 = service_specific::digest(&secret);
-            let answer = json!({"ServiceSpecificCredential": found.record.describe_fully(&user.record.name, &secret)});
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer })
+            let response =
+                json!({"ServiceSpecificCredential": found.record.describe_fully(&user.record.name, &secret)});
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response })
         };
         Ok(ctx.commit(call, change).await?.0)
     }

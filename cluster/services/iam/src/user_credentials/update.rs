@@ -39,7 +39,7 @@ impl<C: UserCredential> Operation for Update<C> {
         let change = || async {
             let (_, mut found) = credential::find::<C>(ctx, call, &request.names).await?;
             found.record.set_active(active);
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: json!({}) })
         };
         Ok(ctx.commit(call, change).await?.0)
     }

@@ -6,7 +6,7 @@ use crate::secrets;
 /// Moves group memberships, MFA devices and access keys. Records stored by user id need no change.
 pub async fn move_records(ctx: &Context, call: &Call, before: &User, after: &User) -> Result<Change<()>, AwsError> {
     let account = &call.principal.account;
-    let mut change = Change { compares: Vec::new(), ops: Vec::new(), answer: () };
+    let mut change = Change { compares: Vec::new(), ops: Vec::new(), response: () };
     for group in &before.groups {
         let (from, to) =
             (store::member_key(account, group, &before.name), store::member_key(account, group, &after.name));

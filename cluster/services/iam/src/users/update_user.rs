@@ -41,7 +41,7 @@ impl Operation for UpdateUser {
             after.name = new_name.unwrap_or(&after.name).to_owned();
             after.path = new_path.unwrap_or(&after.path).to_owned();
             if after == found.record {
-                return Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer: json!({}) });
+                return Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: json!({}) });
             }
             let key = records::key(account, Kind::User, &after.name);
             let mut change = rename::move_records(ctx, call, &found.record, &after).await?;
@@ -54,7 +54,7 @@ impl Operation for UpdateUser {
                 change.ops.push(found.delete());
             }
             change.ops.push(put(key, &after)?);
-            Ok(Change { compares: change.compares, ops: change.ops, answer: json!({}) })
+            Ok(Change { compares: change.compares, ops: change.ops, response: json!({}) })
         })
         .await
     }

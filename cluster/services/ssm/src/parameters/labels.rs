@@ -60,8 +60,8 @@ impl Operation for LabelParameterVersion {
                 let message = format!("A parameter version can have a maximum of {LABELS_MAX} labels.");
                 return Err(AwsError::client("ParameterVersionLabelLimitExceeded", message));
             }
-            let answer = json!({"InvalidLabels": bad, "ParameterVersion": number});
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer })
+            let response = json!({"InvalidLabels": bad, "ParameterVersion": number});
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response })
         })
         .await
     }
@@ -91,9 +91,9 @@ impl Operation for UnlabelParameterVersion {
             must_have(&found.record, number)?;
             let has = |label: &&String| found.record.labels.get(*label) == Some(&number);
             let (removed, invalid): (Vec<&String>, Vec<&String>) = request.labels.iter().partition(has);
-            let answer = json!({"RemovedLabels": removed, "InvalidLabels": invalid});
+            let response = json!({"RemovedLabels": removed, "InvalidLabels": invalid});
             found.record.labels.retain(|label, of| *of != number || !request.labels.contains(label));
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response })
         })
         .await
     }

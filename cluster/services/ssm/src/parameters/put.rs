@@ -242,8 +242,8 @@ impl Operation for PutParameter {
                 let newest = VersionRecord { number: 1, ..version.clone() };
                 let (id, name, labels) = (Uuid::new_v4(), name.clone(), BTreeMap::new());
                 let record = ParameterRecord { id, name, oldest: 1, labels, tags: tags.clone(), expires_unix_s, newest };
-                let answer = json!({"Version": 1, "Tier": record.newest.tier});
-                return Ok(Change { compares: vec![unchanged], ops: vec![put(at.clone(), &record)?], answer });
+                let response = json!({"Version": 1, "Tier": record.newest.tier});
+                return Ok(Change { compares: vec![unchanged], ops: vec![put(at.clone(), &record)?], response });
             };
             if !overwrites {
                 let message = "The parameter already exists. To overwrite this value, set the overwrite option in the request to \
@@ -274,9 +274,9 @@ impl Operation for PutParameter {
                 ops.push(Op::Delete { key: version_key(scope, &record.id, record.oldest) });
                 record.oldest += 1;
             }
-            let answer = json!({"Version": record.newest.number, "Tier": record.newest.tier});
+            let response = json!({"Version": record.newest.number, "Tier": record.newest.tier});
             ops.push(found.put()?);
-            Ok(Change { compares: vec![unchanged], ops, answer })
+            Ok(Change { compares: vec![unchanged], ops, response })
         })
         .await
     }

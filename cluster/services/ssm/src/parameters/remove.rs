@@ -38,7 +38,7 @@ impl Operation for DeleteParameter {
         ctx.commit(call, || async {
             let found = ctx.store().find::<ParameterRecord>(call, at.clone()).await?.ok_or_else(not_found)?;
             let ops = vec![found.delete(), versions_of(&call.scope, &found.record)];
-            Ok(Change { compares: vec![found.unchanged()], ops, answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops, response: json!({}) })
         })
         .await
     }
@@ -82,8 +82,8 @@ impl Operation for DeleteParameters {
                     None => invalid.push(named.clone()),
                 }
             }
-            let answer = json!({"DeletedParameters": deleted, "InvalidParameters": invalid});
-            Ok(Change { compares, ops, answer })
+            let response = json!({"DeletedParameters": deleted, "InvalidParameters": invalid});
+            Ok(Change { compares, ops, response })
         })
         .await
     }

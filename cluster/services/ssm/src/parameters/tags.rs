@@ -44,7 +44,7 @@ impl Context {
         self.commit(call, || async {
             let mut found = self.store().find::<ParameterRecord>(call, at.clone()).await?.ok_or_else(invalid_id)?;
             edit(&mut found.record.tags)?;
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], answer: json!({}) })
+            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: json!({}) })
         })
         .await
     }
