@@ -121,7 +121,7 @@ pub struct Pending {
     pub operation: &'static str,
     pub read_only: bool,
     /// Whether the event has the call's answer.
-    pub tells_answer: bool,
+    pub logs_response: bool,
     /// Codes of errors end with "Exception" in events, also where the protocol leaves it out.
     pub query: bool,
     pub region: String,

@@ -66,7 +66,7 @@ pub trait Operation: 'static {
     /// Whether CloudTrail calls it so, which isn't always what the access level says.
     const READ_ONLY: bool = matches!(Self::ACCESS, Access::List | Access::Read);
     /// Whether its event has the answer: of what was only read nothing is told.
-    const TELLS_ANSWER: bool = !Self::READ_ONLY;
+    const LOGS_RESPONSE: bool = !Self::READ_ONLY;
     /// What kind of resource it acts on, in AWS's words, as `user`; `*` where it acts on none in particular.
     const RESOURCE_TYPE: &'static str;
     /// The condition keys that [`Operation::conditions`] may set, as `dynamodb:LeadingKeys` and
@@ -171,7 +171,7 @@ pub struct OperationEntry<C: 'static> {
     pub access: Access,
     pub plane: Plane,
     pub read_only: bool,
-    pub tells_answer: bool,
+    pub logs_response: bool,
     pub resource_type: &'static str,
     pub condition_keys: &'static [&'static str],
     pub further_actions: &'static [&'static str],
@@ -207,7 +207,7 @@ pub const fn entry<O: Operation>() -> OperationEntry<O::Context> {
         access: O::ACCESS,
         plane: O::PLANE,
         read_only: O::READ_ONLY,
-        tells_answer: O::TELLS_ANSWER,
+        logs_response: O::LOGS_RESPONSE,
         resource_type: O::RESOURCE_TYPE,
         condition_keys: O::CONDITION_KEYS,
         further_actions: O::FURTHER_ACTIONS,

@@ -517,7 +517,8 @@ impl Front {
     ) -> Result<Vec<u8>, AwsError> {
         let begun = Instant::now();
         let names = mount.names();
-        let Described { name: operation, access, plane, read_only, tells_answer, members, .. } = mount.operation(index);
+        let Described { name: operation, access, plane, read_only, logs_response, members, .. } =
+            mount.operation(index);
         let changes = !matches!(access, Access::List | Access::Read);
         if plane == Plane::Control && changes && !self.recorder.has_room() {
             return Err(AwsError::throttling().with_cause("too many audit events wait"));
@@ -545,7 +546,7 @@ impl Front {
                 service: names.service,
                 operation,
                 read_only,
-                tells_answer,
+                logs_response,
                 query: names.protocol == Protocol::Query,
                 region: if names.global { GLOBAL_REGION.to_owned() } else { self.scope.region.to_string() },
                 principal_id: self.authorizer.unique_id(&call.principal),
@@ -701,7 +702,7 @@ impl Front {
             return result;
         }
         let events = match &result {
-            Ok(_) if !pending.tells_answer => call.events(Ok(&serde_json::Value::Null)),
+            Ok(_) if !pending.logs_response => call.events(Ok(&serde_json::Value::Null)),
             Ok(json) => call.events(Ok(&serde_json::from_slice(json).unwrap_or_default())),
             Err(e) => call.events(Err(e)),
         };

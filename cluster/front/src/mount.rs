@@ -26,7 +26,7 @@ pub struct Described<'a> {
     pub access: Access,
     pub plane: Plane,
     pub read_only: bool,
-    pub tells_answer: bool,
+    pub logs_response: bool,
     pub unsigned: bool,
     pub members: fn() -> Option<&'static [&'static str]>,
     pub metrics: &'a OperationMetrics,
@@ -103,9 +103,9 @@ impl<C: Send + Sync> Mounted for Mount<C> {
         self.service.missing.contains(&operation) || in_model && !self.index.contains_key(operation)
     }
     fn operation(&self, index: usize) -> Described<'_> {
-        let &OperationEntry { name, access, plane, read_only, tells_answer, unsigned, members, .. } =
+        let &OperationEntry { name, access, plane, read_only, logs_response, unsigned, members, .. } =
             &self.service.operations[index];
-        Described { name, access, plane, read_only, tells_answer, unsigned, members, metrics: &self.metrics[index] }
+        Described { name, access, plane, read_only, logs_response, unsigned, members, metrics: &self.metrics[index] }
     }
     fn invoke<'a>(
         &'a self,

@@ -164,7 +164,7 @@ impl Call {
             }
         }
         record.set_json("requestParameters", &self.parameters(pending, outcome.is_ok(), data));
-        record.set_json("responseElements", &answered(pending, outcome.ok().filter(|_| pending.tells_answer)));
+        record.set_json("responseElements", &answered(pending, outcome.ok().filter(|_| pending.logs_response)));
         record.set("requestID", self.request_id.as_str());
         record.set("readOnly", pending.read_only);
         let typed = typed_resources(resources);

@@ -95,7 +95,7 @@ impl Operation for AssumeRole {
     const ACCESS: Access = Access::Write;
     const PLANE: Plane = Plane::Control;
     const READ_ONLY: bool = true;
-    const TELLS_ANSWER: bool = true;
+    const LOGS_RESPONSE: bool = true;
     const RESOURCE_TYPE: &'static str = "role";
     const CONDITION_KEYS: &'static [&'static str] = &[
         "aws:MultiFactorAuthAge",

@@ -31,7 +31,7 @@ impl Operation for GetSessionToken {
     const ACTION: &'static str = "sts:GetSessionToken";
     const ACCESS: Access = Access::Read;
     const PLANE: Plane = Plane::Control;
-    const TELLS_ANSWER: bool = true;
+    const LOGS_RESPONSE: bool = true;
     const RESOURCE_TYPE: &'static str = "*";
 
     /// There is no resource to authorize, because the session has no more permissions than the caller.
