@@ -4,12 +4,13 @@ use super::errors::invalid;
 use super::execute_statement::constrain;
 use super::partiql::{ACTION, FURTHER_ACTIONS, Prepared, Ready, return_values};
 use super::shapes::{ConsumedCapacity, Meter};
-use super::transact_write_items::{ACTIONS_MAX, digest_of, run};
+use super::transact_write_items::{ACTIONS_MAX, run};
 use super::validate::{Constraints, RETURN_CONSUMED, RETURN_ON_FAILURE};
 use super::write::{Options, deadline, new_write};
 use crate::node::Context;
 use crate::rpc::{TransactAction, WriteAction};
 use crate::transactions::coordinator::Action;
+use crate::transactions::digest::RequestDigest;
 use crate::transactions::reads::{ItemRead, read};
 use breakwater_aws::{Access, Arn, AwsError, Call, Decisions, Operation, Part, Plane, json as aws_json};
 use breakwater_items::Item;
@@ -29,7 +30,7 @@ pub struct Request {
     client_request_token: Option<String>,
     return_consumed_capacity: Option<String>,
     #[serde(skip)]
-    digest: String,
+    digest: RequestDigest,
 }
 
 #[derive(Deserialize)]
@@ -120,7 +121,7 @@ impl Operation for ExecuteTransaction {
 
     fn decode(body: &[u8]) -> Result<Request, AwsError> {
         let mut request: Request = aws_json::decode(body)?;
-        request.digest = digest_of(body, request.client_request_token.is_some())?;
+        request.digest = RequestDigest::of(body, request.client_request_token.is_some())?;
         Ok(request)
     }
 

@@ -9,6 +9,7 @@ use super::write::{Options, data_table, deadline, new_write};
 use crate::node::Context;
 use crate::rpc::{TransactAction, WriteAction};
 use crate::transactions::coordinator::{self, Action, Identity, Outcome};
+use crate::transactions::digest::{RequestDigest, sha256_hex};
 use breakwater_aws::{Access, Arn, AwsError, Call, ConditionKeys, Operation, Part, Plane, json as aws_json};
 use breakwater_items::expression::ExpressionKind;
 use breakwater_items::json::WireItem;
@@ -16,7 +17,6 @@ use breakwater_items::key::PrimaryKey;
 use breakwater_items::size::{check_item_size, item_size};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ pub struct Request {
     return_item_collection_metrics: Option<String>,
     client_request_token: Option<String>,
     #[serde(skip)]
-    digest: String,
+    digest: RequestDigest,
 }
 
 #[derive(Deserialize)]
@@ -191,7 +191,7 @@ impl Operation for TransactWriteItems {
 
     fn decode(body: &[u8]) -> Result<Request, AwsError> {
         let mut request: Request = aws_json::decode(body)?;
-        request.digest = digest_of(body, request.client_request_token.is_some())?;
+        request.digest = RequestDigest::of(body, request.client_request_token.is_some())?;
         Ok(request)
     }
 
@@ -283,22 +283,6 @@ impl Operation for TransactWriteItems {
     }
 }
 
-/// Of everything in a request but its token, where it has one.
-pub fn digest_of(body: &[u8], has_token: bool) -> Result<String, AwsError> {
-    if !has_token {
-        return Ok(String::new());
-    }
-    let mut metrics: Value = serde_json::from_slice(body).map_err(|e| aws_json::decode_error(&e))?;
-    if let Some(members) = metrics.as_object_mut() {
-        members.remove("ClientRequestToken");
-    }
-    Ok(hex(&Sha256::digest(metrics.to_string())))
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// A committed transaction and its actions.
 pub struct Committed {
     actions: Vec<Action>,
@@ -311,7 +295,7 @@ pub async fn run(
     call: &Call,
     actions: Vec<Action>,
     token: Option<&str>,
-    digest: String,
+    digest: RequestDigest,
 ) -> Result<Committed, AwsError> {
     let mut seen = BTreeSet::new();
     let named = |action: &Action| (action.table.id, breakwater_items::key::item_key(0, &action.key));
@@ -329,7 +313,7 @@ pub async fn run(
         return Err(invalid("Transaction request size cannot exceed 4 MB"));
     }
     let token = match token {
-        Some(token) => hex(&Sha256::digest(format!("{}/{token}", call.scope.account))),
+        Some(token) => sha256_hex(&format!("{}/{token}", call.scope.account)),
         None => format!("{:032x}", rand::random::<u128>()),
     };
     let (ctx, deadline) = (ctx.clone(), deadline(call));

@@ -1,5 +1,6 @@
 //! Runs the two-phase commit of a write transaction.
 
+use super::digest::RequestDigest;
 use super::ledger::{self, Entry};
 use crate::node::Context;
 use crate::operations::errors::{capital, duplicate_item, from_partition, from_route};
@@ -33,7 +34,7 @@ pub struct Action {
 pub struct Identity {
     /// A hash of the client's token, or a random value.
     pub token: String,
-    pub digest: String,
+    pub digest: RequestDigest,
 }
 
 pub enum Outcome {
@@ -174,6 +175,7 @@ impl Coordinator<'_> {
         }
         faults::point("transaction.before_decide").map_err(AwsError::internal)?;
         let Identity { token, digest } = self.identity;
+        let digest = digest.to_store(self.ctx.settings.formats.active());
         match ledger::decide(self.ctx, &self.ledger, (token, id, digest), self.deadline).await {
             Ok(Ok(())) => {
                 faults::point("transaction.after_decide").map_err(AwsError::internal)?;
@@ -246,7 +248,7 @@ impl Coordinator<'_> {
 
     /// Handles a token that already has a committed transaction, from either this request or a different one.
     async fn repeated(&self, entry: Entry) -> Result<Attempt, AwsError> {
-        if entry.digest.as_deref() != Some(&*self.identity.digest) {
+        if !entry.digest.as_deref().is_some_and(|stored| self.identity.digest.matches(stored)) {
             return Err(mismatch());
         }
         if let Some(winner) = entry.winner_id() {

@@ -6,5 +6,6 @@
 //! receives no decision consults the ledger, and aborts the transaction if it is still undecided.
 
 pub mod coordinator;
+pub mod digest;
 pub mod ledger;
 pub mod reads;
