@@ -1,6 +1,7 @@
 //! CreateBackup, DescribeBackup, ListBackups, DeleteBackup and RestoreTableFromBackup. Control nodes serve them,
 //! because data nodes have no access to the blob store.
 
+use super::conditions::{until_known, until_known_by_arn};
 use super::create_table::BILLING_MODES;
 use super::errors::{from_meta, invalid};
 use super::global_indexes;
@@ -147,6 +148,10 @@ impl Operation for CreateBackup {
         constraints.finish()
     }
 
+    async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut CreateRequest) -> Result<(), AwsError> {
+        until_known(ctx, call, request.table_name.as_deref()).await
+    }
+
     fn resources(_ctx: &Context, call: &Call, request: &CreateRequest) -> Vec<Arn> {
         table_arn(&call.scope, request.table_name.as_deref())
     }
@@ -225,6 +230,10 @@ impl Operation for DescribeBackup {
         require_arn(request.backup_arn.as_deref())
     }
 
+    async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut BackupArnRequest) -> Result<(), AwsError> {
+        until_known_by_arn(ctx, call, request.backup_arn.as_deref()).await
+    }
+
     fn resources(_ctx: &Context, _call: &Call, request: &BackupArnRequest) -> Vec<Arn> {
         request.backup_arn.iter().map(|arn| Arn::raw(arn.clone())).collect()
     }
@@ -249,6 +258,10 @@ impl Operation for DeleteBackup {
 
     fn validate(_call: &Call, request: &BackupArnRequest) -> Result<(), AwsError> {
         require_arn(request.backup_arn.as_deref())
+    }
+
+    async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut BackupArnRequest) -> Result<(), AwsError> {
+        until_known_by_arn(ctx, call, request.backup_arn.as_deref()).await
     }
 
     fn resources(_ctx: &Context, _call: &Call, request: &BackupArnRequest) -> Vec<Arn> {
@@ -430,6 +443,10 @@ impl Operation for RestoreTableFromBackup {
     fn further_grants(_ctx: &Context, call: &Call, request: &RestoreRequest) -> Vec<(&'static str, Arn)> {
         let target = table_arn(&call.scope, request.target_table_name.as_deref());
         target.iter().flat_map(|arn| TARGET_ACTIONS.iter().map(|action| (*action, arn.clone()))).collect()
+    }
+
+    async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut RestoreRequest) -> Result<(), AwsError> {
+        until_known_by_arn(ctx, call, request.backup_arn.as_deref()).await
     }
 
     fn resources(_ctx: &Context, call: &Call, request: &RestoreRequest) -> Vec<Arn> {

@@ -45,6 +45,16 @@ pub async fn until_known(ctx: &Context, call: &Call, table: Option<&str>) -> Res
     Err(AwsError::internal("this node doesn't hear of tables"))
 }
 
+/// Like [`until_known`], for the table in the ARN of a table, stream or backup. Without the table, a Deny on its tags
+/// would not apply.
+pub async fn until_known_by_arn(ctx: &Context, call: &Call, arn: Option<&str>) -> Result<(), AwsError> {
+    let resource = arn.and_then(|arn| arn.strip_prefix(&call.scope.arn("dynamodb", "table/")));
+    match resource.and_then(|resource| resource.split('/').next()) {
+        Some(table) if (3..=255).contains(&table.len()) => until_known(ctx, call, Some(table)).await,
+        _ => Ok(()),
+    }
+}
+
 /// The partition keys of items (or of their keys) of one or more tables.
 pub fn leading_keys<'a>(
     ctx: &Context,

@@ -1,5 +1,6 @@
 //! DescribeKinesisStreamingDestination.
 
+use super::conditions::until_known;
 use super::errors::{from_meta, no_such_table};
 use super::validate::{Constraints, own_table, table_arn};
 use crate::node::Context;
@@ -30,6 +31,10 @@ impl Operation for DescribeKinesisStreamingDestination {
         let mut constraints = Constraints::default();
         constraints.control_table(request.table_name.as_deref());
         constraints.finish()
+    }
+
+    async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut Request) -> Result<(), AwsError> {
+        until_known(ctx, call, request.table_name.as_deref()).await
     }
 
     fn resources(_ctx: &Context, call: &Call, request: &Request) -> Vec<Arn> {

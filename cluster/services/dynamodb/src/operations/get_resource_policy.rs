@@ -1,5 +1,6 @@
 //! GetResourcePolicy.
 
+use super::conditions::until_known_by_arn;
 use super::errors::from_meta;
 use super::update_table::{name_of_arn, no_resource};
 use super::validate::Constraints;
@@ -33,6 +34,10 @@ impl Operation for GetResourcePolicy {
             constraints.null("resourceArn");
         }
         constraints.finish()
+    }
+
+    async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut Request) -> Result<(), AwsError> {
+        until_known_by_arn(ctx, call, request.resource_arn.as_deref()).await
     }
 
     fn resources(_ctx: &Context, _call: &Call, request: &Request) -> Vec<Arn> {

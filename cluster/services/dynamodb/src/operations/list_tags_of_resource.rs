@@ -1,5 +1,6 @@
 //! ListTagsOfResource.
 
+use super::conditions::until_known_by_arn;
 use super::errors::from_meta;
 use super::validate::Constraints;
 use crate::node::Context;
@@ -36,6 +37,10 @@ impl Operation for ListTagsOfResource {
             constraints.null("resourceArn");
         }
         constraints.finish()
+    }
+
+    async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut Request) -> Result<(), AwsError> {
+        until_known_by_arn(ctx, call, request.resource_arn.as_deref()).await
     }
 
     fn resources(_ctx: &Context, _call: &Call, request: &Request) -> Vec<Arn> {

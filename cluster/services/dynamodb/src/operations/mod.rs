@@ -4,7 +4,7 @@ pub mod backups;
 mod batch_execute_statement;
 mod batch_get_item;
 mod batch_write_item;
-mod conditions;
+pub mod conditions;
 mod create_table;
 mod delete_item;
 mod delete_table;

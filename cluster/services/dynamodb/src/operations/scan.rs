@@ -1,6 +1,6 @@
 //! Scan.
 
-use super::conditions::{Attributes, returns, selects};
+use super::conditions::{Attributes, returns, selects, until_known};
 use super::errors::invalid;
 use super::expressions::{Placeholders, Texts, compile_all};
 use super::read::{PageAnswer, answer, last_evaluated, measure, scan_page, select, start_key};
@@ -104,6 +104,10 @@ impl Operation for Scan {
         selects(request.select.as_deref(), projects, request.index_name.is_some(), keys);
         returns(None, request.return_consumed_capacity.as_deref(), keys);
         keys.set("dynamodb:FullTableScan", "true");
+    }
+
+    async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut Request) -> Result<(), AwsError> {
+        until_known(ctx, call, request.table_name.as_deref()).await
     }
 
     fn resources(_ctx: &Context, call: &Call, request: &Request) -> Vec<Arn> {

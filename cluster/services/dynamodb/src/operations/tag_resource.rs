@@ -1,6 +1,6 @@
 //! TagResource.
 
-use super::conditions::request_tags;
+use super::conditions::{request_tags, until_known_by_arn};
 use super::errors::invalid;
 use super::shapes::Tag;
 use super::validate::Constraints;
@@ -50,6 +50,10 @@ impl Operation for TagResource {
 
     fn conditions(_ctx: &Context, _call: &Call, request: &Request, keys: &mut ConditionKeys) {
         request_tags(request.tags.as_deref(), keys);
+    }
+
+    async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut Request) -> Result<(), AwsError> {
+        until_known_by_arn(ctx, call, request.resource_arn.as_deref()).await
     }
 
     fn resources(_ctx: &Context, _call: &Call, request: &Request) -> Vec<Arn> {

@@ -1,5 +1,6 @@
 //! UntagResource.
 
+use super::conditions::until_known_by_arn;
 use super::errors::invalid;
 use super::validate::Constraints;
 use crate::node::Context;
@@ -43,6 +44,10 @@ impl Operation for UntagResource {
         if let Some(tag_keys) = &request.tag_keys {
             keys.set_many("aws:TagKeys", tag_keys.clone());
         }
+    }
+
+    async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut Request) -> Result<(), AwsError> {
+        until_known_by_arn(ctx, call, request.resource_arn.as_deref()).await
     }
 
     fn resources(_ctx: &Context, _call: &Call, request: &Request) -> Vec<Arn> {

@@ -1,5 +1,6 @@
 //! UpdateTable.
 
+use super::conditions::until_known;
 use super::create_table::{BILLING_MODES, TABLE_CLASSES, billing};
 use super::encryption::{self, KEY_ACTIONS, SseSpecification};
 use super::errors::{from_meta, invalid, no_such_table};
@@ -101,6 +102,7 @@ impl Operation for UpdateTable {
     }
 
     async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut Request) -> Result<(), AwsError> {
+        until_known(ctx, call, request.table_name.as_deref()).await?;
         request.key = encryption::chosen(ctx, call, request.sse_specification.as_ref()).await?;
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! UpdateTimeToLive.
 
+use super::conditions::until_known;
 use super::errors::{invalid, no_such_table};
 use super::global_indexes::check_format;
 use super::update_table::change_named;
@@ -45,6 +46,10 @@ impl Operation for UpdateTimeToLive {
             Some(given) => constraints.attribute_name(&given.attribute_name, "timeToLiveSpecification.attributeName"),
         }
         constraints.finish()
+    }
+
+    async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut Request) -> Result<(), AwsError> {
+        until_known(ctx, call, request.table_name.as_deref()).await
     }
 
     fn resources(_ctx: &Context, call: &Call, request: &Request) -> Vec<Arn> {

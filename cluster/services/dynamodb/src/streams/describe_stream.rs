@@ -2,6 +2,7 @@
 
 use super::shard::{Stream, resource, sequence_number};
 use crate::node::Context;
+use crate::operations::conditions::until_known_by_arn;
 use crate::operations::shapes::{key_schema, seconds};
 use crate::operations::stream_specification::stream_label;
 use crate::operations::validate::Constraints;
@@ -40,6 +41,10 @@ impl Operation for DescribeStream {
         constraints.at_least(request.limit, "limit", 1);
         constraints.at_most(request.limit, "limit", 100);
         constraints.finish()
+    }
+
+    async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut Request) -> Result<(), AwsError> {
+        until_known_by_arn(ctx, call, request.stream_arn.as_deref()).await
     }
 
     fn resources(_ctx: &Context, _call: &Call, request: &Request) -> Vec<Arn> {

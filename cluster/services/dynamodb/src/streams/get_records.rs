@@ -3,6 +3,7 @@
 use super::get_shard_iterator::ShardIterator;
 use super::shard::{Stream, resource, sequence_number};
 use crate::node::{Context, event_name};
+use crate::operations::conditions::until_known_by_arn;
 use crate::operations::errors::{from_route, invalid};
 use crate::operations::validate::Constraints;
 use crate::operations::write::deadline;
@@ -83,6 +84,11 @@ impl Operation for GetRecords {
             Some(_) => Ok(()),
             None => Err(invalid("Invalid ShardIterator")),
         }
+    }
+
+    async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut Request) -> Result<(), AwsError> {
+        let iterator = request.shard_iterator.as_deref().and_then(ShardIterator::read);
+        until_known_by_arn(ctx, call, iterator.map(|(arn, _)| arn)).await
     }
 
     fn resources(_ctx: &Context, _call: &Call, request: &Request) -> Vec<Arn> {

@@ -3,6 +3,7 @@
 
 use super::shard::{Stream, position_of, resource};
 use crate::node::Context;
+use crate::operations::conditions::until_known_by_arn;
 use crate::operations::errors::invalid;
 use crate::operations::validate::Constraints;
 use base64::Engine as _;
@@ -76,6 +77,10 @@ impl Operation for GetShardIterator {
         }
         constraints.one_of(request.shard_iterator_type.as_deref(), "shardIteratorType", TYPES);
         constraints.finish()
+    }
+
+    async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut Request) -> Result<(), AwsError> {
+        until_known_by_arn(ctx, call, request.stream_arn.as_deref()).await
     }
 
     fn resources(_ctx: &Context, _call: &Call, request: &Request) -> Vec<Arn> {
