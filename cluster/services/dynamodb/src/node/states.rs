@@ -4,7 +4,7 @@
 
 use super::context::{Context, Front, stats_key};
 use crate::backups::record::{is_backed_up, restore_key};
-use crate::operations::backups::restore_of;
+use crate::operations::restore_table_from_backup::restore_of;
 use crate::tables::{self, GlobalIndexRecord, PartitionRecord, TableRecord, TableStatus, feed_key};
 use breakwater_meta::records::{from_stored, leader_key};
 use breakwater_meta::{Compare, Entry, Op, Txn};

@@ -87,7 +87,7 @@ impl Operation for DescribeTable {
                 description["GlobalSecondaryIndexes"][place]["WarmThroughput"] = warm(units);
             }
         }
-        if let Some(restored) = super::backups::restored(ctx, &table) {
+        if let Some(restored) = super::restore_table_from_backup::restored(ctx, &table) {
             description["RestoreSummary"] = restored;
         }
         Ok(json!({"Table": description}))

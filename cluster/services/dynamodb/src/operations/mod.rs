@@ -1,6 +1,6 @@
 //! DynamoDB's operations, one a file, and the list from which everything else is derived.
 
-pub mod backups;
+mod backups;
 mod batch_execute_statement;
 mod batch_get_item;
 mod batch_write_item;
@@ -34,6 +34,7 @@ mod partiql_reads;
 mod put_item;
 mod query;
 pub mod read;
+pub mod restore_table_from_backup;
 mod scan;
 pub mod shapes;
 pub mod stream_specification;
@@ -87,7 +88,7 @@ static OPERATIONS: &[breakwater_aws::OperationEntry<Context>] = &[
     entry::<list_tags_of_resource::ListTagsOfResource>(),
     entry::<put_item::PutItem>(),
     entry::<query::Query>(),
-    entry::<backups::RestoreTableFromBackup>(),
+    entry::<restore_table_from_backup::RestoreTableFromBackup>(),
     entry::<scan::Scan>(),
     entry::<tag_resource::TagResource>(),
     entry::<transact_get_items::TransactGetItems>(),
