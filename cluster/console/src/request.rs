@@ -119,6 +119,7 @@ impl PageRequest {
             tls: self.tls.clone(),
             host: self.host.clone(),
             user_agent: self.user_agent.clone(),
+            provenance: Default::default(),
         }
     }
 }

@@ -113,6 +113,7 @@ impl Console {
             source: request.source,
             secure: request.tls.is_some(),
             user_agent: None,
+            provenance: Default::default(),
             received_unix_ms: self.iam.clock.unix_ms(),
             clock: self.iam.clock.clone(),
             span: tracing::Span::none(),

@@ -61,6 +61,7 @@ fn internal_call(ctx: &Context, scope: &Scope) -> Call {
         source: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
         secure: true,
         user_agent: None,
+        provenance: Default::default(),
         received_unix_ms: ctx.settings.clock.unix_ms(),
         clock: ctx.settings.clock.clone(),
         span: tracing::Span::current(),

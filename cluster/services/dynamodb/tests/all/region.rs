@@ -184,6 +184,7 @@ impl Region {
             source: ([127, 0, 0, 1], 1).into(),
             secure: false,
             user_agent: None,
+            provenance: Default::default(),
             received_unix_ms: self.clock.unix_ms(),
             clock: self.clock.clone(),
             span: tracing::Span::none(),
