@@ -21,6 +21,13 @@ pub struct Request {
     stream_arn: Option<String>,
     limit: Option<i64>,
     exclusive_start_shard_id: Option<String>,
+    shard_filter: Option<ShardFilter>,
+}
+
+#[derive(Deserialize)]
+struct ShardFilter {
+    #[serde(rename = "Type")]
+    kind: Option<String>,
 }
 
 impl Operation for DescribeStream {
@@ -56,7 +63,10 @@ impl Operation for DescribeStream {
         let stream = Stream::find(ctx, call, &arn).await?;
         let limit = request.limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(PAGE);
         let start = request.exclusive_start_shard_id.unwrap_or_default();
-        let mut all = stream.table.partitions.iter().map(|p| (stream.shard_id(p), p)).filter(|(id, _)| *id > start);
+        // Partitions never split, so no shard has children.
+        let only_children = request.shard_filter.is_some_and(|filter| filter.kind.as_deref() == Some("CHILD_SHARDS"));
+        let partitions = if only_children { &[][..] } else { &stream.table.partitions };
+        let mut all = partitions.iter().map(|p| (stream.shard_id(p), p)).filter(|(id, _)| *id > start);
         let page: Vec<_> = all.by_ref().take(limit).collect();
         let last = page.last().map(|(id, _)| id.clone()).filter(|_| all.next().is_some());
         let shard = |(id, partition)| {
