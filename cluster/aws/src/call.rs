@@ -108,6 +108,15 @@ impl Principal {
     }
 }
 
+/// How a request reached us, for condition keys.
+#[derive(Clone, Debug, Default)]
+pub struct Provenance {
+    /// The `Referer` header.
+    pub referer: Option<http::HeaderValue>,
+    /// The service that calls with its own caller's permissions, as `cloudformation.amazonaws.com`. No client can set it.
+    pub called_via: Option<&'static str>,
+}
+
 /// One request, after its signature was found good.
 #[derive(Clone, Debug)]
 pub struct Call {
@@ -121,6 +130,7 @@ pub struct Call {
     /// Whether the client spoke TLS.
     pub secure: bool,
     pub user_agent: Option<http::HeaderValue>,
+    pub provenance: Provenance,
     /// Wall time at which the request was read, in milliseconds since 1970.
     pub received_unix_ms: i64,
     pub clock: SharedClock,

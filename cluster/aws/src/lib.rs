@@ -24,7 +24,7 @@ pub use arn::Arn;
 pub use audit::{Event, Recorder, Unrecorded};
 pub use authorize::{About, Authorizer, ResourcePolicy, RootOnly, not_authorized};
 pub use breakwater_policy::Context as ConditionKeys;
-pub use call::{Call, Federated, Identity, Principal, RequestId};
+pub use call::{Call, Federated, Identity, Principal, Provenance, RequestId};
 pub use error::{AwsError, Fault, Namespace};
 pub use http::HeaderValue;
 pub use operation::{Access, Decisions, Operation, OperationEntry, Part, Plane, Protocol, Service, entry};

@@ -1,10 +1,49 @@
-//! The members that an operation reads of its request: serde knows them.
+//! The members of a request: those that an operation reads, and what becomes of the others.
 
+use crate::error::AwsError;
 use serde::de::{DeserializeOwned, Deserializer, Visitor};
 use serde_json::Value;
 use std::fmt::{Display, Formatter};
 
-/// Told by asking for a struct: an error that carries its fields.
+/// The members of a request that aren't fields of its type. See the methods of [`crate::OperationEntry`].
+#[derive(Clone, Copy)]
+pub struct OtherMembers {
+    pub read: &'static [&'static str],
+    pub ignored: &'static [&'static str],
+    pub refused: &'static [&'static str],
+    pub refusal: fn(String) -> AwsError,
+}
+
+impl OtherMembers {
+    pub const NONE: OtherMembers =
+        OtherMembers { read: &[], ignored: &[], refused: &[], refusal: AwsError::validation };
+
+    /// Fails if the request sets a refused member. A body that isn't JSON is left to the operation's own error.
+    pub(crate) fn check(&self, body: &[u8]) -> Result<(), AwsError> {
+        if self.refused.is_empty() {
+            return Ok(());
+        }
+        let request: Value = serde_json::from_slice(body).unwrap_or_default();
+        match self.refused.iter().find(|name| is_set(&request[**name])) {
+            Some(name) => Err((self.refusal)(format!("The parameter {name} is not supported in this Region."))),
+            None => Ok(()),
+        }
+    }
+}
+
+fn is_set(value: &Value) -> bool {
+    match value {
+        Value::Null => false,
+        Value::Bool(flag) => *flag,
+        Value::Number(_) => true,
+        // Handlers of the Query protocol get flags as text.
+        Value::String(text) => !text.is_empty() && text != "false",
+        Value::Array(values) => !values.is_empty(),
+        Value::Object(members) => members.values().any(is_set),
+    }
+}
+
+/// The error with which [`FieldProbe`] returns a struct's fields.
 #[derive(Debug)]
 struct Fields(Option<&'static [&'static str]>);
 
@@ -22,9 +61,9 @@ impl serde::de::Error for Fields {
     }
 }
 
-struct Asking;
+struct FieldProbe;
 
-impl<'de> Deserializer<'de> for Asking {
+impl<'de> Deserializer<'de> for FieldProbe {
     type Error = Fields;
 
     fn deserialize_struct<V: Visitor<'de>>(
@@ -48,7 +87,7 @@ impl<'de> Deserializer<'de> for Asking {
 
 /// None where they can't be told, as of a request with flattened parts.
 pub fn read_by<T: DeserializeOwned>() -> Option<&'static [&'static str]> {
-    T::deserialize(Asking).err()?.0
+    T::deserialize(FieldProbe).err()?.0
 }
 
 /// Leaves out of a request what the operation doesn't read: an event must not tell of what had no effect, least of all
@@ -82,6 +121,14 @@ mod tests {
     struct Flattened {
         #[serde(flatten)]
         request: Request,
+    }
+
+    #[test]
+    fn a_refused_member_passes_only_if_it_asks_for_nothing() {
+        let members = OtherMembers { refused: &["Recipient"], ..OtherMembers::NONE };
+        let passes = |value: Value| members.check(json!({"Recipient": value}).to_string().as_bytes()).is_ok();
+        assert_eq!([json!(null), json!(false), json!(""), json!([]), json!({"On": false})].map(passes), [true; 5]);
+        assert_eq!([json!(true), json!(0), json!("x"), json!([{}]), json!({"On": true})].map(passes), [false; 5]);
     }
 
     #[test]

@@ -8,6 +8,7 @@ use crate::authorize::{About, Authorizer, ResourcePolicy};
 use crate::call::{Call, Federated};
 use crate::error::AwsError;
 use crate::json;
+use crate::members::OtherMembers;
 use breakwater_policy::Context as ConditionKeys;
 use breakwater_types::AccountId;
 use bytes::Bytes;
@@ -178,10 +179,37 @@ pub struct OperationEntry<C: 'static> {
     pub unsigned: bool,
     /// The members of a request that it reads, where that is known.
     pub members: fn() -> Option<&'static [&'static str]>,
+    /// What becomes of the members that the request's type doesn't have.
+    pub other_members: OtherMembers,
+    /// Decodes a request and drops it. The coverage test finds the members that are read with it.
+    pub try_decode: fn(&[u8]) -> Result<(), serde_json::Error>,
     invoke: Invoke<C>,
 }
 
 impl<C> OperationEntry<C> {
+    /// Fails a request that has one of these members, before authorization. A member that is false or empty asks for nothing, and
+    /// passes. `error` is the service's error for an invalid parameter.
+    #[must_use]
+    pub const fn refuses(mut self, members: &'static [&'static str], error: fn(String) -> AwsError) -> Self {
+        self.other_members.refused = members;
+        self.other_members.refusal = error;
+        self
+    }
+
+    /// Lists members that are accepted and have no effect. None of them may protect data or access.
+    #[must_use]
+    pub const fn ignores(mut self, members: &'static [&'static str]) -> Self {
+        self.other_members.ignored = members;
+        self
+    }
+
+    /// Lists members that are read, but not as fields of the request's type.
+    #[must_use]
+    pub const fn also_reads(mut self, members: &'static [&'static str]) -> Self {
+        self.other_members.read = members;
+        self
+    }
+
     pub fn invoke<'a>(
         &self,
         ctx: &'a Arc<C>,
@@ -189,6 +217,9 @@ impl<C> OperationEntry<C> {
         body: Bytes,
         authorizer: &'a dyn Authorizer,
     ) -> Invoked<'a> {
+        if let Err(refusal) = self.other_members.check(&body) {
+            return Box::pin(std::future::ready(Err(refusal)));
+        }
         (self.invoke)(ctx, call, body, authorizer)
     }
 }
@@ -213,6 +244,8 @@ pub const fn entry<O: Operation>() -> OperationEntry<O::Context> {
         further_actions: O::FURTHER_ACTIONS,
         unsigned: O::UNSIGNED,
         members: crate::members::read_by::<O::Request>,
+        other_members: OtherMembers::NONE,
+        try_decode: |body| serde_json::from_slice::<O::Request>(body).map(drop),
         invoke: invoke::<O>,
     }
 }

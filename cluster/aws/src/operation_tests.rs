@@ -67,6 +67,7 @@ fn call(administrator: bool) -> Call {
         source: ([127, 0, 0, 1], 1).into(),
         secure: false,
         user_agent: None,
+        provenance: Default::default(),
         received_unix_ms: 0,
         clock: SystemClock::shared(),
         span: tracing::Span::none(),

@@ -74,6 +74,7 @@ pub struct Origin {
     /// The host that the client named.
     pub host: Option<String>,
     pub user_agent: Option<http::HeaderValue>,
+    pub provenance: breakwater_aws::Provenance,
 }
 
 /// Whose caller hung up leaves an event too.
@@ -488,6 +489,10 @@ impl Front {
             tls: connection.tls.get().cloned(),
             host: parts.headers.get(header::HOST).and_then(|host| host.to_str().ok()).map(str::to_owned),
             user_agent: parts.headers.get(header::USER_AGENT).cloned(),
+            provenance: breakwater_aws::Provenance {
+                referer: parts.headers.get(header::REFERER).cloned(),
+                called_via: None,
+            },
         };
         let input = Input { json: body, value: None, content: None };
         let result = self.perform(mount, index, principal, input, origin, slot).await;
@@ -686,6 +691,7 @@ impl Front {
             source: origin.source,
             secure: origin.tls.is_some(),
             user_agent: origin.user_agent.clone(),
+            provenance: origin.provenance.clone(),
             received_unix_ms: self.clock.unix_ms(),
             clock: self.clock.clone(),
             span: tracing::Span::none(),

@@ -396,7 +396,15 @@ impl Guard {
         keys.set_with("aws:SourceIp", || call.source.ip().to_canonical().to_string());
         keys.set_with("aws:SecureTransport", || call.secure.to_string());
         keys.set("aws:RequestedRegion", requested_region(action, &self.region));
-        keys.set("aws:ViaAWSService", "false");
+        keys.set("aws:ViaAWSService", if call.provenance.called_via.is_some() { "true" } else { "false" });
+        if let Some(service) = call.provenance.called_via {
+            keys.set_many("aws:CalledVia", vec![service.to_owned()]);
+            keys.set("aws:CalledViaFirst", service);
+            keys.set("aws:CalledViaLast", service);
+        }
+        if let Some(Ok(referer)) = call.provenance.referer.as_ref().map(http_text) {
+            keys.set("aws:Referer", referer);
+        }
         keys.set("aws:PrincipalIsAWSService", "false");
         if let Some(Ok(agent)) = call.user_agent.as_ref().map(http_text) {
             keys.set("aws:UserAgent", agent);

@@ -1,12 +1,11 @@
 //! What has happened to a service's resources, as its DescribeEvents tells: `aws/ACCOUNT/REGION/SERVICE/event/TIME-RANDOM`.
 
-use crate::scan::Scan;
 use crate::store::{Store, put};
+use crate::task::{Pass, Task, TaskError};
 use breakwater_aws::{AwsError, Call};
 use breakwater_build::boxed;
-use breakwater_meta::records::from_stored;
-use breakwater_meta::{Compare, MetaClient, MetaError, Op, Txn};
-use breakwater_types::Scope;
+use breakwater_meta::{MetaClient, Op, Txn};
+use breakwater_types::{Scope, SharedClock};
 use serde::{Deserialize, Serialize};
 use serde_json::Number;
 use std::ops::RangeInclusive;
@@ -83,22 +82,32 @@ impl Store<'_> {
     }
 }
 
-/// Removes those of all accounts that are too old. `kind`: as `rds/event/`.
-#[boxed]
-pub async fn forget_events(meta: &MetaClient, kind: &'static str, now_unix_ms: i64) -> Result<(), MetaError> {
-    let mut scan = Scan::new(meta, kind);
-    while let Some((_, entries)) = scan.next().await? {
-        for entry in entries {
-            let event: EventRecord = from_stored(&entry.value).map_err(MetaError::Invalid)?;
-            if event.at_unix_ms < now_unix_ms - KEPT_MS {
-                let key = entry.key.to_vec();
-                let compares = vec![Compare::ModRevision(key.clone(), entry.mod_revision)];
-                let txn = Txn { compares, success: vec![Op::Delete { key }], failure: vec![] };
-                meta.txn(txn, Instant::now() + ATTEMPT).await?;
+/// The task that deletes the expired events of all services.
+pub struct ExpireEvents {
+    pub meta: MetaClient,
+    pub clock: SharedClock,
+    /// As `rds/event/`.
+    pub kinds: &'static [&'static str],
+}
+
+impl Task for ExpireEvents {
+    const NAME: &'static str = "events.expire";
+    const INTERVAL: Duration = Duration::from_secs(600);
+    type State = ();
+
+    async fn run_once(&self, pass: &Pass, (): &mut ()) -> Result<(), TaskError> {
+        let oldest_unix_ms = self.clock.unix_ms() - KEPT_MS;
+        for kind in self.kinds {
+            let mut events = pass.scan::<EventRecord>(kind);
+            while let Some((_, event)) = events.next().await? {
+                if event.record.at_unix_ms < oldest_unix_ms {
+                    let txn = Txn { success: vec![event.delete()], ..Txn::default() };
+                    self.meta.txn(txn, Instant::now() + ATTEMPT).await?;
+                }
             }
         }
+        Ok(())
     }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -1,31 +1,55 @@
-//! What operations of the control plane share: reading a record, checking it and writing it together with the call's audit
-//! event; tags, pages, and values as requests have them.
+//! The service kit: what every service of the control plane is built from.
 //!
-//! This crate must not: know a service's records or its wording.
+//! | to | use |
+//! | --- | --- |
+//! | describe a service and its resources | [`Api`], [`ResourceKind`], [`Record`], [`Tagged`] |
+//! | declare an operation | [`ResourceOperation`], [`operation!`]; [`AddTags`], [`RemoveTags`], [`ListTags`] |
+//! | read, change and list records | [`ServiceContext`] |
+//! | work in the background | [`Task`], [`Pass`] |
+//! | call another service | [`Clients`], [`Client`] |
+//! | start a service | [`Platform`] |
+//!
+//! This crate must not: know a service's records. `docs/contributing.md` builds a small service with it.
 
+mod api;
+mod client;
+mod context;
 pub mod crash_guard;
 mod events;
 mod kind;
 mod list;
 mod on_resource;
+mod operation;
 mod page;
+mod platform;
 mod query;
+mod resource_kind;
 mod resources;
 mod scan;
 mod store;
 mod tags;
+mod task;
 mod window;
 mod wire;
+pub mod zones;
 
-pub use events::{EventRecord, Period, event, forget_events};
+pub use api::{Api, Paging, Tagging};
+pub use client::{Attempted, Client, Clients, Gateway, RoleRequest, ServiceRequest};
+pub use context::{Location, ServiceContext};
+pub use events::{EventRecord, ExpireEvents, Period, event};
 pub use kind::{Kind, name_of};
 pub use list::{ListQuery, list};
 pub use on_resource::{CONDITION_KEYS, On, OnResource};
+pub use operation::tagging::{AddTags, ListTags, RemoveTags};
+pub use operation::{RequestTags, ResourceOperation, resource_entry, resource_policy};
 pub use page::Page;
+pub use platform::{Mounts, Platform};
 pub use query::{add_tags, page, paged};
-pub use resources::{Edit, Resource, Resources, Tags, listed};
+pub use resource_kind::{Record, ResourceKind, TagAccess, Tagged, name_in};
+pub use resources::{Edit, Resource, Resources, listed};
 pub use scan::Scan;
 pub use store::{Change, Store, Versioned, put};
-pub use tags::{Tag, request_tags, tagging};
+pub use tags::{Tag, Tags, list_or_map, request_tags, resource_tags, tagging};
+pub use task::{Leadership, Pass, RecordScan, Task, TaskError, TaskMetrics, TaskStatus, Tasks};
 pub use window::{name_with_time, window_began};
 pub use wire::{Blob, seconds};

@@ -1,9 +1,10 @@
 //! Pages of a list that is in the order of its keys. A page reads from its token on, so all pages together take linear time.
 
+use crate::store::store_error;
 use crate::{Blob, Page, Store};
 use breakwater_aws::{AwsError, Call};
+use breakwater_meta::RangeRequest;
 use breakwater_meta::records::from_stored;
-use breakwater_meta::{MetaError, RangeRequest};
 use serde::de::DeserializeOwned;
 
 const BATCH_MAX: usize = 500;
@@ -36,10 +37,7 @@ pub async fn list<T: DeserializeOwned>(
     }
     let (mut items, mut last_key) = (Vec::new(), Vec::new());
     while range.start < range.end {
-        let batch = store.meta.range(range.clone(), call.deadline).await.map_err(|e| match e {
-            MetaError::NotApplied(reason) => AwsError::unavailable(reason),
-            MetaError::Unknown(reason) | MetaError::Invalid(reason) => AwsError::internal(reason),
-        })?;
+        let batch = store.meta.range(range.clone(), call.deadline).await.map_err(|e| store_error(&e))?;
         for entry in &batch.entries {
             let record = from_stored(&entry.value).map_err(AwsError::internal)?;
             if !filter(&record) {

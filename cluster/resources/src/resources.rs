@@ -7,10 +7,9 @@ use futures::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 use std::future::Future;
 
-pub type Tags = BTreeMap<String, String>;
+pub use crate::tags::Tags;
 
 /// A change of a resource's tags.
 pub type Edit<'e> = &'e (dyn Fn(&mut Tags) -> Result<(), AwsError> + Sync);

@@ -27,6 +27,10 @@ impl<T: Serialize> Versioned<T> {
     pub fn unchanged(&self) -> Compare {
         Compare::ModRevision(self.key.clone(), self.revision)
     }
+    /// The key and the revision, as [`crate::Pass::process`] takes them.
+    pub fn id(&self) -> (&[u8], u64) {
+        (&self.key, self.revision)
+    }
     pub fn put(&self) -> Result<Op, AwsError> {
         put(self.key.clone(), &self.record)
     }
@@ -47,7 +51,7 @@ pub fn put<T: Serialize>(key: Vec<u8>, record: &T) -> Result<Op, AwsError> {
     Ok(Op::put(key, value))
 }
 
-fn failed(e: &MetaError) -> AwsError {
+pub(crate) fn store_error(e: &MetaError) -> AwsError {
     match e {
         MetaError::NotApplied(why) => AwsError::unavailable(why),
         MetaError::Unknown(why) | MetaError::Invalid(why) => AwsError::internal(why),
@@ -81,8 +85,8 @@ impl Store<'_> {
     }
 
     #[boxed]
-    async fn entry(&self, call: &Call, key: &[u8]) -> Result<Option<Entry>, AwsError> {
-        self.meta.get(key, call.deadline).await.map_err(|e| failed(&e))
+    pub(crate) async fn entry(&self, call: &Call, key: &[u8]) -> Result<Option<Entry>, AwsError> {
+        self.meta.get(key, call.deadline).await.map_err(|e| store_error(&e))
     }
 
     /// All records under a prefix, in the order of their keys; linearizable page by page.
@@ -111,7 +115,7 @@ impl Store<'_> {
         let mut range = RangeRequest::prefix(prefix, PAGE);
         let mut all = Vec::new();
         loop {
-            let page = self.meta.range(range.clone(), call.deadline).await.map_err(|e| failed(&e))?;
+            let page = self.meta.range(range.clone(), call.deadline).await.map_err(|e| store_error(&e))?;
             let last = page.entries.last().map(|entry| entry.key.clone());
             all.extend(page.entries);
             let (true, Some(last)) = (page.more, last) else { return Ok(all) };
@@ -163,7 +167,7 @@ impl Store<'_> {
     #[boxed]
     async fn write(&self, call: &Call, compares: Vec<Compare>, ops: Vec<Op>) -> Result<Option<u64>, AwsError> {
         let txn = Txn { compares, success: ops, failure: vec![] };
-        let outcome = self.meta.txn(txn, call.deadline).await.map_err(|e| failed(&e))?;
+        let outcome = self.meta.txn(txn, call.deadline).await.map_err(|e| store_error(&e))?;
         Ok(outcome.succeeded.then_some(outcome.revision))
     }
 }

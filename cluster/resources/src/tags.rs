@@ -1,8 +1,13 @@
-//! Tags of a request, as most services' APIs spell them.
+//! Tags in requests, and the condition keys of tags.
 
 use breakwater_aws::ConditionKeys;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
+use std::collections::BTreeMap;
 
+/// The tags of a stored resource.
+pub type Tags = BTreeMap<String, String>;
+
+/// A tag as most services' requests have it.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Tag {
@@ -11,7 +16,21 @@ pub struct Tag {
     pub value: String,
 }
 
-/// The condition keys of a request's tags, whose number and length are already checked.
+/// For `deserialize_with`: reads tags from a list of `Key` and `Value`, or from a map.
+pub fn list_or_map<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Tag>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Form {
+        List(Vec<Tag>),
+        Map(Tags),
+    }
+    Ok(match Form::deserialize(deserializer)? {
+        Form::List(tags) => tags,
+        Form::Map(tags) => tags.into_iter().map(|(key, value)| Tag { key, value }).collect(),
+    })
+}
+
+/// Sets `aws:TagKeys` and `aws:RequestTag/KEY`.
 pub fn request_tags(keys: &mut ConditionKeys, tags: Option<&[Tag]>) {
     let Some(tags) = tags.filter(|tags| !tags.is_empty()) else { return };
     keys.set_many("aws:TagKeys", tags.iter().map(|t| t.key.clone()).collect());
@@ -20,8 +39,18 @@ pub fn request_tags(keys: &mut ConditionKeys, tags: Option<&[Tag]>) {
     }
 }
 
-/// The further action that creating something with tags needs: without it the caller could set the tags that policies
-/// decide by.
+/// Sets `aws:ResourceTag/KEY`, and the service's own key for it, given as `ssm:resourceTag/${TagKey}`.
+pub fn resource_tags(keys: &mut ConditionKeys, tags: &Tags, own_key: Option<&str>) {
+    for (name, value) in tags {
+        keys.set(format!("aws:ResourceTag/{name}"), value.as_str());
+        if let Some(own_key) = own_key {
+            keys.set(own_key.replace("${TagKey}", name), value.as_str());
+        }
+    }
+}
+
+/// Returns the further action that creating something with tags needs. Without it, the caller could set the tags that
+/// policies depend on.
 pub fn tagging(action: &'static str, tags: Option<&[Tag]>) -> Vec<&'static str> {
     tags.filter(|tags| !tags.is_empty()).map_or_else(Vec::new, |_| vec![action])
 }

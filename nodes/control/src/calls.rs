@@ -2,8 +2,9 @@
 
 use breakwater_aws::Plane;
 use breakwater_aws::usage::{Usage, Used};
-use breakwater_metrics::{Counter, MetricName, Minute};
-use breakwater_types::AccountId;
+use breakwater_metrics::{Counter, MetricName, MetricSender, Minute, publish};
+use breakwater_resources::Platform;
+use breakwater_types::{AccountId, NodeName};
 use parking_lot::RwLock;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -29,7 +30,10 @@ pub struct Counted {
 }
 
 impl Counted {
-    pub fn new(next: Arc<dyn Usage>, minute: Arc<Minute>) -> Self {
+    /// Publishes the counts to the control nodes each minute.
+    pub fn start(platform: &Platform, control: Vec<NodeName>, next: Arc<dyn Usage>) -> Self {
+        let minute = Arc::new(Minute::default());
+        publish(MetricSender::new(platform.transport.clone(), control), platform.clock.clone(), minute.clone());
         Counted { next, minute, counters: RwLock::default() }
     }
 

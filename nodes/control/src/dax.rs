@@ -1,15 +1,14 @@
 //! DAX: its control plane, and what its nodes ask: who a client is, and credentials of their cluster's role.
 
-use crate::parts::Parts;
 use crate::service_roles::Assuming;
-use crate::settings::Settings;
 use breakwater_aws::{About, Arn, Authorizer, Call, RequestId};
 use breakwater_build::boxed;
 use breakwater_dax as dax;
-use breakwater_dax_contract::{ACTIONS, CLUSTERS, ClusterRecord, ControlRequest, ControlResponse, key};
+use breakwater_dax_contract::{ACTIONS, ClusterRecord, ControlRequest, ControlResponse, key};
+use breakwater_guard::Guard;
 use breakwater_guard::records::{self, Kind, Role};
-use breakwater_meta::Mirror;
 use breakwater_meta::records::{from_message, from_stored, to_stored};
+use breakwater_resources::Platform;
 use breakwater_signatures::{Credentials as _, Verifier};
 use breakwater_transport::{Handler, Inbound, Refusal};
 use breakwater_types::Scope;
@@ -26,23 +25,16 @@ const SESSION_S: i64 = 3_600;
 pub struct DaxHandler {
     hosts: Arc<dax::Hosts>,
     verifier: Verifier,
-    parts: Parts,
-}
-
-pub fn start(settings: &Settings, parts: &Parts) -> (Arc<dax::Context>, DaxHandler) {
-    let clusters = Mirror::start(parts.meta.clone(), CLUSTERS.to_vec());
-    let (transport, nodes) = (parts.transport.clone(), parts.nodes.clone());
-    let hosts = Arc::new(dax::Hosts::new(transport, nodes, clusters));
-    tokio::spawn(hosts.clone().follow());
-    let endpoint = (settings.dax.ip().to_string(), settings.dax.port());
-    let (meta, clock) = (parts.meta.clone(), parts.clock.clone());
-    let context = Arc::new(dax::Context { meta, clock, hosts: hosts.clone(), endpoint });
-    tokio::spawn(dax::keep(context.clone(), parts.leads()));
-    let verifier = Verifier::new(parts.region.as_str(), parts.keys.clone(), parts.clock.clone());
-    (context, DaxHandler { hosts, verifier, parts: parts.clone() })
+    platform: Arc<Platform>,
+    guard: Arc<Guard>,
 }
 
 impl DaxHandler {
+    pub fn new(platform: Arc<Platform>, guard: Arc<Guard>, hosts: Arc<dax::Hosts>) -> DaxHandler {
+        let verifier = Verifier::new(platform.region.as_str(), platform.secret_keys.clone(), platform.clock.clone());
+        DaxHandler { hosts, verifier, platform, guard }
+    }
+
     fn cluster(&self, id: &str) -> Result<ClusterRecord, String> {
         let entry = self.hosts.clusters.get(&key(id)).ok_or("there is no such cluster")?;
         from_stored(&entry.value)
@@ -60,7 +52,7 @@ impl DaxHandler {
             Ok(principal) => principal,
             Err(e) => return ControlResponse::Refused(e.message.into_owned()),
         };
-        let scope = Scope::new(cluster.account.clone(), self.parts.region.clone());
+        let scope = Scope::new(cluster.account.clone(), self.platform.region.clone());
         let resource = Arn::new(&scope, "dax", &format!("cache/{}", cluster.name));
         let call = Call {
             request_id: RequestId::random(),
@@ -70,33 +62,34 @@ impl DaxHandler {
             source,
             secure: cluster.uses_tls,
             user_agent: None,
-            received_unix_ms: self.parts.clock.unix_ms(),
-            clock: self.parts.clock.clone(),
+            provenance: Default::default(),
+            received_unix_ms: self.platform.clock.unix_ms(),
+            clock: self.platform.clock.clone(),
             span: tracing::Span::current(),
             audit: None,
             content: None,
         };
         let about = About { conditions: &|_| {}, policy: None, caller: None, owner: None };
-        let may = |action: &&&'static str| self.parts.guard.authorize(&call, action, &resource, &about).is_ok();
+        let may = |action: &&&'static str| self.guard.authorize(&call, action, &resource, &about).is_ok();
         ControlResponse::Permissions(ACTIONS.iter().filter(may).map(|action| (*action).to_owned()).collect())
     }
 
     #[boxed]
     async fn role(&self, cluster: &ClusterRecord, deadline: Instant) -> Result<ControlResponse, String> {
         let name = cluster.role.rsplit('/').next().unwrap_or_default();
-        let entry = self.parts.guard.mirror().get(&records::key(&cluster.account, Kind::Role, name));
+        let entry = self.guard.mirror().get(&records::key(&cluster.account, Kind::Role, name));
         let Some(entry) = entry else {
             return Ok(ControlResponse::Refused(format!("there is no role {}", cluster.role)));
         };
         let role: Role = records::read(&entry.value)?;
         let assuming = Assuming {
             service: SERVICE,
-            region: &self.parts.region,
+            region: &self.platform.region,
             account: &cluster.account,
             role: &role,
-            source_arn: format!("arn:aws:dax:{}:{}:cache/{}", self.parts.region, cluster.account, cluster.name),
+            source_arn: format!("arn:aws:dax:{}:{}:cache/{}", self.platform.region, cluster.account, cluster.name),
             session_name: format!("dax-{}", cluster.name),
-            unix_ms: self.parts.clock.unix_ms(),
+            unix_ms: self.platform.clock.unix_ms(),
         };
         // What its creator was allowed to pass on is this ARN, not what its end names.
         if assuming.role_arn() != cluster.role {
@@ -105,8 +98,8 @@ impl DaxHandler {
         if !assuming.is_trusted() {
             return Ok(ControlResponse::Refused(format!("{} doesn't trust {SERVICE}", cluster.role)));
         }
-        let session = assuming.session(&self.parts, SESSION_S, deadline).await?;
-        let token = self.parts.keys.sessions().seal(&session).ok_or("no key to seal a session with")?;
+        let session = assuming.session(&*self.platform.recorder, SESSION_S, deadline).await?;
+        let token = self.platform.secret_keys.sessions().seal(&session).ok_or("no key to seal a session with")?;
         let (access_key_id, secret) = (session.access_key_id, session.secret);
         Ok(ControlResponse::Role { access_key_id, secret, token, expires_unix_s: session.expires_unix_s })
     }

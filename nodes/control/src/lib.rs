@@ -3,32 +3,25 @@
 
 mod account_deletion;
 mod blobs;
-mod caches;
 mod calls;
-mod configurations;
-#[cfg(test)]
-mod coverage_tests;
-mod databases;
 mod dax;
-mod door;
 mod engines;
+mod gateway;
 mod health;
 mod instances;
 mod join;
-mod key_services;
 mod members;
-mod metrics;
 mod node;
-mod notifications;
 mod objects;
-mod parts;
 mod relayed;
 mod scaling;
 mod service_roles;
+mod services;
 mod session_keys;
 mod settings;
 mod signing_keys;
-mod stacks;
+
+pub use services::SERVICES;
 
 use breakwater_node::{run, settings as read_settings};
 use settings::Settings;

@@ -1,25 +1,21 @@
 //! Builds a control node, runs it, and ends it in order.
 
-use crate::engines::{self, EnginesHandler};
+use crate::calls::Counted;
+use crate::gateway::FrontGateway;
 use crate::health::Health;
 use crate::join::MetaLedger;
-use crate::key_services::KeyServices;
 use crate::members;
-use crate::parts::Parts;
 use crate::relayed::RelayedHandler;
+use crate::services::{self, Endpoints, NodeParts};
 use crate::session_keys;
 use crate::settings::Settings;
 use crate::signing_keys::KeysHandler;
-use crate::{
-    account_deletion, blobs, caches, configurations, databases, dax, instances, metrics, notifications, objects,
-    scaling, stacks,
-};
+use crate::{account_deletion, blobs, instances};
 use anyhow::{Context, Result};
 use breakwater_audit::{AuditMetrics, AuditService, DataEvents, Spool, SpoolMetrics, outbox, trails};
 use breakwater_aws::Call;
 use breakwater_aws::audit::Pending;
 use breakwater_blobs::BlobMetrics;
-use breakwater_cloudtrail::delivery::{Delivery, Periods};
 use breakwater_consensus::{
     FirstId, Group, GroupMetrics, Groups, Member, Place, StartError, discard_damaged, is_rebuilding, note_damage,
     raft_id_of,
@@ -33,14 +29,14 @@ use breakwater_iam::credentials;
 use breakwater_iam::last_use as usage;
 use breakwater_iam::passwords::root;
 use breakwater_identity::{CertificateMetrics, JoinService, Joining, PeerIdentity, load_ca};
-use breakwater_kms_contract::{Keys, store_keys};
+use breakwater_kms_contract::store_keys;
 use breakwater_meta::formats;
 use breakwater_meta::records::{self, NodeRecord};
 use breakwater_meta::{MetaClient, MetaMachine, MetaService, Mirror, MirrorMetrics, Op, Txn};
 use breakwater_metrics_store::{MetricsService, SeriesMetrics};
 use breakwater_net::Listener;
 use breakwater_node::{Pages, Shutdown, disk};
-use breakwater_resources::crash_guard;
+use breakwater_resources::{Leadership, Platform, TaskMetrics, Tasks, crash_guard};
 use breakwater_signatures::SecretKeys;
 use breakwater_transport::{Kind, Transport};
 use breakwater_types::formats::{EVENTS, Formats, METRICS};
@@ -52,13 +48,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::Instant;
-use {
-    breakwater_cloudtrail as cloudtrail, breakwater_console as console, breakwater_iam as iam, breakwater_kms as kms,
-    breakwater_rds as rds, breakwater_sts as sts,
-};
-
-/// The services whose endpoints the edge forwards to.
-pub type Endpoints = (Arc<rds::Context>, Arc<breakwater_dax::Context>, Arc<breakwater_elasticache::Context>);
+use {breakwater_cloudtrail as cloudtrail, breakwater_console as console, breakwater_iam as iam};
 
 /// What a control node waits for at most before it says that it can't start.
 const START_MAX: Duration = Duration::from_secs(3_600);
@@ -372,59 +362,40 @@ async fn serve(settings: Settings, shutdown: Shutdown, health: Arc<Health>) -> R
         blobs::start(&settings, store_keys, &transport, &meta, front.context().nodes.clone(), format.clone()).await?;
     health.blobs.get_or_init(|| blobs.clone());
     cloudtrail::exports::serve(&pages, &blobs);
-    let kms = kms::start(&transport, &meta, front.context().nodes.clone(), &common.zone, &common.region, &clock);
-    tables_under_keys(&front.context(), &kms.keys, &transport, &meta_group, settings.table_keys_every);
-    let key_services = KeyServices::start(kms, &meta_group, settings.functions.clone(), common.at(settings.front_port));
-    let parts = Parts {
-        transport: transport.clone(),
+    let group = meta_group.clone();
+    let tasks =
+        Tasks::start(meta.clone(), Leadership(Arc::new(move || group.is_leader().then(|| group.leader().term))));
+    health.tasks.get_or_init(|| tasks.clone());
+    let gateway = Arc::new(FrontGateway {
+        front: OnceLock::new(),
         meta: meta.clone(),
-        nodes: front.context().nodes.clone(),
-        group: meta_group.clone(),
-        clock: clock.clone(),
-        region: common.region.clone(),
-        keys: keys.clone(),
-        guard: guard.clone(),
-        blobs: blobs.clone(),
+        identities: identities.clone(),
         recorder: spool.clone(),
+        clock: clock.clone(),
+        sessions: Default::default(),
+    });
+    let platform = Arc::new(Platform {
+        region: common.region.clone(),
+        clock: clock.clone(),
+        meta: meta.clone(),
         formats: format.clone(),
-    };
-    let (sns, sns_pages) = notifications::start(&settings, &parts)?;
-    let (rds, sql) = databases::start(&settings, &parts, sns.clone(), key_services.secrets.clone());
-    let (dax, daxes) = dax::start(&settings, &parts);
-    let (caches, cached) = caches::start(&settings, &parts);
-    let series_metrics = SeriesMetrics(series.clone());
-    let usages = metrics::counted(&parts, &control, usages);
-    let cloudwatch = metrics::start(&parts, control, series, sns.clone());
-    let scaling = scaling::start(
-        &parts,
-        scaling::Services {
-            dynamodb: front.context(),
-            rds: rds.clone(),
-            cloudwatch: cloudwatch.clone(),
-            clock: clock.clone(),
-            recorder: spool.clone(),
-        },
-    );
-    let (stacks, stacks_door) = stacks::start(&parts, rds.clone());
-    tokio::spawn(dynamodb::backups::keep(front.context(), blobs.clone(), parts.leads()));
-    let objects = objects::start(&parts);
-    let (configurations, configurations_door) = configurations::start(&parts, audit.clone(), objects.clone());
-    let engines = EnginesHandler { sql: Arc::new(sql), dax: Arc::new(daxes), caches: Arc::new(cached) };
-    transport.register(Kind::Engines, &engines::CALLERS, Arc::new(engines));
-    let _ = endpoints_known.set((rds.clone(), dax.clone(), caches.clone()));
-    tokio::spawn(health.poll_services((rds.clone(), dax.clone(), caches.clone()), parts.leads()));
+        transport: transport.clone(),
+        nodes: front.context().nodes.clone(),
+        blobs: blobs.clone(),
+        secret_keys: keys.clone(),
+        authorizer: guard.clone(),
+        recorder: spool.clone(),
+        tasks: tasks.clone(),
+        gateway: gateway.clone(),
+        mounts: Default::default(),
+    });
+    let (series_metrics, audit_metrics) = (SeriesMetrics(series.clone()), AuditMetrics(audit.clone()));
     let console = Console::new(iam.clone(), spool.clone(), common.region.clone(), console_keys);
-    let periods = Periods {
-        files: settings.trail_files_every,
-        digests: settings.trail_digests_every,
-        stragglers: settings.trail_stragglers,
-    };
-    let region = common.region.clone();
-    let buckets = Arc::new(objects::Buckets(objects.clone()));
-    let delivery = Delivery::new(audit.clone(), blobs.clone(), meta.clone(), clock.clone(), region, periods, buckets);
-    tokio::spawn(delivery.run());
-    let (audit_metrics, trail_formats) = (AuditMetrics(audit.clone()), format.clone());
-    let trail = cloudtrail::Context { audit, clock: clock.clone(), meta: meta.clone(), formats: trail_formats };
+    let parts = NodeParts { tables: front.context(), iam, guard: guard.clone(), audit, series };
+    let endpoints = services::start(&platform, &settings, parts)?;
+    endpoints_known.get_or_init(|| endpoints.clone());
+    tokio::spawn(health.poll_services(endpoints, tasks.leadership().clone()));
+    let usages = Arc::new(Counted::start(&platform, control, usages));
 
     let (server, door) = {
         let listener = Listener::bind(common.at(settings.front_port)).await.context("front port")?;
@@ -437,37 +408,19 @@ async fn serve(settings: Settings, shutdown: Shutdown, health: Arc<Health>) -> R
             registry.register_collector(Box::new(GuardMetrics(guard.clone())));
             registry.register_collector(Box::new(SpoolMetrics(spool.clone())));
             registry.register_collector(Box::new(audit_metrics));
+            registry.register_collector(Box::new(TaskMetrics(tasks)));
             registry.register_collector(Box::new(series_metrics));
             registry.register_collector(Box::new(BlobMetrics(blobs.clone())));
             let door = FrontBuilder::new((*scope).clone(), keys, guard, spool, clock, registry)
                 .ready(move || ready.is_ready())
                 .usage(usages)
-                .mount(&dynamodb::SERVICE, front.context())
-                .mount(&dynamodb::STREAMS, front.context())
-                .mount(&iam::SERVICE, iam.clone())
-                .mount(&sts::SERVICE, iam)
-                .mount(&cloudtrail::SERVICE, Arc::new(trail))
-                .mount(&kms::SERVICE, key_services.kms)
-                .mount(&breakwater_secretsmanager::SERVICE, key_services.secrets)
-                .mount(&breakwater_ssm::SERVICE, key_services.parameters)
-                .mount(&rds::SERVICE, rds)
-                .mount(&breakwater_dax::SERVICE, dax)
-                .mount(&breakwater_elasticache::SERVICE, caches)
-                .mount(&breakwater_sns::SERVICE, sns)
-                .mount(&breakwater_s3::SERVICE, objects)
-                .mount(&breakwater_config::SERVICE, configurations)
-                .mount(&breakwater_cloudwatch::SERVICE, cloudwatch)
-                .mount(&breakwater_autoscaling::SERVICE, scaling)
-                .mount(&breakwater_cloudformation::SERVICE, stacks)
-                .route(breakwater_sns::PATH.trim_end_matches('/'), sns_pages)
-                .route(console::PATH, console.route())
-                .build();
+                .route(console::PATH, console.route());
+            let door = std::mem::take(&mut *platform.mounts.lock()).add_to(door).build();
             built = Some(door);
         });
         let door = built.context("the front door was not built")?;
         console.behind(&door);
-        stacks_door.door.open(&door);
-        configurations_door.door.open(&door);
+        gateway.front.get_or_init(|| Arc::downgrade(&door));
         transport.register(Kind::Front, &[NodeKind::Dynamo], Arc::new(RelayedHandler(door.clone())));
         let tls = Some(certificate.front_server()?);
         (Server::start_behind(common.trusted_proxies, listener, door.clone(), tls)?, door)
@@ -484,23 +437,6 @@ async fn serve(settings: Settings, shutdown: Shutdown, health: Arc<Health>) -> R
     stop.send_replace(true);
     groups.shutdown().await;
     Ok(())
-}
-
-/// Opens the data keys of tables for data nodes, and follows whether the KMS keys above them can be used.
-fn tables_under_keys(
-    context: &Arc<dynamodb::node::Context>,
-    keys: &Arc<Keys>,
-    transport: &Transport,
-    group: &Arc<Group>,
-    every: Duration,
-) {
-    // Set once, at start.
-    let _ = context.keys.set(keys.clone());
-    let handler = dynamodb::node::TableKeysHandler { context: context.clone(), keys: keys.clone() };
-    transport.register(Kind::TableKeys, &[NodeKind::Dynamo], Arc::new(handler));
-    let group = group.clone();
-    let leads = Box::new(move || group.is_leader());
-    tokio::spawn(dynamodb::node::watch_keys(context.clone(), keys.clone(), leads, every));
 }
 
 type Start = Box<dyn Fn() -> BoxFuture<'static, Result<Arc<Group>, StartError>> + Send + Sync>;

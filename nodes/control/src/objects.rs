@@ -1,26 +1,11 @@
-//! Starts S3, and lets trails put their files into its buckets.
+//! Lets trails deliver their files to buckets of S3.
 
-use crate::parts::Parts;
 use breakwater_blobs::Also;
 use breakwater_cloudtrail::delivery::{self, Delivered};
-use breakwater_s3::{COPIES_KIB_MAX, Context, File, Plan, expire, keep};
+use breakwater_s3::{Context, File, Plan};
 use breakwater_types::AccountId;
 use futures::future::BoxFuture;
 use std::sync::Arc;
-use tokio::sync::Semaphore;
-
-pub fn start(parts: &Parts) -> Arc<Context> {
-    let context = Arc::new(Context {
-        meta: parts.meta.clone(),
-        blobs: parts.blobs.clone(),
-        clock: parts.clock.clone(),
-        region: parts.region.clone(),
-        copies: Arc::new(Semaphore::new(COPIES_KIB_MAX)),
-    });
-    tokio::spawn(keep(context.clone(), parts.leads()));
-    tokio::spawn(expire(context.clone(), parts.leads()));
-    context
-}
 
 pub struct Buckets(pub Arc<Context>);
 

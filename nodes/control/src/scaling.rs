@@ -1,13 +1,12 @@
 //! Application Auto Scaling, and how it asks the region's other services.
 
-use crate::parts::Parts;
 use breakwater_autoscaling as autoscaling;
 use breakwater_aws::audit::{self, Pending};
 use breakwater_aws::{
     AwsError, Call, Identity, OperationEntry, Principal, Protocol, Recorder, RequestId, RootOnly, Service,
 };
-use breakwater_meta::Mirror;
 use breakwater_protocols::{Model, Side};
+use breakwater_resources::Platform;
 use breakwater_types::{Scope, SharedClock};
 use futures::future::BoxFuture;
 use http::HeaderValue;
@@ -99,6 +98,7 @@ impl autoscaling::Region for Services {
             source: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
             secure: true,
             user_agent: Some(HeaderValue::from_static("application-autoscaling.amazonaws.com")),
+            provenance: Default::default(),
             received_unix_ms: self.clock.unix_ms(),
             clock: self.clock.clone(),
             span: tracing::Span::current(),
@@ -115,13 +115,13 @@ impl autoscaling::Region for Services {
 }
 
 /// Starts what changes capacities, where this node leads the control store.
-pub fn start(parts: &Parts, services: Services) -> Arc<autoscaling::Context> {
+pub fn start(parts: &Platform, services: Services) {
     let context = Arc::new(autoscaling::Context {
-        known: Mirror::start(parts.meta.clone(), autoscaling::PREFIX.to_vec()),
+        known: parts.mirror(autoscaling::PREFIX),
         meta: parts.meta.clone(),
         clock: parts.clock.clone(),
         region: Arc::new(services),
     });
     tokio::spawn(autoscaling::keep(context.clone(), parts.leads()));
-    context
+    parts.mount(&autoscaling::SERVICE, &context);
 }

@@ -1,29 +1,14 @@
 //! Roles that services of AWS assume for what they do: the trust policy alone decides, and CloudTrail gets a record of it.
 
-use crate::parts::Parts;
-use breakwater_aws::audit::{Tls, answer_time, new_id, uuid};
-use breakwater_aws::{ConditionKeys, Event, HeaderValue, RequestId, Session, SessionMore};
-use breakwater_front::Origin;
+use breakwater_aws::audit::{answer_time, new_id, uuid};
+use breakwater_aws::{ConditionKeys, Event, Recorder, Session, SessionMore};
 use breakwater_guard::records::{self, Kind, Role};
 use breakwater_iam::secrets;
 use breakwater_iam::shapes::{temporary_id, time};
 use breakwater_policy::{Caller, CallerKind, Named, Policy, Question, Sources, Use, decide};
 use breakwater_types::{AccountId, Region};
 use serde_json::{Value, json};
-use std::net::{Ipv4Addr, SocketAddr};
 use tokio::time::Instant;
-
-/// Of calls that a service makes through the front door: they stay within this process.
-pub fn origin(service: &'static str) -> Origin {
-    Origin {
-        request_id: RequestId::random(),
-        source: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
-        // For `aws:SecureTransport`.
-        tls: Some(Tls { version: "TLSv1.3".to_owned(), cipher: "TLS_AES_256_GCM_SHA384".to_owned() }),
-        host: None,
-        user_agent: Some(HeaderValue::from_static(service)),
-    }
-}
 
 /// A service that assumes a role.
 pub struct Assuming<'a> {
@@ -128,7 +113,7 @@ impl Assuming<'_> {
     }
 
     /// Credentials of the role, once the event of them is kept.
-    pub async fn session(&self, parts: &Parts, lasts_s: i64, deadline: Instant) -> Result<Session, String> {
+    pub async fn session(&self, recorder: &dyn Recorder, lasts_s: i64, deadline: Instant) -> Result<Session, String> {
         let (role, account, now) = (self.role, self.account, self.unix_ms.div_euclid(1_000));
         let session = Session {
             access_key_id: temporary_id(account),
@@ -146,8 +131,8 @@ impl Assuming<'_> {
             source_identity: None,
             more: SessionMore::default(),
         };
-        if parts.recorder.is_active() {
-            let recorded = parts.recorder.record(vec![self.event(Some(&session))], deadline).await;
+        if recorder.is_active() {
+            let recorded = recorder.record(vec![self.event(Some(&session))], deadline).await;
             recorded.map_err(|e| e.to_string())?;
         }
         Ok(session)

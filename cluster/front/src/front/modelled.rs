@@ -146,6 +146,10 @@ impl Front {
             tls: came.connection.tls.get().cloned(),
             host: came.parts.headers.get(header::HOST).and_then(|host| host.to_str().ok()).map(str::to_owned),
             user_agent: came.parts.headers.get(header::USER_AGENT).cloned(),
+            provenance: breakwater_aws::Provenance {
+                referer: came.parts.headers.get(header::REFERER).cloned(),
+                called_via: None,
+            },
         };
         let input = Input { json: Bytes::from(input.to_string()), value: Some(input), content: content.clone() };
         let json = self.perform(mount, index, principal, input, origin, slot).await?;

@@ -1,6 +1,6 @@
 //! Keeps one stored record from crashing every control node in turn.
 //!
-//! A background task runs its work on each record through [`run`] or [`run_blocking`]. A panic is caught there. A crash of
+//! A background task runs its work on each record through [`crate::Pass::process`]. A panic is caught there. A crash of
 //! the whole process, such as a stack overflow or running out of memory, leaves a marker that the restarted node finds. Both
 //! are counted in the control store. After two crashes the record is skipped and reported, until it changes or an hour has
 //! passed; work that completes resets the count.
@@ -114,20 +114,38 @@ fn fault_point(name: &'static str) {
     }
 }
 
-/// Runs a task's work on the record that is stored under `key` at `revision`. None if the record is skipped or the work
-/// panicked. `task` is the name of a fault point, as `task.stack`.
-pub async fn run<F: Future>(task: &'static str, key: &[u8], revision: u64, work: F) -> Option<F::Output> {
-    let Some(guard) = GUARD.get() else { return Some(work.await) };
+pub(crate) enum Guarded<T> {
+    Done(T),
+    Panicked,
+    /// The record is set aside, or crashed a moment ago.
+    Skipped,
+}
+
+/// Runs a task's work on the record that is stored under `key` at `revision`. `task` is the name of a fault point.
+pub(crate) async fn guarded<F: Future>(task: &'static str, key: &[u8], revision: u64, work: F) -> Guarded<F::Output> {
+    let Some(guard) = GUARD.get() else {
+        return futures::FutureExt::catch_unwind(AssertUnwindSafe(work)).await.map_or(Guarded::Panicked, Guarded::Done);
+    };
     if !guard.admits(key, revision) {
-        return None;
+        return Guarded::Skipped;
     }
-    guard.step(key, || fault_point(task))?;
+    if guard.step(key, || fault_point(task)).is_none() {
+        return Guarded::Panicked;
+    }
     let mut work = pin!(work);
     let guarded = std::future::poll_fn(|cx| match guard.step(key, || work.as_mut().poll(cx)) {
         Some(poll) => poll.map(Some),
         None => Poll::Ready(None),
     });
-    guarded.await.inspect(|_| guard.completed(key))
+    guarded.await.inspect(|_| guard.completed(key)).map_or(Guarded::Panicked, Guarded::Done)
+}
+
+/// Runs guarded work where [`crate::Pass::process`] doesn't fit. None if the record is skipped or the work panicked.
+pub async fn run<F: Future>(task: &'static str, key: &[u8], revision: u64, work: F) -> Option<F::Output> {
+    match guarded(task, key, revision, work).await {
+        Guarded::Done(output) => Some(output),
+        Guarded::Panicked | Guarded::Skipped => None,
+    }
 }
 
 /// The same as [`run`] for synchronous work.

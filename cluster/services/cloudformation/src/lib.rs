@@ -33,12 +33,13 @@ mod request;
 mod schema;
 mod secrets;
 mod stacks;
+mod start;
 mod templates;
 mod updating;
 
 pub use context::{Context, Region};
-pub use keeper::keep;
 pub use record::PREFIX;
+pub use start::start;
 
 use breakwater_aws::{OperationEntry, Protocol, Service, entry};
 

@@ -17,14 +17,15 @@ mod period;
 mod prelude;
 mod put_metric_data;
 mod search;
+mod start;
 mod statistic;
 mod widget_image;
 
 pub use alarms::record::{ALARMS, State};
 pub use alarms::rule::Rule;
-pub use alarms::watch::watch;
 pub use context::{COMPUTATIONS_MAX, Context};
 pub use search::Search;
+pub use start::start;
 
 use breakwater_aws::{OperationEntry, Protocol, Service, entry};
 

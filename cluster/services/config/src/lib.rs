@@ -14,10 +14,11 @@ mod prelude;
 pub mod record;
 mod recorder;
 mod rules;
+mod start;
 mod verdicts;
 
 pub use context::{Context, News, Region};
-pub use keeper::keep;
+pub use start::start;
 
 use breakwater_aws::{OperationEntry, Protocol, Service, entry};
 

@@ -8,7 +8,6 @@ use breakwater_build::boxed;
 use breakwater_dax_contract::{CLUSTERS, ClusterRecord, number_key};
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{Compare, MetaError, Op, Txn};
-use breakwater_resources::forget_events;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -27,9 +26,6 @@ async fn collect_garbage(ctx: &Context, leads: &(dyn Fn() -> bool + Send + Sync)
         tokio::time::sleep(EVERY).await;
         if !leads() {
             continue;
-        }
-        if let Err(e) = forget_events(&ctx.meta, "dax/event/", ctx.clock.unix_ms()).await {
-            tracing::warn!(error = %e, "old events of DAX could not be removed; it is tried again");
         }
         for entry in ctx.hosts.clusters.scan_prefix(CLUSTERS) {
             let looked = match from_stored::<ClusterRecord>(&entry.value) {

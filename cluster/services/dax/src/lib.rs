@@ -14,13 +14,14 @@ mod parameters;
 mod prelude;
 mod record;
 mod scaling;
+mod start;
 mod subnets;
 mod tags;
 
 pub use context::Context;
 pub use health::degraded;
 pub use hosts::Hosts;
-pub use keeper::keep;
+pub use start::start;
 
 use breakwater_aws::{OperationEntry, Protocol, Service, entry};
 

@@ -10,7 +10,7 @@ use breakwater_cache_contract::copies::{ArchiveRequest, ArchiveResponse, COPIES,
 use breakwater_cache_contract::servers::CACHES;
 use breakwater_meta::records::{from_message, from_stored, to_stored};
 use breakwater_meta::{Entry, MetaError, RangeRequest, Txn, prefix_end};
-use breakwater_resources::{Scan, forget_events};
+use breakwater_resources::Scan;
 use breakwater_resources::{name_with_time, window_began};
 use breakwater_transport::{Handler, Inbound, Refusal};
 use breakwater_types::Scope;
@@ -115,7 +115,6 @@ impl Context {
 
     #[boxed]
     pub async fn look_after_snapshots(&self) -> Result<(), String> {
-        forget_events(&self.meta, "elasticache/event/", self.clock.unix_ms()).await.map_err(|e| e.to_string())?;
         // Pieces first: what was made since has a record, and the record is seen.
         let pieces = self.pieces().await.map_err(|e| e.to_string())?;
         let kept = self.schedule().await.map_err(|e| e.to_string())?;

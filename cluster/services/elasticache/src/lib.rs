@@ -29,6 +29,7 @@ mod scaling;
 mod shapes;
 mod shards;
 mod snapshots;
+mod start;
 mod subnet_groups;
 mod tags;
 mod user_groups;
@@ -37,8 +38,7 @@ mod users;
 pub use context::Context;
 pub use health::degraded;
 pub use hosts::Hosts;
-pub use keeper::keep;
-pub use kept::{KeepHandler, keep_snapshots};
+pub use start::start;
 
 use breakwater_aws::{OperationEntry, Protocol, Service, entry};
 use breakwater_resources::On;

@@ -310,7 +310,7 @@ pub async fn create<T: Resource>(
         for shard in &servers {
             ops.push(put(servers::key(&shard.id), shard)?);
         }
-        Ok(Change { compares, ops, response: answer(&servers) })
+        Ok(Change { compares, ops, response: response(&servers) })
     })
     .await
 }

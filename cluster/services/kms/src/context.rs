@@ -3,11 +3,10 @@
 use breakwater_aws::{AwsError, Call};
 use breakwater_build::boxed;
 use breakwater_kms_contract::record::{self, AliasRecord, KeyRecord};
-use breakwater_kms_contract::{Key, Keys, KmsNodes, SERVICES};
-use breakwater_meta::{MetaClient, Mirror};
+use breakwater_kms_contract::{Key, Keys, SERVICES};
+use breakwater_meta::MetaClient;
 use breakwater_resources::{Change, Store, Versioned};
-use breakwater_transport::Transport;
-use breakwater_types::{AccountId, Region, SharedClock, Zone};
+use breakwater_types::{AccountId, SharedClock};
 use serde_json::Value;
 use std::future::Future;
 use std::sync::Arc;
@@ -18,21 +17,6 @@ pub struct Context {
     pub keys: Arc<Keys>,
     pub meta: MetaClient,
     pub clock: SharedClock,
-}
-
-/// Begins to follow keys and kms-nodes. `nodes` mirrors the region's nodes, whose addresses the transport is told elsewhere.
-pub fn start(
-    transport: &Arc<Transport>,
-    meta: &MetaClient,
-    nodes: Arc<Mirror>,
-    zone: &Option<Zone>,
-    region: &Region,
-    clock: &SharedClock,
-) -> Arc<Context> {
-    let nodes = KmsNodes::new(transport.clone(), nodes, zone.clone());
-    let mirror = Mirror::start(meta.clone(), record::PREFIX.to_vec());
-    let keys = Arc::new(Keys::new(mirror, nodes, meta.clone(), region.clone(), clock.clone()));
-    Arc::new(Context { keys, meta: meta.clone(), clock: clock.clone() })
 }
 
 /// How long a change waits to be seen by this node itself.

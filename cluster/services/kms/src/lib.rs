@@ -18,11 +18,12 @@ mod prelude;
 mod rotation;
 mod shapes;
 mod signing;
+mod start;
 mod tags;
 mod upkeep;
 
-pub use context::{Context, start};
-pub use upkeep::keep;
+pub use context::Context;
+pub use start::start;
 
 use breakwater_aws::{OperationEntry, Protocol, Service, entry};
 use on_key::On;

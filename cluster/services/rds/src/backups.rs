@@ -10,8 +10,8 @@ use breakwater_blobs::BlobError;
 use breakwater_build::boxed;
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Compare, Entry, MetaError, Mirror, Op, RangeRequest, Txn, prefix_end};
+use breakwater_resources::Scan;
 use breakwater_resources::window_began;
-use breakwater_resources::{Scan, forget_events};
 use breakwater_sql_contract::{
     BACKUPS, BackupRecord, BackupState, CompleteBackup, DatabaseRecord, PREFIX, archive_key, backup_pieces, log_pieces,
 };
@@ -170,7 +170,6 @@ impl Context {
     /// One look at all backups. `trims`: also at all that is kept of logs.
     #[boxed]
     pub async fn look_after_backups(&self, trims: bool) -> Result<(), String> {
-        forget_events(&self.meta, "rds/event/", self.clock.unix_ms()).await.map_err(|e| e.to_string())?;
         let seen = self.seen().await.map_err(|e| e.to_string())?;
         self.schedule(&seen).await.map_err(|e| e.to_string())?;
         // In this order: what is removed is seen to be gone at the next look.

@@ -28,18 +28,17 @@ mod restore;
 mod shapes;
 mod snapshot_time;
 mod snapshots;
+mod start;
 mod subnet_groups;
 mod subscriptions;
 mod tags;
 mod tokens;
 
-pub use backups::keep_backups;
 pub use context::Context;
 pub use credentials::Credentials;
 pub use health::degraded;
 pub use hosts::Hosts;
-pub use keeper::keep;
-pub use kept::KeepHandler;
+pub use start::start;
 pub use tokens::Tokens;
 
 use breakwater_aws::{OperationEntry, Protocol, Service, entry};

@@ -66,6 +66,7 @@ impl Tokens {
             source: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
             secure: true,
             user_agent: None,
+            provenance: Default::default(),
             received_unix_ms: self.clock.unix_ms(),
             clock: self.clock.clone(),
             span: tracing::Span::current(),

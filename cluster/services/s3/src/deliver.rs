@@ -59,6 +59,7 @@ impl Context {
             source: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
             secure: true,
             user_agent: None,
+            provenance: Default::default(),
             received_unix_ms: self.clock.unix_ms(),
             clock: self.clock.clone(),
             span: tracing::Span::current(),

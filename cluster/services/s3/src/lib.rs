@@ -22,12 +22,12 @@ mod policies;
 mod prelude;
 pub mod record;
 mod settings;
+mod start;
 mod versions;
 
 pub use context::{COPIES_KIB_MAX, Context};
 pub use deliver::{File, Sender};
-pub use expirer::expire;
-pub use keeper::keep;
+pub use start::start;
 pub use versions::Plan;
 
 use breakwater_aws::audit::{DataCall, Pending};

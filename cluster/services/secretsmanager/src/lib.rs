@@ -19,17 +19,17 @@ mod rotator;
 mod secrets;
 mod shapes;
 mod stages;
+mod start;
 mod steps;
 mod tags;
 mod values;
 mod versions;
 
 pub use context::Context;
-pub use deletion::keep;
 pub use functions::Functions;
 pub use logins::{Databases, Login};
 pub use managed::Owned;
-pub use rotator::rotate;
+pub use start::start;
 
 use breakwater_aws::{OperationEntry, Protocol, Service, entry};
 use on_secret::On;

@@ -36,6 +36,7 @@ fn own_call(ctx: &Context, scope: &Scope) -> Call {
         source: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
         secure: true,
         user_agent: None,
+        provenance: Default::default(),
         received_unix_ms: ctx.clock.unix_ms(),
         clock: ctx.clock.clone(),
         span: tracing::Span::current(),

@@ -26,6 +26,7 @@ mod record;
 mod retries;
 mod sending;
 mod signing;
+mod start;
 mod subscriptions;
 mod tags;
 mod topics;
@@ -33,7 +34,6 @@ mod undelivered;
 
 pub use confirmation::{PATH, Pages};
 pub use context::Context;
-pub use delivery::deliver;
 pub use http::Sender;
 pub use limits::KeyedLimit;
 pub use load::Load;
@@ -41,6 +41,7 @@ pub use mail::Mailer;
 pub use notify::Notice;
 pub use on_topic::TopicRules;
 pub use queues::Queues;
+pub use start::{Settings, start};
 pub use undelivered::{Undelivered, undelivered};
 
 use breakwater_aws::{OperationEntry, Protocol, Service, entry};

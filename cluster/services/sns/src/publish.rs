@@ -182,17 +182,17 @@ impl Context {
     ) -> Result<Value, AwsError> {
         let publishers = self.fifo_publishers.of(&Place(&call.scope).topic_arn(&topic.name));
         let _permit = publishers.acquire().await;
-        let response = |id: &str, sequence| json!({"MessageId": id, "SequenceNumber": fifo::shown(sequence)});
+        let describe = |id: &str, sequence| json!({"MessageId": id, "SequenceNumber": fifo::shown(sequence)});
         let plan = || async {
             let mut message = message.clone();
             let next = fifo::next(self.store(), call, topic, ids, &message.id, message.unix_ms).await?;
             let (order, compares, mut ops) = match next {
                 Next::Duplicate(known) => {
-                    return Ok(Change { compares: vec![], ops: vec![], response: answer(&known.id, known.sequence) });
+                    return Ok(Change { compares: vec![], ops: vec![], response: describe(&known.id, known.sequence) });
                 }
                 Next::New(order, compares, ops) => (order, compares, ops),
             };
-            let response = answer(&message.id, order.sequence);
+            let response = describe(&message.id, order.sequence);
             message.order = Some(order);
             ops.extend(deliveries(subscriptions, &message)?);
             Ok(Change { compares, ops, response })

@@ -5,10 +5,11 @@
 mod context;
 mod parameters;
 mod prelude;
+mod start;
 
 pub use context::Context;
-pub use parameters::keep;
 pub use parameters::put::must_match;
+pub use start::start;
 
 use breakwater_aws::{OperationEntry, Protocol, Service, entry};
 use parameters::{describe, get, labels, put, remove, tags};

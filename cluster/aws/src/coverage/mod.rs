@@ -1,5 +1,9 @@
 //! What AWS has and we have, compared: for a service's tests, and as a table for people.
 
+mod members;
+
+pub use members::{model_of, unaccounted_members};
+
 use crate::operation::{Access, Plane, Protocol, Service};
 use breakwater_protocols::Model;
 use std::collections::BTreeSet;
@@ -90,8 +94,9 @@ pub fn table<C>(service: &Service<C>) -> String {
     missing.sort_unstable();
     let (have, all) = (operations.len(), operations.len() + missing.len());
     let mut table = format!("## {}: {have} of {all} operations\n\n", service.name);
-    table.push_str("| operation | action | access level | event | resource | further actions | condition keys |\n");
-    table.push_str("| --- | --- | --- | --- | --- | --- | --- |\n");
+    table.push_str("| operation | action | access level | event | resource | further actions | condition keys ");
+    table.push_str("| refused members | members without effect |\n");
+    table.push_str("| --- | --- | --- | --- | --- | --- | --- | --- | --- |\n");
     for operation in operations {
         let access = match operation.access {
             Access::List => "List",
@@ -107,9 +112,32 @@ pub fn table<C>(service: &Service<C>) -> String {
         let listed = |all: &[&str]| all.iter().map(|one| format!("`{one}`")).collect::<Vec<_>>().join(", ");
         let (keys, further) = (listed(operation.condition_keys), listed(operation.further_actions));
         let (name, action, resource) = (operation.name, operation.action, operation.resource_type.replace('*', "\\*"));
-        table.push_str(&format!("| {name} | `{action}` | {access} | {event} | {resource} | {further} | {keys} |\n"));
+        table.push_str(&format!("| {name} | `{action}` | {access} | {event} | {resource} | {further} | {keys} "));
+        let members = &operation.other_members;
+        table.push_str(&format!("| {} | {} |\n", members.refused.join(", "), members.ignored.join(", ")));
     }
     let missing = if missing.is_empty() { "nothing".to_owned() } else { missing.join(", ") };
     table.push_str(&format!("\nMissing: {missing}.\n"));
     table
+}
+
+/// A service without the type of its context, so that all services fit into one list.
+pub trait Covered: Sync {
+    fn name(&self) -> &'static str;
+    fn table(&self) -> String;
+    fn unaccounted_members(&self) -> Vec<String>;
+}
+
+impl<C> Covered for Service<C> {
+    fn name(&self) -> &'static str {
+        self.name
+    }
+
+    fn table(&self) -> String {
+        table(self)
+    }
+
+    fn unaccounted_members(&self) -> Vec<String> {
+        unaccounted_members(self)
+    }
 }

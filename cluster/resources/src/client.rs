@@ -1,0 +1,147 @@
+//! Calls from one service to another. They go through the front door, so they are authorized and audited like a client's.
+
+use breakwater_aws::{AwsError, Principal};
+use breakwater_build::boxed;
+use breakwater_types::Scope;
+use futures::future::BoxFuture;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::time::Duration;
+
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+
+/// One attempt of a call.
+#[derive(Clone)]
+pub struct ServiceRequest {
+    /// The calling service, as `config.amazonaws.com`.
+    pub caller: &'static str,
+    pub principal: Arc<Principal>,
+    /// Whether the principal is the one that called the calling service. That sets `aws:CalledVia`.
+    pub is_forwarded: bool,
+    /// The called service, as requests are signed for it.
+    pub service: &'static str,
+    pub operation: &'static str,
+    pub input: Value,
+}
+
+/// A role that a service assumes.
+#[derive(Clone)]
+pub struct RoleRequest {
+    pub scope: Scope,
+    pub role_arn: String,
+    pub session_name: String,
+    /// The resource that the service acts for: `aws:SourceArn` in the trust policy.
+    pub source_arn: String,
+    /// Whether it is the service's own linked role, which is created if it is missing.
+    pub is_service_linked: bool,
+}
+
+/// The front door and IAM of this node. Tests replace it.
+pub trait Gateway: Send + Sync + 'static {
+    fn call(&self, request: ServiceRequest) -> BoxFuture<'_, Result<Value, AwsError>>;
+
+    fn get_object(&self, request: ServiceRequest, bytes_max: usize) -> BoxFuture<'_, Result<Vec<u8>, AwsError>>;
+
+    fn put_object(&self, request: ServiceRequest, contents: Vec<u8>) -> BoxFuture<'_, Result<(), AwsError>>;
+
+    /// Fails with `NoSuchEntity` if the role doesn't exist, and with `AccessDenied…` if it doesn't trust the service.
+    fn assume(&self, service: &'static str, role: RoleRequest) -> BoxFuture<'_, Result<Arc<Principal>, AwsError>>;
+}
+
+/// Creates the clients of one calling service.
+#[derive(Clone)]
+pub struct Clients {
+    gateway: Arc<dyn Gateway>,
+    caller: &'static str,
+}
+
+impl Clients {
+    pub fn new(gateway: Arc<dyn Gateway>, caller: &'static str) -> Clients {
+        Clients { gateway, caller }
+    }
+
+    /// Acts with the permissions of the principal that called this service, now or earlier.
+    pub fn as_caller(&self, principal: Arc<Principal>) -> Client {
+        Client { clients: self.clone(), principal, is_forwarded: true, attempts_max: 1 }
+    }
+
+    /// Acts with the permissions of a role. Sessions are cached, but the trust policy is checked each time.
+    #[boxed]
+    pub async fn as_role(&self, role: RoleRequest) -> Result<Client, AwsError> {
+        let principal = self.gateway.assume(self.caller, role).await?;
+        Ok(Client { clients: self.clone(), principal, is_forwarded: false, attempts_max: 1 })
+    }
+}
+
+/// The outcome of a call that may have been retried.
+pub struct Attempted {
+    pub result: Result<Value, AwsError>,
+    /// If so, an earlier attempt may have succeeded without a response.
+    pub was_retried: bool,
+}
+
+/// Calls other services as one principal.
+#[derive(Clone)]
+pub struct Client {
+    clients: Clients,
+    principal: Arc<Principal>,
+    is_forwarded: bool,
+    attempts_max: usize,
+}
+
+impl Client {
+    /// Retries server errors and throttling, twice a second. By default there is one attempt.
+    #[must_use]
+    pub fn with_attempts(self, attempts_max: usize) -> Client {
+        Client { attempts_max, ..self }
+    }
+
+    pub fn principal(&self) -> &Arc<Principal> {
+        &self.principal
+    }
+
+    /// Calls an operation and reads the response into `R`, which is a struct of the members that are needed.
+    pub async fn call<R: DeserializeOwned>(
+        &self,
+        service: &'static str,
+        operation: &'static str,
+        input: Value,
+    ) -> Result<R, AwsError> {
+        let response = self.attempt(service, operation, input).await.result?;
+        R::deserialize(response).map_err(|e| AwsError::internal(format_args!("the response of {operation}: {e}")))
+    }
+
+    /// Like [`Client::call`], for callers that must know whether the call was retried.
+    #[boxed]
+    pub async fn attempt(&self, service: &'static str, operation: &'static str, input: Value) -> Attempted {
+        let (request, mut attempt) = (self.request(service, operation, input), 1);
+        loop {
+            match self.clients.gateway.call(request.clone()).await {
+                Err(e) if attempt < self.attempts_max && (e.status >= 500 || e.code.contains("Throttling")) => {
+                    tokio::time::sleep(RETRY_DELAY).await;
+                    attempt += 1;
+                }
+                result => return Attempted { result, was_retried: attempt > 1 },
+            }
+        }
+    }
+
+    /// Reads an object from S3. A longer one is an error.
+    #[boxed]
+    pub async fn get_object(&self, bucket: &str, key: &str, bytes_max: usize) -> Result<Vec<u8>, AwsError> {
+        let request = self.request("s3", "GetObject", json!({"Bucket": bucket, "Key": key}));
+        self.clients.gateway.get_object(request, bytes_max).await
+    }
+
+    /// Writes an object to S3. `input` has the other members of PutObject.
+    #[boxed]
+    pub async fn put_object(&self, input: Value, contents: Vec<u8>) -> Result<(), AwsError> {
+        self.clients.gateway.put_object(self.request("s3", "PutObject", input), contents).await
+    }
+
+    fn request(&self, service: &'static str, operation: &'static str, input: Value) -> ServiceRequest {
+        let (caller, principal, is_forwarded) = (self.clients.caller, self.principal.clone(), self.is_forwarded);
+        ServiceRequest { caller, principal, is_forwarded, service, operation, input }
+    }
+}

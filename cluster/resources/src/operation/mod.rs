@@ -1,0 +1,245 @@
+//! The one way to declare an operation of the control plane.
+//!
+//! An operation names its resources. The kit loads their tags and policies before authorization, sets the condition keys of
+//! tags, and requires the tagging action from a caller who creates something with tags.
+
+mod names;
+pub mod tagging;
+
+use crate::context::ServiceContext;
+use crate::resource_kind::{ResourceKind, TagsAndPolicy};
+use crate::store::Store;
+use crate::tags::{Tag, Tags, request_tags, resource_tags};
+use breakwater_aws::{
+    Access, Arn, AwsError, Call, ConditionKeys, Operation, OperationEntry, Part, Plane, ResourcePolicy,
+};
+use breakwater_build::boxed;
+use breakwater_policy::{Policy, Use};
+use names::{Action, Names};
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, Deserializer};
+use serde_json::Value;
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+/// Each resource costs a read before the caller is authorized. AWS's operations take at most 100 names.
+const RESOURCES_MAX: usize = 200;
+const DENY_ALL: &str =
+    r#"{"Version":"2012-10-17","Statement":{"Effect":"Deny","Principal":"*","Action":"*","Resource":"*"}}"#;
+
+/// What a request does with tags, and where it has them.
+pub enum RequestTags<R> {
+    None,
+    Adds(fn(&R) -> &[Tag]),
+    Removes(fn(&R) -> &[String]),
+}
+
+/// An operation. [`operation!`](crate::operation!) writes the items that have no default, and [`resource_entry`] lists it.
+pub trait ResourceOperation: 'static {
+    type Context: ServiceContext;
+    type Request: DeserializeOwned + Send + Sync + 'static;
+    const NAME: &'static str;
+    const ACCESS: Access;
+    /// None if the operation acts on no particular resource: policies then name `*`.
+    const KIND: Option<ResourceKind>;
+    /// The IAM action without the service's prefix.
+    const ACTION: &'static str = Self::NAME;
+    const PLANE: Plane = Plane::Control;
+    const TAGS: RequestTags<Self::Request> = RequestTags::None;
+    /// The keys that [`Self::conditions`] sets. Those of tags are added.
+    const CONDITION_KEYS: &'static [&'static str] = &[];
+    /// The actions that [`Self::further_grants`] returns. The tagging action is added.
+    const FURTHER_ACTIONS: &'static [&'static str] = &[];
+
+    /// The name or ARN of the resource of [`Self::KIND`]; `*` if the request names none.
+    fn name(_request: &Self::Request) -> &str {
+        "*"
+    }
+
+    /// Every resource that the caller needs the action on. Each is authorized with its own tags and policy. Override it if
+    /// there are several, or if the request decides the kind.
+    fn resources(request: &Self::Request) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        Ok(Self::KIND.map(|kind| (kind, Self::name(request))).into_iter().collect())
+    }
+
+    /// The resource that gets the request's tags, as an index into [`Self::resources`].
+    const TAGGED_RESOURCE: usize = 0;
+
+    fn conditions(_request: &Self::Request, _keys: &mut ConditionKeys) {}
+
+    /// Other permissions that the request needs, as `iam:PassRole` on a role.
+    fn further_grants(_call: &Call, _request: &Self::Request) -> Vec<(&'static str, Arn)> {
+        Vec::new()
+    }
+
+    fn handle(
+        ctx: &Arc<Self::Context>,
+        call: &Call,
+        request: Self::Request,
+    ) -> impl Future<Output = Result<Value, AwsError>> + Send;
+}
+
+/// Writes the required items of a [`ResourceOperation`]: its name, request, access level, and the kind of its resource if it has
+/// one. The service's `Context` must be in scope.
+#[macro_export]
+macro_rules! operation {
+    ($name:ident, $request:ty, $access:expr $(, $kind:expr)?) => {
+        type Context = Context;
+        type Request = $request;
+        const NAME: &'static str = stringify!($name);
+        const ACCESS: Access = $access;
+        const KIND: Option<$crate::ResourceKind> = [$(Some($kind),)? None][0];
+    };
+}
+
+/// Returns the operation's line in its service's list.
+pub const fn resource_entry<T: ResourceOperation>() -> OperationEntry<T::Context> {
+    breakwater_aws::entry::<Adapter<T>>()
+}
+
+/// A resource as it was stored when the request arrived.
+struct Target {
+    arn: Arn,
+    tags: Tags,
+    policy: Option<ResourcePolicy>,
+}
+
+/// Parses a resource's stored policy. One that can't be parsed denies everything.
+pub fn resource_policy(document: &str) -> Option<ResourcePolicy> {
+    let policy = Policy::parse(document, Use::Resource).or_else(|_| Policy::parse(DENY_ALL, Use::Resource)).ok()?;
+    Some(ResourcePolicy { policy: Arc::new(policy), must_allow: false })
+}
+
+#[boxed]
+async fn load(store: &Store<'_>, call: &Call, kind: ResourceKind, key: &[u8], arn: Arn) -> Result<Target, AwsError> {
+    let mut stored = TagsAndPolicy::default();
+    if let Some(access) = kind.tag_access
+        && let Some(entry) = store.entry(call, key).await?
+    {
+        stored = (access.read)(&entry.value)?;
+    }
+    Ok(Target { arn, tags: stored.tags, policy: stored.policy.as_deref().and_then(resource_policy) })
+}
+
+/// Compiled once for each service, not for each operation.
+#[boxed]
+async fn targets<C: ServiceContext>(
+    ctx: &C,
+    call: &Call,
+    resources: &[(ResourceKind, &str)],
+) -> Result<Vec<Target>, AwsError> {
+    if resources.len() > RESOURCES_MAX {
+        return Err((C::API.invalid)(format!("A request can name at most {RESOURCES_MAX} resources.")));
+    }
+    let mut targets = Vec::new();
+    for &(kind, name) in resources {
+        let location = ctx.locate(call, kind, name).await?;
+        targets.push(load(&ctx.store(), call, kind, &location.key, location.arn).await?);
+    }
+    if targets.is_empty() {
+        targets.push(Target { arn: Arn::any(), tags: Tags::new(), policy: None });
+    }
+    Ok(targets)
+}
+
+struct Prepared<R> {
+    request: R,
+    targets: Vec<Target>,
+}
+
+impl<'de, R: Deserialize<'de>> Deserialize<'de> for Prepared<R> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        R::deserialize(deserializer).map(|request| Prepared { request, targets: Vec::new() })
+    }
+}
+
+struct Adapter<T>(PhantomData<T>);
+
+impl<T: ResourceOperation> Adapter<T> {
+    const SERVICE: &'static str = T::Context::API.name;
+    const OWN_ACTION: &'static Action = &Action::new(Self::SERVICE, T::ACTION);
+    const TAGGING_ACTION: &'static Action = &Action::new(Self::SERVICE, T::Context::API.tagging.add);
+    const ADDS_TAGS: bool = matches!(T::TAGS, RequestTags::Adds(_));
+    const NEEDS_TAGGING_ACTION: bool = Self::ADDS_TAGS && !matches!(T::ACCESS, Access::Tagging);
+    const IS_TAGGED: bool = matches!(T::KIND, Some(ResourceKind { tag_access: Some(_), .. }));
+    const OWN_TAG_KEY: &'static Option<&'static str> = &T::Context::API.tagging.condition_key;
+    const KEYS: &'static Names = &Names::EMPTY
+        .with_if(Self::ADDS_TAGS, &["aws:RequestTag/${TagKey}"])
+        .with_if(Self::IS_TAGGED, &["aws:ResourceTag/${TagKey}"])
+        .with_if(!matches!(T::TAGS, RequestTags::None), &["aws:TagKeys"])
+        .with_if(Self::IS_TAGGED, Self::OWN_TAG_KEY.as_slice())
+        .with_if(true, T::CONDITION_KEYS);
+    const ACTIONS: &'static Names = &Names::EMPTY
+        .with_if(Self::NEEDS_TAGGING_ACTION, &[Self::TAGGING_ACTION.as_str()])
+        .with_if(true, T::FURTHER_ACTIONS);
+
+    fn request_conditions(request: &T::Request, keys: &mut ConditionKeys) {
+        match T::TAGS {
+            RequestTags::Adds(tags) => request_tags(keys, Some(tags(request))),
+            RequestTags::Removes(names) if !names(request).is_empty() => {
+                keys.set_many("aws:TagKeys", names(request).to_vec());
+            }
+            RequestTags::Removes(_) | RequestTags::None => {}
+        }
+        T::conditions(request, keys);
+    }
+
+    fn part<'r>(action: &'static str, request: &'r T::Request, target: &'r Target) -> Part<'r> {
+        let conditions = Box::new(|keys: &mut ConditionKeys| {
+            Self::request_conditions(request, keys);
+            resource_tags(keys, &target.tags, *Self::OWN_TAG_KEY);
+        });
+        Part { action, resource: target.arn.clone(), conditions, policy: target.policy.clone(), owner: None }
+    }
+}
+
+impl<T: ResourceOperation> Operation for Adapter<T> {
+    type Context = T::Context;
+    type Request = Prepared<T::Request>;
+    type Response = Value;
+    const NAME: &'static str = T::NAME;
+    const ACTION: &'static str = Self::OWN_ACTION.as_str();
+    const ACCESS: Access = T::ACCESS;
+    const PLANE: Plane = T::PLANE;
+    const RESOURCE_TYPE: &'static str = match T::KIND {
+        Some(kind) => kind.word,
+        None => "*",
+    };
+    const CONDITION_KEYS: &'static [&'static str] = Self::KEYS.as_slice();
+    const FURTHER_ACTIONS: &'static [&'static str] = Self::ACTIONS.as_slice();
+
+    async fn prepare(ctx: &Arc<T::Context>, call: &Call, prepared: &mut Self::Request) -> Result<(), AwsError> {
+        prepared.targets = targets(&**ctx, call, &T::resources(&prepared.request)?).await?;
+        Ok(())
+    }
+
+    fn conditions(_ctx: &T::Context, _call: &Call, prepared: &Self::Request, keys: &mut ConditionKeys) {
+        Self::request_conditions(&prepared.request, keys);
+    }
+
+    /// Every resource is a part, because each has its own tags and policy.
+    fn resources(_ctx: &T::Context, _call: &Call, _prepared: &Self::Request) -> Vec<Arn> {
+        Vec::new()
+    }
+
+    fn parts<'r>(_ctx: &T::Context, _call: &Call, prepared: &'r Self::Request) -> Vec<Part<'r>> {
+        let Prepared { request, targets } = prepared;
+        let mut parts: Vec<Part<'r>> = targets.iter().map(|target| Self::part(Self::ACTION, request, target)).collect();
+        if let RequestTags::Adds(tags) = T::TAGS
+            && Self::NEEDS_TAGGING_ACTION
+            && !tags(request).is_empty()
+        {
+            let tagged = targets.get(T::TAGGED_RESOURCE).or(targets.last());
+            parts.extend(tagged.map(|target| Self::part(Self::TAGGING_ACTION.as_str(), request, target)));
+        }
+        parts
+    }
+
+    fn further_grants(_ctx: &T::Context, call: &Call, prepared: &Self::Request) -> Vec<(&'static str, Arn)> {
+        T::further_grants(call, &prepared.request)
+    }
+
+    async fn handle(ctx: &Arc<T::Context>, call: &Call, prepared: Self::Request) -> Result<Value, AwsError> {
+        T::handle(ctx, call, prepared.request).await
+    }
+}

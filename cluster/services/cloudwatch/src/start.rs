@@ -1,0 +1,29 @@
+//! Starts CloudWatch on a control node.
+
+use crate::{ALARMS, COMPUTATIONS_MAX, Context, SERVICE};
+use breakwater_metrics::{Batcher, MetricSender};
+use breakwater_metrics_store::MetricsService;
+use breakwater_resources::Platform;
+use breakwater_types::NodeName;
+use std::sync::Arc;
+
+/// `series` is this node's replica of the metrics, and `replicas` names all of them.
+pub fn start(
+    platform: &Platform,
+    series: Arc<MetricsService>,
+    replicas: Vec<NodeName>,
+    sns: Arc<breakwater_sns::Context>,
+) -> Arc<Context> {
+    let context = Arc::new(Context {
+        alarms: platform.mirror(ALARMS),
+        meta: platform.meta.clone(),
+        clock: platform.clock.clone(),
+        batcher: Batcher::start(MetricSender::new(platform.transport.clone(), replicas)),
+        series,
+        sns,
+        computations: Arc::new(tokio::sync::Semaphore::new(COMPUTATIONS_MAX)),
+    });
+    tokio::spawn(crate::alarms::watch::watch(context.clone(), platform.leads()));
+    platform.mount(&SERVICE, &context);
+    context
+}

@@ -1,0 +1,20 @@
+//! Starts KMS on a control node.
+
+use crate::{Context, SERVICE};
+use breakwater_kms_contract::{Keys, KmsNodes, record};
+use breakwater_resources::Platform;
+use breakwater_types::Zone;
+use std::sync::Arc;
+
+/// Returns the keys, for the services that encrypt under them. `zone` is this node's.
+pub fn start(platform: &Platform, zone: Option<Zone>) -> Arc<Keys> {
+    let (meta, clock) = (platform.meta.clone(), platform.clock.clone());
+    let nodes = KmsNodes::new(platform.transport.clone(), platform.nodes.clone(), zone);
+    let mirror = platform.mirror(record::PREFIX);
+    let keys = Arc::new(Keys::new(mirror, nodes, meta.clone(), platform.region.clone(), clock.clone()));
+    let context = Arc::new(Context { keys: keys.clone(), meta, clock });
+    let leads = platform.leads();
+    tokio::spawn(crate::upkeep::keep(context.clone(), Box::new(move || leads())));
+    platform.mount(&SERVICE, &context);
+    keys
+}

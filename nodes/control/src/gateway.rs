@@ -1,0 +1,168 @@
+//! Carries the calls of one service to another through this node's front door, and assumes roles for them.
+
+use crate::service_roles::Assuming;
+use breakwater_aws::audit::Tls;
+use breakwater_aws::{AwsError, HeaderValue, Identity, Principal, Provenance, Recorder, RequestId};
+use breakwater_front::{Front, Origin};
+use breakwater_guard::records::{self, Kind, Role};
+use breakwater_meta::{Entry, MetaClient, Mirror};
+use breakwater_resources::{Gateway, RoleRequest, ServiceRequest};
+use breakwater_types::{AccountId, SharedClock};
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use std::collections::HashMap;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+use tokio::time::Instant;
+
+const SESSION_S: i64 = 3_600;
+/// A cached session is replaced when it has less time left.
+const SESSION_LEFT_S_MIN: i64 = 300;
+const ASSUME_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The service, the role's unique id and the session's name. A role that is created again has another id.
+type SessionKey = (&'static str, String, String);
+
+pub struct FrontGateway {
+    /// The front door is built after the services that use it.
+    pub front: OnceLock<Weak<Front>>,
+    pub meta: MetaClient,
+    /// The mirror of IAM that authorization reads.
+    pub identities: Arc<Mirror>,
+    pub recorder: Arc<dyn Recorder>,
+    pub clock: SharedClock,
+    pub sessions: Mutex<HashMap<SessionKey, Arc<Principal>>>,
+}
+
+fn origin(request: &ServiceRequest) -> Origin {
+    Origin {
+        request_id: RequestId::random(),
+        source: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
+        // The call stays within this process, so `aws:SecureTransport` is true.
+        tls: Some(Tls { version: "TLSv1.3".to_owned(), cipher: "TLS_AES_256_GCM_SHA384".to_owned() }),
+        host: None,
+        user_agent: Some(HeaderValue::from_static(request.caller)),
+        provenance: Provenance { referer: None, called_via: request.is_forwarded.then_some(request.caller) },
+    }
+}
+
+impl FrontGateway {
+    fn front(&self) -> Result<Arc<Front>, AwsError> {
+        let front = self.front.get().and_then(Weak::upgrade);
+        front.ok_or_else(|| AwsError::unavailable("the front door is starting"))
+    }
+
+    async fn stored_role(&self, role: &RoleRequest, deadline: Instant) -> Result<Option<Entry>, AwsError> {
+        let name = role.role_arn.rsplit('/').next().unwrap_or_default();
+        let key = records::key(&role.scope.account, Kind::Role, name);
+        self.meta.get(&key, deadline).await.map_err(AwsError::unavailable)
+    }
+
+    /// Creates a service's linked role on behalf of the account. IAM fixes its trust and permissions, and the call is audited.
+    async fn create_linked_role(&self, service: &'static str, account: &AccountId) -> Result<Value, AwsError> {
+        let root = Principal {
+            access_key_id: String::new(),
+            account: account.clone(),
+            arn: format!("arn:aws:iam::{account}:root"),
+            identity: Identity::Root,
+            session: None,
+        };
+        self.call(ServiceRequest {
+            caller: service,
+            principal: Arc::new(root),
+            is_forwarded: true,
+            service: "iam",
+            operation: "CreateServiceLinkedRole",
+            input: json!({"AWSServiceName": service}),
+        })
+        .await
+    }
+
+    /// Reads the role each time, because its trust policy may have changed.
+    async fn find_role(&self, service: &'static str, role: &RoleRequest, deadline: Instant) -> Result<Role, AwsError> {
+        let mut entry = self.stored_role(role, deadline).await?;
+        if entry.is_none() && role.is_service_linked {
+            let created = self.create_linked_role(service, &role.scope.account).await;
+            entry = self.stored_role(role, deadline).await?;
+            // If the role exists now, the call failed because another one was faster.
+            if entry.is_none() {
+                created?;
+            }
+        }
+        let entry = entry.ok_or_else(|| no_such_role(role))?;
+        if !self.identities.wait_for(entry.mod_revision, deadline).await {
+            return Err(AwsError::unavailable("this node's copy of IAM is behind"));
+        }
+        records::read(&entry.value).map_err(AwsError::internal)
+    }
+
+    async fn assume_role(&self, service: &'static str, request: RoleRequest) -> Result<Arc<Principal>, AwsError> {
+        let deadline = Instant::now() + ASSUME_TIMEOUT;
+        let role = self.find_role(service, &request, deadline).await?;
+        let assuming = Assuming {
+            service,
+            region: &request.scope.region,
+            account: &request.scope.account,
+            role: &role,
+            source_arn: request.source_arn.clone(),
+            session_name: request.session_name.clone(),
+            unix_ms: self.clock.unix_ms(),
+        };
+        // The caller was allowed to pass this ARN, not a role of the same name with another path or account.
+        if assuming.role_arn() != request.role_arn {
+            return Err(no_such_role(&request));
+        }
+        if !assuming.is_trusted() {
+            return Err(AwsError::access_denied(format!("{} doesn't trust {service}", request.role_arn)));
+        }
+        let (key, soon) =
+            ((service, role.id.clone(), request.session_name.clone()), self.clock.unix_s() + SESSION_LEFT_S_MIN);
+        let is_fresh = |cached: &Arc<Principal>| cached.session.as_ref().is_some_and(|s| s.expires_unix_s > soon);
+        if let Some(cached) = self.sessions.lock().get(&key).filter(|cached| is_fresh(cached)) {
+            return Ok(cached.clone());
+        }
+        let session = assuming.session(&*self.recorder, SESSION_S, deadline).await.map_err(AwsError::unavailable)?;
+        let principal = Arc::new(Principal {
+            access_key_id: session.access_key_id.clone(),
+            account: request.scope.account.clone(),
+            arn: session.arn.clone(),
+            identity: Identity::Role(role.name.clone()),
+            session: Some(Arc::new(session)),
+        });
+        let mut sessions = self.sessions.lock();
+        sessions.retain(|_, cached| is_fresh(cached));
+        sessions.insert(key, principal.clone());
+        Ok(principal)
+    }
+}
+
+fn no_such_role(role: &RoleRequest) -> AwsError {
+    AwsError::client("NoSuchEntity", format!("there is no role {}", role.role_arn))
+}
+
+impl Gateway for FrontGateway {
+    fn call(&self, request: ServiceRequest) -> BoxFuture<'_, Result<Value, AwsError>> {
+        Box::pin(async move {
+            let (origin, input) = (origin(&request), request.input.to_string().into());
+            let response =
+                self.front()?.call(request.service, request.operation, request.principal, input, origin).await?;
+            serde_json::from_slice(&response).map_err(AwsError::internal)
+        })
+    }
+
+    fn get_object(&self, request: ServiceRequest, bytes_max: usize) -> BoxFuture<'_, Result<Vec<u8>, AwsError>> {
+        let (origin, input) = (origin(&request), request.input.to_string().into());
+        Box::pin(async move { self.front()?.object(request.principal, input, origin, bytes_max).await })
+    }
+
+    fn put_object(&self, request: ServiceRequest, contents: Vec<u8>) -> BoxFuture<'_, Result<(), AwsError>> {
+        let (origin, input) = (origin(&request), request.input.to_string().into());
+        Box::pin(async move { self.front()?.put_object(request.principal, input, contents.into(), origin).await })
+    }
+
+    fn assume(&self, service: &'static str, role: RoleRequest) -> BoxFuture<'_, Result<Arc<Principal>, AwsError>> {
+        Box::pin(self.assume_role(service, role))
+    }
+}

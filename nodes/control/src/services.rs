@@ -1,0 +1,134 @@
+//! The services of the control plane: the list of all, and the start of each.
+
+use crate::dax::DaxHandler;
+use crate::engines::{self, EnginesHandler};
+use crate::objects::Buckets;
+use crate::settings::Settings;
+use anyhow::{Context, Result};
+use breakwater_audit::AuditService;
+use breakwater_aws::coverage::Covered;
+use breakwater_cloudtrail::delivery::{Delivery, Periods};
+use breakwater_dynamodb as dynamodb;
+use breakwater_guard::Guard;
+use breakwater_kms_contract::Keys;
+use breakwater_metrics_store::MetricsService;
+use breakwater_resources::{ExpireEvents, Platform};
+use breakwater_transport::Kind;
+use breakwater_types::NodeKind;
+use std::sync::Arc;
+
+/// Every service, for `tests/coverage.md` and the tests that are derived from it. A node that mounts another doesn't start.
+pub static SERVICES: &[&dyn Covered] = &[
+    &breakwater_iam::SERVICE,
+    &breakwater_sts::SERVICE,
+    &breakwater_cloudtrail::SERVICE,
+    &breakwater_kms::SERVICE,
+    &breakwater_secretsmanager::SERVICE,
+    &breakwater_ssm::SERVICE,
+    &breakwater_rds::SERVICE,
+    &breakwater_elasticache::SERVICE,
+    &breakwater_dax::SERVICE,
+    &breakwater_sns::SERVICE,
+    &breakwater_s3::SERVICE,
+    &breakwater_config::SERVICE,
+    &breakwater_cloudwatch::SERVICE,
+    &breakwater_autoscaling::SERVICE,
+    &breakwater_cloudformation::SERVICE,
+    &dynamodb::SERVICE,
+    &dynamodb::STREAMS,
+];
+
+/// The parts of the node that only some services need.
+pub struct NodeParts {
+    pub tables: Arc<dynamodb::node::Context>,
+    pub iam: Arc<breakwater_iam::Context>,
+    pub guard: Arc<Guard>,
+    pub audit: Arc<AuditService>,
+    pub series: Arc<MetricsService>,
+}
+
+/// The services whose endpoints the edge forwards to.
+pub type Endpoints = (Arc<breakwater_rds::Context>, Arc<breakwater_dax::Context>, Arc<breakwater_elasticache::Context>);
+
+pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts) -> Result<Endpoints> {
+    let common = &settings.common;
+    // The front door counts requests for unknown services under the first service.
+    platform.mount(&dynamodb::SERVICE, &node.tables);
+    platform.mount(&dynamodb::STREAMS, &node.tables);
+    platform.mount(&breakwater_iam::SERVICE, &node.iam);
+    platform.mount(&breakwater_sts::SERVICE, &node.iam);
+
+    let keys = breakwater_kms::start(platform, common.zone.clone());
+    start_table_tasks(platform, settings, &node.tables, &keys);
+    let front = common.at(settings.front_port);
+    let secrets = breakwater_secretsmanager::start(platform, keys.clone(), settings.functions.clone(), front);
+    breakwater_ssm::start(platform, keys);
+    let sns = breakwater_sns::start(platform, sns_settings(settings)?).map_err(anyhow::Error::msg)?;
+    let (rds, sql_handler) = breakwater_rds::start(platform, settings.databases, sns.clone(), secrets);
+    let dax = breakwater_dax::start(platform, settings.dax);
+    let (caches, cache_handler) = breakwater_elasticache::start(platform, settings.caches);
+    let s3 = breakwater_s3::start(platform);
+    breakwater_config::start(platform, node.audit.clone(), s3.clone());
+    let control = common.control.iter().map(|control| control.name.clone()).collect();
+    let cloudwatch = breakwater_cloudwatch::start(platform, node.series, control, sns);
+    let (clock, recorder) = (platform.clock.clone(), platform.recorder.clone());
+    crate::scaling::start(
+        platform,
+        crate::scaling::Services { dynamodb: node.tables, rds: rds.clone(), cloudwatch, clock, recorder },
+    );
+    breakwater_cloudformation::start(platform);
+    start_cloudtrail(platform, settings, node.audit, s3);
+
+    let kinds = &["rds/event/", "elasticache/event/", "dax/event/"];
+    platform.tasks.spawn(ExpireEvents { meta: platform.meta.clone(), clock: platform.clock.clone(), kinds });
+    let dax_handler = Arc::new(DaxHandler::new(platform.clone(), node.guard, dax.hosts.clone()));
+    let engines = EnginesHandler { sql: sql_handler, dax: dax_handler, caches: cache_handler };
+    platform.transport.register(Kind::Engines, &engines::CALLERS, Arc::new(engines));
+    for name in &platform.mounts.lock().service_names {
+        anyhow::ensure!(SERVICES.iter().any(|service| service.name() == *name), "{name} is missing from SERVICES");
+    }
+    Ok((rds, dax, caches))
+}
+
+fn sns_settings(settings: &Settings) -> Result<breakwater_sns::Settings> {
+    let ca_pem = std::fs::read(settings.common.identity_dir.join("ca.pem")).context("the region's authority")?;
+    Ok(breakwater_sns::Settings { url: settings.url.clone(), smtp: settings.smtp, sqs: settings.sqs.clone(), ca_pem })
+}
+
+/// Starts backups, decrypts the data keys of tables for data nodes, and follows whether their KMS keys can be used.
+fn start_table_tasks(
+    platform: &Platform,
+    settings: &Settings,
+    tables: &Arc<dynamodb::node::Context>,
+    keys: &Arc<Keys>,
+) {
+    tables.keys.get_or_init(|| keys.clone());
+    let handler = dynamodb::node::TableKeysHandler { context: tables.clone(), keys: keys.clone() };
+    platform.transport.register(Kind::TableKeys, &[NodeKind::Dynamo], Arc::new(handler));
+    let leads = platform.leads();
+    tokio::spawn(dynamodb::node::watch_keys(
+        tables.clone(),
+        keys.clone(),
+        Box::new(move || leads()),
+        settings.table_keys_every,
+    ));
+    tokio::spawn(dynamodb::backups::keep(tables.clone(), platform.blobs.clone(), platform.leads()));
+}
+
+fn start_cloudtrail(
+    platform: &Platform,
+    settings: &Settings,
+    audit: Arc<AuditService>,
+    s3: Arc<breakwater_s3::Context>,
+) {
+    let periods = Periods {
+        files: settings.trail_files_every,
+        digests: settings.trail_digests_every,
+        stragglers: settings.trail_stragglers,
+    };
+    let (meta, clock, blobs) = (platform.meta.clone(), platform.clock.clone(), platform.blobs.clone());
+    let (region, buckets) = (platform.region.clone(), Arc::new(Buckets(s3)));
+    tokio::spawn(Delivery::new(audit.clone(), blobs, meta.clone(), clock.clone(), region, periods, buckets).run());
+    let context = breakwater_cloudtrail::Context { audit, clock, meta, formats: platform.formats.clone() };
+    platform.mount(&breakwater_cloudtrail::SERVICE, &Arc::new(context));
+}

@@ -1,0 +1,39 @@
+//! Tests that are derived from the list of services. `scripts/coverage` writes `tests/coverage.md` with the first.
+
+use breakwater_control::SERVICES;
+use std::path::PathBuf;
+
+const HEAD: &str = "# What each service can do
+
+`scripts/coverage` writes this file from the lists that requests are routed by, and a test fails if it is out of date.
+
+| column | meaning |
+| --- | --- |
+| action, access level | the operation's action in IAM |
+| event | whether CloudTrail records a management or a data event |
+| resource | the resource type that a policy names; `*` for none in particular |
+| further actions | other permissions that a request may need, as for tags or for passing a role |
+| condition keys | the keys that it sets besides the global ones |
+| refused members | a request that sets one fails, unless the value is false or empty |
+| members without effect | accepted and ignored. Every other top-level member is read, or refused depending on its value |
+
+";
+
+#[test]
+fn the_coverage_table_is_up_to_date() {
+    let file = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/coverage.md");
+    let tables: Vec<String> = SERVICES.iter().map(|service| service.table()).collect();
+    let current = format!("{HEAD}{}", tables.join("\n"));
+    if std::env::var_os("BREAKWATER_WRITE_COVERAGE").is_some() {
+        std::fs::write(&file, &current).unwrap();
+    }
+    let written = std::fs::read_to_string(&file).unwrap_or_default();
+    let missing = current.lines().find(|line| !written.lines().any(|old| old == *line));
+    assert!(written == current, "tests/coverage.md is stale: run scripts/coverage. It lacks {missing:?}");
+}
+
+#[test]
+fn no_member_of_a_request_is_dropped_silently() {
+    let problems: Vec<String> = SERVICES.iter().flat_map(|service| service.unaccounted_members()).collect();
+    assert!(problems.is_empty(), "\n{}", problems.join("\n"));
+}
