@@ -105,14 +105,9 @@ fn start_table_tasks(
     tables.keys.get_or_init(|| keys.clone());
     let handler = dynamodb::node::TableKeysHandler { context: tables.clone(), keys: keys.clone() };
     platform.transport.register(Kind::TableKeys, &[NodeKind::Dynamo], Arc::new(handler));
-    let leads = platform.leads();
-    tokio::spawn(dynamodb::node::watch_keys(
-        tables.clone(),
-        keys.clone(),
-        Box::new(move || leads()),
-        settings.table_keys_every,
-    ));
-    tokio::spawn(dynamodb::backups::keep(tables.clone(), platform.blobs.clone(), platform.leads()));
+    let interval = settings.table_keys_every;
+    platform.tasks.spawn(dynamodb::node::KeyStateTask { context: tables.clone(), keys: keys.clone(), interval });
+    platform.tasks.spawn(dynamodb::backups::BackupTask { context: tables.clone(), blobs: platform.blobs.clone() });
 }
 
 fn start_cloudtrail(

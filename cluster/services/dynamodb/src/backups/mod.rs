@@ -8,4 +8,4 @@
 pub mod record;
 mod worker;
 
-pub use worker::keep;
+pub use worker::BackupTask;

@@ -11,15 +11,16 @@ use crate::rpc::{ScanRead, Select, StartKey, WriteAction};
 use crate::tables::{self, TableRecord, TableStatus};
 use breakwater_aws::{AwsError, Call, Identity, Principal, RequestId};
 use breakwater_blobs::{Also, BlobError, Blobs};
-use breakwater_build::boxed;
 use breakwater_items::json::{WireItem, WireItemRef};
 use breakwater_items::key::PrimaryKey;
 use breakwater_meta::records::{from_stored, to_stored};
-use breakwater_meta::{Compare, Entry, MetaError, Op, Txn};
+use breakwater_meta::{Compare, Entry, MetaError, Mirror, Op, Txn};
+use breakwater_resources::{Pass, Task, TaskError};
 use breakwater_types::Scope;
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
+use futures::FutureExt;
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -27,7 +28,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::time::Instant;
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const SCAN_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 const BLOB_TIMEOUT: Duration = Duration::from_secs(60);
 /// The size of the items in one file, before compression.
@@ -82,37 +83,50 @@ fn with_cause(e: &AwsError) -> String {
     format!("{e}: {}", e.cause.as_deref().unwrap_or_default())
 }
 
-/// Runs on every control node, but acts only on the leader.
-#[boxed]
-pub async fn keep(ctx: Arc<Context>, blobs: Arc<Blobs>, leads: Arc<dyn Fn() -> bool + Send + Sync>) {
-    let mut changed = ctx.tables.changed();
-    loop {
-        let mut has_more = false;
-        if leads() {
-            for entry in ctx.tables.scan_prefix(crate::tables::ALL) {
-                let done = if let Some(scope) = scope_of(&entry.key, BACKUPS) {
-                    back_up(&ctx, &blobs, &scope, &entry.key).await
-                } else if let Some(scope) = scope_of(&entry.key, RESTORES) {
-                    restore(&ctx, &blobs, &scope, &entry.key).await
-                } else {
-                    Ok(false)
-                };
-                match done {
-                    Ok(more) => has_more |= more,
-                    Err(error) => {
-                        let key = String::from_utf8_lossy(&entry.key).into_owned();
-                        tracing::warn!(error, key, "failed to advance backup or restore, will retry");
-                    }
-                }
-            }
+/// Each pass advances every unfinished backup and restore by one file.
+pub struct BackupTask {
+    pub context: Arc<Context>,
+    pub blobs: Arc<Blobs>,
+}
+
+impl Task for BackupTask {
+    const NAME: &'static str = "dynamodb.backups";
+    const INTERVAL: Duration = Duration::from_secs(1);
+    /// A pass can be long when many tables are being restored. Each of its calls has a timeout of its own.
+    const TIMEOUT: Duration = Duration::from_secs(3_600);
+    type State = ();
+
+    fn wakes_on(&self) -> Option<&Mirror> {
+        Some(&self.context.tables)
+    }
+
+    async fn run_once(&self, pass: &Pass, (): &mut ()) -> Result<(), TaskError> {
+        let (ctx, blobs, mut has_more) = (&self.context, &*self.blobs, false);
+        for entry in ctx.tables.scan_prefix(tables::ALL) {
+            let key = &entry.key[..];
+            let step = if let Some(scope) = scope_of(key, BACKUPS)
+                && pass.decode::<Backup>(&entry).is_some_and(|backup| backup.record.state != State::Available)
+            {
+                async move { back_up(ctx, blobs, &scope, key).await }.boxed()
+            } else if let Some(scope) = scope_of(key, RESTORES)
+                && pass.decode::<Restore>(&entry).is_some_and(|restore| !restore.record.is_filled)
+            {
+                async move { restore(ctx, blobs, &scope, key).await }.boxed()
+            } else {
+                continue;
+            };
+            let work = async {
+                has_more |= step.await.map_err(TaskError::Other)?;
+                Ok(())
+            };
+            pass.process("task.table_backup", (key, entry.mod_revision), work).await;
         }
-        if !has_more {
-            tokio::select! {
-                _ = changed.changed() => {}
-                () = tokio::time::sleep(POLL_INTERVAL) => {}
-            }
-            tokio::time::sleep(RETRY_DELAY).await;
+        match has_more {
+            true => pass.run_again_in(Duration::ZERO),
+            // Any service's write changes the mirror and starts a pass, so this limits the rate of scans.
+            false => tokio::time::sleep(SCAN_INTERVAL_MIN).await,
         }
+        Ok(())
     }
 }
 

@@ -24,4 +24,4 @@ pub use rebuilding::work_without_me;
 pub use replicas::{Replicas, status_of};
 pub use states::reconcile;
 pub use streams::event_name;
-pub use table_keys::{TableKeysHandler, context as key_context, watch_keys};
+pub use table_keys::{KeyStateTask, TableKeysHandler, context as key_context};

@@ -11,6 +11,7 @@ use breakwater_kms_contract::spec::Algorithm;
 use breakwater_kms_contract::{EncryptionContext, Keys};
 use breakwater_meta::records::{NODES, NodeRecord, from_message, from_stored, to_stored};
 use breakwater_meta::{Compare, Op, Txn};
+use breakwater_resources::{Pass, Task, TaskError};
 use breakwater_transport::Kind;
 use breakwater_transport::{CallError, Handler, Inbound, Refusal, Transport};
 use breakwater_types::{NodeKind, NodeName, Scope};
@@ -127,43 +128,52 @@ fn is_usable(keys: &Keys, table: &TableRecord, encryption: &EncryptionRecord) ->
     keys.named(&table.scope.account, &encryption.key_arn).is_ok_and(|key| key.must_be_enabled().is_ok())
 }
 
-/// Records in each table whether its KMS key is usable, which front doors check. It acts only while `leads` returns
-/// true.
-pub async fn watch_keys(
-    ctx: Arc<Context>,
-    keys: Arc<Keys>,
-    leads: Box<dyn Fn() -> bool + Send + Sync>,
-    every: Duration,
-) {
-    loop {
-        tokio::time::sleep(every).await;
-        if !leads() || !keys.mirror.is_fresh() {
-            continue;
+/// Records in each table whether its KMS key is usable, which front doors check.
+pub struct KeyStateTask {
+    pub context: Arc<Context>,
+    pub keys: Arc<Keys>,
+    pub interval: Duration,
+}
+
+impl Task for KeyStateTask {
+    const NAME: &'static str = "dynamodb.table_keys";
+    /// This is only the delay before the first pass. Later passes follow the configured `interval`.
+    const INTERVAL: Duration = Duration::from_secs(1);
+    type State = ();
+
+    async fn run_once(&self, pass: &Pass, (): &mut ()) -> Result<(), TaskError> {
+        pass.run_again_in(self.interval);
+        if !self.keys.mirror.is_fresh() {
+            return Ok(());
         }
-        for (revision, table) in ctx.all_tables() {
+        for (revision, table) in self.context.all_tables() {
             let Some(encryption) = &table.encryption else { continue };
-            let is_usable = is_usable(&keys, &table, encryption);
+            let is_usable = is_usable(&self.keys, &table, encryption);
             if is_usable != encryption.unusable_unix_ms.is_some() {
                 continue;
             }
-            let mut changed = (*table).clone();
-            let now = (!is_usable).then(|| ctx.settings.clock.unix_ms());
-            changed.encryption = Some(EncryptionRecord { unusable_unix_ms: now, ..encryption.clone() });
-            let at = tables::key(&table.scope, &table.name);
-            let Ok(value) = changed.to_stored() else { continue };
-            let compares = vec![Compare::ModRevision(at.clone(), revision)];
-            let txn = Txn { compares, success: vec![Op::put(at, value)], failure: vec![] };
-            match ctx.meta.txn(txn, Instant::now() + REQUEST_TIMEOUT).await {
-                Ok(_) => tracing::info!(
-                    table = table.name,
-                    key = encryption.key_arn,
-                    is_usable,
-                    "state of table's KMS key changed"
-                ),
-                Err(e) => {
-                    tracing::warn!(table = table.name, error = %e, "failed to record state of KMS key, will retry")
+            let key = tables::key(&table.scope, &table.name);
+            let work = async {
+                let unusable_unix_ms = (!is_usable).then(|| self.context.settings.clock.unix_ms());
+                let mut changed = (*table).clone();
+                changed.encryption = Some(EncryptionRecord { unusable_unix_ms, ..encryption.clone() });
+                let txn = Txn {
+                    compares: vec![Compare::ModRevision(key.clone(), revision)],
+                    success: vec![Op::put(key.clone(), changed.to_stored().map_err(TaskError::Other)?)],
+                    failure: vec![],
+                };
+                if self.context.meta.txn(txn, Instant::now() + REQUEST_TIMEOUT).await?.succeeded {
+                    tracing::info!(
+                        table = table.name,
+                        key = encryption.key_arn,
+                        is_usable,
+                        "state of table's KMS key changed"
+                    );
                 }
-            }
+                Ok(())
+            };
+            pass.process("task.table_key", (&key, revision), work).await;
         }
+        Ok(())
     }
 }
