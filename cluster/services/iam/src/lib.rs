@@ -191,11 +191,15 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     entry::<user_credentials::ResetServiceSpecificCredential>(),
     entry::<user_credentials::Update<user_credentials::ServiceSpecificCredential>>(),
     entry::<user_credentials::Delete<user_credentials::ServiceSpecificCredential>>(),
-    entry::<saml_providers::CreateSamlProvider>(),
+    entry::<saml_providers::CreateSamlProvider>()
+        .refuses(&["AddPrivateKey", "AssertionEncryptionMode"], saml_providers::encryption_unsupported),
     entry::<saml_providers::DeleteSamlProvider>(),
     entry::<saml_providers::GetSamlProvider>(),
     entry::<saml_providers::ListSamlProviders>(),
-    entry::<saml_providers::UpdateSamlProvider>(),
+    entry::<saml_providers::UpdateSamlProvider>().refuses(
+        &["AddPrivateKey", "AssertionEncryptionMode", "RemovePrivateKey"],
+        saml_providers::encryption_unsupported,
+    ),
     entry::<tagging::TagResource<tagging::OfSamlProvider>>(),
     entry::<tagging::UntagResource<tagging::OfSamlProvider>>(),
     entry::<tagging::ListTags<tagging::OfSamlProvider>>(),

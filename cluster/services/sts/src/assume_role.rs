@@ -32,7 +32,6 @@ pub struct Request {
     serial_number: Option<String>,
     token_code: Option<String>,
     source_identity: Option<String>,
-    provided_contexts: Option<Value>,
     /// The time of the MFA authentication in this request.
     #[serde(skip)]
     mfa_unix_s: Option<i64>,
@@ -119,12 +118,6 @@ impl Operation for AssumeRole {
             session::session_name(Some(source), "sourceIdentity")?;
         }
         session::external_id(request.external_id.as_deref())?;
-        if request.provided_contexts.is_some() {
-            // A caller that asks for a restricting context must not get a session without it.
-            return Err(errors::validation(
-                "ProvidedContexts is not supported: this region knows no context providers.",
-            ));
-        }
         session::duration(request.duration_seconds, 3_600, 43_200)?;
         let transitive = request.transitive_tag_keys.as_deref().unwrap_or_default();
         session::tags(request.tags.as_deref().unwrap_or_default(), transitive)?;

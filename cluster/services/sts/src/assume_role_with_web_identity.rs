@@ -25,7 +25,6 @@ pub struct Request {
     role_arn: Option<String>,
     role_session_name: Option<String>,
     web_identity_token: Option<String>,
-    provider_id: Option<String>,
     #[serde(default, deserialize_with = "check::list")]
     policy_arns: Option<Vec<PolicyArn>>,
     policy: Option<String>,
@@ -108,10 +107,6 @@ impl Operation for AssumeRoleWithWebIdentity {
                 "webIdentityToken",
                 "Member must have length between 4 and 20000, inclusive",
             ));
-        }
-        if request.provider_id.is_some() {
-            // ProviderId is for OAuth 2.0 access tokens, which AWS accepts only from Amazon and Facebook.
-            return Err(invalid_token("The provider id is not supported for OpenID Connect ID tokens"));
         }
         session::duration(request.duration_seconds, 3_600, 43_200)?;
         session::policies(request.policy.as_deref(), request.policy_arns.as_deref()).map(|_| ())

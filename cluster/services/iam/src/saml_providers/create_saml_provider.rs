@@ -14,10 +14,6 @@ pub struct Request {
     #[serde(rename = "Tags")]
     #[serde(default, deserialize_with = "check::list")]
     tags: Option<Vec<Tag>>,
-    #[serde(rename = "AssertionEncryptionMode")]
-    encryption: Option<String>,
-    #[serde(rename = "AddPrivateKey")]
-    private_key: Option<String>,
 }
 
 impl Operation for CreateSamlProvider {
@@ -51,9 +47,6 @@ impl Operation for CreateSamlProvider {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         ctx.needs_format(TRAILS)?;
         let name = super::name(request.name.as_deref())?;
-        if request.encryption.is_some() || request.private_key.is_some() {
-            return Err(errors::invalid_input("Encrypted assertions are not supported by this region."));
-        }
         let (metadata, valid_until_unix_s) = super::metadata(request.metadata.as_deref(), ctx.now())?;
         let mut tags = BTreeMap::new();
         check::tag(&mut tags, request.tags.as_deref().unwrap_or_default())?;

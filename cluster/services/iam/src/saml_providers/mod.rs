@@ -52,6 +52,11 @@ fn metadata(value: Option<&str>, now: i64) -> Result<(&str, i64), AwsError> {
     Ok((value, metadata.valid_until_unix_s.unwrap_or(now + VALID_S)))
 }
 
+/// The error for the members that configure encrypted assertions.
+pub(crate) fn encryption_unsupported(_message: String) -> AwsError {
+    errors::invalid_input("Encrypted assertions are not supported by this region.")
+}
+
 pub fn arn(account: &breakwater_types::AccountId, name: &str) -> String {
     records::arn(account, Kind::SamlProvider, "/", name)
 }

@@ -10,12 +10,6 @@ pub struct Request {
     metadata: Option<String>,
     #[serde(rename = "SAMLProviderArn")]
     arn: Option<String>,
-    #[serde(rename = "AssertionEncryptionMode")]
-    encryption: Option<String>,
-    #[serde(rename = "AddPrivateKey")]
-    private_key: Option<String>,
-    #[serde(rename = "RemovePrivateKey")]
-    removed_key: Option<String>,
 }
 
 impl Operation for UpdateSamlProvider {
@@ -33,9 +27,6 @@ impl Operation for UpdateSamlProvider {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-        if request.encryption.is_some() || request.private_key.is_some() || request.removed_key.is_some() {
-            return Err(errors::invalid_input("Encrypted assertions are not supported by this region."));
-        }
         let (metadata, valid_until_unix_s) = super::metadata(request.metadata.as_deref(), ctx.now())?;
         let account = &call.principal.account;
         ctx.change(call, || async {
