@@ -19,7 +19,7 @@ struct TenMinutes;
 
 impl Source for TenMinutes {
     fn search(&self, expression: &str, _: &str, _: Option<i64>, budget: &Budget) -> Result<Vec<Line>, String> {
-        Search::read(expression)?;
+        Search::parse(expression)?;
         let lines = vec![line("found", &[(60, 1e308), (120, -1e308)]), line("empty", &[])];
         budget.reserve(lines.iter().map(Line::size).sum())?;
         Ok(lines)
@@ -49,7 +49,7 @@ pub(crate) fn math(data: &[u8]) {
 }
 
 pub(crate) fn search(data: &[u8]) {
-    let Some(search) = std::str::from_utf8(data).ok().and_then(|text| Search::read(text).ok()) else { return };
+    let Some(search) = std::str::from_utf8(data).ok().and_then(|text| Search::parse(text).ok()) else { return };
     let account = AccountId::new("111122223333").expect("an account");
     let metric = MetricName::new(&account, "AWS/EC2", "CPUUtilization", &[("InstanceId", "i-0ab12")]);
     search.accepts(&metric);
@@ -59,14 +59,14 @@ pub(crate) fn search(data: &[u8]) {
 /// A rule depends only on the children that it lists, and its negation has the opposite result.
 pub(crate) fn rule(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
-    let Ok(rule) = Rule::read(text) else { return };
+    let Ok(rule) = Rule::parse(text) else { return };
     let children = rule.children();
     let state = |name: &str| {
         assert!(children.contains(name));
         [Some(State::Alarm), Some(State::Ok), Some(State::InsufficientData), None][name.len() % 4]
     };
     let holds = rule.holds(&state);
-    if let Ok(negated) = Rule::read(&format!("NOT ({text})")) {
+    if let Ok(negated) = Rule::parse(&format!("NOT ({text})")) {
         assert_eq!(negated.holds(&state), !holds);
     }
 }

@@ -13,7 +13,7 @@ fn two_parts(data: &[u8]) -> Option<(&str, &str)> {
 pub(crate) fn filter(data: &[u8]) {
     let Some((policy, message)) = two_parts(data) else { return };
     let message = serde_json::from_str(message).unwrap_or_default();
-    let matches = |nests| Filter::read(policy, nests).map(|filter| filter.takes(&message, &mut Budget::default()));
+    let matches = |nests| Filter::parse(policy, nests).map(|filter| filter.matches(&message, &mut Budget::default()));
     let (of_attributes, of_body) = (matches(false), matches(true));
     if of_attributes.is_ok() && !policy.contains(['.', '\\']) {
         assert_eq!(of_attributes, of_body);
@@ -32,7 +32,7 @@ pub(crate) fn allowed_pattern(data: &[u8]) {
 }
 
 pub(crate) fn schedule(data: &[u8]) {
-    let Some(schedule) = std::str::from_utf8(data).ok().and_then(Schedule::read) else { return };
+    let Some(schedule) = std::str::from_utf8(data).ok().and_then(Schedule::parse) else { return };
     // A minute in December 2026.
     let created = 29_963_520;
     let due = (created..created + 60).filter(|minute| schedule.is_due(*minute, created)).count();

@@ -3,7 +3,7 @@
 use super::*;
 use breakwater_aws::authorize::About;
 use breakwater_iam::shapes;
-use breakwater_sns::{TopicRules, undelivered};
+use breakwater_sns::{TopicPermissions, undelivered};
 use breakwater_types::Scope;
 use layout::{moment, or_dash, part, scrolled};
 
@@ -58,8 +58,10 @@ async fn undelivered_messages(visitor: &Visitor<'_>, name: &str, arn: &str) -> R
     let console = visitor.console;
     let scope = Scope::new(visitor.session.person.account.clone(), console.region.clone());
     let (meta, deadline) = (&console.iam.meta, console.deadline());
-    let read =
-        futures::try_join!(TopicRules::find(meta, &scope, name, deadline), undelivered(meta, &scope, name, deadline));
+    let read = futures::try_join!(
+        TopicPermissions::find(meta, &scope, name, deadline),
+        undelivered(meta, &scope, name, deadline)
+    );
     let (rules, all) = read.map_err(|e| AwsError::unavailable(e.to_string()))?;
     let may_read = rules.is_some_and(|rules| {
         let about = About {
@@ -81,7 +83,7 @@ async fn undelivered_messages(visitor: &Visitor<'_>, name: &str, arn: &str) -> R
                     tr {
                         td { (moment(one.unix_ms.div_euclid(1_000))) }
                         td.name { (one.endpoint) }
-                        td { (one.why) }
+                        td { (one.reason) }
                         @if may_read {
                             td { (or_dash(one.subject.as_deref().unwrap_or_default())) }
                             td.name { (one.text) }

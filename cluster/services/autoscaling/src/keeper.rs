@@ -175,7 +175,7 @@ async fn note(ctx: &Context, target: &Target, capacity: i64, cause: String, erro
 async fn schedules(ctx: &Context) {
     let now = ctx.clock.unix_ms().div_euclid(60_000);
     for mut known in all::<Scheduled>(ctx, "scheduled") {
-        let read = || Schedule::read(&known.record.schedule);
+        let read = || Schedule::parse(&known.record.schedule);
         let Some(Some(schedule)) = crash_guard::run_blocking("task.scaling", &known.key, known.revision, read) else {
             continue;
         };

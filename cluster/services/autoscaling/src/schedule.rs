@@ -51,7 +51,7 @@ fn field(text: &str, (first, last, names): (u16, u16, &[&str])) -> Option<Option
 }
 
 impl Schedule {
-    pub fn read(text: &str) -> Option<Schedule> {
+    pub fn parse(text: &str) -> Option<Schedule> {
         let (kind, rest) = text.trim().split_once('(')?;
         let inner = rest.strip_suffix(')')?.trim();
         match kind {
@@ -127,7 +127,7 @@ mod tests {
             ("cron(0 0 1,15,21 DEC ? *)", minute(21, 0, 0), minute(22, 0, 0)),
             ("rate(2 hours)", minute(21, 2, 0), minute(21, 1, 0)),
         ] {
-            let schedule = Schedule::read(text).unwrap();
+            let schedule = Schedule::parse(text).unwrap();
             assert!(schedule.is_due(due, minute(21, 0, 0)) && !schedule.is_due(not, minute(21, 0, 0)), "{text}");
         }
     }
@@ -144,7 +144,7 @@ mod tests {
             "at(tomorrow)",
             "cron(*/0 * * * * *)",
         ] {
-            assert_eq!(Schedule::read(text), None, "{text}");
+            assert_eq!(Schedule::parse(text), None, "{text}");
         }
     }
 }

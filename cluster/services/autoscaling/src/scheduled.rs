@@ -36,7 +36,7 @@ async fn put_action(ctx: &Arc<Context>, call: &Call, request: PutRequest) -> Res
     if request.timezone.as_deref().is_some_and(|zone| !["UTC", "Etc/UTC", "GMT"].contains(&zone)) {
         return Err(invalid("Schedules of this region are in UTC."));
     }
-    if request.schedule.as_deref().is_some_and(|schedule| Schedule::read(schedule).is_none()) {
+    if request.schedule.as_deref().is_some_and(|schedule| Schedule::parse(schedule).is_none()) {
         return Err(invalid("Schedule must be at(yyyy-mm-ddThh:mm:ss), rate(value unit) or cron(fields)."));
     }
     let name = &request.scheduled_action_name;

@@ -284,7 +284,7 @@ impl math::Source for StoredMetrics<'_> {
         if self.searches.get() > SEARCHES_MAX {
             return Err(format!("a request has at most {SEARCHES_MAX} searches"));
         }
-        let search = Search::read(expression)?;
+        let search = Search::parse(expression)?;
         let statistic = Statistic::read(statistic).ok_or_else(|| format!("{statistic} is no statistic"))?;
         let period_s = period_s.unwrap_or(300);
         check(period_s).map_err(|e| e.message.into_owned())?;

@@ -104,7 +104,7 @@ impl Term {
 }
 
 impl Search {
-    pub fn read(text: &str) -> Result<Search, String> {
+    pub fn parse(text: &str) -> Result<Search, String> {
         let malformed = || "the search expression can't be read".to_owned();
         if text.chars().count() > CHARS_MAX {
             return Err(format!("a search expression has at most {CHARS_MAX} characters"));
@@ -269,7 +269,7 @@ mod tests {
             ("InstanceId=\"i-0ab12\"", true),
             ("ORDERS OR EC", true),
         ] {
-            assert_eq!(Search::read(text).unwrap().accepts(&metric), fits, "{text}");
+            assert_eq!(Search::parse(text).unwrap().accepts(&metric), fits, "{text}");
         }
     }
 
@@ -278,7 +278,7 @@ mod tests {
         for text in
             ["{AWS/EC2", "(a", "a )", "a OR", "=b", "NOT", &"NOT ".repeat(200), &"(".repeat(1_000), &"a".repeat(2_000)]
         {
-            assert!(Search::read(text).is_err(), "{text}");
+            assert!(Search::parse(text).is_err(), "{text}");
         }
     }
 
@@ -287,7 +287,7 @@ mod tests {
 
         #[test]
         fn any_text_is_read_without_harm(text in r#"([a-zé{}()="' ,]|AND|OR|NOT| ){0,40}"#) {
-            let _ = Search::read(&text);
+            let _ = Search::parse(&text);
         }
     }
 }

@@ -133,7 +133,7 @@ pub async fn notices(
             "Event Categories": [told.category],
             "Event Message": told.message,
         });
-        let notice = breakwater_sns::Notice {
+        let notice = breakwater_sns::ServiceMessage {
             service: "events.rds.amazonaws.com",
             source_arn: &arn,
             scope: told.scope,
@@ -165,7 +165,7 @@ impl Context {
 
     /// Whether the topic is there and takes messages of this service.
     async fn check_topic(&self, call: &Call, topic: &str) -> Result<(), AwsError> {
-        let notice = breakwater_sns::Notice {
+        let notice = breakwater_sns::ServiceMessage {
             service: "events.rds.amazonaws.com",
             source_arn: topic,
             scope: &call.scope,

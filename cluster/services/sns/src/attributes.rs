@@ -166,7 +166,7 @@ pub fn of_topic(scope: &Scope, topic: &Topic, subscriptions: &[Subscription]) ->
 pub fn filter(subscription: &Subscription) -> Result<Option<(Filter, bool)>, String> {
     let of_body = subscription.attributes.get("FilterPolicyScope").is_some_and(|scope| scope == "MessageBody");
     let policy = subscription.attributes.get("FilterPolicy");
-    policy.map(|policy| Filter::read(policy, of_body).map(|filter| (filter, of_body))).transpose()
+    policy.map(|policy| Filter::parse(policy, of_body).map(|filter| (filter, of_body))).transpose()
 }
 
 pub fn set_subscription(subscription: &mut Subscription, name: &str, value: &str) -> Result<(), AwsError> {

@@ -271,7 +271,7 @@ fn in_network(text: &str, network: IpAddr, bits: u32) -> bool {
 }
 
 impl Rule {
-    fn takes(&self, value: &Value) -> bool {
+    fn matches(&self, value: &Value) -> bool {
         let text = value.as_str();
         match self {
             Rule::OneOf(set) => set.contains(value),
@@ -279,7 +279,7 @@ impl Rule {
             Rule::Suffix(suffix) => text.is_some_and(|text| text.ends_with(suffix)),
             Rule::IgnoreCase(wanted) => text.is_some_and(|text| text.to_lowercase() == *wanted),
             Rule::Wildcard(pattern) => text.is_some_and(|text| matches_wildcard(pattern, text)),
-            Rule::Not(rule) => !rule.takes(value),
+            Rule::Not(rule) => !rule.matches(value),
             Rule::Numeric(all) => value.as_f64().is_some_and(|value| {
                 all.iter().all(|(comparison, bound)| match comparison {
                     Comparison::Equal => value == *bound,
@@ -329,11 +329,11 @@ fn values<'v>(
 }
 
 impl Clause {
-    fn takes(&self, message: &Value, budget: &mut Budget) -> Result<bool, BudgetExceeded> {
+    fn matches(&self, message: &Value, budget: &mut Budget) -> Result<bool, BudgetExceeded> {
         match self {
             Clause::Any(branches) => {
                 for branch in branches {
-                    if branch.takes(message, budget)? {
+                    if branch.matches(message, budget)? {
                         return Ok(true);
                     }
                 }
@@ -346,7 +346,7 @@ impl Clause {
                     return Ok(rules.contains(&Rule::Exists(false)));
                 }
                 budget.spend(rules.len() * found.iter().copied().map(steps).sum::<usize>())?;
-                Ok(found.iter().any(|value| rules.iter().any(|rule| rule.takes(value))))
+                Ok(found.iter().any(|value| rules.iter().any(|rule| rule.matches(value))))
             }
         }
     }
@@ -354,7 +354,7 @@ impl Clause {
 
 impl Filter {
     /// `nests`: for message bodies, whose keys have keys.
-    pub fn read(document: &str, nests: bool) -> Read<Filter> {
+    pub fn parse(document: &str, nests: bool) -> Read<Filter> {
         let value: Value = serde_json::from_str(document).map_err(|_| "failed to parse JSON.".to_owned())?;
         let object = value.as_object().ok_or("Filter policy must be a JSON object")?;
         let filter = Filter(Reader { nests, path: Vec::new(), keys: 0 }.clauses(object)?);
@@ -364,9 +364,9 @@ impl Filter {
         }
     }
 
-    pub fn takes(&self, message: &Value, budget: &mut Budget) -> Result<bool, BudgetExceeded> {
+    pub fn matches(&self, message: &Value, budget: &mut Budget) -> Result<bool, BudgetExceeded> {
         for clause in &self.0 {
-            if !clause.takes(message, budget)? {
+            if !clause.matches(message, budget)? {
                 return Ok(false);
             }
         }

@@ -17,7 +17,7 @@ use uuid::Uuid;
 const PAGE: usize = 500;
 
 /// A message of a service to a topic.
-pub struct Notice<'n> {
+pub struct ServiceMessage<'n> {
     /// As `cloudwatch.amazonaws.com`.
     pub service: &'static str,
     /// What it is about, and whose that is.
@@ -28,7 +28,7 @@ pub struct Notice<'n> {
     pub text: String,
 }
 
-impl Notice<'_> {
+impl ServiceMessage<'_> {
     /// The topic's account and name.
     fn topic(&self) -> Option<(Scope, &str)> {
         let mut parts = self.topic_arn.strip_prefix("arn:aws:sns:")?.split(':');
@@ -130,7 +130,7 @@ mod tests {
             created_unix_ms: 0,
         };
         let asked = |from: &Scope, policy: Option<&str>| {
-            let notice = Notice {
+            let notice = ServiceMessage {
                 service: "cloudwatch.amazonaws.com",
                 source_arn: "arn:aws:cloudwatch:us-east-1:111122223333:alarm:a",
                 scope: from,

@@ -53,31 +53,31 @@ pub trait OnTopic: 'static {
 
 /// A request, with the rules of the topic that it is about.
 pub struct Asked<R> {
-    rules: TopicRules,
+    rules: TopicPermissions,
     request: R,
 }
 
 impl<'de, R: Deserialize<'de>> Deserialize<'de> for Asked<R> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        R::deserialize(deserializer).map(|request| Asked { rules: TopicRules::default(), request })
+        R::deserialize(deserializer).map(|request| Asked { rules: TopicPermissions::default(), request })
     }
 }
 
 /// What a topic itself adds to a decision about who may use it: its tags and its policy.
 #[derive(Default)]
-pub struct TopicRules {
+pub struct TopicPermissions {
     tags: Vec<(String, String)>,
     pub policy: Option<ResourcePolicy>,
 }
 
-impl TopicRules {
+impl TopicPermissions {
     fn of(topic: &Topic) -> Self {
         // One that can't be read denies everything.
         let parse = |document: &String| {
             Policy::parse(document, Use::Resource).or_else(|_| Policy::parse(NOBODY, Use::Resource)).ok()
         };
         let policy = topic.attributes.get("Policy").and_then(parse);
-        TopicRules {
+        TopicPermissions {
             tags: topic.tags.iter().map(|(name, value)| (format!("aws:ResourceTag/{name}"), value.clone())).collect(),
             policy: policy.map(|policy| ResourcePolicy { policy: Arc::new(policy), must_allow: false }),
         }
@@ -92,7 +92,7 @@ impl TopicRules {
     ) -> Result<Option<Self>, MetaError> {
         let entry = meta.get(&Place(scope).topic(topic), deadline).await?;
         let topic = entry.map(|entry| from_stored::<Topic>(&entry.value)).transpose().map_err(MetaError::Invalid)?;
-        Ok(topic.as_ref().map(TopicRules::of))
+        Ok(topic.as_ref().map(TopicPermissions::of))
     }
 
     pub fn conditions(&self, keys: &mut ConditionKeys) {
@@ -120,7 +120,7 @@ impl<T: OnTopic> Operation for On<T> {
         let arn = T::arn(call, &asked.request);
         if let Ok((name, _)) = parts(&call.scope, "TopicArn", &arn) {
             let found = ctx.store().find::<Topic>(call, Place(&call.scope).topic(name)).await?;
-            asked.rules = found.map(|found| TopicRules::of(&found.record)).unwrap_or_default();
+            asked.rules = found.map(|found| TopicPermissions::of(&found.record)).unwrap_or_default();
         }
         Ok(())
     }

@@ -126,7 +126,7 @@ pub fn deliveries(subscriptions: &[Subscription], message: &Message) -> Result<V
             Ok(None) => Ok(true),
             Ok(Some((filter, of_body))) => {
                 let value = if of_body { &*body } else { &*attributes };
-                value.as_ref().map_or(Ok(false), |value| filter.takes(value, &mut budget))
+                value.as_ref().map_or(Ok(false), |value| filter.matches(value, &mut budget))
             }
             Err(_) => Ok(false),
         };

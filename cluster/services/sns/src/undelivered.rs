@@ -23,7 +23,7 @@ pub struct Undelivered {
     pub text: String,
     pub protocol: String,
     pub endpoint: String,
-    pub why: String,
+    pub reason: String,
 }
 
 /// The queue for what a subscription doesn't take: its ARN, or its URL.
@@ -57,7 +57,7 @@ pub async fn keep(
         text,
         protocol: subscription.protocol.clone(),
         endpoint: subscription.endpoint.clone(),
-        why,
+        reason: why,
     };
     // In the order in which they were given up.
     let key = [all, format!("{now_ms:014}/{}/{}", message.id, subscription.id).into_bytes()].concat();

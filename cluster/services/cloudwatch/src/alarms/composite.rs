@@ -26,7 +26,7 @@ pub fn find<'a>(all: &'a All, of: &Alarm, named: &str) -> Option<&'a Stored> {
 
 fn rule(alarm: &Alarm) -> Option<Rule> {
     alarm.is_composite.then_some(())?;
-    Rule::read(&alarm.read().ok()?.alarm_rule?).ok()
+    Rule::parse(&alarm.read().ok()?.alarm_rule?).ok()
 }
 
 /// The names of the alarms in its rule.

@@ -211,7 +211,7 @@ impl PutMetricAlarm {
 
 impl PutCompositeAlarm {
     async fn check(ctx: &Context, call: &Call, definition: &Definition) -> Result<(), AwsError> {
-        let rule = Rule::read(definition.alarm_rule.as_deref().unwrap_or_default());
+        let rule = Rule::parse(definition.alarm_rule.as_deref().unwrap_or_default());
         let rule = rule.map_err(|why| refused(format!("{why}.")))?;
         let mut named: Vec<&str> = rule.children().into_iter().collect();
         named.extend(definition.actions_suppressor.as_deref());

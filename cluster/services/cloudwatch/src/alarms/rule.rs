@@ -18,7 +18,7 @@ pub enum Rule {
 }
 
 impl Rule {
-    pub fn read(text: &str) -> Result<Rule, String> {
+    pub fn parse(text: &str) -> Result<Rule, String> {
         let mut reader = Reader { rest: text, depth: 0, elements: 0 };
         let rule = reader.any()?;
         match reader.rest.trim().is_empty() {
@@ -164,9 +164,9 @@ mod tests {
             ("NOT (ALARM(gone))", true),
             ("OK(new) OR ALARM(cpu) AND FALSE", false),
         ] {
-            assert_eq!(Rule::read(text).unwrap().holds(&state), holds, "{text}");
+            assert_eq!(Rule::parse(text).unwrap().holds(&state), holds, "{text}");
         }
-        assert_eq!(Rule::read("ALARM(a) OR OK(a) OR OK(b)").unwrap().children(), BTreeSet::from(["a", "b"]));
+        assert_eq!(Rule::parse("ALARM(a) OR OK(a) OR OK(b)").unwrap().children(), BTreeSet::from(["a", "b"]));
     }
 
     #[test]
@@ -185,9 +185,9 @@ mod tests {
             &"(".repeat(500),
             &many(101),
         ] {
-            assert!(Rule::read(text).is_err(), "{text}");
+            assert!(Rule::parse(text).is_err(), "{text}");
         }
-        assert!(Rule::read(&many(100)).is_ok());
+        assert!(Rule::parse(&many(100)).is_ok());
     }
 
     proptest! {
@@ -195,7 +195,7 @@ mod tests {
 
         #[test]
         fn any_text_is_read_without_harm(text in r#"(ALARM|OK|AND|OR|NOT|TRUE|[()"é a]){0,30}"#) {
-            let _ = Rule::read(&text);
+            let _ = Rule::parse(&text);
         }
     }
 }

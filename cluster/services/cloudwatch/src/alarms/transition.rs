@@ -54,7 +54,7 @@ async fn actions(ctx: &Context, alarm: &Alarm, old: State) -> Result<Vec<Op>, Me
     let (now, arn, mut ops) = (ctx.clock.unix_ms(), alarm.arn(), Vec::new());
     for action in definition.actions(alarm.state) {
         let done = if action.starts_with("arn:aws:sns:") {
-            let notice = breakwater_sns::Notice {
+            let notice = breakwater_sns::ServiceMessage {
                 service: "cloudwatch.amazonaws.com",
                 source_arn: &arn,
                 scope: &alarm.scope,

@@ -3,7 +3,7 @@ use proptest::prelude::*;
 use serde_json::json;
 
 fn takes(policy: &Value, message: &Value) -> bool {
-    Filter::read(&policy.to_string(), true).unwrap().takes(message, &mut Budget::default()).unwrap()
+    Filter::parse(&policy.to_string(), true).unwrap().matches(message, &mut Budget::default()).unwrap()
 }
 
 #[test]
@@ -39,7 +39,7 @@ fn keys_nest_and_branches_are_alternatives() {
 
 #[test]
 fn what_cannot_be_meant_is_refused() {
-    let refused = |policy: Value, nests| Filter::read(&policy.to_string(), nests).unwrap_err();
+    let refused = |policy: Value, nests| Filter::parse(&policy.to_string(), nests).unwrap_err();
     for policy in [
         json!([]),
         json!({}),
@@ -62,7 +62,7 @@ fn what_cannot_be_meant_is_refused() {
 #[test]
 fn limits_are_checked_before_paths_are_copied() {
     let children: Map<String, Value> = (0..2_000).map(|n| (n.to_string(), json!([1]))).collect();
-    let read = |policy: Value| Filter::read(&policy.to_string(), true);
+    let read = |policy: Value| Filter::parse(&policy.to_string(), true);
     assert_eq!(read(json!({".".repeat(10_000): children})), Err(TOO_COMPLEX.to_owned()));
     assert!(read(json!({"k".repeat(100_000): children})).unwrap_err().contains("more than 5 keys"));
     assert!(read(json!({".".repeat(149): [1]})).is_ok());
@@ -71,10 +71,10 @@ fn limits_are_checked_before_paths_are_copied() {
 #[test]
 fn a_long_list_of_exceptions_takes_one_step_for_each_value() {
     let numbers: Vec<u32> = (0..30_000).collect();
-    let filter = Filter::read(&json!({"k": [{"anything-but": numbers}]}).to_string(), true).unwrap();
+    let filter = Filter::parse(&json!({"k": [{"anything-but": numbers}]}).to_string(), true).unwrap();
     let message = json!({"k": numbers});
-    assert_eq!(filter.takes(&message, &mut Budget(61_000)), Ok(false));
-    assert_eq!(filter.takes(&message, &mut Budget(59_000)), Err(BudgetExceeded));
+    assert_eq!(filter.matches(&message, &mut Budget(61_000)), Ok(false));
+    assert_eq!(filter.matches(&message, &mut Budget(59_000)), Err(BudgetExceeded));
     assert!(takes(&json!({"k": [0]}), &json!({"k": -0.0})));
 }
 
@@ -93,8 +93,8 @@ fn attributes_of_other_types_are_not_seen() {
 proptest! {
     #[test]
     fn any_text_is_read_or_refused(text in r#"(\{|\}|\[|\]|:|,|"\$or"|"a"|"prefix"|"numeric"|"=",|1|null| ){0,30}"#, nests: bool) {
-        if let Ok(filter) = Filter::read(&text, nests) {
-            filter.takes(&json!({"a": "b"}), &mut Budget::default()).unwrap();
+        if let Ok(filter) = Filter::parse(&text, nests) {
+            filter.matches(&json!({"a": "b"}), &mut Budget::default()).unwrap();
         }
     }
 
