@@ -14,7 +14,7 @@ const fn linked(service: &'static str, role: &'static str, policy: &'static str,
     LinkedService { service, role, policy, suffix }
 }
 
-pub const ALL: [LinkedService; 14] = [
+pub const ALL: [LinkedService; 15] = [
     linked("autoscaling.amazonaws.com", "AWSServiceRoleForAutoScaling", "AutoScalingServiceRolePolicy", true),
     linked("cloudtrail.amazonaws.com", "AWSServiceRoleForCloudTrail", "CloudTrailServiceRolePolicy", false),
     linked("config.amazonaws.com", "AWSServiceRoleForConfig", "AWSConfigServiceRolePolicy", false),
@@ -57,6 +57,12 @@ pub const ALL: [LinkedService; 14] = [
         false,
     ),
     linked("rds.amazonaws.com", "AWSServiceRoleForRDS", "AmazonRDSServiceRolePolicy", false),
+    linked(
+        "rds.application-autoscaling.amazonaws.com",
+        "AWSServiceRoleForApplicationAutoScaling_RDSCluster",
+        "AWSApplicationAutoscalingRDSClusterPolicy",
+        false,
+    ),
     linked(
         "replication.dynamodb.amazonaws.com",
         "AWSServiceRoleForDynamoDBReplication",
