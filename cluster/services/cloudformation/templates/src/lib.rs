@@ -11,7 +11,6 @@ mod budget;
 mod document;
 mod functions;
 mod parameters;
-mod patterns;
 mod references;
 mod scalars;
 mod sub;

@@ -1,8 +1,8 @@
 //! The parameters of a template, and the validation of their values.
 
-use crate::patterns::{Matcher, PatternError};
 use crate::scalars::{flag, text};
 use crate::{Template, TemplateError, fault};
+use breakwater_patterns::{Budget, Pattern, PatternError};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,6 +26,11 @@ pub struct Parameter {
 }
 
 const BOUNDS: [&str; 5] = ["AllowedPattern", "MinLength", "MaxLength", "MinValue", "MaxValue"];
+
+fn all_match(pattern: &str, values: &[&str], budget: &mut Budget) -> Result<bool, PatternError> {
+    let pattern = Pattern::new(pattern, budget)?;
+    values.iter().try_fold(true, |all, value| Ok(all && pattern.matches(value, budget)?))
+}
 
 impl Parameter {
     pub(crate) fn read(name: &str, value: &Value) -> Result<Parameter, TemplateError> {
@@ -75,7 +80,7 @@ impl Parameter {
         self.kind.starts_with("AWS::SSM::Parameter::Value<")
     }
 
-    fn check(&self, given: &str, matcher: &mut Matcher) -> Result<(), TemplateError> {
+    fn check(&self, given: &str, budget: &mut Budget) -> Result<(), TemplateError> {
         let name = &self.name;
         let refuse = |why: String| {
             fault(
@@ -98,13 +103,13 @@ impl Parameter {
         }
         for (bound, limit) in &self.bounds {
             let why = match *bound {
-                "AllowedPattern" => match matcher.matches(limit, &parts) {
+                "AllowedPattern" => match all_match(limit, &parts, budget) {
                     Ok(true) => continue,
                     Ok(false) => format!("must match pattern {limit}"),
                     Err(e) => {
                         let why = match e {
-                            PatternError::Invalid => "is no regular expression",
-                            PatternError::TooComplex => "is too complex",
+                            PatternError::Invalid(reason) => format!("is not a valid regular expression: {reason}"),
+                            PatternError::TooComplex => "is too complex".to_owned(),
                         };
                         return fault(format!("Template error: AllowedPattern of parameter {name} {why}."));
                     }
@@ -159,11 +164,11 @@ impl Template {
         if !unknown.is_empty() {
             return fault(format!("Parameters: [{}] do not exist in the template", unknown.join(", ")));
         }
-        let (mut all, mut missing, mut matcher) = (BTreeMap::new(), Vec::new(), Matcher::default());
+        let (mut all, mut missing, mut budget) = (BTreeMap::new(), Vec::new(), Budget::default());
         for parameter in &self.parameters {
             match given.get(&parameter.name).or(parameter.default.as_ref()) {
                 Some(text) => {
-                    parameter.check(text, &mut matcher)?;
+                    parameter.check(text, &mut budget)?;
                     all.insert(parameter.name.clone(), text.clone());
                 }
                 None => missing.push(parameter.name.as_str()),
@@ -204,7 +209,7 @@ mod tests {
         assert_eq!(outcome("{Type: String}", &[]).unwrap_err(), "Parameters: [P] must have values");
         assert_eq!(
             refused("{Type: String, AllowedPattern: '('}", "x"),
-            "Template error: AllowedPattern of parameter P is no regular expression."
+            "Template error: AllowedPattern of parameter P is not a valid regular expression: unclosed group."
         );
         assert_eq!(
             outcome("{Type: String}", &[("Q", "")]).unwrap_err(),
