@@ -52,6 +52,8 @@ def test_what_is_no_policy_is_refused_in_awss_words(iam, document, message):
         iam.create_policy(PolicyName=name("p"), PolicyDocument=document)
     if len(document) > 6_144:
         assert error_of(info)[0] in ("LimitExceeded", "MalformedPolicyDocument")
+    elif message == SYNTAX:
+        assert error_of(info)[0] == "MalformedPolicyDocument" and error_of(info)[1].startswith(SYNTAX)
     else:
         assert error_of(info) == ("MalformedPolicyDocument", message)
 

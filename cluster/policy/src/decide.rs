@@ -131,7 +131,7 @@ impl Statement {
         }
         let reach = match &self.principals {
             None => Reach::Exact,
-            Some(principals) => principals.reach(caller)?,
+            Some(principals) => principals.reach(caller, context)?,
         };
         self.conditions.iter().all(|condition| condition.holds(context, budget)).then_some(reach)
     }

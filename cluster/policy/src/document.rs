@@ -3,7 +3,7 @@
 use crate::condition::{Bad, Condition};
 use crate::json::Json;
 use crate::pattern::{ArnPattern, Pattern};
-use crate::principal::{self, Principals};
+use crate::principal::{self, PrincipalIds, Principals, USER_ID};
 use crate::validate;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +21,8 @@ pub enum Use {
     Managed,
     /// Of a resource: names principals.
     Resource,
+    /// The same, but statements may share a `Sid`, as S3 allows.
+    Bucket,
     /// Who may assume a role: names principals, and no resource.
     Trust,
 }
@@ -37,9 +39,19 @@ pub(crate) enum Age {
 #[error("{0}")]
 pub struct Malformed(pub String);
 
+const SYNTAX: &str = "Syntax errors in policy.";
+
 impl Malformed {
-    pub(crate) fn syntax() -> Self {
-        Malformed("Syntax errors in policy.".to_owned())
+    /// AWS's sentence, followed by what is wrong and where.
+    fn syntax(detail: impl std::fmt::Display) -> Self {
+        Malformed(format!("{SYNTAX} {detail}."))
+    }
+    /// Names the statement, counted from 1, in a syntax error.
+    fn in_statement(self, index: usize) -> Self {
+        match self.0.strip_prefix(SYNTAX) {
+            Some(detail) => Malformed(format!("{SYNTAX} Statement {}:{detail}", index + 1)),
+            None => self,
+        }
     }
     pub(crate) fn legacy() -> Self {
         Malformed("The policy failed legacy parsing".to_owned())
@@ -80,30 +92,37 @@ pub(crate) struct Raw<'a> {
     conditions: Vec<(&'a str, &'a str, &'a Json)>,
 }
 
-fn text(json: &Json) -> Result<&str, Malformed> {
+fn text<'a>(element: &str, json: &'a Json) -> Result<&'a str, Malformed> {
     match json {
         Json::Text(text) => Ok(text),
-        _ => Err(Malformed::syntax()),
+        _ => Err(Malformed::syntax(format_args!("{element} has a value that is not a string"))),
     }
 }
 
-fn texts(json: &Json) -> Result<Vec<&str>, Malformed> {
-    json.each().iter().map(text).collect()
+fn texts<'a>(element: &str, json: &'a Json) -> Result<Vec<&'a str>, Malformed> {
+    json.each().iter().map(|one| text(element, one)).collect()
 }
 
 /// Sets what may be set once: `X` and `NotX` exclude each other.
-fn once<T>(place: &mut Option<T>, value: T) -> Result<(), Malformed> {
+fn once<T>(element: &str, place: &mut Option<T>, value: T) -> Result<(), Malformed> {
+    let element = element.trim_start_matches("Not");
     match place.replace(value) {
         None => Ok(()),
-        Some(_) => Err(Malformed::syntax()),
+        Some(_) => Err(Malformed::syntax(format_args!("{element} and Not{element} exclude each other"))),
     }
 }
 
+fn unknown_element(name: &str) -> Malformed {
+    Malformed::syntax(format_args!("Unknown element \"{name:.64}\""))
+}
+
 fn raw_conditions(json: &Json) -> Result<Vec<(&str, &str, &Json)>, Malformed> {
-    let Json::Map(operators) = json else { return Err(Malformed::syntax()) };
+    let Json::Map(operators) = json else { return Err(Malformed::syntax("Condition must be an object")) };
     let mut conditions = Vec::new();
     for (operator, keys) in operators {
-        let Json::Map(keys) = keys else { return Err(Malformed::syntax()) };
+        let Json::Map(keys) = keys else {
+            return Err(Malformed::syntax(format_args!("The condition {operator:.64} must be an object")));
+        };
         conditions.extend(keys.iter().map(|(key, values)| (operator.as_str(), key.as_str(), values)));
     }
     Ok(conditions)
@@ -111,27 +130,26 @@ fn raw_conditions(json: &Json) -> Result<Vec<(&str, &str, &Json)>, Malformed> {
 
 impl<'a> Raw<'a> {
     fn read(json: &'a Json) -> Result<Raw<'a>, Malformed> {
-        let Json::Map(elements) = json else { return Err(Malformed::syntax()) };
+        let Json::Map(elements) = json else { return Err(Malformed::syntax("A statement must be an object")) };
         let (mut sid, mut effect, mut principal, mut actions, mut resources) = (None, None, None, None, None);
         let mut conditions = Vec::new();
         for (name, value) in elements {
             match name.as_str() {
-                "Sid" => sid = Some(text(value)?),
-                "Effect" => effect = Some(text(value)?),
-                "Principal" => once(&mut principal, (false, value))?,
-                "NotPrincipal" => once(&mut principal, (true, value))?,
-                "Action" => once(&mut actions, (false, texts(value)?))?,
-                "NotAction" => once(&mut actions, (true, texts(value)?))?,
-                "Resource" => once(&mut resources, (false, texts(value)?))?,
-                "NotResource" => once(&mut resources, (true, texts(value)?))?,
+                "Sid" => sid = Some(text(name, value)?),
+                "Effect" => effect = Some(text(name, value)?),
+                "Principal" => once(name, &mut principal, (false, value))?,
+                "NotPrincipal" => once(name, &mut principal, (true, value))?,
+                "Action" => once(name, &mut actions, (false, texts(name, value)?))?,
+                "NotAction" => once(name, &mut actions, (true, texts(name, value)?))?,
+                "Resource" => once(name, &mut resources, (false, texts(name, value)?))?,
+                "NotResource" => once(name, &mut resources, (true, texts(name, value)?))?,
                 "Condition" => conditions = raw_conditions(value)?,
-                _ => return Err(Malformed::syntax()),
+                _ => return Err(unknown_element(name)),
             }
         }
-        let effect = effect.ok_or_else(Malformed::syntax)?;
-        if !effect.eq_ignore_ascii_case("allow") && !effect.eq_ignore_ascii_case("deny") {
-            return Err(Malformed::syntax());
-        }
+        let effect =
+            effect.filter(|effect| effect.eq_ignore_ascii_case("allow") || effect.eq_ignore_ascii_case("deny"));
+        let effect = effect.ok_or_else(|| Malformed::syntax("Effect must be Allow or Deny"))?;
         Ok(Raw { sid, effect, principal, actions, resources, conditions })
     }
 
@@ -150,7 +168,9 @@ impl<'a> Raw<'a> {
         let principals = match self.principal {
             None => None,
             Some((not, names)) => Some(Principals::parse(names, not).map_err(|bad| match bad {
-                principal::Bad::Syntax => Malformed::syntax(),
+                principal::Bad::Syntax => {
+                    Malformed::syntax(r#"Principal must be "*" or an object of principals by type"#)
+                }
                 principal::Bad::Invalid(name) => Malformed(format!("Invalid principal in policy: {name}")),
             })?),
         };
@@ -183,21 +203,22 @@ impl Policy {
     }
 
     fn read(document: &str, used: Use, age: Age) -> Result<Policy, Malformed> {
-        let json: Json = serde_json::from_str(document).map_err(|_| Malformed::syntax())?;
-        let Json::Map(elements) = &json else { return Err(Malformed::syntax()) };
+        let json: Json =
+            serde_json::from_str(document).map_err(|e| Malformed::syntax(format_args!("Invalid JSON: {e}")))?;
+        let Json::Map(elements) = &json else { return Err(Malformed::syntax("A policy must be an object")) };
         let (mut version, mut id, mut statements) = (None, None, None);
         for (name, value) in elements {
             match name.as_str() {
-                "Version" => version = Some(text(value)?),
-                "Id" => id = Some(text(value)?.to_owned()),
+                "Version" => version = Some(text(name, value)?),
+                "Id" => id = Some(text(name, value)?.to_owned()),
                 "Statement" => statements = Some(value),
-                _ => return Err(Malformed::syntax()),
+                _ => return Err(unknown_element(name)),
             }
         }
         let variables = match version {
             Some("2012-10-17") => true,
             Some("2008-10-17") | None => false,
-            Some(_) => return Err(Malformed::syntax()),
+            Some(_) => return Err(Malformed::syntax("Version must be 2012-10-17 or 2008-10-17")),
         };
         let (used, managed) = match used {
             Use::Managed => (Use::Identity, true),
@@ -206,15 +227,16 @@ impl Policy {
         let statements = match statements {
             Some(one @ Json::Map(_)) => std::slice::from_ref(one),
             Some(Json::List(many)) if !many.is_empty() => many,
-            _ => return Err(Malformed::syntax()),
+            _ => return Err(Malformed::syntax("Statement must be an object or a list of at least one")),
         };
-        let raw = statements.iter().map(Raw::read).collect::<Result<Vec<_>, _>>()?;
+        let raw = statements.iter().enumerate().map(|(index, one)| Raw::read(one).map_err(|e| e.in_statement(index)));
+        let raw = raw.collect::<Result<Vec<_>, _>>()?;
         for statement in &raw {
             match (used, &statement.principal, &statement.resources) {
                 (Use::Identity, Some(_), _) => {
                     return Err(Malformed("Policy document should not specify a principal.".to_owned()));
                 }
-                (Use::Resource | Use::Trust, None, _) => {
+                (Use::Resource | Use::Bucket | Use::Trust, None, _) => {
                     return Err(Malformed("Missing required field Principal".to_owned()));
                 }
                 (Use::Trust, _, Some(_)) => return Err(Malformed("Has prohibited field Resource".to_owned())),
@@ -222,7 +244,7 @@ impl Policy {
                 (Use::Trust, Some((true, _)), _) => {
                     return Err(Malformed("Has prohibited field NotPrincipal".to_owned()));
                 }
-                (Use::Resource, Some((true, _)), _) if statement.effect.eq_ignore_ascii_case("allow") => {
+                (Use::Resource | Use::Bucket, Some((true, _)), _) if statement.effect.eq_ignore_ascii_case("allow") => {
                     return Err(Malformed("Allow with NotPrincipal is not allowed.".to_owned()));
                 }
                 _ => {}
@@ -236,8 +258,18 @@ impl Policy {
             return Err(Malformed::legacy());
         }
         validate::statements(&raw, used, age)?;
-        let statements = raw.into_iter().map(|statement| statement.compile(variables)).collect::<Result<_, _>>()?;
-        Ok(Policy { id, statements })
+        let statements = raw.into_iter().enumerate();
+        let statements = statements.map(|(index, one)| one.compile(variables).map_err(|e| e.in_statement(index)));
+        Ok(Policy { id, statements: statements.collect::<Result<_, _>>()? })
+    }
+
+    /// Makes the principals that have an entry in `ids` match by their unique id instead of their ARN.
+    #[must_use]
+    pub fn bound_to(mut self, ids: &PrincipalIds) -> Policy {
+        for principals in self.statements.iter_mut().filter_map(|statement| statement.principals.as_mut()) {
+            principals.bind(ids);
+        }
+        self
     }
 }
 
@@ -268,7 +300,8 @@ impl Policy {
                 statement.resources.iter().flat_map(|clause| &clause.any).flat_map(|arn| arn.variables(true));
             let conditions =
                 statement.conditions.iter().flat_map(|one| std::iter::once(one.key()).chain(one.variables(true)));
-            resources.chain(conditions)
+            let user_id = statement.principals.as_ref().is_some_and(Principals::is_bound).then_some(USER_ID);
+            resources.chain(conditions).chain(user_id)
         })
     }
 }

@@ -61,7 +61,7 @@ impl<'de> Visitor<'de> for Reader {
                 return Ok(Json::Number(map.next_value()?));
             }
             if !names.insert(name.clone()) {
-                return Err(A::Error::custom("a name is there twice"));
+                return Err(A::Error::custom("duplicate member name"));
             }
             entries.push((name, map.next_value()?));
         }

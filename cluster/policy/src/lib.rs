@@ -23,4 +23,4 @@ pub use context::{Asked, Context, Value};
 pub use decide::{Decision, Layer, Named, Outcome, Place, Question, Sources, Why, decide, matching};
 pub use document::{Effect, Malformed, Policy, Statement, Use};
 pub use explain::{context_keys, deciding, lines_and_columns, missing_keys};
-pub use principal::{Caller, CallerKind};
+pub use principal::{Caller, CallerKind, PrincipalIds};

@@ -1,6 +1,15 @@
 //! Who asks, and the principals that a resource's policy names.
 
+use crate::context::{Context, Value};
 use crate::json::Json;
+use std::collections::BTreeMap;
+
+/// The unique ids that the users, roles and role sessions in a policy had when it was written, by their ARNs. Each is
+/// the principal's `aws:userid`; that of a role lacks the session's name.
+pub type PrincipalIds = BTreeMap<String, String>;
+
+/// The condition key with the caller's unique id.
+pub(crate) const USER_ID: &str = "aws:userid";
 
 /// What kind of identity it is: resource policies and boundaries treat them differently.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +47,8 @@ enum Name {
     Everybody,
     Account(String),
     Arn(String),
+    /// An ARN that was bound to one of [`PrincipalIds`].
+    UniqueId(String),
     Service(String),
     Federated(String),
     /// `AIDA…`, `AROA…`, canonical users: nobody whom we know by it.
@@ -143,13 +154,28 @@ impl Principals {
     pub(crate) fn bytes(&self) -> usize {
         let texts = self.names.iter().map(|name| match name {
             Name::Account(text) | Name::Arn(text) | Name::Service(text) | Name::Federated(text) => text.len(),
+            Name::UniqueId(id) => id.len(),
             Name::Everybody | Name::Other => 0,
         });
         size_of_val(self.names.as_slice()) + texts.sum::<usize>()
     }
 
-    pub(crate) fn reach(&self, caller: &Caller) -> Option<Reach> {
-        let nearest = self.names.iter().filter_map(|name| name.reach(caller)).max();
+    pub(crate) fn bind(&mut self, ids: &PrincipalIds) {
+        for name in &mut self.names {
+            if let Name::Arn(arn) = name
+                && let Some(id) = ids.get(arn)
+            {
+                *name = Name::UniqueId(id.clone());
+            }
+        }
+    }
+
+    pub(crate) fn is_bound(&self) -> bool {
+        self.names.iter().any(|name| matches!(name, Name::UniqueId(_)))
+    }
+
+    pub(crate) fn reach(&self, caller: &Caller, context: &Context) -> Option<Reach> {
+        let nearest = self.names.iter().filter_map(|name| name.reach(caller, context)).max();
         if !self.not {
             return nearest;
         }
@@ -160,7 +186,7 @@ impl Principals {
 }
 
 impl Name {
-    fn reach(&self, caller: &Caller) -> Option<Reach> {
+    fn reach(&self, caller: &Caller, context: &Context) -> Option<Reach> {
         let of_an_account = matches!(
             caller.kind,
             CallerKind::Root | CallerKind::User | CallerKind::Role { .. } | CallerKind::FederatedUser
@@ -174,6 +200,13 @@ impl Name {
             Name::Arn(arn) if of_an_account && *arn == caller.arn => Some(Reach::Exact),
             Name::Arn(arn) => match &caller.kind {
                 CallerKind::Role { role } => (arn == role).then_some(Reach::Broad),
+                _ => None,
+            },
+            Name::UniqueId(id) => match (&caller.kind, context.get(USER_ID)) {
+                (CallerKind::User | CallerKind::Role { .. }, Some(Value::One(own))) if own == id => Some(Reach::Exact),
+                (CallerKind::Role { .. }, Some(Value::One(own))) => {
+                    own.split_once(':').is_some_and(|(role, _)| role == id).then_some(Reach::Broad)
+                }
                 _ => None,
             },
             Name::Service(name) => match &caller.kind {

@@ -26,7 +26,7 @@ fn said(message: impl Into<String>) -> Result<(), Malformed> {
 pub(crate) fn statements(all: &[Raw<'_>], used: Use, age: Age) -> Result<(), Malformed> {
     let mut sids = HashSet::new();
     for sid in all.iter().filter_map(|s| s.sid).filter(|sid| !sid.is_empty()) {
-        if !sids.insert(sid) {
+        if !sids.insert(sid) && used != Use::Bucket {
             return said("Statement IDs (SID) in a single policy must be unique.");
         }
         if used == Use::Identity && !sid.bytes().all(|b| b.is_ascii_alphanumeric()) {

@@ -185,9 +185,11 @@ fn refusals_are_in_awss_words() {
         json!({"Version": "2020-01-01", "Statement": allow}).to_string(),
         json!({"Version": "2012-10-17", "Statement": []}).to_string(),
     ] {
-        assert_eq!(words(&document, Use::Identity), syntax, "{document:.80}");
+        assert!(words(&document, Use::Identity).starts_with(syntax), "{document:.80}");
     }
     for (document, said) in [
+        (one(json!([allow, {"Efect": "Deny"}])), "Syntax errors in policy. Statement 2: Unknown element \"Efect\"."),
+        ("{\n  ,".to_owned(), "Syntax errors in policy. Invalid JSON: key must be a string at line 2 column 3."),
         (without("Action"), "Policy statement must contain actions."),
         (with("Action", json!([])), "Policy statement must contain actions."),
         (without("Resource"), "Policy statement must contain resources."),
