@@ -24,6 +24,7 @@ mod page;
 mod platform;
 mod query;
 mod resource_kind;
+pub mod resource_policies;
 mod resources;
 mod scan;
 mod store;

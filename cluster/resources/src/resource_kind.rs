@@ -1,6 +1,7 @@
 //! A kind of resource: how it is named, where it is stored, and how its tags are read.
 
 use crate::api::Api;
+use crate::resource_policies::PrincipalIds;
 use crate::store::put;
 use crate::tags::Tags;
 use breakwater_aws::{Arn, AwsError};
@@ -25,6 +26,11 @@ pub trait Tagged: Record {
     fn policy(&self) -> Option<&str> {
         None
     }
+
+    /// The ids that were stored with that policy.
+    fn principal_ids(&self) -> PrincipalIds {
+        PrincipalIds::new()
+    }
 }
 
 pub(crate) type EditTags<'e> = &'e (dyn Fn(&mut Tags) -> Result<(), AwsError> + Sync);
@@ -34,6 +40,7 @@ pub(crate) type EditTags<'e> = &'e (dyn Fn(&mut Tags) -> Result<(), AwsError> + 
 pub(crate) struct TagsAndPolicy {
     pub tags: Tags,
     pub policy: Option<String>,
+    pub principal_ids: PrincipalIds,
 }
 
 /// Reads and changes the tags in a stored record without naming its type.
@@ -125,7 +132,8 @@ pub fn name_in(name_or_arn: &str) -> &str {
 
 fn read_tags<R: Tagged>(stored: &[u8]) -> Result<TagsAndPolicy, AwsError> {
     let mut record: R = from_stored(stored).map_err(AwsError::internal)?;
-    Ok(TagsAndPolicy { policy: record.policy().map(str::to_owned), tags: std::mem::take(record.tags()) })
+    let (policy, principal_ids) = (record.policy().map(str::to_owned), record.principal_ids());
+    Ok(TagsAndPolicy { policy, principal_ids, tags: std::mem::take(record.tags()) })
 }
 
 fn edit_tags<R: Tagged>(key: Vec<u8>, stored: &[u8], edit: EditTags<'_>) -> Result<(Op, Tags), AwsError> {

@@ -8,13 +8,13 @@ pub mod tagging;
 
 use crate::context::ServiceContext;
 use crate::resource_kind::{ResourceKind, TagsAndPolicy};
+use crate::resource_policies::{PrincipalIds, for_authorization};
 use crate::store::Store;
 use crate::tags::{Tag, Tags, request_tags, resource_tags};
 use breakwater_aws::{
     Access, Arn, AwsError, Call, ConditionKeys, Operation, OperationEntry, Part, Plane, ResourcePolicy,
 };
 use breakwater_build::boxed;
-use breakwater_policy::{Policy, Use};
 use names::{Action, Names};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, Deserializer};
@@ -24,8 +24,6 @@ use std::sync::Arc;
 
 /// Each resource costs a read before the caller is authorized. AWS's operations take at most 100 names.
 const RESOURCES_MAX: usize = 200;
-const DENY_ALL: &str =
-    r#"{"Version":"2012-10-17","Statement":{"Effect":"Deny","Principal":"*","Action":"*","Resource":"*"}}"#;
 
 /// What a request does with tags, and where it has them.
 pub enum RequestTags<R> {
@@ -106,8 +104,7 @@ struct Target {
 
 /// Parses a resource's stored policy. One that can't be parsed denies everything.
 pub fn resource_policy(document: &str) -> Option<ResourcePolicy> {
-    let policy = Policy::parse(document, Use::Resource).or_else(|_| Policy::parse(DENY_ALL, Use::Resource)).ok()?;
-    Some(ResourcePolicy { policy: Arc::new(policy), must_allow: false })
+    for_authorization(document, &PrincipalIds::new())
 }
 
 #[boxed]
@@ -118,7 +115,8 @@ async fn load(store: &Store<'_>, call: &Call, kind: ResourceKind, key: &[u8], ar
     {
         stored = (access.read)(&entry.value)?;
     }
-    Ok(Target { arn, tags: stored.tags, policy: stored.policy.as_deref().and_then(resource_policy) })
+    let policy = stored.policy.and_then(|document| for_authorization(&document, &stored.principal_ids));
+    Ok(Target { arn, tags: stored.tags, policy })
 }
 
 /// Compiled once for each service, not for each operation.
