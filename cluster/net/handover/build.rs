@@ -1,4 +1,4 @@
-//! Compiles the library that servers load, which is part of this crate: what is installed stays a few programs.
+//! Compiles the preloaded library, which this crate embeds so that an installation consists only of programs.
 
 use std::env;
 use std::path::PathBuf;

@@ -13,7 +13,7 @@ struct Package {
     program: &'static str,
     /// The user that Debian's package creates.
     user: &'static str,
-    /// With the version.
+    /// The programs and their version, once they are detected.
     found: OnceLock<(Programs, String)>,
     is_warned: OnceLock<()>,
 }
@@ -23,7 +23,7 @@ pub struct Installed {
     packages: [Package; 2],
 }
 
-/// As `7.0.15`, of `Redis server v=7.0.15 sha=…` or `memcached 1.6.18`.
+/// Extracts a version such as `7.0.15` from `Redis server v=7.0.15 sha=…` or `memcached 1.6.18`.
 fn version_of(program: &Path) -> Option<String> {
     let output = std::process::Command::new(program).arg("--version").output().ok()?;
     let text = String::from_utf8(output.stdout).ok()?;

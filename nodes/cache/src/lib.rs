@@ -1,7 +1,8 @@
-//! `cache-node`: runs the Redis and memcached servers of a host. Control nodes say which caches there are; what a member does follows
-//! from its cache's record.
+//! `cache-node`: runs the Redis and memcached servers of a host. Control nodes write a record for each cache, and this
+//! node reconciles its members with it.
 //!
-//! Clients reach a server only through this node, which ends their connections when another member leads.
+//! Clients reach a server only through this node, which closes their connections when another member becomes the
+//! primary.
 //!
 //! This crate must not: know AWS's API.
 //!
@@ -9,14 +10,14 @@
 
 mod cluster;
 mod copies;
-mod door;
 mod handler;
 mod installed;
-mod leave;
+mod lease;
 mod member;
 mod memcached;
 mod metrics;
 mod node;
+mod proxy;
 mod redis;
 mod server;
 mod settings;
@@ -25,7 +26,7 @@ use breakwater_node::{run, settings as read_settings};
 use settings::Settings;
 use std::process::ExitCode;
 
-/// Runs the node until it is told to stop.
+/// Runs the node until it receives a signal to stop.
 #[must_use]
 pub fn main() -> ExitCode {
     let settings = match read_settings("cache-node", Settings::read) {

@@ -1,7 +1,7 @@
-//! memcached: its arguments, and the one question of ElastiCache's clients that it doesn't know: which nodes its cluster has.
+//! memcached's arguments, and a proxy that adds ElastiCache's Auto Discovery command, which lists a cluster's nodes.
 
-use crate::door::{Door, Gate};
 use crate::node::Host;
+use crate::proxy::{Fence, Proxy};
 use breakwater_cache_contract::servers::{CacheRecord, Published};
 use breakwater_net::Listener;
 use std::sync::Arc;
@@ -11,12 +11,12 @@ use tokio::sync::{Mutex, Semaphore};
 
 pub const SOCKET: &str = "memcached.sock";
 const BUFFER_BYTES: usize = 16 << 10;
-/// Of a command; longer ones are passed on as they come.
+/// Longer command lines are passed through without inspection.
 const LINE_BYTES_MAX: usize = 8 << 10;
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// The first byte of the binary protocol.
 const BINARY: u8 = 0x80;
-const QUESTIONS: [&[u8]; 2] = [b"config get cluster", b"get AmazonElastiCache:cluster"];
+const DISCOVERY_COMMANDS: [&[u8]; 2] = [b"config get cluster", b"get AmazonElastiCache:cluster"];
 
 pub fn arguments(record: &CacheRecord) -> Vec<String> {
     let megabytes = (record.memory_bytes >> 20).max(1).to_string();
@@ -36,51 +36,51 @@ pub fn arguments(record: &CacheRecord) -> Vec<String> {
 
 #[derive(Debug, PartialEq, Eq)]
 enum Part {
-    /// For the server.
+    /// Bytes to forward to the server.
     Bytes(Vec<u8>),
-    NodeRequest,
+    Discovery,
 }
 
 enum State {
     Line(Vec<u8>),
-    /// So many bytes of a value are still to come.
+    /// This many bytes of a value remain.
     Value(u64),
-    /// Nothing is looked for any more, or not before the next line.
-    Passing {
+    /// Bytes are forwarded without inspection until the next line, or permanently for the binary protocol.
+    Passthrough {
         binary: bool,
     },
 }
 
-/// What a client sends, cut into commands.
-struct Commands(State);
+/// Splits a client's stream into commands.
+struct CommandParser(State);
 
-/// The bytes that follow a command, with their line's end.
+/// The length of the data block after a command, including its line ending.
 fn value_bytes(line: &[u8]) -> u64 {
     let mut words = line.split(|byte| *byte == b' ').filter(|word| !word.is_empty());
-    let place = match words.next() {
+    let length_index = match words.next() {
         Some(b"set" | b"add" | b"replace" | b"append" | b"prepend" | b"cas") => 3,
         Some(b"ms") => 1,
         _ => return 0,
     };
-    let bytes = words.nth(place).and_then(|word| std::str::from_utf8(word).ok()?.parse::<u32>().ok());
-    // A command that the server refuses is followed by nothing.
+    let bytes = words.nth(length_index).and_then(|word| std::str::from_utf8(word).ok()?.parse::<u32>().ok());
+    // A malformed command has no data block.
     bytes.map_or(0, |bytes| u64::from(bytes) + 2)
 }
 
-impl Commands {
+impl CommandParser {
     fn new() -> Self {
-        Commands(State::Line(Vec::new()))
+        CommandParser(State::Line(Vec::new()))
     }
 
-    fn take(&mut self, mut chunk: &[u8]) -> Vec<Part> {
+    fn parse(&mut self, mut chunk: &[u8]) -> Vec<Part> {
         let (mut parts, mut bytes) = (Vec::new(), Vec::new());
         while !chunk.is_empty() {
             match &mut self.0 {
-                State::Passing { binary: true } => {
+                State::Passthrough { binary: true } => {
                     bytes.extend_from_slice(chunk);
                     break;
                 }
-                State::Passing { binary: false } => {
+                State::Passthrough { binary: false } => {
                     let end = chunk.iter().position(|byte| *byte == b'\n').map(|end| end + 1);
                     let (now, rest) = chunk.split_at(end.unwrap_or(chunk.len()));
                     bytes.extend_from_slice(now);
@@ -100,7 +100,7 @@ impl Commands {
                 }
                 State::Line(line) => {
                     if line.is_empty() && chunk[0] == BINARY {
-                        self.0 = State::Passing { binary: true };
+                        self.0 = State::Passthrough { binary: true };
                         continue;
                     }
                     let end = chunk.iter().position(|byte| *byte == b'\n').map(|end| end + 1);
@@ -110,17 +110,17 @@ impl Commands {
                     if end.is_none() {
                         if line.len() > LINE_BYTES_MAX {
                             bytes.append(line);
-                            self.0 = State::Passing { binary: false };
+                            self.0 = State::Passthrough { binary: false };
                         }
                         continue;
                     }
                     let command = line.trim_ascii();
                     let value = value_bytes(command);
-                    if QUESTIONS.contains(&command) {
+                    if DISCOVERY_COMMANDS.contains(&command) {
                         if !bytes.is_empty() {
                             parts.push(Part::Bytes(std::mem::take(&mut bytes)));
                         }
-                        parts.push(Part::NodeRequest);
+                        parts.push(Part::Discovery);
                     } else {
                         bytes.extend_from_slice(line);
                     }
@@ -135,7 +135,7 @@ impl Commands {
     }
 }
 
-/// The cluster's nodes, as clients find them at the edge.
+/// The Auto Discovery response, with the nodes' endpoints at the edge.
 fn nodes(record: &CacheRecord, published: &Published) -> Vec<u8> {
     let node = |n: u8| {
         let at = published.advertised(record, n.into());
@@ -146,58 +146,58 @@ fn nodes(record: &CacheRecord, published: &Published) -> Vec<u8> {
     format!("CONFIG cluster 0 {}\r\n{text}\r\nEND\r\n", text.len()).into_bytes()
 }
 
-/// As [`Door::serve`], for clients that may ask for the cluster's nodes.
-pub async fn serve(door: Arc<Door>, listener: Listener, host: Arc<Host>, id: String) {
-    let places = Arc::new(Semaphore::new(host.connections_max));
+/// As [`Proxy::serve`], for clients that may ask for the cluster's nodes.
+pub async fn serve(proxy: Arc<Proxy>, listener: Listener, host: Arc<Host>, id: String) {
+    let permits = Arc::new(Semaphore::new(host.connections_max));
     loop {
-        let Ok(place) = places.clone().acquire_owned().await else { return };
+        let Ok(place) = permits.clone().acquire_owned().await else { return };
         let Ok((client, _)) = listener.accept().await else {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
             continue;
         };
-        let (door, host, id) = (door.clone(), host.clone(), id.clone());
+        let (proxy, host, id) = (proxy.clone(), host.clone(), id.clone());
         tokio::spawn(async move {
             let _place = place;
-            let Some((gate, server)) = door.server().await else { return };
-            let answer = || {
+            let Some((fence, server)) = proxy.server().await else { return };
+            let discovery_response = || {
                 let record = host.caches.get(&id).ok().flatten().map(|(_, record)| record);
                 record.map(|record| nodes(&record, &host.published)).unwrap_or_default()
             };
-            if door.tls.is_none() {
-                return pass(client, server, &gate, answer).await;
+            if proxy.tls.is_none() {
+                return relay(client, server, &fence, discovery_response).await;
             }
-            if let Some(client) = door.secured(client).await {
-                pass(client, server, &gate, answer).await;
+            if let Some(client) = proxy.accept_tls(client).await {
+                relay(client, server, &fence, discovery_response).await;
             }
         });
     }
 }
 
-async fn pass(
+async fn relay(
     client: impl AsyncRead + AsyncWrite,
     server: impl AsyncRead + AsyncWrite,
-    gate: &Gate,
-    answer: impl Fn() -> Vec<u8>,
+    fence: &Fence,
+    discovery_response: impl Fn() -> Vec<u8>,
 ) {
     let (mut from_client, to_client) = tokio::io::split(client);
     let (mut from_server, mut to_server) = tokio::io::split(server);
     let to_client = Mutex::new(to_client);
-    let questions = async {
-        let (mut commands, mut buffer) = (Commands::new(), vec![0; BUFFER_BYTES]);
+    let requests = async {
+        let (mut commands, mut buffer) = (CommandParser::new(), vec![0; BUFFER_BYTES]);
         loop {
             let bytes = from_client.read(&mut buffer).await?;
             if bytes == 0 {
                 return to_server.shutdown().await;
             }
-            for part in commands.take(&buffer[..bytes]) {
+            for part in commands.parse(&buffer[..bytes]) {
                 match part {
                     Part::Bytes(bytes) => to_server.write_all(&bytes).await?,
-                    Part::NodeRequest => to_client.lock().await.write_all(&answer()).await?,
+                    Part::Discovery => to_client.lock().await.write_all(&discovery_response()).await?,
                 }
             }
         }
     };
-    let answers = async {
+    let responses = async {
         let mut buffer = vec![0; BUFFER_BYTES];
         loop {
             let bytes = from_server.read(&mut buffer).await?;
@@ -208,8 +208,8 @@ async fn pass(
         }
     };
     tokio::select! {
-        () = gate.ended() => {}
-        _ = async { tokio::try_join!(questions, answers) } => {}
+        () = fence.closed() => {}
+        _ = async { tokio::try_join!(requests, responses) } => {}
     }
 }
 
@@ -218,38 +218,38 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    const ASKS: &[u8] = b"config get cluster\r\n";
+    const DISCOVERY: &[u8] = b"config get cluster\r\n";
 
-    /// What the server gets, and how often the cluster's nodes were asked for.
-    fn take(chunks: &[&[u8]]) -> (Vec<u8>, usize) {
-        let mut commands = Commands::new();
-        let parts: Vec<Part> = chunks.iter().flat_map(|chunk| commands.take(chunk)).collect();
-        let asked = parts.iter().filter(|part| **part == Part::NodeRequest).count();
+    /// Returns the bytes for the server, and the number of discovery commands.
+    fn parse(chunks: &[&[u8]]) -> (Vec<u8>, usize) {
+        let mut commands = CommandParser::new();
+        let parts: Vec<Part> = chunks.iter().flat_map(|chunk| commands.parse(chunk)).collect();
+        let discoveries = parts.iter().filter(|part| **part == Part::Discovery).count();
         let bytes = parts.into_iter().filter_map(|part| if let Part::Bytes(bytes) = part { Some(bytes) } else { None });
-        (bytes.flatten().collect(), asked)
+        (bytes.flatten().collect(), discoveries)
     }
 
     #[test]
-    fn the_question_is_none_within_a_value() {
-        assert_eq!(take(&[b"get a\r\n", ASKS, b"get AmazonElastiCache:cluster\r\n"]), (b"get a\r\n".to_vec(), 2));
+    fn a_discovery_command_inside_a_value_is_data() {
+        assert_eq!(parse(&[b"get a\r\n", DISCOVERY, b"get AmazonElastiCache:cluster\r\n"]), (b"get a\r\n".to_vec(), 2));
         for command in ["set a 0 0 18\r\n", "ms a 18 T0\r\n", "cas a 0 0 18 5 noreply\r\n"] {
-            let sent = [command.as_bytes(), ASKS].concat();
-            assert_eq!(take(&[&sent]), (sent.clone(), 0), "{command}");
+            let sent = [command.as_bytes(), DISCOVERY].concat();
+            assert_eq!(parse(&[&sent]), (sent.clone(), 0), "{command}");
         }
-        let binary = [&[BINARY][..], ASKS].concat();
-        assert_eq!(take(&[&binary]), (binary.clone(), 0));
+        let binary = [&[BINARY][..], DISCOVERY].concat();
+        assert_eq!(parse(&[&binary]), (binary.clone(), 0));
     }
 
     proptest! {
         #[test]
-        fn all_else_passes_however_it_is_cut(
+        fn other_commands_pass_however_they_are_split(
             text in "(get [a-z]{1,3}\r\n|set a 0 0 2\r\nhi\r\n|config\r\n|x{0,5}\n){0,20}", at in 0usize..200,
         ) {
             let at = at.min(text.len());
             let (first, second) = text.as_bytes().split_at(at);
-            let whole = take(&[text.as_bytes()]);
-            let halves = take(&[first, second]);
-            prop_assert!(whole == halves && text.as_bytes().starts_with(&whole.0) && whole.1 == 0);
+            let unsplit = parse(&[text.as_bytes()]);
+            let halves = parse(&[first, second]);
+            prop_assert!(unsplit == halves && text.as_bytes().starts_with(&unsplit.0) && unsplit.1 == 0);
         }
     }
 }

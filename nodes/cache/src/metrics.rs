@@ -1,4 +1,4 @@
-//! What servers do, under CloudWatch's names, as Prometheus reads it.
+//! The servers' metrics, for CloudWatch and, under the same names, for Prometheus.
 
 use crate::node::Host;
 use crate::redis::{Session, number};
@@ -17,50 +17,50 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-const EVERY: Duration = Duration::from_secs(10);
-const PATIENCE: Duration = Duration::from_secs(2);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
+const STATS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How a value is reported to CloudWatch: as it is, or as the growth of a total.
+/// How a value is reported to CloudWatch: as it is, or as the increase of a total.
 #[derive(Clone, Copy, PartialEq)]
-enum Reported {
-    Now(Unit),
-    Growth(Unit),
+enum MetricKind {
+    Gauge(Unit),
+    Counter(Unit),
 }
 
-/// Name, help, and what Redis and memcached call it.
-const MEASURES: [(&str, &str, &str, &str, Reported); 10] = [
-    ("CacheHits", "Reads that found their key", "keyspace_hits", "get_hits", Reported::Growth(Unit::COUNT)),
-    ("CacheMisses", "Reads that found nothing", "keyspace_misses", "get_misses", Reported::Growth(Unit::COUNT)),
-    ("CurrConnections", "Open connections", "connected_clients", "curr_connections", Reported::Now(Unit::COUNT)),
+/// Each metric's name, help text, names in Redis and in memcached, and kind.
+const METRICS: [(&str, &str, &str, &str, MetricKind); 10] = [
+    ("CacheHits", "Reads that found their key", "keyspace_hits", "get_hits", MetricKind::Counter(Unit::COUNT)),
+    ("CacheMisses", "Reads that found nothing", "keyspace_misses", "get_misses", MetricKind::Counter(Unit::COUNT)),
+    ("CurrConnections", "Open connections", "connected_clients", "curr_connections", MetricKind::Gauge(Unit::COUNT)),
     (
         "NewConnections",
         "Connections since the server's start",
         "total_connections_received",
         "total_connections",
-        Reported::Growth(Unit::COUNT),
+        MetricKind::Counter(Unit::COUNT),
     ),
-    ("Evictions", "Keys that made room for others", "evicted_keys", "evictions", Reported::Growth(Unit::COUNT)),
-    ("Reclaimed", "Keys whose time was over", "expired_keys", "reclaimed", Reported::Growth(Unit::COUNT)),
-    ("BytesUsedForCache", "Memory of keys and values", "used_memory", "bytes", Reported::Now(Unit::BYTES)),
-    ("CurrItems", "Keys", "keys", "curr_items", Reported::Now(Unit::COUNT)),
+    ("Evictions", "Keys evicted to free memory", "evicted_keys", "evictions", MetricKind::Counter(Unit::COUNT)),
+    ("Reclaimed", "Keys that expired", "expired_keys", "reclaimed", MetricKind::Counter(Unit::COUNT)),
+    ("BytesUsedForCache", "Memory of keys and values", "used_memory", "bytes", MetricKind::Gauge(Unit::BYTES)),
+    ("CurrItems", "Keys", "keys", "curr_items", MetricKind::Gauge(Unit::COUNT)),
     (
         "ReplicationLag",
-        "Seconds since a replica last heard its primary",
+        "Seconds since a replica last received data from its primary",
         "master_last_io_seconds_ago",
         "",
-        Reported::Now(Unit::SECONDS),
+        MetricKind::Gauge(Unit::SECONDS),
     ),
     (
         "ReplicationBytes",
         "Bytes that a primary has sent to its replicas",
         "master_repl_offset",
         "",
-        Reported::Growth(Unit::BYTES),
+        MetricKind::Counter(Unit::BYTES),
     ),
 ];
 
-/// By the name of the member, in the order of [`MEASURES`].
-pub type Measured = BTreeMap<String, Vec<f64>>;
+/// The values by member name, in the order of [`METRICS`].
+pub type MetricValues = BTreeMap<String, Vec<f64>>;
 
 pub struct ServerMetrics(pub Arc<Host>);
 
@@ -72,10 +72,10 @@ impl fmt::Debug for ServerMetrics {
 
 impl Collector for ServerMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
-        let measured = self.0.measured.lock();
-        for (n, (name, help, ..)) in MEASURES.iter().enumerate() {
+        let metric_values = self.0.metric_values.lock();
+        for (n, (name, help, ..)) in METRICS.iter().enumerate() {
             let family = Family::<Vec<(String, String)>, Gauge<f64, AtomicU64>>::default();
-            for (member, values) in &*measured {
+            for (member, values) in &*metric_values {
                 let label = vec![("CacheClusterId".to_owned(), member.clone())];
                 family.get_or_create(&label).set(values.get(n).copied().unwrap_or_default());
             }
@@ -85,13 +85,13 @@ impl Collector for ServerMetrics {
     }
 }
 
-/// Of all databases, as `db0:keys=3,expires=0,avg_ttl=0` has them.
+/// Sums the keys of all databases, from lines such as `db0:keys=3,expires=0,avg_ttl=0`.
 fn keys(info: &str) -> u64 {
     let databases = info.lines().filter(|line| line.starts_with("db"));
     databases.filter_map(|line| line.split_once("keys=")?.1.split(',').next()?.parse::<u64>().ok()).sum()
 }
 
-/// The server's process, and its values in the order of [`MEASURES`].
+/// Returns the server's pid, and its values in the order of [`METRICS`].
 async fn measure(host: &Host, record: &CacheRecord, n: u8) -> Result<(u32, Vec<f64>), String> {
     let folder = host.folder(&(record.id.clone(), n));
     match record.engine {
@@ -99,23 +99,23 @@ async fn measure(host: &Host, record: &CacheRecord, n: u8) -> Result<(u32, Vec<f
             let info = Session::open(&folder, &record.secret).await?.info("everything").await?;
             let value = |name: &str| if name == "keys" { keys(&info) } else { number(&info, name) };
             let process = u32::try_from(value("process_id")).unwrap_or_default();
-            Ok((process, MEASURES.iter().map(|(_, _, name, ..)| value(name) as f64).collect()))
+            Ok((process, METRICS.iter().map(|(_, _, name, ..)| value(name) as f64).collect()))
         }
         Engine::Memcached => {
-            let asked = async {
+            let stats = async {
                 let mut server = dial(&folder, crate::memcached::SOCKET).await?;
                 server.write_all(b"stats\r\nquit\r\n").await?;
-                let mut answer = String::new();
-                server.read_to_string(&mut answer).await.map(|_| answer)
+                let mut response = String::new();
+                server.read_to_string(&mut response).await.map(|_| response)
             };
-            let answer = tokio::time::timeout(PATIENCE, asked).await.map_err(|e| e.to_string())?;
-            let answer = answer.map_err(|e| e.to_string())?;
+            let response = tokio::time::timeout(STATS_TIMEOUT, stats).await.map_err(|e| e.to_string())?;
+            let response = response.map_err(|e| e.to_string())?;
             let value = |name: &str| {
                 let line =
-                    answer.lines().find_map(|line| line.strip_prefix("STAT ")?.strip_prefix(name)?.strip_prefix(' '));
+                    response.lines().find_map(|line| line.strip_prefix("STAT ")?.strip_prefix(name)?.strip_prefix(' '));
                 line.and_then(|value| value.trim().parse::<f64>().ok()).unwrap_or_default()
             };
-            Ok((value("pid") as u32, MEASURES.iter().map(|(_, _, _, name, _)| value(name)).collect()))
+            Ok((value("pid") as u32, METRICS.iter().map(|(_, _, _, name, _)| value(name)).collect()))
         }
     }
 }
@@ -130,42 +130,42 @@ fn report(minute: &Minute, record: &CacheRecord, n: u8, process: u32, values: &[
         [&[("CacheClusterId", &member)], &[("CacheClusterId", &member), ("CacheNodeId", &node)]];
     for dimensions in sets {
         let metric = |metric: &str| MetricName::new(&account, "AWS/ElastiCache", metric, dimensions);
-        for ((name, .., reported), value) in MEASURES.iter().zip(values) {
-            match reported {
-                Reported::Now(unit) => minute.add(metric(name), *unit, *value),
-                Reported::Growth(unit) => minute.count(metric(name), *unit, *value),
+        for ((name, .., kind), value) in METRICS.iter().zip(values) {
+            match kind {
+                MetricKind::Gauge(unit) => minute.add(metric(name), *unit, *value),
+                MetricKind::Counter(unit) => minute.count(metric(name), *unit, *value),
             }
         }
         let percent = |name: &str, share: f64| {
             minute.add(metric(name), Unit::PERCENT, ((share * 100.0).clamp(0.0, 100.0) * 100.0).round() / 100.0);
         };
-        let used = MEASURES.iter().zip(values).find(|((name, ..), _)| *name == "BytesUsedForCache");
+        let used = METRICS.iter().zip(values).find(|((name, ..), _)| *name == "BytesUsedForCache");
         if let Some((_, used)) = used.filter(|_| record.memory_bytes > 0) {
             percent("DatabaseMemoryUsagePercentage", used / record.memory_bytes as f64);
         }
         if let Some(busy_s) = cpu_seconds(process)
             && let Some(busy_s) = minute.growth(&metric("EngineCPUUtilization"), busy_s)
         {
-            percent("EngineCPUUtilization", busy_s / EVERY.as_secs_f64());
+            percent("EngineCPUUtilization", busy_s / SAMPLE_INTERVAL.as_secs_f64());
         }
     }
 }
 
-/// Asks the servers that run here, now and then.
+/// Periodically samples the servers that are running on this host.
 pub async fn run(host: Arc<Host>, minute: Arc<Minute>) {
     loop {
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
         let running: Vec<(String, u8)> =
             host.reports.lock().iter().filter(|(_, report)| report.is_running).map(|(key, _)| key.clone()).collect();
-        let mut all = Measured::new();
+        let mut all = MetricValues::new();
         for (id, n) in running {
             let Ok(Some((_, record))) = host.caches.get(&id) else { continue };
-            // One that doesn't answer has no values.
+            // A server that doesn't respond has no values.
             if let Ok((process, values)) = measure(&host, &record, n).await {
                 report(&minute, &record, n, process, &values);
                 all.insert(record.member_name(n), values);
             }
         }
-        *host.measured.lock() = all;
+        *host.metric_values.lock() = all;
     }
 }

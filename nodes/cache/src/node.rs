@@ -1,12 +1,12 @@
-//! Builds a cache-node, runs it, and ends it in order.
+//! Starts a cache-node, runs it, and shuts it down gracefully.
 
 use crate::copies;
-use crate::door::Gate;
 use crate::handler::EnginesHandler;
 use crate::installed::Installed;
-use crate::leave::Given;
+use crate::lease::GrantedLeases;
 use crate::member::{self, Key};
-use crate::metrics::{self, Measured, ServerMetrics};
+use crate::metrics::{self, MetricValues, ServerMetrics};
+use crate::proxy::Fence;
 use crate::settings::Settings;
 use anyhow::{Context, Result};
 use breakwater_bootstrap::JoiningNode;
@@ -28,17 +28,17 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-const START_MAX: Duration = Duration::from_secs(3_600);
+const START_TIMEOUT: Duration = Duration::from_secs(3_600);
 
-/// A primary that takes writes.
+/// A primary that accepts writes.
 #[derive(Clone)]
-pub struct Leading {
+pub struct ActivePrimary {
     pub generation: u64,
-    pub gate: Arc<Gate>,
+    pub fence: Arc<Fence>,
     pub folder: PathBuf,
 }
 
-/// What the members of a host share.
+/// The state that all members on a host share.
 pub struct Host {
     pub me: NodeName,
     pub address: IpAddr,
@@ -55,9 +55,9 @@ pub struct Host {
     pub connections_max: usize,
     pub published: Published,
     pub reports: Mutex<BTreeMap<Key, Report>>,
-    pub leading: Mutex<BTreeMap<Key, Leading>>,
-    pub given: Given,
-    pub measured: Mutex<Measured>,
+    pub primaries: Mutex<BTreeMap<Key, ActivePrimary>>,
+    pub granted_leases: GrantedLeases,
+    pub metric_values: Mutex<MetricValues>,
 }
 
 impl Host {
@@ -72,20 +72,21 @@ pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
     breakwater_net::set_source(common.address);
     pages.serve(common.at(common.metrics_port)).await.context("metrics port")?;
     pages.serve_admin(&common.run_dir.join("cache-node.sock")).context("admin socket")?;
-    // Members that stop ask others, and are asked by them.
+    // Calls are served until the members have stopped, because a stopping primary coordinates its failover with other
+    // hosts.
     let (stop, stopping) = watch::channel(false);
     let (stop_calls, calls_stopping) = watch::channel(false);
     let host = tokio::select! {
         started = start(&settings, &pages, calls_stopping) => started?,
         () = shutdown.asked() => return Ok(()),
     };
-    let members = tokio::spawn(tend_members(host, stopping));
+    let members = tokio::spawn(supervise_members(host, stopping));
     pages.ready();
     tracing::info!("ready");
     shutdown.asked().await;
     pages.not_ready("stopping");
     stop.send_replace(true);
-    // Each ends in order, or by force, within a bound of its own.
+    // Each server stops gracefully, or is killed after its own timeout.
     let _ = members.await;
     stop_calls.send_replace(true);
     Ok(())
@@ -99,7 +100,7 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
     let (caches, peers) = (Records::new(meta.clone(), CACHES), Peers::new(transport.clone(), &meta));
     let copies = Records::new(meta, COPIES);
     for mirror in [&caches.mirror, &copies.mirror, &peers.nodes] {
-        mirror.filled(Instant::now() + START_MAX).await;
+        mirror.filled(Instant::now() + START_TIMEOUT).await;
     }
     let host = Arc::new(Host {
         me: common.name.clone(),
@@ -116,9 +117,9 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
         connections_max: settings.connections_max,
         published: settings.published,
         reports: Mutex::default(),
-        leading: Mutex::default(),
-        given: Given::default(),
-        measured: Mutex::default(),
+        primaries: Mutex::default(),
+        granted_leases: GrantedLeases::default(),
+        metric_values: Mutex::default(),
     });
     pages.set_status({
         let host = host.clone();
@@ -135,22 +136,22 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
     Ok(host)
 }
 
-/// Each member of this host has a task, until it is gone or this node stops.
-async fn tend_members(host: Arc<Host>, stopping: watch::Receiver<bool>) {
-    let wanted = || {
-        let here = host.caches.all().into_iter().flat_map(|record| {
+/// Runs a task for each member on this host, until the member is removed or this node stops.
+async fn supervise_members(host: Arc<Host>, stopping: watch::Receiver<bool>) {
+    let desired = || {
+        let assigned = host.caches.all().into_iter().flat_map(|record| {
             let members = record.members.into_iter().filter(|member| member.host == host.me);
             members.map(|member| (record.id.clone(), member.n)).collect::<Vec<_>>()
         });
-        // What was deleted while this host was away is still to be removed.
-        let kept = std::fs::read_dir(&host.data).into_iter().flatten().flatten();
-        let kept = kept.filter_map(|entry| {
+        // Members that were deleted while this host was down still have files to remove.
+        let on_disk = std::fs::read_dir(&host.data).into_iter().flatten().flatten();
+        let on_disk = on_disk.filter_map(|entry| {
             let name = entry.file_name().into_string().ok()?;
             let (id, n) = name.rsplit_once('-')?;
             Some((id.to_owned(), n.parse().ok()?))
         });
-        here.chain(kept).collect()
+        assigned.chain(on_disk).collect()
     };
-    let tend = |key: Key| member::tend(host.clone(), key, stopping.clone());
-    supervise_all(host.caches.mirror.changed(), stopping.clone(), wanted, tend).await;
+    let supervise = |key: Key| member::supervise(host.clone(), key, stopping.clone());
+    supervise_all(host.caches.mirror.changed(), stopping.clone(), desired, supervise).await;
 }

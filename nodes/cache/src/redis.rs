@@ -1,4 +1,4 @@
-//! Redis: its configuration, and the commands of the cache-node itself.
+//! Redis's configuration, and the commands that the cache-node sends to it.
 
 use crate::server::dial;
 use breakwater_cache_contract::servers::{CacheRecord, INTERNAL_USER, User};
@@ -12,16 +12,16 @@ use tokio::sync::Mutex;
 
 pub const SOCKET: &str = "redis.sock";
 pub const CONFIG: &str = "redis.conf";
-/// What it has saved at its last end.
+/// The data that the server saved at its last shutdown.
 pub const DUMP: &str = "dump.rdb";
-const PATIENCE: Duration = Duration::from_secs(2);
-/// Until a copy begins: another one may be under way.
-const COPY_BEGINS: Duration = Duration::from_secs(60);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a copy may take to start. Another one may be in progress.
+const SYNC_START_TIMEOUT: Duration = Duration::from_secs(60);
 const READ_BYTES: usize = 256 << 10;
 
-/// Commands that clients don't have. They are renamed, so that they are unknown commands as at AWS, and denied to all users:
-/// the new names are no secret, because SLOWLOG and MONITOR show them.
-const OURS: [&str; 12] = [
+/// The commands that are unavailable to clients. They are renamed, so that they are unknown commands as on AWS. They
+/// are also denied to all users, because SLOWLOG and MONITOR reveal the new names.
+const INTERNAL_COMMANDS: [&str; 12] = [
     "BGREWRITEAOF",
     "BGSAVE",
     "CONFIG",
@@ -36,13 +36,13 @@ const OURS: [&str; 12] = [
     "SYNC",
 ];
 
-/// Taken from every user after what is given: who could do these would be above the cache's rules.
+/// These are denied after each user's own rules, because they would let a user bypass access control.
 const DENIED: &str = "-psync -replconf -acl|setuser -acl|deluser -acl|load -acl|save -acl|list -acl|getuser -acl|log \
     -cluster|addslots -cluster|addslotsrange -cluster|bumpepoch -cluster|delslots -cluster|delslotsrange -cluster|failover \
     -cluster|flushslots -cluster|forget -cluster|links -cluster|meet -cluster|replicate -cluster|reset -cluster|saveconfig \
     -cluster|set-config-epoch -cluster|setslot";
 
-/// Replicas notice a dead primary within seconds, and go on where they were.
+/// Replicas detect a dead primary within seconds, and resume with a partial resynchronization.
 const COMMON: &str = "\
 port 0
 protected-mode no
@@ -62,12 +62,12 @@ repl-timeout 5
 repl-ping-replica-period 1
 ";
 
-/// What a command is called that clients don't have.
-pub fn our_name(command: &str) -> String {
+/// The name to which an internal command is renamed.
+pub fn internal_name(command: &str) -> String {
     format!("{command}.INTERNAL")
 }
 
-/// A user's rules, as `ACL SETUSER` and the configuration have them.
+/// A user's rules, in the syntax of `ACL SETUSER`.
 fn rules(user: &User) -> Vec<String> {
     let mut rules = vec!["reset".to_owned(), if user.is_enabled { "on" } else { "off" }.to_owned()];
     match user.passwords.is_empty() {
@@ -76,11 +76,11 @@ fn rules(user: &User) -> Vec<String> {
     }
     rules.extend(user.access.split_whitespace().map(str::to_owned));
     rules.extend(DENIED.split_whitespace().map(str::to_owned));
-    rules.extend(OURS.map(|command| format!("-{command}")));
+    rules.extend(INTERNAL_COMMANDS.map(|command| format!("-{command}")));
     rules
 }
 
-/// Within double quotes, as its configuration has them.
+/// Quotes a value for the configuration file.
 fn quoted(value: &str) -> String {
     let mut quoted = String::from("\"");
     for byte in value.bytes() {
@@ -93,12 +93,12 @@ fn quoted(value: &str) -> String {
     quoted + "\""
 }
 
-/// `here`: how the server names its folder.
-pub fn config(record: &CacheRecord, n: u8, address: IpAddr, here: &str) -> String {
+/// Returns the configuration file. `visible_dir` is the path under which the server sees its folder.
+pub fn config(record: &CacheRecord, n: u8, address: IpAddr, visible_dir: &str) -> String {
     let mut text = String::new();
     let mut set = |name: &str, value: &str| text.push_str(&format!("{name} {}\n", quoted(value)));
-    // Also where the files of the certificate are.
-    set("dir", here);
+    // The certificate's files are also in this folder.
+    set("dir", visible_dir);
     for (name, value) in &record.settings {
         set(name, value);
     }
@@ -111,49 +111,50 @@ pub fn config(record: &CacheRecord, n: u8, address: IpAddr, here: &str) -> Strin
     set("masteruser", INTERNAL_USER);
     set("masterauth", &record.secret);
     text.push_str(COMMON);
-    for command in OURS {
-        text.push_str(&format!("rename-command {command} {}\n", our_name(command)));
+    for command in INTERNAL_COMMANDS {
+        text.push_str(&format!("rename-command {command} {}\n", internal_name(command)));
     }
     text.push_str(&format!("user {INTERNAL_USER} on >{} ~* &* +@all\n", record.secret));
-    // Others are told to the server that runs: one that it can't make must not keep it from starting.
+    // The other users are created after the start, so that invalid rules can't prevent it.
     text + "user default off\n"
 }
 
 /// The cache-node's own connection to a server.
 pub struct Session {
-    /// None once it is closed, or a reply has been missed: what comes next belongs to another command.
+    /// None once the connection is closed or a reply was missed, because later replies would be matched to the wrong
+    /// command.
     connection: Mutex<Option<BufReader<UnixStream>>>,
 }
 
-/// All that a server has, as it saves it, while it goes on.
-pub struct Copy {
+/// An RDB file that a running server streams.
+pub struct RdbStream {
     connection: BufReader<UnixStream>,
-    /// What it ends with.
+    /// The marker that terminates the stream.
     end: Vec<u8>,
-    held: Vec<u8>,
-    is_synced: bool,
+    buffer: Vec<u8>,
+    is_complete: bool,
 }
 
-impl Copy {
-    /// The next part, with so many bytes but for the last one. Empty after that.
+impl RdbStream {
+    /// Returns the next piece, which has `bytes` bytes unless it is the last one. Returns an empty piece at the end.
     pub async fn piece(&mut self, bytes: usize) -> Result<Vec<u8>, String> {
-        while !self.is_synced && self.held.len() < bytes + self.end.len() {
-            self.held.reserve(READ_BYTES);
-            let read = tokio::time::timeout(PATIENCE, self.connection.read_buf(&mut self.held)).await;
+        while !self.is_complete && self.buffer.len() < bytes + self.end.len() {
+            self.buffer.reserve(READ_BYTES);
+            let read = tokio::time::timeout(COMMAND_TIMEOUT, self.connection.read_buf(&mut self.buffer)).await;
             if read.map_err(|_| "the copy has stopped")?.map_err(|e| e.to_string())? == 0 {
                 return Err("the server has ended the copy".to_owned());
             }
-            if self.held.ends_with(&self.end) {
-                self.held.truncate(self.held.len() - self.end.len());
-                self.is_synced = true;
+            if self.buffer.ends_with(&self.end) {
+                self.buffer.truncate(self.buffer.len() - self.end.len());
+                self.is_complete = true;
             }
         }
-        let rest = self.held.split_off(bytes.min(self.held.len()));
-        Ok(std::mem::replace(&mut self.held, rest))
+        let rest = self.buffer.split_off(bytes.min(self.buffer.len()));
+        Ok(std::mem::replace(&mut self.buffer, rest))
     }
 }
 
-/// `name:value` of what `INFO` says.
+/// The value of a `name:value` line in the output of `INFO`.
 pub fn field<'t>(info: &'t str, name: &str) -> Option<&'t str> {
     info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
 }
@@ -162,10 +163,10 @@ pub fn number(info: &str, name: &str) -> u64 {
     field(info, name).and_then(|value| value.trim().parse().ok()).unwrap_or_default()
 }
 
-/// The texts of an answer: one, or those of a list.
+/// The strings of a reply: a single one, or the elements of an array.
 pub type Texts = Vec<String>;
 
-/// As Redis's protocol has a command.
+/// Encodes a command in RESP.
 fn encode(words: &[impl AsRef<[u8]>]) -> Vec<u8> {
     let mut command = format!("*{}\r\n", words.len()).into_bytes();
     for word in words.iter().map(AsRef::as_ref) {
@@ -178,7 +179,7 @@ fn texts(parts: Vec<Vec<u8>>) -> Texts {
     parts.iter().map(|part| String::from_utf8_lossy(part).into_owned()).collect()
 }
 
-/// As [`Texts`], where they may be keys or values, or the server's error.
+/// Like [`Texts`], but binary-safe for keys and values.
 type Reply = Result<Vec<Vec<u8>>, String>;
 
 /// Reads one reply. After an `io::Error` the connection can't be used any more.
@@ -196,7 +197,7 @@ async fn read_reply(connection: &mut BufReader<UnixStream>) -> io::Result<Reply>
         match kind {
             '+' | ':' => texts.push(text.as_bytes().to_vec()),
             '-' => return Ok(Err(text.to_owned())),
-            // None where it is negative.
+            // A negative count is a null array.
             '*' => left += u64::try_from(count()?).unwrap_or_default(),
             '$' => {
                 let Ok(bytes) = usize::try_from(count()?) else { continue };
@@ -213,38 +214,38 @@ async fn read_reply(connection: &mut BufReader<UnixStream>) -> io::Result<Reply>
 
 impl Session {
     pub async fn open(folder: &Path, secret: &str) -> Result<Session, String> {
-        let stream = tokio::time::timeout(PATIENCE, dial(folder, SOCKET)).await;
+        let stream = tokio::time::timeout(COMMAND_TIMEOUT, dial(folder, SOCKET)).await;
         let stream = stream.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
         let session = Session { connection: Mutex::new(Some(BufReader::new(stream))) };
-        session.ask(&["AUTH", INTERNAL_USER, secret], PATIENCE).await?;
+        session.call(&["AUTH", INTERNAL_USER, secret], COMMAND_TIMEOUT).await?;
         Ok(session)
     }
 
-    /// Whether another one is needed.
+    /// Whether the connection is lost, so that a new session is needed.
     pub async fn is_lost(&self) -> bool {
         self.connection.lock().await.is_none()
     }
 
-    async fn ask(&self, words: &[&str], limit: Duration) -> Result<Texts, String> {
-        self.ask_parts(words, limit).await.map(texts)
+    async fn call(&self, words: &[&str], timeout: Duration) -> Result<Texts, String> {
+        self.call_binary(words, timeout).await.map(texts)
     }
 
-    /// Words and answers may be keys, which are any bytes.
-    pub async fn ask_parts(&self, words: &[impl AsRef<[u8]>], limit: Duration) -> Reply {
-        self.exchange(&encode(words), 1, limit).await
+    /// Sends a command whose arguments and reply may be arbitrary bytes, such as keys.
+    pub async fn call_binary(&self, words: &[impl AsRef<[u8]>], timeout: Duration) -> Reply {
+        self.exchange(&encode(words), 1, timeout).await
     }
 
-    /// Commands that the server does one after another, without waiting for the answers between them. The first error counts.
+    /// Sends the commands as a pipeline, and returns the first error.
     pub async fn all(&self, commands: &[Vec<&str>]) -> Result<(), String> {
         let bytes: Vec<u8> = commands.iter().flat_map(|words| encode(words)).collect();
-        self.exchange(&bytes, commands.len(), PATIENCE).await.map(|_| ())
+        self.exchange(&bytes, commands.len(), COMMAND_TIMEOUT).await.map(|_| ())
     }
 
     /// Sends `count` commands. Returns the first error, or else the last reply.
-    async fn exchange(&self, commands: &[u8], count: usize, limit: Duration) -> Reply {
-        let mut held = self.connection.lock().await;
-        let mut connection = held.take().ok_or("the connection to the server is lost")?;
-        let asked = async {
+    async fn exchange(&self, commands: &[u8], count: usize, timeout: Duration) -> Reply {
+        let mut slot = self.connection.lock().await;
+        let mut connection = slot.take().ok_or("the connection to the server is lost")?;
+        let round_trip = async {
             connection.get_mut().write_all(commands).await?;
             let mut outcome = Ok(Vec::new());
             for _ in 0..count {
@@ -252,71 +253,72 @@ impl Session {
             }
             io::Result::Ok(outcome)
         };
-        let answered = tokio::time::timeout(limit, asked).await;
-        let reply = answered.map_err(|_| "the server doesn't answer in time")?.map_err(|e| e.to_string())?;
-        *held = Some(connection);
+        let result = tokio::time::timeout(timeout, round_trip).await;
+        let reply = result.map_err(|_| "the server doesn't answer in time")?.map_err(|e| e.to_string())?;
+        *slot = Some(connection);
         reply
     }
 
     pub async fn command(&self, words: &[&str]) -> Result<Texts, String> {
-        self.ask(words, PATIENCE).await
+        self.call(words, COMMAND_TIMEOUT).await
     }
 
-    /// One of those that clients don't have.
-    async fn ours(&self, command: &str, words: &[&str]) -> Result<Texts, String> {
-        let name = our_name(command);
+    /// Sends one of the [`INTERNAL_COMMANDS`].
+    async fn internal_command(&self, command: &str, words: &[&str]) -> Result<Texts, String> {
+        let name = internal_name(command);
         let words: Vec<&str> = std::iter::once(name.as_str()).chain(words.iter().copied()).collect();
-        self.ask(&words, PATIENCE).await
+        self.call(&words, COMMAND_TIMEOUT).await
     }
 
     pub async fn info(&self, section: &str) -> Result<String, String> {
-        Ok(self.ask(&["INFO", section], PATIENCE).await?.concat())
+        Ok(self.call(&["INFO", section], COMMAND_TIMEOUT).await?.concat())
     }
 
-    pub async fn follow(&self, address: IpAddr, port: u16) -> Result<(), String> {
-        self.ours("REPLICAOF", &[&address.to_string(), &port.to_string()]).await.map(|_| ())
+    pub async fn replicate(&self, address: IpAddr, port: u16) -> Result<(), String> {
+        self.internal_command("REPLICAOF", &[&address.to_string(), &port.to_string()]).await.map(|_| ())
     }
 
-    pub async fn lead(&self) -> Result<(), String> {
-        self.ours("REPLICAOF", &["NO", "ONE"]).await.map(|_| ())
+    pub async fn stop_replicating(&self) -> Result<(), String> {
+        self.internal_command("REPLICAOF", &["NO", "ONE"]).await.map(|_| ())
     }
 
     pub async fn set(&self, name: &str, value: &str) -> Result<(), String> {
-        self.ours("CONFIG", &["SET", name, value]).await.map(|_| ())
+        self.internal_command("CONFIG", &["SET", name, value]).await.map(|_| ())
     }
 
-    /// These users and no others, beside the members.
+    /// Creates or updates these users, and deletes all others except the internal one.
     pub async fn set_users(&self, users: &[User]) -> Result<(), String> {
         for user in users {
             let rules = rules(user);
             let words: Vec<&str> =
                 ["ACL", "SETUSER", &user.name].into_iter().chain(rules.iter().map(String::as_str)).collect();
-            if let Err(why) = self.ask(&words, PATIENCE).await {
-                tracing::warn!(user = user.name, why, "Redis doesn't take a user's rules: the user can't log in");
-                self.ask(&["ACL", "SETUSER", &user.name, "reset"], PATIENCE).await?;
+            if let Err(error) = self.call(&words, COMMAND_TIMEOUT).await {
+                tracing::warn!(user = user.name, error, "failed to apply a user's rules, disabling the user");
+                self.call(&["ACL", "SETUSER", &user.name, "reset"], COMMAND_TIMEOUT).await?;
             }
         }
-        let known = self.ask(&["ACL", "USERS"], PATIENCE).await?;
-        for name in known.iter().filter(|name| *name != INTERNAL_USER && !users.iter().any(|user| user.name == **name))
+        let existing = self.call(&["ACL", "USERS"], COMMAND_TIMEOUT).await?;
+        for name in
+            existing.iter().filter(|name| *name != INTERNAL_USER && !users.iter().any(|user| user.name == **name))
         {
-            self.ask(&["ACL", "DELUSER", name], PATIENCE).await?;
+            self.call(&["ACL", "DELUSER", name], COMMAND_TIMEOUT).await?;
         }
         Ok(())
     }
 
-    /// As a replica gets it, so that nothing is written to this host's disk.
-    pub async fn copy(self) -> Result<Copy, String> {
-        self.ask(&["REPLCONF", "capa", "eof"], PATIENCE).await?;
+    /// Requests the data as a diskless replica would, so that nothing is written to this host's disk.
+    pub async fn copy(self) -> Result<RdbStream, String> {
+        self.call(&["REPLCONF", "capa", "eof"], COMMAND_TIMEOUT).await?;
         let mut connection = self.connection.into_inner().ok_or("the connection to the server is lost")?;
-        let begins = async {
-            let words = encode(&[our_name("SYNC")]);
+        let read_marker = async {
+            let words = encode(&[internal_name("SYNC")]);
             connection.get_mut().write_all(&words).await.map_err(|e| e.to_string())?;
             loop {
                 let mut line = String::new();
                 if connection.read_line(&mut line).await.map_err(|e| e.to_string())? == 0 {
                     return Err("the server has closed the connection".to_owned());
                 }
-                // Until it is ready it sends empty lines.
+                // The server sends empty lines until it is ready.
                 if let Some(end) = line.trim_end().strip_prefix("$EOF:") {
                     return Ok(end.as_bytes().to_vec());
                 }
@@ -325,15 +327,17 @@ impl Session {
                 }
             }
         };
-        let end =
-            tokio::time::timeout(COPY_BEGINS, begins).await.map_err(|_| "the copy doesn't begin".to_owned())??;
-        Ok(Copy { connection, end, held: Vec::new(), is_synced: false })
+        let end = tokio::time::timeout(SYNC_START_TIMEOUT, read_marker)
+            .await
+            .map_err(|_| "the copy doesn't begin".to_owned())??;
+        Ok(RdbStream { connection, end, buffer: Vec::new(), is_complete: false })
     }
 
-    /// The server ends without an answer. False if it refuses because it failed to save: it then keeps running.
+    /// Shuts the server down, which sends no reply. Returns false if it refuses because it failed to save; it then
+    /// keeps running.
     pub async fn shut_down(&self, saves: bool) -> bool {
-        let reply = self.ours("SHUTDOWN", &[if saves { "SAVE" } else { "NOSAVE" }]).await;
-        !reply.is_err_and(|why| why.contains("Errors trying to SHUTDOWN"))
+        let reply = self.internal_command("SHUTDOWN", &[if saves { "SAVE" } else { "NOSAVE" }]).await;
+        !reply.is_err_and(|error| error.contains("Errors trying to SHUTDOWN"))
     }
 }
 
@@ -342,12 +346,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_stay_values() {
+    fn values_are_escaped() {
         assert_eq!(quoted("a\"b\\c\nport 1"), r#""a\"b\\c\x0aport 1""#);
     }
 
     #[test]
-    fn a_users_rules_end_with_what_nobody_has() {
+    fn a_users_rules_end_with_the_denied_commands() {
         let user = User {
             name: "app".to_owned(),
             is_enabled: true,
@@ -359,21 +363,21 @@ mod tests {
         assert!(rules(&User { passwords: vec![], ..user }).contains(&"nopass".to_owned()));
     }
 
-    async fn answer(connection: &mut BufReader<UnixStream>) -> Result<Texts, String> {
+    async fn next_reply(connection: &mut BufReader<UnixStream>) -> Result<Texts, String> {
         read_reply(connection).await.map_err(|e| e.to_string())?.map(texts)
     }
 
     #[tokio::test]
-    async fn answers_are_texts_lists_of_them_or_errors() {
+    async fn strings_arrays_and_errors_are_parsed() {
         let (ours, mut theirs) = UnixStream::pair().unwrap();
         let mut ours = BufReader::new(ours);
         theirs.write_all(b"+OK\r\n*3\r\n$2\r\na\n\r\n:5\r\n$-1\r\n-NOPERM no\r\n*0\r\n!\r\n").await.unwrap();
         drop(theirs);
-        assert_eq!(answer(&mut ours).await, Ok(vec!["OK".to_owned()]));
-        assert_eq!(answer(&mut ours).await, Ok(vec!["a\n".to_owned(), "5".to_owned()]));
-        assert_eq!(answer(&mut ours).await, Err("NOPERM no".to_owned()));
-        assert_eq!(answer(&mut ours).await, Ok(vec![]));
-        assert!(answer(&mut ours).await.is_err() && answer(&mut ours).await.is_err());
+        assert_eq!(next_reply(&mut ours).await, Ok(vec!["OK".to_owned()]));
+        assert_eq!(next_reply(&mut ours).await, Ok(vec!["a\n".to_owned(), "5".to_owned()]));
+        assert_eq!(next_reply(&mut ours).await, Err("NOPERM no".to_owned()));
+        assert_eq!(next_reply(&mut ours).await, Ok(vec![]));
+        assert!(next_reply(&mut ours).await.is_err() && next_reply(&mut ours).await.is_err());
         assert_eq!(encode(&["SET", "a b"]), b"*2\r\n$3\r\nSET\r\n$3\r\na b\r\n");
     }
 
@@ -389,10 +393,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_copy_ends_where_it_says_however_it_comes() {
+    async fn an_rdb_stream_ends_at_its_marker_however_it_is_split() {
         let (ours, mut theirs) = UnixStream::pair().unwrap();
-        let mut copy =
-            Copy { connection: BufReader::new(ours), end: b"-end-".to_vec(), held: Vec::new(), is_synced: false };
+        let mut copy = RdbStream {
+            connection: BufReader::new(ours),
+            end: b"-end-".to_vec(),
+            buffer: Vec::new(),
+            is_complete: false,
+        };
         tokio::spawn(async move {
             for part in [&b"abcdef-e"[..], b"ghi", b"j-en", b"d-"] {
                 theirs.write_all(part).await.unwrap();
@@ -411,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_of_info_are_whole_names() {
+    fn info_fields_match_by_full_name() {
         let info = "# Replication\r\nmaster_link_status:up\r\nslave_repl_offset:14\r\n";
         assert_eq!((field(info, "master_link_status"), field(info, "master_link")), (Some("up"), None));
         assert_eq!((number(info, "slave_repl_offset"), number(info, "x")), (14, 0));

@@ -1,5 +1,5 @@
-//! A server's process, and its socket. The folder may have a longer name than a socket's can be: it is opened first, and named by its
-//! number.
+//! A server's process and its socket. The folder's path may be too long for a socket address, so the folder is opened
+//! first and addressed by its descriptor.
 
 use crate::redis::SOCKET;
 use breakwater_handover::Preload;
@@ -14,26 +14,26 @@ use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
 use tokio::time::Instant;
 
-/// The file of its lease, in its folder.
-pub const LEASE: &str = "lease";
-const START: Duration = Duration::from_secs(30);
-const STOP: Duration = Duration::from_secs(20);
-const LOOK: Duration = Duration::from_millis(5);
+/// The name of the lease file in the server's folder.
+pub const LEASE_FILE: &str = "lease";
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Connects to a server's socket in its folder.
 pub async fn dial(folder: &Path, socket: &str) -> std::io::Result<UnixStream> {
-    let held = File::open(folder)?;
-    UnixStream::connect(format!("/proc/self/fd/{}/{socket}", held.as_raw_fd())).await
+    let opened_folder = File::open(folder)?;
+    UnixStream::connect(format!("/proc/self/fd/{}/{socket}", opened_folder.as_raw_fd())).await
 }
 
-/// Under which name the server takes connections that were made to its member's address.
-pub fn engine(address: SocketAddr) -> String {
+/// The name under which the server receives the connections that were made to its member's address.
+pub fn receiver_name(address: SocketAddr) -> String {
     format!("{}/server", breakwater_handover::name(address))
 }
 
 /// Why a server didn't start.
 pub struct StartError {
-    /// None where it didn't exit by itself.
+    /// None if the server didn't exit by itself.
     pub exit_code: Option<i32>,
     message: String,
 }
@@ -44,13 +44,14 @@ impl From<StartError> for String {
     }
 }
 
-/// Ends with this process: nobody would say any more whether it may go on.
+/// A server process. It is killed when this process exits, because nothing would enforce its lease any more.
 pub struct Server {
     child: Child,
 }
 
 impl Server {
-    /// Returns when it takes connections. `arguments` are given how the folder is named.
+    /// Starts a server, and returns when it accepts connections. `arguments` receives the path under which it sees
+    /// `folder`.
     pub async fn start(
         programs: &Programs,
         folder: &Path,
@@ -59,12 +60,13 @@ impl Server {
         socket: &str,
         log: &Path,
     ) -> Result<Server, StartError> {
-        let (mut command, here) = programs.command(folder, program);
-        command.args(arguments(&here));
+        let (mut command, visible_dir) = programs.command(folder, program);
+        command.args(arguments(&visible_dir));
         Server::launch(command, folder, program, socket, log).await
     }
 
-    /// Starts Redis so that it takes the connections that were made to `address` ([`engine`]); where it can't, without.
+    /// Starts Redis so that it receives the connections that were made to `address` ([`receiver_name`]). If that fails,
+    /// starts it without handover.
     pub async fn start_redis(
         programs: &Programs,
         folder: &Path,
@@ -72,22 +74,27 @@ impl Server {
         log: &Path,
     ) -> Result<Server, StartError> {
         let program = "redis-server";
-        let config = |here: &str| format!("{here}/{}", crate::redis::CONFIG);
-        if let SocketAddr::V4(place) = address {
-            let (mut command, here) = programs.server(folder, program, |here| {
-                Some(Preload { place, server: place, name: engine(address), lease: Some(format!("{here}/{LEASE}")) })
+        let config = |visible_dir: &str| format!("{visible_dir}/{}", crate::redis::CONFIG);
+        if let SocketAddr::V4(server) = address {
+            let (mut command, visible_dir) = programs.server(folder, program, |visible_dir| {
+                Some(Preload {
+                    bind_address: server,
+                    server,
+                    name: receiver_name(address),
+                    lease: Some(format!("{visible_dir}/{LEASE_FILE}")),
+                })
             });
-            // The port is this member's own already: without the library Redis can't have it, and doesn't start.
-            command.args([&config(&here), "--port", &address.port().to_string()]);
+            // The proxy already listens on this port, so Redis fails to start unless the library intercepts its `bind`.
+            command.args([&config(&visible_dir), "--port", &address.port().to_string()]);
             match Server::launch(command, folder, program, SOCKET, log).await {
                 Ok(server) => return Ok(server),
                 Err(e) => tracing::warn!(
-                    why = e.message,
-                    "Redis is started again, and has its clients' connections forwarded"
+                    error = e.message,
+                    "failed to start Redis with connection handover, retrying without it"
                 ),
             }
         }
-        Server::start(programs, folder, program, |here| vec![config(here)], SOCKET, log).await
+        Server::start(programs, folder, program, |visible_dir| vec![config(visible_dir)], SOCKET, log).await
     }
 
     async fn launch(
@@ -106,9 +113,9 @@ impl Server {
         command.kill_on_drop(true);
         command.stdout(output.try_clone().map_err(failed)?).stderr(output);
         let mut server = Server { child: command.spawn().map_err(failed)? };
-        let limit = Instant::now() + START;
+        let deadline = Instant::now() + START_TIMEOUT;
         while dial(folder, socket).await.is_err() {
-            if !server.runs() || Instant::now() > limit {
+            if !server.is_running() || Instant::now() > deadline {
                 let exit_code = server.child.try_wait().ok().flatten().and_then(|status| status.code());
                 server.kill().await;
                 return Err(StartError {
@@ -116,19 +123,20 @@ impl Server {
                     message: format!("{program} doesn't start: {} says why", log.display()),
                 });
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(server)
     }
 
-    pub fn runs(&mut self) -> bool {
+    pub fn is_running(&mut self) -> bool {
         matches!(self.child.try_wait(), Ok(None))
     }
 
-    /// After it was told to end. False where it had to be killed, or ended with an error: then it has saved nothing.
-    pub async fn ended(mut self) -> bool {
-        match tokio::time::timeout(STOP, self.child.wait()).await {
-            Ok(ended) => ended.is_ok_and(|status| status.success()),
+    /// Waits for the exit after a shutdown command. Returns false if the server failed or had to be killed, in which
+    /// case it saved nothing.
+    pub async fn wait_for_exit(mut self) -> bool {
+        match tokio::time::timeout(STOP_TIMEOUT, self.child.wait()).await {
+            Ok(result) => result.is_ok_and(|status| status.success()),
             Err(_) => {
                 self.kill().await;
                 false

@@ -1,4 +1,4 @@
-//! Answers front doors, and kms-nodes that start.
+//! Handles requests from front doors, and from kms-nodes that are starting.
 
 use crate::vault::Vault;
 use breakwater_kms_contract::message::{Answer, Material, Question, Secret};
@@ -12,11 +12,11 @@ use std::sync::Arc;
 
 pub struct VaultHandler(pub Arc<Vault>);
 
-/// Whether it takes so long that others would wait behind it.
-fn is_slow(question: &Question) -> bool {
+/// Whether the request is slow enough to block others, so that it needs its own thread.
+fn is_slow(request: &Question) -> bool {
     let is_pair = |spec: KeySpec| !spec.usages().is_empty() && spec != KeySpec::SymmetricDefault;
     let uses_pair = |with: &Material| is_pair(with.spec);
-    match question {
+    match request {
         Question::Generate { spec, .. } => is_pair(*spec),
         Question::DataKeyPair { .. } => true,
         Question::ReEncrypt { from, with, .. } => uses_pair(with) || is_slow(from),
@@ -32,23 +32,23 @@ fn is_slow(question: &Question) -> bool {
 impl Handler for VaultHandler {
     fn handle(self: Arc<Self>, call: Inbound) -> BoxFuture<'static, Result<Bytes, (Refusal, String)>> {
         Box::pin(async move {
-            let question: Question = from_message(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
+            let request: Question = from_message(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
             let failed = |e: &dyn std::fmt::Display| (Refusal::Failed, e.to_string());
-            let answer = match question {
+            let response = match request {
                 Question::RootKey if call.from.kind == NodeKind::Kms => {
-                    tracing::info!(peer = %call.from.name, "gave the root key to a kms-node that starts");
+                    tracing::info!(peer = %call.from.name, "sent the root key to a starting kms-node");
                     Ok(Answer::Bytes(Secret(self.0.root().as_bytes().to_vec())))
                 }
                 Question::RootKey => return Err((Refusal::Forbidden, "only kms-nodes get the root key".to_owned())),
-                question if is_slow(&question) => {
+                request if is_slow(&request) => {
                     let vault = self.0.clone();
-                    let answered = tokio::task::spawn_blocking(move || vault.answer(&question));
-                    answered.await.map_err(|e| failed(&e))?
+                    let task = tokio::task::spawn_blocking(move || vault.answer(&request));
+                    task.await.map_err(|e| failed(&e))?
                 }
-                question => self.0.answer(&question),
+                request => self.0.answer(&request),
             };
-            let answer = answer.map_err(|e| failed(&e))?;
-            to_stored(&answer).map(Bytes::from).map_err(|e| (Refusal::Failed, e))
+            let response = response.map_err(|e| failed(&e))?;
+            to_stored(&response).map(Bytes::from).map_err(|e| (Refusal::Failed, e))
         })
     }
 }

@@ -1,6 +1,6 @@
-//! The standards' known answers, against what keys do here.
+//! Known-answer tests with published test vectors.
 
-use crate::opened::{Opened, verification};
+use crate::unsealed::{UnsealedKey, verification};
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::signature::UnparsedPublicKey;
 use breakwater_kms_contract::spec::{Algorithm, KeySpec};
@@ -94,7 +94,7 @@ fn bytes(text: &str) -> Vec<u8> {
 }
 
 #[test]
-fn signatures_of_the_standards_are_good() {
+fn standard_signatures_verify() {
     for (algorithm, key, message, signature) in [
         (Algorithm::Pkcs1Sha256, PKCS1_KEY, PKCS1_MESSAGE, PKCS1_SIGNATURE),
         (Algorithm::PssSha256, PSS_KEY, PSS_MESSAGE, PSS_SIGNATURE),
@@ -103,13 +103,13 @@ fn signatures_of_the_standards_are_good() {
         assert!(key.verify(&bytes(message), &bytes(signature)).is_ok(), "{algorithm:?}");
         assert!(key.verify(&bytes(message)[1..], &bytes(signature)).is_err(), "{algorithm:?}");
     }
-    let key = Opened::new(KeySpec::EccNistP256, Zeroizing::new(bytes(ECDSA_KEY))).unwrap();
+    let key = UnsealedKey::new(KeySpec::EccNistP256, Zeroizing::new(bytes(ECDSA_KEY))).unwrap();
     assert!(key.verify(Algorithm::EcdsaSha256, &bytes(ECDSA_MESSAGE), false, &bytes(ECDSA_SIGNATURE)).unwrap());
 }
 
 #[test]
-fn what_the_standards_encrypted_opens() {
-    let key = Opened::new(KeySpec::Rsa2048, Zeroizing::new(bytes(OAEP_KEY))).unwrap();
+fn standard_ciphertexts_match() {
+    let key = UnsealedKey::new(KeySpec::Rsa2048, Zeroizing::new(bytes(OAEP_KEY))).unwrap();
     let opened = key.decrypt(Algorithm::OaepSha1, b"", &bytes(OAEP_SEALED)).unwrap();
     assert_eq!(&opened[..], &bytes(OAEP_MESSAGE)[..]);
 

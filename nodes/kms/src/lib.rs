@@ -1,4 +1,4 @@
-//! `kms-node`: makes, keeps and uses the master keys of KMS. Outside of it they exist only sealed under its root key.
+//! `kms-node`: creates and uses the master keys of KMS. Outside this process they exist only sealed under the root key.
 //!
 //! This crate must not: write key material or the root key to a disk, a log or an error.
 //!
@@ -8,20 +8,20 @@ mod handler;
 #[cfg(test)]
 mod known_answers;
 mod node;
-mod opened;
 mod protect;
 mod root;
 mod seal;
 mod settings;
 mod store_keys;
 mod token;
+mod unsealed;
 mod vault;
 
 use breakwater_node::{run, settings as read_settings};
 use settings::Settings;
 use std::process::ExitCode;
 
-/// Runs the node until it is told to stop.
+/// Runs the node until it receives a signal to stop.
 #[must_use]
 pub fn main() -> ExitCode {
     let settings = match read_settings("kms-node", Settings::read) {

@@ -1,4 +1,4 @@
-//! Builds a kms-node, runs it, and ends it in order.
+//! Starts a kms-node, runs it, and shuts it down gracefully.
 
 use crate::handler::VaultHandler;
 use crate::root;
@@ -15,9 +15,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-const START_MAX: Duration = Duration::from_secs(3_600);
-/// For answers that are on their way.
-const DRAIN: Duration = Duration::from_millis(200);
+const START_TIMEOUT: Duration = Duration::from_secs(3_600);
+/// Lets responses that are in flight complete.
+const DRAIN_DELAY: Duration = Duration::from_millis(200);
 
 pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
     let common = &settings.common;
@@ -33,7 +33,7 @@ pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
     tracing::info!("ready");
     shutdown.asked().await;
     pages.not_ready("stopping");
-    tokio::time::sleep(DRAIN).await;
+    tokio::time::sleep(DRAIN_DELAY).await;
     stop.send_replace(true);
     Ok(())
 }
@@ -42,20 +42,20 @@ async fn start(settings: &Settings, pages: &Pages) -> Result<tokio::sync::watch:
     let common = &settings.common;
     let joining = JoiningNode::with_certificate(common, NodeKind::Kms, &settings.peers, pages).await?;
     let (transport, meta) = (joining.transport.clone(), joining.meta.clone());
-    pages.not_ready("waits for its root key");
+    pages.not_ready("waiting for the root key");
     let root = root::get(settings, &transport, pages).await?;
     pages.action("/seal-by-token", {
         let (token, dir, root) = (settings.token.clone(), common.identity_dir.clone(), root.clone());
         move |_| root::seal_by_token(token.clone(), dir.clone(), root.clone())
     });
     let vault = Arc::new(Vault::new(root.clone()));
-    // Before there is a control store: its nodes need their keys to open it.
-    let storing = [NodeKind::Control, NodeKind::Dynamo, NodeKind::Dax, NodeKind::Cache, NodeKind::Sql];
-    transport.register(Kind::StoreKeys, &storing, Arc::new(StoreKeysHandler(vault.clone())));
+    // This must not wait for the control store, whose nodes need their keys to open it.
+    let nodes_with_stores = [NodeKind::Control, NodeKind::Dynamo, NodeKind::Dax, NodeKind::Cache, NodeKind::Sql];
+    transport.register(Kind::StoreKeys, &nodes_with_stores, Arc::new(StoreKeysHandler(vault.clone())));
     let (stop, stopping) = tokio::sync::watch::channel(false);
     joining.serve(stopping).await?;
     joining.wait_for_control_store(pages).await?;
-    root::must_be_the_regions(&root, &meta, Instant::now() + START_MAX).await?;
+    root::verify_against_region(&root, &meta, Instant::now() + START_TIMEOUT).await?;
     pages.set_status({
         let vault = vault.clone();
         move || json!({"root_key": vault.root().id(), "open_keys": vault.open_keys()})

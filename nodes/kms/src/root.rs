@@ -1,4 +1,4 @@
-//! How a kms-node gets its root key when it starts, and makes sure that it is the region's.
+//! Obtains the root key at start-up, and verifies that it is the region's.
 
 use crate::settings::{Settings, TokenSettings};
 use crate::token;
@@ -20,47 +20,48 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-const ATTEMPT: Duration = Duration::from_secs(1);
-const PAUSE: Duration = Duration::from_millis(200);
-/// Which root key the region's keys are sealed under.
+const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// The control store's key for the id of the region's root key.
 const ROOT: &[u8] = b"kms-root";
 
-/// What operators have given of a root key that is sealed by shares.
+/// Collects the operators' shares of a sealed root key.
 struct Unsealing {
     shared: SharedRoot,
-    given: Mutex<Vec<Zeroizing<Vec<u8>>>>,
+    shares: Mutex<Vec<Zeroizing<Vec<u8>>>>,
     unsealed: watch::Sender<Option<RootKey>>,
 }
 
 impl Unsealing {
-    /// The admin action `/unseal`: a share, or nothing to ask how many there are.
-    fn act(&self, body: &[u8]) -> Result<Value, String> {
+    /// The admin action `/unseal`. It adds a share, if there is one, and returns how many are still needed.
+    fn unseal(&self, body: &[u8]) -> Result<Value, String> {
         #[derive(Deserialize)]
-        struct Given {
+        struct UnsealRequest {
             share: Option<String>,
         }
-        let body: Given = serde_json::from_slice(body).map_err(|e| e.to_string())?;
+        let body: UnsealRequest = serde_json::from_slice(body).map_err(|e| e.to_string())?;
         if self.unsealed.borrow().is_some() {
-            return Err(OPEN.to_owned());
+            return Err(NOT_SEALED.to_owned());
         }
-        let mut given = self.given.lock();
+        let mut shares = self.shares.lock();
         if let Some(share) = body.share.map(Zeroizing::new)
-            && let Some(root) = self.shared.add(&mut given, &share).map_err(|e| e.to_string())?
+            && let Some(root) = self.shared.add(&mut shares, &share).map_err(|e| e.to_string())?
         {
             self.unsealed.send_replace(Some(root));
             return Ok(json!({"needed": 0}));
         }
-        Ok(json!({"needed": usize::from(self.shared.needed) - given.len(), "of": self.shared.needed}))
+        Ok(json!({"needed": usize::from(self.shared.needed) - shares.len(), "of": self.shared.needed}))
     }
 }
 
-const OPEN: &str = "the root key isn't sealed";
+const NOT_SEALED: &str = "the root key isn't sealed";
 
-/// From the host's own disk, where it can be unsealed there, from another kms-node, or by operators with their shares.
+/// Gets the root key from this host's disk if it can be unsealed here, or else from another kms-node or the operators'
+/// shares.
 pub async fn get(settings: &Settings, transport: &Transport, pages: &Pages) -> Result<RootKey> {
     let dir = &settings.common.identity_dir;
     let root = find(settings, dir, transport, pages).await?;
-    pages.action("/unseal", |_| std::future::ready(Err(OPEN.to_owned())));
+    pages.action("/unseal", |_| std::future::ready(Err(NOT_SEALED.to_owned())));
     match RootKey::expected(dir)? {
         Some(id) if id != root.id() => {
             bail!("this host has the root key {}, and the region's is {id}: it can't open its keys", root.id())
@@ -71,40 +72,42 @@ pub async fn get(settings: &Settings, transport: &Transport, pages: &Pages) -> R
 
 async fn find(settings: &Settings, dir: &Path, transport: &Transport, pages: &Pages) -> Result<RootKey> {
     if let Some(root) = RootKey::unsealed_for_development(dir)? {
-        tracing::warn!("the root key is unsealed by a key that lies beside it: for development only");
+        tracing::warn!("unsealed the root key with a key stored next to it; use this only for development");
         return Ok(root);
     }
-    let mut why = "waits for another kms-node to give it the root key".to_owned();
+    let mut reason = "waiting for the root key from another kms-node".to_owned();
     if let Some(sealed) = RootKey::sealed_by_token(dir)? {
         let token =
-            settings.token.clone().context("the root key is sealed by a token: the settings pkcs11_… are missing")?;
-        // Once: a token locks itself after some wrong PINs.
+            settings.token.clone().context("the root key is sealed by a token: the pkcs11_* settings are missing")?;
+        // This is tried only once, because a token locks itself after several wrong PINs.
         match tokio::task::spawn_blocking(move || token::unseal(&token, &sealed)).await? {
             Ok(root) => return Ok(root),
             Err(e) => {
-                tracing::error!(error = %format!("{e:#}"), "the token can't unseal the root key");
-                why = format!("{why}: its own token can't unseal it: {e:#}");
+                tracing::error!(error = %format!("{e:#}"), "failed to unseal the root key with the token, waiting for another source");
+                reason = format!("{reason}: its own token can't unseal it: {e:#}");
             }
         }
     }
     let (unsealed, mut by_shares) = watch::channel(None);
     if let Some(shared) = SharedRoot::read(dir)? {
-        why = format!("is sealed: `breakwater kms unseal` takes {} of the operators' shares", shared.needed);
-        let unsealing = Arc::new(Unsealing { shared, given: Mutex::default(), unsealed: unsealed.clone() });
-        pages.action("/unseal", move |body| std::future::ready(unsealing.act(&body)));
+        reason = format!("is sealed: `breakwater kms unseal` needs {} of the operators' shares", shared.needed);
+        let unsealing = Arc::new(Unsealing { shared, shares: Mutex::default(), unsealed: unsealed.clone() });
+        pages.action("/unseal", move |body| std::future::ready(unsealing.unseal(&body)));
     }
-    pages.not_ready(why);
-    let question = Bytes::from(to_stored(&Question::RootKey).map_err(anyhow::Error::msg)?);
+    pages.not_ready(reason);
+    let request = Bytes::from(to_stored(&Question::RootKey).map_err(anyhow::Error::msg)?);
     loop {
         for peer in &settings.peers {
-            let asked = transport.call(&peer.name, Kind::Hsm, 0, question.clone(), Instant::now() + ATTEMPT).await;
-            match asked.map(|answer| from_message::<Answer>(&answer)) {
+            let result = transport.call(&peer.name, Kind::Hsm, 0, request.clone(), Instant::now() + CALL_TIMEOUT).await;
+            match result.map(|response| from_message::<Answer>(&response)) {
                 Ok(Ok(Answer::Bytes(root))) => return Ok(RootKey::from_bytes(&root.0)?),
-                Ok(_) => tracing::warn!(peer = %peer.name, "a kms-node gave no root key"),
-                Err(e) => tracing::debug!(peer = %peer.name, error = %e, "a kms-node can't give the root key now"),
+                Ok(_) => {
+                    tracing::warn!(peer = %peer.name, "unexpected response to a request for the root key, will retry")
+                }
+                Err(e) => tracing::debug!(peer = %peer.name, error = %e, "failed to fetch the root key, will retry"),
             }
         }
-        let _ = tokio::time::timeout(PAUSE, by_shares.wait_for(Option::is_some)).await;
+        let _ = tokio::time::timeout(RETRY_DELAY, by_shares.wait_for(Option::is_some)).await;
         if let Some(root) = by_shares.borrow().clone() {
             tracing::info!("the root key was unsealed by operators' shares");
             return Ok(root);
@@ -112,28 +115,28 @@ async fn find(settings: &Settings, dir: &Path, transport: &Transport, pages: &Pa
     }
 }
 
-/// From now on this host's token seals the root key: the admin action `/seal-by-token`.
+/// The admin action `/seal-by-token`. It seals the root key with this host's token.
 pub async fn seal_by_token(token: Option<TokenSettings>, dir: PathBuf, root: RootKey) -> Result<Value, String> {
-    let token = token.ok_or("this kms-node has no token: its settings pkcs11_… name one")?;
+    let token = token.ok_or("this kms-node has no token: configure one with the pkcs11_* settings")?;
     let seal = move || -> Result<()> { Ok(RootKey::store_sealed_by_token(&dir, &token::seal(&token, &root)?)?) };
     tokio::task::spawn_blocking(seal).await.map_err(|e| e.to_string())?.map_err(|e| format!("{e:#}"))?;
     tracing::info!("the root key is sealed by this host's token");
     Ok(Value::Null)
 }
 
-/// An error where the region's keys are sealed under another one. The first kms-node of a region says which it is.
-pub async fn must_be_the_regions(root: &RootKey, meta: &MetaClient, deadline: Instant) -> Result<()> {
+/// Fails if the region's keys are sealed under a different root key. A region's first kms-node records the key's id.
+pub async fn verify_against_region(root: &RootKey, meta: &MetaClient, deadline: Instant) -> Result<()> {
     let id = root.id();
     let put = Op::put(ROOT, to_stored(&id).map_err(anyhow::Error::msg)?);
     let first = Txn { compares: vec![Compare::Absent(ROOT.to_vec())], success: vec![put], failure: vec![] };
     if meta.txn(first, deadline).await?.succeeded {
         return Ok(());
     }
-    let entry = meta.get(ROOT, deadline).await?.context("the region's root key isn't known")?;
-    let of_region: String = from_stored(&entry.value).map_err(anyhow::Error::msg)?;
-    if of_region != id {
+    let entry = meta.get(ROOT, deadline).await?.context("the region's root key isn't recorded")?;
+    let region_id: String = from_stored(&entry.value).map_err(anyhow::Error::msg)?;
+    if region_id != id {
         bail!(
-            "the region's keys are sealed under the root key {of_region}, and this host has {id}: it can't open them"
+            "the region's keys are sealed under the root key {region_id}, and this host has {id}: it can't open them"
         );
     }
     Ok(())

@@ -1,5 +1,5 @@
-//! AES-256-GCM under a key that is derived anew for each sealing: `salt 16 | nonce 12 | ciphertext | tag 16`. With 224
-//! random bits no pair of key and nonce comes twice, however much is sealed under one master key.
+//! AES-256-GCM under a key that is derived for each message: `salt 16 | nonce 12 | ciphertext | tag 16`. With 224
+//! random bits, no pair of key and nonce repeats, however many messages are sealed under one master key.
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
@@ -9,9 +9,9 @@ const SALT: usize = 16;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the cryptographic library failed")]
-pub struct Failed;
+pub struct CryptoError;
 
-/// What its owner seals with it: never the same for two purposes.
+/// A key for sealing. Each purpose derives different keys from it.
 pub struct SealingKey {
     bytes: Zeroizing<Vec<u8>>,
     purpose: &'static str,
@@ -22,27 +22,27 @@ impl SealingKey {
         SealingKey { bytes, purpose }
     }
 
-    fn derive(&self, salt: &[u8]) -> Result<LessSafeKey, Failed> {
+    fn derive(&self, salt: &[u8]) -> Result<LessSafeKey, CryptoError> {
         let prk = Salt::new(HKDF_SHA256, salt).extract(&self.bytes);
         let info = [self.purpose.as_bytes()];
-        let okm = prk.expand(&info, &AES_256_GCM).map_err(|_| Failed)?;
+        let okm = prk.expand(&info, &AES_256_GCM).map_err(|_| CryptoError)?;
         Ok(LessSafeKey::new(UnboundKey::from(okm)))
     }
 
-    pub fn seal(&self, bound_to: &[u8], plain: &[u8]) -> Result<Vec<u8>, Failed> {
+    pub fn seal(&self, bound_to: &[u8], plain: &[u8]) -> Result<Vec<u8>, CryptoError> {
         let mut sealed = vec![0; SALT + NONCE_LEN];
-        aws_lc_rs::rand::fill(&mut sealed).map_err(|_| Failed)?;
+        aws_lc_rs::rand::fill(&mut sealed).map_err(|_| CryptoError)?;
         let key = self.derive(&sealed[..SALT])?;
-        let nonce = Nonce::try_assume_unique_for_key(&sealed[SALT..]).map_err(|_| Failed)?;
+        let nonce = Nonce::try_assume_unique_for_key(&sealed[SALT..]).map_err(|_| CryptoError)?;
         sealed.extend_from_slice(plain);
         let tag = key
             .seal_in_place_separate_tag(nonce, Aad::from(bound_to), &mut sealed[SALT + NONCE_LEN..])
-            .map_err(|_| Failed)?;
+            .map_err(|_| CryptoError)?;
         sealed.extend_from_slice(tag.as_ref());
         Ok(sealed)
     }
 
-    /// None if it isn't what was sealed under this key, bound to this.
+    /// Returns None unless the message was sealed under this key with the same `bound_to`.
     pub fn open(&self, bound_to: &[u8], sealed: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
         let (salt, rest) = sealed.split_at_checked(SALT)?;
         let (nonce, body) = rest.split_at_checked(NONCE_LEN)?;
@@ -65,7 +65,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_was_changed_anywhere_doesnt_open(plain in proptest::collection::vec(any::<u8>(), 0..64), at: prop::sample::Index, bit in 0..8_u8) {
+        fn any_modification_is_detected(plain in proptest::collection::vec(any::<u8>(), 0..64), at: prop::sample::Index, bit in 0..8_u8) {
             let sealed = key(1, "a").seal(b"name", &plain).unwrap();
             prop_assert_eq!(&key(1, "a").open(b"name", &sealed).unwrap()[..], &plain[..]);
             let mut changed = sealed.clone();

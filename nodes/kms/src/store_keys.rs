@@ -1,4 +1,5 @@
-//! Makes and opens the keys of hosts' stores. Control nodes need theirs before there is a control store.
+//! Creates and unseals the keys that encrypt the hosts' stores. Control nodes need theirs before the control store
+//! exists.
 
 use crate::vault::Vault;
 use breakwater_kms_contract::message::{StoreKeyAnswer, StoreKeyQuestion};
@@ -12,22 +13,22 @@ pub struct StoreKeysHandler(pub Arc<Vault>);
 
 impl Handler for StoreKeysHandler {
     fn handle(self: Arc<Self>, call: Inbound) -> BoxFuture<'static, Result<Bytes, (Refusal, String)>> {
-        let answer = || {
-            let question = from_message(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
+        let respond = || {
+            let request = from_message(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
             // A key is bound to the host that its certificate names.
             let host = call.from.name.as_str();
-            let answer = match question {
+            let response = match request {
                 StoreKeyQuestion::New { root: Some(root) } if root != self.0.root().id() => {
                     StoreKeyAnswer::Refused(format!("it has the root key {}, not {root}", self.0.root().id()))
                 }
                 StoreKeyQuestion::New { .. } => {
-                    tracing::info!(host, "made the key of a host's stores");
+                    tracing::info!(host, "created a host's store key");
                     self.0.new_store_key(host).map_err(|e| (Refusal::Failed, e.to_string()))?
                 }
                 StoreKeyQuestion::Open { sealed } => self.0.open_store_key(host, &sealed),
             };
-            to_stored(&answer).map(Bytes::from).map_err(|e| (Refusal::Failed, e))
+            to_stored(&response).map(Bytes::from).map_err(|e| (Refusal::Failed, e))
         };
-        Box::pin(std::future::ready(answer()))
+        Box::pin(std::future::ready(respond()))
     }
 }

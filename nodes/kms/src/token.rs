@@ -17,16 +17,16 @@ const NONCE_BYTES: usize = 12;
 const TAG_BITS: u64 = 128;
 const BOUND_TO: &[u8] = b"breakwater kms root key";
 
-fn with_session<T>(settings: &TokenSettings, act: impl FnOnce(&Session) -> Result<T>) -> Result<T> {
+fn with_session<T>(settings: &TokenSettings, action: impl FnOnce(&Session) -> Result<T>) -> Result<T> {
     let module = Pkcs11::new(&settings.module).with_context(|| settings.module.display().to_string())?;
     module.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK)).context("the PKCS#11 module")?;
-    let done = in_token(&module, settings, act);
-    // Another call initialises it again.
+    let done = in_token(&module, settings, action);
+    // The next call initializes the module again.
     let _ = module.finalize();
     done
 }
 
-fn in_token<T>(module: &Pkcs11, settings: &TokenSettings, act: impl FnOnce(&Session) -> Result<T>) -> Result<T> {
+fn in_token<T>(module: &Pkcs11, settings: &TokenSettings, action: impl FnOnce(&Session) -> Result<T>) -> Result<T> {
     let slots = module.get_slots_with_initialized_token()?;
     let is_named = |slot: &&_| module.get_token_info(**slot).is_ok_and(|token| token.label() == settings.label);
     let slot = slots.iter().find(is_named).with_context(|| format!("there is no token {:?}", settings.label))?;
@@ -34,7 +34,7 @@ fn in_token<T>(module: &Pkcs11, settings: &TokenSettings, act: impl FnOnce(&Sess
     let pin = std::fs::read_to_string(path).map(Zeroizing::new).with_context(|| path.display().to_string())?;
     let session = module.open_rw_session(*slot)?;
     session.login(UserType::User, Some(&AuthPin::from(pin.trim()))).context("the token refuses the PIN")?;
-    act(&session)
+    action(&session)
 }
 
 fn key(session: &Session) -> Result<Option<ObjectHandle>> {
@@ -42,7 +42,7 @@ fn key(session: &Session) -> Result<Option<ObjectHandle>> {
     Ok(found.first().copied())
 }
 
-fn make_key(session: &Session) -> Result<ObjectHandle> {
+fn generate_key(session: &Session) -> Result<ObjectHandle> {
     let attributes = [
         Attribute::Class(ObjectClass::SECRET_KEY),
         Attribute::KeyType(KeyType::AES),
@@ -58,31 +58,31 @@ fn make_key(session: &Session) -> Result<ObjectHandle> {
     Ok(session.generate_key(&Mechanism::AesKeyGen, &attributes)?)
 }
 
-/// `nonce | what the token encrypted`. The token's key is made by the first call. Blocks, as [`unseal`] does.
+/// Returns `nonce | ciphertext`. The first call generates the token's key. This blocks, as [`unseal`] does.
 pub fn seal(settings: &TokenSettings, root: &RootKey) -> Result<Vec<u8>> {
     with_session(settings, |session| {
         let key = match key(session)? {
             Some(key) => key,
-            None => make_key(session)?,
+            None => generate_key(session)?,
         };
         let mut nonce = [0; NONCE_BYTES];
         if aws_lc_rs::rand::fill(&mut nonce).is_err() {
-            bail!("no random bytes");
+            bail!("failed to generate a nonce");
         }
         let mut sealed = nonce.to_vec();
-        let by = Mechanism::AesGcm(GcmParams::new(&mut nonce, BOUND_TO, TAG_BITS.into())?);
-        sealed.extend(session.encrypt(&by, key, root.as_bytes())?);
+        let mechanism = Mechanism::AesGcm(GcmParams::new(&mut nonce, BOUND_TO, TAG_BITS.into())?);
+        sealed.extend(session.encrypt(&mechanism, key, root.as_bytes())?);
         Ok(sealed)
     })
 }
 
 pub fn unseal(settings: &TokenSettings, sealed: &[u8]) -> Result<RootKey> {
-    let (nonce, sealed) = sealed.split_first_chunk::<NONCE_BYTES>().context("the sealed root key is cut off")?;
+    let (nonce, sealed) = sealed.split_first_chunk::<NONCE_BYTES>().context("the sealed root key is truncated")?;
     with_session(settings, |session| {
         let key = key(session)?.context("the token doesn't have the key that sealed the root key")?;
         let mut nonce = *nonce;
-        let by = Mechanism::AesGcm(GcmParams::new(&mut nonce, BOUND_TO, TAG_BITS.into())?);
-        let root = Zeroizing::new(session.decrypt(&by, key, sealed)?);
+        let mechanism = Mechanism::AesGcm(GcmParams::new(&mut nonce, BOUND_TO, TAG_BITS.into())?);
+        let root = Zeroizing::new(session.decrypt(&mechanism, key, sealed)?);
         Ok(RootKey::from_bytes(&root)?)
     })
 }
@@ -95,7 +95,7 @@ mod tests {
 
     const MODULE: &str = "/usr/lib/softhsm/libsofthsm2.so";
 
-    /// A token of its own, where SoftHSM2 is installed (Debian's package softhsm2).
+    /// Creates a temporary token, if SoftHSM2 is installed (Debian's package softhsm2).
     fn token(dir: &Path) -> Option<TokenSettings> {
         if !Path::new(MODULE).exists() {
             return None;
@@ -104,12 +104,12 @@ mod tests {
         std::fs::create_dir_all(&tokens).unwrap();
         std::fs::write(dir.join("conf"), format!("directories.tokendir = {}\n", tokens.display())).unwrap();
         std::fs::write(dir.join("pin"), "9876\n").unwrap();
-        let made = Command::new("softhsm2-util")
+        let output = Command::new("softhsm2-util")
             .args(["--init-token", "--free", "--label", "test", "--so-pin", "1234", "--pin", "9876"])
             .env("SOFTHSM2_CONF", dir.join("conf"))
             .output()
             .unwrap();
-        assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         Some(TokenSettings { module: MODULE.into(), label: "test".to_owned(), pin_file: dir.join("pin") })
     }
 
@@ -120,7 +120,7 @@ mod tests {
         dir
     }
 
-    /// The module reads its settings from the environment, which only a process of its own can have.
+    /// The module reads its settings from the environment, so the test runs itself in a separate process.
     #[test]
     fn only_the_token_unseals_what_it_sealed() {
         const INNER: &str = "BREAKWATER_TEST_TOKEN_DIR";

@@ -1,7 +1,7 @@
-//! The master keys: made here, and open here alone.
+//! Generates and uses master keys. They are unsealed only here.
 
-use crate::opened::{Opened, generate};
-use crate::seal::{Failed, SealingKey};
+use crate::seal::{CryptoError, SealingKey};
+use crate::unsealed::{UnsealedKey, generate};
 use breakwater_identity::RootKey;
 use breakwater_kms_contract::message::{Answer, Material, Question, Secret, StoreKeyAnswer};
 use breakwater_kms_contract::spec::{Algorithm, KeySpec};
@@ -10,44 +10,44 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// Keys that are kept open; past it all are closed.
-const OPEN_MAX: usize = 4_096;
-/// AWS's, of GenerateDataKey and GenerateRandom.
+/// The cache of unsealed keys is cleared when it reaches this size.
+const CACHED_KEYS_MAX: usize = 4_096;
+/// AWS's limit for GenerateDataKey and GenerateRandom, in bytes.
 const RANDOM_MAX: u32 = 1_024;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VaultError {
-    /// It was sealed under another root key, for another key, or is damaged.
-    #[error("the key material can't be opened")]
-    NotOurs,
-    #[error("the key can't do this")]
+    /// The material was sealed under another root key or for another key, or is damaged.
+    #[error("failed to unseal the key material")]
+    InvalidMaterial,
+    #[error("the key doesn't support this operation")]
     Unsuitable,
 }
 
-impl From<Failed> for VaultError {
-    fn from(_: Failed) -> Self {
+impl From<CryptoError> for VaultError {
+    fn from(_: CryptoError) -> Self {
         VaultError::Unsuitable
     }
 }
 
-struct Known {
+struct CachedKey {
     sealed: Vec<u8>,
-    opened: Arc<Opened>,
+    unsealed: Arc<UnsealedKey>,
 }
 
 pub struct Vault {
     root: RootKey,
     sealing: SealingKey,
     store_keys: SealingKey,
-    open: RwLock<HashMap<([u8; 16], u32), Known>>,
+    open: RwLock<HashMap<([u8; 16], u32), CachedKey>>,
 }
 
-/// What sealed material is bound to: it opens as no other key's.
+/// The associated data of sealed material, which keeps it from being used as another key's.
 fn name_of(key: &[u8; 16], number: u32, spec: KeySpec) -> Vec<u8> {
     [b"kms key 1:", &key[..], &number.to_be_bytes(), spec.name().as_bytes()].concat()
 }
 
-/// What a ciphertext is bound to, beside its key: which material it was, and the encryption context.
+/// The associated data of a ciphertext: the key, the number of its material, and the encryption context.
 fn bound_to(with: &Material, context: &[u8]) -> Vec<u8> {
     [&with.key[..], &with.number.to_be_bytes(), context].concat()
 }
@@ -67,36 +67,42 @@ impl Vault {
         &self.root
     }
 
-    /// How many keys are open.
+    /// The number of unsealed keys in the cache.
     pub fn open_keys(&self) -> usize {
         self.open.read().len()
     }
 
-    fn opened(&self, with: &Material) -> Result<Arc<Opened>, VaultError> {
-        let place = (with.key, with.number);
-        if let Some(known) = self.open.read().get(&place).filter(|known| known.sealed == with.sealed) {
-            return Ok(known.opened.clone());
+    fn unsealed(&self, with: &Material) -> Result<Arc<UnsealedKey>, VaultError> {
+        let cache_key = (with.key, with.number);
+        if let Some(cached) = self.open.read().get(&cache_key).filter(|cached| cached.sealed == with.sealed) {
+            return Ok(cached.unsealed.clone());
         }
         let name = name_of(&with.key, with.number, with.spec);
-        let plain = self.sealing.open(&name, &with.sealed).ok_or(VaultError::NotOurs)?;
-        let opened = Arc::new(Opened::new(with.spec, plain)?);
+        let plain = self.sealing.open(&name, &with.sealed).ok_or(VaultError::InvalidMaterial)?;
+        let unsealed = Arc::new(UnsealedKey::new(with.spec, plain)?);
         let mut open = self.open.write();
-        if open.len() >= OPEN_MAX {
+        if open.len() >= CACHED_KEYS_MAX {
             open.clear();
         }
-        open.insert(place, Known { sealed: with.sealed.clone(), opened: opened.clone() });
-        Ok(opened)
+        open.insert(cache_key, CachedKey { sealed: with.sealed.clone(), unsealed: unsealed.clone() });
+        Ok(unsealed)
     }
 
-    fn encrypt(&self, with: &Material, by: Algorithm, context: &[u8], plain: &[u8]) -> Result<Vec<u8>, VaultError> {
-        Ok(self.opened(with)?.encrypt(by, &bound_to(with, context), plain)?)
+    fn encrypt(
+        &self,
+        with: &Material,
+        algorithm: Algorithm,
+        context: &[u8],
+        plain: &[u8],
+    ) -> Result<Vec<u8>, VaultError> {
+        Ok(self.unsealed(with)?.encrypt(algorithm, &bound_to(with, context), plain)?)
     }
 
-    fn decrypt(&self, question: &Question) -> Result<Option<Zeroizing<Vec<u8>>>, VaultError> {
-        let Question::Decrypt { with, algorithm, ciphertext, context } = question else {
+    fn decrypt(&self, request: &Question) -> Result<Option<Zeroizing<Vec<u8>>>, VaultError> {
+        let Question::Decrypt { with, algorithm, ciphertext, context } = request else {
             return Err(VaultError::Unsuitable);
         };
-        Ok(self.opened(with)?.decrypt(*algorithm, &bound_to(with, context), ciphertext))
+        Ok(self.unsealed(with)?.decrypt(*algorithm, &bound_to(with, context), ciphertext))
     }
 
     fn random(bytes: u32) -> Result<Secret, VaultError> {
@@ -104,11 +110,11 @@ impl Vault {
             return Err(VaultError::Unsuitable);
         }
         let mut secret = Secret(vec![0; bytes as usize]);
-        aws_lc_rs::rand::fill(&mut secret.0).map_err(|_| Failed)?;
+        aws_lc_rs::rand::fill(&mut secret.0).map_err(|_| CryptoError)?;
         Ok(secret)
     }
 
-    /// A key for a host's stores, and as only this host gets it back.
+    /// Generates a key for a host's stores, with a sealed copy that only this host can have unsealed.
     pub fn new_store_key(&self, host: &str) -> Result<StoreKeyAnswer, VaultError> {
         let plain = Self::random(32)?;
         let sealed = self.store_keys.seal(host.as_bytes(), &plain.0)?;
@@ -124,8 +130,8 @@ impl Vault {
         }
     }
 
-    pub fn answer(&self, question: &Question) -> Result<Answer, VaultError> {
-        Ok(match question {
+    pub fn answer(&self, request: &Question) -> Result<Answer, VaultError> {
+        Ok(match request {
             Question::Generate { key, number, spec } => {
                 let (plain, public) = generate(*spec)?;
                 Answer::Generated { sealed: self.sealing.seal(&name_of(key, *number, *spec), &plain)?, public }
@@ -133,7 +139,7 @@ impl Vault {
             Question::Encrypt { with, algorithm, plaintext, context } => {
                 Answer::Bytes(Secret(self.encrypt(with, *algorithm, context, &plaintext.0)?))
             }
-            Question::Decrypt { .. } => match self.decrypt(question)? {
+            Question::Decrypt { .. } => match self.decrypt(request)? {
                 Some(plain) => Answer::Bytes(Secret(plain.to_vec())),
                 None => Answer::InvalidCiphertext,
             },
@@ -153,15 +159,15 @@ impl Vault {
             }
             Question::DataKey { .. } | Question::DataKeyPair { .. } => return Err(VaultError::Unsuitable),
             Question::Sign { with, algorithm, message, is_digest } => {
-                Answer::Bytes(Secret(self.opened(with)?.sign(*algorithm, message, *is_digest)?))
+                Answer::Bytes(Secret(self.unsealed(with)?.sign(*algorithm, message, *is_digest)?))
             }
             Question::Verify { with, algorithm, message, is_digest, signature } => {
-                Answer::Valid(self.opened(with)?.verify(*algorithm, message, *is_digest, signature)?)
+                Answer::Valid(self.unsealed(with)?.verify(*algorithm, message, *is_digest, signature)?)
             }
-            Question::Mac { with, message } => Answer::Bytes(Secret(self.opened(with)?.mac(message)?)),
-            Question::VerifyMac { with, message, mac } => Answer::Valid(self.opened(with)?.verify_mac(message, mac)?),
+            Question::Mac { with, message } => Answer::Bytes(Secret(self.unsealed(with)?.mac(message)?)),
+            Question::VerifyMac { with, message, mac } => Answer::Valid(self.unsealed(with)?.verify_mac(message, mac)?),
             Question::Random { bytes } => Answer::Bytes(Self::random(*bytes)?),
-            // The handler knows who may have it.
+            // The handler serves this request, because it has to check the caller.
             Question::RootKey => return Err(VaultError::Unsuitable),
         })
     }
@@ -175,7 +181,7 @@ mod tests {
         Vault::new(RootKey::from_bytes(&[byte; 32]).unwrap())
     }
 
-    fn made(vault: &Vault, spec: KeySpec) -> Material {
+    fn generate_material(vault: &Vault, spec: KeySpec) -> Material {
         match vault.answer(&Question::Generate { key: [1; 16], number: 0, spec }) {
             Ok(Answer::Generated { sealed, .. }) => Material { key: [1; 16], number: 0, spec, sealed },
             other => panic!("{other:?}"),
@@ -193,8 +199,8 @@ mod tests {
 
     #[test]
     fn every_kms_node_with_the_root_key_opens_what_another_one_sealed() {
-        let (a, b, stranger) = (vault(1), vault(1), vault(2));
-        let with = made(&a, KeySpec::SymmetricDefault);
+        let (a, b, other_region) = (vault(1), vault(1), vault(2));
+        let with = generate_material(&a, KeySpec::SymmetricDefault);
         let algorithm = Algorithm::SymmetricDefault;
         let plaintext = Secret(b"plain".to_vec());
         let encrypt =
@@ -208,26 +214,26 @@ mod tests {
         };
         assert_eq!(b.answer(&decrypt(&with, vec![7])), Ok(Answer::Bytes(plaintext)));
         assert_eq!(b.answer(&decrypt(&with, vec![8])), Ok(Answer::InvalidCiphertext));
-        assert_eq!(stranger.answer(&decrypt(&with, vec![7])), Err(VaultError::NotOurs));
-        // Another key's name, though this one is open.
+        assert_eq!(other_region.answer(&decrypt(&with, vec![7])), Err(VaultError::InvalidMaterial));
+        // The material is rejected under another key's name, even while it is cached.
         let renamed = Material { key: [2; 16], ..with.clone() };
-        assert_eq!(b.answer(&decrypt(&renamed, vec![7])), Err(VaultError::NotOurs));
+        assert_eq!(b.answer(&decrypt(&renamed, vec![7])), Err(VaultError::InvalidMaterial));
         let unknown = Material { sealed: vec![0; 60], ..with };
-        assert_eq!(b.answer(&decrypt(&unknown, vec![7])), Err(VaultError::NotOurs));
+        assert_eq!(b.answer(&decrypt(&unknown, vec![7])), Err(VaultError::InvalidMaterial));
     }
 
     #[test]
     fn data_keys_open_again_and_only_symmetric_keys_make_them() {
         let vault = vault(1);
-        let with = made(&vault, KeySpec::SymmetricDefault);
-        let asked = Question::DataKey { with: with.clone(), bytes: 32, context: vec![] };
-        let Ok(Answer::DataKey { plain, sealed }) = vault.answer(&asked) else { panic!("no data key") };
+        let with = generate_material(&vault, KeySpec::SymmetricDefault);
+        let request = Question::DataKey { with: with.clone(), bytes: 32, context: vec![] };
+        let Ok(Answer::DataKey { plain, sealed }) = vault.answer(&request) else { panic!("no data key") };
         let algorithm = Algorithm::SymmetricDefault;
         let decrypt = Question::Decrypt { with: with.clone(), algorithm, ciphertext: sealed, context: vec![] };
         assert_eq!((plain.0.len(), vault.answer(&decrypt)), (32, Ok(Answer::Bytes(plain))));
         let too_long = Question::DataKey { with, bytes: 1_025, context: vec![] };
         assert_eq!(vault.answer(&too_long), Err(VaultError::Unsuitable));
-        let hmac = made(&vault, KeySpec::Hmac256);
+        let hmac = generate_material(&vault, KeySpec::Hmac256);
         assert_eq!(
             vault.answer(&Question::DataKey { with: hmac, bytes: 32, context: vec![] }),
             Err(VaultError::Unsuitable)

@@ -17,7 +17,7 @@ impl Backoff {
         self.next.is_none_or(|next| Instant::now() >= next)
     }
 
-    /// Counts an attempt that has just ended, and returns how many there have been.
+    /// Counts an attempt that has just finished, and returns the number of attempts.
     pub fn attempted(&mut self) -> u32 {
         self.next = Some(Instant::now() + delay(self.attempts));
         self.attempts = self.attempts.saturating_add(1);

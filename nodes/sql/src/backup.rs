@@ -1,14 +1,14 @@
 //! Creates the backups that control nodes request of a primary: tar archives of a server's files, stored in pieces.
 
+use crate::archiver::{Archiver, number};
 use crate::backoff::Backoff;
 use crate::ballast;
-use crate::files::Primary;
-use crate::keeping::{Keeper, number};
-use crate::log::Segment;
+use crate::config::Primary;
 use crate::pieces::read_piece;
 use crate::restore::{Failure, Job};
-use crate::server::clean;
+use crate::server::clean_up_stale_server;
 use crate::session::Session;
+use crate::wal::Segment;
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Compare, Op, Txn};
 use breakwater_sql_contract::{
@@ -27,9 +27,9 @@ use tokio::time::Instant;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(60);
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);
-/// With their backoff they span a minute and a half, which outlasts a reboot or an election.
+/// With backoff, these attempts span a minute and a half, which outlasts a reboot or an election.
 const ATTEMPTS_MAX: u32 = 8;
-/// Beside the server's folder: where a snapshot is built from an earlier backup.
+/// The folder, next to the server's, in which a snapshot is built from an earlier backup.
 const SCRATCH: &str = "snapshot";
 
 #[derive(Default)]
@@ -42,11 +42,11 @@ struct Progress {
 /// Stops the server that builds a snapshot, if there is one, and removes its files.
 pub fn remove_scratch(database_folder: &Path) {
     let scratch = database_folder.join(SCRATCH);
-    clean(&scratch.join("pg"), 0);
+    clean_up_stale_server(&scratch.join("pg"), 0);
     let _ = fs::remove_dir_all(scratch);
 }
 
-/// Cleans up also when the task is aborted, as in a failover.
+/// Removes the scratch folder even if the task is aborted, as in a failover.
 struct ScratchGuard(PathBuf);
 
 impl Drop for ScratchGuard {
@@ -55,12 +55,12 @@ impl Drop for ScratchGuard {
     }
 }
 
-impl Keeper {
-    pub async fn make_backups(self: Arc<Self>) {
+impl Archiver {
+    pub async fn run_backups(self: Arc<Self>) {
         let mut pending = BTreeMap::<String, Progress>::new();
         let mut changed = self.host.region.backups.changed();
         loop {
-            let requested = self.host.region.wanted_backups(&self.id);
+            let requested = self.host.region.requested_backups(&self.id);
             pending.retain(|id, _| requested.contains(id));
             for id in requested {
                 if let Err(error) = self.back_up(&id, pending.entry(id.clone()).or_default()).await {
@@ -85,9 +85,9 @@ impl Keeper {
         let state = match progress.outcome.take() {
             Some(state) => state,
             None => match self.create(&backup).await {
-                Ok(whole) => {
-                    tracing::info!(database = self.id, backup = id, bytes = whole.bytes, "a database was backed up");
-                    BackupState::Complete(whole)
+                Ok(complete) => {
+                    tracing::info!(database = self.id, backup = id, bytes = complete.bytes, "a database was backed up");
+                    BackupState::Complete(complete)
                 }
                 Err(error) if progress.backoff.attempted() < ATTEMPTS_MAX => return Err(error),
                 Err(error) => {
@@ -111,9 +111,9 @@ impl Keeper {
     async fn create(&self, backup: &BackupRecord) -> Result<CompleteBackup, String> {
         if let Some(from) = &backup.as_of {
             match self.rebuild(&backup.id, from).await {
-                Ok(whole) => return Ok(whole),
+                Ok(complete) => return Ok(complete),
                 Err(Failure::Now(error)) => return Err(error),
-                // The snapshot's time then tells users which state it has.
+                // The snapshot's creation time then shows which state it contains.
                 Err(Failure::Ever(error)) => tracing::warn!(
                     database = self.id,
                     backup = backup.id,
@@ -136,7 +136,7 @@ impl Keeper {
         let (completed_unix_ms, end) = (log.until_unix_ms, host.archive(&self.id).await?.position);
 
         let session = Session::open(&self.files, self.port, "postgres").await?;
-        let rows = session.ask("SELECT sum(pg_database_size(oid)) FROM pg_database", QUERY_TIMEOUT).await?;
+        let rows = session.query("SELECT sum(pg_database_size(oid)) FROM pg_database", QUERY_TIMEOUT).await?;
         let data_bytes = base.bytes.max(number(rows.first().and_then(|row| row.first()))?);
         let log_bytes = Segment::parse(&base.wal_start).map_or(0, |first| end.saturating_sub(first.end()));
         let folder = host.folder(&self.id);
@@ -149,24 +149,24 @@ impl Keeper {
         let (files, server_log) = (&scratch.join("pg"), &scratch.join("postgres.log"));
         let restore = &Restore { backup: from.backup.clone(), log: Some(RestoreLog { end, ..log }) };
         Job { host, programs: &self.programs, files, log: server_log, record: &record, restore }.run().await?;
-        let (mut tar, here) = self.programs.command(files, "/bin/tar");
-        tar.args(["-c", "-f", "-", "-C", &here, "."]);
+        let (mut tar, visible_dir) = self.programs.command(files, "/bin/tar");
+        tar.args(["-c", "-f", "-", "-C", &visible_dir, "."]);
         let (pieces, count, bytes) = self.store_output(backup, "tar", tar).await?;
         Ok(CompleteBackup { pieces, count, bytes, wal_start: base.wal_start.clone(), completed_unix_ms })
     }
 
-    /// All of the server's files, with the log that makes them consistent.
+    /// Backs up the server's files, with the WAL that makes them consistent.
     async fn copy_running_server(&self, backup: &str) -> Result<CompleteBackup, String> {
         let session = Session::open(&self.files, self.port, "postgres").await?;
-        // Until the session ends, the server keeps the log from here on.
+        // The temporary slot makes the server retain WAL until the session is closed.
         let slot = format!("backup_{:016x}", rand::random::<u64>());
         session
-            .ask(&format!("SELECT pg_create_physical_replication_slot('{slot}', true, true)"), QUERY_TIMEOUT)
+            .query(&format!("SELECT pg_create_physical_replication_slot('{slot}', true, true)"), QUERY_TIMEOUT)
             .await?;
-        let rows = session.ask("SELECT pg_walfile_name(pg_current_wal_lsn())", QUERY_TIMEOUT).await?;
+        let rows = session.query("SELECT pg_walfile_name(pg_current_wal_lsn())", QUERY_TIMEOUT).await?;
         let wal_start = rows.into_iter().flatten().flatten().next().ok_or("the server answers nothing")?;
 
-        let (mut command, here) = self.programs.command(&self.files, "pg_basebackup");
+        let (mut command, visible_dir) = self.programs.command(&self.files, "pg_basebackup");
         let own = Primary { address: self.host.address, port: self.port, name: "backup".to_owned(), is_standby: false };
         command.args([
             "-D",
@@ -179,15 +179,16 @@ impl Keeper {
             "fast",
             "--no-manifest",
             "-d",
-            &own.conninfo(&here),
+            &own.conninfo(&visible_dir),
         ]);
         let (pieces, count, bytes) = self.store_output(backup, "pg_basebackup", command).await?;
-        let rows = session.ask("SELECT (extract(epoch FROM clock_timestamp()) * 1000)::bigint", QUERY_TIMEOUT).await?;
+        let rows =
+            session.query("SELECT (extract(epoch FROM clock_timestamp()) * 1000)::bigint", QUERY_TIMEOUT).await?;
         let completed_unix_ms = number(rows.first().and_then(|row| row.first()))?;
         Ok(CompleteBackup { pieces, count, bytes, wal_start, completed_unix_ms })
     }
 
-    /// Stores what a program writes. Returns the prefix of the pieces, their count, and their bytes.
+    /// Stores a program's output. Returns the prefix of the pieces, their count, and their total size.
     async fn store_output(
         &self,
         backup: &str,

@@ -1,30 +1,31 @@
-//! One database's server on this host. What it does follows from the database's record, step by step; each step may fail or be
-//! interrupted, and is taken again.
+//! Supervises one database's server on this host by repeatedly reconciling it with the database's record. Any step may
+//! fail or be interrupted, and is then retried.
 //!
 //! Invariants:
-//! - A primary with a standby acknowledges a commit only when the standby has it. It stops waiting only when the record says that
-//!   there is no standby, and makes one only once the standby has everything.
-//! - What was the primary of an earlier generation is ended at once, and becomes a replica by `pg_rewind` or by a new copy.
+//! - A primary with a standby acknowledges a commit only when the standby has it. It stops waiting only when the record
+//!   has no standby, and records a standby only once that is in sync.
+//! - The primary of an earlier generation is killed immediately, and becomes a replica through `pg_rewind` or a new
+//!   copy.
 
 mod copying;
-mod following;
-mod leading;
+mod primary;
+mod replica;
 mod roles;
 mod starting;
 
+use crate::archiver::ArchiverTasks;
 use crate::backoff::Backoff;
 use crate::backup::remove_scratch;
 use crate::ballast;
+use crate::config::{Primary, ServerConfig};
 use crate::diagnosis::RunLog;
-use crate::files::{Primary, Wanted};
-use crate::keeping::Keeping;
 use crate::node::Host;
-use crate::server::{Server, clean};
+use crate::server::{Server, clean_up_stale_server};
 use crate::session::Session;
 use breakwater_sql_contract::{DatabaseRecord, Report};
 use breakwater_supervisor::Programs;
 use breakwater_types::NodeName;
-use following::BOUNDS;
+use replica::REPLICA_LIMITS;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -35,36 +36,38 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 const STATE: &str = "state.json";
-const EVERY: Duration = Duration::from_millis(200);
-/// Of a server's log; as much is kept of what was before.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The server's log is rotated at this size. One previous file is retained.
 const LOG_BYTES_MAX: u64 = 16 << 20;
-/// After a step that failed.
-const PAUSE: Duration = Duration::from_secs(1);
-const QUERY: Duration = Duration::from_secs(3);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// The SQLSTATE `cannot_connect_now`: the server is replaying its log.
 const STARTS: &str = "57P03";
-const TOOL: Duration = Duration::from_secs(60);
-const CHECKPOINT: Duration = Duration::from_secs(60);
-/// A standby whose disk is full too, as where hosts share one, has said so by then, and doesn't take over.
-const STANDBY_LOOKS: Duration = Duration::from_secs(1);
-/// Starts of a replica that fail one after another before its files are given up; questions to a primary before it is ended.
+const SLOW_OPERATION_TIMEOUT: Duration = Duration::from_secs(60);
+const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(60);
+/// If the standby's disk is full too, as when hosts share one, it has reported that after this delay, and isn't
+/// promoted.
+const FULL_DISK_FAILOVER_DELAY: Duration = Duration::from_secs(1);
+/// After this many consecutive failures, a replica that doesn't start is copied again, and a primary that doesn't
+/// respond is killed.
 const FAILURES_MAX: u32 = 3;
 
-/// What this host's files are: kept beside them.
+/// The state of this host's data files, stored next to them as JSON.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct State {
-    #[serde(default)]
-    leads: bool,
-    /// Zero: there are no files yet.
+    #[serde(default, rename = "leads")]
+    is_primary: bool,
+    /// Zero means that there are no files yet.
     generation: u64,
-    /// They may have what no primary has.
-    is_apart: bool,
-    /// They are those of a former primary as it ended: only such can be rewound.
+    /// The files may contain writes that the current primary doesn't have.
+    #[serde(rename = "is_apart")]
+    may_have_diverged: bool,
+    /// The files are unchanged since their server was the primary. Only such files can be rewound.
     #[serde(default)]
     can_rewind: bool,
-    /// Of a replica: the highest [`BOUNDS`] that its primaries have had.
-    #[serde(default)]
-    bounds: [u32; BOUNDS.len()],
+    /// For a replica, the highest [`REPLICA_LIMITS`] that its primaries have had.
+    #[serde(default, rename = "bounds")]
+    limits: [u32; REPLICA_LIMITS.len()],
 }
 
 impl State {
@@ -85,29 +88,30 @@ struct Database {
     state: State,
     server: Option<Server>,
     session: Option<Session>,
-    wanted: Option<Wanted>,
-    born: Instant,
-    /// When the server was found to have ended.
-    ended: Option<Instant>,
+    config: Option<ServerConfig>,
+    created_at: Instant,
+    /// When the server's exit was detected.
+    exited_at: Option<Instant>,
     failures: u32,
-    /// Since when a replica hears nothing.
-    silent: Option<Instant>,
-    /// The timeline on which it received last, and up to where.
+    /// Since when a replica has received no WAL.
+    idle_since: Option<Instant>,
+    /// The last timeline and position that a replica has received.
     received: (Option<u32>, u64),
-    /// The timeline of the former primary. A replica that is ahead of the new one on it reconnects all the time, and receives nothing.
-    former: Option<u32>,
-    /// The password that its master user has.
+    /// The previous primary's timeline. A replica that is ahead of the new primary on it keeps reconnecting, and
+    /// receives nothing.
+    previous_timeline: Option<u32>,
+    /// The master user's password verifier, as last applied.
     verifier: String,
-    /// Whether the outcome of a change of the record is unknown.
-    is_uncertain: bool,
-    /// What a primary's host does so that it can be restored.
-    keeping: Option<Keeping>,
-    /// Of a replica that is_running: the [`BOUNDS`] that it was started with.
-    started: [u32; BOUNDS.len()],
-    /// Since when the disk has no room for what is written. A primary takes no writes then, and a replica isn't the standby.
-    full: Option<Instant>,
+    /// The record must be read from the control store, for example because the outcome of a write is unknown.
+    needs_refresh: bool,
+    /// A primary's tasks for WAL archiving and backups.
+    archiver: Option<ArchiverTasks>,
+    /// The [`REPLICA_LIMITS`] that a running replica was started with.
+    started_limits: [u32; REPLICA_LIMITS.len()],
+    /// Since when the disk has been full. A primary then rejects writes, and a replica can't be the standby.
+    full_since: Option<Instant>,
     run_log: RunLog,
-    /// Of copies and restores. It is reset when a replica streams steadily.
+    /// The backoff of copies and restores. It is reset when a replica streams steadily.
     backoff: Backoff,
     /// The `psql` whose temporary slot makes the source retain WAL until a new copy has caught up.
     wal_hold: Option<Child>,
@@ -115,37 +119,37 @@ struct Database {
     receiver: Option<(String, Instant)>,
     /// The position that a replica has replayed.
     replayed: Option<u64>,
-    /// Of a replica that takes no queries: the segment that it replays, and since when.
+    /// For a replica that accepts no queries, the segment that it is replaying, and since when.
     stall: Option<(Option<String>, Instant)>,
 }
 
-/// Looks after a database until it is gone, or this node stops.
-pub async fn tend(host: Arc<Host>, id: &str, mut stopping: watch::Receiver<bool>) {
+/// Reconciles a database until it is deleted or this node stops.
+pub async fn supervise(host: Arc<Host>, id: &str, mut stopping: watch::Receiver<bool>) {
     let folder = host.folder(id);
     let mut database = Database {
         id: id.to_owned(),
         files: folder.join("pg"),
-        // If it can't be read, a replica is copied again, and a primary isn't started.
-        state: State::read(&folder).unwrap_or_else(|why| {
-            tracing::error!(database = id, why, "what a database's files are can't be read");
+        // If the state is unreadable, a replica is copied again, and a primary isn't started.
+        state: State::read(&folder).unwrap_or_else(|error| {
+            tracing::error!(database = id, error, "failed to read database state, treating its files as missing");
             State::default()
         }),
         folder,
         server: None,
         session: None,
-        wanted: None,
-        born: Instant::now(),
-        ended: None,
+        config: None,
+        created_at: Instant::now(),
+        exited_at: None,
         failures: 0,
-        silent: None,
+        idle_since: None,
         received: (None, 0),
-        former: None,
+        previous_timeline: None,
         verifier: String::new(),
-        // What the mirror shows first may be old.
-        is_uncertain: true,
-        keeping: None,
-        started: Default::default(),
-        full: None,
+        // The mirror may be stale at first.
+        needs_refresh: true,
+        archiver: None,
+        started_limits: Default::default(),
+        full_since: None,
         run_log: RunLog::default(),
         backoff: Backoff::default(),
         wal_hold: None,
@@ -158,40 +162,41 @@ pub async fn tend(host: Arc<Host>, id: &str, mut stopping: watch::Receiver<bool>
     remove_scratch(&database.folder);
     let mut told = String::new();
     loop {
-        let pause = tokio::select! {
-            done = database.step() => match done {
-                Ok(true) => EVERY,
+        let delay = tokio::select! {
+            result = database.reconcile() => match result {
+                Ok(true) => POLL_INTERVAL,
                 Ok(false) => return,
-                Err(why) => {
-                    if why != told {
-                        tracing::warn!(database = id, why, "a database isn't what it is to be yet");
-                        told.clone_from(&why);
+                Err(error) => {
+                    if error != told {
+                        tracing::warn!(database = id, error, "a database isn't what it is to be yet");
+                        told.clone_from(&error);
                     }
-                    database.report(|report| report.problem = Some(why));
-                    PAUSE
+                    database.report(|report| report.problem = Some(error));
+                    RETRY_DELAY
                 }
             },
             _ = stopping.wait_for(|stopping| *stopping) => break,
         };
-        let _ = tokio::time::timeout(pause, stopping.wait_for(|stopping| *stopping)).await;
+        let _ = tokio::time::timeout(delay, stopping.wait_for(|stopping| *stopping)).await;
         if *stopping.borrow() {
             break;
         }
     }
-    (database.session, database.keeping) = (None, None);
+    (database.session, database.archiver) = (None, None);
     match database.server.take() {
         Some(server) => server.stop().await,
-        // One that restores a database isn't known here.
-        None => drop(tokio::task::spawn_blocking(move || clean(&database.files, 0)).await),
+        // A server that is running a restore isn't tracked in `server`.
+        None => drop(tokio::task::spawn_blocking(move || clean_up_stale_server(&database.files, 0)).await),
     }
 }
 
-/// Whether a host is to have a copy.
-fn is_here(record: &DatabaseRecord, host: &NodeName) -> bool {
+/// Whether a host should hold a copy of the database.
+fn is_assigned_to(record: &DatabaseRecord, host: &NodeName) -> bool {
     !record.is_deleted && record.nodes.contains(host)
 }
 
-/// What a replica is called at its primary. The generation is part of it: a primary of before waits for another name.
+/// A replica's `application_name`. It includes the generation, so that the replica can't acknowledge a previous
+/// primary's commits.
 fn replica_name(generation: u64, node: &NodeName) -> String {
     format!("g{generation}_{node}")
 }
@@ -204,40 +209,45 @@ impl Database {
         change(report);
     }
 
-    fn keep(&mut self, state: State) -> Result<(), String> {
+    fn save_state(&mut self, state: State) -> Result<(), String> {
         let text = serde_json::to_vec(&state).map_err(|e| e.to_string())?;
         breakwater_identity::write_secret(&self.folder.join(STATE), &text).map_err(|e| e.to_string())?;
         self.state = state;
         Ok(())
     }
 
-    /// False when the database is gone.
-    async fn step(&mut self) -> Result<bool, String> {
-        if self.is_uncertain {
+    /// Runs one reconciliation step. Returns false when the database has been removed.
+    async fn reconcile(&mut self) -> Result<bool, String> {
+        if self.needs_refresh {
             self.host.region.databases.read(&self.id).await?;
-            self.is_uncertain = false;
+            self.needs_refresh = false;
         }
-        let known = self.host.region.databases.get(&self.id)?;
+        let current = self.host.region.databases.get(&self.id)?;
         let me = self.host.region.me.clone();
-        let Some((revision, record)) = known.filter(|(_, record)| is_here(record, &me)) else {
+        let Some((revision, record)) = current.filter(|(_, record)| is_assigned_to(record, &me)) else {
             return self.remove().await;
         };
         let programs = self.host.programs(&record.version);
         let programs = programs.ok_or_else(|| format!("PostgreSQL {} isn't installed on this host", record.version))?;
-        let leads = record.source.is_none() && record.group.primary == me;
-        if leads || record.is_stopped {
+        let is_primary = record.source.is_none() && record.group.primary == me;
+        if is_primary || record.is_stopped {
             self.wal_hold = None;
         }
-        self.note_end().await;
-        // First of all: what follows may need the room that this makes.
-        self.look_for_room()?;
-        if !leads && self.state.leads {
-            // At once: somebody else leads, or is about to.
-            self.end().await;
+        self.detect_exit().await;
+        // This comes first, because the later steps may need the space that it frees.
+        self.check_disk_space()?;
+        if !is_primary && self.state.is_primary {
+            // Another host is the primary or about to be, so this server is fenced immediately.
+            self.kill().await;
             self.verifier.clear();
-            self.keep(State { leads: false, is_apart: true, can_rewind: true, ..self.state.clone() })?;
+            self.save_state(State {
+                is_primary: false,
+                may_have_diverged: true,
+                can_rewind: true,
+                ..self.state.clone()
+            })?;
         }
-        self.shorten_log();
+        self.rotate_log();
         if record.restore_failed {
             return Ok(true);
         }
@@ -246,49 +256,49 @@ impl Database {
             self.report(|report| *report = Report { id: report.id.clone(), ..Report::default() });
             return Ok(true);
         }
-        let done = match leads {
-            true => self.lead(&programs, revision, &record).await,
-            false => self.follow(&programs, revision, &record).await,
+        let result = match is_primary {
+            true => self.reconcile_primary(&programs, revision, &record).await,
+            false => self.reconcile_replica(&programs, revision, &record).await,
         };
         if record.group.primary == me {
-            self.tell_of_room(revision, &record).await;
+            self.record_disk_state(revision, &record).await;
         }
-        done.map(|()| true)
+        result.map(|()| true)
     }
 
-    fn look_for_room(&mut self) -> Result<(), String> {
+    fn check_disk_space(&mut self) -> Result<(), String> {
         if self.state.generation == 0 {
             return Ok(());
         }
         let is_full = ballast::is_full(&self.folder).map_err(|e| format!("its disk can't be looked at: {e}"))?;
-        match (self.full, is_full) {
+        match (self.full_since, is_full) {
             (None, true) => {
-                tracing::error!(database = self.id, "the disk is full: the database takes no writes here");
-                self.full = Some(Instant::now());
+                tracing::error!(database = self.id, "the disk is full, writes are rejected until space is freed");
+                self.full_since = Some(Instant::now());
             }
             (Some(_), false) => {
-                tracing::info!(database = self.id, "the disk has room again");
-                self.full = None;
+                tracing::info!(database = self.id, "the disk has free space again");
+                self.full_since = None;
             }
             _ => {}
         }
         Ok(())
     }
 
-    /// Notes in the record that the primary's disk is full, and lets the standby take over.
-    async fn tell_of_room(&self, revision: u64, record: &DatabaseRecord) {
-        let failover_requested = match self.full {
-            Some(since) => record.group.standby.is_some() && since.elapsed() > STANDBY_LOOKS,
-            // It was wanted because of that.
+    /// Records whether the primary's disk is full, and requests a failover if it is.
+    async fn record_disk_state(&self, revision: u64, record: &DatabaseRecord) {
+        let failover_requested = match self.full_since {
+            Some(since) => record.group.standby.is_some() && since.elapsed() > FULL_DISK_FAILOVER_DELAY,
+            // Withdraws a failover that was requested because of the full disk.
             None => record.failover_requested && !record.is_full,
         };
-        let is_full = self.full.is_some();
+        let is_full = self.full_since.is_some();
         if (record.is_full, record.failover_requested) == (is_full, failover_requested) {
             return;
         }
-        let told = DatabaseRecord { is_full, failover_requested, ..record.clone() };
-        // Nothing here depends on whether it is written: the next step sees, and tries again.
-        if let Err(e) = self.host.region.databases.write(&self.id, revision, &told).await {
+        let updated = DatabaseRecord { is_full, failover_requested, ..record.clone() };
+        // Nothing here depends on this write, and the next step repeats it if necessary.
+        if let Err(e) = self.host.region.databases.write(&self.id, revision, &updated).await {
             tracing::warn!(database = self.id, error = %e, "failed to report whether the disk is full, will retry");
         }
     }
@@ -297,37 +307,43 @@ impl Database {
         self.host.log.join(format!("{}.log", self.id))
     }
 
-    /// The server goes on writing to the same file, at its end.
-    fn shorten_log(&self) {
+    /// Copies and truncates the log, because the server keeps appending to the same file.
+    fn rotate_log(&self) {
         let log = self.log();
-        if fs::metadata(&log).is_ok_and(|found| found.len() > LOG_BYTES_MAX) {
-            let done =
+        if fs::metadata(&log).is_ok_and(|metadata| metadata.len() > LOG_BYTES_MAX) {
+            let result =
                 fs::copy(&log, log.with_extension("log.1")).and_then(|_| fs::File::options().write(true).open(&log));
-            if let Err(e) = done.and_then(|file| file.set_len(0)) {
-                tracing::warn!(database = self.id, error = %e, "the server's log can't be shortened");
+            if let Err(e) = result.and_then(|file| file.set_len(0)) {
+                tracing::warn!(database = self.id, error = %e, "failed to rotate server log, will retry");
             }
         }
     }
 
     async fn remove(&mut self) -> Result<bool, String> {
-        // A mirror may lag: what is removed is gone for good.
+        // The mirror may be stale, and the removal can't be undone.
         self.host.region.databases.read(&self.id).await?;
-        if self.host.region.databases.get(&self.id)?.is_some_and(|(_, record)| is_here(&record, &self.host.region.me)) {
+        if self
+            .host
+            .region
+            .databases
+            .get(&self.id)?
+            .is_some_and(|(_, record)| is_assigned_to(&record, &self.host.region.me))
+        {
             return Ok(true);
         }
-        self.end().await;
-        clean(&self.files, 0);
+        self.kill().await;
+        clean_up_stale_server(&self.files, 0);
         remove_scratch(&self.folder);
         if self.folder.exists() {
             fs::remove_dir_all(&self.folder).map_err(|e| e.to_string())?;
         }
         self.host.reports.lock().remove(&self.id);
-        tracing::info!(database = self.id, "a deleted database is removed");
+        tracing::info!(database = self.id, "removed the files of a deleted database");
         Ok(false)
     }
 
-    async fn end(&mut self) {
-        (self.session, self.keeping, self.wal_hold) = (None, None, None);
+    async fn kill(&mut self) {
+        (self.session, self.archiver, self.wal_hold) = (None, None, None);
         if let Some(server) = self.server.take() {
             server.kill().await;
         }
@@ -335,69 +351,74 @@ impl Database {
     }
 
     async fn stop(&mut self) {
-        (self.session, self.keeping) = (None, None);
+        (self.session, self.archiver) = (None, None);
         if let Some(server) = self.server.take() {
             server.stop().await;
         }
     }
 
-    /// Notices a server that has ended by itself.
-    async fn note_end(&mut self) {
+    /// Detects that the server has exited by itself.
+    async fn detect_exit(&mut self) {
         let Some(server) = &mut self.server else { return };
-        if server.runs() {
+        if server.is_running() {
             return;
         }
         (self.server, self.session) = (None, None);
-        self.ended = Some(Instant::now());
-        let mut ran = false;
-        self.report(|report| ran = std::mem::take(&mut report.is_running));
-        // One that doesn't start is reported as that.
-        if ran {
-            tracing::warn!(database = self.id, "a server has ended");
+        self.exited_at = Some(Instant::now());
+        let mut was_running = false;
+        self.report(|report| was_running = std::mem::take(&mut report.is_running));
+        // A failed start is reported separately.
+        if was_running {
+            tracing::warn!(database = self.id, "server exited unexpectedly, will restart it");
         }
     }
 
-    async fn ask(&mut self, sql: &str, limit: Duration) -> Result<Vec<Vec<Option<String>>>, String> {
+    async fn query(&mut self, sql: &str, timeout: Duration) -> Result<Vec<Vec<Option<String>>>, String> {
         if self.session.as_ref().is_none_or(Session::is_closed) {
-            let port = self.wanted.as_ref().map_or(0, |wanted| wanted.port);
+            let port = self.config.as_ref().map_or(0, |config| config.port);
             self.session = Some(Session::open(&self.files, port, "postgres").await?);
         }
         let Some(session) = &self.session else { return Err("no session".to_owned()) };
-        let answer = session.ask(sql, limit).await;
-        if answer.is_err() {
+        let response = session.query(sql, timeout).await;
+        if response.is_err() {
             self.session = None;
         }
-        answer
+        response
     }
 
-    async fn value(&mut self, sql: &str, limit: Duration) -> Result<String, String> {
-        let rows = self.ask(sql, limit).await?;
+    async fn query_value(&mut self, sql: &str, timeout: Duration) -> Result<String, String> {
+        let rows = self.query(sql, timeout).await?;
         let value = rows.into_iter().next().and_then(|row| row.into_iter().next().flatten());
         value.ok_or_else(|| "the server answers nothing".to_owned())
     }
 
-    fn wanted(&self, record: &DatabaseRecord, standby: Option<String>, primary: Option<Primary>) -> Wanted {
+    fn desired_config(
+        &self,
+        record: &DatabaseRecord,
+        standby: Option<String>,
+        primary: Option<Primary>,
+    ) -> ServerConfig {
         let (address, port, mut settings) = (self.host.address, record.port(), record.settings.clone());
-        if self.full.is_some() {
+        if self.full_since.is_some() {
             // A session may still set it to off, to make room.
             settings.push(("default_transaction_read_only".to_owned(), "on".to_owned()));
         }
         let tokens = record.iam_auth_enabled.then(|| record.id.clone());
-        Wanted { address, port, standby, primary, recovery: None, settings, tokens }
+        ServerConfig { address, port, standby, primary, recovery: None, settings, tokens }
     }
 
-    /// Changes the record by compare-and-set. False where somebody else was faster.
-    async fn write(&mut self, revision: u64, record: &DatabaseRecord) -> Result<bool, String> {
+    /// Updates the record by compare-and-set. Returns false if it was modified concurrently.
+    async fn write_record(&mut self, revision: u64, record: &DatabaseRecord) -> Result<bool, String> {
         match self.host.region.databases.write(&self.id, revision, record).await {
-            Ok(done) => Ok(done),
+            Ok(result) => Ok(result),
             Err(e) => {
-                self.is_uncertain = true;
+                self.needs_refresh = true;
                 Err(format!("its record can't be written: {e}"))
             }
         }
     }
 
-    /// As somebody has asked for. `is_new`: it has just been started.
+    /// Performs a requested restart. `is_new` means that the server has just been started anyway.
     async fn restart(
         &mut self,
         programs: &Programs,
@@ -406,12 +427,12 @@ impl Database {
         is_new: bool,
     ) -> Result<(), String> {
         if !is_new {
-            let wanted = self.wanted.clone().ok_or("a server that doesn't run can't be restarted")?;
+            let config = self.config.clone().ok_or("a server that doesn't run can't be restarted")?;
             self.stop().await;
-            self.run(programs, wanted).await?;
+            self.ensure_running(programs, config).await?;
         }
-        // Before it counts as started: a standby takes over from a primary that doesn't run.
+        // The report precedes the record's update, because a primary that is reported as stopped would fail over.
         self.report_primary(record.group.generation, None);
-        self.write(revision, &DatabaseRecord { restarted: record.restarts, ..record.clone() }).await.map(|_| ())
+        self.write_record(revision, &DatabaseRecord { restarted: record.restarts, ..record.clone() }).await.map(|_| ())
     }
 }

@@ -5,7 +5,7 @@ use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 const TAIL_BYTES: u64 = 4_096;
-/// One attempt to stream writes fewer lines.
+/// One attempt to stream logs fewer lines than this.
 const ATTEMPT_LINES: usize = 5;
 /// Parts of the errors with which a server refuses its settings, or fails to allocate what they demand.
 const PARAMETER_ERRORS: [&str; 8] = [
@@ -19,7 +19,7 @@ const PARAMETER_ERRORS: [&str; 8] = [
     "must be less than max_connections",
 ];
 
-/// What a server has logged since one of its starts.
+/// The part of a server's log since one of its starts.
 #[derive(Default)]
 pub struct RunLog {
     path: PathBuf,
@@ -27,7 +27,7 @@ pub struct RunLog {
 }
 
 impl RunLog {
-    /// For a server that is about to start.
+    /// Marks the current end of the log, for a server that is about to start.
     pub fn begin(path: &Path) -> Self {
         RunLog { path: path.to_owned(), start: fs::metadata(path).map_or(0, |file| file.len()) }
     }
@@ -56,7 +56,7 @@ pub fn fatal_error(log: &str) -> Option<&str> {
 }
 
 pub fn is_parameter_error(error: &str) -> bool {
-    // Left by processes of an earlier server, which exit soon.
+    // That shared memory belongs to processes of an earlier server, which exit soon.
     !error.starts_with("pre-existing") && PARAMETER_ERRORS.iter().any(|part| error.contains(part))
 }
 

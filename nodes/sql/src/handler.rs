@@ -1,4 +1,4 @@
-//! Says what this host's servers are, to control nodes and to the hosts of their replicas.
+//! Handles requests from control nodes and from the hosts of replicas.
 
 use crate::node::Host;
 use crate::server_log;
@@ -14,15 +14,15 @@ pub struct EnginesHandler(pub Arc<Host>);
 impl Handler for EnginesHandler {
     fn handle(self: Arc<Self>, call: Inbound) -> BoxFuture<'static, Result<Bytes, (Refusal, String)>> {
         Box::pin(async move {
-            let question = from_message(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
-            let answer = match question {
+            let request = from_message(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
+            let response = match request {
                 NodeRequest::Parameters { version } => match self.0.parameters(&version).await {
                     Ok(parameters) => NodeResponse::Parameters(parameters),
-                    Err(why) => NodeResponse::Failed(why),
+                    Err(error) => NodeResponse::Failed(error),
                 },
                 NodeRequest::Check { version, settings } => match self.0.check(&version, &settings).await {
                     Ok(()) => NodeResponse::Done,
-                    Err(why) => NodeResponse::Failed(why),
+                    Err(error) => NodeResponse::Failed(error),
                 },
                 NodeRequest::Reports => {
                     let reports = self.0.reports.lock().values().cloned().collect();
@@ -30,11 +30,11 @@ impl Handler for EnginesHandler {
                 }
                 NodeRequest::Checkpoint { id } => match self.0.checkpoint(&id).await {
                     Ok(()) => NodeResponse::Done,
-                    Err(why) => NodeResponse::Failed(why),
+                    Err(error) => NodeResponse::Failed(error),
                 },
                 NodeRequest::Archive { id } => match self.0.archive(&id).await {
-                    Ok(kept) => NodeResponse::Archived(kept),
-                    Err(why) => NodeResponse::Failed(why),
+                    Ok(archived) => NodeResponse::Archived(archived),
+                    Err(error) => NodeResponse::Failed(error),
                 },
                 NodeRequest::MarkTime { id } => match self.0.mark_snapshot_time(&id).await {
                     Ok(unix_ms) => unix_ms.map_or(NodeResponse::Done, NodeResponse::Time),
@@ -42,12 +42,12 @@ impl Handler for EnginesHandler {
                 },
                 NodeRequest::Verifier { id, user } => match self.0.verifier(&id, &user).await {
                     Ok(found) => NodeResponse::Verifier(found),
-                    Err(why) => NodeResponse::Failed(why),
+                    Err(error) => NodeResponse::Failed(error),
                 },
                 NodeRequest::SetVerifier { id, user, verifier } => {
                     match self.0.set_verifier(&id, &user, &verifier).await {
                         Ok(()) => NodeResponse::Done,
-                        Err(why) => NodeResponse::Failed(why),
+                        Err(error) => NodeResponse::Failed(error),
                     }
                 }
                 NodeRequest::Logs { id } => NodeResponse::Logs(server_log::files(&self.0.log, &id)),
@@ -61,7 +61,7 @@ impl Handler for EnginesHandler {
                     }
                 }
             };
-            to_stored(&answer).map(Bytes::from).map_err(|e| (Refusal::Failed, e))
+            to_stored(&response).map(Bytes::from).map_err(|e| (Refusal::Failed, e))
         })
     }
 }

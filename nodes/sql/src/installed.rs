@@ -1,4 +1,5 @@
-//! PostgreSQL's versions on this host. Its programs refuse to run as root: then they run as the user `postgres`.
+//! The PostgreSQL versions that are installed on this host. PostgreSQL refuses to run as root, so a node that is root
+//! runs it as the user `postgres`.
 
 use crate::node::Host;
 use breakwater_supervisor::{Programs, User};
@@ -9,11 +10,11 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 const USER: &str = "postgres";
-/// They come in two packages, and a version counts only when both are installed.
+/// These programs come in two packages, and a version counts only when both are installed.
 const REQUIRED: [&str; 4] = ["postgres", "initdb", "pg_basebackup", "pg_rewind"];
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// As `15.18`, of `postgres (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)`.
+/// Extracts `15.18` from `postgres (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)`.
 fn version_of(bin: &Path) -> Option<String> {
     let output = std::process::Command::new(bin.join("postgres")).arg("--version").output().ok()?;
     let text = String::from_utf8(output.stdout).ok()?;
@@ -23,7 +24,7 @@ fn version_of(bin: &Path) -> Option<String> {
 /// The versions under a folder such as Debian's `/usr/lib/postgresql`.
 pub struct Installed {
     root: PathBuf,
-    /// By the folder of the programs and the server's modification time, so that each is run only once.
+    /// Cached by folder and modification time of the server program, so that each is run only once.
     versions: BTreeMap<(PathBuf, SystemTime), String>,
     has_warned: bool,
 }
@@ -65,7 +66,8 @@ impl Installed {
             let Ok((found, installed)) = tokio::task::spawn_blocking(move || (self.scan(), self)).await else { return };
             self = installed;
             let mut programs = host.programs.lock();
-            // None is removed: an upgrade of its packages hides a version for a moment, and its servers still need supervision.
+            // Missing versions aren't removed: a package upgrade hides one briefly, and its servers still need
+            // supervision.
             for (version, new) in found {
                 if !programs.contains_key(&version) {
                     tracing::info!(version, "found a newly installed PostgreSQL");

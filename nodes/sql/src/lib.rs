@@ -1,21 +1,20 @@
-//! `sql-node`: runs the PostgreSQL servers of a host. Control nodes say which databases there are; what a server does follows
-//! from its database's record.
+//! `sql-node`: runs the PostgreSQL servers of a host. Control nodes write a record for each database, and this node
+//! reconciles the server with it.
 //!
-//! This crate must not: know AWS's API. Who takes over is decided by control nodes ([`breakwater_failover`]).
+//! This crate must not: know AWS's API, or decide on failovers, which control nodes do ([`breakwater_failover`]).
 //!
 //! Start reading at [`database`].
 
+mod archiver;
 mod backoff;
 mod backup;
 mod ballast;
+mod config;
 mod database;
 mod diagnosis;
-mod files;
 mod handler;
+mod iam_auth;
 mod installed;
-mod keeping;
-mod log;
-mod logins;
 mod metrics;
 mod node;
 mod parameters;
@@ -26,12 +25,13 @@ mod server;
 mod server_log;
 mod session;
 mod settings;
+mod wal;
 
 use breakwater_node::{run, settings as read_settings};
 use settings::Settings;
 use std::process::ExitCode;
 
-/// Runs the node until it is told to stop.
+/// Runs the node until it receives a signal to stop.
 #[must_use]
 pub fn main() -> ExitCode {
     let settings = match read_settings("sql-node", Settings::read) {

@@ -1,4 +1,4 @@
-//! What servers do, under CloudWatch's names, as Prometheus reads it.
+//! The servers' metrics, for CloudWatch and, under the same names, for Prometheus.
 
 use crate::node::Host;
 use crate::session::Session;
@@ -15,14 +15,14 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-const EVERY: Duration = Duration::from_secs(10);
-const QUERY: Duration = Duration::from_secs(5);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Name, help, unit, and what the server answers for it.
-const MEASURES: [(&str, &str, Unit, &str); 10] = [
+/// Each metric's name, help text, unit and SQL expression.
+const METRICS: [(&str, &str, Unit, &str); 10] = [
     (
         "DatabaseConnections",
-        "Sessions of clients",
+        "Client sessions",
         Unit::COUNT,
         "(SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend')",
     ),
@@ -30,14 +30,14 @@ const MEASURES: [(&str, &str, Unit, &str); 10] = [
         "ReplicaLag",
         "Seconds that a replica is behind its source",
         Unit::SECONDS,
-        // One that has everything isn't late, however long ago the last commit was.
+        // A replica that has replayed everything has no lag, however old the last commit is.
         "CASE WHEN NOT pg_is_in_recovery() THEN 0
               WHEN pg_last_wal_receive_lsn() = pg_last_wal_replay_lsn() THEN 0
               ELSE coalesce(extract(epoch FROM clock_timestamp() - pg_last_xact_replay_timestamp()), 0) END",
     ),
     (
         "TransactionLogsDiskUsage",
-        "Bytes of the write-ahead log's files",
+        "Size of the WAL files in bytes",
         Unit::BYTES,
         "(SELECT sum(size) FROM pg_ls_waldir())",
     ),
@@ -49,7 +49,7 @@ const MEASURES: [(&str, &str, Unit, &str); 10] = [
     ),
     (
         "OldestReplicationSlotLag",
-        "Bytes of the log that the slowest slot still needs",
+        "Bytes of WAL that the slowest slot still needs",
         Unit::BYTES,
         "CASE WHEN pg_is_in_recovery() THEN 0
               ELSE coalesce((SELECT max(pg_current_wal_lsn() - restart_lsn) FROM pg_replication_slots), 0) END",
@@ -68,7 +68,7 @@ const MEASURES: [(&str, &str, Unit, &str); 10] = [
     ),
     (
         "WriteIOPS",
-        "Pages and pieces of the log that were written, since the server's statistics began",
+        "Page and WAL writes since the server's statistics began",
         Unit::COUNT_PER_SECOND,
         "(SELECT buffers_checkpoint + buffers_clean + buffers_backend FROM pg_stat_bgwriter) + (SELECT wal_write FROM pg_stat_wal)",
     ),
@@ -80,15 +80,15 @@ const MEASURES: [(&str, &str, Unit, &str); 10] = [
     ),
     (
         "WriteThroughput",
-        "Bytes of pages and of the log that were written, since the server's statistics began",
+        "Bytes of pages and WAL written since the server's statistics began",
         Unit::BYTES_PER_SECOND,
         "(SELECT buffers_checkpoint + buffers_clean + buffers_backend FROM pg_stat_bgwriter) * current_setting('block_size')::int
               + (SELECT wal_bytes FROM pg_stat_wal)",
     ),
 ];
 
-/// By database, in the order of [`MEASURES`].
-pub type Measured = BTreeMap<String, Vec<f64>>;
+/// The values by database, in the order of [`METRICS`].
+pub type MetricValues = BTreeMap<String, Vec<f64>>;
 
 pub struct ServerMetrics(pub Arc<Host>);
 
@@ -100,10 +100,10 @@ impl fmt::Debug for ServerMetrics {
 
 impl Collector for ServerMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
-        let measured = self.0.measured.lock();
-        for (n, (name, help, ..)) in MEASURES.iter().enumerate() {
+        let metric_values = self.0.metric_values.lock();
+        for (n, (name, help, ..)) in METRICS.iter().enumerate() {
             let family = Family::<Vec<(String, String)>, Gauge<f64, AtomicU64>>::default();
-            for (instance, values) in &*measured {
+            for (instance, values) in &*metric_values {
                 let label = vec![("DBInstanceIdentifier".to_owned(), instance.clone())];
                 family.get_or_create(&label).set(values.get(n).copied().unwrap_or_default());
             }
@@ -115,8 +115,8 @@ impl Collector for ServerMetrics {
 
 async fn measure(host: &Host, record: &DatabaseRecord) -> Result<Vec<f64>, String> {
     let session = Session::open(&host.folder(&record.id).join("pg"), record.port(), "postgres").await?;
-    let all: Vec<&str> = MEASURES.iter().map(|(.., sql)| *sql).collect();
-    let rows = session.ask(&format!("SELECT {}", all.join(", ")), QUERY).await?;
+    let all: Vec<&str> = METRICS.iter().map(|(.., sql)| *sql).collect();
+    let rows = session.query(&format!("SELECT {}", all.join(", ")), QUERY_TIMEOUT).await?;
     let row = rows.into_iter().next().ok_or("the server answers nothing")?;
     Ok(row.iter().map(|value| value.as_ref().and_then(|value| value.parse().ok()).unwrap_or_default()).collect())
 }
@@ -125,12 +125,12 @@ async fn measure(host: &Host, record: &DatabaseRecord) -> Result<Vec<f64>, Strin
 fn report(host: &Host, minute: &Minute, record: &DatabaseRecord, values: &[f64]) {
     let Some((account, name)) = owner(&record.owner) else { return };
     let metric = |metric: &str| MetricName::new(&account, "AWS/RDS", metric, &[("DBInstanceIdentifier", name)]);
-    for ((name, _, unit, _), value) in MEASURES.iter().zip(values) {
-        // Those are totals.
+    for ((name, _, unit, _), value) in METRICS.iter().zip(values) {
+        // For rates, the server returns cumulative totals.
         let is_rate = [Unit::COUNT_PER_SECOND, Unit::BYTES_PER_SECOND].contains(unit);
         let value = if is_rate { minute.growth(&metric(name), *value) } else { Some(*value) };
         if let Some(value) = value {
-            minute.add(metric(name), *unit, if is_rate { value / EVERY.as_secs_f64() } else { value });
+            minute.add(metric(name), *unit, if is_rate { value / SAMPLE_INTERVAL.as_secs_f64() } else { value });
         }
     }
     let folder = host.folder(&record.id);
@@ -140,7 +140,7 @@ fn report(host: &Host, minute: &Minute, record: &DatabaseRecord, values: &[f64])
         let name = metric("CPUUtilization");
         let processors = std::thread::available_parallelism().map_or(1.0, |count| count.get() as f64);
         if let Some(busy_s) = minute.growth(&name, busy_s) {
-            let percent = busy_s / EVERY.as_secs_f64() / processors * 100.0;
+            let percent = busy_s / SAMPLE_INTERVAL.as_secs_f64() / processors * 100.0;
             minute.add(name, Unit::PERCENT, (percent.min(100.0) * 100.0).round() / 100.0);
         }
     }
@@ -152,24 +152,24 @@ fn report(host: &Host, minute: &Minute, record: &DatabaseRecord, values: &[f64])
     }
 }
 
-/// Asks the servers that run here, now and then.
+/// Periodically samples the servers that are running on this host.
 pub async fn run(host: Arc<Host>, minute: Arc<Minute>) {
     loop {
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
         let running: Vec<String> =
             host.reports.lock().values().filter(|report| report.is_running).map(|report| report.id.clone()).collect();
-        let mut all = Measured::new();
+        let mut all = MetricValues::new();
         for record in host.region.databases.all() {
             if !running.contains(&record.id) {
                 continue;
             }
-            // One that doesn't answer has no values.
+            // A server that doesn't respond has no values.
             if let Ok(values) = measure(&host, &record).await {
                 report(&host, &minute, &record, &values);
                 let name = owner(&record.owner).map(|(_, name)| name.to_owned());
                 all.insert(name.unwrap_or_default(), values);
             }
         }
-        *host.measured.lock() = all;
+        *host.metric_values.lock() = all;
     }
 }

@@ -1,10 +1,10 @@
-//! Builds a sql-node, runs it, and ends it in order.
+//! Starts a sql-node, runs it, and shuts it down gracefully.
 
 use crate::database;
 use crate::handler::EnginesHandler;
+use crate::iam_auth;
 use crate::installed::Installed;
-use crate::logins;
-use crate::metrics::{self, Measured, ServerMetrics};
+use crate::metrics::{self, MetricValues, ServerMetrics};
 use crate::parameters;
 use crate::region::Region;
 use crate::session::{Session, name, position, quoted};
@@ -28,43 +28,45 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-const START_MAX: Duration = Duration::from_secs(3_600);
-const CHECKPOINT_MAX: Duration = Duration::from_secs(60);
-const ARCHIVE_MAX: Duration = Duration::from_secs(50);
-const ARCHIVE_EVERY: Duration = Duration::from_millis(50);
+const START_TIMEOUT: Duration = Duration::from_secs(3_600);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(60);
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(50);
+const ARCHIVE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What the databases of a host share.
+/// The state that all databases on a host share.
 pub struct Host {
     pub region: Region,
     pub address: IpAddr,
     pub data: PathBuf,
     pub identity: PathBuf,
     pub log: PathBuf,
-    /// By PostgreSQL's version.
+    /// The installed programs, by PostgreSQL version.
     pub programs: Mutex<BTreeMap<String, Programs>>,
     /// The databases of which a read replica on this host is taking a copy.
     pub copying: Mutex<BTreeSet<String>>,
     pub reports: Mutex<BTreeMap<String, Report>>,
-    /// Up to where the log of each database is kept by control nodes.
+    /// The WAL position up to which each database is archived.
     pub archived: Mutex<BTreeMap<String, u64>>,
-    pub measured: Mutex<Measured>,
-    /// Parameters are checked one after another, in one folder.
-    pub checks: tokio::sync::Mutex<()>,
-    /// Somebody waits for that.
-    pub archive_wanted: Notify,
+    pub metric_values: Mutex<MetricValues>,
+    /// Serializes parameter checks, which share one folder.
+    pub check_lock: tokio::sync::Mutex<()>,
+    /// Wakes the archivers when a caller is waiting for them.
+    pub archive_requested: Notify,
 }
 
 impl Host {
-    /// Where the server of a database has its files.
+    /// The folder of a database on this host.
     pub fn folder(&self, id: &str) -> PathBuf {
         self.data.join(id)
     }
 
-    /// Of the same major version: a server may have got a newer minor one with the host's packages.
+    /// Returns the programs of the same major version. The host's packages may have been upgraded to a newer minor one.
     pub fn programs(&self, version: &str) -> Option<Programs> {
         let major = |version: &str| version.split('.').next().map(str::to_owned);
         let all = self.programs.lock();
-        all.iter().find(|(has, _)| major(has) == major(version)).map(|(_, programs)| programs.clone())
+        all.iter()
+            .find(|(installed_version, _)| major(installed_version) == major(version))
+            .map(|(_, programs)| programs.clone())
     }
 
     pub fn versions(&self) -> Vec<String> {
@@ -78,7 +80,7 @@ impl Host {
 
     pub async fn check(&self, version: &str, settings: &[(String, String)]) -> Result<(), String> {
         let programs = self.programs(version).ok_or("this host doesn't have that version")?;
-        let _one = self.checks.lock().await;
+        let _guard = self.check_lock.lock().await;
         parameters::check(&programs, &self.data.join("check"), settings).await
     }
 
@@ -87,10 +89,10 @@ impl Host {
         Session::open(&self.folder(id).join("pg"), record.port(), "postgres").await
     }
 
-    /// What PostgreSQL keeps of a user's password.
+    /// Returns a user's password verifier.
     pub async fn verifier(&self, id: &str, user: &str) -> Result<Option<String>, String> {
         let find = format!("SELECT rolpassword FROM pg_authid WHERE NOT rolsuper AND rolname = {}", quoted(user));
-        let rows = self.session(id).await?.ask(&find, CHECKPOINT_MAX).await?;
+        let rows = self.session(id).await?.query(&find, QUERY_TIMEOUT).await?;
         Ok(rows.into_iter().next().and_then(|row| row.into_iter().next()?))
     }
 
@@ -99,21 +101,22 @@ impl Host {
             return Err("there is no such user with a password".to_owned());
         }
         let change = format!("ALTER ROLE {} PASSWORD {}", name(user), quoted(verifier));
-        self.session(id).await?.ask(&change, CHECKPOINT_MAX).await.map(|_| ())
+        self.session(id).await?.query(&change, QUERY_TIMEOUT).await.map(|_| ())
     }
 
     pub async fn checkpoint(&self, id: &str) -> Result<(), String> {
         let session = self.session(id).await?;
-        session.ask("CHECKPOINT", CHECKPOINT_MAX).await.map(|_| ())
+        session.query("CHECKPOINT", QUERY_TIMEOUT).await.map(|_| ())
     }
 
-    /// Returns the present time, and commits a transaction after it. A restore to that time stops at this commit, which shows
-    /// that no log is missing, and precedes whatever isn't transactional, such as the removal of files by `DROP DATABASE`.
+    /// Returns the current time, and commits a transaction after it. A restore to that time stops at this commit, which
+    /// proves that no WAL is missing, and precedes non-transactional changes such as the removal of files by `DROP
+    /// DATABASE`.
     pub async fn mark_time(&self, id: &str) -> Result<i64, String> {
         let session = self.session(id).await?;
         let mark =
             "SELECT ceil(extract(epoch FROM clock_timestamp()) * 1000)::bigint, pg_current_xact_id(), pg_sleep(0.002)";
-        let rows = session.ask(mark, CHECKPOINT_MAX).await?;
+        let rows = session.query(mark, QUERY_TIMEOUT).await?;
         rows.first().and_then(|row| row.first()?.as_ref()?.parse().ok()).ok_or_else(|| "not a time".to_owned())
     }
 
@@ -121,25 +124,25 @@ impl Host {
     pub async fn mark_snapshot_time(&self, id: &str) -> Result<Option<i64>, String> {
         let unix_ms = self.mark_time(id).await?;
         let session = self.session(id).await?;
-        let rows = session.ask("SELECT sum(pg_database_size(oid)) FROM pg_database", CHECKPOINT_MAX).await?;
-        let bytes: u64 = crate::keeping::number(rows.first().and_then(|row| row.first()))?;
+        let rows = session.query("SELECT sum(pg_database_size(oid)) FROM pg_database", QUERY_TIMEOUT).await?;
+        let bytes: u64 = crate::archiver::number(rows.first().and_then(|row| row.first()))?;
         let has_room = crate::ballast::has_room(&self.data, bytes.saturating_mul(2)).map_err(|e| e.to_string())?;
         Ok(has_room.then_some(unix_ms))
     }
 
-    /// Returns when all that was written before is kept by control nodes.
+    /// Returns when all WAL written before the call is archived.
     pub async fn archive(&self, id: &str) -> Result<ArchiveRecord, String> {
         let now = self.mark_time(id).await?;
         let session = self.session(id).await?;
-        let rows = session.ask("SELECT pg_switch_wal()", CHECKPOINT_MAX).await?;
+        let rows = session.query("SELECT pg_switch_wal()", QUERY_TIMEOUT).await?;
         let end = rows.first().and_then(|row| position(row.first()?.as_ref()?)).ok_or("not a position")?;
-        let limit = Instant::now() + ARCHIVE_MAX;
-        while self.archived.lock().get(id).is_none_or(|kept| *kept < end) {
-            if Instant::now() > limit {
+        let deadline = Instant::now() + ARCHIVE_TIMEOUT;
+        while self.archived.lock().get(id).is_none_or(|archived| *archived < end) {
+            if Instant::now() > deadline {
                 return Err("its log isn't kept in time".to_owned());
             }
-            self.archive_wanted.notify_waiters();
-            tokio::time::sleep(ARCHIVE_EVERY).await;
+            self.archive_requested.notify_waiters();
+            tokio::time::sleep(ARCHIVE_POLL_INTERVAL).await;
         }
         Ok(ArchiveRecord { until_unix_ms: now, position: end })
     }
@@ -156,13 +159,13 @@ pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
         started = start(&settings, &pages, stopping.clone()) => started?,
         () = shutdown.asked() => return Ok(()),
     };
-    let databases = tokio::spawn(tend_databases(host, stopping));
+    let databases = tokio::spawn(supervise_databases(host, stopping));
     pages.ready();
     tracing::info!("ready");
     shutdown.asked().await;
     pages.not_ready("stopping");
     stop.send_replace(true);
-    // Each ends in order, or by force, within a bound of its own.
+    // Each server stops gracefully, or is killed after its own timeout.
     let _ = databases.await;
     Ok(())
 }
@@ -174,7 +177,7 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
     let (transport, meta) = (joining.transport.clone(), joining.meta.clone());
     let region = Region::new(transport.clone(), meta, joining.control.clone());
     for mirror in [&region.databases.mirror, &region.backups, &region.peers.nodes] {
-        mirror.filled(Instant::now() + START_MAX).await;
+        mirror.filled(Instant::now() + START_TIMEOUT).await;
     }
     let mut installed = Installed::new(settings.postgresql.clone());
     let host = Arc::new(Host {
@@ -187,9 +190,9 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
         copying: Mutex::default(),
         reports: Mutex::default(),
         archived: Mutex::default(),
-        measured: Mutex::default(),
-        checks: tokio::sync::Mutex::default(),
-        archive_wanted: Notify::new(),
+        metric_values: Mutex::default(),
+        check_lock: tokio::sync::Mutex::default(),
+        archive_requested: Notify::new(),
     });
     pages.set_status({
         let host = host.clone();
@@ -202,24 +205,25 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
     publish(MetricSender::new(transport, joining.control.clone()), common.clock(), minute.clone());
     tokio::spawn(installed.watch(host.clone()));
     tokio::spawn(metrics::run(host.clone(), minute));
-    let logins = Listener::bind(common.at(logins::PORT)).await.context("port for tokens")?;
-    tokio::spawn(logins::run(host.clone(), logins));
+    let iam_auth = Listener::bind(common.at(iam_auth::PORT)).await.context("IAM authentication port")?;
+    tokio::spawn(iam_auth::run(host.clone(), iam_auth));
     joining.serve(stopping).await?;
     joining.announce().await?;
     Ok(host)
 }
 
-/// Each database of this host has a task, until it is deleted or this node stops.
-async fn tend_databases(host: Arc<Host>, stopping: watch::Receiver<bool>) {
-    let wanted = || {
-        let kept = std::fs::read_dir(&host.data).into_iter().flatten().flatten();
-        let kept = kept.filter_map(|entry| entry.file_name().into_string().ok()).filter(|name| name.starts_with("db-"));
-        // What was deleted while this host was away is still to be removed.
-        host.region.here().into_iter().chain(kept).collect()
+/// Runs a task for each database on this host, until the database is deleted or this node stops.
+async fn supervise_databases(host: Arc<Host>, stopping: watch::Receiver<bool>) {
+    let desired = || {
+        let on_disk = std::fs::read_dir(&host.data).into_iter().flatten().flatten();
+        let on_disk =
+            on_disk.filter_map(|entry| entry.file_name().into_string().ok()).filter(|name| name.starts_with("db-"));
+        // Databases that were deleted while this host was down still have files to remove.
+        host.region.local_databases().into_iter().chain(on_disk).collect()
     };
-    let tend = |id: String| {
+    let supervise = |id: String| {
         let (host, stopping) = (host.clone(), stopping.clone());
-        async move { database::tend(host, &id, stopping).await }
+        async move { database::supervise(host, &id, stopping).await }
     };
-    supervise_all(host.region.databases.mirror.changed(), stopping.clone(), wanted, tend).await;
+    supervise_all(host.region.databases.mirror.changed(), stopping.clone(), desired, supervise).await;
 }

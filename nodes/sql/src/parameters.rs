@@ -1,4 +1,4 @@
-//! PostgreSQL's parameters: which there are, and which a user of databases may set. PostgreSQL itself checks their values.
+//! Lists PostgreSQL's parameters, and which of them users may set. PostgreSQL itself validates the values.
 
 use breakwater_sql_contract::Parameter;
 use breakwater_supervisor::Programs;
@@ -6,9 +6,9 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-const LIMIT: Duration = Duration::from_secs(10);
-/// Where nothing reaches the server's files, programs or network.
-const GROUPS: [&str; 12] = [
+const PROGRAM_TIMEOUT: Duration = Duration::from_secs(10);
+/// The groups in which no parameter gives access to the server's files, programs or network.
+const MODIFIABLE_GROUPS: [&str; 12] = [
     "Autovacuum",
     "Client Connection Defaults / Locale and Formatting",
     "Client Connection Defaults / Statement Behavior",
@@ -22,7 +22,7 @@ const GROUPS: [&str; 12] = [
     "Write-Ahead Log / Checkpoints",
     "Error Handling",
 ];
-const SINGLE: [&str; 12] = [
+const MODIFIABLE_NAMES: [&str; 12] = [
     "commit_delay",
     "commit_siblings",
     "hot_standby_feedback",
@@ -36,8 +36,8 @@ const SINGLE: [&str; 12] = [
     "wal_buffers",
     "wal_compression",
 ];
-/// A server could fail to start with them, or they are this node's own.
-const NONE: [&str; 9] = [
+/// These could prevent a server from starting, or are set by this node.
+const EXCLUDED_NAMES: [&str; 9] = [
     "cluster_name",
     "data_sync_retry",
     "dynamic_shared_memory_type",
@@ -50,18 +50,19 @@ const NONE: [&str; 9] = [
 ];
 
 fn is_modifiable(name: &str, group: &str) -> bool {
-    let is_open = GROUPS.iter().any(|open| group.starts_with(open)) || SINGLE.contains(&name);
-    is_open && !NONE.contains(&name)
+    let is_allowed =
+        MODIFIABLE_GROUPS.iter().any(|allowed| group.starts_with(allowed)) || MODIFIABLE_NAMES.contains(&name);
+    is_allowed && !EXCLUDED_NAMES.contains(&name)
 }
 
-/// A line of `postgres --describe-config`.
+/// Parses a line of `postgres --describe-config`.
 fn parse(line: &str) -> Option<Parameter> {
     let mut parts = line.split('\t');
     let mut next = || parts.next().map(str::to_owned);
     let (name, context, group, kind) = (next()?, next()?, next()?, next()?);
     let (_default, min, max) = (next()?, next()?, next()?);
     let description = next()?;
-    // They stay as they were built.
+    // Internal parameters are fixed at compile time.
     (context != "internal").then(|| Parameter {
         is_modifiable: is_modifiable(&name, &group),
         is_static: context == "postmaster",
@@ -72,8 +73,8 @@ fn parse(line: &str) -> Option<Parameter> {
     })
 }
 
-/// RDS's own, which no server knows.
-fn own() -> impl Iterator<Item = Parameter> {
+/// The parameters that RDS adds to PostgreSQL's.
+fn rds_parameters() -> impl Iterator<Item = Parameter> {
     let switch = |name: &str, is_static, description: &str| Parameter {
         name: name.to_owned(),
         kind: "boolean".to_owned(),
@@ -90,13 +91,13 @@ fn own() -> impl Iterator<Item = Parameter> {
 }
 
 pub async fn all(programs: &Programs, folder: &Path) -> Result<Vec<Parameter>, String> {
-    let text = programs.run(folder, "postgres", |_| vec!["--describe-config".to_owned()], LIMIT).await?;
-    let mut all: Vec<Parameter> = text.lines().filter_map(parse).chain(own()).collect();
+    let text = programs.run(folder, "postgres", |_| vec!["--describe-config".to_owned()], PROGRAM_TIMEOUT).await?;
+    let mut all: Vec<Parameter> = text.lines().filter_map(parse).chain(rds_parameters()).collect();
     all.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(all)
 }
 
-/// Has PostgreSQL read these settings, in a folder of its own, without starting a server.
+/// Has PostgreSQL validate these settings in a scratch folder, without starting a server.
 pub async fn check(programs: &Programs, folder: &Path, settings: &[(String, String)]) -> Result<(), String> {
     if let Some((name, value)) =
         settings.iter().find(|(name, value)| name.starts_with("rds.") && !["0", "1"].contains(&value.as_str()))
@@ -106,13 +107,13 @@ pub async fn check(programs: &Programs, folder: &Path, settings: &[(String, Stri
     let failed = |e: std::io::Error| e.to_string();
     fs::create_dir_all(folder).map_err(failed)?;
     fs::write(folder.join("postgresql.conf"), b"").map_err(failed)?;
-    programs.own(folder).map_err(failed)?;
-    let arguments = |here: &str| {
-        let fixed = ["-D", here, "-C", "port"].map(str::to_owned);
+    programs.chown(folder).map_err(failed)?;
+    let arguments = |visible_dir: &str| {
+        let fixed = ["-D", visible_dir, "-C", "port"].map(str::to_owned);
         let each = settings.iter().flat_map(|(name, value)| ["-c".to_owned(), format!("{name}={value}")]);
         fixed.into_iter().chain(each).collect()
     };
-    programs.run(folder, "postgres", arguments, LIMIT).await.map(|_| ())
+    programs.run(folder, "postgres", arguments, PROGRAM_TIMEOUT).await.map(|_| ())
 }
 
 #[cfg(test)]
@@ -120,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_reaches_beyond_the_database_is_not_for_users() {
+    fn parameters_that_affect_the_host_are_not_modifiable() {
         let line =
             |name: &str, group: &str| parse(&format!("{name}\tsighup\t{group}\tINTEGER\t0\t1\t9\tCounts.\t")).unwrap();
         for (name, group) in [
@@ -131,9 +132,9 @@ mod tests {
         ] {
             assert!(!line(name, group).is_modifiable, "{name}");
         }
-        let known = line("work_mem", "Resource Usage / Memory");
-        assert!(known.is_modifiable && !known.is_static);
-        assert_eq!((known.kind.as_str(), known.range.as_deref()), ("integer", Some("1-9")));
+        let parameter = line("work_mem", "Resource Usage / Memory");
+        assert!(parameter.is_modifiable && !parameter.is_static);
+        assert_eq!((parameter.kind.as_str(), parameter.range.as_deref()), ("integer", Some("1-9")));
         assert_eq!(parse("half a line\tuser"), None);
     }
 }

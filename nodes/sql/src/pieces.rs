@@ -1,4 +1,4 @@
-//! Files in compressed pieces, as control nodes keep them.
+//! Stores files on the control nodes as compressed pieces.
 
 use crate::region::Region;
 use breakwater_sql_contract::{ArchiveRequest, ArchiveResponse, NAMES_MAX};
@@ -10,11 +10,11 @@ use std::io::{Read, Write};
 use std::time::Duration;
 use tokio::io::AsyncRead;
 
-/// What a piece has before it is compressed.
+/// The size of a piece before compression.
 pub const BYTES: usize = breakwater_sql_contract::PIECE_BYTES_MAX;
-const PATIENCE: Duration = Duration::from_secs(30);
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A piece, shorter only at the end.
+/// Reads the next piece. Only the last one is shorter than [`BYTES`].
 pub async fn read_piece(from: &mut (impl AsyncRead + Unpin)) -> std::io::Result<Vec<u8>> {
     use tokio::io::AsyncReadExt;
     let mut piece = Vec::with_capacity(BYTES);
@@ -22,71 +22,71 @@ pub async fn read_piece(from: &mut (impl AsyncRead + Unpin)) -> std::io::Result<
     Ok(piece)
 }
 
-fn pack(data: &[u8]) -> std::io::Result<Vec<u8>> {
-    let mut packer = GzEncoder::new(Vec::with_capacity(data.len() / 4), Compression::fast());
-    packer.write_all(data)?;
-    packer.finish()
+fn compress(data: &[u8]) -> std::io::Result<Vec<u8>> {
+    let mut encoder = GzEncoder::new(Vec::with_capacity(data.len() / 4), Compression::fast());
+    encoder.write_all(data)?;
+    encoder.finish()
 }
 
-fn unpack(data: &[u8]) -> std::io::Result<Vec<u8>> {
-    let mut unpacked = Vec::with_capacity(BYTES);
-    GzDecoder::new(data).take(BYTES as u64 + 1).read_to_end(&mut unpacked)?;
-    match unpacked.len() > BYTES {
+fn decompress(data: &[u8]) -> std::io::Result<Vec<u8>> {
+    let mut decompressed = Vec::with_capacity(BYTES);
+    GzDecoder::new(data).take(BYTES as u64 + 1).read_to_end(&mut decompressed)?;
+    match decompressed.len() > BYTES {
         true => Err(std::io::Error::other("a piece is too long")),
-        false => Ok(unpacked),
+        false => Ok(decompressed),
     }
 }
 
-/// Off the runtime's threads.
-async fn apart(
+/// Runs CPU-heavy work outside the runtime's worker threads.
+async fn run_blocking(
     data: Vec<u8>,
-    act: impl FnOnce(&[u8]) -> std::io::Result<Vec<u8>> + Send + 'static,
+    work: impl FnOnce(&[u8]) -> std::io::Result<Vec<u8>> + Send + 'static,
 ) -> Result<Vec<u8>, String> {
-    let done = tokio::task::spawn_blocking(move || act(&data)).await;
+    let done = tokio::task::spawn_blocking(move || work(&data)).await;
     done.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
 }
 
 impl Region {
-    /// Of any control node.
-    async fn keep(&self, question: &ArchiveRequest) -> Result<ArchiveResponse, String> {
-        let failure = |answer: &ArchiveResponse| match answer {
-            ArchiveResponse::Failed(why) => Some(why.clone()),
+    /// Sends the request to the first control node that can serve it.
+    async fn call_archive(&self, request: &ArchiveRequest) -> Result<ArchiveResponse, String> {
+        let failure = |response: &ArchiveResponse| match response {
+            ArchiveResponse::Failed(error) => Some(error.clone()),
             _ => None,
         };
-        self.peers.call_any(&self.control, question, PATIENCE, failure).await
+        self.peers.call_any(&self.control, request, CALL_TIMEOUT, failure).await
     }
 
-    /// Whether a token is the password of a database's user; why not.
-    pub async fn admits(&self, database: &str, user: &str, token: &str) -> Result<Option<String>, String> {
+    /// Checks a database user's IAM token. Returns the reason if it is rejected.
+    pub async fn check_token(&self, database: &str, user: &str, token: &str) -> Result<Option<String>, String> {
         let [database, user, token] = [database, user, token].map(str::to_owned);
-        match self.keep(&ArchiveRequest::Token { database, user, token }).await? {
+        match self.call_archive(&ArchiveRequest::Token { database, user, token }).await? {
             ArchiveResponse::Done => Ok(None),
-            ArchiveResponse::Refused(why) => Ok(Some(why)),
+            ArchiveResponse::Refused(error) => Ok(Some(error)),
             _ => Err("an answer to another question".to_owned()),
         }
     }
 
     pub async fn put_piece(&self, name: String, data: Vec<u8>) -> Result<(), String> {
-        let data = Bytes::from(apart(data, pack).await?);
-        match self.keep(&ArchiveRequest::Put { name, data }).await? {
+        let data = Bytes::from(run_blocking(data, compress).await?);
+        match self.call_archive(&ArchiveRequest::Put { name, data }).await? {
             ArchiveResponse::Done => Ok(()),
             _ => Err("an answer to another question".to_owned()),
         }
     }
 
     pub async fn piece(&self, name: String) -> Result<Vec<u8>, String> {
-        match self.keep(&ArchiveRequest::Get { name: name.clone() }).await? {
-            ArchiveResponse::Data(data) => apart(data.to_vec(), unpack).await,
+        match self.call_archive(&ArchiveRequest::Get { name: name.clone() }).await? {
+            ArchiveResponse::Data(data) => run_blocking(data.to_vec(), decompress).await,
             _ => Err(format!("{name} isn't kept any more")),
         }
     }
 
-    /// What follows `prefix` in the names of all pieces that begin so.
+    /// Lists the pieces whose names have this prefix, and returns the names without it.
     pub async fn piece_names(&self, prefix: &str) -> Result<Vec<String>, String> {
         let (mut all, mut after) = (Vec::new(), None);
         loop {
-            let question = ArchiveRequest::Names { prefix: prefix.to_owned(), after: after.take() };
-            let ArchiveResponse::Names(names) = self.keep(&question).await? else {
+            let request = ArchiveRequest::Names { prefix: prefix.to_owned(), after: after.take() };
+            let ArchiveResponse::Names(names) = self.call_archive(&request).await? else {
                 return Err("an answer to another question".to_owned());
             };
             all.extend(names.iter().filter_map(|name| name.strip_prefix(prefix)).map(str::to_owned));
@@ -103,12 +103,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_piece_comes_back_as_it_was_and_no_longer_than_a_piece_is() {
+    fn pieces_round_trip_and_oversized_ones_are_rejected() {
         let data = [&[0; 100_000][..], b"rows"].concat();
-        let packed = pack(&data).unwrap();
-        assert!(packed.len() < 1_000);
-        assert_eq!(unpack(&packed).unwrap(), data);
-        assert!(unpack(&packed[..packed.len() / 2]).is_err());
-        assert!(unpack(&pack(&vec![0; BYTES + 1]).unwrap()).is_err());
+        let compressed = compress(&data).unwrap();
+        assert!(compressed.len() < 1_000);
+        assert_eq!(decompress(&compressed).unwrap(), data);
+        assert!(decompress(&compressed[..compressed.len() / 2]).is_err());
+        assert!(decompress(&compress(&vec![0; BYTES + 1]).unwrap()).is_err());
     }
 }

@@ -1,4 +1,4 @@
-//! What a sql-node knows of its region: the databases, as they are now, and the other sql-nodes.
+//! A sql-node's view of its region: the current records of databases and backups, and the other sql-nodes.
 
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{MetaClient, Mirror, formats};
@@ -50,30 +50,35 @@ impl Region {
         records.filter(|(_, backup)| backup.database == database).collect()
     }
 
-    /// The ids of those that are still to be made, oldest request first.
-    pub fn wanted_backups(&self, database: &str) -> Vec<String> {
+    /// The ids of a database's pending backups, oldest request first.
+    pub fn requested_backups(&self, database: &str) -> Vec<String> {
         let mut all = self.backups_of(database);
         all.retain(|(_, backup)| backup.state == BackupState::Requested);
         all.sort_by_key(|(revision, _)| *revision);
         all.into_iter().map(|(_, backup)| backup.id).collect()
     }
 
-    /// Those that have a server on this host.
-    pub fn here(&self) -> BTreeSet<String> {
+    /// The ids of the databases that have a server on this host.
+    pub fn local_databases(&self) -> BTreeSet<String> {
         let all = self.databases.all().into_iter();
         all.filter(|record| record.nodes.contains(&self.me) && !record.is_deleted).map(|record| record.id).collect()
     }
 
-    pub async fn ask(&self, node: &NodeName, question: &NodeRequest, limit: Duration) -> Result<NodeResponse, String> {
-        match self.peers.call(node, question, limit).await? {
-            NodeResponse::Failed(why) => Err(format!("{node}: {why}")),
-            answer => Ok(answer),
+    pub async fn call(
+        &self,
+        node: &NodeName,
+        request: &NodeRequest,
+        timeout: Duration,
+    ) -> Result<NodeResponse, String> {
+        match self.peers.call(node, request, timeout).await? {
+            NodeResponse::Failed(error) => Err(format!("{node}: {error}")),
+            response => Ok(response),
         }
     }
 
-    /// What another host says of its server of a database.
+    /// Fetches another host's report for a database.
     pub async fn report_of(&self, node: &NodeName, id: &str) -> Result<Report, String> {
-        match self.ask(node, &NodeRequest::Reports, Duration::from_secs(1)).await? {
+        match self.call(node, &NodeRequest::Reports, Duration::from_secs(1)).await? {
             NodeResponse::Reports { reports, .. } => reports
                 .into_iter()
                 .find(|report| report.id == id)

@@ -1,12 +1,12 @@
-//! Makes a database's files from a backup, and from what was written after it up to a time.
+//! Restores a database's files from a backup, and replays the archived WAL up to a point in time.
 
 use crate::ballast;
+use crate::config::{Recovery, ServerConfig, configure};
 use crate::diagnosis::{RunLog, fatal_error};
-use crate::files::{Recovery, Wanted, configure};
-use crate::log::{SEGMENT_BYTES, Segment, complete_segments, file_of, first_missing, is_needed};
 use crate::node::Host;
 use crate::server::Server;
 use crate::session::Session;
+use crate::wal::{SEGMENT_BYTES, Segment, complete_segments, file_of, first_missing, is_needed};
 use breakwater_sql_contract::{CompleteBackup, DatabaseRecord, Restore, RestoreLog, log_pieces};
 use breakwater_supervisor::Programs;
 use breakwater_types::rfc3339;
@@ -18,13 +18,13 @@ use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-const EVERY: Duration = Duration::from_millis(100);
-const QUERY: Duration = Duration::from_secs(5);
-/// Where the server finds the log, in its folder.
-pub const LOG: &str = "restore";
-/// As PostgreSQL says it.
-const ENDED_BEFORE: &str = "recovery ended before configured recovery target was reached";
-const BLOCK: usize = 64 << 10;
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The folder for archived WAL, within the server's folder.
+pub const WAL_FOLDER: &str = "restore";
+/// This is PostgreSQL's own message.
+const TARGET_NOT_REACHED: &str = "recovery ended before configured recovery target was reached";
+const BLOCK_BYTES: usize = 64 << 10;
 
 pub enum Failure {
     /// It may succeed later.
@@ -34,8 +34,8 @@ pub enum Failure {
 }
 
 impl From<String> for Failure {
-    fn from(why: String) -> Self {
-        Failure::Now(why)
+    fn from(error: String) -> Self {
+        Failure::Now(error)
     }
 }
 
@@ -45,19 +45,19 @@ impl From<std::io::Error> for Failure {
     }
 }
 
-/// As PostgreSQL reads a time in its settings, where it knows no names of time zones yet.
+/// Formats a time for PostgreSQL's configuration, which is parsed before time zone names are available.
 fn time(unix_ms: i64) -> String {
     let seconds = rfc3339(unix_ms.div_euclid(1_000));
     format!("{}.{:03}+00", seconds.trim_end_matches('Z').replace('T', " "), unix_ms.rem_euclid(1_000))
 }
 
-/// Without the blocks that have nothing but zeros: most of a segment that ended early.
+/// Appends data to a file, leaving holes for blocks of zeros. They make up most of a segment that was switched early.
 fn write_sparse(path: &Path, data: &[u8]) -> std::io::Result<()> {
     let mut file = fs::File::options().create(true).append(false).write(true).truncate(false).open(path)?;
     let at = file.seek(SeekFrom::End(0))?;
-    for (n, block) in data.chunks(BLOCK).enumerate() {
+    for (n, block) in data.chunks(BLOCK_BYTES).enumerate() {
         if block.iter().any(|byte| *byte != 0) {
-            file.seek(SeekFrom::Start(at + (n * BLOCK) as u64))?;
+            file.seek(SeekFrom::Start(at + (n * BLOCK_BYTES) as u64))?;
             file.write_all(block)?;
         }
     }
@@ -68,69 +68,73 @@ pub struct Job<'a> {
     pub host: &'a Host,
     pub programs: &'a Programs,
     pub files: &'a Path,
-    /// The server's own.
+    /// The server's log file.
     pub log: &'a Path,
     pub record: &'a DatabaseRecord,
     pub restore: &'a Restore,
 }
 
 impl Job<'_> {
-    /// Afterwards the files are those of a primary that has stopped.
+    /// Restores the files to the state of a stopped primary.
     pub async fn run(&self) -> Result<(), Failure> {
         let backup = self.host.region.backup(&self.restore.backup)?;
-        let Some(whole) = backup.as_ref().and_then(|backup| backup.completed()) else {
+        let Some(backup) = backup.as_ref().and_then(|backup| backup.completed()) else {
             return Err(Failure::Ever("the backup isn't there any more".to_owned()));
         };
-        self.fetch_files(whole).await?;
+        self.fetch_files(backup).await?;
         let Some(log) = &self.restore.log else { return Ok(()) };
-        self.fetch_log(whole, log).await?;
+        self.fetch_wal(backup, log).await?;
         self.recover(time(log.until_unix_ms)).await
     }
 
-    async fn fetch_files(&self, whole: &CompleteBackup) -> Result<(), Failure> {
+    async fn fetch_files(&self, backup: &CompleteBackup) -> Result<(), Failure> {
         let _ = fs::remove_dir_all(self.files);
         fs::create_dir_all(self.files)?;
         fs::set_permissions(self.files, fs::Permissions::from_mode(0o700))?;
-        self.programs.own(self.files)?;
-        let (mut command, here) = self.programs.command(self.files, "/bin/tar");
-        command.args(["-x", "-f", "-", "-C", &here]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
+        self.programs.chown(self.files)?;
+        let (mut command, visible_dir) = self.programs.command(self.files, "/bin/tar");
+        command
+            .args(["-x", "-f", "-", "-C", &visible_dir])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped());
         let mut child = command.kill_on_drop(true).current_dir("/").env("LC_ALL", "C").spawn()?;
         let (Some(mut input), Some(mut errors)) = (child.stdin.take(), child.stderr.take()) else {
             return Err(Failure::Now("tar has no input".to_owned()));
         };
-        let mut broken = None;
-        for number in 0..whole.count {
-            let piece = self.host.region.piece(format!("{}{number:06}", whole.pieces)).await?;
+        let mut write_error = None;
+        for number in 0..backup.count {
+            let piece = self.host.region.piece(format!("{}{number:06}", backup.pieces)).await?;
             if let Err(e) = input.write_all(&piece).await {
-                broken = Some(e);
+                write_error = Some(e);
                 break;
             }
         }
         drop(input);
-        let mut told = String::new();
-        let _ = errors.read_to_string(&mut told).await;
-        match (child.wait().await?.success(), broken) {
+        let mut stderr = String::new();
+        let _ = errors.read_to_string(&mut stderr).await;
+        match (child.wait().await?.success(), write_error) {
             (true, None) => Ok(()),
-            _ => Err(Failure::Now(format!("tar: {}", told.lines().last().unwrap_or("no reason given")))),
+            _ => Err(Failure::Now(format!("tar: {}", stderr.lines().last().unwrap_or("no reason given")))),
         }
     }
 
-    async fn fetch_log(&self, whole: &CompleteBackup, log: &RestoreLog) -> Result<(), Failure> {
+    async fn fetch_wal(&self, backup: &CompleteBackup, log: &RestoreLog) -> Result<(), Failure> {
         let from =
-            Segment::parse(&whole.wal_start).ok_or_else(|| Failure::Ever("the backup names no log".to_owned()))?;
-        let folder = self.files.join(LOG);
+            Segment::parse(&backup.wal_start).ok_or_else(|| Failure::Ever("the backup names no log".to_owned()))?;
+        let folder = self.files.join(WAL_FOLDER);
         fs::create_dir_all(&folder)?;
-        self.programs.own(&folder)?;
+        self.programs.chown(&folder)?;
         let prefix = log_pieces(&log.database);
         let names = self.host.region.piece_names(&prefix).await?;
-        // With a part missing the server would stop there, and take that for the end.
+        // The server would mistake a gap for the end of the WAL.
         let missing = first_missing(&complete_segments(&names), from.number);
         if missing < log.end.div_ceil(SEGMENT_BYTES) {
             return Err(Failure::Ever(format!("segment {missing} of the log isn't kept")));
         }
         let is_usable =
             |file: &str| is_needed(file, from) && Segment::parse(file).is_none_or(|one| one.number < missing);
-        // In the order of their numbers.
+        // The names are sorted, so each file's pieces arrive in order.
         for name in names {
             let Some((file, _)) = file_of(&name).filter(|(file, _)| is_usable(file)) else { continue };
             let path = folder.join(file);
@@ -138,17 +142,17 @@ impl Job<'_> {
             let to = path.clone();
             let written = tokio::task::spawn_blocking(move || write_sparse(&to, &piece)).await;
             written.map_err(|e| e.to_string())??;
-            self.programs.own(&path)?;
+            self.programs.chown(&path)?;
         }
         Ok(())
     }
 
-    /// Has a server go through the log, which it leaves as a primary.
+    /// Runs a server until it has replayed the WAL and been promoted.
     async fn recover(&self, until: String) -> Result<(), Failure> {
         let (record, host) = (self.record, self.host);
         let mut until = Some(until);
         loop {
-            let wanted = Wanted {
+            let config = ServerConfig {
                 address: host.address,
                 port: record.port(),
                 standby: None,
@@ -159,17 +163,17 @@ impl Job<'_> {
                 tokens: None,
             };
             self.programs.install_certificate(self.files, &host.identity)?;
-            configure(self.programs, self.files, &wanted)?;
+            configure(self.programs, self.files, &config)?;
             let log = RunLog::begin(self.log);
             let mut server = Server::start(self.programs, self.files, None, self.log)?;
             loop {
-                tokio::time::sleep(EVERY).await;
-                if !server.runs() {
+                tokio::time::sleep(POLL_INTERVAL).await;
+                if !server.is_running() {
                     break;
                 }
                 if self.is_primary().await {
                     server.stop().await;
-                    fs::remove_dir_all(self.files.join(LOG))?;
+                    fs::remove_dir_all(self.files.join(WAL_FOLDER))?;
                     return Ok(());
                 }
             }
@@ -177,8 +181,8 @@ impl Job<'_> {
             if log.contains("No space left on device") || !ballast::has_room(self.files, 0)? {
                 return Err(Failure::Now("the disk is full".to_owned()));
             }
-            // All that is kept is older: then all of it is wanted.
-            if until.take().is_none() || !log.contains(ENDED_BEFORE) {
+            // If all archived WAL is older than the target, the recovery is repeated without a target.
+            if until.take().is_none() || !log.contains(TARGET_NOT_REACHED) {
                 let error = fatal_error(&log).unwrap_or("no reason given");
                 return Err(Failure::Ever(format!("the server exited during recovery: {error}")));
             }
@@ -186,9 +190,9 @@ impl Job<'_> {
     }
 
     async fn is_primary(&self) -> bool {
-        // It may take no queries yet.
+        // The server may not accept queries yet.
         let Ok(session) = Session::open(self.files, self.record.port(), "postgres").await else { return false };
-        let rows = session.ask("SELECT pg_is_in_recovery()", QUERY).await.unwrap_or_default();
+        let rows = session.query("SELECT pg_is_in_recovery()", QUERY_TIMEOUT).await.unwrap_or_default();
         rows.first().and_then(|row| row.first()?.as_deref()) == Some("f")
     }
 }
@@ -198,14 +202,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_postgresqls() {
+    fn times_use_postgresql_syntax() {
         assert_eq!(time(1_765_000_000_007), "2025-12-06 05:46:40.007+00");
     }
 
     #[test]
-    fn pieces_are_joined_whatever_is_empty_in_them() {
+    fn sparse_pieces_are_concatenated() {
         let path = std::env::temp_dir().join(format!("breakwater-sparse-{}", rand::random::<u64>()));
-        let first = [vec![0; BLOCK], vec![7; 10]].concat();
+        let first = [vec![0; BLOCK_BYTES], vec![7; 10]].concat();
         for piece in [&first[..], &[0; 5], b"end"] {
             write_sparse(&path, piece).unwrap();
         }

@@ -12,9 +12,9 @@ use std::process::Stdio;
 use std::time::Duration;
 use tokio::process::Child;
 
-/// A fast stop may wait for a standby that isn't there.
-const STOP_MAX: Duration = Duration::from_secs(6);
-const QUIT_MAX: Duration = Duration::from_secs(2);
+/// A fast shutdown may wait for an unreachable standby.
+const STOP_TIMEOUT: Duration = Duration::from_secs(6);
+const QUIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub struct Server {
     child: Child,
@@ -23,36 +23,39 @@ pub struct Server {
 
 fn send(pid: u32, signal: Signal) {
     let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
-    // It may have ended just now.
+    // The process may have just exited.
     let _ = pid.map(|pid| kill_process(pid, signal));
 }
 
-fn children(of: u32) -> Vec<u32> {
+fn children(parent_pid: u32) -> Vec<u32> {
     let parent = |pid: u32| -> Option<u32> {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
         stat.rsplit_once(')')?.1.split_whitespace().nth(1)?.parse().ok()
     };
     let all = fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = all.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    pids.filter(|pid| parent(*pid) == Some(of)).collect()
+    pids.filter(|pid| parent(*pid) == Some(parent_pid)).collect()
 }
 
-/// Ends a server with all of its sessions at once: alone, its first process would leave them, and they would go on writing.
+/// Kills a server and all of its sessions at once. Killing only the postmaster would leave sessions that continue to
+/// write.
 fn kill(pid: u32) {
     send(pid, Signal::STOP);
     children(pid).into_iter().for_each(|child| send(child, Signal::KILL));
     send(pid, Signal::KILL);
 }
 
-/// What a server leaves that was ended by force. Another process may have its number by now.
-pub fn clean(folder: &Path, port: u16) {
-    let noted = fs::read_to_string(folder.join("postmaster.pid")).unwrap_or_default();
-    if let Some(pid) = noted.lines().next().and_then(|pid| pid.trim().parse::<u32>().ok()) {
+/// Kills a leftover server, and removes its lock files. The pid in its pid file may have been reused by another
+/// process.
+pub fn clean_up_stale_server(folder: &Path, port: u16) {
+    let pid_file = fs::read_to_string(folder.join("postmaster.pid")).unwrap_or_default();
+    if let Some(pid) = pid_file.lines().next().and_then(|pid| pid.trim().parse::<u32>().ok()) {
         let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
-        // A server works in its folder, whatever its mount namespace calls that. One that has ended works nowhere.
-        let place = |path: &Path| fs::metadata(path).map(|found| (found.dev(), found.ino())).ok();
-        let works_in = format!("/proc/{pid}/cwd");
-        let is_ours = || place(Path::new(&works_in)).is_some_and(|at| Some(at) == place(folder));
+        // A server's working directory is its data folder, under whatever path its mount namespace uses. An exited
+        // process has none.
+        let inode = |path: &Path| fs::metadata(path).map(|metadata| (metadata.dev(), metadata.ino())).ok();
+        let cwd = format!("/proc/{pid}/cwd");
+        let is_ours = || inode(Path::new(&cwd)).is_some_and(|at| Some(at) == inode(folder));
         if name.trim() == "postgres" && is_ours() {
             kill(pid);
             while is_ours() {
@@ -67,7 +70,8 @@ pub fn clean(folder: &Path, port: u16) {
 }
 
 impl Server {
-    /// `address`: where it is found. What connects there from this host may hand it its clients' connections instead.
+    /// Starts a server. With an `address`, processes on this host can hand over connections instead of connecting to
+    /// it.
     pub fn start(
         programs: &Programs,
         folder: &Path,
@@ -76,27 +80,27 @@ impl Server {
     ) -> Result<Server, String> {
         let failed = |e: std::io::Error| format!("postgres can't be started: {e}");
         let output = File::options().create(true).append(true).open(log).map_err(failed)?;
-        let (mut command, here) = programs.server(folder, "postgres", |_| match address {
+        let (mut command, visible_dir) = programs.server(folder, "postgres", |_| match address {
             Some(SocketAddr::V4(server)) => Some(Preload {
-                place: SocketAddrV4::new(Preload::NOWHERE, server.port()),
+                bind_address: SocketAddrV4::new(Preload::PLACEHOLDER_IP, server.port()),
                 server,
                 name: breakwater_handover::name(server.into()),
                 lease: None,
             }),
             _ => None,
         });
-        command.args(["-D", &here]).stdin(Stdio::null()).current_dir("/").env("LC_ALL", "C");
+        command.args(["-D", &visible_dir]).stdin(Stdio::null()).current_dir("/").env("LC_ALL", "C");
         command.stdout(output.try_clone().map_err(failed)?).stderr(output);
         let child = command.spawn().map_err(failed)?;
         let pid = child.id().ok_or("postgres ended at once")?;
         Ok(Server { child, pid })
     }
 
-    pub fn runs(&mut self) -> bool {
+    pub fn is_running(&mut self) -> bool {
         matches!(self.child.try_wait(), Ok(None))
     }
 
-    /// The title of the process that replays the log, which names the segment that it has reached.
+    /// The last word of the startup process's title, which names the segment that it is replaying.
     pub fn recovery_title(&self) -> Option<String> {
         let titles =
             children(self.pid).into_iter().filter_map(|pid| fs::read_to_string(format!("/proc/{pid}/cmdline")).ok());
@@ -109,11 +113,11 @@ impl Server {
         send(self.pid, Signal::HUP);
     }
 
-    /// In order, within a bound; then by force.
+    /// Stops the server gracefully, and kills it after a timeout.
     pub async fn stop(mut self) {
-        for (signal, limit) in [(Signal::INT, STOP_MAX), (Signal::QUIT, QUIT_MAX)] {
+        for (signal, timeout) in [(Signal::INT, STOP_TIMEOUT), (Signal::QUIT, QUIT_TIMEOUT)] {
             send(self.pid, signal);
-            if tokio::time::timeout(limit, self.child.wait()).await.is_ok() {
+            if tokio::time::timeout(timeout, self.child.wait()).await.is_ok() {
                 return;
             }
         }

@@ -1,4 +1,4 @@
-//! A server's own log, as clients read it: the file that it writes to, and the one before.
+//! A server's log files as clients read them: the current one, and the previous one.
 
 use breakwater_sql_contract::{LogFile, LogPortion};
 use std::fs;
@@ -6,16 +6,16 @@ use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-/// By the names that clients know.
+/// Each file's name in the API, and its extension on disk.
 const FILES: [(&str, &str); 2] = [("error/postgres.log", "log"), ("error/postgres.log.1", "log.1")];
-/// As AWS.
+/// This is AWS's limit.
 const PORTION_BYTES_MAX: u64 = 1 << 20;
 
 fn path(folder: &Path, id: &str, extension: &str) -> PathBuf {
     folder.join(format!("{id}.{extension}"))
 }
 
-/// Those that there are.
+/// Lists the log files that exist.
 pub fn files(folder: &Path, id: &str) -> Vec<LogFile> {
     let found = FILES.iter().filter_map(|(name, extension)| {
         let found = fs::metadata(path(folder, id, extension)).ok()?;
@@ -26,7 +26,7 @@ pub fn files(folder: &Path, id: &str) -> Vec<LogFile> {
     found.collect()
 }
 
-/// Whole lines from a place on, or the last ones; none where there is no such file.
+/// Reads complete lines from an offset, or the last lines. Returns None if the file doesn't exist.
 pub fn portion(
     folder: &Path,
     id: &str,
@@ -34,7 +34,7 @@ pub fn portion(
     from: Option<u64>,
     lines_max: usize,
 ) -> std::io::Result<Option<LogPortion>> {
-    let Some((_, extension)) = FILES.iter().find(|(known, _)| *known == name) else { return Ok(None) };
+    let Some((_, extension)) = FILES.iter().find(|(public_name, _)| *public_name == name) else { return Ok(None) };
     let mut file = match fs::File::open(path(folder, id, extension)) {
         Ok(file) => file,
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(None),
@@ -45,9 +45,10 @@ pub fn portion(
     file.seek(SeekFrom::Start(begin))?;
     let mut read = Vec::new();
     file.take(PORTION_BYTES_MAX).read_to_end(&mut read)?;
-    // A line that is longer than a portion, or still being written at the end, comes as it is.
-    let whole = read.iter().rposition(|byte| *byte == b'\n').map_or(read.len(), |end| end + 1);
-    read.truncate(whole);
+    // A trailing partial line is dropped, unless it is the only line: it may be longer than a portion, or still being
+    // written.
+    let complete_bytes = read.iter().rposition(|byte| *byte == b'\n').map_or(read.len(), |end| end + 1);
+    read.truncate(complete_bytes);
     let ends: Vec<usize> = read.iter().enumerate().filter(|(_, byte)| **byte == b'\n').map(|(at, _)| at + 1).collect();
     let (mut start, mut end) = (0, read.len());
     if ends.len() > lines_max {

@@ -1,5 +1,5 @@
-//! SQL of the sql-node itself, as the superuser, over the socket in the server's folder. That folder may have a longer name than
-//! a socket's can be: it is opened first, and named by its number.
+//! The sql-node's own superuser session, over the socket in the server's folder. That folder's path may be too long for
+//! a socket address, so the folder is opened first and addressed by its descriptor.
 
 use std::fs::File;
 use std::os::fd::AsRawFd;
@@ -8,16 +8,16 @@ use std::time::Duration;
 use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage};
 
 pub const SUPERUSER: &str = "rdsadmin";
-/// Where the socket is in a server's folder: `pg_rewind` copies everything elsewhere, and fails at a socket.
+/// The socket's folder within the server's. `pg_rewind` skips this folder, and would fail on a socket anywhere else.
 pub const SOCKETS: &str = "pg_stat_tmp";
-/// What users set for all sessions doesn't hold for this one. What it asks, users' passwords among it, stays out of the log that they
-/// can read.
-const OWN: &str = "-c default_transaction_read_only=off -c default_transaction_isolation=read\\ committed \
+/// Overrides the defaults that users can set for all sessions. It also keeps this session's statements, which include
+/// password verifiers, out of the log that users can read.
+const SESSION_OPTIONS: &str = "-c default_transaction_read_only=off -c default_transaction_isolation=read\\ committed \
     -c default_transaction_deferrable=off -c statement_timeout=0 -c lock_timeout=0 -c idle_session_timeout=0 \
     -c idle_in_transaction_session_timeout=0 -c search_path=pg_catalog -c synchronous_commit=on -c DateStyle=ISO \
     -c log_statement=none -c log_min_duration_statement=-1 -c log_min_duration_sample=-1 -c log_transaction_sample_rate=0 \
     -c log_min_error_statement=panic -c log_duration=off";
-const CONNECT_MAX: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub struct Session(Client);
 
@@ -28,11 +28,15 @@ fn told(e: &tokio_postgres::Error) -> String {
 
 impl Session {
     pub async fn open(folder: &Path, port: u16, database: &str) -> Result<Session, String> {
-        let held = File::open(folder.join(SOCKETS)).map_err(|e| e.to_string())?;
+        let socket_folder = File::open(folder.join(SOCKETS)).map_err(|e| e.to_string())?;
         let mut config = Config::new();
-        config.host_path(format!("/proc/self/fd/{}", held.as_raw_fd())).port(port).user(SUPERUSER).dbname(database);
-        config.options(OWN);
-        let connected = tokio::time::timeout(CONNECT_MAX, config.connect(NoTls)).await;
+        config
+            .host_path(format!("/proc/self/fd/{}", socket_folder.as_raw_fd()))
+            .port(port)
+            .user(SUPERUSER)
+            .dbname(database);
+        config.options(SESSION_OPTIONS);
+        let connected = tokio::time::timeout(CONNECT_TIMEOUT, config.connect(NoTls)).await;
         let (client, connection) =
             connected.map_err(|_| "the server doesn't answer".to_owned())?.map_err(|e| told(&e))?;
         tokio::spawn(connection);
@@ -44,10 +48,10 @@ impl Session {
     }
 
     /// The rows of all statements, as text.
-    pub async fn ask(&self, sql: &str, limit: Duration) -> Result<Vec<Vec<Option<String>>>, String> {
-        let asked = tokio::time::timeout(limit, self.0.simple_query(sql)).await;
-        let answer = asked.map_err(|_| "the server doesn't answer in time".to_owned())?.map_err(|e| told(&e))?;
-        let rows = answer.into_iter().filter_map(|message| match message {
+    pub async fn query(&self, sql: &str, timeout: Duration) -> Result<Vec<Vec<Option<String>>>, String> {
+        let result = tokio::time::timeout(timeout, self.0.simple_query(sql)).await;
+        let response = result.map_err(|_| "the server doesn't answer in time".to_owned())?.map_err(|e| told(&e))?;
+        let rows = response.into_iter().filter_map(|message| match message {
             SimpleQueryMessage::Row(row) => {
                 Some((0..row.len()).map(|column| row.get(column).map(str::to_owned)).collect())
             }
@@ -57,17 +61,17 @@ impl Session {
     }
 }
 
-/// A text as SQL has it.
+/// Quotes a string literal.
 pub fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 
-/// A name as SQL has it.
+/// Quotes an identifier.
 pub fn name(text: &str) -> String {
     format!("\"{}\"", text.replace('"', "\"\""))
 }
 
-/// `16/B374D848` as a number.
+/// Parses a WAL position such as `16/B374D848`.
 pub fn position(text: &str) -> Option<u64> {
     let (high, low) = text.split_once('/')?;
     Some(u64::from_str_radix(high, 16).ok()? << 32 | u64::from_str_radix(low, 16).ok()?)
@@ -78,14 +82,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn positions_in_the_log_are_in_order() {
+    fn wal_positions_are_ordered() {
         assert_eq!(position("16/B374D848"), Some(0x16_B374_D848));
         assert!(position("1/0") > position("0/FFFFFFFF"));
         assert_eq!((position("x/1"), position("")), (None, None));
     }
 
     #[test]
-    fn quotes_stay_text() {
+    fn quotes_are_escaped() {
         assert_eq!((quoted("a'b").as_str(), name("a\"b").as_str()), ("'a''b'", "\"a\"\"b\""));
     }
 }

@@ -1,41 +1,41 @@
-//! Copies of all that a cache has: what snapshots are made of, and what a new cache may begin with.
+//! Full copies of a cache's data. They back snapshots, and can seed a new cache.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 /// `engines/cache/copies/ID` in the control store.
 pub const COPIES: &[u8] = b"engines/cache/copies/";
-/// Of one piece, which fits into one message.
+/// A piece of this size fits into one message.
 pub const PIECE_BYTES: usize = 4 << 20;
 
 pub fn copy_key(id: &str) -> Vec<u8> {
     [COPIES, id.as_bytes()].concat()
 }
 
-/// It may get fields at its end.
+/// New fields go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyRecord {
-    /// Unique for ever. The names of its pieces begin with that and `/`.
+    /// The id is never reused. The names of the copy's pieces start with the id and `/`.
     pub id: String,
-    /// The id of the cache that it is of.
+    /// The id of the source cache.
     pub cache: String,
     pub state: CopyState,
-    /// The keys of what it belongs to: without any of them it is deleted.
+    /// The keys of the resources that own the copy. It is deleted when none of them exists.
     pub owners: Vec<Vec<u8>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CopyState {
-    /// The host of the cache's primary is to make it.
+    /// The primary's host has yet to create the copy.
     Requested,
     Complete(CompleteCopy),
     Failed(String),
 }
 
-/// As Redis saves what it has.
+/// An RDB file, stored in pieces.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompleteCopy {
-    /// What the names of its pieces begin with; their numbers follow.
+    /// The name prefix of the pieces. Each name ends with the piece's number.
     pub pieces: String,
     pub count: u32,
     pub bytes: u64,
@@ -47,7 +47,7 @@ impl CompleteCopy {
     }
 }
 
-/// What a cache-node asks of a control node.
+/// A request from a cache-node to a control node.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum ArchiveRequest {
     Put { name: String, data: Bytes },

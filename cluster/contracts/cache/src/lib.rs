@@ -1,4 +1,4 @@
-//! Caches as control nodes and their hosts know them: what each is to be, and what is asked about it.
+//! The contract between control nodes and cache-nodes: the desired state of each cache, and the messages about it.
 //!
 //! This crate must not: know AWS's API, or a cache's protocol.
 

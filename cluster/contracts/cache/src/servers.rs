@@ -1,4 +1,4 @@
-//! Caches of Redis and memcached. Each has members, which are servers on hosts of their own.
+//! Redis and memcached caches. A cache consists of members, each of which is a server on a different host.
 
 use crate::copies::CompleteCopy;
 use crate::shards::{Range, Shard, expand};
@@ -11,17 +11,17 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 pub const CACHES: &[u8] = b"engines/cache/caches/";
 pub const CACHES_MAX: u16 = 100;
 pub const MEMBERS_MAX: usize = 6;
-/// Each cache has so many ports in a row: that of its primary, those of its members by their numbers, and that of its readers.
+/// Each cache has this many consecutive ports: the primary endpoint, one per member number, and the reader endpoint.
 pub const PORTS: u16 = 8;
 pub const READERS: u16 = PORTS - 1;
-/// Where a member takes clients on its host: this, the cache's first port, and its own number.
+/// A member accepts clients on this port plus the cache's first port plus its own number.
 const CLIENTS: u16 = 29_000;
-/// Where it takes its replicas.
+/// The base of the ports for replication.
 const REPLICAS: u16 = 30_000;
-/// Where it takes connections of the other servers in its Redis cluster (the cluster bus).
+/// The base of the ports for the Redis cluster bus.
 const CLUSTER: u16 = 31_000;
 
-/// Taken while a cache has this number.
+/// The key that reserves a number for a cache.
 pub fn number_key(number: u16) -> Vec<u8> {
     format!("engines/cache/numbers/{number:05}").into_bytes()
 }
@@ -33,28 +33,30 @@ pub fn key(id: &str) -> Vec<u8> {
 /// Where clients reach caches, through the edge.
 #[derive(Clone, Copy, Debug)]
 pub struct Published {
-    /// An address and the port of the first cache; others follow.
+    /// The shared address, and the port of the first cache. The other caches use the following ports.
     pub first: SocketAddr,
-    /// The address of the first cache, where each has one of its own: then it has the engine's usual port too.
+    /// The first cache's address, if each cache has a dedicated one. The cache then also uses the engine's standard
+    /// port.
     pub own: Option<IpAddr>,
 }
 
 impl Published {
-    /// Of all caches there may be.
+    /// The dedicated addresses of all possible caches.
     pub fn own_addresses(&self) -> impl Iterator<Item = IpAddr> {
         self.own.into_iter().flat_map(|first| (0..CACHES_MAX).map(move |number| own_address(first, number)))
     }
 
-    /// On the address of all caches.
-    pub fn shared(&self, record: &CacheRecord, place: u16) -> SocketAddr {
-        SocketAddr::new(self.first.ip(), self.first.port() + record.first_port() + place)
+    /// An endpoint on the address that all caches share.
+    pub fn shared(&self, record: &CacheRecord, port_offset: u16) -> SocketAddr {
+        SocketAddr::new(self.first.ip(), self.first.port() + record.first_port() + port_offset)
     }
 
-    /// As answers name it. `place`: 0 is the primary, [`READERS`] are the readers, others are members.
-    pub fn advertised(&self, record: &CacheRecord, place: u16) -> SocketAddr {
+    /// An endpoint as API responses name it. `port_offset` is 0 for the primary, [`READERS`] for the reader endpoint,
+    /// or a member's number.
+    pub fn advertised(&self, record: &CacheRecord, port_offset: u16) -> SocketAddr {
         match self.own {
-            Some(first) => SocketAddr::new(own_address(first, record.number), record.port + place),
-            None => self.shared(record, place),
+            Some(first) => SocketAddr::new(own_address(first, record.number), record.port + port_offset),
+            None => self.shared(record, port_offset),
         }
     }
 }
@@ -74,67 +76,67 @@ pub enum Engine {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// From 1 to [`MEMBERS_MAX`], another one for each.
+    /// The member's unique number, from 1 to [`MEMBERS_MAX`].
     pub n: u8,
     pub host: NodeName,
-    /// Rises with each restart that somebody asks for.
+    /// Counts the requested restarts.
     pub restarts: u32,
 }
 
-/// Who members are to each other, and the cache-node to its own. The password is the cache's.
+/// The Redis user with which members and cache-nodes log in. Its password is [`CacheRecord::secret`].
 pub const INTERNAL_USER: &str = "breakwater";
 
-/// Who may log in.
+/// A Redis user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct User {
     pub name: String,
     pub is_enabled: bool,
-    /// SHA-256 of each password, in hexadecimal digits. Without any, none is asked for.
+    /// The SHA-256 digest of each password, in hexadecimal. If there is none, no password is required.
     pub passwords: Vec<String>,
-    /// Keys and commands, as Redis's ACLs have them.
+    /// The allowed keys and commands, in Redis's ACL syntax.
     pub access: String,
 }
 
-/// It may get fields at its end.
+/// The desired state of a cache. New fields go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CacheRecord {
-    /// Unique for ever.
+    /// The id is never reused.
     pub id: String,
     pub number: u16,
-    /// As answers name it.
+    /// The name in API responses.
     pub name: String,
-    /// Its members have names of their own.
+    /// Each member of a replication group has its own name.
     pub is_replication_group: bool,
     pub engine: Engine,
-    /// Of the primary, where the cache has an address of its own.
+    /// The primary endpoint's port, if the cache has a dedicated address.
     pub port: u16,
-    /// Rises with each change of the members.
+    /// Incremented whenever the members change.
     pub version: u32,
     pub members: Vec<Member>,
-    /// Of Redis: which member takes writes, and which follows it. Of memcached each member is alone.
+    /// The primary and the standby of a Redis cache. The members of a memcached cache are independent.
     pub group: Group<u8>,
     pub memory_bytes: u64,
-    /// Of the engine's configuration.
+    /// The engine's parameters.
     pub settings: Vec<(String, String)>,
     pub users: Vec<User>,
     pub uses_tls: bool,
-    /// What members log in to each other with.
+    /// The password of [`INTERNAL_USER`].
     pub secret: String,
-    /// The member that is to take writes, if somebody wants another one.
+    /// The member to promote, if a failover was requested.
     pub requested_primary: Option<u8>,
-    /// A replica takes over when the primary's host is away.
+    /// A replica is promoted when the primary's host is unreachable.
     pub automatic_failover: bool,
-    /// Members that stop in order save what they have.
+    /// Members save their data to disk on a graceful shutdown.
     pub saves_on_shutdown: bool,
-    /// The key of what it belongs to: without that it is deleted.
+    /// The key of the resource that owns the cache. The cache is deleted when that key is gone.
     pub owner: Vec<u8>,
-    /// What it begins with.
+    /// The copy to load when the cache is created.
     pub seed: Option<CompleteCopy>,
-    /// The copy with which it ends, where it is to be deleted after a last snapshot.
+    /// The id of the copy for a final snapshot. The cache is deleted once that copy is complete.
     pub final_copy: Option<String>,
-    /// In cluster mode: the part of the cache that this is.
+    /// In cluster mode, the shard that this record describes.
     pub shard: Option<Shard>,
-    /// The slots that a shard is to have, where they are others than it has. A shard that is to have none is deleted then.
+    /// The slots that the shard should own after resharding. If the list is empty, the shard is deleted afterwards.
     pub desired_slots: Option<Vec<Range>>,
 }
 
@@ -143,7 +145,7 @@ impl CacheRecord {
         self.members.iter().find(|member| member.n == n)
     }
 
-    /// As `orders-001`; a cache of one server is called as that.
+    /// A member's name, such as `orders-001`. Outside a replication group it is the cache's name.
     pub fn member_name(&self, n: u8) -> String {
         match self.is_replication_group {
             true => format!("{}-{n:03}", self.name),
@@ -151,29 +153,30 @@ impl CacheRecord {
         }
     }
 
-    /// A member's CacheNodeId, which stays when others are removed. A member of a replication group is a cache cluster with one node.
+    /// A member's CacheNodeId, which stays when others are removed. A member of a replication group is a cache cluster
+    /// with one node.
     pub fn node_id(&self, n: u8) -> String {
         format!("{:04}", if self.is_replication_group { 1 } else { n })
     }
 
-    /// The number of its node group; without cluster mode there is one.
+    /// The number of the node group. Without cluster mode there is only one.
     pub fn node_group(&self) -> u16 {
         self.shard.as_ref().map_or(1, |shard| shard.n)
     }
 
-    /// Slots that are to go to other shards, with their keys.
+    /// The slots that must migrate to other shards, with their keys.
     pub fn leaving_slots(&self) -> Vec<u16> {
-        let (Some(shard), Some(wanted)) = (&self.shard, &self.desired_slots) else { return vec![] };
-        let stays = |slot: &u16| wanted.iter().any(|(first, last)| (*first..=*last).contains(slot));
+        let (Some(shard), Some(desired)) = (&self.shard, &self.desired_slots) else { return vec![] };
+        let stays = |slot: &u16| desired.iter().any(|(first, last)| (*first..=*last).contains(slot));
         expand(&shard.slots).filter(|slot| !stays(slot)).collect()
     }
 
-    /// The first of its ports, counted from the first of all.
+    /// The offset of the cache's first port from the first port of all caches.
     pub fn first_port(&self) -> u16 {
         self.number * PORTS
     }
 
-    /// Where a member takes clients on its host.
+    /// The port on which a member accepts clients on its host.
     pub fn client_port(&self, n: u8) -> u16 {
         CLIENTS + self.first_port() + u16::from(n)
     }
@@ -187,20 +190,23 @@ impl CacheRecord {
     }
 }
 
-/// What is asked of a cache-node.
+/// A request to a cache-node.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum NodeRequest {
-    /// What its servers are, and which engines the host has.
+    /// Returns the state of all servers on the host, and the installed engines.
     Reports,
-    /// That a member may go on taking writes in a generation for [`LEASE_MS`]. Of the host of the member that would follow it.
+    /// Sent to the host of standby `n`. It allows the primary of this generation to accept writes for [`LEASE_MS`].
     GrantLease { id: String, n: u8, generation: u64 },
-    /// A member is to take no more writes of this generation or an earlier one. Answered when it doesn't.
+    /// Stops a member from accepting writes in this generation or an earlier one. The response confirms that it has
+    /// stopped.
     StepDown { id: String, n: u8, generation: u64 },
-    /// Of a shard's primary: keys of these slots come from a server of its cluster, or all have come and the slots are its own.
+    /// Makes a shard's primary import these slots from the server `from`. With `is_complete`, all keys have arrived,
+    /// and the primary takes ownership of the slots.
     ImportSlots { id: String, n: u8, from: String, slots: Vec<u16>, is_complete: bool },
 }
 
-/// How long a primary may take writes after it has asked for leave. Its standby waits a little longer before it takes over.
+/// How long a primary may accept writes after requesting a lease. The standby waits slightly longer before its
+/// promotion.
 pub const LEASE_MS: u64 = 1_000;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -211,37 +217,38 @@ pub enum NodeResponse {
         engines: Vec<(Engine, String)>,
     },
     Granted,
-    /// How far its replicas have to get to have everything.
+    /// `offset` is the replication offset that a replica must reach to have every write.
     SteppedDown {
         offset: u64,
     },
     Refused(String),
 }
 
-/// What a host says of a member.
+/// The state of one member on a host. The serde names are keys of the cache-node's `/status`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     pub id: String,
     pub n: u8,
-    /// Its server takes requests.
+    /// The server accepts requests.
     #[serde(rename = "runs")]
     pub is_running: bool,
     pub role: Role,
-    /// The generation that it leads or follows.
+    /// The generation in which the member is the primary or a replica.
     pub generation: u64,
-    /// Of a replica: it has a whole copy.
+    /// The member has a complete copy of the data.
     #[serde(rename = "is_whole")]
     pub is_synced: bool,
-    /// Of a replica: its primary's host asks it for leave, and what is written arrives.
+    /// The replica's link to the primary is up, and the primary is renewing its lease.
     #[serde(rename = "hears_primary")]
     pub reaches_primary: bool,
-    /// Of the stream of writes.
+    /// The replication offset.
     pub offset: u64,
-    /// Why it isn't what it is to be. Control nodes recognise the prefixes in [`problem`].
+    /// The reason why the member isn't in its desired state. Control nodes recognize the prefixes in [`problem`].
     pub problem: Option<String>,
 }
 
-/// Prefixes of [`Report::problem`]. They are text because nodes of earlier builds couldn't read a report with another field.
+/// Prefixes of [`Report::problem`]. They are text because nodes of earlier builds couldn't read a report with another
+/// field.
 pub mod problem {
     /// The server rejects a value of its parameter group.
     pub const PARAMETERS: &str = "the server rejects its parameters: ";

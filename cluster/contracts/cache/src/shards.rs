@@ -1,28 +1,29 @@
-//! Shards of a cache in cluster mode. Each has a record, servers and a failover of its own; its slots say which keys it has.
+//! The shards of a cache in cluster mode. Each has its own record, servers and failover. Its slots determine its keys.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Of Redis Cluster. A key's hash chooses one of them.
+/// The number of hash slots in Redis Cluster.
 pub const SLOTS: u16 = 16_384;
-/// Of one replication group.
+/// The maximum per replication group.
 pub const SHARDS_MAX: usize = 16;
 
-/// From the first to the last slot.
+/// An inclusive range of slots.
 pub type Range = (u16, u16);
 
-/// What makes a cache's record that of a shard. It can't get fields: [`crate::servers::CacheRecord`] can.
+/// The shard-specific part of a cache's record. It is nested, so new fields must go into
+/// [`crate::servers::CacheRecord`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shard {
-    /// The id of the replication group, which its shards have in common.
+    /// The id of the replication group, which is the same for all of its shards.
     pub cluster: String,
-    /// Of the node group.
+    /// The number of the node group.
     pub n: u16,
-    /// What it has, in order: all their keys are with it.
+    /// The slots that the shard owns, in order. It holds all of their keys.
     pub slots: Vec<Range>,
 }
 
-/// As answers name a node group.
+/// A node group's id in API responses.
 pub fn node_group_id(n: u16) -> String {
     format!("{n:04}")
 }
@@ -32,19 +33,19 @@ pub fn record_id(cluster: &str, n: u16) -> String {
     format!("{cluster}-{}", node_group_id(n))
 }
 
-/// As the servers of a cluster name each other: 40 hexadecimal digits, which stay when a server starts again.
+/// A server's node id in Redis Cluster: 40 hexadecimal digits, stable across restarts.
 pub fn server_id(shard: &Shard, member: u8) -> String {
     let cluster = shard.cluster.trim_start_matches("cache-");
     format!("{cluster:0>26.26}{:08x}{member:06x}", shard.n)
 }
 
-/// The slots of each of so many shards.
+/// Divides all slots evenly among this many shards.
 pub fn split_evenly(shards: usize) -> Vec<Vec<Range>> {
     let first = |n: usize| (n * usize::from(SLOTS) / shards.max(1)) as u16;
     (0..shards).map(|n| vec![(first(n), first(n + 1) - 1)]).collect()
 }
 
-/// As `0-5460,9000`.
+/// Parses a list such as `0-5460,9000`.
 pub fn parse(text: &str) -> Option<Vec<Range>> {
     let range = |part: &str| {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
@@ -59,7 +60,7 @@ pub fn format_ranges(slots: &[Range]) -> String {
     slots.iter().map(part).collect::<Vec<_>>().join(",")
 }
 
-/// Whether each slot is in exactly one of these.
+/// Whether each slot is in exactly one of the ranges.
 pub fn cover_all(ranges: impl IntoIterator<Item = Range>) -> bool {
     let mut ranges: Vec<Range> = ranges.into_iter().collect();
     ranges.sort_unstable();
@@ -82,26 +83,26 @@ pub fn ranges(slots: &BTreeSet<u16>) -> Vec<Range> {
     ranges
 }
 
-/// What shards are to have so that all that stay have as many slots, give or take one, and no slot moves without need. `has`: what
-/// each has now, and whether it stays.
-pub fn balanced(has: &[(Vec<Range>, bool)]) -> Vec<Vec<Range>> {
-    let mut all: Vec<Vec<u16>> = has.iter().map(|(slots, _)| expand(slots).collect()).collect();
-    let mut order: Vec<usize> = (0..has.len()).filter(|place| has[*place].1).collect();
-    // Where slots can't be divided evenly, those that have most keep one more.
-    order.sort_by_key(|place| std::cmp::Reverse(all[*place].len()));
-    let (share, more) = (usize::from(SLOTS) / order.len().max(1), usize::from(SLOTS) % order.len().max(1));
-    let quota = |place: usize| {
-        let rank = order.iter().position(|known| *known == place);
-        rank.map_or(0, |rank| share + usize::from(rank < more))
+/// Assigns slots so that the remaining shards differ by at most one, and no slot moves needlessly. `current` has each
+/// shard's slots, and whether the shard remains.
+pub fn balanced(current: &[(Vec<Range>, bool)]) -> Vec<Vec<Range>> {
+    let mut all: Vec<Vec<u16>> = current.iter().map(|(slots, _)| expand(slots).collect()).collect();
+    let mut order: Vec<usize> = (0..current.len()).filter(|index| current[*index].1).collect();
+    // If the slots don't divide evenly, the largest shards keep one extra.
+    order.sort_by_key(|index| std::cmp::Reverse(all[*index].len()));
+    let (share, remainder) = (usize::from(SLOTS) / order.len().max(1), usize::from(SLOTS) % order.len().max(1));
+    let quota = |index: usize| {
+        let rank = order.iter().position(|other| *other == index);
+        rank.map_or(0, |rank| share + usize::from(rank < remainder))
     };
     let mut free: Vec<u16> = Vec::new();
-    for (place, slots) in all.iter_mut().enumerate() {
-        free.extend(slots.split_off(slots.len().min(quota(place))));
+    for (index, slots) in all.iter_mut().enumerate() {
+        free.extend(slots.split_off(slots.len().min(quota(index))));
     }
     let mut free = free.into_iter();
-    for (place, slots) in all.iter_mut().enumerate() {
-        let lacks = quota(place).saturating_sub(slots.len());
-        slots.extend(free.by_ref().take(lacks));
+    for (index, slots) in all.iter_mut().enumerate() {
+        let missing = quota(index).saturating_sub(slots.len());
+        slots.extend(free.by_ref().take(missing));
     }
     all.into_iter().map(|slots| ranges(&slots.into_iter().collect())).collect()
 }
@@ -121,23 +122,26 @@ mod tests {
     }
 
     #[test]
-    fn shards_come_and_go_and_few_slots_move() {
+    fn adding_or_removing_a_shard_moves_few_slots() {
         let count = |slots: &[Range]| expand(slots).count();
         let two: Vec<(Vec<Range>, bool)> = split_evenly(2).into_iter().map(|slots| (slots, true)).collect();
         let three = balanced(&[&two[..], &[(vec![], true)]].concat());
         assert_eq!(three[0], [(0, 5_461)]);
         assert!(cover_all(three.iter().flatten().copied()));
         assert_eq!(three.iter().map(|slots| count(slots)).collect::<Vec<_>>(), [5_462, 5_461, 5_461]);
-        let one_leaves: Vec<(Vec<Range>, bool)> =
+        let one_removed: Vec<(Vec<Range>, bool)> =
             three.iter().enumerate().map(|(n, slots)| (slots.clone(), n != 1)).collect();
-        let left = balanced(&one_leaves);
+        let left = balanced(&one_removed);
         assert!(left[1].is_empty() && cover_all(left.iter().flatten().copied()));
-        assert_eq!(expand(&three[0]).filter(|slot| expand(&left[0]).any(|kept| kept == *slot)).count(), 5_462);
-        assert_eq!(balanced(&two), split_evenly(2), "what is even stays");
+        assert_eq!(
+            expand(&three[0]).filter(|slot| expand(&left[0]).any(|remaining| remaining == *slot)).count(),
+            5_462
+        );
+        assert_eq!(balanced(&two), split_evenly(2), "balanced shards are unchanged");
     }
 
     #[test]
-    fn servers_have_ids_of_their_own() {
+    fn server_ids_are_unique() {
         let shard = |n| Shard { cluster: format!("cache-{:026x}", 7), n, slots: vec![] };
         let ids = [server_id(&shard(1), 1), server_id(&shard(1), 2), server_id(&shard(2), 1)];
         assert!(ids.iter().all(|id| id.len() == 40 && id.chars().all(|c| c.is_ascii_hexdigit())), "{ids:?}");
@@ -145,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_are_read_as_they_are_shown() {
+    fn formatted_ranges_parse_back() {
         let ranges = vec![(0, 5_460), (9_000, 9_000)];
         assert_eq!((parse("0-5460,9000"), format_ranges(&ranges)), (Some(ranges), "0-5460,9000".to_owned()));
         for bad in ["", "5-4", "0-16384", "a-b", "1,,2", "-1-5"] {

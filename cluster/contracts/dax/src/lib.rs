@@ -1,4 +1,5 @@
-//! Clusters of DAX. Each has nodes, at most one on a host, which are listeners of their own in the hosts' dax-nodes.
+//! The contract between dax-nodes and the other nodes. A DAX cluster has at most one node per host, and each is a
+//! separate listener in that host's dax-node.
 
 use breakwater_types::{AccountId, NodeName};
 use bytes::Bytes;
@@ -8,13 +9,13 @@ use std::net::SocketAddr;
 
 /// `engines/dax/clusters/ID` in the control store.
 pub const CLUSTERS: &[u8] = b"engines/dax/clusters/";
-/// `engines/dax/lists/CLUSTER/ID`: the names of attributes that clients know by a number, as long as the cluster lives.
+/// `engines/dax/lists/CLUSTER/ID`: lists of attribute names, which clients refer to by id for the cluster's lifetime.
 pub const LISTS: &[u8] = b"engines/dax/lists/";
-/// Where a cluster's node listens on its host: this, and the cluster's number.
+/// A cluster's node listens on this port plus the cluster's number.
 pub const PORT: u16 = 28_111;
 pub const CLUSTERS_MAX: u16 = 100;
 
-/// Taken while a cluster has this number.
+/// The key that reserves a number for a cluster.
 pub fn number_key(number: u16) -> Vec<u8> {
     format!("engines/dax/numbers/{number:05}").into_bytes()
 }
@@ -32,25 +33,25 @@ pub fn list_key(cluster: &str, id: u64) -> Vec<u8> {
     [lists_prefix(cluster), format!("{id:016x}").into_bytes()].concat()
 }
 
-/// It may get fields at its end.
+/// The desired state of a cluster. New fields go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterRecord {
-    /// Unique for ever.
+    /// The id is never reused.
     pub id: String,
     pub number: u16,
     pub account: AccountId,
     pub name: String,
-    /// The hosts that have a node of it.
+    /// The hosts that run a node of the cluster.
     pub nodes: Vec<NodeName>,
-    /// The ARN of the role that it asks DynamoDB as.
+    /// The ARN of the role that the cluster assumes to call DynamoDB.
     pub role: String,
     pub uses_tls: bool,
-    /// How long items and pages of queries are kept.
+    /// How long items and query results are cached.
     pub item_ttl_ms: u64,
     pub query_ttl_ms: u64,
-    /// Rises with each restart of a node that somebody asks for.
+    /// Counts the requested restarts of nodes.
     pub restarts: u32,
-    /// The key of what it belongs to: without that it is deleted.
+    /// The key of the resource that owns the cluster. The cluster is deleted when that key is gone.
     pub owner: Vec<u8>,
 }
 
@@ -60,26 +61,26 @@ impl ClusterRecord {
     }
 }
 
-/// What a dax-node asks a control node.
+/// A request from a dax-node to a control node.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum ControlRequest {
-    /// The actions that the signer of a text may do on a cluster.
+    /// Verifies the signature of `text`, and returns the actions that the signer may perform on the cluster.
     Permissions {
         cluster: String,
-        /// Where the client is.
+        /// The client's address.
         source: SocketAddr,
         access_key_id: String,
         token: Option<String>,
         text: String,
         signature: String,
     },
-    /// Credentials of the cluster's role.
+    /// Returns credentials for the cluster's role.
     Role { cluster: String },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub enum ControlResponse {
-    /// Of [`ACTIONS`] those that are allowed.
+    /// The subset of [`ACTIONS`] that is allowed.
     Permissions(Vec<String>),
     Role {
         access_key_id: String,
@@ -90,7 +91,7 @@ pub enum ControlResponse {
     Refused(String),
 }
 
-/// What IAM's policies allow on a cluster.
+/// The IAM actions that apply to a cluster's data.
 pub const ACTIONS: [&str; 9] = [
     "dax:GetItem",
     "dax:BatchGetItem",
@@ -103,32 +104,32 @@ pub const ACTIONS: [&str; 9] = [
     "dax:ConditionCheckItem",
 ];
 
-/// What a dax-node is asked. Answered with clusters' ids.
+/// A request to a dax-node. The response is a list of cluster ids.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum NodeRequest {
-    /// Which clusters have a node there.
+    /// Lists the clusters that have a node on the host.
     Running,
-    /// Items of a cluster, by their keys in its cache, are written: what is remembered of them doesn't hold any more. Without keys, of
-    /// all its items.
+    /// Invalidates the cached items with these cache keys, because they were written. An empty list invalidates all
+    /// items.
     Invalidate { cluster: String, keys: Vec<Vec<u8>> },
 }
 
-/// What a dax-node asks a data node: which items of these tables were written in partitions that it leads. Answered with
-/// [`PartitionWrites`]s as soon as there are any, or with none after a moment.
+/// Polls a data node for the items that were written in the partitions of these tables that it leads. The response
+/// lists [`PartitionWrites`] as soon as there are any, and is empty after a short wait.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct WritesRequest {
     pub account: AccountId,
     pub tables: Vec<String>,
-    /// Up to where the caller knows the writes of each partition, by its group.
+    /// The last sequence number that the caller has received for each partition, by Raft group.
     pub known: BTreeMap<u64, u64>,
 }
 
-/// Writes of one partition, up to a number.
+/// The writes of one partition, up to the sequence number `upto`.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct PartitionWrites {
     pub table: String,
     pub group: u64,
     pub upto: u64,
-    /// The items' keys, as partitions store them. None where the caller knew too little: then it may have been any item.
+    /// The items' keys in their storage encoding. None if the caller is too far behind: any item may have been written.
     pub keys: Option<Vec<Bytes>>,
 }

@@ -1,39 +1,39 @@
-//! Who leads a group of servers that replicate, and who takes over: decisions, without a clock or a network.
+//! Decides when a replication group fails over. The decisions use neither a clock nor the network.
 //!
 //! This crate must not: know what the servers store, or how they replicate.
 //!
-//! A group has a primary, and a standby once one has everything. From then on the primary acknowledges a write only when the
-//! standby of its generation has it. Only that standby is ever promoted, so no acknowledged write is lost; a primary whose
-//! standby was promoted can't acknowledge any more, whatever it knows. The record of the group is changed by
-//! compare-and-set alone:
+//! A group has a primary, and a standby once a replica is in sync. From then on the primary acknowledges a write only
+//! when the standby of its generation has it. Only that standby is ever promoted, so no acknowledged write is lost. A
+//! primary whose standby was promoted can't acknowledge writes, even if it is unaware of the failover. The group's
+//! record is changed only by compare-and-set:
 //!
 //! | change | by whom | when |
 //! | --- | --- | --- |
-//! | [`Group::with_standby`] | the primary | the standby has everything, and each further write waits for it |
-//! | [`Group::without_standby`] | the control node | the standby is away. The primary stops waiting for it after that |
-//! | [`Group::promote_standby`] | the control node | the primary is gone, or somebody wants another one |
-//! | [`Group::finish_promotion`] | the new primary | it takes writes |
+//! | [`Group::with_standby`] | the primary | the standby is in sync, and every later write waits for it |
+//! | [`Group::without_standby`] | the control node | the standby is unreachable; the primary then stops waiting |
+//! | [`Group::promote_standby`] | the control node | the primary is down, or a failover was requested |
+//! | [`Group::finish_promotion`] | the new primary | it accepts writes |
 //!
 //! Start reading at [`decide`].
 
 use serde::{Deserialize, Serialize};
 
-mod heard;
+mod reports;
 
 #[cfg(test)]
 mod tests;
 
-pub use heard::{DecisionDebouncer, HostReports};
+pub use reports::{DecisionDebouncer, HostReports};
 
 /// `N` names a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group<N> {
-    /// Rises with each new primary.
+    /// Incremented for each new primary.
     pub generation: u64,
     pub primary: N,
-    /// The one that has every acknowledged write.
+    /// The replica that has every acknowledged write.
     pub standby: Option<N>,
-    /// The primary of this generation doesn't take writes yet.
+    /// The primary of this generation doesn't accept writes yet.
     pub is_promoting: bool,
 }
 
@@ -50,7 +50,7 @@ impl<N: Clone> Group<N> {
         Group { standby: None, ..self.clone() }
     }
 
-    /// None without a standby: no other copy has every acknowledged write.
+    /// Returns None without a standby, because no other copy has every acknowledged write.
     pub fn promote_standby(&self) -> Option<Self> {
         let primary = self.standby.clone()?;
         Some(Group { generation: self.generation + 1, primary, standby: None, is_promoting: true })
@@ -61,15 +61,15 @@ impl<N: Clone> Group<N> {
     }
 }
 
-/// What a control node knows of a server.
+/// The state of a server, as a control node observes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServerState {
-    /// Its host hasn't answered for longer than a server may take.
+    /// The server's host hasn't responded within the timeout.
     Unreachable,
-    /// Its host says that the server doesn't run.
+    /// The host reports that the server isn't running.
     Stopped,
     Primary,
-    /// Whether it receives what the primary writes.
+    /// `reaches_primary` is true while the replica receives the primary's writes.
     Replica {
         reaches_primary: bool,
     },
@@ -84,15 +84,15 @@ pub enum Decision {
     Promote,
 }
 
-/// What is to be done about a group. `failover_requested`: somebody asked for another primary.
+/// Decides whether to change the group.
 pub fn decide<N>(group: &Group<N>, primary: ServerState, standby: ServerState, failover_requested: bool) -> Decision {
     if group.is_promoting || group.standby.is_none() {
-        // Nobody else has everything: the primary has to come back.
+        // No other copy has every write, so the primary has to recover.
         return Decision::NoChange;
     }
     match (primary, standby) {
         (ServerState::Stopped | ServerState::Replica { .. }, ServerState::Replica { .. }) => Decision::Promote,
-        // A host may be silent to control nodes alone: then its standby hears it still.
+        // If the standby still reaches the primary, its host is cut off only from the control nodes.
         (ServerState::Unreachable, ServerState::Replica { reaches_primary: false }) => Decision::Promote,
         (ServerState::Primary, ServerState::Replica { reaches_primary: true }) if failover_requested => {
             Decision::Promote
@@ -104,7 +104,7 @@ pub fn decide<N>(group: &Group<N>, primary: ServerState, standby: ServerState, f
             | ServerState::Primary
             | ServerState::Replica { reaches_primary: false },
         ) => Decision::DropStandby,
-        // Both are away: the first that comes back decides. A primary that starts again may go on alone.
+        // If both are down, the first to recover decides. A restarted primary may continue without its standby.
         _ => Decision::NoChange,
     }
 }

@@ -1,9 +1,9 @@
-//! What is wrong with a database. The control store's leader derives it from the hosts' reports.
+//! The faults of a database. The control store's leader derives them from the hosts' reports.
 
 use serde::{Deserialize, Serialize};
 
-/// The prefix of [`crate::Report::problem`] when the database's parameters keep its server from starting. A report can't have
-/// a field for this, because earlier builds must be able to read it.
+/// The prefix of [`crate::Report::problem`] when the database's parameters keep its server from starting. A report
+/// can't have a field for this, because earlier builds must be able to read it.
 pub const INCOMPATIBLE_PARAMETERS: &str = "the server doesn't start with its parameters: ";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

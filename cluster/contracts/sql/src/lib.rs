@@ -1,15 +1,16 @@
-//! Databases as control nodes and sql-nodes know them: what each is to be, and what its servers say.
+//! The contract between control nodes and sql-nodes: the desired state of each database, and the reports of its
+//! servers.
 //!
 //! This crate must not: know AWS's API, or how a PostgreSQL server is run.
 
+mod archive;
 mod fault;
-mod kept;
 
-pub use fault::{Fault, FaultKind, INCOMPATIBLE_PARAMETERS};
-pub use kept::{
+pub use archive::{
     ARCHIVES, AUTOMATED, ArchiveRecord, ArchiveRequest, ArchiveResponse, BACKUPS, BackupRecord, BackupState,
     CompleteBackup, NAMES_MAX, PIECE_BYTES_MAX, archive_key, backup_key, backup_pieces, log_pieces,
 };
+pub use fault::{Fault, FaultKind, INCOMPATIBLE_PARAMETERS};
 
 use breakwater_failover::Group;
 use breakwater_types::NodeName;
@@ -17,12 +18,12 @@ use serde::{Deserialize, Serialize};
 
 /// `engines/sql/ID` in the control store.
 pub const PREFIX: &[u8] = b"engines/sql/";
-/// Where a server listens on its host: this, and the number of its database's endpoint.
+/// A server listens on this port plus its database's number.
 pub const PORT: u16 = 25_432;
-/// Databases of a region at most: each has a number.
+/// The maximum number of databases in a region. Each has its own number.
 pub const DATABASES_MAX: u16 = 200;
 
-/// Taken while a database has this number.
+/// The key that reserves a number for a database.
 pub fn number_key(number: u16) -> Vec<u8> {
     format!("engines/sql-numbers/{number:05}").into_bytes()
 }
@@ -31,48 +32,48 @@ pub fn key(id: &str) -> Vec<u8> {
     [PREFIX, id.as_bytes()].concat()
 }
 
-/// A database that runs, or is to. It may get fields at its end.
+/// The desired state of a database. New fields go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatabaseRecord {
-    /// Unique for ever.
+    /// The id is never reused.
     pub id: String,
-    /// Of its endpoint, for as long as it lives.
+    /// The number determines the endpoint's port, and never changes.
     pub number: u16,
-    /// Of PostgreSQL, as `15.18`.
+    /// The PostgreSQL version, such as `15.18`.
     pub version: String,
     pub group: Group<NodeName>,
-    /// The hosts that have a copy of it.
+    /// The hosts that hold a copy of the database.
     pub nodes: Vec<NodeName>,
-    /// The database that it replicates, with the name that a server of it has.
+    /// For a read replica, the id of its source database.
     pub source: Option<String>,
     pub master: Master,
-    /// Created with it.
+    /// The name of the initial SQL database.
     pub database: Option<String>,
-    /// Beyond those that a sql-node sets itself.
+    /// The parameters to apply in addition to the sql-node's own.
     pub settings: Vec<(String, String)>,
     pub is_stopped: bool,
-    /// Its files are to be removed.
+    /// The database was deleted, so its hosts remove its files.
     pub is_deleted: bool,
-    /// Rises with each restart that somebody asks for; `restarted` follows when it is done.
+    /// Counts the requested restarts. `restarted` is set to this value when the restart is done.
     pub restarts: u32,
     pub restarted: u32,
-    /// Somebody asks for another primary.
+    /// The standby should be promoted, even though the primary is running.
     pub failover_requested: bool,
-    /// The key of what it belongs to: without that it is deleted.
+    /// The key of the resource that owns the database. The database is deleted when that key is gone.
     pub owner: Vec<u8>,
-    /// What it writes is kept, so that it can be restored as it was at any time.
+    /// The WAL is archived for point-in-time restores.
     pub is_archived: bool,
-    /// What it begins with, where that isn't an empty database.
+    /// The backup to start from. Without it the database starts empty.
     pub restore: Option<Restore>,
-    /// Its restore can't succeed.
+    /// The restore has failed permanently.
     pub restore_failed: bool,
-    /// It is deleted once this backup is whole.
+    /// The id of the final backup. The database is deleted once that backup is complete.
     pub final_backup: Option<String>,
-    /// Its users may have IAM tokens as passwords.
+    /// Users may log in with IAM tokens as passwords.
     pub iam_auth_enabled: bool,
-    /// The ARN of the secret with its master user's password, where RDS keeps that.
+    /// The ARN of the secret that holds the master password, if RDS manages it.
     pub secret: Option<String>,
-    /// The disk of its primary's host is: it takes no writes.
+    /// The primary's disk is full, so writes are rejected.
     pub is_full: bool,
     /// Set from format 8 on.
     pub fault: Option<Fault>,
@@ -82,7 +83,7 @@ pub struct DatabaseRecord {
 pub struct Restore {
     /// The backup's id.
     pub backup: String,
-    /// What that database wrote afterwards, and up to when: none, and it becomes what the backup is.
+    /// The WAL to replay after the backup. Without it the result is the backup's own state.
     pub log: Option<RestoreLog>,
 }
 
@@ -90,7 +91,7 @@ pub struct Restore {
 pub struct RestoreLog {
     pub database: String,
     pub until_unix_ms: i64,
-    /// Up to here the log has to be there: without a part of it the restore fails.
+    /// The WAL must be complete up to this position, or the restore fails.
     pub end: u64,
 }
 
@@ -98,7 +99,7 @@ pub struct RestoreLog {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Master {
     pub name: String,
-    /// What PostgreSQL keeps of a password (SCRAM-SHA-256): the password itself is nowhere.
+    /// The SCRAM-SHA-256 verifier. The password itself is never stored.
     pub verifier: String,
 }
 
@@ -108,33 +109,33 @@ impl DatabaseRecord {
     }
 }
 
-/// What is asked of a sql-node.
+/// A request to a sql-node.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum NodeRequest {
-    /// What its servers are.
+    /// Returns the state of all servers on the host.
     Reports,
-    /// Everything that was written is on the disk, and in the control file. Of a primary.
+    /// Runs a checkpoint on a primary, which flushes its data and updates its control file.
     Checkpoint {
         id: String,
     },
-    /// All that was written until now is kept by control nodes. Of a primary that is archived.
+    /// Waits until the current WAL of a primary is archived. Archiving must be enabled.
     Archive {
         id: String,
     },
-    /// PostgreSQL's parameters in this version.
+    /// Lists the parameters of a PostgreSQL version.
     Parameters {
         version: String,
     },
-    /// Whether PostgreSQL takes these settings.
+    /// Checks whether PostgreSQL accepts these settings.
     Check {
         version: String,
         settings: Vec<(String, String)>,
     },
-    /// The files of a server's own log.
+    /// Lists a server's log files.
     Logs {
         id: String,
     },
-    /// What PostgreSQL keeps of a user's password. Of a primary.
+    /// Returns a user's password verifier from a primary.
     Verifier {
         id: String,
         user: String,
@@ -144,7 +145,7 @@ pub enum NodeRequest {
         user: String,
         verifier: String,
     },
-    /// Lines of one of them from a place on, or its last ones.
+    /// Reads lines of a log file from an offset, or its last lines if `from` is None.
     LogPortion {
         id: String,
         file: String,
@@ -168,14 +169,14 @@ pub struct LogFile {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogPortion {
     pub text: String,
-    /// The place after it.
+    /// The offset after the text.
     pub end_offset: u64,
     pub has_more: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub enum NodeResponse {
-    /// With the versions of PostgreSQL that the host has.
+    /// Also lists the PostgreSQL versions that are installed on the host.
     Reports {
         reports: Vec<Report>,
         versions: Vec<String>,
@@ -185,9 +186,9 @@ pub enum NodeResponse {
     Done,
     Failed(String),
     Logs(Vec<LogFile>),
-    /// None where the user has no password, or isn't there.
+    /// None if the user doesn't exist or has no password.
     Verifier(Option<String>),
-    /// None where there is no such file.
+    /// None if the file doesn't exist.
     LogPortion(Option<LogPortion>),
     /// Unix milliseconds, by the clock of the primary's host.
     Time(i64),
@@ -197,30 +198,30 @@ pub enum NodeResponse {
 pub struct Parameter {
     pub name: String,
     pub description: String,
-    /// As `integer`.
+    /// The data type, such as `integer`.
     pub kind: String,
-    /// As `1-100`.
+    /// The allowed values, such as `1-100`.
     pub range: Option<String>,
-    /// It counts from the server's next start on.
+    /// A change takes effect only when the server restarts.
     pub is_static: bool,
     pub is_modifiable: bool,
 }
 
-/// What a host says of its server of a database.
+/// The state of one database's server on a host. The serde names are keys of the sql-node's `/status`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     pub id: String,
     #[serde(rename = "runs")]
     pub is_running: bool,
     pub role: Role,
-    /// The generation that it leads or follows.
+    /// The generation in which the server is the primary or a replica.
     pub generation: u64,
-    /// Of a replica: the timeline on which it receives, if it does. Of a primary: the one that it writes, where that is known.
+    /// The timeline that a replica is streaming, if it is streaming, or that a primary writes, if known.
     #[serde(rename = "receives")]
     pub timeline: Option<u32>,
-    /// Up to where it has the log on its disk.
+    /// The WAL position that the server has flushed to disk.
     pub flushed: u64,
-    /// Why it isn't what it is to be.
+    /// The reason why the server isn't in its desired state.
     pub problem: Option<String>,
 }
 

@@ -1,27 +1,28 @@
-//! Functions of the C library as a server finds them that this library is preloaded into. They give it connections that another
-//! process accepted:
+//! Overrides functions of the C library so that a server receives connections that another process has accepted:
 //!
-//! - `bind` to the one address that [`PLACE`] names makes a datagram socket, whose name is in the abstract namespace.
-//! - `accept` takes a connection out of a datagram there. With it comes the lifeline, the end of a pipe: `close` of the connection
-//!   closes it too, and so does the process's end, by which the other side learns of it.
-//! - `getsockname` says that it was made to the server itself, as where it is forwarded.
+//! - `bind` to the address in [`CONFIG`] creates a Unix datagram socket in the abstract namespace instead.
+//! - `accept` receives a connection from that socket, together with its lifeline, the end of a pipe. The lifeline is
+//!   closed when the connection is closed or the process exits, which notifies the sender.
+//! - `getsockname` returns the server's own address, as it would for a proxied connection.
 //! - With a lease ([`LEASE`]) reads and writes on such a connection fail once the lease has expired.
 //!
-//! All else goes to the C library. It has no allocation and no lock: servers fork, and some of these functions are called by signal
-//! handlers.
+//! All other calls go to the C library. This code neither allocates nor locks, because servers fork, and signal
+//! handlers call some of these functions.
 
 use core::ffi::{CStr, c_char, c_int, c_void};
 use core::mem::{size_of, transmute};
 use core::ptr::null_mut;
 use core::sync::atomic::{AtomicI32, AtomicPtr, AtomicU64, Ordering};
 
-/// The address to bind, and that of the server, each as an IPv4 address and a port in twelve hexadecimal digits; then the socket's name.
-const PLACE: &CStr = c"BREAKWATER_HANDOVER";
-/// A file: when the lease ends, in milliseconds of the boot clock, and the same number inverted. Both match unless it is just written.
+/// The address to bind, and that of the server, each as an IPv4 address and a port in twelve hexadecimal digits; then
+/// the socket's name.
+const CONFIG: &CStr = c"BREAKWATER_HANDOVER";
+/// The path of a file with the lease's deadline, in milliseconds of the boot clock, followed by its bitwise inverse.
+/// The two match except during a write.
 const LEASE: &CStr = c"BREAKWATER_LEASE";
 const CONNECTIONS_MAX: usize = 1 << 16;
 const DIGITS: usize = 12;
-const READS_MAX: u32 = 1_000;
+const LEASE_READ_ATTEMPTS_MAX: u32 = 1_000;
 
 const AF_UNIX: u16 = 1;
 const AF_INET: u16 = 2;
@@ -61,7 +62,7 @@ struct Unix {
 }
 
 #[repr(C)]
-struct Part {
+struct IoVec {
     base: *mut c_void,
     length: usize,
 }
@@ -70,7 +71,7 @@ struct Part {
 struct Message {
     name: *mut c_void,
     name_length: u32,
-    parts: *mut Part,
+    parts: *mut IoVec,
     parts_count: usize,
     control: *mut c_void,
     control_length: usize,
@@ -108,41 +109,41 @@ unsafe extern "C" {
     fn __errno_location() -> *mut c_int;
 }
 
-/// The socket on which connections come, or -1.
+/// The socket on which connections arrive, or -1.
 static LISTENER: AtomicI32 = AtomicI32::new(-1);
-/// Of each connection that came there: its lifeline and one more. Zero: none.
+/// For each received connection, by descriptor: its lifeline's descriptor plus one. Zero means none.
 static LIFELINES: [AtomicI32; CONNECTIONS_MAX] = [const { AtomicI32::new(0) }; CONNECTIONS_MAX];
-/// What [`LEASE`] names, mapped; null without.
-static LEASED: AtomicPtr<[AtomicU64; 2]> = AtomicPtr::new(null_mut());
+/// The mapping of the [`LEASE`] file, or null without a lease.
+static LEASE_MAPPING: AtomicPtr<[AtomicU64; 2]> = AtomicPtr::new(null_mut());
 
-/// The C library's own function, which is looked for once.
+/// Returns the C library's own function, which is looked up only once.
 macro_rules! original {
     ($name:literal as $kind:ty) => {{
-        static FOUND: AtomicPtr<c_void> = AtomicPtr::new(null_mut());
-        let mut found = FOUND.load(Ordering::Relaxed);
-        if found.is_null() {
-            // SAFETY: the name ends with a zero.
-            found = unsafe { dlsym(RTLD_NEXT, $name.as_ptr()) };
-            FOUND.store(found, Ordering::Relaxed);
+        static ORIGINAL: AtomicPtr<c_void> = AtomicPtr::new(null_mut());
+        let mut function = ORIGINAL.load(Ordering::Relaxed);
+        if function.is_null() {
+            // SAFETY: the name is NUL-terminated.
+            function = unsafe { dlsym(RTLD_NEXT, $name.as_ptr()) };
+            ORIGINAL.store(function, Ordering::Relaxed);
         }
-        if found.is_null() {
-            // SAFETY: it takes nothing.
+        if function.is_null() {
+            // SAFETY: `abort` has no preconditions.
             unsafe { abort() }
         }
-        // SAFETY: the C library has it with this type.
-        unsafe { transmute::<*mut c_void, $kind>(found) }
+        // SAFETY: the C library defines the function with this type.
+        unsafe { transmute::<*mut c_void, $kind>(function) }
     }};
 }
 
 fn fail(errno: c_int) -> c_int {
-    // SAFETY: it is this thread's own.
+    // SAFETY: `errno` is thread-local.
     unsafe { *__errno_location() = errno };
     -1
 }
 
-fn shut(fd: c_int) {
+fn close_original(fd: c_int) {
     let close = original!(c"close" as unsafe extern "C" fn(c_int) -> c_int);
-    // SAFETY: a descriptor of ours.
+    // SAFETY: this library owns the descriptor.
     unsafe { close(fd) };
 }
 
@@ -150,9 +151,9 @@ fn lifeline(fd: c_int) -> Option<&'static AtomicI32> {
     LIFELINES.get(usize::try_from(fd).ok()?)
 }
 
-/// The value of a variable of the environment.
+/// The value of an environment variable.
 fn variable(name: &CStr) -> Option<&'static CStr> {
-    // SAFETY: the name ends with a zero, and so does a value. Servers that change their environment do so after they listen.
+    // SAFETY: the name and the value are NUL-terminated. Servers that change their environment do so after they listen.
     unsafe {
         let value = getenv(name.as_ptr());
         (!value.is_null()).then(|| CStr::from_ptr(value))
@@ -163,7 +164,7 @@ fn digit(byte: u8) -> Option<u8> {
     char::from(byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok())
 }
 
-/// An address out of its digits.
+/// Parses an address from its hexadecimal digits.
 fn parse(digits: &[u8]) -> Option<Inet> {
     let mut bytes = [0; 6];
     for (byte, pair) in bytes.iter_mut().zip(digits.chunks(2)) {
@@ -173,56 +174,56 @@ fn parse(digits: &[u8]) -> Option<Inet> {
     Some(Inet { family: AF_INET, port: [high, low], address: [a, b, c, d], zero: [0; 8] })
 }
 
-/// The address to bind, that of the server, and the socket's name.
-fn place() -> Option<(Inet, Inet, &'static [u8])> {
-    let (place, rest) = variable(PLACE)?.to_bytes().split_at_checked(DIGITS)?;
+/// Returns the address to bind, the server's address, and the socket's name.
+fn config() -> Option<(Inet, Inet, &'static [u8])> {
+    let (bind_address, rest) = variable(CONFIG)?.to_bytes().split_at_checked(DIGITS)?;
     let (server, name) = rest.split_at_checked(DIGITS)?;
-    Some((parse(place)?, parse(server)?, name))
+    Some((parse(bind_address)?, parse(server)?, name))
 }
 
-/// The socket's name, where this is the address that it stands for.
+/// Returns the socket's name if this is the address to intercept.
 fn name_of(address: &Inet) -> Option<&'static [u8]> {
-    let (wanted, _, name) = place()?;
-    (address.address == wanted.address && address.port == wanted.port).then_some(name)
+    let (configured, _, name) = config()?;
+    (address.address == configured.address && address.port == configured.port).then_some(name)
 }
 
 fn map_lease() -> Option<()> {
     let path = variable(LEASE)?;
-    // SAFETY: the path ends with a zero. The mapping stays until the process ends.
+    // SAFETY: the path is NUL-terminated. The mapping is never removed.
     let mapped = unsafe {
         let fd = open(path.as_ptr(), O_CLOEXEC);
         if fd < 0 {
             abort()
         }
         let mapped = mmap(null_mut(), size_of::<[AtomicU64; 2]>(), PROT_READ, MAP_SHARED, fd, 0);
-        shut(fd);
+        close_original(fd);
         mapped
     };
     if mapped as isize == -1 {
-        // Without its lease it must not serve.
-        // SAFETY: it takes nothing.
+        // A server must not run without its lease.
+        // SAFETY: `abort` has no preconditions.
         unsafe { abort() }
     }
-    LEASED.store(mapped.cast(), Ordering::Release);
+    LEASE_MAPPING.store(mapped.cast(), Ordering::Release);
     Some(())
 }
 
-/// Whether a connection is one that was handed over, and may not be used any more.
-fn has_ended(fd: c_int) -> bool {
+/// Whether the descriptor is a received connection whose lease has expired.
+fn is_lease_expired(fd: c_int) -> bool {
     if lifeline(fd).is_none_or(|lifeline| lifeline.load(Ordering::Relaxed) == 0) {
         return false;
     }
-    let leased = LEASED.load(Ordering::Acquire);
-    if leased.is_null() {
+    let deadline = LEASE_MAPPING.load(Ordering::Acquire);
+    if deadline.is_null() {
         return false;
     }
-    // SAFETY: mapped for good, and as long as that.
-    let [until, inverted] = unsafe { &*leased };
-    for _ in 0..READS_MAX {
+    // SAFETY: the mapping has this size, and is never removed.
+    let [until, inverted] = unsafe { &*deadline };
+    for _ in 0..LEASE_READ_ATTEMPTS_MAX {
         let until = until.load(Ordering::Acquire);
         if inverted.load(Ordering::Acquire) == !until {
             let mut now = Time { seconds: 0, nanoseconds: 0 };
-            // SAFETY: it is written to.
+            // SAFETY: `now` is valid for writes.
             unsafe { clock_gettime(CLOCK_BOOTTIME, &mut now) };
             let now = now.seconds.unsigned_abs() * 1_000 + now.nanoseconds.unsigned_abs() / 1_000_000;
             return now >= until;
@@ -233,37 +234,37 @@ fn has_ended(fd: c_int) -> bool {
 }
 
 /// # Safety
-/// As the C library's.
+/// The requirements are those of the C library's function.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn bind(fd: c_int, address: *const c_void, length: u32) -> c_int {
     let bind = original!(c"bind" as unsafe extern "C" fn(c_int, *const c_void, u32) -> c_int);
-    // SAFETY: the caller's address is as long as it says, and has its family first.
+    // SAFETY: the caller's address has `length` bytes, and starts with its family.
     let name = unsafe {
         let is_inet = length as usize >= size_of::<Inet>() && *address.cast::<u16>() == AF_INET;
         if is_inet { name_of(&*address.cast::<Inet>()) } else { None }
     };
     let Some(name) = name else {
-        // SAFETY: the caller's.
+        // SAFETY: the caller's arguments are passed on unchanged.
         return unsafe { bind(fd, address, length) };
     };
-    let mut place = Unix { family: AF_UNIX, path: [0; 108] };
-    // The first byte stays zero: the name is no file's.
-    for (to, from) in place.path.iter_mut().skip(1).zip(name) {
+    let mut unix_address = Unix { family: AF_UNIX, path: [0; 108] };
+    // A leading zero byte selects the abstract namespace.
+    for (to, from) in unix_address.path.iter_mut().skip(1).zip(name) {
         *to = *from;
     }
     let length = size_of::<u16>() + 1 + name.len().min(107);
-    // SAFETY: descriptors of ours, and an address that is longer than it says.
+    // SAFETY: the descriptors are valid, and the address has at least `length` bytes.
     unsafe {
-        let made = socket(c_int::from(AF_UNIX), SOCK_DGRAM | SOCK_CLOEXEC, 0);
-        if made < 0 {
+        let unix_socket = socket(c_int::from(AF_UNIX), SOCK_DGRAM | SOCK_CLOEXEC, 0);
+        if unix_socket < 0 {
             return -1;
         }
-        let bound = bind(made, (&raw const place).cast(), length as u32);
+        let bound = bind(unix_socket, (&raw const unix_address).cast(), length as u32);
         let errno = *__errno_location();
-        // The server may have said already that it doesn't wait.
-        fcntl(made, F_SETFL, fcntl(fd, F_GETFL));
-        let moved = if bound == 0 { dup3(made, fd, O_CLOEXEC) } else { -1 };
-        shut(made);
+        // The server may already have made its socket non-blocking.
+        fcntl(unix_socket, F_SETFL, fcntl(fd, F_GETFL));
+        let moved = if bound == 0 { dup3(unix_socket, fd, O_CLOEXEC) } else { -1 };
+        close_original(unix_socket);
         if moved < 0 {
             return fail(errno);
         }
@@ -274,42 +275,42 @@ pub unsafe extern "C" fn bind(fd: c_int, address: *const c_void, length: u32) ->
 }
 
 /// # Safety
-/// As the C library's.
+/// The requirements are those of the C library's function.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn listen(fd: c_int, backlog: c_int) -> c_int {
     if fd == LISTENER.load(Ordering::Relaxed) {
         return 0;
     }
     let listen = original!(c"listen" as unsafe extern "C" fn(c_int, c_int) -> c_int);
-    // SAFETY: the caller's.
+    // SAFETY: the caller's arguments are passed on unchanged.
     unsafe { listen(fd, backlog) }
 }
 
-/// Gives an address as the C library does: cut off where there is no room for it.
+/// Writes an address as the C library does, truncated if the buffer is too small.
 ///
 /// # Safety
-/// There is room for as many bytes as `length` says.
-unsafe fn answer(known: &Inet, address: *mut c_void, length: *mut u32) {
-    // SAFETY: no more is written than both have.
+/// `address` must be valid for writes of `length` bytes.
+unsafe fn write_address(source: &Inet, address: *mut c_void, length: *mut u32) {
+    // SAFETY: the copy is no longer than either buffer.
     unsafe {
         let room = (*length as usize).min(size_of::<Inet>());
-        address.cast::<u8>().copy_from_nonoverlapping((&raw const *known).cast(), room);
+        address.cast::<u8>().copy_from_nonoverlapping((&raw const *source).cast(), room);
         *length = size_of::<Inet>() as u32;
     }
 }
 
 fn is_inet(fd: c_int) -> bool {
     let (mut family, mut length) = (0_i32, size_of::<c_int>() as u32);
-    // SAFETY: there is as much room as it says.
-    let known = unsafe { getsockopt(fd, SOL_SOCKET, SO_DOMAIN, (&raw mut family).cast(), &raw mut length) };
-    known == 0 && [AF_INET, AF_INET6].map(c_int::from).contains(&family)
+    // SAFETY: `length` is the size of `family`.
+    let result = unsafe { getsockopt(fd, SOL_SOCKET, SO_DOMAIN, (&raw mut family).cast(), &raw mut length) };
+    result == 0 && [AF_INET, AF_INET6].map(c_int::from).contains(&family)
 }
 
-/// The next connection and its lifeline.
-fn take(listener: c_int) -> Result<[c_int; 2], c_int> {
+/// Receives the next connection and its lifeline.
+fn receive(listener: c_int) -> Result<[c_int; 2], c_int> {
     const HEAD_BYTES: usize = size_of::<Control>() - size_of::<[c_int; 2]>();
     let mut byte = 0_u8;
-    let mut part = Part { base: (&raw mut byte).cast(), length: 1 };
+    let mut part = IoVec { base: (&raw mut byte).cast(), length: 1 };
     let mut control = Control { length: 0, level: 0, kind: 0, descriptors: [-1; 2] };
     let mut message = Message {
         name: null_mut(),
@@ -320,7 +321,7 @@ fn take(listener: c_int) -> Result<[c_int; 2], c_int> {
         control_length: size_of::<Control>(),
         flags: 0,
     };
-    // SAFETY: the kernel writes as much as the message says.
+    // SAFETY: the kernel writes only within the lengths in `message`.
     if unsafe { recvmsg(listener, &raw mut message, MSG_CMSG_CLOEXEC) } < 0 {
         return Err(-1);
     }
@@ -328,104 +329,104 @@ fn take(listener: c_int) -> Result<[c_int; 2], c_int> {
         return Err(fail(ECONNABORTED));
     }
     let count = control.length.saturating_sub(HEAD_BYTES) / size_of::<c_int>();
-    // Servers trust who comes by a socket of another kind, as PostgreSQL does a local user.
+    // Only IP sockets are accepted, because servers trust peers on Unix sockets. PostgreSQL treats them as local users.
     if count == 2 && lifeline(control.descriptors[0]).is_some() && is_inet(control.descriptors[0]) {
         return Ok(control.descriptors);
     }
-    control.descriptors.iter().take(count).for_each(|fd| shut(*fd));
+    control.descriptors.iter().take(count).for_each(|fd| close_original(*fd));
     Err(fail(ECONNABORTED))
 }
 
 /// # Safety
-/// As the C library's.
+/// The requirements are those of the C library's function.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn accept4(fd: c_int, address: *mut c_void, length: *mut u32, flags: c_int) -> c_int {
     if fd != LISTENER.load(Ordering::Relaxed) {
         let accept = original!(c"accept4" as unsafe extern "C" fn(c_int, *mut c_void, *mut u32, c_int) -> c_int);
-        // SAFETY: the caller's.
+        // SAFETY: the caller's arguments are passed on unchanged.
         return unsafe { accept(fd, address, length, flags) };
     }
-    let [connection, line] = match take(fd) {
-        Ok(taken) => taken,
+    let [connection, line] = match receive(fd) {
+        Ok(received) => received,
         Err(failed) => return failed,
     };
-    // SAFETY: descriptors of ours, and the caller's place for an address.
+    // SAFETY: this library owns the descriptors, and the caller provides a valid address buffer.
     unsafe {
         let now = fcntl(connection, F_GETFL);
         let block = if flags & SOCK_NONBLOCK == 0 { now & !O_NONBLOCK } else { now | O_NONBLOCK };
         fcntl(connection, F_SETFL, block);
         fcntl(connection, F_SETFD, if flags & SOCK_CLOEXEC == 0 { 0 } else { FD_CLOEXEC });
         if !address.is_null() && !length.is_null() && getpeername(connection, address, length) != 0 {
-            // The client has gone: the server finds the connection's end.
-            let nobody = Inet { family: AF_INET, port: [0; 2], address: [0; 4], zero: [0; 8] };
-            answer(&nobody, address, length);
+            // The client has disconnected, which the server notices when it reads.
+            let unspecified = Inet { family: AF_INET, port: [0; 2], address: [0; 4], zero: [0; 8] };
+            write_address(&unspecified, address, length);
         }
     }
-    if let Some(kept) = lifeline(connection) {
-        kept.store(line + 1, Ordering::Relaxed);
+    if let Some(slot) = lifeline(connection) {
+        slot.store(line + 1, Ordering::Relaxed);
     }
     connection
 }
 
 /// # Safety
-/// As the C library's.
+/// The requirements are those of the C library's function.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn accept(fd: c_int, address: *mut c_void, length: *mut u32) -> c_int {
-    // SAFETY: the caller's.
+    // SAFETY: the caller's arguments are passed on unchanged.
     unsafe { accept4(fd, address, length, 0) }
 }
 
 /// # Safety
-/// As the C library's.
+/// The requirements are those of the C library's function.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn getsockname(fd: c_int, address: *mut c_void, length: *mut u32) -> c_int {
     if lifeline(fd).is_some_and(|lifeline| lifeline.load(Ordering::Relaxed) != 0)
-        && let Some((_, server, _)) = place()
+        && let Some((_, server, _)) = config()
     {
-        // SAFETY: the caller's place for an address.
-        unsafe { answer(&server, address, length) };
+        // SAFETY: the caller provides a valid address buffer.
+        unsafe { write_address(&server, address, length) };
         return 0;
     }
     let getsockname = original!(c"getsockname" as unsafe extern "C" fn(c_int, *mut c_void, *mut u32) -> c_int);
-    // SAFETY: the caller's.
+    // SAFETY: the caller's arguments are passed on unchanged.
     unsafe { getsockname(fd, address, length) }
 }
 
 /// # Safety
-/// As the C library's.
+/// The requirements are those of the C library's function.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn close(fd: c_int) -> c_int {
-    if let Some(kept) = lifeline(fd) {
-        let line = kept.swap(0, Ordering::Relaxed);
+    if let Some(slot) = lifeline(fd) {
+        let line = slot.swap(0, Ordering::Relaxed);
         if line > 0 {
-            shut(line - 1);
+            close_original(line - 1);
         }
     }
-    // Another socket may get its number.
+    // The descriptor's number may be reused for another socket.
     let _ = LISTENER.compare_exchange(fd, -1, Ordering::Relaxed, Ordering::Relaxed);
     let close = original!(c"close" as unsafe extern "C" fn(c_int) -> c_int);
-    // SAFETY: the caller's.
+    // SAFETY: the caller's arguments are passed on unchanged.
     unsafe { close(fd) }
 }
 
-/// What servers read from and write to connections with: the original, unless the lease has ended.
-macro_rules! leased {
+/// Defines I/O functions that call the original unless the connection's lease has expired.
+macro_rules! check_lease {
     ($($name:ident, $symbol:literal, ($($argument:ident: $kind:ty),*);)*) => {$(
         /// # Safety
-        /// As the C library's.
+        /// The requirements are those of the C library's function.
         #[unsafe(no_mangle)]
         pub unsafe extern "C" fn $name(fd: c_int, $($argument: $kind),*) -> isize {
-            if has_ended(fd) {
+            if is_lease_expired(fd) {
                 return fail(ECONNRESET) as isize;
             }
             let original = original!($symbol as unsafe extern "C" fn(c_int, $($kind),*) -> isize);
-            // SAFETY: the caller's.
+            // SAFETY: the caller's arguments are passed on unchanged.
             unsafe { original(fd, $($argument),*) }
         }
     )*};
 }
 
-leased! {
+check_lease! {
     read, c"read", (to: *mut c_void, length: usize);
     readv, c"readv", (parts: *const c_void, count: c_int);
     recv, c"recv", (to: *mut c_void, length: usize, flags: c_int);

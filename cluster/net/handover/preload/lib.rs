@@ -5,6 +5,6 @@ mod interpose;
 
 #[panic_handler]
 fn panic(_: &core::panic::PanicInfo) -> ! {
-    // SAFETY: it takes nothing, and doesn't return.
+    // SAFETY: `abort` has no preconditions.
     unsafe { interpose::abort() }
 }

@@ -1,11 +1,12 @@
 //! Passes accepted connections from one process to another on the same host, as file descriptors.
 //!
-//! A proxy that does so need not copy the bytes of a client and a server. It keeps a second descriptor of the connection, with which it can
-//! close it. The *lifeline*, a pipe that is passed with the connection, reports when the server has closed it. A receiver has a name in the
-//! abstract namespace of Unix sockets. Each network namespace has its own, so containers don't see each other's: where no receiver has the
-//! name, [`send_connection`] fails, and the caller forwards the connection by copying.
+//! A proxy that does so need not copy the bytes of a client and a server. It keeps a second descriptor of the
+//! connection, with which it can close it. The *lifeline*, a pipe that is passed with the connection, reports when the
+//! server has closed it. A receiver has a name in the abstract namespace of Unix sockets. Each network namespace has
+//! its own, so containers don't see each other's: where no receiver has the name, [`send_connection`] fails, and the
+//! caller forwards the connection by copying.
 //!
-//! Servers that aren't ours take connections by a library that is preloaded into them ([`Preload`]).
+//! Third-party servers receive connections through a preloaded library ([`Preload`]).
 
 mod preload;
 
@@ -28,18 +29,18 @@ use tokio::io::{AsyncReadExt, Interest};
 use tokio::net::UnixDatagram;
 use tokio::net::unix::pipe;
 
-/// How long a receiver may have no room for one more connection.
-const PATIENCE: Duration = Duration::from_millis(200);
-const PAUSE: Duration = Duration::from_millis(1);
+/// How long to wait while the receiver's queue is full.
+const SEND_TIMEOUT: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(1);
 /// The connection and its lifeline.
 const DESCRIPTORS: usize = 2;
 
-/// The name under which connections to an address of this host are taken.
+/// The name of the receiver for connections to an address of this host.
 pub fn name(address: SocketAddr) -> String {
     format!("breakwater/{address}")
 }
 
-/// A connection that another process serves now. Dropped, it stays open there.
+/// A connection that another process now serves. Dropping this leaves it open there.
 #[derive(Debug)]
 pub struct SentConnection {
     client: TcpStream,
@@ -49,13 +50,13 @@ pub struct SentConnection {
 impl SentConnection {
     /// Returns when the other process has closed the connection.
     pub async fn closed(&mut self) {
-        // Nothing is ever written to it.
+        // Nothing is ever written to the lifeline, so the read returns only at its end.
         let _ = self.lifeline.read(&mut [0]).await;
     }
 
-    /// Ends it, whoever has it.
+    /// Shuts the connection down for every process that holds it.
     pub fn close(&self) {
-        // It may have ended.
+        // The connection may already be closed.
         let _ = rustix::net::shutdown(&self.client, Shutdown::Both);
     }
 }
@@ -83,7 +84,7 @@ async fn send(name: &str, client: &TcpStream) -> io::Result<pipe::Receiver> {
     let descriptors = [client.as_fd(), theirs.as_fd()];
     let mut waited = Duration::ZERO;
     loop {
-        // Made anew each time: it isn't to be held while this waits.
+        // The buffer is rebuilt for each attempt, because it can't be held across an await.
         let sent = {
             let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(DESCRIPTORS))];
             let mut control = SendAncillaryBuffer::new(&mut space);
@@ -92,20 +93,20 @@ async fn send(name: &str, client: &TcpStream) -> io::Result<pipe::Receiver> {
         };
         match sent {
             Ok(_) => return pipe::Receiver::from_owned_fd(OwnedFd::from(ours)),
-            Err(Errno::AGAIN) if waited < PATIENCE => {
-                tokio::time::sleep(PAUSE).await;
-                waited += PAUSE;
+            Err(Errno::AGAIN) if waited < SEND_TIMEOUT => {
+                tokio::time::sleep(RETRY_DELAY).await;
+                waited += RETRY_DELAY;
             }
             Err(e) => return Err(e.into()),
         }
     }
 }
 
-/// Takes connections under a name.
+/// Receives the connections that are sent to a name.
 #[derive(Debug)]
 pub struct ConnectionReceiver(UnixDatagram);
 
-/// A connection that another process gave. Its giver learns of the connection's end when this is dropped.
+/// A connection that another process has sent. Dropping the lifeline notifies the sender that it is closed.
 #[derive(Debug)]
 pub struct ReceivedConnection {
     pub client: TcpStream,
@@ -125,7 +126,7 @@ impl ConnectionReceiver {
         loop {
             match self.0.async_io(Interest::READABLE, || receive(&self.0)).await {
                 Err(e) if e.kind() == io::ErrorKind::InvalidData => {}
-                taken => return taken,
+                received => return received,
             }
         }
     }
@@ -137,11 +138,11 @@ fn receive(socket: &UnixDatagram) -> io::Result<ReceivedConnection> {
     let mut byte = [0];
     let flags = RecvFlags::DONTWAIT | RecvFlags::CMSG_CLOEXEC;
     rustix::net::recvmsg(socket, &mut [IoSliceMut::new(&mut byte)], &mut control, flags)?;
-    let rights = |message| match message {
+    let passed = |message| match message {
         RecvAncillaryMessage::ScmRights(descriptors) => Some(descriptors),
         _ => None,
     };
-    let mut descriptors = control.drain().filter_map(rights).flatten();
+    let mut descriptors = control.drain().filter_map(passed).flatten();
     match (descriptors.next(), descriptors.next()) {
         (Some(client), Some(lifeline)) => Ok(ReceivedConnection { client: client.into(), lifeline }),
         _ => Err(io::Error::new(io::ErrorKind::InvalidData, "a message without a connection")),

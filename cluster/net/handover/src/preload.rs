@@ -1,4 +1,4 @@
-//! The library that a server is started with, and what it finds in its environment.
+//! The library that is preloaded into a server, and the environment that configures it.
 
 use std::fs::{File, Permissions};
 use std::io;
@@ -6,54 +6,55 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::Path;
 
-/// What is preloaded: see `preload/interpose.rs`.
+/// The compiled library; see `preload/interpose.rs`.
 const LIBRARY: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/handover.so"));
 
-/// How a server is told to take connections under a name.
+/// Configures a server to receive the connections that are sent to `name`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Preload {
-    /// What the server is to listen on for them. It never listens there.
-    pub place: SocketAddrV4,
-    /// What it is to say that its clients are connected to.
+    /// The address that the server is configured to listen on. The library intercepts that `bind`.
+    pub bind_address: SocketAddrV4,
+    /// The local address that `getsockname` reports for received connections.
     pub server: SocketAddrV4,
     pub name: String,
-    /// The file of a [`Lease`], by its whole path.
+    /// The absolute path of a [`Lease`] file.
     pub lease: Option<String>,
 }
 
 impl Preload {
-    /// An address that no host has (RFC 5737), for servers that go on without one that they can't listen on.
-    pub const NOWHERE: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
-    /// What the library's file is called that [`Preload::environment`] names.
+    /// An address that no host has (RFC 5737). It suits servers that keep running when they fail to bind one of their
+    /// addresses.
+    pub const PLACEHOLDER_IP: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
+    /// The library's file name in [`Preload::environment`].
     pub const FILE: &str = "handover.so";
 
     pub fn library() -> &'static [u8] {
         LIBRARY
     }
 
-    /// Assignments as `env` takes them, for a server whose folder, with the library in it, is `here`. None where the linker can't
-    /// be told the name: it ends at a space or a colon.
-    pub fn environment(&self, here: &str) -> Option<Vec<String>> {
-        if here.contains([' ', ':', '$']) {
+    /// Returns the arguments of `env` for a server whose `folder` contains the library. Returns None if the path can't
+    /// be passed in `LD_PRELOAD`, which treats spaces, colons and `$` specially.
+    pub fn environment(&self, folder: &str) -> Option<Vec<String>> {
+        if folder.contains([' ', ':', '$']) {
             return None;
         }
         let digits = |address: SocketAddrV4| {
             let bytes = address.ip().octets().into_iter().chain(address.port().to_be_bytes());
             bytes.map(|byte| format!("{byte:02x}")).collect::<String>()
         };
-        let handover = format!("BREAKWATER_HANDOVER={}{}{}", digits(self.place), digits(self.server), self.name);
-        let mut all = vec![format!("LD_PRELOAD={here}/{}", Self::FILE), handover];
+        let handover = format!("BREAKWATER_HANDOVER={}{}{}", digits(self.bind_address), digits(self.server), self.name);
+        let mut all = vec![format!("LD_PRELOAD={folder}/{}", Self::FILE), handover];
         all.extend(self.lease.as_ref().map(|path| format!("BREAKWATER_LEASE={path}")));
         Some(all)
     }
 }
 
-/// Until when a server may use the connections that it was given, which it reads before each use.
+/// The deadline until which a server may use its received connections. The server checks it before each read and write.
 #[derive(Debug)]
 pub struct Lease(File);
 
 impl Lease {
-    /// Ended, until it is extended.
+    /// Creates a lease that is expired until it is extended.
     pub fn create(path: &Path) -> io::Result<Lease> {
         let lease = Lease(File::options().create(true).truncate(false).write(true).open(path)?);
         // The server may run as another user.
@@ -62,7 +63,7 @@ impl Lease {
         Ok(lease)
     }
 
-    /// In milliseconds of the boot clock.
+    /// Sets the deadline, in milliseconds of the boot clock.
     pub fn extend(&self, until_ms: u64) -> io::Result<()> {
         let both = [until_ms.to_ne_bytes(), (!until_ms).to_ne_bytes()].concat();
         self.0.write_all_at(&both, 0)

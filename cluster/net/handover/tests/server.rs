@@ -1,4 +1,5 @@
-//! A server that isn't ours, which this test's own program is in a second process, takes connections that it never accepted.
+//! A server with the preloaded library receives connections that it never accepted. The server is this test program,
+//! run as a second process.
 
 use breakwater_handover::{ConnectionReceiver, Lease, Preload, SentConnection, send_connection};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -9,16 +10,16 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 const SERVES: &str = "BREAKWATER_TEST_SERVES";
-const PLACE: SocketAddrV4 = SocketAddrV4::new(Preload::NOWHERE, 9);
+const BIND_ADDRESS: SocketAddrV4 = SocketAddrV4::new(Preload::PLACEHOLDER_IP, 9);
 const SERVER: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(127, 0, 1, 254), 5432);
 
-/// The server: answers each line with itself, and ends the connection at an empty one.
+/// The server echoes each line, and closes the connection at an empty one.
 #[test]
 fn serves() {
     if std::env::var(SERVES).is_err() {
         return;
     }
-    let listener = TcpListener::bind(PLACE).unwrap();
+    let listener = TcpListener::bind(BIND_ADDRESS).unwrap();
     println!("listening");
     for client in listener.incoming() {
         let Ok(client) = client else { continue };
@@ -30,7 +31,7 @@ fn serves() {
                 (&client).write_all(line.as_bytes()).unwrap();
                 line.clear();
             }
-            // What the other descriptor belongs to is what was accepted.
+            // The lifeline belongs to the accepted descriptor, so its clone is closed first.
             drop(lines);
             drop(client);
         });
@@ -57,7 +58,7 @@ fn start(folder: &Path, preload: &Preload) -> Server {
     Server(child)
 }
 
-/// A client, and what accepted its connection.
+/// Returns a client and the accepted side of its connection.
 fn pair() -> (TcpStream, TcpStream) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
@@ -65,90 +66,90 @@ fn pair() -> (TcpStream, TcpStream) {
     (client, listener.accept().unwrap().0)
 }
 
-fn says(client: &mut TcpStream, line: &str) -> String {
+fn echo(client: &mut TcpStream, line: &str) -> String {
     client.write_all(line.as_bytes()).unwrap();
-    let mut heard = vec![0; line.len()];
-    client.read_exact(&mut heard).map(|()| String::from_utf8(heard).unwrap()).unwrap_or_default()
+    let mut response = vec![0; line.len()];
+    client.read_exact(&mut response).map(|()| String::from_utf8(response).unwrap()).unwrap_or_default()
 }
 
-async fn given(name: &str) -> (TcpStream, SentConnection) {
+async fn send_new_connection(name: &str) -> (TcpStream, SentConnection) {
     let (client, accepted) = pair();
     (client, send_connection(name, accepted).await.unwrap())
 }
 
 #[tokio::test]
-async fn a_server_serves_connections_that_it_was_given() {
+async fn a_preloaded_server_serves_handed_over_connections() {
     let folder = tempfile();
     let name = format!("breakwater-test/{}", std::process::id());
-    let (mut client, alone) = pair();
-    let (error, mut alone) = send_connection(&name, alone).await.unwrap_err();
+    let (mut client, unsent) = pair();
+    let (error, mut unsent) = send_connection(&name, unsent).await.unwrap_err();
     assert_eq!(error.kind(), std::io::ErrorKind::ConnectionRefused);
-    alone.write_all(b"x").unwrap();
-    assert_eq!(client.read(&mut [0]).unwrap(), 1, "it is still ours");
+    unsent.write_all(b"x").unwrap();
+    assert_eq!(client.read(&mut [0]).unwrap(), 1, "the sender still owns the connection");
     let lease_file = folder.join("lease");
     let lease = Lease::create(&lease_file).unwrap();
     lease.extend(u64::MAX).unwrap();
     let preload = Preload {
-        place: PLACE,
+        bind_address: BIND_ADDRESS,
         server: SERVER,
         name: name.clone(),
         lease: Some(lease_file.to_str().unwrap().to_owned()),
     };
     let server = start(&folder, &preload);
 
-    let (mut client, mut held) = given(&name).await;
-    assert_eq!(says(&mut client, "hello\n"), "hello\n");
-    // The server closes it: its giver learns of that, and lets go of it.
+    let (mut client, mut sent) = send_new_connection(&name).await;
+    assert_eq!(echo(&mut client, "hello\n"), "hello\n");
+    // The server closes the connection, and the sender is notified.
     client.write_all(b"\n").unwrap();
-    held.closed().await;
-    drop(held);
+    sent.closed().await;
+    drop(sent);
     assert_eq!(client.read(&mut [0]).unwrap(), 0);
 
-    // Its giver ends it.
-    let (mut client, mut held) = given(&name).await;
-    assert_eq!(says(&mut client, "hello\n"), "hello\n");
-    held.close();
+    // The sender closes the connection.
+    let (mut client, mut sent) = send_new_connection(&name).await;
+    assert_eq!(echo(&mut client, "hello\n"), "hello\n");
+    sent.close();
     assert_eq!(client.read(&mut [0]).unwrap(), 0);
-    held.closed().await;
+    sent.closed().await;
 
-    // Nothing is said after the lease.
-    let (mut client, mut held) = given(&name).await;
-    assert_eq!(says(&mut client, "hello\n"), "hello\n");
+    // The server sends nothing after the lease has expired.
+    let (mut client, mut sent) = send_new_connection(&name).await;
+    assert_eq!(echo(&mut client, "hello\n"), "hello\n");
     lease.extend(1).unwrap();
     client.write_all(b"hello\n").unwrap();
-    held.closed().await;
-    drop(held);
+    sent.closed().await;
+    drop(sent);
     assert_eq!(client.read(&mut [0]).unwrap_or(0), 0);
     lease.extend(u64::MAX).unwrap();
 
-    // A socket of another kind isn't taken.
+    // A socket that isn't TCP is rejected.
     let (ours, theirs) = std::os::unix::net::UnixStream::pair().unwrap();
-    let mut held = send_connection(&name, OwnedFd::from(theirs).into()).await.unwrap();
-    held.closed().await;
-    drop((ours, held));
+    let mut sent = send_connection(&name, OwnedFd::from(theirs).into()).await.unwrap();
+    sent.closed().await;
+    drop((ours, sent));
 
     // The server dies.
-    let (mut client, mut held) = given(&name).await;
-    assert_eq!(says(&mut client, "hello\n"), "hello\n");
+    let (mut client, mut sent) = send_new_connection(&name).await;
+    assert_eq!(echo(&mut client, "hello\n"), "hello\n");
     drop(server);
-    held.closed().await;
+    sent.closed().await;
     std::fs::remove_dir_all(folder).unwrap();
 }
 
 #[tokio::test]
-async fn a_connection_passes_through_a_process_of_ours() {
+async fn a_receiver_gets_the_connection_and_its_lifeline() {
     let name = format!("breakwater-test/taker-{}", std::process::id());
-    let taker = ConnectionReceiver::bind(&name).unwrap();
-    let (mut client, mut held) = given(&name).await;
-    let mut taken = taker.recv().await.unwrap();
-    taken.client.write_all(b"hello").unwrap();
-    let mut heard = [0; 5];
-    client.read_exact(&mut heard).unwrap();
-    assert_eq!(&heard, b"hello");
-    let open = tokio::time::timeout(Duration::from_millis(20), held.closed()).await;
-    assert!(open.is_err(), "it lives as long as its lifeline");
-    drop(taken);
-    held.closed().await;
+    let receiver = ConnectionReceiver::bind(&name).unwrap();
+    let (mut client, mut sent) = send_new_connection(&name).await;
+    let mut received = receiver.recv().await.unwrap();
+    received.client.write_all(b"hello").unwrap();
+    let mut response = [0; 5];
+    client.read_exact(&mut response).unwrap();
+    assert_eq!(&response, b"hello");
+    let open = tokio::time::timeout(Duration::from_millis(20), sent.closed()).await;
+    assert!(open.is_err(), "the connection is open while its lifeline exists");
+    drop(received);
+    sent.closed().await;
 }
 
 fn tempfile() -> std::path::PathBuf {

@@ -1,5 +1,5 @@
-//! The start of a node that has no store of the region's own, as a kms-node, a sql-node or a dax-node: it is certified, waits until
-//! the control store knows nodes of its kind, serves calls, and says where it is.
+//! Starts a node that hosts no Raft group, such as a kms-node, sql-node or dax-node. The node obtains a certificate,
+//! waits until the control nodes support its kind, serves calls, and registers its address.
 //!
 //! This crate must not: know what the node does.
 
@@ -19,8 +19,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-const START_MAX: Duration = Duration::from_secs(3_600);
-const ATTEMPT: Duration = Duration::from_secs(1);
+const START_TIMEOUT: Duration = Duration::from_secs(3_600);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct JoiningNode {
     common: Common,
@@ -33,7 +33,7 @@ pub struct JoiningNode {
 }
 
 impl JoiningNode {
-    /// Has a control node certify this host. `peers`: nodes beside control nodes that it calls from the start on.
+    /// Obtains this host's certificate from a control node. `peers` are the other nodes that it calls during start-up.
     #[boxed]
     pub async fn with_certificate(
         common: &Common,
@@ -53,7 +53,7 @@ impl JoiningNode {
             join: common.join.iter().map(|j| (j.name.clone(), j.address)).collect(),
             clock: common.clock(),
         };
-        pages.not_ready("waits for a control node to certify this host");
+        pages.not_ready("waiting for a certificate from a control node");
         let certificate = joining.credentials().await?;
         tokio::spawn(joining.keep_renewed(certificate.clone(), None));
         pages.register(|registry| registry.register_collector(Box::new(CertificateMetrics(certificate.clone()))));
@@ -66,42 +66,39 @@ impl JoiningNode {
         Ok(JoiningNode { common: common.clone(), kind, certificate, transport, meta, control })
     }
 
-    /// Returns when the control store is there, and all control nodes know nodes of this kind.
+    /// Returns when the control store is available and all control nodes support this kind of node.
     #[boxed]
     pub async fn wait_for_control_store(&self, pages: &Pages) -> Result<()> {
         if control_is_older(&self.transport, &self.control).await {
-            // Nobody asks it for anything before they are replaced: an upgrade needn't wait for it.
+            // No requests arrive until the control nodes are upgraded, so the upgrade needn't wait for this node.
             let kind = self.kind.binary();
-            tracing::warn!(
-                kind,
-                "control nodes of an earlier version don't know this kind of node: it serves when all are replaced"
-            );
+            tracing::warn!(kind, "older control nodes don't support this kind of node, waiting for their upgrade");
             pages.ready();
             while control_is_older(&self.transport, &self.control).await {
-                tokio::time::sleep(ATTEMPT).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
-        pages.not_ready("waits for the control store");
+        pages.not_ready("waiting for the control store");
         wait_for_first_format(&self.meta).await;
-        formats::declare(&self.meta, &self.common.name, Instant::now() + START_MAX).await?;
+        formats::declare(&self.meta, &self.common.name, Instant::now() + START_TIMEOUT).await?;
         Ok(())
     }
 
-    /// Answers other nodes until this one stops.
+    /// Serves calls from other nodes until this node stops.
     #[boxed]
     pub async fn serve(&self, mut stopping: watch::Receiver<bool>) -> Result<()> {
         let rpc = Listener::bind(self.common.at(self.common.rpc_port)).await.context("rpc port")?;
         tokio::spawn(self.transport.clone().serve(
             rpc,
             Box::pin(async move {
-                // The sender lives until this node ends.
+                // The sender lives until this node exits.
                 let _ = stopping.wait_for(|s| *s).await;
             }),
         ));
         Ok(())
     }
 
-    /// Tells the control store where this node is: it is asked from then on.
+    /// Registers this node's address in the control store, after which other nodes call it.
     #[boxed]
     pub async fn announce(&self) -> Result<()> {
         let rpc = SocketAddr::new(self.common.address, self.common.rpc_port);
@@ -109,7 +106,7 @@ impl JoiningNode {
         let record = NodeRecord { name, kind: self.kind, zone, rpc, raft_id: 0 };
         let value = records::to_stored(&record).map_err(anyhow::Error::msg)?;
         let txn = Txn { success: vec![Op::put(records::node_key(&self.common.name), value)], ..Txn::default() };
-        self.meta.txn(txn, Instant::now() + START_MAX).await?;
+        self.meta.txn(txn, Instant::now() + START_TIMEOUT).await?;
         Ok(())
     }
 }

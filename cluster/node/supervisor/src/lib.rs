@@ -1,5 +1,5 @@
-//! What nodes share that run servers of other projects, as PostgreSQL and Redis: the records that say what each server is to be, a
-//! task for each, their programs under a user of their own, and questions to other hosts.
+//! Shared code of the nodes that supervise third-party servers such as PostgreSQL and Redis: the records of desired
+//! state, one task per server, running programs as an unprivileged user, and calls to other hosts.
 //!
 //! This crate must not: know what the servers are.
 

@@ -1,4 +1,4 @@
-//! Other hosts: where they are, and what they answer.
+//! The addresses of other hosts, and calls to their nodes.
 
 use breakwater_meta::records::{NODES, NodeRecord, from_message, from_stored, node_key, to_stored};
 use breakwater_meta::{MetaClient, Mirror};
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 pub struct Peers {
     pub transport: Arc<Transport>,
-    /// Of the region's nodes.
+    /// The records of the region's nodes.
     pub nodes: Arc<Mirror>,
 }
 
@@ -38,42 +38,41 @@ impl Peers {
         self.record(node).ok().map(|record| record.rpc.ip())
     }
 
-    /// Asks another host's node.
-    pub async fn call<Q: Serialize, A: DeserializeOwned>(
+    pub async fn call<Req: Serialize, Resp: DeserializeOwned>(
         &self,
         node: &NodeName,
-        question: &Q,
-        limit: Duration,
-    ) -> Result<A, String> {
+        request: &Req,
+        timeout: Duration,
+    ) -> Result<Resp, String> {
         self.transport.set_address(node, self.record(node)?.rpc);
-        let payload = Bytes::from(to_stored(question)?);
-        let answer = self.transport.call(node, Kind::Engines, 0, payload, Instant::now() + limit).await;
-        from_message(&answer.map_err(|e| format!("{node}: {e}"))?)
+        let payload = Bytes::from(to_stored(request)?);
+        let response = self.transport.call(node, Kind::Engines, 0, payload, Instant::now() + timeout).await;
+        from_message(&response.map_err(|e| format!("{node}: {e}"))?)
     }
 
-    /// Asks these nodes, as the control nodes, one after another until one can answer. `failure`: why an answer is none.
-    pub async fn call_any<Q: Serialize, A: DeserializeOwned>(
+    /// Calls the nodes in turn until one succeeds. `failure` returns the reason if a response reports a failure.
+    pub async fn call_any<Req: Serialize, Resp: DeserializeOwned>(
         &self,
         nodes: &[NodeName],
-        question: &Q,
-        limit: Duration,
-        failure: impl Fn(&A) -> Option<String>,
-    ) -> Result<A, String> {
-        let payload = Bytes::from(to_stored(question)?);
-        let mut last = "there is no node to ask".to_owned();
+        request: &Req,
+        timeout: Duration,
+        failure: impl Fn(&Resp) -> Option<String>,
+    ) -> Result<Resp, String> {
+        let payload = Bytes::from(to_stored(request)?);
+        let mut last_error = "there is no node to ask".to_owned();
         for node in nodes {
-            let answer = self.transport.call(node, Kind::Engines, 0, payload.clone(), Instant::now() + limit).await;
-            last = match answer {
-                Ok(answer) => {
-                    let answer = from_message(&answer)?;
-                    match failure(&answer) {
-                        Some(why) => format!("{node}: {why}"),
-                        None => return Ok(answer),
+            let response = self.transport.call(node, Kind::Engines, 0, payload.clone(), Instant::now() + timeout).await;
+            last_error = match response {
+                Ok(response) => {
+                    let response = from_message(&response)?;
+                    match failure(&response) {
+                        Some(reason) => format!("{node}: {reason}"),
+                        None => return Ok(response),
                     }
                 }
                 Err(e) => format!("{node}: {e}"),
             };
         }
-        Err(last)
+        Err(last_error)
     }
 }

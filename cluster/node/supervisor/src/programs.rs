@@ -1,8 +1,9 @@
-//! Programs of servers, which run as a user of their own where this process is root's.
+//! Runs the servers' programs, as an unprivileged user if this process runs as root.
 //!
-//! That user may not be able to reach a region's folder, as below `/root`. Its programs then see the one folder that they need at
-//! [`HERE`], in a mount namespace of their own. There `/dev/null` is mended too where others can't write to it: a linker that root
-//! has told to write there leaves it so, and programs fail.
+//! That user may be unable to access the region's folder, for example under `/root`. The program then runs in a private
+//! mount namespace, with the one folder that it needs mounted at [`MOUNT_POINT`]. The namespace also gets a new
+//! `/dev/null` if the host's isn't world-writable: a linker that root ran with that output path leaves it so, which
+//! breaks programs.
 
 use breakwater_handover::Preload;
 use std::ffi::OsStr;
@@ -14,10 +15,10 @@ use std::process::Stdio;
 use std::time::Duration;
 use tokio::process::Command;
 
-const HERE: &str = "/mnt";
+const MOUNT_POINT: &str = "/mnt";
 const NULL: &str = "/dev/null";
 const ENV: &str = "/usr/bin/env";
-const MOUNT: &str = r#"
+const MOUNT_SCRIPT: &str = r#"
 [ "$(stat -c %a /dev/null)" = 666 ] ||
   { mount -t tmpfs tmpfs /mnt && mknod -m 666 /mnt/null c 1 3 && mount --bind /mnt/null /dev/null; } &&
   mount --bind "$0" /mnt && exec "$@""#;
@@ -28,18 +29,18 @@ pub struct User {
     gid: u32,
 }
 
-/// Those of one folder.
+/// The programs in one `bin` folder.
 #[derive(Clone, Debug)]
 pub struct Programs {
     bin: PathBuf,
-    /// Who runs them, if not the user that runs this.
+    /// The user to run them as. None means the user of this process.
     user: Option<User>,
-    /// Their servers end with this process.
-    ends_with_us: bool,
+    /// The servers are killed when this process exits.
+    dies_with_parent: bool,
 }
 
 impl User {
-    /// The one with this name, or none where this process isn't root's: then servers run as the user that it has.
+    /// Looks up a user by name. Returns None if this process isn't root, because servers then run as the current user.
     pub fn to_run_as(name: &str) -> Result<Option<User>, String> {
         if !rustix::process::geteuid().is_root() {
             return Ok(None);
@@ -47,8 +48,8 @@ impl User {
         let users = fs::read_to_string("/etc/passwd").map_err(|e| format!("/etc/passwd: {e}"))?;
         let find = |line: &str| {
             let mut fields = line.split(':');
-            let (known, uid, gid) = (fields.next()?, fields.nth(1)?.parse().ok()?, fields.next()?.parse().ok()?);
-            (known == name).then_some(User { uid, gid })
+            let (existing, uid, gid) = (fields.next()?, fields.nth(1)?.parse().ok()?, fields.next()?.parse().ok()?);
+            (existing == name).then_some(User { uid, gid })
         };
         let found = users.lines().find_map(find);
         found.map(Some).ok_or_else(|| format!("it isn't run as root, and there is no user {name}"))
@@ -57,41 +58,44 @@ impl User {
 
 impl Programs {
     pub fn new(bin: PathBuf, user: Option<User>) -> Self {
-        Programs { bin, user, ends_with_us: false }
+        Programs { bin, user, dies_with_parent: false }
     }
 
-    /// As they are, but for servers that must not go on without this process.
+    /// Makes the kernel kill the servers when this process exits.
     pub fn killed_with_parent(self) -> Self {
-        Programs { ends_with_us: true, ..self }
+        Programs { dies_with_parent: true, ..self }
     }
 
     pub fn bin(&self) -> &Path {
         &self.bin
     }
 
-    fn reaches(&self, folder: &Path) -> bool {
-        let is_open = |path: &Path, to: u32| fs::metadata(path).is_ok_and(|found| found.mode() & to != 0);
+    fn is_accessible(&self, folder: &Path) -> bool {
+        let has_permission =
+            |path: &Path, bits: u32| fs::metadata(path).is_ok_and(|metadata| metadata.mode() & bits != 0);
         self.user.is_none()
-            || (folder.ancestors().skip(1).all(|folder| is_open(folder, 0o001)) && is_open(Path::new(NULL), 0o002))
+            || (folder.ancestors().skip(1).all(|folder| has_permission(folder, 0o001))
+                && has_permission(Path::new(NULL), 0o002))
     }
 
-    /// Gives what this process wrote to who runs the programs.
-    pub fn own(&self, path: &Path) -> io::Result<()> {
+    /// Transfers a file to the user that runs the programs.
+    pub fn chown(&self, path: &Path) -> io::Result<()> {
         self.user.map_or(Ok(()), |user| chown(path, Some(user.uid), Some(user.gid)))
     }
 
-    /// Writes a file that only they read.
+    /// Atomically writes a file that only the programs' user can read.
     pub fn write(&self, folder: &Path, name: &str, text: &[u8]) -> io::Result<()> {
         let (path, part) = (folder.join(name), folder.join(format!("{name}.part")));
         let written = fs::write(&part, text)
             .and_then(|()| fs::set_permissions(&part, fs::Permissions::from_mode(0o600)))
-            .and_then(|()| self.own(&part))
+            .and_then(|()| self.chown(&part))
             .and_then(|()| fs::rename(&part, path));
         // On a full disk, a partial file would hold space that smaller files need.
         written.inspect_err(|_| drop(fs::remove_file(&part)))
     }
 
-    /// Gives a server the host's own certificate, with which it also connects to others. True where it is another one than before.
+    /// Copies the host's certificate into a server's folder, for use as server and as client. Returns true if it has
+    /// changed.
     pub fn install_certificate(&self, folder: &Path, identity: &Path) -> io::Result<bool> {
         let mut changed = false;
         for (from, to) in [("ca.pem", "ca.crt"), ("node.pem", "server.crt"), ("node.key", "server.key")] {
@@ -104,75 +108,82 @@ impl Programs {
         Ok(changed)
     }
 
-    /// A program, and how it has to name the folder.
+    /// Returns the command for a program, and the path under which the program sees `folder`.
     pub fn command(&self, folder: &Path, program: &str) -> (Command, String) {
         let path = self.bin.join(program);
-        let mut before: Vec<String> = Vec::new();
+        let mut wrapper: Vec<String> = Vec::new();
         if let Some(user) = self.user {
-            before.extend([
+            wrapper.extend([
                 format!("--reuid={}", user.uid),
                 format!("--regid={}", user.gid),
                 "--clear-groups".to_owned(),
             ]);
         }
-        if self.ends_with_us {
-            before.push("--pdeathsig=KILL".to_owned());
+        if self.dies_with_parent {
+            wrapper.push("--pdeathsig=KILL".to_owned());
         }
-        if before.is_empty() {
+        if wrapper.is_empty() {
             return (Command::new(path), folder.display().to_string());
         }
-        before.insert(0, "setpriv".to_owned());
-        before.push("--".to_owned());
-        let before = before.iter().map(OsStr::new);
-        if self.reaches(folder) {
+        wrapper.insert(0, "setpriv".to_owned());
+        wrapper.push("--".to_owned());
+        let wrapper = wrapper.iter().map(OsStr::new);
+        if self.is_accessible(folder) {
             let mut command = Command::new("setpriv");
-            command.args(before.skip(1)).arg(path);
+            command.args(wrapper.skip(1)).arg(path);
             return (command, folder.display().to_string());
         }
         let mut command = Command::new("unshare");
-        command.args(["--mount", "--propagation", "private", "--", "sh", "-c", MOUNT]);
-        command.arg(folder).args(before).arg(path);
-        (command, HERE.to_owned())
+        command.args(["--mount", "--propagation", "private", "--", "sh", "-c", MOUNT_SCRIPT]);
+        command.arg(folder).args(wrapper).arg(path);
+        (command, MOUNT_POINT.to_owned())
     }
 
-    /// The same for a server that is to take connections which this host has accepted. Where its folder is full, or can't be named to the
-    /// linker, it's an ordinary one.
+    /// Like [`Programs::command`], for a server that receives handed-over connections. The server runs without the
+    /// preloaded library if its disk is full, or if the folder's path can't be passed to the dynamic linker.
     pub fn server(
         &self,
         folder: &Path,
         program: &str,
         preload: impl FnOnce(&str) -> Option<Preload>,
     ) -> (Command, String) {
-        let (mut command, here) = self.command(folder, ENV);
-        if let Some(environment) = preload(&here).and_then(|preload| preload.environment(&here)) {
-            let is_there = fs::read(folder.join(Preload::FILE)).is_ok_and(|known| known == Preload::library());
-            match if is_there { Ok(()) } else { self.write(folder, Preload::FILE, Preload::library()) } {
+        let (mut command, visible_dir) = self.command(folder, ENV);
+        if let Some(environment) = preload(&visible_dir).and_then(|preload| preload.environment(&visible_dir)) {
+            let is_current = fs::read(folder.join(Preload::FILE)).is_ok_and(|existing| existing == Preload::library());
+            match if is_current { Ok(()) } else { self.write(folder, Preload::FILE, Preload::library()) } {
                 Ok(()) => drop(command.args(environment)),
-                Err(e) => tracing::warn!(program, error = %e, "connections can't be handed over, only forwarded"),
+                Err(e) => {
+                    tracing::warn!(program, error = %e, "failed to install handover library, connections will be proxied")
+                }
             }
         }
         command.arg(self.bin.join(program));
-        (command, here)
+        (command, visible_dir)
     }
 
-    /// Runs one to its end. `arguments` are given how the folder is named.
+    /// Runs a program to completion and returns its output. `arguments` receives the path under which it sees `folder`.
     pub async fn run(
         &self,
         folder: &Path,
         program: &str,
         arguments: impl Fn(&str) -> Vec<String>,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<String, String> {
-        let (mut command, here) = self.command(folder, program);
-        command.args(arguments(&here)).stdin(Stdio::null()).kill_on_drop(true).current_dir("/").env("LC_ALL", "C");
-        let output = tokio::time::timeout(limit, command.output()).await;
+        let (mut command, visible_dir) = self.command(folder, program);
+        command
+            .args(arguments(&visible_dir))
+            .stdin(Stdio::null())
+            .kill_on_drop(true)
+            .current_dir("/")
+            .env("LC_ALL", "C");
+        let output = tokio::time::timeout(timeout, command.output()).await;
         let output = output.map_err(|_| format!("{program} takes too long"))?;
         let output = output.map_err(|e| format!("{program}: {e}"))?;
         match output.status.success() {
             true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
             false => {
-                let told = String::from_utf8_lossy(&output.stderr);
-                let last = told.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("no reason given");
+                let stderr = String::from_utf8_lossy(&output.stderr);
+                let last = stderr.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("no reason given");
                 Err(format!("{program}: {last}"))
             }
         }

@@ -1,4 +1,4 @@
-//! Records of servers as a host acts on them: mirrored, and never older than what this host has read or written itself.
+//! The servers' records on a host: mirrored, but never older than what this host has read or written itself.
 
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Compare, MetaClient, MetaError, Mirror, Op, Txn};
@@ -10,17 +10,18 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-const PATIENCE: Duration = Duration::from_secs(3);
+const STORE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Records by their ids, each with its revision.
 type Newest<T> = BTreeMap<String, (u64, Option<T>)>;
 
 pub struct Records<T> {
     meta: MetaClient,
-    /// A record's key is this with its id.
+    /// A record's key is this prefix plus its id.
     prefix: &'static [u8],
     pub mirror: Arc<Mirror>,
-    /// As this node has read or written them after its mirror heard of them: it must not act on older ones.
+    /// Records that this node has read or written directly, until the mirror catches up. It must not act on older
+    /// versions.
     newest: Mutex<Newest<T>>,
 }
 
@@ -33,18 +34,18 @@ impl<T: Clone + Serialize + DeserializeOwned> Records<T> {
         [self.prefix, id.as_bytes()].concat()
     }
 
-    /// As the mirror has them; what can't be read is left out.
+    /// Returns the mirrored records, skipping unreadable ones.
     pub fn all(&self) -> Vec<T> {
         self.mirror.scan_prefix(self.prefix).iter().filter_map(|entry| from_stored(&entry.value).ok()).collect()
     }
 
-    /// A record with its revision. None where it is gone.
+    /// Returns a record with its revision, or None if it doesn't exist.
     pub fn get(&self, id: &str) -> Result<Option<(u64, T)>, String> {
         let mirrored = self.mirror.get(&self.key(id));
-        let seen = mirrored.as_ref().map_or(self.mirror.revision(), |entry| entry.mod_revision);
+        let mirror_revision = mirrored.as_ref().map_or(self.mirror.revision(), |entry| entry.mod_revision);
         let mut newest = self.newest.lock();
         if let Some((revision, record)) = newest.get(id) {
-            if *revision > seen {
+            if *revision > mirror_revision {
                 return Ok(record.clone().map(|record| (*revision, record)));
             }
             newest.remove(id);
@@ -52,9 +53,9 @@ impl<T: Clone + Serialize + DeserializeOwned> Records<T> {
         mirrored.map(|entry| Ok((entry.mod_revision, from_stored(&entry.value)?))).transpose()
     }
 
-    /// Reads the record where it is certain.
+    /// Refreshes a record with a linearizable read.
     pub async fn read(&self, id: &str) -> Result<(), String> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + STORE_TIMEOUT;
         let revision = self.meta.revision(deadline).await.map_err(|e| e.to_string())?;
         let entry = self.meta.get(&self.key(id), deadline).await.map_err(|e| e.to_string())?;
         let read = match entry {
@@ -65,25 +66,26 @@ impl<T: Clone + Serialize + DeserializeOwned> Records<T> {
         Ok(())
     }
 
-    /// As [`Records::write`], of several records: all are written, or none.
+    /// Like [`Records::write`], but writes several records atomically.
     pub async fn write_all(&self, all: &[(&str, u64, &T)]) -> Result<bool, MetaError> {
         let (mut compares, mut success) = (Vec::new(), Vec::new());
         for (id, revision, record) in all {
-            let (at, value) = (self.key(id), to_stored(*record).map_err(MetaError::Invalid)?);
-            compares.push(Compare::ModRevision(at.clone(), *revision));
-            success.push(Op::put(at, value));
+            let (key, value) = (self.key(id), to_stored(*record).map_err(MetaError::Invalid)?);
+            compares.push(Compare::ModRevision(key.clone(), *revision));
+            success.push(Op::put(key, value));
         }
-        let done = self.meta.txn(Txn { compares, success, failure: vec![] }, Instant::now() + PATIENCE).await?;
-        if done.succeeded {
+        let response =
+            self.meta.txn(Txn { compares, success, failure: vec![] }, Instant::now() + STORE_TIMEOUT).await?;
+        if response.succeeded {
             let written =
-                all.iter().map(|(id, _, record)| ((*id).to_owned(), (done.revision, Some((*record).clone()))));
+                all.iter().map(|(id, _, record)| ((*id).to_owned(), (response.revision, Some((*record).clone()))));
             self.newest.lock().extend(written);
         }
-        Ok(done.succeeded)
+        Ok(response.succeeded)
     }
 
-    /// Writes the record if it is still that of this revision. False where it was another one. An error leaves open whether it
-    /// is written: then [`Records::read`] says what holds.
+    /// Writes the record if it still has this revision, and returns false otherwise. After an error the outcome is
+    /// unknown, and [`Records::read`] resolves it.
     pub async fn write(&self, id: &str, revision: u64, record: &T) -> Result<bool, MetaError> {
         self.write_all(&[(id, revision, record)]).await
     }

@@ -1,4 +1,4 @@
-//! A task for each server of a host.
+//! Runs one task for each server of a host.
 
 use std::collections::{BTreeSet, HashMap};
 use std::future::Future;
@@ -6,36 +6,36 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-/// Where a record changes, this is looked at again at once.
-const LOOK: Duration = Duration::from_secs(5);
-/// Before a task that panicked is started again.
+/// A change to a record also triggers a scan.
+const RESCAN_INTERVAL: Duration = Duration::from_secs(5);
+/// The delay before a task that panicked is restarted.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 
-/// Each of those that are wanted has a task, until that ends. Returns when this node stops and all have ended.
+/// Keeps a task running for each desired key. Returns when this node is stopping and all tasks have finished.
 pub async fn supervise_all<K, F>(
     mut changed: watch::Receiver<u64>,
     mut stopping: watch::Receiver<bool>,
-    wanted: impl Fn() -> BTreeSet<K>,
-    tend: impl Fn(K) -> F,
+    desired: impl Fn() -> BTreeSet<K>,
+    supervise: impl Fn(K) -> F,
 ) where
     K: Clone + Ord + Send + 'static,
     F: Future<Output = ()> + Send + 'static,
 {
     let mut tasks = JoinSet::new();
-    let mut tended = BTreeSet::new();
+    let mut running = BTreeSet::new();
     let mut keys = HashMap::new();
     while !*stopping.borrow() {
-        for key in wanted() {
-            if tended.insert(key.clone()) {
-                keys.insert(tasks.spawn(tend(key.clone())).id(), key);
+        for key in desired() {
+            if running.insert(key.clone()) {
+                keys.insert(tasks.spawn(supervise(key.clone())).id(), key);
             }
         }
         tokio::select! {
             _ = changed.changed() => {}
-            Some(ended) = tasks.join_next_with_id() => match ended {
+            Some(finished) = tasks.join_next_with_id() => match finished {
                 Ok((id, ())) => {
                     if let Some(key) = keys.remove(&id) {
-                        tended.remove(&key);
+                        running.remove(&key);
                     }
                 }
                 Err(e) => {
@@ -47,7 +47,7 @@ pub async fn supervise_all<K, F>(
                 }
             },
             _ = stopping.wait_for(|stopping| *stopping) => {}
-            () = tokio::time::sleep(LOOK) => {}
+            () = tokio::time::sleep(RESCAN_INTERVAL) => {}
         }
     }
     while tasks.join_next().await.is_some() {}

@@ -1,7 +1,7 @@
-//! Gives a server its parameters, users and certificate. A value that it rejects is reported, and holds up nothing else.
+//! Applies parameters, users and the certificate to a server. A rejected value is reported, and blocks nothing else.
 
-use super::{Member, Told, told};
-use crate::door::Gate;
+use super::{AppliedConfig, Member, config_of};
+use crate::proxy::Fence;
 use crate::server::Server;
 use crate::{cluster, memcached, redis};
 use breakwater_cache_contract::servers::{CacheRecord, Engine, problem};
@@ -28,22 +28,22 @@ impl Member {
     /// The log of a server that is about to start, rotated if it is large.
     fn log_file(&self) -> PathBuf {
         let log = self.host.log.join(format!("{}-{}.log", self.key.0, self.key.1));
-        if fs::metadata(&log).is_ok_and(|found| found.len() > LOG_BYTES_MAX) {
+        if fs::metadata(&log).is_ok_and(|metadata| metadata.len() > LOG_BYTES_MAX) {
             let _ = fs::rename(&log, log.with_extension("log.1"));
         }
         log
     }
 
-    /// Starts the process, and returns what its configuration file holds.
+    /// Starts Redis, and returns the configuration that it was started with.
     pub(super) async fn launch_redis(
         &self,
         programs: &Programs,
         record: &CacheRecord,
-    ) -> Result<(Server, Told), String> {
+    ) -> Result<(Server, AppliedConfig), String> {
         let (n, host) = (self.key.1, &self.host);
-        let (_, here) = programs.command(&self.folder, "");
+        let (_, visible_dir) = programs.command(&self.folder, "");
         let write_config = |record: &CacheRecord| {
-            let mut config = redis::config(record, n, host.address, &here);
+            let mut config = redis::config(record, n, host.address, &visible_dir);
             if record.shard.is_some() {
                 config += &cluster::config(record, n, host.address, &host.published);
             }
@@ -53,21 +53,22 @@ impl Member {
         let (address, log) = (SocketAddr::new(host.address, record.client_port(n)), self.log_file());
         write_config(record)?;
         match Server::start_redis(programs, &self.folder, address, &log).await {
-            Ok(server) => return Ok((server, told(record))),
+            Ok(server) => return Ok((server, config_of(record))),
             Err(e) if e.exit_code.is_none() => return Err(e.into()),
             Err(_) => {}
         }
-        // One bad value makes Redis reject the file. `configure` then sets the parameters one by one, and finds that value.
+        // One bad value makes Redis reject the file. `configure` then sets the parameters one by one, and finds that
+        // value.
         let bare = CacheRecord { settings: Vec::new(), ..record.clone() };
         write_config(&bare)?;
-        Ok((Server::start_redis(programs, &self.folder, address, &log).await?, told(&bare)))
+        Ok((Server::start_redis(programs, &self.folder, address, &log).await?, config_of(&bare)))
     }
 
-    /// Applies what Redis takes without a restart.
+    /// Applies the changes that Redis accepts without a restart.
     pub(super) async fn configure(&mut self, record: &CacheRecord) -> Result<(), String> {
         self.renew_certificate().await?;
-        let desired = told(record);
-        let Some((settings, memory, users)) = self.told.as_ref().filter(|applied| **applied != desired) else {
+        let desired = config_of(record);
+        let Some((settings, memory, users)) = self.applied.as_ref().filter(|applied| **applied != desired) else {
             return Ok(());
         };
         let (session, mut rejected) = (self.session()?, self.rejected.clone());
@@ -87,7 +88,7 @@ impl Member {
         if *users != desired.2 {
             session.set_users(&desired.2).await?;
         }
-        (self.told, self.rejected) = (Some(desired), rejected);
+        (self.applied, self.rejected) = (Some(desired), rejected);
         Ok(())
     }
 
@@ -108,16 +109,16 @@ impl Member {
         Ok(())
     }
 
-    /// For the member's report.
+    /// Describes the rejected parameters for the member's report.
     pub(super) fn parameter_problem(&self) -> Option<String> {
         let errors: Vec<&str> = self.rejected.values().map(String::as_str).collect();
         (!errors.is_empty()).then(|| format!("{}{}", problem::PARAMETERS, errors.join("; ")))
     }
 
     pub(super) async fn run_memcached(&mut self, record: &CacheRecord) -> Result<(), String> {
-        let desired = told(record);
-        if self.told.as_ref().is_some_and(|applied| *applied != desired) {
-            self.end().await;
+        let desired = config_of(record);
+        if self.applied.as_ref().is_some_and(|applied| *applied != desired) {
+            self.kill().await;
         }
         // The same arguments would be rejected again.
         if let Some(problem) = self.parameter_problem() {
@@ -127,24 +128,24 @@ impl Member {
             return Ok(());
         }
         let programs = self.host.engines.programs(Engine::Memcached)?;
-        programs.own(&self.folder).map_err(|e| e.to_string())?;
+        programs.chown(&self.folder).map_err(|e| e.to_string())?;
         let (arguments, log) = (|_: &str| memcached::arguments(record), self.log_file());
         match Server::start(&programs, &self.folder, "memcached", arguments, memcached::SOCKET, &log).await {
             Ok(server) => {
                 self.server = Some(server);
-                self.let_in(Some(Gate::open()));
+                self.set_fence(Some(Fence::open()));
                 self.report(|report| (report.is_running, report.problem) = (true, None));
             }
             Err(e) if e.exit_code == Some(EX_USAGE) => {
                 // memcached doesn't name the parameter.
                 let settings: Vec<String> =
                     record.settings.iter().map(|(name, value)| format!("{name}={value}")).collect();
-                let error = format!("memcached doesn't start with {}; {} says why", settings.join(", "), log.display());
+                let error = format!("memcached doesn't start with {}; see {}", settings.join(", "), log.display());
                 self.rejected.insert(String::new(), error);
             }
             Err(e) => return Err(e.into()),
         }
-        self.told = Some(desired);
+        self.applied = Some(desired);
         Ok(())
     }
 }

@@ -1,10 +1,10 @@
-//! How a replica gets its files: rewound, or copied from its primary.
+//! Provides a replica's files, by rewinding them or by copying the primary's.
 
-use super::{CHECKPOINT, Database, EVERY, State, TOOL, is_here};
+use super::{CHECKPOINT_TIMEOUT, Database, POLL_INTERVAL, SLOW_OPERATION_TIMEOUT, State, is_assigned_to};
 use crate::ballast;
-use crate::files::Primary;
+use crate::config::Primary;
 use crate::node::Host;
-use crate::server::clean;
+use crate::server::clean_up_stale_server;
 use breakwater_sql_contract::{DatabaseRecord, NodeRequest};
 use breakwater_supervisor::Programs;
 use std::fs;
@@ -13,14 +13,15 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Enough for terabytes. A source that is gone is noticed sooner, by TCP keepalives or by its failover.
-const COPY: Duration = Duration::from_secs(24 * 3_600);
-/// Beside the server's folder. It holds the certificate, since the copy's own folder has to be empty.
+/// This is enough for terabytes. A lost source is detected sooner, by TCP keepalives or by its failover.
+const COPY_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
+/// The folder, next to the server's, that receives a copy. It also holds the certificate, because the copy's own folder
+/// must be empty.
 const STAGING: &str = "copy";
 const DATA: &str = "data";
 
-/// The right to copy a database. The read replicas of one source take turns on each host: a copy costs the source a checkpoint,
-/// a WAL segment and two of its WAL senders.
+/// A permit to copy a database. The read replicas of one source take turns on each host, because a copy costs the
+/// source a checkpoint, a WAL segment and two WAL senders.
 struct CopyPermit {
     host: Arc<Host>,
     /// None for a standby, which doesn't queue behind read replicas.
@@ -38,12 +39,12 @@ impl Drop for CopyPermit {
 impl Database {
     /// None while the copy has to wait: for its backoff, or for another replica's copy.
     fn copy_permit(&self, record: &DatabaseRecord) -> Option<CopyPermit> {
-        let enters = |source: &String| self.host.copying.lock().insert(source.clone());
-        let is_granted = self.backoff.is_due() && record.source.as_ref().is_none_or(enters);
+        let acquire = |source: &String| self.host.copying.lock().insert(source.clone());
+        let is_granted = self.backoff.is_due() && record.source.as_ref().is_none_or(acquire);
         is_granted.then(|| CopyPermit { host: self.host.clone(), source: record.source.clone() })
     }
 
-    /// Gives a replica without usable files a copy. False if that has to wait.
+    /// Copies the source for a replica that has no usable files. Returns false if the copy has to wait.
     pub(super) async fn seed(
         &mut self,
         programs: &Programs,
@@ -54,10 +55,10 @@ impl Database {
         if !self.files.exists() {
             self.require_room()?;
         }
-        // It also shows that the source runs, before this host gives up any files.
+        // The checkpoint also proves that the source is running, before this host discards any files.
         let request = NodeRequest::Checkpoint { id: source.id.clone() };
-        self.host.region.ask(&source.group.primary, &request, CHECKPOINT).await?;
-        if self.full.is_some() {
+        self.host.region.call(&source.group.primary, &request, CHECKPOINT_TIMEOUT).await?;
+        if self.full_since.is_some() {
             self.make_room(record).await?;
         }
         self.report(|report| report.problem = None);
@@ -65,7 +66,7 @@ impl Database {
         self.backoff.attempted();
         copied?;
         self.hold_wal(programs, primary);
-        self.keep(State { generation: source.group.generation, ..State::default() })?;
+        self.save_state(State { generation: source.group.generation, ..State::default() })?;
         Ok(true)
     }
 
@@ -95,29 +96,30 @@ impl Database {
         self.discard(record, reason).await?;
         self.install()?;
         self.hold_wal(programs, primary);
-        self.keep(State { generation: source.group.generation, bounds: self.state.bounds, ..State::default() })
+        self.save_state(State { generation: source.group.generation, limits: self.state.limits, ..State::default() })
     }
 
     /// Stops the server, and marks its files as to be replaced with a copy.
     pub(super) async fn discard(&mut self, record: &DatabaseRecord, reason: &str) -> Result<(), String> {
-        // Until the primary goes on alone, these files may be needed for a failover.
+        // These files may be needed for a failover until the standby is dropped from the record.
         if record.group.standby.as_ref() == Some(&self.host.region.me) {
             self.report(|report| report.timeline = None);
             return Err(format!("the standby {reason}"));
         }
         tracing::warn!(database = self.id, "a replica {reason}: replacing its files with a new copy");
-        self.end().await;
-        (self.silent, self.former, self.received, self.failures) = (None, None, (None, 0), 0);
-        self.keep(State { is_apart: true, ..self.state.clone() })
+        self.kill().await;
+        (self.idle_since, self.previous_timeline, self.received, self.failures) = (None, None, (None, 0), 0);
+        self.save_state(State { may_have_diverged: true, ..self.state.clone() })
     }
 
-    /// A new copy replays what was written during the copy before it connects. By then a busy source would have removed the WAL
-    /// that follows, and each further copy would fail in the same way. The slot ends with `psql`, and `psql` with this node.
+    /// Makes the source retain WAL for a new copy, which first replays what was written during the copy, and only then
+    /// connects. By then a busy source would have removed the next segments, and every later copy would fail in the
+    /// same way. The slot is dropped when `psql` exits, and `psql` exits with this node.
     fn hold_wal(&mut self, programs: &Programs, primary: &Primary) {
         let slot =
             format!("SELECT pg_create_physical_replication_slot('copy_{:016x}', true, true)", rand::random::<u64>());
-        let (mut psql, here) = programs.command(&self.files, "psql");
-        let server = format!("{} dbname=postgres", primary.for_copy().conninfo(&here));
+        let (mut psql, visible_dir) = programs.command(&self.files, "psql");
+        let server = format!("{} dbname=postgres", primary.for_copy().conninfo(&visible_dir));
         psql.args(["-X", "-d", &server, "-c", "SET idle_session_timeout = 0", "-c", &slot, "-f", "-"]);
         psql.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true).current_dir("/");
         match programs.install_certificate(&self.files, &self.host.identity).and_then(|_| psql.spawn()) {
@@ -150,8 +152,8 @@ impl Database {
             (now.group.generation == before.group.generation && !now.is_stopped).then_some(now)
         };
         let superseded = async {
-            while current(source).is_some() && current(record).is_some_and(|now| is_here(&now, &region.me)) {
-                tokio::time::sleep(EVERY).await;
+            while current(source).is_some() && current(record).is_some_and(|now| is_assigned_to(&now, &region.me)) {
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
         tokio::select! {
@@ -162,11 +164,11 @@ impl Database {
 
     /// Removes files that are to be replaced: a full disk has no room for both, nor for what `pg_rewind` writes.
     async fn make_room(&mut self, record: &DatabaseRecord) -> Result<(), String> {
-        self.end().await;
-        self.keep(State { is_apart: true, can_rewind: false, ..self.state.clone() })?;
+        self.kill().await;
+        self.save_state(State { may_have_diverged: true, can_rewind: false, ..self.state.clone() })?;
         let (files, port) = (self.files.clone(), record.port());
         let remove = move || {
-            clean(&files, port);
+            clean_up_stale_server(&files, port);
             if files.exists() { fs::remove_dir_all(&files) } else { Ok(()) }
         };
         let removed = tokio::task::spawn_blocking(remove).await.map_err(|e| e.to_string())?;
@@ -174,38 +176,44 @@ impl Database {
         Err("its disk is full: there is no room for a copy".to_owned())
     }
 
-    /// Makes this host's files those of the primary, from what is there where that is possible.
+    /// Brings this host's files in line with the primary's, by a rewind if possible.
     async fn copy(
         &mut self,
         programs: &Programs,
         record: &DatabaseRecord,
         (source, primary): (&DatabaseRecord, &Primary),
     ) -> Result<(), String> {
-        self.end().await;
+        self.kill().await;
         let failed = |e: std::io::Error| e.to_string();
         let (files, port) = (self.files.clone(), record.port());
-        tokio::task::spawn_blocking(move || clean(&files, port)).await.map_err(|e| e.to_string())?;
-        // A replica's can't be: to do it, its server is started once as a primary, which writes what its source doesn't have.
+        tokio::task::spawn_blocking(move || clean_up_stale_server(&files, port)).await.map_err(|e| e.to_string())?;
+        // A replica's files can't be rewound: `pg_rewind` briefly starts the server as a primary, which writes WAL that
+        // the source doesn't have.
         if self.state.can_rewind {
-            // Interrupted, it leaves files of no use.
-            self.keep(State { can_rewind: false, ..self.state.clone() })?;
+            // An interrupted rewind leaves unusable files.
+            self.save_state(State { can_rewind: false, ..self.state.clone() })?;
             programs.install_certificate(&self.files, &self.host.identity).map_err(failed)?;
-            let server = |here: &str| format!("{} dbname=postgres", primary.for_copy().conninfo(here));
-            let arguments =
-                |here: &str| vec!["-D".to_owned(), here.to_owned(), "--source-server".to_owned(), server(here)];
-            let rewind = programs.run(&self.files, "pg_rewind", arguments, COPY);
+            let server = |visible_dir: &str| format!("{} dbname=postgres", primary.for_copy().conninfo(visible_dir));
+            let arguments = |visible_dir: &str| {
+                vec!["-D".to_owned(), visible_dir.to_owned(), "--source-server".to_owned(), server(visible_dir)]
+            };
+            let rewind = programs.run(&self.files, "pg_rewind", arguments, COPY_TIMEOUT);
             let rewound = self.unless_superseded(record, source, rewind).await?;
             match rewound {
                 Ok(_) => {
-                    // Where nothing had to be rewound, the archive's slot is still there, and would retain WAL for nobody.
+                    // If nothing had to be rewound, the archive's slot still exists, and would retain WAL indefinitely.
                     for slot in fs::read_dir(self.files.join("pg_replslot")).map_err(failed)?.flatten() {
                         fs::remove_dir_all(slot.path()).map_err(failed)?;
                     }
-                    self.wanted = None;
-                    tracing::info!(database = self.id, "a former primary was rewound to its successor");
+                    self.config = None;
+                    tracing::info!(database = self.id, "rewound the previous primary");
                     return Ok(());
                 }
-                Err(why) => tracing::info!(database = self.id, why, "a former primary can't be rewound: it is copied"),
+                Err(error) => tracing::info!(
+                    database = self.id,
+                    error,
+                    "failed to rewind the previous primary, taking a new copy"
+                ),
             }
         }
         let _ = fs::remove_dir_all(&self.files);
@@ -215,9 +223,10 @@ impl Database {
 
     /// Whether the disk can hold a copy beside the files of the running server.
     async fn has_room_for_copy(&mut self) -> Result<bool, String> {
-        let size = self.value("SELECT sum(pg_database_size(oid)) FROM pg_database", TOOL).await?;
+        let size =
+            self.query_value("SELECT sum(pg_database_size(oid)) FROM pg_database", SLOW_OPERATION_TIMEOUT).await?;
         let size: u64 = size.parse().map_err(|_| "a database's size isn't a number".to_owned())?;
-        // As much again for the log that is written meanwhile.
+        // The second half is for the WAL that is written during the copy.
         ballast::has_room(&self.folder, size.saturating_mul(2)).map_err(|e| e.to_string())
     }
 
@@ -233,17 +242,17 @@ impl Database {
         self.remove_staging();
         fs::create_dir_all(staging.join(DATA)).map_err(failed)?;
         for path in [staging.clone(), staging.join(DATA)] {
-            // PostgreSQL refuses others.
+            // PostgreSQL rejects a data folder with wider permissions.
             fs::set_permissions(&path, fs::Permissions::from_mode(0o700)).map_err(failed)?;
-            programs.own(&path).map_err(failed)?;
+            programs.chown(&path).map_err(failed)?;
         }
         programs.install_certificate(&staging, &self.host.identity).map_err(failed)?;
-        let arguments = |here: &str| {
+        let arguments = |visible_dir: &str| {
             let fixed = ["-X", "stream", "-c", "fast", "-D"].map(str::to_owned);
-            let target = [format!("{here}/{DATA}"), "-d".to_owned(), primary.for_copy().conninfo(here)];
+            let target = [format!("{visible_dir}/{DATA}"), "-d".to_owned(), primary.for_copy().conninfo(visible_dir)];
             fixed.into_iter().chain(target).collect()
         };
-        let copy = programs.run(&staging, "pg_basebackup", arguments, COPY);
+        let copy = programs.run(&staging, "pg_basebackup", arguments, COPY_TIMEOUT);
         self.unless_superseded(record, source, copy)
             .await
             .and_then(|copied| copied)
@@ -251,12 +260,12 @@ impl Database {
             .inspect_err(|_| self.remove_staging())
     }
 
-    /// Puts what was fetched in the place of this host's files. Their server has ended.
+    /// Replaces this host's files with the fetched copy. The server must have stopped.
     fn install(&mut self) -> Result<(), String> {
         let _ = fs::remove_dir_all(&self.files);
         fs::rename(self.folder.join(STAGING).join(DATA), &self.files).map_err(|e| e.to_string())?;
         self.remove_staging();
-        self.wanted = None;
+        self.config = None;
         Ok(())
     }
 

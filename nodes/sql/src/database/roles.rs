@@ -1,12 +1,12 @@
-//! The master user, and what it may do.
+//! The master user and its privileges.
 
-use super::{Database, QUERY, TOOL};
+use super::{Database, QUERY_TIMEOUT, SLOW_OPERATION_TIMEOUT};
 use crate::session::{SUPERUSER, name, quoted};
 use breakwater_sql_contract::DatabaseRecord;
 
-/// The master user has RDS's rights. Roles that reach the server's files and programs can't be granted by it: a superuser's alone
-/// can be, so these are made such.
-const RIGHTS: &str = "
+/// Creates RDS's roles. The roles that can access the server's files and programs are marked as superusers, because
+/// only a superuser can grant those, and the master user is not one.
+const CREATE_ROLES: &str = "
 UPDATE pg_authid SET rolsuper = true
   WHERE rolname IN ('pg_execute_server_program', 'pg_read_server_files', 'pg_write_server_files');
 CREATE ROLE rds_superuser NOLOGIN;
@@ -23,7 +23,8 @@ fn password_marker(record: &DatabaseRecord) -> String {
     format!("{} {}", record.id, record.master.verifier.split('$').nth(1).unwrap_or_default())
 }
 
-/// Whether the record has a password that the server never had. Otherwise the server's own stays: a user may have changed it.
+/// Whether the record has a password that the server never had. Otherwise the server's own stays: a user may have
+/// changed it.
 fn has_new_password(applied: &str, marker: &str, is_restored: bool) -> bool {
     match (applied.split_once(' '), marker.split_once(' ')) {
         // A promoted replica's record has the password from the time of its creation, and its data has the current one.
@@ -33,11 +34,11 @@ fn has_new_password(applied: &str, marker: &str, is_restored: bool) -> bool {
 }
 
 impl Database {
-    /// The marker is a comment on the superuser, which users can't change. It commits with the password, and so reaches standbys,
-    /// replicas and backups with it.
+    /// The marker is a comment on the superuser, which users can't change. It commits with the password, and so reaches
+    /// standbys, replicas and backups with it.
     async fn set_password(&mut self, record: &DatabaseRecord) -> Result<(), String> {
         let find = format!("SELECT coalesce(shobj_description('{SUPERUSER}'::regrole, 'pg_authid'), '')");
-        let (applied, marker) = (self.value(&find, QUERY).await?, password_marker(record));
+        let (applied, marker) = (self.query_value(&find, QUERY_TIMEOUT).await?, password_marker(record));
         if applied == marker {
             return Ok(());
         }
@@ -45,32 +46,34 @@ impl Database {
         if has_new_password(&applied, &marker, record.restore.is_some()) {
             sql += &format!("ALTER ROLE {} PASSWORD {}", name(&record.master.name), quoted(&record.master.verifier));
         }
-        self.ask(&sql, QUERY).await.map(drop)
+        self.query(&sql, QUERY_TIMEOUT).await.map(drop)
     }
 
-    /// The master user and its rights. All of it may be there already.
-    pub(super) async fn administer(&mut self, record: &DatabaseRecord) -> Result<(), String> {
+    /// Creates the master user, its roles and the initial database, unless they exist.
+    pub(super) async fn ensure_master_user(&mut self, record: &DatabaseRecord) -> Result<(), String> {
         let master = &record.master;
-        if self.value("SELECT count(*) FROM pg_roles WHERE rolname = 'rds_superuser'", QUERY).await? == "0" {
-            self.ask(RIGHTS, QUERY).await?;
+        if self.query_value("SELECT count(*) FROM pg_roles WHERE rolname = 'rds_superuser'", QUERY_TIMEOUT).await?
+            == "0"
+        {
+            self.query(CREATE_ROLES, QUERY_TIMEOUT).await?;
         }
         let find = format!("SELECT count(*) FROM pg_roles WHERE rolname = {}", quoted(&master.name));
-        if self.value(&find, QUERY).await? == "0" {
+        if self.query_value(&find, QUERY_TIMEOUT).await? == "0" {
             let create = format!(
                 "CREATE ROLE {} LOGIN CREATEDB CREATEROLE PASSWORD {} IN ROLE rds_superuser",
                 name(&master.name),
                 quoted(&master.verifier)
             );
-            self.ask(&create, QUERY).await?;
+            self.query(&create, QUERY_TIMEOUT).await?;
         }
         self.set_password(record).await?;
         let Some(database) = &record.database else { return Ok(()) };
         let find = format!("SELECT count(*) FROM pg_database WHERE datname = {}", quoted(database));
-        // Dropped later, it stays so.
+        // The database isn't recreated if a user drops it later.
         let is_new = record.restore.is_none() && record.group.is_promoting;
-        if is_new && record.group.generation == 1 && self.value(&find, QUERY).await? == "0" {
+        if is_new && record.group.generation == 1 && self.query_value(&find, QUERY_TIMEOUT).await? == "0" {
             let create = format!("CREATE DATABASE {} OWNER {}", name(database), name(&master.name));
-            self.ask(&create, TOOL).await?;
+            self.query(&create, SLOW_OPERATION_TIMEOUT).await?;
         }
         Ok(())
     }

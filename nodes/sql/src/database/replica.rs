@@ -1,52 +1,54 @@
-//! A replica: the standby, or a read replica.
+//! Reconciles a replica, which is the standby or a read replica.
 
-use super::{Database, FAILURES_MAX, QUERY, STARTS, State, replica_name};
+use super::{Database, FAILURES_MAX, QUERY_TIMEOUT, STARTS, State, replica_name};
 use crate::backoff::Backoff;
+use crate::config::{Primary, ServerConfig};
 use crate::diagnosis::is_wal_removed;
-use crate::files::{Primary, Wanted};
-use crate::log::{SEGMENT_BYTES, branch_point, names, pending_timeline};
 use crate::session::position;
+use crate::wal::{SEGMENT_BYTES, branch_point, names, pending_timeline};
 use breakwater_sql_contract::{DatabaseRecord, INCOMPATIBLE_PARAMETERS, Role};
 use breakwater_supervisor::Programs;
 use breakwater_types::NodeName;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A replica that hears nothing for so long, though its primary runs, may have written what that one hasn't.
-const APART: Duration = Duration::from_secs(20);
-/// A WAL receiver counts as streaming from its start, also one that the source is about to refuse. That one doesn't live so long.
-const STEADY: Duration = Duration::from_secs(3);
-/// A replica that neither takes queries nor replays for so long is reported as down.
-const STALL_REPORT: Duration = Duration::from_secs(10);
-/// After so long it is restarted, or copied again if it never became consistent.
+/// A replica that receives nothing for this long, although its primary is running, may have diverged.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
+/// A WAL receiver reports `streaming` from its start, even if the source is about to refuse it. A refused one exits
+/// before this age.
+const STEADY_STREAM_AGE: Duration = Duration::from_secs(3);
+/// A replica that neither accepts queries nor replays WAL for this long is reported as down.
+const STALL_REPORT_DELAY: Duration = Duration::from_secs(10);
+/// After this long a stalled replica is restarted, or copied again if it never became consistent.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 const WAL_REMOVED: &str = "needs WAL that its source has removed";
-/// A replica with less of them than its primary has stops following it. With PostgreSQL's defaults.
-pub(super) const BOUNDS: [(&str, u32); 3] =
+/// A replica stops replaying if one of these parameters is lower than on its primary. The values are PostgreSQL's
+/// defaults.
+pub(super) const REPLICA_LIMITS: [(&str, u32); 3] =
     [("max_connections", 100), ("max_worker_processes", 8), ("max_locks_per_transaction", 64)];
 
-/// What settings make of them.
-fn bounds(settings: &[(String, String)]) -> [u32; BOUNDS.len()] {
-    BOUNDS.map(|(name, default)| {
-        let set = settings.iter().find(|(known, _)| known == name);
+/// The values of [`REPLICA_LIMITS`] under these settings.
+fn limits(settings: &[(String, String)]) -> [u32; REPLICA_LIMITS.len()] {
+    REPLICA_LIMITS.map(|(name, default)| {
+        let set = settings.iter().find(|(setting, _)| setting == name);
         set.and_then(|(_, value)| value.parse().ok()).unwrap_or(default)
     })
 }
 
-fn highest(one: [u32; BOUNDS.len()], other: [u32; BOUNDS.len()]) -> [u32; BOUNDS.len()] {
+fn highest(one: [u32; REPLICA_LIMITS.len()], other: [u32; REPLICA_LIMITS.len()]) -> [u32; REPLICA_LIMITS.len()] {
     std::array::from_fn(|n| one[n].max(other[n]))
 }
 
 impl Database {
-    /// Whom this host's copy replicates: the primary of its own database, or that of the one that it is a replica of.
+    /// Returns the server to replicate from: the primary of this database, or of its source if it is a read replica.
     fn primary(&self, record: &DatabaseRecord) -> Result<Option<(NodeName, DatabaseRecord, Primary)>, String> {
         let source = match &record.source {
             Some(id) => self.host.region.databases.get(id)?.map(|(_, source)| source),
             None => Some(record.clone()),
         };
-        // The first primary of all is followed before it takes writes.
-        let leads = |source: &DatabaseRecord| !source.group.is_promoting || source.group.generation == 1;
-        let Some(source) = source.filter(|source| leads(source) && !source.is_deleted) else { return Ok(None) };
+        // A database's first primary is replicated even before it accepts writes.
+        let has_primary = |source: &DatabaseRecord| !source.group.is_promoting || source.group.generation == 1;
+        let Some(source) = source.filter(|source| has_primary(source) && !source.is_deleted) else { return Ok(None) };
         let node = source.group.primary.clone();
         let Some(address) = self.host.region.peers.address(&node) else { return Ok(None) };
         let generation = source.group.generation;
@@ -56,53 +58,56 @@ impl Database {
         Ok(Some((node, source, primary)))
     }
 
-    pub(super) async fn follow(
+    pub(super) async fn reconcile_replica(
         &mut self,
         programs: &Programs,
         revision: u64,
         record: &DatabaseRecord,
     ) -> Result<(), String> {
-        let Some((node, source, primary)) = self.primary(record)? else { return self.listen().await };
+        let Some((node, source, primary)) = self.primary(record)? else { return self.poll_replication().await };
         let generation = source.group.generation;
-        let needs_copy = self.state.generation == 0 || self.state.is_apart;
+        let needs_copy = self.state.generation == 0 || self.state.may_have_diverged;
         if needs_copy && !self.seed(programs, record, (&source, &primary)).await? {
             return Ok(());
         }
-        let needed = highest(self.state.bounds, highest(bounds(&record.settings), bounds(&source.settings)));
-        let wanted = self.replica_settings(record, primary.clone(), needed);
-        if self.server.is_some() && self.started != needed {
+        let needed = highest(self.state.limits, highest(limits(&record.settings), limits(&source.settings)));
+        let config = self.replica_settings(record, primary.clone(), needed);
+        if self.server.is_some() && self.started_limits != needed {
             self.stop().await;
         }
         let is_new = self.server.is_none();
-        self.started = needed;
-        if let Err(error) = self.run(programs, wanted).await {
+        self.started_limits = needed;
+        if let Err(error) = self.ensure_running(programs, config).await {
             return self.repair(record, &source, error).await;
         }
         self.failures = 0;
-        // Only now: stored limits never fall, and one that the server can't start with must remain correctable.
-        if needed != self.state.bounds {
-            self.keep(State { bounds: needed, ..self.state.clone() })?;
+        // The limits are saved only after a successful start: saved limits never decrease, and a value that prevents
+        // the start must remain correctable.
+        if needed != self.state.limits {
+            self.save_state(State { limits: needed, ..self.state.clone() })?;
         }
         if self.state.generation != generation {
-            self.keep(State { generation, ..self.state.clone() })?;
-            self.former = self.received.0;
+            self.save_state(State { generation, ..self.state.clone() })?;
+            self.previous_timeline = self.received.0;
         }
-        if let Err(error) = self.listen().await {
+        if let Err(error) = self.poll_replication().await {
             return self.repair(record, &source, error).await;
         }
-        if let Some(silent) = self.silent.filter(|silent| silent.elapsed() > APART / 4 && self.full.is_none()) {
+        if let Some(idle_since) =
+            self.idle_since.filter(|idle_since| idle_since.elapsed() > IDLE_TIMEOUT / 4 && self.full_since.is_none())
+        {
             let report = self.host.region.report_of(&node, &source.id).await;
             let timeline = report.as_ref().ok().and_then(|report| report.timeline);
-            if !report.is_ok_and(|report| report.is_running) || self.former.is_some() && timeline.is_none() {
-                // It hears nothing because there is nobody.
-                self.silent = Some(Instant::now());
-            } else if self.former.is_some() && timeline == self.former {
-                // The same primary leads again, and writes on.
-                self.former = None;
+            if !report.is_ok_and(|report| report.is_running) || self.previous_timeline.is_some() && timeline.is_none() {
+                // The replica is idle because the primary is down.
+                self.idle_since = Some(Instant::now());
+            } else if self.previous_timeline.is_some() && timeline == self.previous_timeline {
+                // The previous primary is still the primary, on the same timeline.
+                self.previous_timeline = None;
             } else if is_wal_removed(&self.run_log.tail()) {
                 self.reseed(programs, record, (&source, &primary), WAL_REMOVED).await?;
-            } else if silent.elapsed() > APART {
-                self.reseed(programs, record, (&source, &primary), "can't follow its source").await?;
+            } else if idle_since.elapsed() > IDLE_TIMEOUT {
+                self.reseed(programs, record, (&source, &primary), "can't stream from its source").await?;
             }
             if self.server.is_none() {
                 return Ok(());
@@ -111,15 +116,16 @@ impl Database {
         if record.source.is_none() {
             return Ok(());
         }
-        if self.full.is_none() && self.has_diverged(&node, &source.id).await? {
+        if self.full_since.is_none() && self.has_diverged(&node, &source.id).await? {
             return self.reseed(programs, record, (&source, &primary), "has diverged from its source").await;
         }
         if record.restarted != record.restarts {
             return self.restart(programs, revision, record, is_new).await;
         }
-        if record.group.is_promoting && self.silent.is_none() {
-            self.write(revision, &DatabaseRecord { group: record.group.finish_promotion(), ..record.clone() }).await?;
-            tracing::info!(database = self.id, "a read replica has begun to follow its source");
+        if record.group.is_promoting && self.idle_since.is_none() {
+            self.write_record(revision, &DatabaseRecord { group: record.group.finish_promotion(), ..record.clone() })
+                .await?;
+            tracing::info!(database = self.id, "read replica started streaming from its source");
         }
         Ok(())
     }
@@ -129,18 +135,18 @@ impl Database {
         &self,
         record: &DatabaseRecord,
         primary: Primary,
-        at_least: [u32; BOUNDS.len()],
-    ) -> Wanted {
-        let mut wanted = self.wanted(record, None, Some(primary));
-        let limits = BOUNDS.iter().zip(highest(at_least, bounds(&record.settings)));
-        wanted.settings.extend(limits.map(|((name, _), bound)| ((*name).to_owned(), bound.to_string())));
-        wanted
+        minimum: [u32; REPLICA_LIMITS.len()],
+    ) -> ServerConfig {
+        let mut config = self.desired_config(record, None, Some(primary));
+        let limits = REPLICA_LIMITS.iter().zip(highest(minimum, limits(&record.settings)));
+        config.settings.extend(limits.map(|((name, _), limit)| ((*name).to_owned(), limit.to_string())));
+        config
     }
 
-    /// Decides what to do about a replica that doesn't start or takes no queries.
+    /// Decides what to do about a replica that doesn't start or accepts no queries.
     async fn repair(&mut self, record: &DatabaseRecord, source: &DatabaseRecord, error: String) -> Result<(), String> {
-        // Neither says anything about the files.
-        if self.full.is_some() || error.starts_with(INCOMPATIBLE_PARAMETERS) {
+        // Neither cause means that the files are damaged.
+        if self.full_since.is_some() || error.starts_with(INCOMPATIBLE_PARAMETERS) {
             self.wal_hold = None;
             self.report(|report| report.timeline = None);
             return Err(error);
@@ -158,13 +164,13 @@ impl Database {
                     .filter(|(before, _)| *before == segment)
                     .map_or_else(Instant::now, |(_, since)| since);
                 self.stall = Some((segment, since));
-                if since.elapsed() > STALL_REPORT {
-                    // No commit may wait for it.
+                if since.elapsed() > STALL_REPORT_DELAY {
+                    // Commits must not wait for a stalled replica.
                     self.report(|report| (report.is_running, report.timeline) = (false, None));
                 }
                 let is_stalled = since.elapsed() > STALL_TIMEOUT;
                 if is_stalled && !error.starts_with(STARTS) {
-                    self.end().await;
+                    self.kill().await;
                     return Err(format!("the server doesn't respond, and is restarted: {error}"));
                 }
                 let lacks_wal = error.starts_with(STARTS) && is_wal_removed(&self.run_log.tail());
@@ -172,56 +178,57 @@ impl Database {
             }
         };
         let Some(reason) = reason else { return Err(error) };
-        // Its files are kept while there is nothing to copy.
+        // The files are retained while the source is unavailable for a new copy.
         match self.host.region.report_of(&source.group.primary, &source.id).await {
             Ok(report) if report.is_running => self.discard(record, reason).await,
             _ => Err(error),
         }
     }
 
-    /// Whether it has replayed more of a former primary's log than its source has. PostgreSQL then keeps answering from that
-    /// state, and never changes to the source's timeline.
+    /// Whether the replica has replayed more of a previous primary's WAL than its source has. PostgreSQL then keeps
+    /// serving that state, and never switches to the source's timeline.
     async fn has_diverged(&mut self, node: &NodeName, source: &str) -> Result<bool, String> {
         let folder = self.files.join("pg_wal");
         let Some((own, timeline)) = pending_timeline(&names(&folder)?) else { return Ok(false) };
-        let replayed = position(&self.value("SELECT pg_last_wal_replay_lsn()", QUERY).await?);
+        let replayed = position(&self.query_value("SELECT pg_last_wal_replay_lsn()", QUERY_TIMEOUT).await?);
         let is_past = branch_point(&folder, timeline, own)?.is_some_and(|branch| replayed > Some(branch));
-        // The position is one on the former timeline only if the new one is still pending after it was read.
+        // The position belongs to the previous timeline only if the new one is still pending after it was read.
         if !is_past || pending_timeline(&names(&folder)?) != Some((own, timeline)) {
             return Ok(false);
         }
-        // Its files are kept while there is nothing to copy.
+        // The files are retained while the source is unavailable for a new copy.
         let report = self.host.region.report_of(node, source).await;
         Ok(report.is_ok_and(|report| report.is_running && report.timeline == Some(timeline)))
     }
 
-    /// Notes what a replica receives.
-    async fn listen(&mut self) -> Result<(), String> {
+    /// Queries the replica's progress, and updates its report.
+    async fn poll_replication(&mut self) -> Result<(), String> {
         if self.server.is_none() {
             return Ok(());
         }
         let query =
             "SELECT status, received_tli, coalesce(flushed_lsn, '0/0'), pid, pg_last_wal_replay_lsn(), latest_end_lsn
                      FROM (SELECT) AS server LEFT JOIN pg_stat_wal_receiver ON true";
-        let rows = self.ask(query, QUERY).await?;
+        let rows = self.query(query, QUERY_TIMEOUT).await?;
         self.stall = None;
-        let receives = rows.first().filter(|row| row[0].as_deref() == Some("streaming"));
-        let timeline: Option<u32> = receives.and_then(|row| row[1].as_ref()?.parse().ok());
-        let flushed = receives.and_then(|row| position(row[2].as_ref()?)).unwrap_or_default();
+        let streaming = rows.first().filter(|row| row[0].as_deref() == Some("streaming"));
+        let timeline: Option<u32> = streaming.and_then(|row| row[1].as_ref()?.parse().ok());
+        let flushed = streaming.and_then(|row| position(row[2].as_ref()?)).unwrap_or_default();
         let generation = self.state.generation;
-        let pid = receives.and_then(|row| row[3].clone());
+        let pid = streaming.and_then(|row| row[3].clone());
         let same = self.receiver.take().filter(|(before, _)| Some(before) == pid.as_ref());
         self.receiver = same.or_else(|| Some((pid?, Instant::now())));
-        let is_steady = self.receiver.as_ref().is_some_and(|(_, since)| since.elapsed() > STEADY);
-        let gets_more = timeline.is_some() && (flushed > self.received.1 || is_steady && timeline != self.former);
+        let is_steady = self.receiver.as_ref().is_some_and(|(_, since)| since.elapsed() > STEADY_STREAM_AGE);
+        let is_progressing =
+            timeline.is_some() && (flushed > self.received.1 || is_steady && timeline != self.previous_timeline);
         let replayed = rows.first().and_then(|row| position(row[4].as_ref()?));
-        // A replica connects only after it has replayed the log that it has.
+        // A replica connects only after it has replayed its local WAL.
         let is_replaying = std::mem::replace(&mut self.replayed, replayed) != replayed;
-        let silent = self.silent.filter(|_| !is_replaying).unwrap_or_else(Instant::now);
-        self.silent = (!gets_more).then_some(silent);
-        if gets_more && is_steady {
+        let idle_since = self.idle_since.filter(|_| !is_replaying).unwrap_or_else(Instant::now);
+        self.idle_since = (!is_progressing).then_some(idle_since);
+        if is_progressing && is_steady {
             self.backoff = Backoff::default();
-            let source_end = receives.and_then(|row| position(row[5].as_ref()?)).unwrap_or_default();
+            let source_end = streaming.and_then(|row| position(row[5].as_ref()?)).unwrap_or_default();
             if source_end < flushed + SEGMENT_BYTES {
                 self.wal_hold = None;
             }
@@ -231,11 +238,11 @@ impl Database {
         }
         // No commit may wait for a replica whose disk is full, or which its source keeps refusing.
         let is_refused = !is_steady && is_wal_removed(&self.run_log.tail());
-        let timeline = timeline.filter(|_| self.full.is_none() && !is_refused);
+        let timeline = timeline.filter(|_| self.full_since.is_none() && !is_refused);
         self.report(|report| {
             (report.role, report.generation, report.is_running) = (Role::Replica, generation, true);
             (report.timeline, report.flushed) = (timeline, flushed);
-            report.problem = self.full.map(|_| "the disk is full".to_owned());
+            report.problem = self.full_since.map(|_| "the disk is full".to_owned());
         });
         Ok(())
     }

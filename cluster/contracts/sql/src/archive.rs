@@ -1,5 +1,5 @@
-//! What control nodes keep of databases: backups, and the logs that servers have written. Both come in pieces, which have names;
-//! what a piece contains, only sql-nodes know.
+//! The backups and archived WAL that control nodes store for databases. Both are stored as named pieces, whose contents
+//! only sql-nodes interpret.
 
 use crate::Restore;
 use bytes::Bytes;
@@ -11,7 +11,7 @@ pub const BACKUPS: &[u8] = b"engines/sql-backups/";
 pub const ARCHIVES: &[u8] = b"engines/sql-archives/";
 /// A piece fits into one message.
 pub const PIECE_BYTES_MAX: usize = 8 << 20;
-/// Of one answer.
+/// The maximum number of names in one response.
 pub const NAMES_MAX: usize = 1_000;
 /// The prefix of an automated snapshot's name, which is the last part of its key.
 pub const AUTOMATED: &str = "rds:";
@@ -24,34 +24,35 @@ pub fn archive_key(database: &str) -> Vec<u8> {
     [ARCHIVES, database.as_bytes()].concat()
 }
 
-/// What the names of a backup's pieces begin with.
+/// The name prefix of a backup's pieces.
 pub fn backup_pieces(id: &str) -> String {
     format!("backups/{id}/")
 }
 
-/// What the names of a database's log begin with.
+/// The name prefix of the pieces of a database's archived WAL.
 pub fn log_pieces(database: &str) -> String {
     format!("log/{database}/")
 }
 
-/// All of a database, as it was when the backup ended. It may get fields at its end.
+/// A full backup of a database, consistent as of the time when it completed. New fields go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupRecord {
-    /// Unique for ever.
+    /// The id is never reused.
     pub id: String,
     pub database: String,
     pub state: BackupState,
-    /// The keys of what it belongs to: without any of them it is deleted.
+    /// The keys of the resources that own the backup. It is deleted when none of them exists.
     pub owners: Vec<Vec<u8>>,
-    /// The earlier backup and the time from which this one is built. Without it, the running server is copied. Set from format 8 on.
+    /// The earlier backup and the time from which this one is built. Without it, the running server is copied. Set from
+    /// format 8 on.
     pub as_of: Option<Restore>,
-    /// The archived log has a gap after this backup, which can be rolled forward only this far. Set from format 8 on.
+    /// The archived WAL has a gap after this backup, which can be rolled forward only this far. Set from format 8 on.
     pub wal_end: Option<ArchiveRecord>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BackupState {
-    /// The host of the database's primary is to make it.
+    /// The primary's host has yet to create the backup.
     Requested,
     Complete(CompleteBackup),
     Failed(String),
@@ -59,18 +60,18 @@ pub enum BackupState {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompleteBackup {
-    /// The names of its pieces begin so; their numbers follow.
+    /// The name prefix of the pieces. Each name ends with the piece's number.
     pub pieces: String,
     pub count: u32,
-    /// Of all files.
+    /// The total size of the files, before compression.
     pub bytes: u64,
-    /// The file of the log from which on a server needs it to go further than the backup.
+    /// The first WAL segment that a server needs to recover beyond the backup.
     pub wal_start: String,
     pub completed_unix_ms: i64,
 }
 
 impl BackupRecord {
-    /// Whether it was created for an automated snapshot. Only those are rolled forward with the archived log.
+    /// Whether the backup belongs to an automated snapshot. Only those are rolled forward with the archived WAL.
     pub fn is_automated(&self) -> bool {
         let name = self.owners.first().and_then(|key| key.rsplit(|byte| *byte == b'/').next());
         name.is_some_and(|name| name.starts_with(AUTOMATED.as_bytes()))
@@ -83,25 +84,25 @@ impl BackupRecord {
 
     pub fn completed(&self) -> Option<&CompleteBackup> {
         match &self.state {
-            BackupState::Complete(whole) => Some(whole),
+            BackupState::Complete(backup) => Some(backup),
             _ => None,
         }
     }
 }
 
-/// How far the log of a database is kept.
+/// How far a database's WAL has been archived.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ArchiveRecord {
-    /// By the clock of the primary's host.
+    /// The time is that of the primary's host.
     pub until_unix_ms: i64,
-    /// In the log.
+    /// The WAL position (LSN).
     pub position: u64,
 }
 
-/// What is asked of a control node.
+/// A request from a sql-node to a control node.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum ArchiveRequest {
-    /// For ever under this name. The same again is no error.
+    /// Stores an immutable piece. Storing the same piece again is not an error.
     Put {
         name: String,
         data: Bytes,
@@ -109,12 +110,12 @@ pub enum ArchiveRequest {
     Get {
         name: String,
     },
-    /// The names that begin so and come after another one, at most [`NAMES_MAX`].
+    /// Lists at most [`NAMES_MAX`] names that have the prefix and sort after `after`.
     Names {
         prefix: String,
         after: Option<String>,
     },
-    /// Whether an IAM token lets somebody in as this user of a database.
+    /// Checks whether an IAM token authenticates this user of a database.
     Token {
         database: String,
         user: String,

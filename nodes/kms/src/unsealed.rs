@@ -1,6 +1,6 @@
-//! Key material that is open, and what it does.
+//! Unsealed key material, and the operations on it.
 
-use crate::seal::{Failed, SealingKey};
+use crate::seal::{CryptoError, SealingKey};
 use aws_lc_rs::digest::{self, Digest};
 use aws_lc_rs::encoding::{AsDer, Pkcs8V1Der, PublicKeyX509Der};
 use aws_lc_rs::rsa::{
@@ -12,7 +12,7 @@ use aws_lc_rs::{hmac, rand};
 use breakwater_kms_contract::spec::{Algorithm, KeySpec};
 use zeroize::Zeroizing;
 
-pub enum Opened {
+pub enum UnsealedKey {
     Symmetric(SealingKey),
     Rsa(Box<Rsa>),
     Ecdsa(EcdsaKeyPair),
@@ -25,17 +25,17 @@ pub struct Rsa {
     decrypting: OaepPrivateDecryptingKey,
 }
 
-/// New material: what is to be sealed, and the public half in DER, empty for symmetric keys.
-pub fn generate(spec: KeySpec) -> Result<(Zeroizing<Vec<u8>>, Vec<u8>), Failed> {
+/// Generates key material. Returns the secret part, and the public key in DER, which is empty for symmetric keys.
+pub fn generate(spec: KeySpec) -> Result<(Zeroizing<Vec<u8>>, Vec<u8>), CryptoError> {
     let random = |length| {
         let mut bytes = Zeroizing::new(vec![0; length]);
-        rand::fill(&mut bytes).map_err(|_| Failed)?;
+        rand::fill(&mut bytes).map_err(|_| CryptoError)?;
         Ok((bytes, Vec::new()))
     };
     let rsa = |size| {
-        let pair = PrivateDecryptingKey::generate(size).map_err(|_| Failed)?;
-        let private = AsDer::<Pkcs8V1Der>::as_der(&pair).map_err(|_| Failed)?;
-        let public = AsDer::<PublicKeyX509Der>::as_der(&pair.public_key()).map_err(|_| Failed)?;
+        let pair = PrivateDecryptingKey::generate(size).map_err(|_| CryptoError)?;
+        let private = AsDer::<Pkcs8V1Der>::as_der(&pair).map_err(|_| CryptoError)?;
+        let public = AsDer::<PublicKeyX509Der>::as_der(&pair.public_key()).map_err(|_| CryptoError)?;
         Ok((Zeroizing::new(private.as_ref().to_vec()), public.as_ref().to_vec()))
     };
     match spec {
@@ -47,9 +47,9 @@ pub fn generate(spec: KeySpec) -> Result<(Zeroizing<Vec<u8>>, Vec<u8>), Failed> 
         KeySpec::Rsa3072 => rsa(KeySize::Rsa3072),
         KeySpec::Rsa4096 => rsa(KeySize::Rsa4096),
         KeySpec::EccNistP256 | KeySpec::EccNistP384 | KeySpec::EccNistP521 | KeySpec::EccSecgP256K1 => {
-            let pair = EcdsaKeyPair::generate(curve(spec).ok_or(Failed)?).map_err(|_| Failed)?;
-            let private = pair.to_pkcs8v1().map_err(|_| Failed)?;
-            let public = AsDer::<PublicKeyX509Der>::as_der(pair.public_key()).map_err(|_| Failed)?;
+            let pair = EcdsaKeyPair::generate(curve(spec).ok_or(CryptoError)?).map_err(|_| CryptoError)?;
+            let private = pair.to_pkcs8v1().map_err(|_| CryptoError)?;
+            let public = AsDer::<PublicKeyX509Der>::as_der(pair.public_key()).map_err(|_| CryptoError)?;
             Ok((Zeroizing::new(private.as_ref().to_vec()), public.as_ref().to_vec()))
         }
     }
@@ -113,74 +113,78 @@ fn oaep(algorithm: Algorithm) -> Option<&'static OaepAlgorithm> {
     }
 }
 
-/// The digest of a message, or the message where it is one already.
-fn digested(algorithm: Algorithm, message: &[u8], is_digest: bool) -> Result<Digest, Failed> {
-    let by = digest_of(algorithm);
+/// Returns the digest of a message, or the message itself if it is already a digest.
+fn digested(algorithm: Algorithm, message: &[u8], is_digest: bool) -> Result<Digest, CryptoError> {
+    let parameters = digest_of(algorithm);
     match is_digest {
-        true => Digest::import_less_safe(message, by).map_err(|_| Failed),
-        false => Ok(digest::digest(by, message)),
+        true => Digest::import_less_safe(message, parameters).map_err(|_| CryptoError),
+        false => Ok(digest::digest(parameters, message)),
     }
 }
 
-impl Opened {
-    /// From what [`generate`] made.
-    pub fn new(spec: KeySpec, plain: Zeroizing<Vec<u8>>) -> Result<Opened, Failed> {
+impl UnsealedKey {
+    /// Parses the material that [`generate`] returned.
+    pub fn new(spec: KeySpec, plain: Zeroizing<Vec<u8>>) -> Result<UnsealedKey, CryptoError> {
         Ok(match spec {
-            KeySpec::SymmetricDefault => Opened::Symmetric(SealingKey::new(plain, "breakwater kms data 1")),
-            KeySpec::Hmac224 => Opened::Hmac(Box::new(hmac::Key::new(hmac::HMAC_SHA224, &plain))),
-            KeySpec::Hmac256 => Opened::Hmac(Box::new(hmac::Key::new(hmac::HMAC_SHA256, &plain))),
-            KeySpec::Hmac384 => Opened::Hmac(Box::new(hmac::Key::new(hmac::HMAC_SHA384, &plain))),
-            KeySpec::Hmac512 => Opened::Hmac(Box::new(hmac::Key::new(hmac::HMAC_SHA512, &plain))),
+            KeySpec::SymmetricDefault => UnsealedKey::Symmetric(SealingKey::new(plain, "breakwater kms data 1")),
+            KeySpec::Hmac224 => UnsealedKey::Hmac(Box::new(hmac::Key::new(hmac::HMAC_SHA224, &plain))),
+            KeySpec::Hmac256 => UnsealedKey::Hmac(Box::new(hmac::Key::new(hmac::HMAC_SHA256, &plain))),
+            KeySpec::Hmac384 => UnsealedKey::Hmac(Box::new(hmac::Key::new(hmac::HMAC_SHA384, &plain))),
+            KeySpec::Hmac512 => UnsealedKey::Hmac(Box::new(hmac::Key::new(hmac::HMAC_SHA512, &plain))),
             KeySpec::Rsa2048 | KeySpec::Rsa3072 | KeySpec::Rsa4096 => {
-                let pair = PrivateDecryptingKey::from_pkcs8(&plain).map_err(|_| Failed)?;
-                Opened::Rsa(Box::new(Rsa {
-                    signing: RsaKeyPair::from_pkcs8(&plain).map_err(|_| Failed)?,
-                    encrypting: OaepPublicEncryptingKey::new(pair.public_key()).map_err(|_| Failed)?,
-                    decrypting: OaepPrivateDecryptingKey::new(pair).map_err(|_| Failed)?,
+                let pair = PrivateDecryptingKey::from_pkcs8(&plain).map_err(|_| CryptoError)?;
+                UnsealedKey::Rsa(Box::new(Rsa {
+                    signing: RsaKeyPair::from_pkcs8(&plain).map_err(|_| CryptoError)?,
+                    encrypting: OaepPublicEncryptingKey::new(pair.public_key()).map_err(|_| CryptoError)?,
+                    decrypting: OaepPrivateDecryptingKey::new(pair).map_err(|_| CryptoError)?,
                 }))
             }
             KeySpec::EccNistP256 | KeySpec::EccNistP384 | KeySpec::EccNistP521 | KeySpec::EccSecgP256K1 => {
-                Opened::Ecdsa(EcdsaKeyPair::from_pkcs8(curve(spec).ok_or(Failed)?, &plain).map_err(|_| Failed)?)
+                UnsealedKey::Ecdsa(
+                    EcdsaKeyPair::from_pkcs8(curve(spec).ok_or(CryptoError)?, &plain).map_err(|_| CryptoError)?,
+                )
             }
         })
     }
 
-    pub fn encrypt(&self, algorithm: Algorithm, bound_to: &[u8], plain: &[u8]) -> Result<Vec<u8>, Failed> {
+    pub fn encrypt(&self, algorithm: Algorithm, bound_to: &[u8], plain: &[u8]) -> Result<Vec<u8>, CryptoError> {
         match self {
-            Opened::Symmetric(key) => key.seal(bound_to, plain),
-            Opened::Rsa(rsa) => {
+            UnsealedKey::Symmetric(key) => key.seal(bound_to, plain),
+            UnsealedKey::Rsa(rsa) => {
                 let mut out = vec![0; rsa.encrypting.ciphertext_size()];
-                let by = oaep(algorithm).ok_or(Failed)?;
-                Ok(rsa.encrypting.encrypt(by, plain, &mut out, None).map_err(|_| Failed)?.to_vec())
+                let parameters = oaep(algorithm).ok_or(CryptoError)?;
+                Ok(rsa.encrypting.encrypt(parameters, plain, &mut out, None).map_err(|_| CryptoError)?.to_vec())
             }
-            Opened::Ecdsa(_) | Opened::Hmac(_) => Err(Failed),
+            UnsealedKey::Ecdsa(_) | UnsealedKey::Hmac(_) => Err(CryptoError),
         }
     }
 
-    /// None if it isn't what was encrypted under this key.
+    /// Returns None if the ciphertext wasn't encrypted under this key.
     pub fn decrypt(&self, algorithm: Algorithm, bound_to: &[u8], ciphertext: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
         match self {
-            Opened::Symmetric(key) => key.open(bound_to, ciphertext),
-            Opened::Rsa(rsa) => {
+            UnsealedKey::Symmetric(key) => key.open(bound_to, ciphertext),
+            UnsealedKey::Rsa(rsa) => {
                 let mut out = Zeroizing::new(vec![0; rsa.decrypting.min_output_size()]);
                 let length = rsa.decrypting.decrypt(oaep(algorithm)?, ciphertext, &mut out, None).ok()?.len();
                 out.truncate(length);
                 Some(out)
             }
-            Opened::Ecdsa(_) | Opened::Hmac(_) => None,
+            UnsealedKey::Ecdsa(_) | UnsealedKey::Hmac(_) => None,
         }
     }
 
-    pub fn sign(&self, algorithm: Algorithm, message: &[u8], is_digest: bool) -> Result<Vec<u8>, Failed> {
+    pub fn sign(&self, algorithm: Algorithm, message: &[u8], is_digest: bool) -> Result<Vec<u8>, CryptoError> {
         let digest = digested(algorithm, message, is_digest)?;
         match self {
-            Opened::Rsa(rsa) => {
+            UnsealedKey::Rsa(rsa) => {
                 let mut out = vec![0; rsa.signing.public_modulus_len()];
-                rsa.signing.sign_digest(padding(algorithm).ok_or(Failed)?, &digest, &mut out).map_err(|_| Failed)?;
+                rsa.signing
+                    .sign_digest(padding(algorithm).ok_or(CryptoError)?, &digest, &mut out)
+                    .map_err(|_| CryptoError)?;
                 Ok(out)
             }
-            Opened::Ecdsa(pair) => Ok(pair.sign_digest(&digest).map_err(|_| Failed)?.as_ref().to_vec()),
-            Opened::Symmetric(_) | Opened::Hmac(_) => Err(Failed),
+            UnsealedKey::Ecdsa(pair) => Ok(pair.sign_digest(&digest).map_err(|_| CryptoError)?.as_ref().to_vec()),
+            UnsealedKey::Symmetric(_) | UnsealedKey::Hmac(_) => Err(CryptoError),
         }
     }
 
@@ -190,28 +194,28 @@ impl Opened {
         message: &[u8],
         is_digest: bool,
         signature: &[u8],
-    ) -> Result<bool, Failed> {
+    ) -> Result<bool, CryptoError> {
         let digest = digested(algorithm, message, is_digest)?;
         let (public, pair): (&[u8], _) = match self {
-            Opened::Rsa(rsa) => (rsa.signing.public_key().as_ref(), None),
-            Opened::Ecdsa(pair) => (pair.public_key().as_ref(), Some(pair)),
-            Opened::Symmetric(_) | Opened::Hmac(_) => return Err(Failed),
+            UnsealedKey::Rsa(rsa) => (rsa.signing.public_key().as_ref(), None),
+            UnsealedKey::Ecdsa(pair) => (pair.public_key().as_ref(), Some(pair)),
+            UnsealedKey::Symmetric(_) | UnsealedKey::Hmac(_) => return Err(CryptoError),
         };
-        let by = verification(algorithm, pair).ok_or(Failed)?;
-        Ok(UnparsedPublicKey::new(by, public).verify_digest(&digest, signature).is_ok())
+        let parameters = verification(algorithm, pair).ok_or(CryptoError)?;
+        Ok(UnparsedPublicKey::new(parameters, public).verify_digest(&digest, signature).is_ok())
     }
 
-    pub fn mac(&self, message: &[u8]) -> Result<Vec<u8>, Failed> {
+    pub fn mac(&self, message: &[u8]) -> Result<Vec<u8>, CryptoError> {
         match self {
-            Opened::Hmac(key) => Ok(hmac::sign(key, message).as_ref().to_vec()),
-            _ => Err(Failed),
+            UnsealedKey::Hmac(key) => Ok(hmac::sign(key, message).as_ref().to_vec()),
+            _ => Err(CryptoError),
         }
     }
 
-    pub fn verify_mac(&self, message: &[u8], mac: &[u8]) -> Result<bool, Failed> {
+    pub fn verify_mac(&self, message: &[u8], mac: &[u8]) -> Result<bool, CryptoError> {
         match self {
-            Opened::Hmac(key) => Ok(hmac::verify(key, message, mac).is_ok()),
-            _ => Err(Failed),
+            UnsealedKey::Hmac(key) => Ok(hmac::verify(key, message, mac).is_ok()),
+            _ => Err(CryptoError),
         }
     }
 }
@@ -220,10 +224,10 @@ impl Opened {
 mod tests {
     use super::*;
 
-    fn pair(spec: KeySpec) -> Opened {
+    fn pair(spec: KeySpec) -> UnsealedKey {
         let (private, public) = generate(spec).unwrap();
         assert_eq!(public.is_empty(), matches!(spec.name().split('_').next(), Some("SYMMETRIC" | "HMAC")));
-        Opened::new(spec, private).unwrap()
+        UnsealedKey::new(spec, private).unwrap()
     }
 
     #[test]
@@ -263,9 +267,9 @@ mod tests {
 
     /// RFC 4231, test case 2.
     #[test]
-    fn macs_are_those_of_the_rfc() {
+    fn macs_match_rfc_4231() {
         let mac = |spec| {
-            let key = Opened::new(spec, Zeroizing::new(b"Jefe".to_vec())).unwrap();
+            let key = UnsealedKey::new(spec, Zeroizing::new(b"Jefe".to_vec())).unwrap();
             let mac = key.mac(b"what do ya want for nothing?").unwrap();
             assert!(key.verify_mac(b"what do ya want for nothing?", &mac).unwrap());
             assert!(!key.verify_mac(b"what do ya want for nothing", &mac).unwrap());

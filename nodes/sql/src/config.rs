@@ -1,7 +1,7 @@
-//! The files of a server that a sql-node writes: settings, and who may connect.
+//! The configuration files that a sql-node writes for a server: settings and client authentication.
 
-use crate::logins::PORT;
-use crate::restore::LOG;
+use crate::iam_auth::PORT;
+use crate::restore::WAL_FOLDER;
 use crate::session::SUPERUSER;
 use breakwater_handover::Preload;
 use breakwater_supervisor::Programs;
@@ -10,7 +10,7 @@ use std::io;
 use std::net::IpAddr;
 use std::path::Path;
 
-/// What holds for all servers. Replicas notice a dead primary, and try again, within seconds.
+/// The settings of all servers. Replicas detect a dead primary and reconnect within seconds.
 const COMMON: &str = "\
 unix_socket_directories = 'pg_stat_tmp'
 ssl = on
@@ -39,7 +39,8 @@ jit = off
 log_line_prefix = '%m [%p] %q%u@%d '
 ";
 
-/// The supervisor by the socket, other sql-nodes by their certificates. Clients follow.
+/// The supervisor logs in through the socket, and other sql-nodes with their certificates. The rules for clients
+/// follow.
 const ACCESS: &str = "\
 local   all          rdsadmin        peer map=supervisor
 hostssl replication  rdsadmin   all  cert map=nodes
@@ -47,25 +48,25 @@ hostssl postgres     rdsadmin   all  cert map=nodes
 host    all          rdsadmin   all  reject
 ";
 
-/// What follows from a database's record.
+/// A server's configuration, derived from the database's record.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wanted {
+pub struct ServerConfig {
     pub address: IpAddr,
     pub port: u16,
-    /// The replica that each write waits for, by its name.
+    /// The name of the synchronous standby.
     pub standby: Option<String>,
-    /// Where a replica receives from.
+    /// The server that a replica streams from.
     pub primary: Option<Primary>,
-    /// It is to become what a log in its folder makes of it.
+    /// The server replays the archived WAL in its folder.
     pub recovery: Option<Recovery>,
     pub settings: Vec<(String, String)>,
-    /// The database whose users may have tokens as passwords.
+    /// The database's id, if IAM authentication is enabled.
     pub tokens: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovery {
-    /// A time. None: all of the log.
+    /// The target time. None replays all WAL.
     pub until: Option<String>,
 }
 
@@ -73,13 +74,14 @@ pub struct Recovery {
 pub struct Primary {
     pub address: IpAddr,
     pub port: u16,
-    /// What the replica is called there.
+    /// The replica's `application_name`.
     pub name: String,
-    /// Only a standby's connection times out within seconds, for failovers. On a busy host that would abort other streams.
+    /// Only a standby's connection times out within seconds, for failovers. On a busy host that would abort other
+    /// streams.
     pub is_standby: bool,
 }
 
-/// A value ends with its line, whatever stands in quotes.
+/// Quotes a value. Control characters are replaced, because a line break ends a value even inside quotes.
 fn quoted(value: &str) -> String {
     let value = value.replace('\\', "\\\\").replace('\'', "''");
     format!("'{}'", value.replace(|c: char| c.is_control(), " "))
@@ -91,8 +93,8 @@ impl Primary {
         Primary { is_standby: false, ..self.clone() }
     }
 
-    /// For PostgreSQL's programs, which find the certificate in the folder `here`.
-    pub fn conninfo(&self, here: &str) -> String {
+    /// The connection string for PostgreSQL's programs, which find the certificate in `visible_dir`.
+    pub fn conninfo(&self, visible_dir: &str) -> String {
         let timeouts = match self.is_standby {
             true => "connect_timeout=3",
             false => {
@@ -100,19 +102,19 @@ impl Primary {
             }
         };
         format!(
-            "host={} port={} user={SUPERUSER} application_name={} {timeouts} sslmode=verify-ca sslrootcert={here}/ca.crt \
-             sslcert={here}/server.crt sslkey={here}/server.key",
+            "host={} port={} user={SUPERUSER} application_name={} {timeouts} sslmode=verify-ca sslrootcert={visible_dir}/ca.crt \
+             sslcert={visible_dir}/server.crt sslkey={visible_dir}/server.key",
             self.address, self.port, self.name
         )
     }
 }
 
-impl Wanted {
+impl ServerConfig {
     fn is_on(&self, name: &str) -> Option<bool> {
-        self.settings.iter().find(|(known, _)| known == name).map(|(_, value)| value == "1")
+        self.settings.iter().find(|(setting, _)| setting == name).map(|(_, value)| value == "1")
     }
 
-    /// Everybody else, with a password. Tokens travel as they are, so they need TLS.
+    /// The rules for clients, which log in with a password. IAM tokens are sent in clear text, so they require TLS.
     fn clients(&self) -> String {
         let tokens = self.tokens.as_ref().map(|database| {
             format!(
@@ -124,35 +126,39 @@ impl Wanted {
         format!("{}{kind} all          all        all  scram-sha-256\n", tokens.unwrap_or_default())
     }
 
-    /// `here`: how the server names its folder.
-    fn text(&self, here: &str) -> String {
+    /// Returns `postgresql.conf`. `visible_dir` is the path under which the server sees its folder.
+    fn text(&self, visible_dir: &str) -> String {
         let mut text = COMMON.to_owned();
         let mut set = |name: &str, value: &str| text.push_str(&format!("{name} = {}\n", quoted(value)));
-        // A person's first: ours count where both are there.
+        // The user's settings come first, so that ours override them.
         for (name, value) in &self.settings {
             set(name, value);
         }
         if self.is_on("rds.logical_replication") == Some(true) {
             set("wal_level", "logical");
         }
-        // There it takes connections that this host has accepted for it.
-        set("listen_addresses", &format!("{}, {}", self.address, Preload::NOWHERE));
+        // The server receives handed-over connections on the placeholder address.
+        set("listen_addresses", &format!("{}, {}", self.address, Preload::PLACEHOLDER_IP));
         set("port", &self.port.to_string());
         let standby = self.standby.as_ref().map(|name| format!("\"{name}\""));
         set("synchronous_standby_names", &standby.unwrap_or_default());
         if let Some(primary) = &self.primary {
-            set("primary_conninfo", &primary.conninfo(here));
+            set("primary_conninfo", &primary.conninfo(visible_dir));
             if !primary.is_standby {
                 set("wal_receiver_timeout", "20s");
             }
         }
         if let Some(recovery) = &self.recovery {
-            // Nobody connects before it is what it is to be.
+            // No client may connect before the recovery is complete.
             set("listen_addresses", "");
-            // It would refuse to go on where its source had a parameter higher.
+            // A hot standby would stop if one of the source's limits was higher than its own.
             set("hot_standby", "off");
-            // A status above 125 aborts the recovery. A lower one, as from a full disk, would pass for the end of the log.
-            set("restore_command", &format!("test -f {LOG}/%f || exit 1; cp {LOG}/%f \"%p\" || exit 255"));
+            // A status above 125 aborts the recovery. A lower one, as from a full disk, would pass for the end of the
+            // log.
+            set(
+                "restore_command",
+                &format!("test -f {WAL_FOLDER}/%f || exit 1; cp {WAL_FOLDER}/%f \"%p\" || exit 255"),
+            );
             // No replica needs the replayed segments, and they would become part of a snapshot.
             set("wal_keep_size", "0");
             set("wal_recycle", "off");
@@ -165,30 +171,30 @@ impl Wanted {
     }
 }
 
-/// The name of who runs this, as PostgreSQL finds it: by the user's number. A service and a container may have no `USER`.
+/// Returns this process's user name by its uid, as PostgreSQL does. `USER` may be unset in a service or a container.
 fn user_name() -> io::Result<String> {
-    let found = std::process::Command::new("id").arg("-un").output()?;
-    if !found.status.success() {
-        return Err(io::Error::other("PostgreSQL needs a user with a name, and the one that runs this node has none"));
+    let output = std::process::Command::new("id").arg("-un").output()?;
+    if !output.status.success() {
+        return Err(io::Error::other("this node's user has no name, which PostgreSQL requires"));
     }
-    Ok(String::from_utf8_lossy(&found.stdout).trim().to_owned())
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-/// Writes all of them but for the certificate.
-pub fn configure(programs: &Programs, folder: &Path, wanted: &Wanted) -> io::Result<()> {
-    let (_, here) = programs.command(folder, "postgres");
-    programs.write(folder, "postgresql.conf", wanted.text(&here).as_bytes())?;
-    // Copies have that of their source there.
+/// Writes all configuration files except the certificate.
+pub fn configure(programs: &Programs, folder: &Path, config: &ServerConfig) -> io::Result<()> {
+    let (_, visible_dir) = programs.command(folder, "postgres");
+    programs.write(folder, "postgresql.conf", config.text(&visible_dir).as_bytes())?;
+    // A copy contains its source's version of this file.
     programs.write(folder, "postgresql.auto.conf", b"")?;
-    programs.write(folder, "pg_hba.conf", format!("{ACCESS}{}", wanted.clients()).as_bytes())?;
+    programs.write(folder, "pg_hba.conf", format!("{ACCESS}{}", config.clients()).as_bytes())?;
     let me = user_name()?;
     let names =
         format!("supervisor root {SUPERUSER}\nsupervisor \"{me}\" {SUPERUSER}\nnodes /^sql-node-.*$ {SUPERUSER}\n");
     programs.write(folder, "pg_ident.conf", names.as_bytes())?;
-    for (name, is_wanted) in
-        [("standby.signal", wanted.primary.is_some()), ("recovery.signal", wanted.recovery.is_some())]
+    for (name, is_needed) in
+        [("standby.signal", config.primary.is_some()), ("recovery.signal", config.recovery.is_some())]
     {
-        match (is_wanted, folder.join(name).exists()) {
+        match (is_needed, folder.join(name).exists()) {
             (true, false) => programs.write(folder, name, b"")?,
             (false, true) => fs::remove_file(folder.join(name))?,
             _ => {}
@@ -202,9 +208,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_are_text_and_ours_come_last() {
+    fn user_settings_are_quoted_and_cannot_override_ours() {
         let settings = vec![("work_mem".to_owned(), "4MB'\nport = 1".to_owned()), ("port".to_owned(), "1".to_owned())];
-        let wanted = Wanted {
+        let config = ServerConfig {
             address: [127, 0, 0, 1].into(),
             port: 25_433,
             standby: Some("g1_b".to_owned()),
@@ -213,12 +219,12 @@ mod tests {
             settings,
             tokens: None,
         };
-        let text = wanted.text("/x");
+        let text = config.text("/x");
         assert!(text.contains("synchronous_standby_names = '\"g1_b\"'\n"));
         assert!(text.rfind("port = '25433'") > text.rfind("port = '1'"));
         assert!(text.contains("work_mem = '4MB'' port = 1'\n"));
-        assert!(wanted.clients().starts_with("hostssl "));
-        let open = Wanted { settings: vec![("rds.force_ssl".to_owned(), "0".to_owned())], ..wanted };
+        assert!(config.clients().starts_with("hostssl "));
+        let open = ServerConfig { settings: vec![("rds.force_ssl".to_owned(), "0".to_owned())], ..config };
         assert!(open.clients().starts_with("host "));
     }
 }

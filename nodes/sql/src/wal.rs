@@ -1,4 +1,5 @@
-//! The write-ahead log's files, by their names: which are whole, and which a server needs to go on from a backup.
+//! The files of the write-ahead log (WAL), by name: which are complete, and which a server needs to recover from a
+//! backup.
 
 use crate::session::position;
 use std::collections::BTreeSet;
@@ -6,11 +7,11 @@ use std::path::Path;
 use std::{fmt, fs};
 
 pub const SEGMENT_BYTES: u64 = 16 << 20;
-/// The log's position has 32 bits in a segment's name above this many segments.
-const PER_LOG: u64 = (1 << 32) / SEGMENT_BYTES;
+/// A segment's name splits its number into a log id, the upper 32 bits of its position, and an index below this count.
+const SEGMENTS_PER_LOG_ID: u64 = (1 << 32) / SEGMENT_BYTES;
 const HISTORY: &str = ".history";
 
-/// `TTTTTTTTXXXXXXXXYYYYYYYY`: its timeline and its number.
+/// A WAL segment. Its name, `TTTTTTTTXXXXXXXXYYYYYYYY`, consists of its timeline and its number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Segment {
     pub number: u64,
@@ -24,11 +25,11 @@ fn hex(text: &str) -> Option<u32> {
 impl Segment {
     pub fn parse(name: &str) -> Option<Segment> {
         let (timeline, log, low) = (hex(name.get(..8)?)?, hex(name.get(8..16)?)?, hex(name.get(16..)?)?);
-        let number = u64::from(log) * PER_LOG + u64::from(low);
-        (u64::from(low) < PER_LOG).then_some(Segment { number, timeline })
+        let number = u64::from(log) * SEGMENTS_PER_LOG_ID + u64::from(low);
+        (u64::from(low) < SEGMENTS_PER_LOG_ID).then_some(Segment { number, timeline })
     }
 
-    /// The position behind it.
+    /// The position just after the segment.
     pub fn end(self) -> u64 {
         (self.number + 1) * SEGMENT_BYTES
     }
@@ -36,11 +37,17 @@ impl Segment {
 
 impl fmt::Display for Segment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:08X}{:08X}{:08X}", self.timeline, self.number / PER_LOG, self.number % PER_LOG)
+        write!(
+            f,
+            "{:08X}{:08X}{:08X}",
+            self.timeline,
+            self.number / SEGMENTS_PER_LOG_ID,
+            self.number % SEGMENTS_PER_LOG_ID
+        )
     }
 }
 
-/// The names of the files in a log's folder.
+/// The names of the files in a WAL folder.
 pub fn names(folder: &Path) -> Result<Vec<String>, String> {
     let entries = fs::read_dir(folder).map_err(|e| e.to_string())?;
     Ok(entries.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect())
@@ -53,7 +60,7 @@ pub fn pending_timeline(files: &[String]) -> Option<(u32, u32)> {
     (own < newest).then_some((own, newest))
 }
 
-/// The position at which a timeline's history leaves an ancestor. None if it is no ancestor.
+/// The position at which a timeline branched from `ancestor`. None if that isn't one of its ancestors.
 pub fn branch_point(folder: &Path, timeline: u32, ancestor: u32) -> Result<Option<u64>, String> {
     let name = format!("{timeline:08X}{HISTORY}");
     let history = fs::read_to_string(folder.join(&name)).map_err(|e| format!("{name}: {e}"))?;
@@ -66,9 +73,9 @@ fn left_at(history: &str, ancestor: u32) -> Option<u64> {
     history.lines().find_map(|line| position(line.strip_prefix(&start)?.split('\t').next()?))
 }
 
-/// Of a log's files those that won't change any more, older ones first: whole segments up to `written`, and what timelines
-/// branched from. Files of later segments are old ones that are kept to be used again.
-pub fn settled(files: &[String], written: u64) -> Vec<String> {
+/// Returns the files that won't change any more, oldest first: timeline histories, and the segments that are complete
+/// up to `written`. Later segments are old files that are waiting to be recycled.
+pub fn finished_files(files: &[String], written: u64) -> Vec<String> {
     let (mut histories, mut segments) = (Vec::new(), BTreeSet::new());
     for file in files {
         match Segment::parse(file) {
@@ -84,7 +91,7 @@ pub fn settled(files: &[String], written: u64) -> Vec<String> {
     histories.into_iter().chain(segments.into_iter().map(|segment| segment.to_string())).collect()
 }
 
-/// Whether a server that begins with a backup may ask for this file. `from`: the backup's first segment.
+/// Whether a recovery from a backup may need this file. `from` is the backup's first segment.
 pub fn is_needed(file: &str, from: Segment) -> bool {
     Segment::parse(file).is_none_or(|segment| segment.number >= from.number)
 }
@@ -95,13 +102,13 @@ pub fn complete_segments(pieces: &[String]) -> BTreeSet<u64> {
     last_pieces.filter_map(|(file, _)| Some(Segment::parse(file)?.number)).collect()
 }
 
-/// The first segment from one on that isn't there.
+/// The number of the first missing segment at or after `from`.
 pub fn first_missing(segments: &BTreeSet<u64>, from: u64) -> u64 {
     let present = segments.range(from..).zip(from..).take_while(|(number, expected)| **number == *expected);
     from + present.count() as u64
 }
 
-/// Pieces of a file: its name and a number.
+/// Splits a piece's name into the file's name and the piece's number.
 pub fn file_of(piece: &str) -> Option<(&str, u32)> {
     let (file, number) = piece.rsplit_once('.')?;
     Some((file, number.parse().ok()?))
@@ -130,14 +137,14 @@ mod tests {
     }
 
     #[test]
-    fn a_history_says_where_each_ancestor_was_left() {
+    fn a_history_has_the_branch_point_of_each_ancestor() {
         let history = "1\t0/3000148\tno recovery target specified\n\n2\t1/A0\tno recovery target specified\n";
         assert_eq!([1, 2, 3].map(|one| left_at(history, one)), [Some(0x300_0148), Some(0x1_0000_00A0), None]);
         assert_eq!(left_at("1\tx", 1), None);
     }
 
     #[test]
-    fn a_hole_in_the_log_is_found() {
+    fn a_gap_in_the_wal_is_found() {
         let pieces = [(3, 0), (3, 1), (4, 0), (4, 1), (5, 0), (6, 0), (6, 1)];
         let pieces = pieces.map(|(number, piece)| format!("{}.{piece}", Segment { number, timeline: 1 }));
         let segments = complete_segments(&pieces);
@@ -145,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn only_files_that_are_whole_are_settled() {
+    fn only_complete_files_are_finished() {
         let files = [
             "000000010000000000000003",
             "000000010000000000000001",
@@ -156,7 +163,7 @@ mod tests {
             "000000020000000000000004",
         ];
         let files = files.map(str::to_owned);
-        let named = |written| settled(&files, written).join(" ");
+        let named = |written| finished_files(&files, written).join(" ");
         assert_eq!(named(3 * SEGMENT_BYTES), "00000002.history 000000010000000000000001 000000020000000000000002");
         assert_eq!(named(2 * SEGMENT_BYTES - 1), "00000002.history");
         let from = Segment::parse("000000010000000000000002").unwrap();

@@ -1,0 +1,251 @@
+//! Reconciles a primary: creates or restores it, promotes it, and adds a standby.
+
+use super::{
+    CHECKPOINT_TIMEOUT, Database, FAILURES_MAX, POLL_INTERVAL, QUERY_TIMEOUT, SLOW_OPERATION_TIMEOUT, STARTS, State,
+    replica_name,
+};
+use crate::archiver::Archiver;
+use crate::config::Primary;
+use crate::restore::{self, Failure};
+use crate::server::clean_up_stale_server;
+use crate::session::{SUPERUSER, position};
+use breakwater_failover::Group;
+use breakwater_sql_contract::{DatabaseRecord, Report, Restore, Role};
+use breakwater_supervisor::Programs;
+use breakwater_types::NodeName;
+use std::fs;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long a new database waits for its first standby.
+const FIRST_STANDBY_TIMEOUT: Duration = Duration::from_secs(60);
+/// A crashed primary with a standby isn't restarted for this long, so that the standby can be promoted.
+const RESTART_DELAY: Duration = Duration::from_millis(2_500);
+/// How long a new standby may take to catch up. After that, the commits that wait for it continue without it.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
+const PROMOTION_TIMEOUT: Duration = Duration::from_secs(30);
+
+impl Database {
+    pub(super) async fn reconcile_primary(
+        &mut self,
+        programs: &Programs,
+        revision: u64,
+        record: &DatabaseRecord,
+    ) -> Result<(), String> {
+        let Group { generation, is_promoting, .. } = record.group;
+        if self.state.generation == 0 {
+            if generation != 1 || !is_promoting {
+                return Err("this host is to lead, and has no copy".to_owned());
+            }
+            self.require_room()?;
+            match &record.restore {
+                None => self.create(programs).await?,
+                Some(restore) => return self.restore(programs, revision, record, restore).await,
+            }
+        }
+        if !self.state.is_primary {
+            if self.state.may_have_diverged || !is_promoting {
+                return Err("this host is to lead, and its copy isn't whole".to_owned());
+            }
+            self.promote(programs, record).await?;
+        }
+        if record.group.standby.is_some() && self.exited_at.is_some_and(|exited_at| exited_at.elapsed() < RESTART_DELAY)
+        {
+            return Ok(());
+        }
+        let standby = record.group.standby.as_ref().map(|node| replica_name(generation, node));
+        let is_new = self.server.is_none();
+        self.ensure_running(programs, self.desired_config(record, standby, None)).await?;
+        let timeline = match self.timeline().await {
+            Ok(timeline) => timeline,
+            // The server is replaying its WAL, which may take long.
+            Err(error) if error.starts_with(STARTS) => {
+                self.report(|report| report.problem = None);
+                return Ok(());
+            }
+            // The server may be busy, or restarting its processes after one has crashed. On a full disk that restart
+            // fails, and meanwhile the standby would be dropped for not reaching the primary.
+            Err(error)
+                if self.failures + 1 < FAILURES_MAX
+                    && (self.full_since.is_none() || record.group.standby.is_none()) =>
+            {
+                self.failures += 1;
+                return Err(format!("the server doesn't answer: {error}"));
+            }
+            Err(error) => {
+                // Killing the server triggers a failover to the standby.
+                self.failures = 0;
+                self.kill().await;
+                self.exited_at = Some(Instant::now());
+                return Err(format!("the server doesn't answer, and is ended: {error}"));
+            }
+        };
+        self.failures = 0;
+        if record.restarted != record.restarts {
+            return self.restart(programs, revision, record, is_new).await;
+        }
+        self.report_primary(generation, Some(timeline));
+        if self.verifier != record.master.verifier {
+            self.ensure_master_user(record).await?;
+            self.verifier.clone_from(&record.master.verifier);
+        }
+        if self.archiver.is_none() {
+            let (host, files, programs) = (self.host.clone(), self.files.clone(), programs.clone());
+            self.archiver = Some(Archiver { host, id: self.id.clone(), files, programs, port: record.port() }.start());
+        }
+        let others: Vec<NodeName> = record.nodes.iter().filter(|node| **node != self.host.region.me).cloned().collect();
+        // A new database becomes available once its standby is in sync, or after a timeout.
+        let awaits_standby = generation == 1 && !others.is_empty() && self.created_at.elapsed() < FIRST_STANDBY_TIMEOUT;
+        if is_promoting && !awaits_standby {
+            self.write_record(revision, &DatabaseRecord { group: record.group.finish_promotion(), ..record.clone() })
+                .await?;
+            tracing::info!(database = self.id, generation, "became the primary");
+            return Ok(());
+        }
+        match record.group.standby {
+            None if !others.is_empty() => self.add_standby(programs, (revision, record), &others, timeline).await,
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn report_primary(&self, generation: u64, timeline: Option<u32>) {
+        self.report(|report| {
+            (report.role, report.generation, report.is_running, report.timeline) =
+                (Role::Primary, generation, true, timeline);
+            report.problem = None;
+        });
+    }
+
+    async fn timeline(&mut self) -> Result<u32, String> {
+        let timeline = self.query_value("SELECT timeline_id FROM pg_control_checkpoint()", QUERY_TIMEOUT).await?;
+        timeline.parse().map_err(|_| "a timeline isn't a number".to_owned())
+    }
+
+    async fn restore(
+        &mut self,
+        programs: &Programs,
+        revision: u64,
+        record: &DatabaseRecord,
+        restore: &Restore,
+    ) -> Result<(), String> {
+        if !self.backoff.is_due() {
+            return Ok(());
+        }
+        self.report(|report| report.problem = None);
+        let (files, log) = (&self.files, &self.log());
+        let job = restore::Job { host: &self.host, programs, files, log, record, restore };
+        let outcome = self.unless_superseded(record, record, job.run()).await;
+        let failure = match outcome {
+            Ok(Ok(())) => {
+                tracing::info!(database = self.id, "restored database");
+                return self.save_state(State { is_primary: true, generation: 1, ..State::default() });
+            }
+            Ok(Err(failure)) => failure,
+            Err(cancelled) => Failure::Now(cancelled),
+        };
+        // The files are useless, and may be what fills the disk.
+        clean_up_stale_server(&self.files, record.port());
+        let _ = fs::remove_dir_all(&self.files);
+        self.backoff.attempted();
+        match failure {
+            Failure::Now(error) => Err(format!("it can't be restored yet: {error}")),
+            Failure::Ever(error) => {
+                tracing::error!(database = self.id, error, "failed to restore database, giving up");
+                self.write_record(revision, &DatabaseRecord { restore_failed: true, ..record.clone() }).await.map(drop)
+            }
+        }
+    }
+
+    /// Creates an empty database.
+    async fn create(&mut self, programs: &Programs) -> Result<(), String> {
+        let failed = |e: std::io::Error| e.to_string();
+        let _ = fs::remove_dir_all(&self.files);
+        fs::create_dir_all(&self.files).map_err(failed)?;
+        programs.chown(&self.files).map_err(failed)?;
+        let arguments = |visible_dir: &str| {
+            let fixed = [
+                "--auth-local=peer",
+                "--auth-host=reject",
+                "--encoding=UTF8",
+                "--locale=C.UTF-8",
+                "--data-checksums",
+                "--no-instructions",
+                "-U",
+                SUPERUSER,
+                "-D",
+                visible_dir,
+            ];
+            fixed.map(str::to_owned).to_vec()
+        };
+        programs.run(&self.files, "initdb", arguments, SLOW_OPERATION_TIMEOUT).await?;
+        self.save_state(State { is_primary: true, generation: 1, ..State::default() })
+    }
+
+    async fn promote(&mut self, programs: &Programs, record: &DatabaseRecord) -> Result<(), String> {
+        let generation = record.group.generation;
+        if self.server.is_none() {
+            // The server starts as a replica without a reachable primary, and is promoted from its current position.
+            let placeholder = Primary {
+                address: self.host.address,
+                port: record.port(),
+                name: "nobody".to_owned(),
+                is_standby: true,
+            };
+            self.ensure_running(programs, self.replica_settings(record, placeholder, self.state.limits)).await?;
+        }
+        // The promotion continues after the wait times out. The server must keep its standby settings until it has
+        // replayed all WAL.
+        let promote = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_promote(true, 5) ELSE true END";
+        if self.query_value(promote, PROMOTION_TIMEOUT).await? != "t" {
+            return Err("the server is still replaying its log before its promotion".to_owned());
+        }
+        self.save_state(State { is_primary: true, generation, ..State::default() })?;
+        // Until this checkpoint, `pg_rewind` sees the old timeline, and concludes that other servers need no rewind.
+        self.query("CHECKPOINT", CHECKPOINT_TIMEOUT).await.map(|_| ())
+    }
+
+    /// Makes one of the other hosts the standby, after which commits wait for it.
+    async fn add_standby(
+        &mut self,
+        programs: &Programs,
+        (revision, record): (u64, &DatabaseRecord),
+        others: &[NodeName],
+        timeline: u32,
+    ) -> Result<(), String> {
+        let generation = record.group.generation;
+        let is_streaming = |report: &Report| {
+            report.role == Role::Replica && report.generation == generation && report.timeline == Some(timeline)
+        };
+        for node in others {
+            // The primary's own views aren't enough, because a diverged replica looks healthy there.
+            if !self.host.region.report_of(node, &self.id).await.is_ok_and(|report| is_streaming(&report)) {
+                continue;
+            }
+            let synchronous = self.desired_config(record, Some(replica_name(generation, node)), None);
+            self.ensure_running(programs, synchronous).await?;
+            // The new settings apply to all sessions only once the checkpointer has loaded them.
+            self.query("CHECKPOINT", CHECKPOINT_TIMEOUT).await?;
+            let flushed = self.query_value("SELECT pg_current_wal_flush_lsn()", QUERY_TIMEOUT).await?;
+            let flushed = position(&flushed).ok_or("a position in the log can't be read")?;
+            let deadline = Instant::now() + SYNC_TIMEOUT;
+            loop {
+                let report = self.host.region.report_of(node, &self.id).await;
+                if report.is_ok_and(|report| is_streaming(&report) && report.flushed >= flushed) {
+                    break;
+                }
+                if Instant::now() > deadline {
+                    self.ensure_running(programs, self.desired_config(record, None, None)).await?;
+                    return Err(format!("{node} doesn't get everything in time"));
+                }
+                tokio::time::sleep(POLL_INTERVAL / 4).await;
+            }
+            let updated =
+                DatabaseRecord { group: record.group.with_standby(node.clone()).finish_promotion(), ..record.clone() };
+            if self.write_record(revision, &updated).await? {
+                tracing::info!(database = self.id, standby = %node, "standby is in sync");
+            }
+            return Ok(());
+        }
+        Ok(())
+    }
+}
