@@ -11,7 +11,7 @@ use breakwater_dynamodb::node::{Front, FrontSettings, IndexMetrics, Replicas, wo
 use breakwater_front::{FrontBuilder, Server};
 use breakwater_guard::{Guard, GuardMetrics, Usages};
 use breakwater_identity::{CertificateMetrics, Joining, PeerIdentity};
-use breakwater_kms_contract::{forget_earlier, store_keys};
+use breakwater_kms_contract::{remove_legacy_key, store_keys};
 use breakwater_meta::formats::{self, FormatError};
 use breakwater_meta::records::{self, NodeRecord};
 use breakwater_meta::{MetaClient, Mirror, MirrorMetrics, Op, Txn};
@@ -141,7 +141,7 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
     };
     let member = Member::open_or_rebuild(place, &work_without_me, &|why| pages.not_ready(why)).await?;
     opened.get_or_init(|| member.clone());
-    forget_earlier(&common.identity_dir)?;
+    remove_legacy_key(&common.identity_dir)?;
     let groups = Groups::open(
         member.raft_id,
         transport.clone(),

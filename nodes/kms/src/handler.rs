@@ -1,7 +1,7 @@
 //! Handles requests from front doors, and from kms-nodes that are starting.
 
 use crate::vault::Vault;
-use breakwater_kms_contract::message::{Answer, Material, Question, Secret};
+use breakwater_kms_contract::message::{KmsRequest, KmsResponse, Material, Secret};
 use breakwater_kms_contract::spec::KeySpec;
 use breakwater_meta::records::{from_message, to_stored};
 use breakwater_transport::{Handler, Inbound, Refusal};
@@ -13,33 +13,35 @@ use std::sync::Arc;
 pub struct VaultHandler(pub Arc<Vault>);
 
 /// Whether the request is slow enough to block others, so that it needs its own thread.
-fn is_slow(request: &Question) -> bool {
+fn is_slow(request: &KmsRequest) -> bool {
     let is_pair = |spec: KeySpec| !spec.usages().is_empty() && spec != KeySpec::SymmetricDefault;
     let uses_pair = |with: &Material| is_pair(with.spec);
     match request {
-        Question::Generate { spec, .. } => is_pair(*spec),
-        Question::DataKeyPair { .. } => true,
-        Question::ReEncrypt { from, with, .. } => uses_pair(with) || is_slow(from),
-        Question::Encrypt { with, .. }
-        | Question::Decrypt { with, .. }
-        | Question::DataKey { with, .. }
-        | Question::Sign { with, .. }
-        | Question::Verify { with, .. } => uses_pair(with),
-        Question::Mac { .. } | Question::VerifyMac { .. } | Question::Random { .. } | Question::RootKey => false,
+        KmsRequest::Generate { spec, .. } => is_pair(*spec),
+        KmsRequest::DataKeyPair { .. } => true,
+        KmsRequest::ReEncrypt { from, with, .. } => uses_pair(with) || is_slow(from),
+        KmsRequest::Encrypt { with, .. }
+        | KmsRequest::Decrypt { with, .. }
+        | KmsRequest::DataKey { with, .. }
+        | KmsRequest::Sign { with, .. }
+        | KmsRequest::Verify { with, .. } => uses_pair(with),
+        KmsRequest::Mac { .. } | KmsRequest::VerifyMac { .. } | KmsRequest::Random { .. } | KmsRequest::RootKey => {
+            false
+        }
     }
 }
 
 impl Handler for VaultHandler {
     fn handle(self: Arc<Self>, call: Inbound) -> BoxFuture<'static, Result<Bytes, (Refusal, String)>> {
         Box::pin(async move {
-            let request: Question = from_message(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
+            let request: KmsRequest = from_message(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
             let failed = |e: &dyn std::fmt::Display| (Refusal::Failed, e.to_string());
             let response = match request {
-                Question::RootKey if call.from.kind == NodeKind::Kms => {
+                KmsRequest::RootKey if call.from.kind == NodeKind::Kms => {
                     tracing::info!(peer = %call.from.name, "sent the root key to a starting kms-node");
-                    Ok(Answer::Bytes(Secret(self.0.root().as_bytes().to_vec())))
+                    Ok(KmsResponse::Bytes(Secret(self.0.root().as_bytes().to_vec())))
                 }
-                Question::RootKey => return Err((Refusal::Forbidden, "only kms-nodes get the root key".to_owned())),
+                KmsRequest::RootKey => return Err((Refusal::Forbidden, "only kms-nodes get the root key".to_owned())),
                 request if is_slow(&request) => {
                     let vault = self.0.clone();
                     let task = tokio::task::spawn_blocking(move || vault.answer(&request));

@@ -4,7 +4,7 @@ use crate::settings::{Settings, TokenSettings};
 use crate::token;
 use anyhow::{Context, Result, bail};
 use breakwater_identity::{RootKey, SharedRoot};
-use breakwater_kms_contract::message::{Answer, Question};
+use breakwater_kms_contract::message::{KmsRequest, KmsResponse};
 use breakwater_meta::records::{from_message, from_stored, to_stored};
 use breakwater_meta::{Compare, MetaClient, Op, Txn};
 use breakwater_node::Pages;
@@ -95,12 +95,12 @@ async fn find(settings: &Settings, dir: &Path, transport: &Transport, pages: &Pa
         pages.action("/unseal", move |body| std::future::ready(unsealing.unseal(&body)));
     }
     pages.not_ready(reason);
-    let request = Bytes::from(to_stored(&Question::RootKey).map_err(anyhow::Error::msg)?);
+    let request = Bytes::from(to_stored(&KmsRequest::RootKey).map_err(anyhow::Error::msg)?);
     loop {
         for peer in &settings.peers {
             let result = transport.call(&peer.name, Kind::Hsm, 0, request.clone(), Instant::now() + CALL_TIMEOUT).await;
-            match result.map(|response| from_message::<Answer>(&response)) {
-                Ok(Ok(Answer::Bytes(root))) => return Ok(RootKey::from_bytes(&root.0)?),
+            match result.map(|response| from_message::<KmsResponse>(&response)) {
+                Ok(Ok(KmsResponse::Bytes(root))) => return Ok(RootKey::from_bytes(&root.0)?),
                 Ok(_) => {
                     tracing::warn!(peer = %peer.name, "unexpected response to a request for the root key, will retry")
                 }

@@ -2,7 +2,7 @@
 //! exists.
 
 use crate::vault::Vault;
-use breakwater_kms_contract::message::{StoreKeyAnswer, StoreKeyQuestion};
+use breakwater_kms_contract::message::{StoreKeyRequest, StoreKeyResponse};
 use breakwater_meta::records::{from_message, to_stored};
 use breakwater_transport::{Handler, Inbound, Refusal};
 use bytes::Bytes;
@@ -18,14 +18,14 @@ impl Handler for StoreKeysHandler {
             // A key is bound to the host that its certificate names.
             let host = call.from.name.as_str();
             let response = match request {
-                StoreKeyQuestion::New { root: Some(root) } if root != self.0.root().id() => {
-                    StoreKeyAnswer::Refused(format!("it has the root key {}, not {root}", self.0.root().id()))
+                StoreKeyRequest::New { root: Some(root) } if root != self.0.root().id() => {
+                    StoreKeyResponse::Refused(format!("it has the root key {}, not {root}", self.0.root().id()))
                 }
-                StoreKeyQuestion::New { .. } => {
+                StoreKeyRequest::New { .. } => {
                     tracing::info!(host, "created a host's store key");
                     self.0.new_store_key(host).map_err(|e| (Refusal::Failed, e.to_string()))?
                 }
-                StoreKeyQuestion::Open { sealed } => self.0.open_store_key(host, &sealed),
+                StoreKeyRequest::Open { sealed } => self.0.open_store_key(host, &sealed),
             };
             to_stored(&response).map(Bytes::from).map_err(|e| (Refusal::Failed, e))
         };

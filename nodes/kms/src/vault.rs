@@ -3,7 +3,7 @@
 use crate::seal::{CryptoError, SealingKey};
 use crate::unsealed::{UnsealedKey, generate};
 use breakwater_identity::RootKey;
-use breakwater_kms_contract::message::{Answer, Material, Question, Secret, StoreKeyAnswer};
+use breakwater_kms_contract::message::{KmsRequest, KmsResponse, Material, Secret, StoreKeyResponse};
 use breakwater_kms_contract::spec::{Algorithm, KeySpec};
 use parking_lot::RwLock;
 use std::collections::HashMap;
@@ -98,8 +98,8 @@ impl Vault {
         Ok(self.unsealed(with)?.encrypt(algorithm, &bound_to(with, context), plain)?)
     }
 
-    fn decrypt(&self, request: &Question) -> Result<Option<Zeroizing<Vec<u8>>>, VaultError> {
-        let Question::Decrypt { with, algorithm, ciphertext, context } = request else {
+    fn decrypt(&self, request: &KmsRequest) -> Result<Option<Zeroizing<Vec<u8>>>, VaultError> {
+        let KmsRequest::Decrypt { with, algorithm, ciphertext, context } = request else {
             return Err(VaultError::Unsuitable);
         };
         Ok(self.unsealed(with)?.decrypt(*algorithm, &bound_to(with, context), ciphertext))
@@ -115,60 +115,62 @@ impl Vault {
     }
 
     /// Generates a key for a host's stores, with a sealed copy that only this host can have unsealed.
-    pub fn new_store_key(&self, host: &str) -> Result<StoreKeyAnswer, VaultError> {
+    pub fn new_store_key(&self, host: &str) -> Result<StoreKeyResponse, VaultError> {
         let plain = Self::random(32)?;
         let sealed = self.store_keys.seal(host.as_bytes(), &plain.0)?;
-        Ok(StoreKeyAnswer::New { plain, sealed })
+        Ok(StoreKeyResponse::New { plain, sealed })
     }
 
-    pub fn open_store_key(&self, host: &str, sealed: &[u8]) -> StoreKeyAnswer {
+    pub fn open_store_key(&self, host: &str, sealed: &[u8]) -> StoreKeyResponse {
         match self.store_keys.open(host.as_bytes(), sealed) {
-            Some(plain) => StoreKeyAnswer::Opened(Secret(plain.to_vec())),
-            None => StoreKeyAnswer::Refused(
+            Some(plain) => StoreKeyResponse::Opened(Secret(plain.to_vec())),
+            None => StoreKeyResponse::Refused(
                 "it was sealed under another root key or for another host, or is damaged".to_owned(),
             ),
         }
     }
 
-    pub fn answer(&self, request: &Question) -> Result<Answer, VaultError> {
+    pub fn answer(&self, request: &KmsRequest) -> Result<KmsResponse, VaultError> {
         Ok(match request {
-            Question::Generate { key, number, spec } => {
+            KmsRequest::Generate { key, number, spec } => {
                 let (plain, public) = generate(*spec)?;
-                Answer::Generated { sealed: self.sealing.seal(&name_of(key, *number, *spec), &plain)?, public }
+                KmsResponse::Generated { sealed: self.sealing.seal(&name_of(key, *number, *spec), &plain)?, public }
             }
-            Question::Encrypt { with, algorithm, plaintext, context } => {
-                Answer::Bytes(Secret(self.encrypt(with, *algorithm, context, &plaintext.0)?))
+            KmsRequest::Encrypt { with, algorithm, plaintext, context } => {
+                KmsResponse::Bytes(Secret(self.encrypt(with, *algorithm, context, &plaintext.0)?))
             }
-            Question::Decrypt { .. } => match self.decrypt(request)? {
-                Some(plain) => Answer::Bytes(Secret(plain.to_vec())),
-                None => Answer::InvalidCiphertext,
+            KmsRequest::Decrypt { .. } => match self.decrypt(request)? {
+                Some(plain) => KmsResponse::Bytes(Secret(plain.to_vec())),
+                None => KmsResponse::InvalidCiphertext,
             },
-            Question::ReEncrypt { from, with, algorithm, context } => match self.decrypt(from)? {
-                Some(plain) => Answer::Bytes(Secret(self.encrypt(with, *algorithm, context, &plain)?)),
-                None => Answer::InvalidCiphertext,
+            KmsRequest::ReEncrypt { from, with, algorithm, context } => match self.decrypt(from)? {
+                Some(plain) => KmsResponse::Bytes(Secret(self.encrypt(with, *algorithm, context, &plain)?)),
+                None => KmsResponse::InvalidCiphertext,
             },
-            Question::DataKey { with, bytes, context } if is_symmetric(with) => {
+            KmsRequest::DataKey { with, bytes, context } if is_symmetric(with) => {
                 let plain = Self::random(*bytes)?;
                 let sealed = self.encrypt(with, Algorithm::SymmetricDefault, context, &plain.0)?;
-                Answer::DataKey { plain, sealed }
+                KmsResponse::DataKey { plain, sealed }
             }
-            Question::DataKeyPair { with, spec, context } if is_symmetric(with) => {
+            KmsRequest::DataKeyPair { with, spec, context } if is_symmetric(with) => {
                 let (private, public) = generate(*spec)?;
                 let sealed = self.encrypt(with, Algorithm::SymmetricDefault, context, &private)?;
-                Answer::DataKeyPair { private: Secret(private.to_vec()), sealed, public }
+                KmsResponse::DataKeyPair { private: Secret(private.to_vec()), sealed, public }
             }
-            Question::DataKey { .. } | Question::DataKeyPair { .. } => return Err(VaultError::Unsuitable),
-            Question::Sign { with, algorithm, message, is_digest } => {
-                Answer::Bytes(Secret(self.unsealed(with)?.sign(*algorithm, message, *is_digest)?))
+            KmsRequest::DataKey { .. } | KmsRequest::DataKeyPair { .. } => return Err(VaultError::Unsuitable),
+            KmsRequest::Sign { with, algorithm, message, is_digest } => {
+                KmsResponse::Bytes(Secret(self.unsealed(with)?.sign(*algorithm, message, *is_digest)?))
             }
-            Question::Verify { with, algorithm, message, is_digest, signature } => {
-                Answer::Valid(self.unsealed(with)?.verify(*algorithm, message, *is_digest, signature)?)
+            KmsRequest::Verify { with, algorithm, message, is_digest, signature } => {
+                KmsResponse::Valid(self.unsealed(with)?.verify(*algorithm, message, *is_digest, signature)?)
             }
-            Question::Mac { with, message } => Answer::Bytes(Secret(self.unsealed(with)?.mac(message)?)),
-            Question::VerifyMac { with, message, mac } => Answer::Valid(self.unsealed(with)?.verify_mac(message, mac)?),
-            Question::Random { bytes } => Answer::Bytes(Self::random(*bytes)?),
+            KmsRequest::Mac { with, message } => KmsResponse::Bytes(Secret(self.unsealed(with)?.mac(message)?)),
+            KmsRequest::VerifyMac { with, message, mac } => {
+                KmsResponse::Valid(self.unsealed(with)?.verify_mac(message, mac)?)
+            }
+            KmsRequest::Random { bytes } => KmsResponse::Bytes(Self::random(*bytes)?),
             // The handler serves this request, because it has to check the caller.
-            Question::RootKey => return Err(VaultError::Unsuitable),
+            KmsRequest::RootKey => return Err(VaultError::Unsuitable),
         })
     }
 }
@@ -182,18 +184,18 @@ mod tests {
     }
 
     fn generate_material(vault: &Vault, spec: KeySpec) -> Material {
-        match vault.answer(&Question::Generate { key: [1; 16], number: 0, spec }) {
-            Ok(Answer::Generated { sealed, .. }) => Material { key: [1; 16], number: 0, spec, sealed },
+        match vault.answer(&KmsRequest::Generate { key: [1; 16], number: 0, spec }) {
+            Ok(KmsResponse::Generated { sealed, .. }) => Material { key: [1; 16], number: 0, spec, sealed },
             other => panic!("{other:?}"),
         }
     }
 
     #[test]
     fn a_hosts_store_key_is_opened_for_this_host_alone() {
-        let Ok(StoreKeyAnswer::New { plain, sealed }) = vault(1).new_store_key("a") else { panic!("no key") };
-        assert_eq!(vault(1).open_store_key("a", &sealed), StoreKeyAnswer::Opened(plain));
+        let Ok(StoreKeyResponse::New { plain, sealed }) = vault(1).new_store_key("a") else { panic!("no key") };
+        assert_eq!(vault(1).open_store_key("a", &sealed), StoreKeyResponse::Opened(plain));
         for (root, host) in [(1, "b"), (2, "a")] {
-            assert!(matches!(vault(root).open_store_key(host, &sealed), StoreKeyAnswer::Refused(_)));
+            assert!(matches!(vault(root).open_store_key(host, &sealed), StoreKeyResponse::Refused(_)));
         }
     }
 
@@ -204,16 +206,16 @@ mod tests {
         let algorithm = Algorithm::SymmetricDefault;
         let plaintext = Secret(b"plain".to_vec());
         let encrypt =
-            Question::Encrypt { with: with.clone(), algorithm, plaintext: plaintext.clone(), context: vec![7] };
-        let Ok(Answer::Bytes(sealed)) = a.answer(&encrypt) else { panic!("not encrypted") };
-        let decrypt = |with: &Material, context: Vec<u8>| Question::Decrypt {
+            KmsRequest::Encrypt { with: with.clone(), algorithm, plaintext: plaintext.clone(), context: vec![7] };
+        let Ok(KmsResponse::Bytes(sealed)) = a.answer(&encrypt) else { panic!("not encrypted") };
+        let decrypt = |with: &Material, context: Vec<u8>| KmsRequest::Decrypt {
             with: with.clone(),
             algorithm,
             ciphertext: sealed.0.clone(),
             context,
         };
-        assert_eq!(b.answer(&decrypt(&with, vec![7])), Ok(Answer::Bytes(plaintext)));
-        assert_eq!(b.answer(&decrypt(&with, vec![8])), Ok(Answer::InvalidCiphertext));
+        assert_eq!(b.answer(&decrypt(&with, vec![7])), Ok(KmsResponse::Bytes(plaintext)));
+        assert_eq!(b.answer(&decrypt(&with, vec![8])), Ok(KmsResponse::InvalidCiphertext));
         assert_eq!(other_region.answer(&decrypt(&with, vec![7])), Err(VaultError::InvalidMaterial));
         // The material is rejected under another key's name, even while it is cached.
         let renamed = Material { key: [2; 16], ..with.clone() };
@@ -226,16 +228,16 @@ mod tests {
     fn data_keys_open_again_and_only_symmetric_keys_make_them() {
         let vault = vault(1);
         let with = generate_material(&vault, KeySpec::SymmetricDefault);
-        let request = Question::DataKey { with: with.clone(), bytes: 32, context: vec![] };
-        let Ok(Answer::DataKey { plain, sealed }) = vault.answer(&request) else { panic!("no data key") };
+        let request = KmsRequest::DataKey { with: with.clone(), bytes: 32, context: vec![] };
+        let Ok(KmsResponse::DataKey { plain, sealed }) = vault.answer(&request) else { panic!("no data key") };
         let algorithm = Algorithm::SymmetricDefault;
-        let decrypt = Question::Decrypt { with: with.clone(), algorithm, ciphertext: sealed, context: vec![] };
-        assert_eq!((plain.0.len(), vault.answer(&decrypt)), (32, Ok(Answer::Bytes(plain))));
-        let too_long = Question::DataKey { with, bytes: 1_025, context: vec![] };
+        let decrypt = KmsRequest::Decrypt { with: with.clone(), algorithm, ciphertext: sealed, context: vec![] };
+        assert_eq!((plain.0.len(), vault.answer(&decrypt)), (32, Ok(KmsResponse::Bytes(plain))));
+        let too_long = KmsRequest::DataKey { with, bytes: 1_025, context: vec![] };
         assert_eq!(vault.answer(&too_long), Err(VaultError::Unsuitable));
         let hmac = generate_material(&vault, KeySpec::Hmac256);
         assert_eq!(
-            vault.answer(&Question::DataKey { with: hmac, bytes: 32, context: vec![] }),
+            vault.answer(&KmsRequest::DataKey { with: hmac, bytes: 32, context: vec![] }),
             Err(VaultError::Unsuitable)
         );
     }

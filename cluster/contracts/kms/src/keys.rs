@@ -2,7 +2,7 @@
 
 use crate::ciphertext::{HEADER_BYTES, Header};
 use crate::context::EncryptionContext;
-use crate::message::{Answer, Question, Secret};
+use crate::message::{KmsRequest, KmsResponse, Secret};
 use crate::nodes::KmsNodes;
 use crate::record::{AliasRecord, GrantRecord, KeyRecord, alias_key, grants_prefix, key_key};
 use crate::spec::{Algorithm, KeyUsage};
@@ -310,8 +310,8 @@ impl Keys {
         let header = Self::header_of(key);
         let with = Self::material(key, header.material)?;
         let context = context.to_bytes();
-        match self.nodes.ask(&Question::Encrypt { with, algorithm, plaintext, context }, deadline).await? {
-            Answer::Bytes(sealed) => Ok(with_header(algorithm, header, &sealed.0)),
+        match self.nodes.ask(&KmsRequest::Encrypt { with, algorithm, plaintext, context }, deadline).await? {
+            KmsResponse::Bytes(sealed) => Ok(with_header(algorithm, header, &sealed.0)),
             other => Err(unexpected(&other)),
         }
     }
@@ -322,7 +322,7 @@ impl Keys {
         algorithm: Algorithm,
         context: &EncryptionContext,
         ciphertext: &[u8],
-    ) -> Result<Question, AwsError> {
+    ) -> Result<KmsRequest, AwsError> {
         let (number, ciphertext) = match algorithm {
             Algorithm::SymmetricDefault => {
                 let header = Header::read(ciphertext).filter(|header| header.key == key.record.id);
@@ -331,7 +331,7 @@ impl Keys {
             _ => (key.record.newest(), ciphertext),
         };
         let with = Self::material(key, number)?;
-        Ok(Question::Decrypt { with, algorithm, ciphertext: ciphertext.to_vec(), context: context.to_bytes() })
+        Ok(KmsRequest::Decrypt { with, algorithm, ciphertext: ciphertext.to_vec(), context: context.to_bytes() })
     }
 
     #[boxed]
@@ -344,7 +344,7 @@ impl Keys {
         deadline: Instant,
     ) -> Result<Secret, AwsError> {
         match self.nodes.ask(&Self::opening(key, algorithm, context, ciphertext)?, deadline).await? {
-            Answer::Bytes(plaintext) => Ok(plaintext),
+            KmsResponse::Bytes(plaintext) => Ok(plaintext),
             other => Err(unexpected(&other)),
         }
     }
@@ -352,7 +352,7 @@ impl Keys {
     #[boxed]
     pub async fn re_encrypt(
         &self,
-        from: Question,
+        from: KmsRequest,
         to: &Key,
         algorithm: Algorithm,
         context: &EncryptionContext,
@@ -360,9 +360,9 @@ impl Keys {
     ) -> Result<Vec<u8>, AwsError> {
         let header = Self::header_of(to);
         let with = Self::material(to, header.material)?;
-        let question = Question::ReEncrypt { from: Box::new(from), with, algorithm, context: context.to_bytes() };
+        let question = KmsRequest::ReEncrypt { from: Box::new(from), with, algorithm, context: context.to_bytes() };
         match self.nodes.ask(&question, deadline).await? {
-            Answer::Bytes(sealed) => Ok(with_header(algorithm, header, &sealed.0)),
+            KmsResponse::Bytes(sealed) => Ok(with_header(algorithm, header, &sealed.0)),
             other => Err(unexpected(&other)),
         }
     }
@@ -378,8 +378,10 @@ impl Keys {
     ) -> Result<(Secret, Vec<u8>), AwsError> {
         let header = Self::header_of(key);
         let with = Self::material(key, header.material)?;
-        match self.nodes.ask(&Question::DataKey { with, bytes, context: context.to_bytes() }, deadline).await? {
-            Answer::DataKey { plain, sealed } => Ok((plain, with_header(Algorithm::SymmetricDefault, header, &sealed))),
+        match self.nodes.ask(&KmsRequest::DataKey { with, bytes, context: context.to_bytes() }, deadline).await? {
+            KmsResponse::DataKey { plain, sealed } => {
+                Ok((plain, with_header(Algorithm::SymmetricDefault, header, &sealed)))
+            }
             other => Err(unexpected(&other)),
         }
     }
@@ -395,8 +397,8 @@ impl Keys {
     ) -> Result<(Secret, Vec<u8>, Vec<u8>), AwsError> {
         let header = Self::header_of(key);
         let with = Self::material(key, header.material)?;
-        match self.nodes.ask(&Question::DataKeyPair { with, spec, context: context.to_bytes() }, deadline).await? {
-            Answer::DataKeyPair { private, sealed, public } => {
+        match self.nodes.ask(&KmsRequest::DataKeyPair { with, spec, context: context.to_bytes() }, deadline).await? {
+            KmsResponse::DataKeyPair { private, sealed, public } => {
                 Ok((private, with_header(Algorithm::SymmetricDefault, header, &sealed), public))
             }
             other => Err(unexpected(&other)),
@@ -413,9 +415,9 @@ fn with_header(algorithm: Algorithm, header: Header, sealed: &[u8]) -> Vec<u8> {
 }
 
 /// The error behind an answer that isn't the one that was asked for.
-pub(crate) fn unexpected(answer: &Answer) -> AwsError {
+pub(crate) fn unexpected(answer: &KmsResponse) -> AwsError {
     match answer {
-        Answer::InvalidCiphertext => invalid_ciphertext(),
+        KmsResponse::InvalidCiphertext => invalid_ciphertext(),
         _ => AwsError::internal("a kms-node gave the answer to another question"),
     }
 }

@@ -21,4 +21,4 @@ pub use context::EncryptionContext;
 pub use keys::{Key, Keys};
 pub use making::{SERVICES, default_policy};
 pub use nodes::KmsNodes;
-pub use store_key::{StoreKeyError, forget_earlier, store_keys};
+pub use store_key::{StoreKeyError, remove_legacy_key, store_keys};

@@ -1,7 +1,7 @@
 //! New keys, and those that AWS's services have for themselves.
 
 use crate::keys::{Key, Keys, unexpected};
-use crate::message::{Answer, Question};
+use crate::message::{KmsRequest, KmsResponse};
 use crate::record::{AliasRecord, KeyRecord, MaterialRecord, alias_key, key_key};
 use crate::spec::{KeySpec, KeyUsage};
 use breakwater_aws::AwsError;
@@ -57,8 +57,8 @@ impl Keys {
         spec: KeySpec,
         deadline: Instant,
     ) -> Result<(Vec<u8>, Vec<u8>), AwsError> {
-        match self.nodes.ask(&Question::Generate { key: *id.as_bytes(), number, spec }, deadline).await? {
-            Answer::Generated { sealed, public } => Ok((sealed, public)),
+        match self.nodes.ask(&KmsRequest::Generate { key: *id.as_bytes(), number, spec }, deadline).await? {
+            KmsResponse::Generated { sealed, public } => Ok((sealed, public)),
             other => Err(unexpected(&other)),
         }
     }

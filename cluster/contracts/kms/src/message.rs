@@ -24,7 +24,7 @@ pub struct Material {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Question {
+pub enum KmsRequest {
     /// New material.
     Generate {
         key: [u8; 16],
@@ -45,7 +45,7 @@ pub enum Question {
     },
     /// The plaintext in between never leaves the kms-node.
     ReEncrypt {
-        from: Box<Question>,
+        from: Box<KmsRequest>,
         with: Material,
         algorithm: Algorithm,
         context: Vec<u8>,
@@ -92,7 +92,7 @@ pub enum Question {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Answer {
+pub enum KmsResponse {
     /// The public half in DER, empty for symmetric keys.
     Generated {
         sealed: Vec<u8>,
@@ -115,7 +115,7 @@ pub enum Answer {
 
 /// Of a host that starts, for its own stores.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum StoreKeyQuestion {
+pub enum StoreKeyRequest {
     /// A new key, from a kms-node that has this root key.
     New {
         root: Option<String>,
@@ -126,7 +126,7 @@ pub enum StoreKeyQuestion {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum StoreKeyAnswer {
+pub enum StoreKeyResponse {
     New {
         plain: Secret,
         sealed: Vec<u8>,

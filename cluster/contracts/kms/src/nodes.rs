@@ -1,6 +1,6 @@
 //! The region's kms-nodes. Each can use each key, so a question goes to the next one where one doesn't answer.
 
-use crate::message::{Answer, Question};
+use crate::message::{KmsRequest, KmsResponse};
 use breakwater_aws::AwsError;
 use breakwater_build::boxed;
 use breakwater_meta::Mirror;
@@ -60,7 +60,7 @@ impl KmsNodes {
 
     /// Asks one after the other until one answers or the time is up. What is asked changes nothing, so it may be asked twice.
     #[boxed]
-    pub async fn ask(&self, question: &Question, deadline: Instant) -> Result<Answer, AwsError> {
+    pub async fn ask(&self, question: &KmsRequest, deadline: Instant) -> Result<KmsResponse, AwsError> {
         let encoded = Zeroizing::new(to_stored(question).map_err(AwsError::internal)?);
         let payload = Bytes::copy_from_slice(&encoded);
         let end = deadline - MARGIN;

@@ -1,6 +1,6 @@
 //! The key under which a host's stores are wrapped: made by a kms-node, and on the host's disk only as it sealed it.
 
-use crate::message::{StoreKeyAnswer, StoreKeyQuestion};
+use crate::message::{StoreKeyRequest, StoreKeyResponse};
 use breakwater_build::boxed;
 use breakwater_identity::{IdentityError, RootKey, read_secret, write_secret};
 use breakwater_meta::records::{from_message, to_stored};
@@ -64,8 +64,8 @@ pub async fn store_keys(
         return without_kms_nodes(dir, is_kept);
     }
     let question = match is_kept {
-        true => StoreKeyQuestion::Open { sealed: read_secret(&path)?.to_vec() },
-        false => StoreKeyQuestion::New { root: RootKey::expected(dir)? },
+        true => StoreKeyRequest::Open { sealed: read_secret(&path)?.to_vec() },
+        false => StoreKeyRequest::New { root: RootKey::expected(dir)? },
     };
     let question = Bytes::from(to_stored(&question).map_err(StoreKeyError::Message)?);
     tell("waits for a kms-node, which opens the keys of its stores".to_owned());
@@ -73,13 +73,13 @@ pub async fn store_keys(
     loop {
         for name in kms {
             let asked = transport.call(name, Kind::StoreKeys, 0, question.clone(), Instant::now() + ATTEMPT).await;
-            let why = match asked.map(|answer| from_message::<StoreKeyAnswer>(&answer)) {
-                Ok(Ok(StoreKeyAnswer::Opened(key))) => return under(&key.0, dir),
-                Ok(Ok(StoreKeyAnswer::New { plain, sealed })) => {
+            let why = match asked.map(|answer| from_message::<StoreKeyResponse>(&answer)) {
+                Ok(Ok(StoreKeyResponse::Opened(key))) => return under(&key.0, dir),
+                Ok(Ok(StoreKeyResponse::New { plain, sealed })) => {
                     write_secret(&path, &sealed)?;
                     return under(&plain.0, dir);
                 }
-                Ok(Ok(StoreKeyAnswer::Refused(why))) => format!("{name}: {why}"),
+                Ok(Ok(StoreKeyResponse::Refused(why))) => format!("{name}: {why}"),
                 Ok(Err(e)) => format!("{name}: {e}"),
                 Err(e) => {
                     tracing::debug!(node = %name, error = %e, "a kms-node doesn't open keys now");
@@ -97,7 +97,7 @@ pub async fn store_keys(
 }
 
 /// Removes the key file of earlier versions, once all stores have been opened. On control nodes the CA's key is under it.
-pub fn forget_earlier(dir: &Path) -> Result<(), IdentityError> {
+pub fn remove_legacy_key(dir: &Path) -> Result<(), IdentityError> {
     let path = dir.join(EARLIER);
     if !path.exists() || !dir.join(FILE).exists() || dir.join(CA_KEY).exists() {
         return Ok(());

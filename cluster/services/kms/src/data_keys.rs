@@ -2,7 +2,7 @@
 
 use crate::conditions;
 use crate::prelude::*;
-use breakwater_kms_contract::message::{Answer, Question};
+use breakwater_kms_contract::message::{KmsRequest, KmsResponse};
 
 const LENGTH_MAX: u32 = 1_024;
 
@@ -227,8 +227,8 @@ impl Operation for GenerateRandom {
             return Err(AwsError::client("CustomKeyStoreNotFoundException", message));
         }
         let bytes = request.number_of_bytes.ok_or_else(|| AwsError::validation("NumberOfBytes is required."))?;
-        match ctx.keys.nodes.ask(&Question::Random { bytes }, call.deadline).await? {
-            Answer::Bytes(random) => Ok(json!({"Plaintext": Blob::text(&random.0)})),
+        match ctx.keys.nodes.ask(&KmsRequest::Random { bytes }, call.deadline).await? {
+            KmsResponse::Bytes(random) => Ok(json!({"Plaintext": Blob::text(&random.0)})),
             _ => Err(AwsError::internal("a kms-node gave the answer to another question")),
         }
     }

@@ -1,7 +1,7 @@
 //! GenerateMac, VerifyMac.
 
 use crate::prelude::*;
-use breakwater_kms_contract::message::{Answer, Material, Question};
+use breakwater_kms_contract::message::{KmsRequest, KmsResponse, Material};
 
 fn wrong_answer() -> AwsError {
     AwsError::internal("a kms-node gave the answer to another question")
@@ -52,8 +52,8 @@ impl OnKey for GenerateMac {
     ) -> Result<Value, AwsError> {
         let with = material(&key, Self::NAME, &request.mac_algorithm)?;
         dry_run(request.dry_run)?;
-        match ctx.keys.nodes.ask(&Question::Mac { with, message: request.message.0 }, call.deadline).await? {
-            Answer::Bytes(mac) => {
+        match ctx.keys.nodes.ask(&KmsRequest::Mac { with, message: request.message.0 }, call.deadline).await? {
+            KmsResponse::Bytes(mac) => {
                 Ok(json!({"KeyId": key.arn, "Mac": Blob::text(&mac.0), "MacAlgorithm": request.mac_algorithm}))
             }
             _ => Err(wrong_answer()),
@@ -92,12 +92,12 @@ impl OnKey for VerifyMac {
     async fn handle(ctx: &Arc<Context>, call: &Call, key: Arc<Key>, request: VerifyRequest) -> Result<Value, AwsError> {
         let with = material(&key, Self::NAME, &request.mac_algorithm)?;
         dry_run(request.dry_run)?;
-        let question = Question::VerifyMac { with, message: request.message.0, mac: request.mac.0 };
+        let question = KmsRequest::VerifyMac { with, message: request.message.0, mac: request.mac.0 };
         match ctx.keys.nodes.ask(&question, call.deadline).await? {
-            Answer::Valid(true) => {
+            KmsResponse::Valid(true) => {
                 Ok(json!({"KeyId": key.arn, "MacValid": true, "MacAlgorithm": request.mac_algorithm}))
             }
-            Answer::Valid(false) => Err(AwsError::client("KMSInvalidMacException", "")),
+            KmsResponse::Valid(false) => Err(AwsError::client("KMSInvalidMacException", "")),
             _ => Err(wrong_answer()),
         }
     }

@@ -1,7 +1,7 @@
 //! Sign, Verify.
 
 use crate::prelude::*;
-use breakwater_kms_contract::message::{Answer, Question};
+use breakwater_kms_contract::message::{KmsRequest, KmsResponse};
 
 fn wrong_answer() -> AwsError {
     AwsError::internal("a kms-node gave the answer to another question")
@@ -61,9 +61,9 @@ impl OnKey for Sign {
         let (algorithm, is_digest) = checked(&key, name, &request.message, request.message_type.as_deref())?;
         dry_run(request.dry_run)?;
         let with = key.record.material(0).ok_or_else(wrong_answer)?;
-        let question = Question::Sign { with, algorithm, message: request.message.0, is_digest };
+        let question = KmsRequest::Sign { with, algorithm, message: request.message.0, is_digest };
         match ctx.keys.nodes.ask(&question, call.deadline).await? {
-            Answer::Bytes(signature) => {
+            KmsResponse::Bytes(signature) => {
                 Ok(json!({"KeyId": key.arn, "Signature": Blob::text(&signature.0), "SigningAlgorithm": name}))
             }
             _ => Err(wrong_answer()),
@@ -107,10 +107,10 @@ impl OnKey for Verify {
         dry_run(request.dry_run)?;
         let with = key.record.material(0).ok_or_else(wrong_answer)?;
         let (message, signature) = (request.message.0, request.signature.0);
-        let question = Question::Verify { with, algorithm, message, is_digest, signature };
+        let question = KmsRequest::Verify { with, algorithm, message, is_digest, signature };
         match ctx.keys.nodes.ask(&question, call.deadline).await? {
-            Answer::Valid(true) => Ok(json!({"KeyId": key.arn, "SignatureValid": true, "SigningAlgorithm": name})),
-            Answer::Valid(false) => Err(AwsError::client("KMSInvalidSignatureException", "")),
+            KmsResponse::Valid(true) => Ok(json!({"KeyId": key.arn, "SignatureValid": true, "SigningAlgorithm": name})),
+            KmsResponse::Valid(false) => Err(AwsError::client("KMSInvalidSignatureException", "")),
             _ => Err(wrong_answer()),
         }
     }
