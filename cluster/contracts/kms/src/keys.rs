@@ -60,7 +60,7 @@ fn invalid_ciphertext() -> AwsError {
 
 impl Key {
     /// What callers need to be allowed where a service uses this key for them; nothing for a service's own key.
-    pub fn right<'r>(
+    pub fn permission<'r>(
         &self,
         action: &'static str,
         service: &'static str,

@@ -37,7 +37,7 @@ impl Credentials {
 }
 
 impl Databases for Credentials {
-    fn takes<'d>(&'d self, scope: &'d Scope, login: &'d Login) -> BoxFuture<'d, Result<bool, String>> {
+    fn accepts<'d>(&'d self, scope: &'d Scope, login: &'d Login) -> BoxFuture<'d, Result<bool, String>> {
         Box::pin(async move {
             let (_, record) = self.database(scope, login)?;
             let question = NodeRequest::Verifier { id: record.id.clone(), user: login.user.clone() };

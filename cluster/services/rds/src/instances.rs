@@ -216,7 +216,7 @@ impl Operation for CreateDBInstance {
             Some(password) => (password.clone(), None, vec![]),
             None => {
                 let arn = arn_of(&call.scope, &instance.name).to_string();
-                let owned = ctx.secrets.own(call, &name, &arn).await?;
+                let owned = ctx.secrets.create_managed(call, &name, &arn).await?;
                 (owned.password, Some(owned.arn), owned.ops)
             }
         };

@@ -185,7 +185,7 @@ async fn tend(
             keys.extend(has_owner(ctx, &record).await?.then(|| record.owner.clone()));
             let mut ops: Vec<Op> = keys.into_iter().map(|key| Op::Delete { key }).collect();
             if let (Some(secret), Some((scope, _))) = (&record.secret, owner_of(&record.owner)) {
-                ops.extend(ctx.secrets.disown(&scope, secret, Instant::now() + ATTEMPT).await?);
+                ops.extend(ctx.secrets.delete_managed(&scope, secret, Instant::now() + ATTEMPT).await?);
             }
             change(ctx, entry, ops).await?;
             known.faults.remove(&record.id);

@@ -142,7 +142,7 @@ impl Context {
             }
             (Some(true), None) => {
                 let arn = arn_of(&call.scope, &instance.name).to_string();
-                let owned = self.secrets.own(call, &database.master.name, &arn).await?;
+                let owned = self.secrets.create_managed(call, &database.master.name, &arn).await?;
                 (database.master.verifier, database.secret) = (verifier(&owned.password), Some(owned.arn));
                 ops = owned.ops;
             }
@@ -150,7 +150,7 @@ impl Context {
                 return Err(invalid_combination("Turning off ManageMasterUserPassword needs a MasterUserPassword."));
             }
             (Some(false), Some(secret)) => {
-                let gone = self.secrets.disown(&call.scope, &secret, call.deadline).await;
+                let gone = self.secrets.delete_managed(&call.scope, &secret, call.deadline).await;
                 (ops, database.secret) = (gone.map_err(AwsError::unavailable)?, None);
             }
             (_, Some(secret)) if wished.rotates_password == Some(true) => {

@@ -32,7 +32,7 @@ pub struct Login {
 /// What knows the region's databases and their users.
 pub trait Databases: Send + Sync {
     /// Whether the server takes the password.
-    fn takes<'d>(&'d self, scope: &'d Scope, login: &'d Login) -> BoxFuture<'d, Result<bool, String>>;
+    fn accepts<'d>(&'d self, scope: &'d Scope, login: &'d Login) -> BoxFuture<'d, Result<bool, String>>;
 
     fn change<'d>(&'d self, scope: &'d Scope, login: &'d Login, next: &'d str) -> BoxFuture<'d, Result<(), String>>;
 }
@@ -64,18 +64,18 @@ pub async fn step(ctx: &Context, scope: &Scope, name: &str, step: &str, version:
         "setSecret" => {
             let current = login(&rotation.secret, &rotation.current().await?)?;
             let next = login(&rotation.secret, &rotation.next().await?)?;
-            if databases.takes(scope, &next).await? {
+            if databases.accepts(scope, &next).await? {
                 return Ok(());
             }
             // That of a master user is RDS's, whatever the server has.
-            if current.owned.is_none() && !databases.takes(scope, &current).await? {
+            if current.owned.is_none() && !databases.accepts(scope, &current).await? {
                 return Err("the password that the secret holds isn't the user's".to_owned());
             }
             databases.change(scope, &current, &next.password).await
         }
         "testSecret" => {
             let (next, until) = (login(&rotation.secret, &rotation.next().await?)?, Instant::now() + TEST_MAX);
-            while !databases.takes(scope, &next).await? {
+            while !databases.accepts(scope, &next).await? {
                 if Instant::now() > until {
                     return Err("the server doesn't take the new password".to_owned());
                 }

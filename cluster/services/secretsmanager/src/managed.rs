@@ -34,7 +34,7 @@ fn name_of(arn: &str) -> Option<&str> {
 impl Context {
     /// For the master user of an instance.
     #[boxed]
-    pub async fn own(&self, call: &Call, user: &str, instance_arn: &str) -> Result<Owned, AwsError> {
+    pub async fn create_managed(&self, call: &Call, user: &str, instance_arn: &str) -> Result<Owned, AwsError> {
         let (now, scope) = (self.clock.unix_ms(), &*call.scope);
         let mut record = SecretRecord {
             id: Uuid::new_v4(),
@@ -77,7 +77,7 @@ impl Context {
 
     /// What removes it with everything that belongs to it.
     #[boxed]
-    pub async fn disown(&self, scope: &Scope, arn: &str, deadline: Instant) -> Result<Vec<Op>, MetaError> {
+    pub async fn delete_managed(&self, scope: &Scope, arn: &str, deadline: Instant) -> Result<Vec<Op>, MetaError> {
         let Some(key) = name_of(arn).map(|name| secret_key(scope, name)) else { return Ok(vec![]) };
         let Some(found) = self.meta.get(&key, deadline).await? else { return Ok(vec![]) };
         let record: SecretRecord = from_stored(&found.value).map_err(MetaError::Invalid)?;

@@ -83,7 +83,7 @@ pub const KEY_ACTIONS: &[&str] = &["kms:Decrypt", "kms:GenerateDataKey"];
 pub fn right<'r>(key: &Key, action: &'static str, call: &Call, secret_arn: Option<&str>) -> Option<Part<'r>> {
     let context =
         secret_arn.map_or_else(EncryptionContext::default, |arn| EncryptionContext::of(&[("SecretARN", arn)]));
-    key.right(action, SERVICE_NAME, &call.principal.account, context)
+    key.permission(action, SERVICE_NAME, &call.principal.account, context)
 }
 
 /// A request, with what was found before authorization.

@@ -76,7 +76,7 @@ pub async fn chosen(
 
 pub fn permissions<'r>(call: &Call, table: &str, key: Option<&Arc<Key>>) -> Vec<Part<'r>> {
     let permission = |key: &Arc<Key>, action| {
-        key.right(action, "dynamodb", &call.principal.account, key_context(&call.scope, table))
+        key.permission(action, "dynamodb", &call.principal.account, key_context(&call.scope, table))
     };
     key.into_iter().flat_map(|key| KEY_ACTIONS.iter().filter_map(|action| permission(key, action))).collect()
 }

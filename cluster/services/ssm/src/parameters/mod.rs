@@ -73,7 +73,7 @@ fn invalid_key(e: AwsError) -> AwsError {
 
 /// The right to a customer's key that a request for a parameter needs.
 fn right<'r>(key: &Key, action: &'static str, call: &Call, name: &str) -> Option<Part<'r>> {
-    key.right(action, SERVICE_NAME, &call.principal.account, context(&arn(&call.scope, name)))
+    key.permission(action, SERVICE_NAME, &call.principal.account, context(&arn(&call.scope, name)))
 }
 
 impl Context {
