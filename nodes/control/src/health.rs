@@ -1,54 +1,71 @@
-//! Whether this node's storage works, and the problems that its status page reports.
+//! Whether this node's storage works, and what its status page reports about services.
 
 use crate::services::Endpoints;
-use breakwater_blobs::Blobs;
 use breakwater_consensus::Member;
-use breakwater_resources::{Leadership, Tasks, crash_guard};
+use breakwater_resources::{Pass, Platform, Task, TaskError, crash_guard};
 use breakwater_storage::StorageError;
 use parking_lot::Mutex;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Its parts are set as the node starts.
 #[derive(Default)]
 pub struct Health {
     pub member: OnceLock<Member>,
-    pub blobs: OnceLock<Arc<Blobs>>,
-    pub tasks: OnceLock<Tasks>,
-    /// Databases and caches with too few copies. Empty unless this node leads.
-    degraded: Mutex<Vec<String>>,
+    services: OnceLock<(Arc<Platform>, Endpoints)>,
+    degraded: Arc<Mutex<Vec<String>>>,
 }
 
 impl Health {
     /// The error after which the node has to restart.
     pub fn storage_failure(&self) -> Option<StorageError> {
-        self.member.get()?.failure().or_else(|| self.blobs.get()?.failure())
+        self.member.get()?.failure().or_else(|| self.services.get()?.0.blobs.failure())
     }
 
-    /// Polls the services for databases and caches with too few copies, as long as the node runs.
-    pub async fn poll_services(self: Arc<Self>, (rds, dax, caches): Endpoints, leadership: Leadership) {
-        loop {
-            let mut degraded = Vec::new();
-            if leadership.is_leader() {
-                degraded.extend(breakwater_rds::degraded(&rds));
-                degraded.extend(breakwater_elasticache::degraded(&caches).await);
-                degraded.extend(breakwater_dax::degraded(&dax));
-            }
-            *self.degraded.lock() = degraded;
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+    pub fn watch(&self, platform: &Arc<Platform>, endpoints: Endpoints) {
+        platform.tasks.spawn(FindDegraded { endpoints: endpoints.clone(), degraded: self.degraded.clone() });
+        self.services.get_or_init(|| (platform.clone(), endpoints));
     }
 
-    /// Adds `tasks`, `problems`, which are this host's, and `region_problems`, which several nodes may report.
+    /// Adds `problems`, which are this host's, `region_problems`, which several nodes may report, `tasks`, and the routes to
+    /// databases and caches for the edge.
     pub fn describe(&self, status: &mut Value) {
-        status["problems"] = self.blobs.get().map(|blobs| blobs.problems()).unwrap_or_default().into();
-        let (tasks, task_problems) =
-            self.tasks.get().map(|tasks| (tasks.statuses(), tasks.problems())).unwrap_or_default();
-        status["tasks"] = serde_json::json!(tasks);
-        status["region_problems"] =
-            [self.degraded.lock().clone(), crash_guard::problems(), task_problems].concat().into();
+        let Some((platform, (rds, dax, caches))) = self.services.get() else {
+            (status["problems"], status["region_problems"]) = (json!([]), crash_guard::problems().into());
+            return;
+        };
+        let degraded = self.degraded.lock().clone();
+        status["problems"] = platform.blobs.problems().into();
+        status["region_problems"] = [degraded, crash_guard::problems(), platform.tasks.problems()].concat().into();
+        status["tasks"] = json!(platform.tasks.statuses());
+        let mut routes = rds.hosts.routes(rds.endpoint.1);
+        routes.extend(dax.hosts.routes(dax.endpoint.1));
+        routes.extend(caches.hosts.routes(&caches.published));
+        status["databases"] = routes.into();
+    }
+}
+
+/// Lists the databases and caches that have too few copies. On a node that doesn't lead, it empties the list.
+struct FindDegraded {
+    endpoints: Endpoints,
+    degraded: Arc<Mutex<Vec<String>>>,
+}
+
+impl Task for FindDegraded {
+    const NAME: &'static str = "cluster.find_degraded";
+    const INTERVAL: Duration = Duration::from_millis(500);
+    const LEADER_ONLY: bool = false;
+    type State = ();
+
+    async fn run_once(&self, pass: &Pass, (): &mut ()) -> Result<(), TaskError> {
+        let ((rds, dax, caches), mut degraded) = (&self.endpoints, Vec::new());
+        if pass.leadership().is_leader() {
+            degraded.extend(breakwater_rds::degraded(rds));
+            degraded.extend(breakwater_elasticache::degraded(caches).await);
+            degraded.extend(breakwater_dax::degraded(dax));
+        }
+        *self.degraded.lock() = degraded;
+        Ok(())
     }
 }

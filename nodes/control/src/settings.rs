@@ -51,6 +51,10 @@ pub struct Settings {
 }
 
 impl Settings {
+    pub fn control_nodes(&self) -> Vec<breakwater_types::NodeName> {
+        self.common.control.iter().map(|node| node.name.clone()).collect()
+    }
+
     pub fn read(source: &mut Source) -> Self {
         let common = Common::read(source);
         let front_port = source.or("front_port", 4566, "the region's AWS endpoint on this node");

@@ -31,11 +31,25 @@ fn sample(model: &Model, shape: &Shape) -> Value {
 
 /// Whether a member is a field of the request's type, also in a flattened part. serde rejects a field that occurs twice, and
 /// skips any other member however often it occurs.
-fn is_field<C>(entry: &OperationEntry<C>, model: &Model, input: &Structure, name: &str) -> Result<bool, String> {
+fn is_field<C>(
+    entry: &OperationEntry<C>,
+    protocol: Protocol,
+    model: &Model,
+    input: &Structure,
+    name: &str,
+) -> Result<bool, String> {
     if let Some(fields) = (entry.members)() {
         return Ok(fields.contains(&name));
     }
-    let sample_of = |name: &str| input.member(name).map(|member| sample(model, model.shape(member.shape)));
+    let sample_of = |name: &str| -> Option<Value> {
+        match sample(model, model.shape(input.member(name)?.shape)) {
+            // Handlers of the Query protocol get numbers and flags as text.
+            scalar @ (Value::Number(_) | Value::Bool(_)) if matches!(protocol, Protocol::Query) => {
+                Some(scalar.to_string().into())
+            }
+            value => Some(value),
+        }
+    };
     let twice = format!("{0}:{1},{0}:{1}", json!(name), sample_of(name).unwrap_or_default());
     // A flattened part is decoded only if the fields before it are complete.
     let mut required = Map::new();
@@ -74,7 +88,10 @@ pub fn unaccounted_members<C>(service: &Service<C>) -> Vec<String> {
         let Some(input) = input else { continue };
         let mut dropped = Vec::new();
         for name in input.members.iter().map(|member| &*member.name) {
-            match (is_field(entry, model, input, name), listed.iter().filter(|one| **one == name).count()) {
+            match (
+                is_field(entry, service.protocol, model, input, name),
+                listed.iter().filter(|one| **one == name).count(),
+            ) {
                 (Ok(true), 0) | (Ok(false) | Err(_), 1) => {}
                 // Operations may share a request type, of which one has no use for a field.
                 (Ok(true), 1) if !lists.read.contains(&name) => {}

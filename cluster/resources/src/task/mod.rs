@@ -23,8 +23,6 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 const LEADERSHIP_INTERVAL: Duration = Duration::from_millis(100);
-/// A task with a long interval would never run if leaders changed more often than that.
-const FIRST_DELAY_MAX: Duration = Duration::from_secs(60);
 /// The delay after the first failed pass. It doubles up to the task's interval, or up to [`RETRY_DELAY_MAX`] if that is longer.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
@@ -51,6 +49,9 @@ pub trait Task: Send + Sync + 'static {
     const NAME: &'static str;
     /// The time from the end of one pass to the start of the next.
     const INTERVAL: Duration;
+    /// The time before the first pass of a term, if the interval isn't shorter. With a long interval alone, a task would never
+    /// run while leaders change often.
+    const FIRST_DELAY: Duration = Duration::from_secs(60);
     /// A pass that takes longer is dropped, with its state.
     const TIMEOUT: Duration = Duration::from_secs(600);
     /// Whether it runs only on the leader of the control store. A pass isn't interrupted when the leader changes, so its writes
@@ -126,6 +127,7 @@ impl Tasks {
     pub fn spawn<T: Task>(&self, task: T) {
         let schedule = Schedule {
             interval: T::INTERVAL,
+            first_delay: T::FIRST_DELAY,
             timeout: T::TIMEOUT,
             term: T::LEADER_ONLY.then(|| self.term.clone()),
             changes: task.wakes_on().map(Mirror::changed),
@@ -161,6 +163,7 @@ impl Tasks {
 
 struct Schedule {
     interval: Duration,
+    first_delay: Duration,
     timeout: Duration,
     /// None if the task runs on every node.
     term: Option<watch::Receiver<Option<u64>>>,
@@ -188,7 +191,7 @@ impl Schedule {
 
     /// Returns when the term is over. Without a term, it never returns.
     async fn run_term(&mut self, term: Option<u64>, task: &mut dyn Runnable, shared: &Arc<Shared>) {
-        let mut delay = if term.is_some() { self.interval.min(FIRST_DELAY_MAX) } else { Duration::ZERO };
+        let mut delay = if term.is_some() { self.interval.min(self.first_delay) } else { Duration::ZERO };
         let mut failures: u32 = 0;
         loop {
             self.wait(delay, failures == 0).await;

@@ -1,0 +1,140 @@
+//! Builds the [`Platform`] that services start from.
+
+use super::START_TIMEOUT;
+use super::identities::Identities;
+use super::network::Network;
+use super::stores::Stores;
+use crate::blobs;
+use crate::gateway::FrontGateway;
+use crate::settings::Settings;
+use anyhow::{Context, Result};
+use breakwater_audit::{DataEvents, Spool, trails};
+use breakwater_aws::Call;
+use breakwater_aws::audit::Pending;
+use breakwater_dynamodb as dynamodb;
+use breakwater_meta::Mirror;
+use breakwater_resources::{Leadership, Platform, Tasks, crash_guard};
+use breakwater_types::{Scope, SharedClock};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The platform, and the parts of it that the node needs with their own types.
+pub struct Base {
+    pub platform: Arc<Platform>,
+    pub tables: Arc<dynamodb::node::Context>,
+    pub spool: Arc<Spool>,
+    pub gateway: Arc<FrontGateway>,
+}
+
+impl Base {
+    pub async fn start(
+        settings: &Settings,
+        network: &Network,
+        stores: &Stores,
+        identities: &Identities,
+        clock: &SharedClock,
+    ) -> Result<Base> {
+        let (Network { transport, meta, .. }, formats) = (network, stores.formats.clone());
+        let tasks = start_tasks(settings, network, stores, clock).await?;
+        let front = start_tables(settings, network, stores, clock).await;
+        let tables = front.context();
+        identities.guard.know_tags({
+            let tables = tables.clone();
+            move |arn| tables.tags_of(arn)
+        });
+        let nodes = tables.nodes.clone();
+        stores.maintain(settings, meta, &nodes, &tasks);
+        let spool = start_spool(settings, network, stores, &front).await?;
+        let blobs =
+            blobs::start(settings, stores.keys.clone(), transport, meta, nodes.clone(), formats.clone()).await?;
+        let gateway = Arc::new(FrontGateway {
+            front: OnceLock::new(),
+            meta: meta.clone(),
+            identities: identities.iam.mirror.clone(),
+            recorder: spool.clone(),
+            clock: clock.clone(),
+            sessions: Default::default(),
+        });
+        let platform = Arc::new(Platform {
+            region: settings.common.region.clone(),
+            clock: clock.clone(),
+            meta: meta.clone(),
+            formats,
+            transport: transport.clone(),
+            nodes,
+            blobs,
+            secret_keys: identities.iam.keys.clone(),
+            authorizer: identities.guard.clone(),
+            recorder: spool.clone(),
+            tasks,
+            gateway: gateway.clone(),
+            mounts: Default::default(),
+        });
+        Ok(Base { platform, tables, spool, gateway })
+    }
+}
+
+/// No task may run before the counts of crashes are known.
+async fn start_tasks(settings: &Settings, network: &Network, stores: &Stores, clock: &SharedClock) -> Result<Tasks> {
+    let (meta, deadline) = (network.meta.clone(), Instant::now() + START_TIMEOUT);
+    let crashes = Mirror::start(meta.clone(), crash_guard::PREFIX.to_vec());
+    let is_current = crashes.wait_for(meta.revision(deadline).await?, deadline).await;
+    anyhow::ensure!(is_current, "the control store's contents didn't arrive");
+    let markers = settings.common.run_dir.join("running-tasks");
+    crash_guard::start(&markers, meta.clone(), crashes, clock.clone(), stores.formats.clone())
+        .context("markers of tasks")?;
+    let group = stores.meta_group.clone();
+    Ok(Tasks::start(meta, Leadership(Arc::new(move || group.is_leader().then(|| group.leader().term)))))
+}
+
+async fn start_tables(
+    settings: &Settings,
+    network: &Network,
+    stores: &Stores,
+    clock: &SharedClock,
+) -> dynamodb::node::Front {
+    let common = &settings.common;
+    let front_settings = dynamodb::node::FrontSettings {
+        scope: Arc::new(Scope::new(common.account.clone(), common.region.clone())),
+        zone: common.zone.clone(),
+        partitions_min: settings.partitions_min,
+        expiry_delay: Duration::ZERO,
+        clock: clock.clone(),
+        formats: stores.formats.clone(),
+        kept: None,
+    };
+    let front = dynamodb::node::Front::start(front_settings, network.transport.clone(), network.meta.clone()).await;
+    let group = stores.meta_group.clone();
+    tokio::spawn(dynamodb::node::reconcile(move || group.is_leader(), front.clone()));
+    front
+}
+
+/// Starts the local queue of audit events.
+async fn start_spool(
+    settings: &Settings,
+    network: &Network,
+    stores: &Stores,
+    tables: &dynamodb::node::Front,
+) -> Result<Arc<Spool>> {
+    let trails = Mirror::start(network.meta.clone(), trails::PREFIX.to_vec());
+    // Trails must get the event of the very first data call.
+    trails.filled(Instant::now() + START_TIMEOUT).await;
+    let describe_table_call = tables.data_calls();
+    let describe = move |call: &Call, pending: &Pending| match pending.service {
+        "s3" => breakwater_s3::describe(pending),
+        _ => describe_table_call(call, pending),
+    };
+    let (log, store) = (stores.member.log.clone(), stores.member.store.clone());
+    let data_events = DataEvents::start(trails, Arc::new(describe));
+    let spool = Spool::start(
+        log,
+        store,
+        network.transport.clone(),
+        settings.control_nodes(),
+        stores.formats.clone(),
+        data_events,
+    )?;
+    spool.heed(stores.audit.outbox_is_full());
+    Ok(spool)
+}

@@ -1,0 +1,94 @@
+//! What this node serves: the front door with the console, the admin socket, and the credentials of hosts.
+
+use super::START_TIMEOUT;
+use super::identities::Identities;
+use super::network::Network;
+use super::platform::Base;
+use super::stores::Stores;
+use crate::calls::Counted;
+use crate::relayed::RelayedHandler;
+use crate::settings::Settings;
+use crate::{account_deletion, instances};
+use anyhow::{Context, Result};
+use breakwater_audit::{AuditMetrics, SpoolMetrics};
+use breakwater_blobs::BlobMetrics;
+use breakwater_console::{self as console, Console};
+use breakwater_front::{Front, FrontBuilder, Server};
+use breakwater_guard::GuardMetrics;
+use breakwater_meta::MirrorMetrics;
+use breakwater_metrics_store::SeriesMetrics;
+use breakwater_net::Listener;
+use breakwater_node::Pages;
+use breakwater_resources::{Platform, TaskMetrics};
+use breakwater_transport::Kind;
+use breakwater_types::{NodeKind, Scope};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+pub fn serve_admin(settings: &Settings, platform: &Platform, pages: &Pages) {
+    let Platform { meta, clock, formats, blobs, region, .. } = platform;
+    breakwater_iam::accounts::serve(pages, meta, clock, formats);
+    account_deletion::serve(pages, meta, &settings.common.account);
+    instances::serve(pages, meta, formats, region);
+    breakwater_cloudtrail::exports::serve(pages, blobs);
+}
+
+pub fn serve_hosts(settings: &Settings, platform: &Platform, stores: &Stores, identities: &Identities) {
+    let hosts = instances::Instances {
+        group: stores.meta_group.clone(),
+        mirror: identities.iam.mirror.clone(),
+        keys: platform.secret_keys.clone(),
+        recorder: platform.recorder.clone(),
+        region: platform.region.clone(),
+        account: settings.common.account.clone(),
+        clock: platform.clock.clone(),
+        lasts_s: i64::from(settings.instance_credentials_s),
+        renewals: instances::Renewals::new(Duration::from_secs(settings.instance_credentials_s.into())),
+    };
+    platform.transport.register(Kind::Instance, &[NodeKind::Agent], Arc::new(hosts));
+}
+
+pub fn register_metrics(base: &Base, stores: &Stores, identities: &Identities, pages: &Pages) {
+    let mut mirrors = base.tables.mirrors();
+    mirrors.push(("iam", identities.iam.mirror.clone()));
+    pages.register(|registry| {
+        registry.register_collector(Box::new(MirrorMetrics(mirrors)));
+        registry.register_collector(Box::new(GuardMetrics(identities.guard.clone())));
+        registry.register_collector(Box::new(SpoolMetrics(base.spool.clone())));
+        registry.register_collector(Box::new(AuditMetrics(stores.audit.clone())));
+        registry.register_collector(Box::new(TaskMetrics(base.platform.tasks.clone())));
+        registry.register_collector(Box::new(SeriesMetrics(stores.series.clone())));
+        registry.register_collector(Box::new(BlobMetrics(base.platform.blobs.clone())));
+    });
+}
+
+/// Builds the front door from the services that have started, and listens.
+pub async fn open_front(
+    settings: &Settings,
+    network: &Network,
+    base: &Base,
+    identities: &Identities,
+    pages: &Pages,
+) -> Result<(Server, Arc<Front>)> {
+    let (common, platform) = (&settings.common, &base.platform);
+    let console_keys = console::keys(&platform.meta, Instant::now() + START_TIMEOUT).await?;
+    let console = Console::new(identities.iam.clone(), base.spool.clone(), common.region.clone(), console_keys);
+    let listener = Listener::bind(common.at(settings.front_port)).await.context("front port")?;
+    let (scope, ready) = (Scope::new(common.account.clone(), common.region.clone()), pages.clone());
+    let mut built = None;
+    pages.register(|registry| {
+        let (keys, authorizer) = (platform.secret_keys.clone(), platform.authorizer.clone());
+        let builder = FrontBuilder::new(scope, keys, authorizer, base.spool.clone(), platform.clock.clone(), registry)
+            .ready(move || ready.is_ready())
+            .usage(Arc::new(Counted::start(platform, settings.control_nodes(), identities.usages.clone())))
+            .route(console::PATH, console.route());
+        built = Some(std::mem::take(&mut *platform.mounts.lock()).add_to(builder).build());
+    });
+    let front = built.context("the front door was not built")?;
+    console.behind(&front);
+    base.gateway.front.get_or_init(|| Arc::downgrade(&front));
+    platform.transport.register(Kind::Front, &[NodeKind::Dynamo], Arc::new(RelayedHandler(front.clone())));
+    let tls = Some(network.certificate.front_server()?);
+    Ok((Server::start_behind(common.trusted_proxies.clone(), listener, front.clone(), tls)?, front))
+}
