@@ -141,3 +141,41 @@ def test_a_record_that_crashes_its_task_is_set_aside_and_reported(region, fault)
     region.wait_whole()
     for host in CONTROL:
         region.chaos("stop", host)
+
+
+def test_tasks_go_on_after_a_panic_and_an_unreadable_record_and_status_shows_both(region):
+    for host in CONTROL:
+        region.chaos("stop", host)
+    region.settings = 'control-node: faults = "task.pass=error#3;task.decode=error@1"'
+    region.up()
+    region.settings = ""
+
+    def get(host, path):
+        address = region.front_of(host).rpartition(":")[0]
+        with urllib.request.urlopen(f"{address}:9400{path}", timeout=20) as response:
+            return response.read().decode()
+
+    def recovered(host):
+        tasks = json.loads(get(host, "/status"))["tasks"]
+        return [task["name"] for task in tasks if task["panics"] == 1 and task["last_error"] is None]
+
+    for host in CONTROL:
+        [name] = wait_for("the task that panicked has run again", lambda host=host: recovered(host))
+        assert f'task_panics_total{{task="{name}"}} 1' in get(host, "/metrics")
+
+    cloudwatch, names = region.client("cloudwatch"), ["unreadable-1", "unreadable-2"]
+    for name in names:
+        retried(lambda name=name: cloudwatch.put_metric_alarm(
+            AlarmName=name, Namespace="Shop", MetricName="Sold", Statistic="Sum", Period=10, EvaluationPeriods=1, Threshold=1,
+            ComparisonOperator="GreaterThanThreshold"))
+
+    def both_are_reported():
+        problems = [problem for problem in region.problems() if "can't be decoded" in problem]
+        return all(any(name in problem for problem in problems) for name in names)
+
+    wait_for("the task went on from the first record to the second", both_are_reported)
+    assert all(host["ready"] for host in region.status().values())
+    retried(lambda: cloudwatch.delete_alarms(AlarmNames=names))
+    region.wait_whole()
+    for host in CONTROL:
+        region.chaos("stop", host)

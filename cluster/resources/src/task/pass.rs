@@ -5,7 +5,7 @@ use crate::crash_guard::{self, Guarded};
 use crate::scan::Scan;
 use crate::store::Versioned;
 use breakwater_meta::records::from_stored;
-use breakwater_meta::{Entry, MetaClient, MetaError};
+use breakwater_meta::{Compare, Entry, MetaClient, MetaError, Op, Txn};
 use breakwater_types::{Scope, faults};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -14,9 +14,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 /// The status lists at most this many unreadable records, and as many failed ones.
 const REPORTED_MAX: usize = 100;
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What a task's passes, workers and status share.
 pub(super) struct Shared {
@@ -187,6 +189,18 @@ impl Pass {
                 worker.shared.process(point, &worker.key, revision, work).await
             });
         }
+    }
+
+    /// Writes unless the record has changed since it was read. If it has, the next pass reads it again.
+    pub fn write_if_unchanged<T>(&self, record: &Versioned<T>, ops: Vec<Op>) -> BoxFuture<'_, Result<(), TaskError>> {
+        let compares = vec![Compare::ModRevision(record.key.clone(), record.revision)];
+        Box::pin(async {
+            self.shared
+                .meta
+                .txn(Txn { compares, success: ops, failure: vec![] }, Instant::now() + WRITE_TIMEOUT)
+                .await?;
+            Ok(())
+        })
     }
 
     /// The number of workers that are running, for tasks that limit it.
