@@ -3,6 +3,7 @@
 //! Servers connect to each other at their hosts' addresses, but redirect clients to the published endpoints. A server
 //! announces those as its host name and its non-TLS port, which is what Redis returns to clients on a local socket.
 
+use crate::error::CacheError;
 use crate::proxy::Fence;
 use crate::redis::{Session, internal_name};
 use breakwater_cache_contract::servers::{CacheRecord, INTERNAL_USER, Published};
@@ -125,33 +126,33 @@ pub fn missing(slots: &[Range], view: &[ClusterNode]) -> Vec<u16> {
 }
 
 impl Session {
-    pub async fn cluster(&self) -> Result<Vec<ClusterNode>, String> {
+    pub async fn cluster(&self) -> Result<Vec<ClusterNode>, CacheError> {
         Ok(self.command(&["CLUSTER", "NODES"]).await?.concat().lines().filter_map(parse_node).collect())
     }
 
     /// Whether the server serves clients. A primary does so a few seconds after its start.
-    pub async fn cluster_is_ready(&self) -> Result<bool, String> {
+    pub async fn cluster_is_ready(&self) -> Result<bool, CacheError> {
         let info = self.command(&["CLUSTER", "INFO"]).await?.concat();
         Ok(crate::redis::field(&info, "cluster_state") == Some("ok"))
     }
 
-    pub async fn meet(&self, peer: &Peer) -> Result<(), String> {
+    pub async fn meet(&self, peer: &Peer) -> Result<(), CacheError> {
         let (address, port, cluster_port) =
             (peer.address.to_string(), peer.port.to_string(), peer.cluster_port.to_string());
         self.command(&["CLUSTER", "MEET", &address, &port, &cluster_port]).await.map(|_| ())
     }
 
-    pub async fn forget_node(&self, id: &str) -> Result<(), String> {
+    pub async fn forget_node(&self, id: &str) -> Result<(), CacheError> {
         self.command(&["CLUSTER", "FORGET", id]).await.map(|_| ())
     }
 
     /// Redis rejects this on a server that has keys or slots.
-    pub async fn replicate_in_cluster(&self, id: &str) -> Result<(), String> {
+    pub async fn replicate_in_cluster(&self, id: &str) -> Result<(), CacheError> {
         self.command(&["CLUSTER", "REPLICATE", id]).await.map(|_| ())
     }
 
     /// Changes the slots in one pipeline, because the server writes to disk after each command that arrives separately.
-    async fn set_slots(&self, slots: &[u16], changes: &[&[&str]]) -> Result<(), String> {
+    async fn set_slots(&self, slots: &[u16], changes: &[&[&str]]) -> Result<(), CacheError> {
         let slots: Vec<String> = slots.iter().map(u16::to_string).collect();
         let commands_for = |slot| changes.iter().map(move |words| [&["CLUSTER", "SETSLOT", slot], *words].concat());
         self.all(&slots.iter().flat_map(|slot| commands_for(slot.as_str())).collect::<Vec<_>>()).await
@@ -159,11 +160,11 @@ impl Session {
 
     /// Makes this primary, whose id is `me`, the owner of these slots. `other` is another primary, if there is one. A
     /// fenced primary must stop claiming.
-    pub async fn claim(&self, me: &str, slots: &[u16], other: Option<&str>, fence: &Fence) -> Result<(), String> {
+    pub async fn claim(&self, me: &str, slots: &[u16], other: Option<&str>, fence: &Fence) -> Result<(), CacheError> {
         self.command(&["CLUSTER", "BUMPEPOCH"]).await?;
         for slots in slots.chunks(SLOTS_PER_BATCH) {
             if !fence.is_open() {
-                return Err("another server may lead by now".to_owned());
+                return Err(CacheError::Fenced);
             }
             let Some((last, others)) = slots.split_last() else { continue };
             // `STABLE` clears any earlier import or export.
@@ -180,13 +181,13 @@ impl Session {
     }
 
     /// Marks the slots as importing, so that clients redirected by `from` find the keys that have already moved.
-    pub async fn import(&self, slots: &[u16], from: &str) -> Result<(), String> {
+    pub async fn import(&self, slots: &[u16], from: &str) -> Result<(), CacheError> {
         self.set_slots(slots, &[&["IMPORTING", from]]).await
     }
 
     /// Sets `from` as the owner of these slots, except for this server's own. Redis doesn't update the owner of a slot
     /// that it is importing: after a failover of the source the slot would have none, and its keys would be rejected.
-    pub async fn correct_owner(&self, slots: &[u16], from: &str) -> Result<(), String> {
+    pub async fn correct_owner(&self, slots: &[u16], from: &str) -> Result<(), CacheError> {
         let view = self.cluster().await?;
         let correct = view.iter().filter(|node| node.is_me || node.id == from);
         let correct: BTreeSet<u16> = correct.flat_map(|node| expand(&node.slots)).collect();
@@ -195,16 +196,16 @@ impl Session {
     }
 
     /// Marks the slots as migrating, so that requests for keys that have already moved are redirected to `to`.
-    pub async fn export(&self, slots: &[u16], to: &str) -> Result<(), String> {
+    pub async fn export(&self, slots: &[u16], to: &str) -> Result<(), CacheError> {
         self.set_slots(slots, &[&["MIGRATING", to]]).await
     }
 
-    pub async fn exported(&self, slots: &[u16], to: &str) -> Result<(), String> {
+    pub async fn exported(&self, slots: &[u16], to: &str) -> Result<(), CacheError> {
         self.set_slots(slots, &[&["NODE", to]]).await
     }
 
     /// Moves one batch of a slot's keys to another server. Returns false if the slot is empty.
-    pub async fn move_keys(&self, slot: u16, to: &Peer, secret: &str) -> Result<bool, String> {
+    pub async fn move_keys(&self, slot: u16, to: &Peer, secret: &str) -> Result<bool, CacheError> {
         let (slot, count) = (slot.to_string(), KEYS_PER_BATCH.to_string());
         let keys = self.call_binary(&["CLUSTER", "GETKEYSINSLOT", &slot, &count], MIGRATE_TIMEOUT).await?;
         if keys.is_empty() {
@@ -224,7 +225,7 @@ impl Session {
     }
 
     /// Makes this replica the owner of its primary's slots, without the agreement of other nodes.
-    pub async fn promote_in_cluster(&self) -> Result<(), String> {
+    pub async fn promote_in_cluster(&self) -> Result<(), CacheError> {
         self.command(&["CLUSTER", "FAILOVER", "TAKEOVER"]).await.map(|_| ())
     }
 }

@@ -1,10 +1,12 @@
 //! Creates the requested copies of a primary's data, and fetches a copy to seed a new cache.
 
+use crate::error::CacheError;
 use crate::node::{ActivePrimary, Host};
 use crate::redis::Session;
 use breakwater_cache_contract::copies::{
     ArchiveRequest, ArchiveResponse, CompleteCopy, CopyRecord, CopyState, PIECE_BYTES,
 };
+use breakwater_supervisor::Retry;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -26,14 +28,19 @@ pub async fn run(host: Arc<Host>) {
             let Some(primary) = primary else { continue };
             let attempts = attempts.entry(copy.id.clone()).or_default();
             if let Err(error) = reconcile(&host, &primary, attempts, &copy).await {
-                tracing::warn!(cache = copy.cache, copy = copy.id, error, "failed to copy cache, will retry");
+                tracing::warn!(cache = copy.cache, copy = copy.id, %error, "failed to copy cache, will retry");
             }
         }
         let _ = tokio::time::timeout(POLL_INTERVAL, changed.changed()).await;
     }
 }
 
-async fn reconcile(host: &Host, primary: &ActivePrimary, attempts: &mut u32, copy: &CopyRecord) -> Result<(), String> {
+async fn reconcile(
+    host: &Host,
+    primary: &ActivePrimary,
+    attempts: &mut u32,
+    copy: &CopyRecord,
+) -> Result<(), CacheError> {
     // The mirror may be stale: the copy may have been completed or deleted since.
     let Some((revision, current)) = host.copies.get(&copy.id)? else { return Ok(()) };
     if current.state != CopyState::Requested {
@@ -46,18 +53,19 @@ async fn reconcile(host: &Host, primary: &ActivePrimary, attempts: &mut u32, cop
         }
         Err(error) => {
             *attempts += 1;
-            if *attempts < ATTEMPTS_MAX {
+            if error.retry() == Retry::Soon && *attempts < ATTEMPTS_MAX {
                 return Err(error);
             }
-            tracing::error!(cache = copy.cache, copy = copy.id, error, "failed to copy cache, giving up");
-            CopyState::Failed(error)
+            tracing::error!(cache = copy.cache, copy = copy.id, %error, "failed to copy cache, giving up");
+            CopyState::Failed(error.to_string())
         }
     };
-    host.copies.write(&copy.id, revision, &CopyRecord { state, ..current }).await.map(|_| ()).map_err(|e| e.to_string())
+    host.copies.write(&copy.id, revision, &CopyRecord { state, ..current }).await?;
+    Ok(())
 }
 
-async fn upload(host: &Host, primary: &ActivePrimary, copy: &CopyRecord) -> Result<CompleteCopy, String> {
-    let (_, record) = host.caches.get(&copy.cache)?.ok_or("the cache is gone")?;
+async fn upload(host: &Host, primary: &ActivePrimary, copy: &CopyRecord) -> Result<CompleteCopy, CacheError> {
+    let (_, record) = host.caches.get(&copy.cache)?.ok_or(CacheError::CacheNotFound)?;
     let mut stream = Session::open(&primary.folder, &record.secret).await?.copy().await?;
     // An earlier attempt may have left pieces with other contents.
     let pieces = format!("{}/{:08x}-", copy.id, rand::random::<u32>());
@@ -75,29 +83,29 @@ async fn upload(host: &Host, primary: &ActivePrimary, copy: &CopyRecord) -> Resu
         .await?
         {
             ArchiveResponse::Done => complete.count += 1,
-            _ => return Err("an answer to another question".to_owned()),
+            _ => return Err(CacheError::UnexpectedResponse("a response to the request that was sent")),
         }
     }
 }
 
 /// Writes a copy to a file.
-pub async fn fetch(host: &Host, copy: &CompleteCopy, to: &Path) -> Result<(), String> {
-    let failed = |e: std::io::Error| format!("a copy can't be written: {e}");
+pub async fn fetch(host: &Host, copy: &CompleteCopy, to: &Path) -> Result<(), CacheError> {
+    let failed = |e: std::io::Error| CacheError::context("failed to write the snapshot to disk", e);
     let mut file = tokio::fs::File::create(to).await.map_err(failed)?;
     for number in 0..copy.count {
         let name = copy.piece(number);
         match call_archive(host, &ArchiveRequest::Get { name: name.clone() }).await? {
             ArchiveResponse::Data(data) => file.write_all(&data).await.map_err(failed)?,
-            _ => return Err(format!("{name} isn't kept any more")),
+            _ => return Err(CacheError::MissingPiece(name)),
         }
     }
     file.flush().await.map_err(failed)
 }
 
-async fn call_archive(host: &Host, request: &ArchiveRequest) -> Result<ArchiveResponse, String> {
+async fn call_archive(host: &Host, request: &ArchiveRequest) -> Result<ArchiveResponse, CacheError> {
     let failure = |response: &ArchiveResponse| match response {
         ArchiveResponse::Failed(error) => Some(error.clone()),
         _ => None,
     };
-    host.peers.call_any(&host.control, request, CALL_TIMEOUT, failure).await
+    Ok(host.peers.call_any(&host.control, request, CALL_TIMEOUT, failure).await?)
 }

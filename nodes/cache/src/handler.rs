@@ -1,5 +1,6 @@
 //! Handles requests from control nodes and from the hosts of other members.
 
+use crate::error::CacheError;
 use crate::member::Key;
 use crate::node::{ActivePrimary, Host};
 use crate::redis::{Session, number};
@@ -22,7 +23,7 @@ impl EnginesHandler {
         };
         primary.fence.close();
         let info = async {
-            let (_, record) = self.0.caches.get(&key.0)?.ok_or("there is no such cache")?;
+            let (_, record) = self.0.caches.get(&key.0)?.ok_or(CacheError::CacheNotFound)?;
             Session::open(&primary.folder, &record.secret).await?.info("replication").await
         };
         match info.await {
@@ -33,11 +34,11 @@ impl EnginesHandler {
     }
 
     /// Has a primary import slots from another shard, or claim them once their keys have arrived.
-    async fn import_slots(&self, key: &Key, from: &str, slots: &[u16], is_complete: bool) -> Result<(), String> {
+    async fn import_slots(&self, key: &Key, from: &str, slots: &[u16], is_complete: bool) -> Result<(), CacheError> {
         let primary: Option<ActivePrimary> = self.0.primaries.lock().get(key).cloned();
-        let primary = primary.filter(|primary| primary.fence.is_open()).ok_or("it doesn't lead its shard")?;
-        let (_, record) = self.0.caches.get(&key.0)?.ok_or("there is no such cache")?;
-        let shard = record.shard.as_ref().ok_or("it is no shard")?;
+        let primary = primary.filter(|primary| primary.fence.is_open()).ok_or(CacheError::Fenced)?;
+        let (_, record) = self.0.caches.get(&key.0)?.ok_or(CacheError::CacheNotFound)?;
+        let shard = record.shard.as_ref().ok_or(CacheError::NotSharded)?;
         let session = Session::open(&primary.folder, &record.secret).await?;
         match is_complete {
             true => session.claim(&server_id(shard, key.1), slots, Some(from), &primary.fence).await,
@@ -66,7 +67,7 @@ impl Handler for EnginesHandler {
                 }
                 NodeRequest::ImportSlots { id, n, from, slots, is_complete } => {
                     let result = self.import_slots(&(id, n), &from, &slots, is_complete).await;
-                    result.map_or_else(NodeResponse::Refused, |()| NodeResponse::Granted)
+                    result.map_or_else(|error| NodeResponse::Refused(error.to_string()), |()| NodeResponse::Granted)
                 }
                 NodeRequest::StepDown { id, n, generation } => self.step_down(&(id, n), generation).await,
             };

@@ -1,5 +1,6 @@
 //! The engines that are installed on this host. One that is missing at the start is detected when it is installed.
 
+use crate::error::CacheError;
 use breakwater_cache_contract::servers::Engine;
 use breakwater_supervisor::{Programs, User};
 use std::path::{Path, PathBuf};
@@ -43,14 +44,15 @@ impl Package {
             return;
         }
         let found = User::to_run_as(self.user)
-            .and_then(|user| Ok((user, version_of(&path).ok_or("it doesn't print its version")?)));
+            .map_err(CacheError::from)
+            .and_then(|user| Ok((user, version_of(&path).ok_or(CacheError::UnknownVersion)?)));
         match found {
             Ok((user, version)) => {
                 tracing::info!(program = self.program, version, "found a cache engine");
                 self.found.get_or_init(|| (Programs::new(bin.to_owned(), user).killed_with_parent(), version));
             }
             Err(error) if self.is_warned.set(()).is_ok() => {
-                tracing::warn!(program = self.program, error, "failed to run a cache engine, will retry");
+                tracing::warn!(program = self.program, %error, "failed to run a cache engine, will retry");
             }
             Err(_) => {}
         }
@@ -83,10 +85,10 @@ impl Installed {
         }
     }
 
-    pub fn programs(&self, engine: Engine) -> Result<Programs, String> {
+    pub fn programs(&self, engine: Engine) -> Result<Programs, CacheError> {
         let package = self.packages.iter().find(|package| package.engine == engine);
         let found = package.and_then(|package| package.found.get()).map(|(programs, _)| programs.clone());
-        found.ok_or_else(|| format!("{engine:?} isn't installed on this host"))
+        found.ok_or(CacheError::NotInstalled(engine))
     }
 
     pub fn versions(&self) -> Vec<(Engine, String)> {

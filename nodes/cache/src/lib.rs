@@ -10,6 +10,7 @@
 
 mod cluster;
 mod copies;
+mod error;
 mod handler;
 mod installed;
 mod lease;

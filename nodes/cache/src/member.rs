@@ -13,14 +13,16 @@ mod resharding;
 mod sharding;
 
 use crate::copies;
+use crate::error::CacheError;
 use crate::lease::PrimaryLease;
 use crate::memcached;
 use crate::node::Host;
 use crate::proxy::{Fence, LeaseFile, Proxy};
 use crate::redis::{self, Session};
 use crate::server::{LEASE_FILE, Server};
-use breakwater_cache_contract::servers::{CacheRecord, Engine, Report, User, problem};
+use breakwater_cache_contract::servers::{CacheRecord, Engine, Report, User};
 use breakwater_net::Listener;
+use breakwater_supervisor::Retry;
 use configuring::Certificate;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -124,45 +126,59 @@ pub async fn supervise(host: Arc<Host>, key: Key, mut stopping: watch::Receiver<
         host,
         key,
     };
-    let mut told = String::new();
-    loop {
-        let delay = tokio::select! {
-            result = member.reconcile() => match result {
-                Ok(true) => POLL_INTERVAL,
-                Ok(false) => return,
-                Err(error) => {
-                    if error != told {
-                        tracing::warn!(cache = member.key.0, member = member.key.1, error, "a cache's member isn't ready yet");
-                        told.clone_from(&error);
-                    }
-                    member.report(|report| report.problem = Some(error));
-                    RETRY_DELAY
-                }
-            },
-            _ = stopping.wait_for(|stopping| *stopping) => break,
-        };
-        let _ = tokio::time::timeout(delay, stopping.wait_for(|stopping| *stopping)).await;
-        if *stopping.borrow() {
-            break;
-        }
+    tokio::select! {
+        () = member.reconcile_until_removed() => return,
+        _ = stopping.wait_for(|stopping| *stopping) => {}
     }
     member.stop().await;
 }
 
 impl Member {
+    async fn reconcile_until_removed(&mut self) {
+        let (cache, member) = self.key.clone();
+        let mut last_problem = String::new();
+        loop {
+            let revision = self.host.caches.revision(&cache);
+            let error = match self.reconcile().await {
+                Ok(true) => {
+                    tokio::time::sleep(POLL_INTERVAL).await;
+                    continue;
+                }
+                Ok(false) => return,
+                Err(error) => error,
+            };
+            let (problem, is_transient) = (error.to_string(), error.retry() == Retry::Soon);
+            if problem != last_problem {
+                match is_transient {
+                    true => tracing::warn!(cache, member, %error, "failed to reconcile cache member, will retry"),
+                    false => {
+                        tracing::error!(cache, member, %error, "failed to reconcile cache member, needs attention")
+                    }
+                }
+                last_problem.clone_from(&problem);
+            }
+            self.report(|report| report.problem = Some(problem));
+            tokio::time::sleep(RETRY_DELAY).await;
+            // A running server still needs prompt supervision, so that a crash leads to a failover.
+            if !is_transient && self.server.is_none() {
+                self.host.caches.wait_for_change(&cache, revision).await;
+            }
+        }
+    }
+
     fn report(&self, change: impl FnOnce(&mut Report)) {
         let mut reports = self.host.reports.lock();
         let new = || Report { id: self.key.0.clone(), n: self.key.1, ..Report::default() };
         change(reports.entry(self.key.clone()).or_insert_with(new));
     }
 
-    fn record(&self) -> Result<Option<(u64, CacheRecord)>, String> {
+    fn record(&self) -> Result<Option<(u64, CacheRecord)>, CacheError> {
         let is_assigned = |record: &CacheRecord| record.member(self.key.1).is_some_and(|m| m.host == self.host.me);
         Ok(self.host.caches.get(&self.key.0)?.filter(|(_, record)| is_assigned(record)))
     }
 
     /// Runs one reconciliation step. Returns false when the member has been removed.
-    async fn reconcile(&mut self) -> Result<bool, String> {
+    async fn reconcile(&mut self) -> Result<bool, CacheError> {
         if self.needs_refresh {
             self.host.caches.read(&self.key.0).await?;
             self.needs_refresh = false;
@@ -186,7 +202,7 @@ impl Member {
     }
 
     /// Starts listening for clients. The proxy runs for the member's whole lifetime.
-    async fn start_proxy(&mut self, record: &CacheRecord) -> Result<(), String> {
+    async fn start_proxy(&mut self, record: &CacheRecord) -> Result<(), CacheError> {
         if self.proxy.is_some() {
             return Ok(());
         }
@@ -194,15 +210,12 @@ impl Member {
             // A process that can reach the server's socket needs no password.
             fs::set_permissions(&self.folder, fs::Permissions::from_mode(0o700))
         });
-        created.map_err(|e| e.to_string())?;
+        created?;
         let port = record.client_port(self.key.1);
         let listener = Listener::bind(SocketAddr::new(self.host.address, port)).await;
-        let listener = listener.map_err(|e| format!("port {port}: {e}"))?;
+        let listener = listener.map_err(|source| CacheError::Listen { port, source })?;
         let is_redis = record.engine == Engine::Redis;
-        let lease_file = is_redis
-            .then(|| LeaseFile::create(&self.folder.join(LEASE_FILE)))
-            .transpose()
-            .map_err(|e| e.to_string())?;
+        let lease_file = is_redis.then(|| LeaseFile::create(&self.folder.join(LEASE_FILE))).transpose()?;
         let proxy = Arc::new(Proxy {
             fence: watch::Sender::new(None),
             lease_file,
@@ -238,7 +251,7 @@ impl Member {
 
     /// Reconnects if the session was lost. An unresponsive server is killed only if another member has a copy, because
     /// it may just be busy, or paused by a client.
-    async fn ensure_session(&mut self, record: &CacheRecord) -> Result<(), String> {
+    async fn ensure_session(&mut self, record: &CacheRecord) -> Result<(), CacheError> {
         match &self.session {
             Some(session) if session.is_lost().await => {}
             _ => return Ok(()),
@@ -250,7 +263,7 @@ impl Member {
                 if self.failures >= FAILURES_MAX && self.has_copy_elsewhere(record).await {
                     self.kill().await;
                 }
-                return Err(format!("{}{error}", problem::UNRESPONSIVE));
+                return Err(CacheError::Unresponsive(Box::new(error)));
             }
         }
         Ok(())
@@ -279,7 +292,7 @@ impl Member {
         }
     }
 
-    async fn remove(&mut self) -> Result<bool, String> {
+    async fn remove(&mut self) -> Result<bool, CacheError> {
         // The mirror may be stale, and the removal can't be undone.
         self.host.caches.read(&self.key.0).await?;
         if self.record()?.is_some() {
@@ -287,7 +300,7 @@ impl Member {
         }
         self.kill().await;
         if self.folder.exists() {
-            fs::remove_dir_all(&self.folder).map_err(|e| e.to_string())?;
+            fs::remove_dir_all(&self.folder)?;
         }
         self.host.reports.lock().remove(&self.key);
         tracing::info!(cache = self.key.0, member = self.key.1, "removed cache member");
@@ -316,7 +329,7 @@ impl Member {
             // The cancelled step may have lost the session while waiting for a reply. Without one, the server can't be
             // shut down, and saves nothing.
             if let Err(error) = self.ensure_session(record).await {
-                tracing::warn!(cache = self.key.0, error, "failed to reach a cache's server for shutdown");
+                tracing::warn!(cache = self.key.0, %error, "failed to reach a cache's server for shutdown");
             }
         }
         let (session, server) = (self.session.take(), self.server.take());
@@ -355,13 +368,13 @@ impl Member {
     }
 
     /// Starts Redis, with its saved data if that is current.
-    async fn start_redis(&mut self, record: &CacheRecord) -> Result<(), String> {
+    async fn start_redis(&mut self, record: &CacheRecord) -> Result<(), CacheError> {
         let programs = self.host.engines.programs(Engine::Redis)?;
         // An earlier attempt may have failed after starting its server.
         if let Some(server) = self.server.take() {
             server.kill().await;
         }
-        let failed = |e: std::io::Error| format!("its files can't be written: {e}");
+        let failed = |e: std::io::Error| CacheError::context("failed to write the server's files", e);
         let dump = self.folder.join(redis::DUMP);
         if !self.has_current_saved_data(record) && dump.exists() {
             fs::remove_file(&dump).map_err(failed)?;
@@ -393,8 +406,8 @@ impl Member {
         Ok(())
     }
 
-    fn session(&self) -> Result<&Session, String> {
-        self.session.as_ref().ok_or_else(|| "there is no server".to_owned())
+    fn session(&self) -> Result<&Session, CacheError> {
+        self.session.as_ref().ok_or(CacheError::NotRunning)
     }
 }
 

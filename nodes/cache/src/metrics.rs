@@ -1,5 +1,6 @@
 //! The servers' metrics, for CloudWatch and, under the same names, for Prometheus.
 
+use crate::error::CacheError;
 use crate::node::Host;
 use crate::redis::{Session, number};
 use crate::server::dial;
@@ -92,7 +93,7 @@ fn keys(info: &str) -> u64 {
 }
 
 /// Returns the server's pid, and its values in the order of [`METRICS`].
-async fn measure(host: &Host, record: &CacheRecord, n: u8) -> Result<(u32, Vec<f64>), String> {
+async fn measure(host: &Host, record: &CacheRecord, n: u8) -> Result<(u32, Vec<f64>), CacheError> {
     let folder = host.folder(&(record.id.clone(), n));
     match record.engine {
         Engine::Redis => {
@@ -108,8 +109,9 @@ async fn measure(host: &Host, record: &CacheRecord, n: u8) -> Result<(u32, Vec<f
                 let mut response = String::new();
                 server.read_to_string(&mut response).await.map(|_| response)
             };
-            let response = tokio::time::timeout(STATS_TIMEOUT, stats).await.map_err(|e| e.to_string())?;
-            let response = response.map_err(|e| e.to_string())?;
+            let response = tokio::time::timeout(STATS_TIMEOUT, stats)
+                .await
+                .map_err(|_| CacheError::Timeout("memcached's statistics"))??;
             let value = |name: &str| {
                 let line =
                     response.lines().find_map(|line| line.strip_prefix("STAT ")?.strip_prefix(name)?.strip_prefix(' '));

@@ -1,5 +1,6 @@
 //! Redis's configuration, and the commands that the cache-node sends to it.
 
+use crate::error::CacheError;
 use crate::server::dial;
 use breakwater_cache_contract::servers::{CacheRecord, INTERNAL_USER, User};
 use std::io;
@@ -137,12 +138,12 @@ pub struct RdbStream {
 
 impl RdbStream {
     /// Returns the next piece, which has `bytes` bytes unless it is the last one. Returns an empty piece at the end.
-    pub async fn piece(&mut self, bytes: usize) -> Result<Vec<u8>, String> {
+    pub async fn piece(&mut self, bytes: usize) -> Result<Vec<u8>, CacheError> {
         while !self.is_complete && self.buffer.len() < bytes + self.end.len() {
             self.buffer.reserve(READ_BYTES);
             let read = tokio::time::timeout(COMMAND_TIMEOUT, self.connection.read_buf(&mut self.buffer)).await;
-            if read.map_err(|_| "the copy has stopped")?.map_err(|e| e.to_string())? == 0 {
-                return Err("the server has ended the copy".to_owned());
+            if read.map_err(|_| CacheError::Timeout("more data of the copy"))?? == 0 {
+                return Err(CacheError::ConnectionLost);
             }
             if self.buffer.ends_with(&self.end) {
                 self.buffer.truncate(self.buffer.len() - self.end.len());
@@ -180,7 +181,7 @@ fn texts(parts: Vec<Vec<u8>>) -> Texts {
 }
 
 /// Like [`Texts`], but binary-safe for keys and values.
-type Reply = Result<Vec<Vec<u8>>, String>;
+type Reply = Result<Vec<Vec<u8>>, CacheError>;
 
 /// Reads one reply. After an `io::Error` the connection can't be used any more.
 async fn read_reply(connection: &mut BufReader<UnixStream>) -> io::Result<Reply> {
@@ -192,11 +193,11 @@ async fn read_reply(connection: &mut BufReader<UnixStream>) -> io::Result<Reply>
         let (Some(kind), text) = (line.chars().next(), line.get(1..).unwrap_or_default().trim_end()) else {
             return Err(io::Error::other("the server has closed the connection"));
         };
-        let malformed = || io::Error::other(format!("not an answer: {line:?}"));
+        let malformed = || io::Error::other(format!("malformed reply: {line:?}"));
         let count = || text.parse::<i64>().map_err(|_| malformed());
         match kind {
             '+' | ':' => texts.push(text.as_bytes().to_vec()),
-            '-' => return Ok(Err(text.to_owned())),
+            '-' => return Ok(Err(CacheError::from_reply(text))),
             // A negative count is a null array.
             '*' => left += u64::try_from(count()?).unwrap_or_default(),
             '$' => {
@@ -213,9 +214,9 @@ async fn read_reply(connection: &mut BufReader<UnixStream>) -> io::Result<Reply>
 }
 
 impl Session {
-    pub async fn open(folder: &Path, secret: &str) -> Result<Session, String> {
+    pub async fn open(folder: &Path, secret: &str) -> Result<Session, CacheError> {
         let stream = tokio::time::timeout(COMMAND_TIMEOUT, dial(folder, SOCKET)).await;
-        let stream = stream.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
+        let stream = stream.map_err(|_| CacheError::Timeout("a connection to the server"))??;
         let session = Session { connection: Mutex::new(Some(BufReader::new(stream))) };
         session.call(&["AUTH", INTERNAL_USER, secret], COMMAND_TIMEOUT).await?;
         Ok(session)
@@ -226,7 +227,7 @@ impl Session {
         self.connection.lock().await.is_none()
     }
 
-    async fn call(&self, words: &[&str], timeout: Duration) -> Result<Texts, String> {
+    async fn call(&self, words: &[&str], timeout: Duration) -> Result<Texts, CacheError> {
         self.call_binary(words, timeout).await.map(texts)
     }
 
@@ -236,7 +237,7 @@ impl Session {
     }
 
     /// Sends the commands as a pipeline, and returns the first error.
-    pub async fn all(&self, commands: &[Vec<&str>]) -> Result<(), String> {
+    pub async fn all(&self, commands: &[Vec<&str>]) -> Result<(), CacheError> {
         let bytes: Vec<u8> = commands.iter().flat_map(|words| encode(words)).collect();
         self.exchange(&bytes, commands.len(), COMMAND_TIMEOUT).await.map(|_| ())
     }
@@ -244,7 +245,7 @@ impl Session {
     /// Sends `count` commands. Returns the first error, or else the last reply.
     async fn exchange(&self, commands: &[u8], count: usize, timeout: Duration) -> Reply {
         let mut slot = self.connection.lock().await;
-        let mut connection = slot.take().ok_or("the connection to the server is lost")?;
+        let mut connection = slot.take().ok_or(CacheError::ConnectionLost)?;
         let round_trip = async {
             connection.get_mut().write_all(commands).await?;
             let mut outcome = Ok(Vec::new());
@@ -254,46 +255,46 @@ impl Session {
             io::Result::Ok(outcome)
         };
         let result = tokio::time::timeout(timeout, round_trip).await;
-        let reply = result.map_err(|_| "the server doesn't answer in time")?.map_err(|e| e.to_string())?;
+        let reply = result.map_err(|_| CacheError::Timeout("a reply from the server"))??;
         *slot = Some(connection);
         reply
     }
 
-    pub async fn command(&self, words: &[&str]) -> Result<Texts, String> {
+    pub async fn command(&self, words: &[&str]) -> Result<Texts, CacheError> {
         self.call(words, COMMAND_TIMEOUT).await
     }
 
     /// Sends one of the [`INTERNAL_COMMANDS`].
-    async fn internal_command(&self, command: &str, words: &[&str]) -> Result<Texts, String> {
+    async fn internal_command(&self, command: &str, words: &[&str]) -> Result<Texts, CacheError> {
         let name = internal_name(command);
         let words: Vec<&str> = std::iter::once(name.as_str()).chain(words.iter().copied()).collect();
         self.call(&words, COMMAND_TIMEOUT).await
     }
 
-    pub async fn info(&self, section: &str) -> Result<String, String> {
+    pub async fn info(&self, section: &str) -> Result<String, CacheError> {
         Ok(self.call(&["INFO", section], COMMAND_TIMEOUT).await?.concat())
     }
 
-    pub async fn replicate(&self, address: IpAddr, port: u16) -> Result<(), String> {
+    pub async fn replicate(&self, address: IpAddr, port: u16) -> Result<(), CacheError> {
         self.internal_command("REPLICAOF", &[&address.to_string(), &port.to_string()]).await.map(|_| ())
     }
 
-    pub async fn stop_replicating(&self) -> Result<(), String> {
+    pub async fn stop_replicating(&self) -> Result<(), CacheError> {
         self.internal_command("REPLICAOF", &["NO", "ONE"]).await.map(|_| ())
     }
 
-    pub async fn set(&self, name: &str, value: &str) -> Result<(), String> {
+    pub async fn set(&self, name: &str, value: &str) -> Result<(), CacheError> {
         self.internal_command("CONFIG", &["SET", name, value]).await.map(|_| ())
     }
 
     /// Creates or updates these users, and deletes all others except the internal one.
-    pub async fn set_users(&self, users: &[User]) -> Result<(), String> {
+    pub async fn set_users(&self, users: &[User]) -> Result<(), CacheError> {
         for user in users {
             let rules = rules(user);
             let words: Vec<&str> =
                 ["ACL", "SETUSER", &user.name].into_iter().chain(rules.iter().map(String::as_str)).collect();
             if let Err(error) = self.call(&words, COMMAND_TIMEOUT).await {
-                tracing::warn!(user = user.name, error, "failed to apply a user's rules, disabling the user");
+                tracing::warn!(user = user.name, %error, "failed to apply a user's rules, disabling the user");
                 self.call(&["ACL", "SETUSER", &user.name, "reset"], COMMAND_TIMEOUT).await?;
             }
         }
@@ -307,29 +308,32 @@ impl Session {
     }
 
     /// Requests the data as a diskless replica would, so that nothing is written to this host's disk.
-    pub async fn copy(self) -> Result<RdbStream, String> {
+    pub async fn copy(self) -> Result<RdbStream, CacheError> {
         self.call(&["REPLCONF", "capa", "eof"], COMMAND_TIMEOUT).await?;
-        let mut connection = self.connection.into_inner().ok_or("the connection to the server is lost")?;
+        let mut connection = self.connection.into_inner().ok_or(CacheError::ConnectionLost)?;
         let read_marker = async {
             let words = encode(&[internal_name("SYNC")]);
-            connection.get_mut().write_all(&words).await.map_err(|e| e.to_string())?;
+            connection.get_mut().write_all(&words).await?;
             loop {
                 let mut line = String::new();
-                if connection.read_line(&mut line).await.map_err(|e| e.to_string())? == 0 {
-                    return Err("the server has closed the connection".to_owned());
+                if connection.read_line(&mut line).await? == 0 {
+                    return Err(CacheError::ConnectionLost);
                 }
                 // The server sends empty lines until it is ready.
                 if let Some(end) = line.trim_end().strip_prefix("$EOF:") {
                     return Ok(end.as_bytes().to_vec());
                 }
                 if !line.trim_end().is_empty() {
-                    return Err(format!("the server gives no copy: {}", line.trim_end()));
+                    return Err(CacheError::context(
+                        "failed to start a copy",
+                        CacheError::from_reply(line.trim_end().trim_start_matches('-')),
+                    ));
                 }
             }
         };
         let end = tokio::time::timeout(SYNC_START_TIMEOUT, read_marker)
             .await
-            .map_err(|_| "the copy doesn't begin".to_owned())??;
+            .map_err(|_| CacheError::Timeout("the copy to start"))??;
         Ok(RdbStream { connection, end, buffer: Vec::new(), is_complete: false })
     }
 
@@ -337,7 +341,7 @@ impl Session {
     /// keeps running.
     pub async fn shut_down(&self, saves: bool) -> bool {
         let reply = self.internal_command("SHUTDOWN", &[if saves { "SAVE" } else { "NOSAVE" }]).await;
-        !reply.is_err_and(|error| error.contains("Errors trying to SHUTDOWN"))
+        !matches!(reply, Err(CacheError::CommandRejected(_)))
     }
 }
 
@@ -363,8 +367,8 @@ mod tests {
         assert!(rules(&User { passwords: vec![], ..user }).contains(&"nopass".to_owned()));
     }
 
-    async fn next_reply(connection: &mut BufReader<UnixStream>) -> Result<Texts, String> {
-        read_reply(connection).await.map_err(|e| e.to_string())?.map(texts)
+    async fn next_reply(connection: &mut BufReader<UnixStream>) -> Result<Texts, CacheError> {
+        read_reply(connection).await?.map(texts)
     }
 
     #[tokio::test]
@@ -373,10 +377,10 @@ mod tests {
         let mut ours = BufReader::new(ours);
         theirs.write_all(b"+OK\r\n*3\r\n$2\r\na\n\r\n:5\r\n$-1\r\n-NOPERM no\r\n*0\r\n!\r\n").await.unwrap();
         drop(theirs);
-        assert_eq!(next_reply(&mut ours).await, Ok(vec!["OK".to_owned()]));
-        assert_eq!(next_reply(&mut ours).await, Ok(vec!["a\n".to_owned(), "5".to_owned()]));
-        assert_eq!(next_reply(&mut ours).await, Err("NOPERM no".to_owned()));
-        assert_eq!(next_reply(&mut ours).await, Ok(vec![]));
+        assert_eq!(next_reply(&mut ours).await.unwrap(), vec!["OK".to_owned()]);
+        assert_eq!(next_reply(&mut ours).await.unwrap(), vec!["a\n".to_owned(), "5".to_owned()]);
+        assert!(matches!(next_reply(&mut ours).await, Err(CacheError::ServerUnavailable(text)) if text == "NOPERM no"));
+        assert!(next_reply(&mut ours).await.unwrap().is_empty());
         assert!(next_reply(&mut ours).await.is_err() && next_reply(&mut ours).await.is_err());
         assert_eq!(encode(&["SET", "a b"]), b"*2\r\n$3\r\nSET\r\n$3\r\na b\r\n");
     }
@@ -386,8 +390,9 @@ mod tests {
         let (ours, mut theirs) = UnixStream::pair().unwrap();
         let session = Session { connection: Mutex::new(Some(BufReader::new(ours))) };
         theirs.write_all(b"-ERR first\r\n-ERR second\r\n+PONG\r\n").await.unwrap();
-        assert_eq!(session.all(&[vec!["A"], vec!["B"]]).await, Err("ERR first".to_owned()));
-        assert_eq!(session.command(&["PING"]).await, Ok(vec!["PONG".to_owned()]));
+        let pipeline = session.all(&[vec!["A"], vec!["B"]]).await;
+        assert!(matches!(pipeline, Err(CacheError::CommandRejected(text)) if text == "ERR first"));
+        assert_eq!(session.command(&["PING"]).await.unwrap(), vec!["PONG".to_owned()]);
         drop(theirs);
         assert!(session.command(&["PING"]).await.is_err() && session.is_lost().await);
     }

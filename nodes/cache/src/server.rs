@@ -1,9 +1,10 @@
 //! A server's process and its socket. The folder's path may be too long for a socket address, so the folder is opened
 //! first and addressed by its descriptor.
 
+use crate::error::CacheError;
 use crate::redis::SOCKET;
 use breakwater_handover::Preload;
-use breakwater_supervisor::Programs;
+use breakwater_supervisor::{Programs, SupervisorError};
 use std::fs::File;
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
@@ -31,19 +32,6 @@ pub fn receiver_name(address: SocketAddr) -> String {
     format!("{}/server", breakwater_handover::name(address))
 }
 
-/// Why a server didn't start.
-pub struct StartError {
-    /// None if the server didn't exit by itself.
-    pub exit_code: Option<i32>,
-    message: String,
-}
-
-impl From<StartError> for String {
-    fn from(error: StartError) -> String {
-        error.message
-    }
-}
-
 /// A server process. It is killed when this process exits, because nothing would enforce its lease any more.
 pub struct Server {
     child: Child,
@@ -59,7 +47,7 @@ impl Server {
         arguments: impl FnOnce(&str) -> Vec<String>,
         socket: &str,
         log: &Path,
-    ) -> Result<Server, StartError> {
+    ) -> Result<Server, CacheError> {
         let (mut command, visible_dir) = programs.command(folder, program);
         command.args(arguments(&visible_dir));
         Server::launch(command, folder, program, socket, log).await
@@ -72,7 +60,7 @@ impl Server {
         folder: &Path,
         address: SocketAddr,
         log: &Path,
-    ) -> Result<Server, StartError> {
+    ) -> Result<Server, CacheError> {
         let program = "redis-server";
         let config = |visible_dir: &str| format!("{visible_dir}/{}", crate::redis::CONFIG);
         if let SocketAddr::V4(server) = address {
@@ -89,7 +77,7 @@ impl Server {
             match Server::launch(command, folder, program, SOCKET, log).await {
                 Ok(server) => return Ok(server),
                 Err(e) => tracing::warn!(
-                    error = e.message,
+                    error = %e,
                     "failed to start Redis with connection handover, retrying without it"
                 ),
             }
@@ -103,9 +91,8 @@ impl Server {
         program: &str,
         socket: &str,
         log: &Path,
-    ) -> Result<Server, StartError> {
-        let failed =
-            |e: std::io::Error| StartError { exit_code: None, message: format!("{program} can't be started: {e}") };
+    ) -> Result<Server, CacheError> {
+        let failed = |source| SupervisorError::ProgramIo { program: program.to_owned(), source };
         let _ = std::fs::remove_file(folder.join(socket));
         let output = File::options().create(true).append(true).open(log).map_err(failed)?;
         command.stdin(Stdio::null()).current_dir(folder).env("LC_ALL", "C");
@@ -118,10 +105,7 @@ impl Server {
             if !server.is_running() || Instant::now() > deadline {
                 let exit_code = server.child.try_wait().ok().flatten().and_then(|status| status.code());
                 server.kill().await;
-                return Err(StartError {
-                    exit_code,
-                    message: format!("{program} doesn't start: {} says why", log.display()),
-                });
+                return Err(CacheError::StartFailed { program: program.to_owned(), exit_code, log: log.to_owned() });
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

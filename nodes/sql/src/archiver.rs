@@ -1,6 +1,7 @@
 //! Archives a primary's WAL on the control nodes and runs its backups ([`crate::backup`]), so that the database can be
 //! restored. These tasks are separate from the supervisor ([`crate::database`]), which must not wait for either.
 
+use crate::error::SqlError;
 use crate::node::Host;
 use crate::pieces::read_piece;
 use crate::session::{Session, position};
@@ -95,8 +96,8 @@ impl ArchiveState {
     }
 }
 
-pub fn number<T: std::str::FromStr>(value: Option<&Option<String>>) -> Result<T, String> {
-    value.and_then(Option::as_ref).and_then(|text| text.parse().ok()).ok_or_else(|| "not a number".to_owned())
+pub fn number<T: std::str::FromStr>(value: Option<&Option<String>>) -> Result<T, SqlError> {
+    value.and_then(Option::as_ref).and_then(|text| text.parse().ok()).ok_or(SqlError::UnexpectedResponse("a number"))
 }
 
 impl Archiver {
@@ -113,9 +114,9 @@ impl Archiver {
                 Err(error) => {
                     // The next round lists the archive and checks the slot again.
                     (state.session, state.archived_files) = (None, None);
-                    if error != last_error {
-                        tracing::warn!(database = self.id, error, "a database's log isn't kept yet");
-                        last_error = error;
+                    if error.to_string() != last_error {
+                        tracing::warn!(database = self.id, %error, "failed to archive WAL, will retry");
+                        last_error = error.to_string();
                     }
                 }
             }
@@ -126,17 +127,17 @@ impl Archiver {
         }
     }
 
-    async fn query(&self, state: &mut ArchiveState, sql: &str) -> Result<Vec<Vec<Option<String>>>, String> {
+    async fn query(&self, state: &mut ArchiveState, sql: &str) -> Result<Vec<Vec<Option<String>>>, SqlError> {
         if state.session.as_ref().is_none_or(Session::is_closed) {
             state.session = Some(Session::open(&self.files, self.port, "postgres").await?);
         }
         match &state.session {
             Some(session) => session.query(sql, QUERY_TIMEOUT).await,
-            None => Err("no session".to_owned()),
+            None => Err(SqlError::NotRunning),
         }
     }
 
-    async fn reconcile(&self, state: &mut ArchiveState) -> Result<(), String> {
+    async fn reconcile(&self, state: &mut ArchiveState) -> Result<(), SqlError> {
         let Some((_, record)) = self.host.region.databases.get(&self.id)? else { return Ok(()) };
         if record.group.is_promoting {
             return Ok(());
@@ -152,7 +153,7 @@ impl Archiver {
         Ok(())
     }
 
-    async fn archive(&self, state: &mut ArchiveState) -> Result<(), String> {
+    async fn archive(&self, state: &mut ArchiveState) -> Result<(), SqlError> {
         let prefix = log_pieces(&self.id);
         // A slot that fell too far behind is invalid, and retains no WAL.
         let lost = format!(
@@ -172,15 +173,18 @@ impl Archiver {
             let complete = complete.filter(|(file, number)| *number > 0 || file.ends_with(".history"));
             state.archived_files = Some(complete.map(|(file, _)| file.to_owned()).collect());
             let entry = self.host.region.meta.get(&archive_key(&self.id), Instant::now() + STORE_TIMEOUT).await;
-            state.published = entry.map_err(|e| e.to_string())?.map(|entry| from_stored(&entry.value)).transpose()?;
+            state.published = entry?.map(|entry| from_stored(&entry.value).map_err(SqlError::codec)).transpose()?;
         }
         // The snapshot is taken first, so that a transaction that begins meanwhile counts as later.
         let now = "WITH at AS MATERIALIZED (SELECT pg_current_snapshot() AS seen)
                    SELECT pg_current_wal_flush_lsn(), (extract(epoch FROM clock_timestamp()) * 1000)::bigint,
                    CASE WHEN pg_snapshot_xmin(seen) = pg_snapshot_xmax(seen) THEN pg_snapshot_xmax(seen) END FROM at";
         let rows = self.query(state, now).await?;
-        let row = rows.first().ok_or("the server answers nothing")?;
-        let written = row.first().and_then(|text| position(text.as_ref()?)).ok_or("not a position")?;
+        let row = rows.first().ok_or(SqlError::UnexpectedResponse("a row"))?;
+        let written = row
+            .first()
+            .and_then(|text| position(text.as_ref()?))
+            .ok_or(SqlError::UnexpectedResponse("a WAL position"))?;
         let now = Mark { position: written, unix_ms: number(row.get(1))?, next_xid: number(row.get(2)).ok() };
         let folder = self.files.join("pg_wal");
         let files = names(&folder)?;
@@ -188,16 +192,17 @@ impl Archiver {
         archived_files.retain(|file| files.contains(file));
         let due: Vec<String> =
             finished_files(&files, written).into_iter().filter(|file| !archived_files.contains(file)).collect();
+        let unreadable = |e| SqlError::context("failed to read a WAL file", e);
         for file in &due {
-            let mut from = tokio::fs::File::open(folder.join(file)).await.map_err(|e| format!("{file}: {e}"))?;
+            let mut from = tokio::fs::File::open(folder.join(file)).await.map_err(unreadable)?;
             for number in 0.. {
-                let piece = read_piece(&mut from).await.map_err(|e| format!("{file}: {e}"))?;
+                let piece = read_piece(&mut from).await.map_err(unreadable)?;
                 if piece.is_empty() {
                     break;
                 }
                 // Once the slot is invalid, the server may rename the open file and write a later segment into it.
                 if !folder.join(file).exists() {
-                    return Err(format!("{file} was removed while it was archived"));
+                    return Err(SqlError::WalRemoved(file.clone()));
                 }
                 self.host.region.put_piece(format!("{prefix}{file}.{number}"), piece).await?;
             }
@@ -225,15 +230,18 @@ impl Archiver {
         let due = published.filter(|_| is_restorable).map_or(from, |published| published + PUBLISH_INTERVAL_MS);
         let Some(until) = state.until.filter(|until| until.unix_ms >= due) else { return Ok(()) };
         let record = ArchiveRecord { until_unix_ms: until.unix_ms, position: until.position.min(archived_end) };
-        let txn = Txn { success: vec![Op::put(archive_key(&self.id), to_stored(&record)?)], ..Txn::default() };
-        self.host.region.meta.txn(txn, Instant::now() + STORE_TIMEOUT).await.map_err(|e| e.to_string())?;
+        let txn = Txn {
+            success: vec![Op::put(archive_key(&self.id), to_stored(&record).map_err(SqlError::codec)?)],
+            ..Txn::default()
+        };
+        self.host.region.meta.txn(txn, Instant::now() + STORE_TIMEOUT).await?;
         state.published = Some(record);
         Ok(())
     }
 
     /// Marks the backups after which the archive, complete up to the position `end`, has a gap; a control node then
     /// requests a new one. Returns the earliest time from which the database can be rolled forward to `end`.
-    async fn check_continuity(&self, state: &ArchiveState, end: u64) -> Result<Option<i64>, String> {
+    async fn check_continuity(&self, state: &ArchiveState, end: u64) -> Result<Option<i64>, SqlError> {
         let mut restorable_from = Vec::new();
         for (revision, backup) in self.host.region.backups_of(&self.id) {
             let Some(base) = backup.completed().filter(|_| backup.is_current_base()) else { continue };

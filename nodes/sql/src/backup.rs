@@ -4,8 +4,9 @@ use crate::archiver::{Archiver, number};
 use crate::backoff::Backoff;
 use crate::ballast;
 use crate::config::Primary;
+use crate::error::SqlError;
 use crate::pieces::read_piece;
-use crate::restore::{Failure, Job};
+use crate::restore::Job;
 use crate::server::clean_up_stale_server;
 use crate::session::Session;
 use crate::wal::Segment;
@@ -14,6 +15,7 @@ use breakwater_meta::{Compare, Op, Txn};
 use breakwater_sql_contract::{
     BackupRecord, BackupState, CompleteBackup, Restore, RestoreLog, backup_key, backup_pieces,
 };
+use breakwater_supervisor::{Retry, SupervisorError};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -64,21 +66,21 @@ impl Archiver {
             pending.retain(|id, _| requested.contains(id));
             for id in requested {
                 if let Err(error) = self.back_up(&id, pending.entry(id.clone()).or_default()).await {
-                    tracing::warn!(database = self.id, backup = id, error, "failed to back up database, will retry");
+                    tracing::warn!(database = self.id, backup = id, %error, "failed to back up database, will retry");
                 }
             }
             let _ = tokio::time::timeout(POLL_INTERVAL, changed.changed()).await;
         }
     }
 
-    async fn back_up(&self, id: &str, progress: &mut Progress) -> Result<(), String> {
+    async fn back_up(&self, id: &str, progress: &mut Progress) -> Result<(), SqlError> {
         if progress.outcome.is_none() && !progress.backoff.is_due() {
             return Ok(());
         }
         // The mirror may still show a backup as requested that has just been completed.
         let entry = self.host.region.meta.get(&backup_key(id), Instant::now() + STORE_TIMEOUT).await;
-        let Some(entry) = entry.map_err(|e| e.to_string())? else { return Ok(()) };
-        let backup: BackupRecord = from_stored(&entry.value)?;
+        let Some(entry) = entry? else { return Ok(()) };
+        let backup: BackupRecord = from_stored(&entry.value).map_err(SqlError::codec)?;
         if backup.state != BackupState::Requested {
             return Ok(());
         }
@@ -91,8 +93,8 @@ impl Archiver {
                 }
                 Err(error) if progress.backoff.attempted() < ATTEMPTS_MAX => return Err(error),
                 Err(error) => {
-                    tracing::error!(database = self.id, backup = id, error, "failed to back up database, giving up");
-                    BackupState::Failed(error)
+                    tracing::error!(database = self.id, backup = id, %error, "failed to back up database, giving up");
+                    BackupState::Failed(error.to_string())
                 }
             },
         };
@@ -101,23 +103,25 @@ impl Archiver {
     }
 
     /// Does nothing if the record has been changed or deleted since that revision.
-    pub async fn write_backup(&self, revision: u64, backup: &BackupRecord) -> Result<(), String> {
+    pub async fn write_backup(&self, revision: u64, backup: &BackupRecord) -> Result<(), SqlError> {
         let key = backup_key(&backup.id);
         let compares = vec![Compare::ModRevision(key.clone(), revision)];
-        let txn = Txn { compares, success: vec![Op::put(key, to_stored(backup)?)], failure: vec![] };
-        self.host.region.meta.txn(txn, Instant::now() + STORE_TIMEOUT).await.map(drop).map_err(|e| e.to_string())
+        let txn =
+            Txn { compares, success: vec![Op::put(key, to_stored(backup).map_err(SqlError::codec)?)], failure: vec![] };
+        self.host.region.meta.txn(txn, Instant::now() + STORE_TIMEOUT).await?;
+        Ok(())
     }
 
-    async fn create(&self, backup: &BackupRecord) -> Result<CompleteBackup, String> {
+    async fn create(&self, backup: &BackupRecord) -> Result<CompleteBackup, SqlError> {
         if let Some(from) = &backup.as_of {
             match self.rebuild(&backup.id, from).await {
                 Ok(complete) => return Ok(complete),
-                Err(Failure::Now(error)) => return Err(error),
+                Err(error) if error.retry() != Retry::Never => return Err(error),
                 // The snapshot's creation time then shows which state it contains.
-                Err(Failure::Ever(error)) => tracing::warn!(
+                Err(error) => tracing::warn!(
                     database = self.id,
                     backup = backup.id,
-                    error,
+                    %error,
                     "failed to rebuild the state at the snapshot's call, copying the running server instead"
                 ),
             }
@@ -126,13 +130,17 @@ impl Archiver {
     }
 
     /// Restores the database to an earlier time beside the running server, and stores the result.
-    async fn rebuild(&self, backup: &str, from: &Restore) -> Result<CompleteBackup, Failure> {
-        let (host, never) = (&self.host, |reason: &str| Failure::Ever(reason.to_owned()));
+    async fn rebuild(&self, backup: &str, from: &Restore) -> Result<CompleteBackup, SqlError> {
+        let (host, unrestorable) = (&self.host, |reason: &str| SqlError::Unrestorable(reason.to_owned()));
         let record = host.region.databases.get(&self.id)?.map(|(_, record)| record);
-        let record = record.filter(|record| record.is_archived).ok_or_else(|| never("automated backups are off"))?;
+        let record =
+            record.filter(|record| record.is_archived).ok_or_else(|| unrestorable("automated backups are off"))?;
         let base = host.region.backup(&from.backup)?;
-        let base = base.as_ref().and_then(BackupRecord::completed).ok_or_else(|| never("its base backup is gone"))?;
-        let log = from.log.clone().ok_or_else(|| never("it names no time"))?;
+        let base = base
+            .as_ref()
+            .and_then(BackupRecord::completed)
+            .ok_or_else(|| unrestorable("the base backup was deleted"))?;
+        let log = from.log.clone().ok_or_else(|| unrestorable("the request has no target time"))?;
         let (completed_unix_ms, end) = (log.until_unix_ms, host.archive(&self.id).await?.position);
 
         let session = Session::open(&self.files, self.port, "postgres").await?;
@@ -142,7 +150,7 @@ impl Archiver {
         let folder = host.folder(&self.id);
         // Replayed segments are copied into `pg_wal`, and the running server must keep room to write.
         if !ballast::has_room(&folder, data_bytes.saturating_add(log_bytes).saturating_mul(2))? {
-            return Err(never("the disk has no room for a second copy"));
+            return Err(unrestorable("the disk has no room for a second copy"));
         }
 
         let (scratch, _guard) = (folder.join(SCRATCH), ScratchGuard(folder));
@@ -156,7 +164,7 @@ impl Archiver {
     }
 
     /// Backs up the server's files, with the WAL that makes them consistent.
-    async fn copy_running_server(&self, backup: &str) -> Result<CompleteBackup, String> {
+    async fn copy_running_server(&self, backup: &str) -> Result<CompleteBackup, SqlError> {
         let session = Session::open(&self.files, self.port, "postgres").await?;
         // The temporary slot makes the server retain WAL until the session is closed.
         let slot = format!("backup_{:016x}", rand::random::<u64>());
@@ -164,7 +172,7 @@ impl Archiver {
             .query(&format!("SELECT pg_create_physical_replication_slot('{slot}', true, true)"), QUERY_TIMEOUT)
             .await?;
         let rows = session.query("SELECT pg_walfile_name(pg_current_wal_lsn())", QUERY_TIMEOUT).await?;
-        let wal_start = rows.into_iter().flatten().flatten().next().ok_or("the server answers nothing")?;
+        let wal_start = rows.into_iter().flatten().flatten().next().ok_or(SqlError::UnexpectedResponse("a row"))?;
 
         let (mut command, visible_dir) = self.programs.command(&self.files, "pg_basebackup");
         let own = Primary { address: self.host.address, port: self.port, name: "backup".to_owned(), is_standby: false };
@@ -194,14 +202,14 @@ impl Archiver {
         backup: &str,
         program: &str,
         mut command: Command,
-    ) -> Result<(String, u32, u64), String> {
-        let failed = |e: std::io::Error| format!("{program}: {e}");
+    ) -> Result<(String, u32, u64), SqlError> {
+        let failed = |source| SupervisorError::ProgramIo { program: program.to_owned(), source };
         // An earlier attempt may have left pieces with other contents.
         let pieces = format!("{}{:08x}-", backup_pieces(backup), rand::random::<u32>());
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.kill_on_drop(true).current_dir("/").env("LC_ALL", "C").spawn().map_err(failed)?;
         let (Some(mut output), Some(mut stderr)) = (child.stdout.take(), child.stderr.take()) else {
-            return Err(format!("{program} has no output"));
+            return Err(failed(std::io::ErrorKind::BrokenPipe.into()).into());
         };
         let errors = tokio::spawn(async move {
             let mut errors = String::new();
@@ -220,7 +228,7 @@ impl Archiver {
         }
         if !child.wait().await.map_err(failed)?.success() {
             let errors = errors.await.unwrap_or_default();
-            return Err(format!("{program}: {}", errors.lines().last().unwrap_or("no reason given")));
+            return Err(SupervisorError::program_failed(program, &errors).into());
         }
         Ok((pieces, count, bytes))
     }

@@ -19,11 +19,12 @@ use crate::backup::remove_scratch;
 use crate::ballast;
 use crate::config::{Primary, ServerConfig};
 use crate::diagnosis::RunLog;
+use crate::error::SqlError;
 use crate::node::Host;
 use crate::server::{Server, clean_up_stale_server};
 use crate::session::Session;
 use breakwater_sql_contract::{DatabaseRecord, Report};
-use breakwater_supervisor::Programs;
+use breakwater_supervisor::{Programs, Retry};
 use breakwater_types::NodeName;
 use replica::REPLICA_LIMITS;
 use serde::{Deserialize, Serialize};
@@ -41,8 +42,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const LOG_BYTES_MAX: u64 = 16 << 20;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
-/// The SQLSTATE `cannot_connect_now`: the server is replaying its log.
-const STARTS: &str = "57P03";
 const SLOW_OPERATION_TIMEOUT: Duration = Duration::from_secs(60);
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(60);
 /// If the standby's disk is full too, as when hosts share one, it has reported that after this delay, and isn't
@@ -71,11 +70,11 @@ struct State {
 }
 
 impl State {
-    fn read(folder: &Path) -> Result<State, String> {
+    fn read(folder: &Path) -> Result<State, SqlError> {
         match fs::read(folder.join(STATE)) {
-            Ok(text) => serde_json::from_slice(&text).map_err(|e| e.to_string()),
+            Ok(text) => serde_json::from_slice(&text).map_err(|e| SqlError::codec(e.to_string())),
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(State::default()),
-            Err(e) => Err(e.to_string()),
+            Err(e) => Err(e.into()),
         }
     }
 }
@@ -131,7 +130,7 @@ pub async fn supervise(host: Arc<Host>, id: &str, mut stopping: watch::Receiver<
         files: folder.join("pg"),
         // If the state is unreadable, a replica is copied again, and a primary isn't started.
         state: State::read(&folder).unwrap_or_else(|error| {
-            tracing::error!(database = id, error, "failed to read database state, treating its files as missing");
+            tracing::error!(database = id, %error, "failed to read database state, treating its files as missing");
             State::default()
         }),
         folder,
@@ -160,27 +159,9 @@ pub async fn supervise(host: Arc<Host>, id: &str, mut stopping: watch::Receiver<
     };
     database.remove_staging();
     remove_scratch(&database.folder);
-    let mut told = String::new();
-    loop {
-        let delay = tokio::select! {
-            result = database.reconcile() => match result {
-                Ok(true) => POLL_INTERVAL,
-                Ok(false) => return,
-                Err(error) => {
-                    if error != told {
-                        tracing::warn!(database = id, error, "a database isn't what it is to be yet");
-                        told.clone_from(&error);
-                    }
-                    database.report(|report| report.problem = Some(error));
-                    RETRY_DELAY
-                }
-            },
-            _ = stopping.wait_for(|stopping| *stopping) => break,
-        };
-        let _ = tokio::time::timeout(delay, stopping.wait_for(|stopping| *stopping)).await;
-        if *stopping.borrow() {
-            break;
-        }
+    tokio::select! {
+        () = database.reconcile_until_removed() => return,
+        _ = stopping.wait_for(|stopping| *stopping) => {}
     }
     (database.session, database.archiver) = (None, None);
     match database.server.take() {
@@ -202,6 +183,37 @@ fn replica_name(generation: u64, node: &NodeName) -> String {
 }
 
 impl Database {
+    async fn reconcile_until_removed(&mut self) {
+        let mut last_problem = String::new();
+        loop {
+            let revision = self.host.region.databases.revision(&self.id);
+            let error = match self.reconcile().await {
+                Ok(true) => {
+                    tokio::time::sleep(POLL_INTERVAL).await;
+                    continue;
+                }
+                Ok(false) => return,
+                Err(error) => error,
+            };
+            let (problem, is_transient) = (error.to_string(), error.retry() == Retry::Soon);
+            if problem != last_problem {
+                match is_transient {
+                    true => tracing::warn!(database = self.id, %error, "failed to reconcile database, will retry"),
+                    false => {
+                        tracing::error!(database = self.id, %error, "failed to reconcile database, needs attention")
+                    }
+                }
+                last_problem.clone_from(&problem);
+            }
+            self.report(|report| report.problem = Some(problem));
+            tokio::time::sleep(RETRY_DELAY).await;
+            // A running server still needs prompt supervision, so that a crash or a full disk leads to a failover.
+            if !is_transient && self.server.is_none() {
+                self.host.region.databases.wait_for_change(&self.id, revision).await;
+            }
+        }
+    }
+
     fn report(&self, change: impl FnOnce(&mut Report)) {
         let mut reports = self.host.reports.lock();
         let report =
@@ -209,15 +221,15 @@ impl Database {
         change(report);
     }
 
-    fn save_state(&mut self, state: State) -> Result<(), String> {
-        let text = serde_json::to_vec(&state).map_err(|e| e.to_string())?;
-        breakwater_identity::write_secret(&self.folder.join(STATE), &text).map_err(|e| e.to_string())?;
+    fn save_state(&mut self, state: State) -> Result<(), SqlError> {
+        let text = serde_json::to_vec(&state).map_err(|e| SqlError::codec(e.to_string()))?;
+        breakwater_identity::write_secret(&self.folder.join(STATE), &text).map_err(std::io::Error::other)?;
         self.state = state;
         Ok(())
     }
 
     /// Runs one reconciliation step. Returns false when the database has been removed.
-    async fn reconcile(&mut self) -> Result<bool, String> {
+    async fn reconcile(&mut self) -> Result<bool, SqlError> {
         if self.needs_refresh {
             self.host.region.databases.read(&self.id).await?;
             self.needs_refresh = false;
@@ -228,7 +240,7 @@ impl Database {
             return self.remove().await;
         };
         let programs = self.host.programs(&record.version);
-        let programs = programs.ok_or_else(|| format!("PostgreSQL {} isn't installed on this host", record.version))?;
+        let programs = programs.ok_or_else(|| SqlError::NotInstalled(record.version.clone()))?;
         let is_primary = record.source.is_none() && record.group.primary == me;
         if is_primary || record.is_stopped {
             self.wal_hold = None;
@@ -266,11 +278,12 @@ impl Database {
         result.map(|()| true)
     }
 
-    fn check_disk_space(&mut self) -> Result<(), String> {
+    fn check_disk_space(&mut self) -> Result<(), SqlError> {
         if self.state.generation == 0 {
             return Ok(());
         }
-        let is_full = ballast::is_full(&self.folder).map_err(|e| format!("its disk can't be looked at: {e}"))?;
+        let is_full =
+            ballast::is_full(&self.folder).map_err(|e| SqlError::context("failed to read the disk's free space", e))?;
         match (self.full_since, is_full) {
             (None, true) => {
                 tracing::error!(database = self.id, "the disk is full, writes are rejected until space is freed");
@@ -319,7 +332,7 @@ impl Database {
         }
     }
 
-    async fn remove(&mut self) -> Result<bool, String> {
+    async fn remove(&mut self) -> Result<bool, SqlError> {
         // The mirror may be stale, and the removal can't be undone.
         self.host.region.databases.read(&self.id).await?;
         if self
@@ -335,7 +348,7 @@ impl Database {
         clean_up_stale_server(&self.files, 0);
         remove_scratch(&self.folder);
         if self.folder.exists() {
-            fs::remove_dir_all(&self.folder).map_err(|e| e.to_string())?;
+            fs::remove_dir_all(&self.folder)?;
         }
         self.host.reports.lock().remove(&self.id);
         tracing::info!(database = self.id, "removed the files of a deleted database");
@@ -373,12 +386,12 @@ impl Database {
         }
     }
 
-    async fn query(&mut self, sql: &str, timeout: Duration) -> Result<Vec<Vec<Option<String>>>, String> {
+    async fn query(&mut self, sql: &str, timeout: Duration) -> Result<Vec<Vec<Option<String>>>, SqlError> {
         if self.session.as_ref().is_none_or(Session::is_closed) {
             let port = self.config.as_ref().map_or(0, |config| config.port);
             self.session = Some(Session::open(&self.files, port, "postgres").await?);
         }
-        let Some(session) = &self.session else { return Err("no session".to_owned()) };
+        let Some(session) = &self.session else { return Err(SqlError::NotRunning) };
         let response = session.query(sql, timeout).await;
         if response.is_err() {
             self.session = None;
@@ -386,10 +399,10 @@ impl Database {
         response
     }
 
-    async fn query_value(&mut self, sql: &str, timeout: Duration) -> Result<String, String> {
+    async fn query_value(&mut self, sql: &str, timeout: Duration) -> Result<String, SqlError> {
         let rows = self.query(sql, timeout).await?;
         let value = rows.into_iter().next().and_then(|row| row.into_iter().next().flatten());
-        value.ok_or_else(|| "the server answers nothing".to_owned())
+        value.ok_or(SqlError::UnexpectedResponse("a value"))
     }
 
     fn desired_config(
@@ -408,12 +421,12 @@ impl Database {
     }
 
     /// Updates the record by compare-and-set. Returns false if it was modified concurrently.
-    async fn write_record(&mut self, revision: u64, record: &DatabaseRecord) -> Result<bool, String> {
+    async fn write_record(&mut self, revision: u64, record: &DatabaseRecord) -> Result<bool, SqlError> {
         match self.host.region.databases.write(&self.id, revision, record).await {
             Ok(result) => Ok(result),
             Err(e) => {
                 self.needs_refresh = true;
-                Err(format!("its record can't be written: {e}"))
+                Err(SqlError::context("failed to update the database's record", e))
             }
         }
     }
@@ -425,9 +438,9 @@ impl Database {
         revision: u64,
         record: &DatabaseRecord,
         is_new: bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), SqlError> {
         if !is_new {
-            let config = self.config.clone().ok_or("a server that doesn't run can't be restarted")?;
+            let config = self.config.clone().ok_or(SqlError::NotRunning)?;
             self.stop().await;
             self.ensure_running(programs, config).await?;
         }

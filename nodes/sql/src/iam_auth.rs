@@ -101,7 +101,7 @@ async fn serve(host: &Host, mut stream: Stream) {
                     INVALID_CREDENTIALS
                 }
                 Err(error) => {
-                    tracing::warn!(database, user, error, "failed to check an IAM token, rejecting the login");
+                    tracing::warn!(database, user, %error, "failed to check an IAM token, rejecting the login");
                     UNAVAILABLE
                 }
             },

@@ -52,7 +52,7 @@ impl Installed {
             }
             Err(error) => {
                 if !std::mem::replace(&mut self.has_warned, true) {
-                    tracing::warn!(error, "this host runs no databases until PostgreSQL is installed");
+                    tracing::warn!(%error, "this host runs no databases until PostgreSQL is installed");
                 }
                 BTreeMap::new()
             }

@@ -12,6 +12,7 @@ mod ballast;
 mod config;
 mod database;
 mod diagnosis;
+mod error;
 mod handler;
 mod iam_auth;
 mod installed;

@@ -1,5 +1,6 @@
 //! The servers' metrics, for CloudWatch and, under the same names, for Prometheus.
 
+use crate::error::SqlError;
 use crate::node::Host;
 use crate::session::Session;
 use breakwater_metrics::{MetricName, Minute, Unit};
@@ -113,11 +114,11 @@ impl Collector for ServerMetrics {
     }
 }
 
-async fn measure(host: &Host, record: &DatabaseRecord) -> Result<Vec<f64>, String> {
+async fn measure(host: &Host, record: &DatabaseRecord) -> Result<Vec<f64>, SqlError> {
     let session = Session::open(&host.folder(&record.id).join("pg"), record.port(), "postgres").await?;
     let all: Vec<&str> = METRICS.iter().map(|(.., sql)| *sql).collect();
     let rows = session.query(&format!("SELECT {}", all.join(", ")), QUERY_TIMEOUT).await?;
-    let row = rows.into_iter().next().ok_or("the server answers nothing")?;
+    let row = rows.into_iter().next().ok_or(SqlError::UnexpectedResponse("a row"))?;
     Ok(row.iter().map(|value| value.as_ref().and_then(|value| value.parse().ok()).unwrap_or_default()).collect())
 }
 

@@ -1,5 +1,6 @@
 //! Lists PostgreSQL's parameters, and which of them users may set. PostgreSQL itself validates the values.
 
+use crate::error::SqlError;
 use breakwater_sql_contract::Parameter;
 use breakwater_supervisor::Programs;
 use std::fs;
@@ -90,7 +91,7 @@ fn rds_parameters() -> impl Iterator<Item = Parameter> {
     .into_iter()
 }
 
-pub async fn all(programs: &Programs, folder: &Path) -> Result<Vec<Parameter>, String> {
+pub async fn all(programs: &Programs, folder: &Path) -> Result<Vec<Parameter>, SqlError> {
     let text = programs.run(folder, "postgres", |_| vec!["--describe-config".to_owned()], PROGRAM_TIMEOUT).await?;
     let mut all: Vec<Parameter> = text.lines().filter_map(parse).chain(rds_parameters()).collect();
     all.sort_by(|a, b| a.name.cmp(&b.name));
@@ -98,22 +99,22 @@ pub async fn all(programs: &Programs, folder: &Path) -> Result<Vec<Parameter>, S
 }
 
 /// Has PostgreSQL validate these settings in a scratch folder, without starting a server.
-pub async fn check(programs: &Programs, folder: &Path, settings: &[(String, String)]) -> Result<(), String> {
+pub async fn check(programs: &Programs, folder: &Path, settings: &[(String, String)]) -> Result<(), SqlError> {
     if let Some((name, value)) =
         settings.iter().find(|(name, value)| name.starts_with("rds.") && !["0", "1"].contains(&value.as_str()))
     {
-        return Err(format!("invalid value for parameter \"{name}\": \"{value}\""));
+        return Err(SqlError::InvalidRequest(format!("invalid value for parameter \"{name}\": \"{value}\"")));
     }
-    let failed = |e: std::io::Error| e.to_string();
-    fs::create_dir_all(folder).map_err(failed)?;
-    fs::write(folder.join("postgresql.conf"), b"").map_err(failed)?;
-    programs.chown(folder).map_err(failed)?;
+    fs::create_dir_all(folder)?;
+    fs::write(folder.join("postgresql.conf"), b"")?;
+    programs.chown(folder)?;
     let arguments = |visible_dir: &str| {
         let fixed = ["-D", visible_dir, "-C", "port"].map(str::to_owned);
         let each = settings.iter().flat_map(|(name, value)| ["-c".to_owned(), format!("{name}={value}")]);
         fixed.into_iter().chain(each).collect()
     };
-    programs.run(folder, "postgres", arguments, PROGRAM_TIMEOUT).await.map(|_| ())
+    programs.run(folder, "postgres", arguments, PROGRAM_TIMEOUT).await?;
+    Ok(())
 }
 
 #[cfg(test)]

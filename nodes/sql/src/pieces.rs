@@ -1,5 +1,6 @@
 //! Stores files on the control nodes as compressed pieces.
 
+use crate::error::SqlError;
 use crate::region::Region;
 use breakwater_sql_contract::{ArchiveRequest, ArchiveResponse, NAMES_MAX};
 use bytes::Bytes;
@@ -41,53 +42,53 @@ fn decompress(data: &[u8]) -> std::io::Result<Vec<u8>> {
 async fn run_blocking(
     data: Vec<u8>,
     work: impl FnOnce(&[u8]) -> std::io::Result<Vec<u8>> + Send + 'static,
-) -> Result<Vec<u8>, String> {
+) -> Result<Vec<u8>, SqlError> {
     let done = tokio::task::spawn_blocking(move || work(&data)).await;
-    done.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
+    Ok(done??)
 }
 
 impl Region {
     /// Sends the request to the first control node that can serve it.
-    async fn call_archive(&self, request: &ArchiveRequest) -> Result<ArchiveResponse, String> {
+    async fn call_archive(&self, request: &ArchiveRequest) -> Result<ArchiveResponse, SqlError> {
         let failure = |response: &ArchiveResponse| match response {
             ArchiveResponse::Failed(error) => Some(error.clone()),
             _ => None,
         };
-        self.peers.call_any(&self.control, request, CALL_TIMEOUT, failure).await
+        Ok(self.peers.call_any(&self.control, request, CALL_TIMEOUT, failure).await?)
     }
 
     /// Checks a database user's IAM token. Returns the reason if it is rejected.
-    pub async fn check_token(&self, database: &str, user: &str, token: &str) -> Result<Option<String>, String> {
+    pub async fn check_token(&self, database: &str, user: &str, token: &str) -> Result<Option<String>, SqlError> {
         let [database, user, token] = [database, user, token].map(str::to_owned);
         match self.call_archive(&ArchiveRequest::Token { database, user, token }).await? {
             ArchiveResponse::Done => Ok(None),
             ArchiveResponse::Refused(error) => Ok(Some(error)),
-            _ => Err("an answer to another question".to_owned()),
+            _ => Err(SqlError::UnexpectedResponse("a response to the archive request")),
         }
     }
 
-    pub async fn put_piece(&self, name: String, data: Vec<u8>) -> Result<(), String> {
+    pub async fn put_piece(&self, name: String, data: Vec<u8>) -> Result<(), SqlError> {
         let data = Bytes::from(run_blocking(data, compress).await?);
         match self.call_archive(&ArchiveRequest::Put { name, data }).await? {
             ArchiveResponse::Done => Ok(()),
-            _ => Err("an answer to another question".to_owned()),
+            _ => Err(SqlError::UnexpectedResponse("a response to the archive request")),
         }
     }
 
-    pub async fn piece(&self, name: String) -> Result<Vec<u8>, String> {
+    pub async fn piece(&self, name: String) -> Result<Vec<u8>, SqlError> {
         match self.call_archive(&ArchiveRequest::Get { name: name.clone() }).await? {
             ArchiveResponse::Data(data) => run_blocking(data.to_vec(), decompress).await,
-            _ => Err(format!("{name} isn't kept any more")),
+            _ => Err(SqlError::MissingPiece(name)),
         }
     }
 
     /// Lists the pieces whose names have this prefix, and returns the names without it.
-    pub async fn piece_names(&self, prefix: &str) -> Result<Vec<String>, String> {
+    pub async fn piece_names(&self, prefix: &str) -> Result<Vec<String>, SqlError> {
         let (mut all, mut after) = (Vec::new(), None);
         loop {
             let request = ArchiveRequest::Names { prefix: prefix.to_owned(), after: after.take() };
             let ArchiveResponse::Names(names) = self.call_archive(&request).await? else {
-                return Err("an answer to another question".to_owned());
+                return Err(SqlError::UnexpectedResponse("a response to the archive request"));
             };
             all.extend(names.iter().filter_map(|name| name.strip_prefix(prefix)).map(str::to_owned));
             if names.len() < NAMES_MAX {

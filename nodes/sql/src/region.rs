@@ -1,11 +1,12 @@
 //! A sql-node's view of its region: the current records of databases and backups, and the other sql-nodes.
 
+use crate::error::SqlError;
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{MetaClient, Mirror, formats};
 use breakwater_sql_contract::{
     BACKUPS, BackupRecord, BackupState, DatabaseRecord, NodeRequest, NodeResponse, PREFIX, Report, backup_key,
 };
-use breakwater_supervisor::{Peers, Records};
+use breakwater_supervisor::{Peers, Records, SupervisorError};
 use breakwater_transport::Transport;
 use breakwater_types::{Formats, NodeName};
 use std::collections::BTreeSet;
@@ -38,8 +39,8 @@ impl Region {
         }
     }
 
-    pub fn backup(&self, id: &str) -> Result<Option<BackupRecord>, String> {
-        self.backups.get(&backup_key(id)).map(|entry| from_stored(&entry.value)).transpose()
+    pub fn backup(&self, id: &str) -> Result<Option<BackupRecord>, SqlError> {
+        self.backups.get(&backup_key(id)).map(|entry| from_stored(&entry.value).map_err(SqlError::codec)).transpose()
     }
 
     /// A database's backups, with their revisions.
@@ -69,21 +70,21 @@ impl Region {
         node: &NodeName,
         request: &NodeRequest,
         timeout: Duration,
-    ) -> Result<NodeResponse, String> {
+    ) -> Result<NodeResponse, SqlError> {
         match self.peers.call(node, request, timeout).await? {
-            NodeResponse::Failed(error) => Err(format!("{node}: {error}")),
+            NodeResponse::Failed(reason) => Err(SupervisorError::PeerFailed { node: node.clone(), reason }.into()),
             response => Ok(response),
         }
     }
 
     /// Fetches another host's report for a database.
-    pub async fn report_of(&self, node: &NodeName, id: &str) -> Result<Report, String> {
+    pub async fn report_of(&self, node: &NodeName, id: &str) -> Result<Report, SqlError> {
         match self.call(node, &NodeRequest::Reports, Duration::from_secs(1)).await? {
             NodeResponse::Reports { reports, .. } => reports
                 .into_iter()
                 .find(|report| report.id == id)
-                .ok_or_else(|| format!("{node} has no server of it yet")),
-            _ => Err(format!("{node} answers something else")),
+                .ok_or_else(|| SqlError::NotReady(format!("{node} has no server for the database yet"))),
+            _ => Err(SqlError::UnexpectedResponse("reports")),
         }
     }
 }

@@ -3,12 +3,13 @@
 use crate::ballast;
 use crate::config::{Recovery, ServerConfig, configure};
 use crate::diagnosis::{RunLog, fatal_error};
+use crate::error::SqlError;
 use crate::node::Host;
 use crate::server::Server;
 use crate::session::Session;
 use crate::wal::{SEGMENT_BYTES, Segment, complete_segments, file_of, first_missing, is_needed};
 use breakwater_sql_contract::{CompleteBackup, DatabaseRecord, Restore, RestoreLog, log_pieces};
-use breakwater_supervisor::Programs;
+use breakwater_supervisor::{Programs, SupervisorError};
 use breakwater_types::rfc3339;
 use std::fs;
 use std::io::{Seek, SeekFrom, Write};
@@ -25,25 +26,6 @@ pub const WAL_FOLDER: &str = "restore";
 /// This is PostgreSQL's own message.
 const TARGET_NOT_REACHED: &str = "recovery ended before configured recovery target was reached";
 const BLOCK_BYTES: usize = 64 << 10;
-
-pub enum Failure {
-    /// It may succeed later.
-    Now(String),
-    /// It can't succeed.
-    Ever(String),
-}
-
-impl From<String> for Failure {
-    fn from(error: String) -> Self {
-        Failure::Now(error)
-    }
-}
-
-impl From<std::io::Error> for Failure {
-    fn from(e: std::io::Error) -> Self {
-        Failure::Now(e.to_string())
-    }
-}
 
 /// Formats a time for PostgreSQL's configuration, which is parsed before time zone names are available.
 fn time(unix_ms: i64) -> String {
@@ -76,10 +58,10 @@ pub struct Job<'a> {
 
 impl Job<'_> {
     /// Restores the files to the state of a stopped primary.
-    pub async fn run(&self) -> Result<(), Failure> {
+    pub async fn run(&self) -> Result<(), SqlError> {
         let backup = self.host.region.backup(&self.restore.backup)?;
         let Some(backup) = backup.as_ref().and_then(|backup| backup.completed()) else {
-            return Err(Failure::Ever("the backup isn't there any more".to_owned()));
+            return Err(SqlError::Unrestorable("the backup was deleted".to_owned()));
         };
         self.fetch_files(backup).await?;
         let Some(log) = &self.restore.log else { return Ok(()) };
@@ -87,7 +69,7 @@ impl Job<'_> {
         self.recover(time(log.until_unix_ms)).await
     }
 
-    async fn fetch_files(&self, backup: &CompleteBackup) -> Result<(), Failure> {
+    async fn fetch_files(&self, backup: &CompleteBackup) -> Result<(), SqlError> {
         let _ = fs::remove_dir_all(self.files);
         fs::create_dir_all(self.files)?;
         fs::set_permissions(self.files, fs::Permissions::from_mode(0o700))?;
@@ -100,7 +82,7 @@ impl Job<'_> {
             .stderr(Stdio::piped());
         let mut child = command.kill_on_drop(true).current_dir("/").env("LC_ALL", "C").spawn()?;
         let (Some(mut input), Some(mut errors)) = (child.stdin.take(), child.stderr.take()) else {
-            return Err(Failure::Now("tar has no input".to_owned()));
+            return Err(SqlError::Io(std::io::ErrorKind::BrokenPipe.into()));
         };
         let mut write_error = None;
         for number in 0..backup.count {
@@ -115,13 +97,13 @@ impl Job<'_> {
         let _ = errors.read_to_string(&mut stderr).await;
         match (child.wait().await?.success(), write_error) {
             (true, None) => Ok(()),
-            _ => Err(Failure::Now(format!("tar: {}", stderr.lines().last().unwrap_or("no reason given")))),
+            _ => Err(SupervisorError::program_failed("tar", &stderr).into()),
         }
     }
 
-    async fn fetch_wal(&self, backup: &CompleteBackup, log: &RestoreLog) -> Result<(), Failure> {
-        let from =
-            Segment::parse(&backup.wal_start).ok_or_else(|| Failure::Ever("the backup names no log".to_owned()))?;
+    async fn fetch_wal(&self, backup: &CompleteBackup, log: &RestoreLog) -> Result<(), SqlError> {
+        let from = Segment::parse(&backup.wal_start)
+            .ok_or_else(|| SqlError::Unrestorable("the backup has no valid first WAL segment".to_owned()))?;
         let folder = self.files.join(WAL_FOLDER);
         fs::create_dir_all(&folder)?;
         self.programs.chown(&folder)?;
@@ -130,7 +112,7 @@ impl Job<'_> {
         // The server would mistake a gap for the end of the WAL.
         let missing = first_missing(&complete_segments(&names), from.number);
         if missing < log.end.div_ceil(SEGMENT_BYTES) {
-            return Err(Failure::Ever(format!("segment {missing} of the log isn't kept")));
+            return Err(SqlError::Unrestorable(format!("WAL segment {missing} is missing from the archive")));
         }
         let is_usable =
             |file: &str| is_needed(file, from) && Segment::parse(file).is_none_or(|one| one.number < missing);
@@ -141,14 +123,14 @@ impl Job<'_> {
             let piece = self.host.region.piece(format!("{prefix}{name}")).await?;
             let to = path.clone();
             let written = tokio::task::spawn_blocking(move || write_sparse(&to, &piece)).await;
-            written.map_err(|e| e.to_string())??;
+            written??;
             self.programs.chown(&path)?;
         }
         Ok(())
     }
 
     /// Runs a server until it has replayed the WAL and been promoted.
-    async fn recover(&self, until: String) -> Result<(), Failure> {
+    async fn recover(&self, until: String) -> Result<(), SqlError> {
         let (record, host) = (self.record, self.host);
         let mut until = Some(until);
         loop {
@@ -179,12 +161,12 @@ impl Job<'_> {
             }
             let log = log.tail();
             if log.contains("No space left on device") || !ballast::has_room(self.files, 0)? {
-                return Err(Failure::Now("the disk is full".to_owned()));
+                return Err(SqlError::DiskFull);
             }
             // If all archived WAL is older than the target, the recovery is repeated without a target.
             if until.take().is_none() || !log.contains(TARGET_NOT_REACHED) {
                 let error = fatal_error(&log).unwrap_or("no reason given");
-                return Err(Failure::Ever(format!("the server exited during recovery: {error}")));
+                return Err(SqlError::Unrestorable(format!("the server exited during recovery: {error}")));
             }
         }
     }

@@ -1,5 +1,6 @@
 //! A PostgreSQL server's processes.
 
+use crate::error::SqlError;
 use crate::session::SOCKETS;
 use breakwater_handover::Preload;
 use breakwater_supervisor::Programs;
@@ -77,8 +78,8 @@ impl Server {
         folder: &Path,
         address: Option<SocketAddr>,
         log: &Path,
-    ) -> Result<Server, String> {
-        let failed = |e: std::io::Error| format!("postgres can't be started: {e}");
+    ) -> Result<Server, SqlError> {
+        let failed = |e: std::io::Error| SqlError::context("failed to start postgres", e);
         let output = File::options().create(true).append(true).open(log).map_err(failed)?;
         let (mut command, visible_dir) = programs.server(folder, "postgres", |_| match address {
             Some(SocketAddr::V4(server)) => Some(Preload {
@@ -92,7 +93,7 @@ impl Server {
         command.args(["-D", &visible_dir]).stdin(Stdio::null()).current_dir("/").env("LC_ALL", "C");
         command.stdout(output.try_clone().map_err(failed)?).stderr(output);
         let child = command.spawn().map_err(failed)?;
-        let pid = child.id().ok_or("postgres ended at once")?;
+        let pid = child.id().ok_or(SqlError::NotRunning)?;
         Ok(Server { child, pid })
     }
 

@@ -1,6 +1,7 @@
 //! The sql-node's own superuser session, over the socket in the server's folder. That folder's path may be too long for
 //! a socket address, so the folder is opened first and addressed by its descriptor.
 
+use crate::error::SqlError;
 use std::fs::File;
 use std::os::fd::AsRawFd;
 use std::path::Path;
@@ -21,14 +22,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub struct Session(Client);
 
-/// With the server's reason.
-fn told(e: &tokio_postgres::Error) -> String {
-    e.as_db_error().map_or_else(|| e.to_string(), |e| format!("{}: {}", e.code().code(), e.message()))
-}
-
 impl Session {
-    pub async fn open(folder: &Path, port: u16, database: &str) -> Result<Session, String> {
-        let socket_folder = File::open(folder.join(SOCKETS)).map_err(|e| e.to_string())?;
+    pub async fn open(folder: &Path, port: u16, database: &str) -> Result<Session, SqlError> {
+        let socket_folder = File::open(folder.join(SOCKETS))?;
         let mut config = Config::new();
         config
             .host_path(format!("/proc/self/fd/{}", socket_folder.as_raw_fd()))
@@ -37,8 +33,7 @@ impl Session {
             .dbname(database);
         config.options(SESSION_OPTIONS);
         let connected = tokio::time::timeout(CONNECT_TIMEOUT, config.connect(NoTls)).await;
-        let (client, connection) =
-            connected.map_err(|_| "the server doesn't answer".to_owned())?.map_err(|e| told(&e))?;
+        let (client, connection) = connected.map_err(|_| SqlError::Timeout("a connection to the server"))??;
         tokio::spawn(connection);
         Ok(Session(client))
     }
@@ -48,9 +43,9 @@ impl Session {
     }
 
     /// The rows of all statements, as text.
-    pub async fn query(&self, sql: &str, timeout: Duration) -> Result<Vec<Vec<Option<String>>>, String> {
+    pub async fn query(&self, sql: &str, timeout: Duration) -> Result<Vec<Vec<Option<String>>>, SqlError> {
         let result = tokio::time::timeout(timeout, self.0.simple_query(sql)).await;
-        let response = result.map_err(|_| "the server doesn't answer in time".to_owned())?.map_err(|e| told(&e))?;
+        let response = result.map_err(|_| SqlError::Timeout("the result of a query"))??;
         let rows = response.into_iter().filter_map(|message| match message {
             SimpleQueryMessage::Row(row) => {
                 Some((0..row.len()).map(|column| row.get(column).map(str::to_owned)).collect())

@@ -1,6 +1,7 @@
 //! The files of the write-ahead log (WAL), by name: which are complete, and which a server needs to recover from a
 //! backup.
 
+use crate::error::SqlError;
 use crate::session::position;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -48,8 +49,8 @@ impl fmt::Display for Segment {
 }
 
 /// The names of the files in a WAL folder.
-pub fn names(folder: &Path) -> Result<Vec<String>, String> {
-    let entries = fs::read_dir(folder).map_err(|e| e.to_string())?;
+pub fn names(folder: &Path) -> Result<Vec<String>, SqlError> {
+    let entries = fs::read_dir(folder)?;
     Ok(entries.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect())
 }
 
@@ -61,9 +62,10 @@ pub fn pending_timeline(files: &[String]) -> Option<(u32, u32)> {
 }
 
 /// The position at which a timeline branched from `ancestor`. None if that isn't one of its ancestors.
-pub fn branch_point(folder: &Path, timeline: u32, ancestor: u32) -> Result<Option<u64>, String> {
+pub fn branch_point(folder: &Path, timeline: u32, ancestor: u32) -> Result<Option<u64>, SqlError> {
     let name = format!("{timeline:08X}{HISTORY}");
-    let history = fs::read_to_string(folder.join(&name)).map_err(|e| format!("{name}: {e}"))?;
+    let history = fs::read_to_string(folder.join(&name))
+        .map_err(|e| SqlError::context("failed to read a timeline history", e))?;
     Ok(left_at(&history, ancestor))
 }
 

@@ -3,12 +3,14 @@
 //!
 //! This crate must not: know what the servers are.
 
+mod error;
 mod peers;
 mod programs;
 mod records;
 mod tasks;
 mod usage;
 
+pub use error::{Retry, SupervisorError};
 pub use peers::Peers;
 pub use programs::{Programs, User};
 pub use records::Records;

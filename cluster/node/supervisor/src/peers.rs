@@ -1,5 +1,6 @@
 //! The addresses of other hosts, and calls to their nodes.
 
+use crate::SupervisorError;
 use breakwater_meta::records::{NODES, NodeRecord, from_message, from_stored, node_key, to_stored};
 use breakwater_meta::{MetaClient, Mirror};
 use breakwater_transport::{Kind, Transport};
@@ -23,9 +24,9 @@ impl Peers {
         Peers { transport, nodes: Mirror::start(meta.clone(), NODES.to_vec()) }
     }
 
-    fn record(&self, node: &NodeName) -> Result<NodeRecord, String> {
-        let entry = self.nodes.get(&node_key(node)).ok_or_else(|| format!("{node} isn't known"))?;
-        from_stored(&entry.value)
+    fn record(&self, node: &NodeName) -> Result<NodeRecord, SupervisorError> {
+        let entry = self.nodes.get(&node_key(node)).ok_or_else(|| SupervisorError::UnknownNode(node.clone()))?;
+        from_stored(&entry.value).map_err(SupervisorError::Codec)
     }
 
     pub fn of_kind(&self, kind: NodeKind) -> Vec<NodeRecord> {
@@ -43,11 +44,12 @@ impl Peers {
         node: &NodeName,
         request: &Req,
         timeout: Duration,
-    ) -> Result<Resp, String> {
+    ) -> Result<Resp, SupervisorError> {
         self.transport.set_address(node, self.record(node)?.rpc);
-        let payload = Bytes::from(to_stored(request)?);
+        let payload = Bytes::from(to_stored(request).map_err(SupervisorError::Codec)?);
         let response = self.transport.call(node, Kind::Engines, 0, payload, Instant::now() + timeout).await;
-        from_message(&response.map_err(|e| format!("{node}: {e}"))?)
+        let response = response.map_err(|source| SupervisorError::Call { node: node.clone(), source })?;
+        from_message(&response).map_err(SupervisorError::Codec)
     }
 
     /// Calls the nodes in turn until one succeeds. `failure` returns the reason if a response reports a failure.
@@ -57,20 +59,20 @@ impl Peers {
         request: &Req,
         timeout: Duration,
         failure: impl Fn(&Resp) -> Option<String>,
-    ) -> Result<Resp, String> {
-        let payload = Bytes::from(to_stored(request)?);
-        let mut last_error = "there is no node to ask".to_owned();
+    ) -> Result<Resp, SupervisorError> {
+        let payload = Bytes::from(to_stored(request).map_err(SupervisorError::Codec)?);
+        let mut last_error = SupervisorError::NoNodes;
         for node in nodes {
             let response = self.transport.call(node, Kind::Engines, 0, payload.clone(), Instant::now() + timeout).await;
             last_error = match response {
                 Ok(response) => {
-                    let response = from_message(&response)?;
+                    let response = from_message(&response).map_err(SupervisorError::Codec)?;
                     match failure(&response) {
-                        Some(reason) => format!("{node}: {reason}"),
+                        Some(reason) => SupervisorError::PeerFailed { node: node.clone(), reason },
                         None => return Ok(response),
                     }
                 }
-                Err(e) => format!("{node}: {e}"),
+                Err(source) => SupervisorError::Call { node: node.clone(), source },
             };
         }
         Err(last_error)

@@ -5,6 +5,7 @@
 //! `/dev/null` if the host's isn't world-writable: a linker that root ran with that output path leaves it so, which
 //! breaks programs.
 
+use crate::SupervisorError;
 use breakwater_handover::Preload;
 use std::ffi::OsStr;
 use std::fs;
@@ -41,18 +42,18 @@ pub struct Programs {
 
 impl User {
     /// Looks up a user by name. Returns None if this process isn't root, because servers then run as the current user.
-    pub fn to_run_as(name: &str) -> Result<Option<User>, String> {
+    pub fn to_run_as(name: &str) -> Result<Option<User>, SupervisorError> {
         if !rustix::process::geteuid().is_root() {
             return Ok(None);
         }
-        let users = fs::read_to_string("/etc/passwd").map_err(|e| format!("/etc/passwd: {e}"))?;
+        let users = fs::read_to_string("/etc/passwd").map_err(SupervisorError::UserLookup)?;
         let find = |line: &str| {
             let mut fields = line.split(':');
             let (existing, uid, gid) = (fields.next()?, fields.nth(1)?.parse().ok()?, fields.next()?.parse().ok()?);
             (existing == name).then_some(User { uid, gid })
         };
         let found = users.lines().find_map(find);
-        found.map(Some).ok_or_else(|| format!("it isn't run as root, and there is no user {name}"))
+        found.map(Some).ok_or_else(|| SupervisorError::NoUser(name.to_owned()))
     }
 }
 
@@ -168,7 +169,7 @@ impl Programs {
         program: &str,
         arguments: impl Fn(&str) -> Vec<String>,
         timeout: Duration,
-    ) -> Result<String, String> {
+    ) -> Result<String, SupervisorError> {
         let (mut command, visible_dir) = self.command(folder, program);
         command
             .args(arguments(&visible_dir))
@@ -177,15 +178,11 @@ impl Programs {
             .current_dir("/")
             .env("LC_ALL", "C");
         let output = tokio::time::timeout(timeout, command.output()).await;
-        let output = output.map_err(|_| format!("{program} takes too long"))?;
-        let output = output.map_err(|e| format!("{program}: {e}"))?;
+        let output = output.map_err(|_| SupervisorError::ProgramTimeout(program.to_owned()))?;
+        let output = output.map_err(|source| SupervisorError::ProgramIo { program: program.to_owned(), source })?;
         match output.status.success() {
             true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-            false => {
-                let stderr = String::from_utf8_lossy(&output.stderr);
-                let last = stderr.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("no reason given");
-                Err(format!("{program}: {last}"))
-            }
+            false => Err(SupervisorError::program_failed(program, &String::from_utf8_lossy(&output.stderr))),
         }
     }
 }

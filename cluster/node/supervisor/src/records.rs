@@ -1,5 +1,6 @@
 //! The servers' records on a host: mirrored, but never older than what this host has read or written itself.
 
+use crate::SupervisorError;
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Compare, MetaClient, MetaError, Mirror, Op, Txn};
 use parking_lot::Mutex;
@@ -11,6 +12,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 const STORE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a persistent failure waits for its record to change. The cause may also be elsewhere, as a missing package
+/// is.
+const PERSISTENT_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Records by their ids, each with its revision.
 type Newest<T> = BTreeMap<String, (u64, Option<T>)>;
@@ -40,7 +44,7 @@ impl<T: Clone + Serialize + DeserializeOwned> Records<T> {
     }
 
     /// Returns a record with its revision, or None if it doesn't exist.
-    pub fn get(&self, id: &str) -> Result<Option<(u64, T)>, String> {
+    pub fn get(&self, id: &str) -> Result<Option<(u64, T)>, SupervisorError> {
         let mirrored = self.mirror.get(&self.key(id));
         let mirror_revision = mirrored.as_ref().map_or(self.mirror.revision(), |entry| entry.mod_revision);
         let mut newest = self.newest.lock();
@@ -50,16 +54,31 @@ impl<T: Clone + Serialize + DeserializeOwned> Records<T> {
             }
             newest.remove(id);
         }
-        mirrored.map(|entry| Ok((entry.mod_revision, from_stored(&entry.value)?))).transpose()
+        mirrored
+            .map(|entry| Ok((entry.mod_revision, from_stored(&entry.value).map_err(SupervisorError::Codec)?)))
+            .transpose()
+    }
+
+    /// The current revision of a record, or None if it is missing or unreadable.
+    pub fn revision(&self, id: &str) -> Option<u64> {
+        self.get(id).ok().flatten().map(|(revision, _)| revision)
+    }
+
+    /// Waits before the retry of a persistent failure: until the record no longer has this revision, but at most a few
+    /// seconds.
+    pub async fn wait_for_change(&self, id: &str, revision: Option<u64>) {
+        let mut changed = self.mirror.changed();
+        let change = async { while self.revision(id) == revision && changed.changed().await.is_ok() {} };
+        let _ = tokio::time::timeout(PERSISTENT_RETRY_DELAY, change).await;
     }
 
     /// Refreshes a record with a linearizable read.
-    pub async fn read(&self, id: &str) -> Result<(), String> {
+    pub async fn read(&self, id: &str) -> Result<(), SupervisorError> {
         let deadline = Instant::now() + STORE_TIMEOUT;
-        let revision = self.meta.revision(deadline).await.map_err(|e| e.to_string())?;
-        let entry = self.meta.get(&self.key(id), deadline).await.map_err(|e| e.to_string())?;
+        let revision = self.meta.revision(deadline).await?;
+        let entry = self.meta.get(&self.key(id), deadline).await?;
         let read = match entry {
-            Some(entry) => (entry.mod_revision, Some(from_stored(&entry.value)?)),
+            Some(entry) => (entry.mod_revision, Some(from_stored(&entry.value).map_err(SupervisorError::Codec)?)),
             None => (revision, None),
         };
         self.newest.lock().insert(id.to_owned(), read);

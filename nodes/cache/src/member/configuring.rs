@@ -1,10 +1,11 @@
 //! Applies parameters, users and the certificate to a server. A rejected value is reported, and blocks nothing else.
 
 use super::{AppliedConfig, Member, config_of};
+use crate::error::CacheError;
 use crate::proxy::Fence;
 use crate::server::Server;
 use crate::{cluster, memcached, redis};
-use breakwater_cache_contract::servers::{CacheRecord, Engine, problem};
+use breakwater_cache_contract::servers::{CacheRecord, Engine};
 use breakwater_supervisor::Programs;
 use std::fs;
 use std::net::SocketAddr;
@@ -39,7 +40,7 @@ impl Member {
         &self,
         programs: &Programs,
         record: &CacheRecord,
-    ) -> Result<(Server, AppliedConfig), String> {
+    ) -> Result<(Server, AppliedConfig), CacheError> {
         let (n, host) = (self.key.1, &self.host);
         let (_, visible_dir) = programs.command(&self.folder, "");
         let write_config = |record: &CacheRecord| {
@@ -48,14 +49,14 @@ impl Member {
                 config += &cluster::config(record, n, host.address, &host.published);
             }
             let written = programs.write(&self.folder, redis::CONFIG, config.as_bytes());
-            written.map_err(|e| format!("its files can't be written: {e}"))
+            written.map_err(|e| CacheError::context("failed to write the server's files", e))
         };
         let (address, log) = (SocketAddr::new(host.address, record.client_port(n)), self.log_file());
         write_config(record)?;
         match Server::start_redis(programs, &self.folder, address, &log).await {
             Ok(server) => return Ok((server, config_of(record))),
-            Err(e) if e.exit_code.is_none() => return Err(e.into()),
-            Err(_) => {}
+            Err(CacheError::StartFailed { exit_code: Some(_), .. }) => {}
+            Err(error) => return Err(error),
         }
         // One bad value makes Redis reject the file. `configure` then sets the parameters one by one, and finds that
         // value.
@@ -65,7 +66,7 @@ impl Member {
     }
 
     /// Applies the changes that Redis accepts without a restart.
-    pub(super) async fn configure(&mut self, record: &CacheRecord) -> Result<(), String> {
+    pub(super) async fn configure(&mut self, record: &CacheRecord) -> Result<(), CacheError> {
         self.renew_certificate().await?;
         let desired = config_of(record);
         let Some((settings, memory, users)) = self.applied.as_ref().filter(|applied| **applied != desired) else {
@@ -75,8 +76,8 @@ impl Member {
         for (name, value) in desired.0.iter().filter(|setting| !settings.contains(setting)) {
             match session.set(name, value).await {
                 Ok(()) => drop(rejected.remove(name)),
-                Err(error) if error.starts_with("ERR") => {
-                    tracing::warn!(cache = self.key.0, member = self.key.1, name, error, "Redis rejects a parameter");
+                Err(CacheError::CommandRejected(error)) => {
+                    tracing::warn!(cache = self.key.0, member = self.key.1, name, %error, "Redis rejects a parameter");
                     rejected.insert(name.clone(), error);
                 }
                 Err(error) => return Err(error),
@@ -93,7 +94,7 @@ impl Member {
     }
 
     /// A full disk only delays this: the previous certificate is valid for hours, and failovers must go on.
-    async fn renew_certificate(&mut self) -> Result<(), String> {
+    async fn renew_certificate(&mut self) -> Result<(), CacheError> {
         match self.host.engines.programs(Engine::Redis)?.install_certificate(&self.folder, &self.host.identity) {
             Ok(false) if self.certificate == Certificate::Current => return Ok(()),
             Ok(_) => self.certificate = Certificate::NotLoaded,
@@ -109,26 +110,26 @@ impl Member {
         Ok(())
     }
 
-    /// Describes the rejected parameters for the member's report.
-    pub(super) fn parameter_problem(&self) -> Option<String> {
+    /// An error that lists the parameters that the server has rejected, if there are any.
+    pub(super) fn parameter_error(&self) -> Option<CacheError> {
         let errors: Vec<&str> = self.rejected.values().map(String::as_str).collect();
-        (!errors.is_empty()).then(|| format!("{}{}", problem::PARAMETERS, errors.join("; ")))
+        (!errors.is_empty()).then(|| CacheError::IncompatibleParameters(errors.join("; ")))
     }
 
-    pub(super) async fn run_memcached(&mut self, record: &CacheRecord) -> Result<(), String> {
+    pub(super) async fn run_memcached(&mut self, record: &CacheRecord) -> Result<(), CacheError> {
         let desired = config_of(record);
         if self.applied.as_ref().is_some_and(|applied| *applied != desired) {
             self.kill().await;
         }
         // The same arguments would be rejected again.
-        if let Some(problem) = self.parameter_problem() {
-            return Err(problem);
+        if let Some(error) = self.parameter_error() {
+            return Err(error);
         }
         if self.server.is_some() {
             return Ok(());
         }
         let programs = self.host.engines.programs(Engine::Memcached)?;
-        programs.chown(&self.folder).map_err(|e| e.to_string())?;
+        programs.chown(&self.folder)?;
         let (arguments, log) = (|_: &str| memcached::arguments(record), self.log_file());
         match Server::start(&programs, &self.folder, "memcached", arguments, memcached::SOCKET, &log).await {
             Ok(server) => {
@@ -136,14 +137,14 @@ impl Member {
                 self.set_fence(Some(Fence::open()));
                 self.report(|report| (report.is_running, report.problem) = (true, None));
             }
-            Err(e) if e.exit_code == Some(EX_USAGE) => {
+            Err(CacheError::StartFailed { exit_code: Some(EX_USAGE), .. }) => {
                 // memcached doesn't name the parameter.
                 let settings: Vec<String> =
                     record.settings.iter().map(|(name, value)| format!("{name}={value}")).collect();
                 let error = format!("memcached doesn't start with {}; see {}", settings.join(", "), log.display());
                 self.rejected.insert(String::new(), error);
             }
-            Err(e) => return Err(e.into()),
+            Err(e) => return Err(e),
         }
         self.applied = Some(desired);
         Ok(())

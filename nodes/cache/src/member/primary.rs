@@ -1,6 +1,7 @@
 //! Reconciles a primary: starts or promotes it, and maintains its standby.
 
 use super::{Key, Member, Role};
+use crate::error::CacheError;
 use crate::lease::PrimaryLease;
 use crate::node::ActivePrimary;
 use crate::proxy::{Fence, now_ms};
@@ -25,7 +26,7 @@ const FAILOVER_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Member {
-    pub(super) async fn reconcile_primary(&mut self, revision: u64, record: &CacheRecord) -> Result<(), String> {
+    pub(super) async fn reconcile_primary(&mut self, revision: u64, record: &CacheRecord) -> Result<(), CacheError> {
         let generation = record.group.generation;
         match &self.role {
             Role::Primary { generation: current, fence } if *current == generation => {
@@ -62,7 +63,7 @@ impl Member {
                 offset,
                 id: report.id.clone(),
                 n: report.n,
-                problem: self.parameter_problem(),
+                problem: self.parameter_error().map(|error| error.to_string()),
                 ..Report::default()
             }
         });
@@ -80,7 +81,7 @@ impl Member {
         self.set_fence(Some(fence));
     }
 
-    async fn write_group(&mut self, revision: u64, record: &CacheRecord, group: Group<u8>) -> Result<bool, String> {
+    async fn write_group(&mut self, revision: u64, record: &CacheRecord, group: Group<u8>) -> Result<bool, CacheError> {
         let is_fulfilled = record.requested_primary.is_some_and(|requested| requested == group.primary);
         let requested_primary = record.requested_primary.filter(|_| !is_fulfilled);
         match self
@@ -92,7 +93,7 @@ impl Member {
             Ok(done) => Ok(done),
             Err(e) => {
                 self.needs_refresh = true;
-                Err(format!("its record can't be written: {e}"))
+                Err(CacheError::context("failed to update the cache's record", e))
             }
         }
     }
@@ -134,7 +135,7 @@ impl Member {
 
     /// Whether this primary, which has no data in memory, may start. If another member has a copy, that one is promoted
     /// instead.
-    async fn may_start(&mut self, revision: u64, record: &CacheRecord) -> Result<bool, String> {
+    async fn may_start(&mut self, revision: u64, record: &CacheRecord) -> Result<bool, CacheError> {
         let group = &record.group;
         if group.generation == 1 && group.is_promoting {
             return Ok(true);
@@ -157,7 +158,7 @@ impl Member {
         if group.standby.is_some_and(is_unreachable)
             && self.waiting_since.get_or_insert_with(Instant::now).elapsed() < LOST_DATA_TIMEOUT
         {
-            return Err("its data is gone, and the member that has a copy doesn't answer".to_owned());
+            return Err(CacheError::NotReady("the primary has lost its data, and its standby is unreachable"));
         }
         self.waiting_since = None;
         if group.standby.is_some() {
@@ -171,7 +172,7 @@ impl Member {
     }
 
     /// Promotes this replica to the primary of a new generation.
-    async fn promote(&mut self, record: &CacheRecord) -> Result<(), String> {
+    async fn promote(&mut self, record: &CacheRecord) -> Result<(), CacheError> {
         let Role::Replica { primary: previous, .. } = self.role else { return Ok(()) };
         let generation = record.group.generation;
         // From here on the previous primary can't renew its lease.
@@ -179,12 +180,12 @@ impl Member {
         let stepped_down = match record.member(previous) {
             Some(member) => {
                 let request = NodeRequest::StepDown { id: self.key.0.clone(), n: previous, generation: generation - 1 };
-                self.host.peers.call(&member.host, &request, CALL_TIMEOUT).await
+                self.host.peers.call(&member.host, &request, CALL_TIMEOUT).await.ok()
             }
-            None => Err("it is gone".to_owned()),
+            None => None,
         };
         match stepped_down {
-            Ok(NodeResponse::SteppedDown { offset }) => {
+            Some(NodeResponse::SteppedDown { offset }) => {
                 let deadline = Instant::now() + CATCH_UP_TIMEOUT;
                 while number(&self.session()?.info("replication").await?, "slave_repl_offset") < offset {
                     if Instant::now() > deadline {
@@ -213,7 +214,7 @@ impl Member {
         Ok(())
     }
 
-    async fn reconcile_standby(&mut self, revision: u64, record: &CacheRecord) -> Result<(), String> {
+    async fn reconcile_standby(&mut self, revision: u64, record: &CacheRecord) -> Result<(), CacheError> {
         let Role::Primary { generation, fence } = &self.role else { return Ok(()) };
         let (generation, fence, group) = (*generation, fence.clone(), &record.group);
         if let Some(standby) = group.standby {

@@ -1,13 +1,14 @@
 //! Reconciles a replica.
 
 use super::{Member, Role};
+use crate::error::CacheError;
 use crate::proxy::Fence;
 use crate::redis::{field, number};
 use breakwater_cache_contract::servers::{self, CacheRecord, Report, problem};
 use breakwater_cache_contract::shards::server_id;
 
 impl Member {
-    pub(super) async fn reconcile_replica(&mut self, record: &CacheRecord) -> Result<(), String> {
+    pub(super) async fn reconcile_replica(&mut self, record: &CacheRecord) -> Result<(), CacheError> {
         let (generation, primary) = (record.group.generation, record.group.primary);
         if let Role::Primary { fence, .. } = &self.role {
             // Another member is the primary or about to be, so this one is fenced immediately.
@@ -21,7 +22,7 @@ impl Member {
             return Ok(());
         }
         let address = record.member(primary).and_then(|member| self.host.peers.address(&member.host));
-        let address = address.ok_or("its primary isn't known")?;
+        let address = address.ok_or(CacheError::NotReady("the primary's address is unknown"))?;
         if self.server.is_none() {
             self.start_redis(record).await?;
         }
@@ -60,7 +61,11 @@ impl Member {
                 offset: number(&info, "slave_repl_offset"),
                 id: report.id.clone(),
                 n: report.n,
-                problem: if is_linked { self.parameter_problem() } else { Some(problem::NOT_REPLICATING.to_owned()) },
+                problem: if is_linked {
+                    self.parameter_error().map(|error| error.to_string())
+                } else {
+                    Some(problem::NOT_REPLICATING.to_owned())
+                },
             }
         });
         Ok(())

@@ -5,6 +5,7 @@
 
 use super::{Member, Role};
 use crate::cluster::SLOTS_PER_BATCH;
+use crate::error::CacheError;
 use crate::proxy::Fence;
 use breakwater_cache_contract::servers::{CacheRecord, NodeRequest, NodeResponse};
 use breakwater_cache_contract::shards::{Shard, expand, ranges, server_id};
@@ -25,7 +26,7 @@ fn changed(shard: &Shard, change: impl FnOnce(&mut BTreeSet<u16>)) -> Option<Sha
 
 impl Member {
     /// Migrates slots for one time slice, if any have to move.
-    pub(super) async fn migrate_slots(&mut self) -> Result<(), String> {
+    pub(super) async fn migrate_slots(&mut self) -> Result<(), CacheError> {
         let deadline = Instant::now() + MIGRATION_TIME_SLICE;
         while Instant::now() < deadline {
             let Role::Primary { fence, .. } = &self.role else { return Ok(()) };
@@ -53,14 +54,14 @@ impl Member {
             tracing::warn!(
                 cache = self.key.0,
                 member = self.key.1,
-                error,
+                %error,
                 "failed to resume a slot migration, will retry"
             );
         }
     }
 
     /// Migrates one batch of slots. Returns false if no further progress is possible now.
-    async fn migrate_batch(&mut self, fence: &Arc<Fence>, deadline: Instant) -> Result<bool, String> {
+    async fn migrate_batch(&mut self, fence: &Arc<Fence>, deadline: Instant) -> Result<bool, CacheError> {
         let Some((revision, record)) = self.record()? else { return Ok(false) };
         let (Some(shard), leaving) = (&record.shard, record.leaving_slots()) else { return Ok(false) };
         let Some((to, to_revision, slots)) = self.next_slots(shard, &leaving)? else { return Ok(false) };
@@ -91,7 +92,7 @@ impl Member {
             Ok(true) => {}
             Err(e) => {
                 self.needs_refresh = true;
-                return Err(format!("slots that have moved can't be written down: {e}"));
+                return Err(CacheError::context("failed to record migrated slots", e));
             }
         }
         self.request_import(&to, &me, &slots, true).await?;
@@ -103,7 +104,7 @@ impl Member {
     }
 
     /// Returns the target shard of the first leaving slot, its revision, and the next batch of slots for it.
-    fn next_slots(&self, shard: &Shard, leaving: &[u16]) -> Result<Option<(CacheRecord, u64, Vec<u16>)>, String> {
+    fn next_slots(&self, shard: &Shard, leaving: &[u16]) -> Result<Option<(CacheRecord, u64, Vec<u16>)>, CacheError> {
         let Some(first) = leaving.first() else { return Ok(None) };
         let others = self.shards_of(&shard.cluster).into_iter().filter(|(_, other)| other.n != shard.n);
         for (other, _) in others {
@@ -117,8 +118,14 @@ impl Member {
         Ok(None)
     }
 
-    async fn request_import(&self, to: &CacheRecord, me: &str, slots: &[u16], is_complete: bool) -> Result<(), String> {
-        let member = to.member(to.group.primary).ok_or("a shard has no primary")?;
+    async fn request_import(
+        &self,
+        to: &CacheRecord,
+        me: &str,
+        slots: &[u16],
+        is_complete: bool,
+    ) -> Result<(), CacheError> {
+        let member = to.member(to.group.primary).ok_or(CacheError::NotReady("the target shard has no primary"))?;
         let (id, n, from, slots) = (to.id.clone(), member.n, me.to_owned(), slots.to_vec());
         match self
             .host
@@ -127,9 +134,9 @@ impl Member {
             .await
         {
             Ok(NodeResponse::Granted) => Ok(()),
-            Ok(NodeResponse::Refused(error)) => Err(format!("another shard takes no slots now: {error}")),
-            Ok(_) => Err("an answer to another question".to_owned()),
-            Err(e) => Err(format!("another shard's host doesn't answer: {e}")),
+            Ok(NodeResponse::Refused(reason)) => Err(CacheError::ImportRefused(reason)),
+            Ok(_) => Err(CacheError::UnexpectedResponse("a response to the request that was sent")),
+            Err(e) => Err(CacheError::context("failed to reach the target shard", e)),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use super::{FAILURES_MAX, Member, Role};
 use crate::cluster::{self, ClusterNode, InitialRole, Peer};
+use crate::error::CacheError;
 use breakwater_cache_contract::servers::CacheRecord;
 use breakwater_cache_contract::shards::{Range, Shard, expand, server_id};
 use breakwater_supervisor::Programs;
@@ -45,10 +46,10 @@ impl Member {
     }
 
     /// Writes the cluster's topology for a server that is about to start. Does nothing without cluster mode.
-    pub(super) fn write_cluster(&self, programs: &Programs, record: &CacheRecord) -> Result<(), String> {
+    pub(super) fn write_cluster(&self, programs: &Programs, record: &CacheRecord) -> Result<(), CacheError> {
         let Some(shard) = &record.shard else { return Ok(()) };
         let me = Peer::new(record, shard, self.key.1, self.host.address);
-        let (revision, _) = self.record()?.ok_or("its record is gone")?;
+        let (revision, _) = self.record()?.ok_or(CacheError::CacheNotFound)?;
         let others = self.peers(&self.shards_of(&shard.cluster)).into_iter().filter(|(peer, _)| peer.id != me.id);
         let primary = server_id(shard, record.group.primary);
         let initial_role = match primary == me.id {
@@ -59,7 +60,7 @@ impl Member {
             false => InitialRole::ReplicaOf(&primary),
         };
         let text = cluster::nodes(&me, initial_role, &others.collect::<Vec<_>>());
-        programs.write(&self.folder, cluster::NODES, text.as_bytes()).map_err(|e| e.to_string())
+        Ok(programs.write(&self.folder, cluster::NODES, text.as_bytes())?)
     }
 
     /// Waits until a newly started primary serves its slots, so that clients are delayed instead of rejected.
@@ -67,7 +68,7 @@ impl Member {
         let deadline = Instant::now() + READY_TIMEOUT;
         while record.shard.is_some() && Instant::now() < deadline {
             let Ok(session) = self.session() else { return };
-            if session.cluster_is_ready().await == Ok(true) {
+            if matches!(session.cluster_is_ready().await, Ok(true)) {
                 return;
             }
             tokio::time::sleep(READY_POLL_INTERVAL).await;
@@ -75,7 +76,7 @@ impl Member {
     }
 
     /// Makes the server a replica of `primary`. Returns false if it was killed instead, to restart without its data.
-    pub(super) async fn replicate_in_cluster(&mut self, primary: &str) -> Result<bool, String> {
+    pub(super) async fn replicate_in_cluster(&mut self, primary: &str) -> Result<bool, CacheError> {
         let session = self.session()?;
         let is_replicating = |node: &ClusterNode| node.is_me && node.replica_of.as_deref() == Some(primary);
         // Redis by itself replicates the server that took over its own slots or its previous primary's.
@@ -91,14 +92,14 @@ impl Member {
             }
             Err(error) => {
                 self.failures += 1;
-                return Err(format!("it can't follow another server yet: {error}"));
+                return Err(CacheError::context("failed to replicate the primary", error));
             }
         }
         Ok(true)
     }
 
     /// Promotes this replica to the primary of its shard.
-    pub(super) async fn promote_in_cluster(&mut self, shard: &Shard) -> Result<(), String> {
+    pub(super) async fn promote_in_cluster(&mut self, shard: &Shard) -> Result<(), CacheError> {
         // The next step claims any missing slots without delay.
         self.last_cluster_check = None;
         let session = self.session()?;
@@ -111,13 +112,13 @@ impl Member {
         // them by now, that shard would delete the slot's keys.
         let owned = nodes.iter().find(|node| node.id == *previous).map(|node| &node.slots[..]).unwrap_or_default();
         match expand(owned).any(|slot| !shard.slots.iter().any(|(first, last)| (*first..=*last).contains(&slot))) {
-            true => Err("it hasn't heard yet that slots of its shard have moved to another one".to_owned()),
+            true => Err(CacheError::NotReady("the server hasn't yet learned that slots have moved to another shard")),
             false => session.promote_in_cluster().await,
         }
     }
 
     /// Introduces missing peers to the server, removes deleted ones, and has a primary claim its slots.
-    pub(super) async fn reconcile_cluster(&mut self, record: &CacheRecord) -> Result<(), String> {
+    pub(super) async fn reconcile_cluster(&mut self, record: &CacheRecord) -> Result<(), CacheError> {
         let Some(shard) = &record.shard else { return Ok(()) };
         if self.last_cluster_check.is_some_and(|at| at.elapsed() < CLUSTER_CHECK_INTERVAL) {
             return Ok(());
@@ -128,7 +129,7 @@ impl Member {
         if matches!(self.role, Role::Replica { .. }) && nodes.iter().any(|node| node.is_me && node.has_open_slots) {
             // A replica can't close migrating slots, and would never learn their new owner.
             self.kill().await;
-            return Err("it led while slots moved, and starts again".to_owned());
+            return Err(CacheError::NotReady("restarting a previous primary that has an unfinished slot migration"));
         }
         for (peer, _) in self.peers(&shards) {
             if !nodes.iter().any(|node| node.id == peer.id) {
@@ -145,7 +146,7 @@ impl Member {
                 tracing::debug!(
                     cache = self.key.0,
                     member = self.key.1,
-                    error,
+                    %error,
                     "failed to remove a deleted node from the cluster, will retry"
                 );
             }

@@ -3,6 +3,7 @@
 use super::{CHECKPOINT_TIMEOUT, Database, POLL_INTERVAL, SLOW_OPERATION_TIMEOUT, State, is_assigned_to};
 use crate::ballast;
 use crate::config::Primary;
+use crate::error::SqlError;
 use crate::node::Host;
 use crate::server::clean_up_stale_server;
 use breakwater_sql_contract::{DatabaseRecord, NodeRequest};
@@ -50,7 +51,7 @@ impl Database {
         programs: &Programs,
         record: &DatabaseRecord,
         (source, primary): (&DatabaseRecord, &Primary),
-    ) -> Result<bool, String> {
+    ) -> Result<bool, SqlError> {
         let Some(_permit) = self.copy_permit(record) else { return Ok(false) };
         if !self.files.exists() {
             self.require_room()?;
@@ -77,7 +78,7 @@ impl Database {
         record: &DatabaseRecord,
         (source, primary): (&DatabaseRecord, &Primary),
         reason: &str,
-    ) -> Result<(), String> {
+    ) -> Result<(), SqlError> {
         if record.source.is_none() {
             return self.discard(record, reason).await;
         }
@@ -100,11 +101,11 @@ impl Database {
     }
 
     /// Stops the server, and marks its files as to be replaced with a copy.
-    pub(super) async fn discard(&mut self, record: &DatabaseRecord, reason: &str) -> Result<(), String> {
+    pub(super) async fn discard(&mut self, record: &DatabaseRecord, reason: &str) -> Result<(), SqlError> {
         // These files may be needed for a failover until the standby is dropped from the record.
         if record.group.standby.as_ref() == Some(&self.host.region.me) {
             self.report(|report| report.timeline = None);
-            return Err(format!("the standby {reason}"));
+            return Err(SqlError::NotReady(format!("the standby {reason}")));
         }
         tracing::warn!(database = self.id, "a replica {reason}: replacing its files with a new copy");
         self.kill().await;
@@ -131,11 +132,11 @@ impl Database {
     }
 
     /// New files would fail on a full disk, and take the last room from other databases each time.
-    pub(super) fn require_room(&self) -> Result<(), String> {
+    pub(super) fn require_room(&self) -> Result<(), SqlError> {
         match ballast::has_room(&self.host.data, 0) {
             Ok(true) => Ok(()),
-            Ok(false) => Err("the disk is full".to_owned()),
-            Err(e) => Err(format!("failed to read the disk's free space: {e}")),
+            Ok(false) => Err(SqlError::DiskFull),
+            Err(e) => Err(SqlError::context("failed to read the disk's free space", e)),
         }
     }
 
@@ -145,7 +146,7 @@ impl Database {
         record: &DatabaseRecord,
         source: &DatabaseRecord,
         work: impl Future<Output = T>,
-    ) -> Result<T, String> {
+    ) -> Result<T, SqlError> {
         let region = &self.host.region;
         let current = |before: &DatabaseRecord| {
             let (_, now) = region.databases.get(&before.id).ok()??;
@@ -158,12 +159,12 @@ impl Database {
         };
         tokio::select! {
             done = work => Ok(done),
-            () = superseded => Err("the copy was cancelled, because the database or its source has changed".to_owned()),
+            () = superseded => Err(SqlError::Cancelled),
         }
     }
 
     /// Removes files that are to be replaced: a full disk has no room for both, nor for what `pg_rewind` writes.
-    async fn make_room(&mut self, record: &DatabaseRecord) -> Result<(), String> {
+    async fn make_room(&mut self, record: &DatabaseRecord) -> Result<(), SqlError> {
         self.kill().await;
         self.save_state(State { may_have_diverged: true, can_rewind: false, ..self.state.clone() })?;
         let (files, port) = (self.files.clone(), record.port());
@@ -171,9 +172,8 @@ impl Database {
             clean_up_stale_server(&files, port);
             if files.exists() { fs::remove_dir_all(&files) } else { Ok(()) }
         };
-        let removed = tokio::task::spawn_blocking(remove).await.map_err(|e| e.to_string())?;
-        removed.map_err(|e| e.to_string())?;
-        Err("its disk is full: there is no room for a copy".to_owned())
+        tokio::task::spawn_blocking(remove).await??;
+        Err(SqlError::context("there is no room for a copy", SqlError::DiskFull))
     }
 
     /// Brings this host's files in line with the primary's, by a rewind if possible.
@@ -182,17 +182,16 @@ impl Database {
         programs: &Programs,
         record: &DatabaseRecord,
         (source, primary): (&DatabaseRecord, &Primary),
-    ) -> Result<(), String> {
+    ) -> Result<(), SqlError> {
         self.kill().await;
-        let failed = |e: std::io::Error| e.to_string();
         let (files, port) = (self.files.clone(), record.port());
-        tokio::task::spawn_blocking(move || clean_up_stale_server(&files, port)).await.map_err(|e| e.to_string())?;
+        tokio::task::spawn_blocking(move || clean_up_stale_server(&files, port)).await?;
         // A replica's files can't be rewound: `pg_rewind` briefly starts the server as a primary, which writes WAL that
         // the source doesn't have.
         if self.state.can_rewind {
             // An interrupted rewind leaves unusable files.
             self.save_state(State { can_rewind: false, ..self.state.clone() })?;
-            programs.install_certificate(&self.files, &self.host.identity).map_err(failed)?;
+            programs.install_certificate(&self.files, &self.host.identity)?;
             let server = |visible_dir: &str| format!("{} dbname=postgres", primary.for_copy().conninfo(visible_dir));
             let arguments = |visible_dir: &str| {
                 vec!["-D".to_owned(), visible_dir.to_owned(), "--source-server".to_owned(), server(visible_dir)]
@@ -202,8 +201,8 @@ impl Database {
             match rewound {
                 Ok(_) => {
                     // If nothing had to be rewound, the archive's slot still exists, and would retain WAL indefinitely.
-                    for slot in fs::read_dir(self.files.join("pg_replslot")).map_err(failed)?.flatten() {
-                        fs::remove_dir_all(slot.path()).map_err(failed)?;
+                    for slot in fs::read_dir(self.files.join("pg_replslot"))?.flatten() {
+                        fs::remove_dir_all(slot.path())?;
                     }
                     self.config = None;
                     tracing::info!(database = self.id, "rewound the previous primary");
@@ -211,7 +210,7 @@ impl Database {
                 }
                 Err(error) => tracing::info!(
                     database = self.id,
-                    error,
+                    %error,
                     "failed to rewind the previous primary, taking a new copy"
                 ),
             }
@@ -222,12 +221,12 @@ impl Database {
     }
 
     /// Whether the disk can hold a copy beside the files of the running server.
-    async fn has_room_for_copy(&mut self) -> Result<bool, String> {
+    async fn has_room_for_copy(&mut self) -> Result<bool, SqlError> {
         let size =
             self.query_value("SELECT sum(pg_database_size(oid)) FROM pg_database", SLOW_OPERATION_TIMEOUT).await?;
-        let size: u64 = size.parse().map_err(|_| "a database's size isn't a number".to_owned())?;
+        let size: u64 = size.parse().map_err(|_| SqlError::UnexpectedResponse("a size"))?;
         // The second half is for the WAL that is written during the copy.
-        ballast::has_room(&self.folder, size.saturating_mul(2)).map_err(|e| e.to_string())
+        Ok(ballast::has_room(&self.folder, size.saturating_mul(2))?)
     }
 
     /// Copies the primary's files, and leaves this host's own as they are.
@@ -236,17 +235,16 @@ impl Database {
         programs: &Programs,
         record: &DatabaseRecord,
         (source, primary): (&DatabaseRecord, &Primary),
-    ) -> Result<(), String> {
-        let failed = |e: std::io::Error| e.to_string();
+    ) -> Result<(), SqlError> {
         let staging = self.folder.join(STAGING);
         self.remove_staging();
-        fs::create_dir_all(staging.join(DATA)).map_err(failed)?;
+        fs::create_dir_all(staging.join(DATA))?;
         for path in [staging.clone(), staging.join(DATA)] {
             // PostgreSQL rejects a data folder with wider permissions.
-            fs::set_permissions(&path, fs::Permissions::from_mode(0o700)).map_err(failed)?;
-            programs.chown(&path).map_err(failed)?;
+            fs::set_permissions(&path, fs::Permissions::from_mode(0o700))?;
+            programs.chown(&path)?;
         }
-        programs.install_certificate(&staging, &self.host.identity).map_err(failed)?;
+        programs.install_certificate(&staging, &self.host.identity)?;
         let arguments = |visible_dir: &str| {
             let fixed = ["-X", "stream", "-c", "fast", "-D"].map(str::to_owned);
             let target = [format!("{visible_dir}/{DATA}"), "-d".to_owned(), primary.for_copy().conninfo(visible_dir)];
@@ -255,15 +253,15 @@ impl Database {
         let copy = programs.run(&staging, "pg_basebackup", arguments, COPY_TIMEOUT);
         self.unless_superseded(record, source, copy)
             .await
-            .and_then(|copied| copied)
+            .and_then(|copied| Ok(copied?))
             .map(drop)
             .inspect_err(|_| self.remove_staging())
     }
 
     /// Replaces this host's files with the fetched copy. The server must have stopped.
-    fn install(&mut self) -> Result<(), String> {
+    fn install(&mut self) -> Result<(), SqlError> {
         let _ = fs::remove_dir_all(&self.files);
-        fs::rename(self.folder.join(STAGING).join(DATA), &self.files).map_err(|e| e.to_string())?;
+        fs::rename(self.folder.join(STAGING).join(DATA), &self.files)?;
         self.remove_staging();
         self.config = None;
         Ok(())

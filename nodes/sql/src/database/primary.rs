@@ -1,17 +1,18 @@
 //! Reconciles a primary: creates or restores it, promotes it, and adds a standby.
 
 use super::{
-    CHECKPOINT_TIMEOUT, Database, FAILURES_MAX, POLL_INTERVAL, QUERY_TIMEOUT, SLOW_OPERATION_TIMEOUT, STARTS, State,
+    CHECKPOINT_TIMEOUT, Database, FAILURES_MAX, POLL_INTERVAL, QUERY_TIMEOUT, SLOW_OPERATION_TIMEOUT, State,
     replica_name,
 };
 use crate::archiver::Archiver;
 use crate::config::Primary;
-use crate::restore::{self, Failure};
+use crate::error::SqlError;
+use crate::restore;
 use crate::server::clean_up_stale_server;
 use crate::session::{SUPERUSER, position};
 use breakwater_failover::Group;
 use breakwater_sql_contract::{DatabaseRecord, Report, Restore, Role};
-use breakwater_supervisor::Programs;
+use breakwater_supervisor::{Programs, Retry};
 use breakwater_types::NodeName;
 use std::fs;
 use std::time::Duration;
@@ -31,11 +32,11 @@ impl Database {
         programs: &Programs,
         revision: u64,
         record: &DatabaseRecord,
-    ) -> Result<(), String> {
+    ) -> Result<(), SqlError> {
         let Group { generation, is_promoting, .. } = record.group;
         if self.state.generation == 0 {
             if generation != 1 || !is_promoting {
-                return Err("this host is to lead, and has no copy".to_owned());
+                return Err(SqlError::NoCompleteCopy);
             }
             self.require_room()?;
             match &record.restore {
@@ -45,7 +46,7 @@ impl Database {
         }
         if !self.state.is_primary {
             if self.state.may_have_diverged || !is_promoting {
-                return Err("this host is to lead, and its copy isn't whole".to_owned());
+                return Err(SqlError::NoCompleteCopy);
             }
             self.promote(programs, record).await?;
         }
@@ -59,7 +60,7 @@ impl Database {
         let timeline = match self.timeline().await {
             Ok(timeline) => timeline,
             // The server is replaying its WAL, which may take long.
-            Err(error) if error.starts_with(STARTS) => {
+            Err(SqlError::Recovering(_)) => {
                 self.report(|report| report.problem = None);
                 return Ok(());
             }
@@ -70,14 +71,14 @@ impl Database {
                     && (self.full_since.is_none() || record.group.standby.is_none()) =>
             {
                 self.failures += 1;
-                return Err(format!("the server doesn't answer: {error}"));
+                return Err(SqlError::context("the server doesn't respond", error));
             }
             Err(error) => {
                 // Killing the server triggers a failover to the standby.
                 self.failures = 0;
                 self.kill().await;
                 self.exited_at = Some(Instant::now());
-                return Err(format!("the server doesn't answer, and is ended: {error}"));
+                return Err(SqlError::context("killed the unresponsive server", error));
             }
         };
         self.failures = 0;
@@ -116,9 +117,9 @@ impl Database {
         });
     }
 
-    async fn timeline(&mut self) -> Result<u32, String> {
+    async fn timeline(&mut self) -> Result<u32, SqlError> {
         let timeline = self.query_value("SELECT timeline_id FROM pg_control_checkpoint()", QUERY_TIMEOUT).await?;
-        timeline.parse().map_err(|_| "a timeline isn't a number".to_owned())
+        timeline.parse().map_err(|_| SqlError::UnexpectedResponse("a timeline"))
     }
 
     async fn restore(
@@ -127,7 +128,7 @@ impl Database {
         revision: u64,
         record: &DatabaseRecord,
         restore: &Restore,
-    ) -> Result<(), String> {
+    ) -> Result<(), SqlError> {
         if !self.backoff.is_due() {
             return Ok(());
         }
@@ -135,33 +136,31 @@ impl Database {
         let (files, log) = (&self.files, &self.log());
         let job = restore::Job { host: &self.host, programs, files, log, record, restore };
         let outcome = self.unless_superseded(record, record, job.run()).await;
-        let failure = match outcome {
+        let error = match outcome {
             Ok(Ok(())) => {
                 tracing::info!(database = self.id, "restored database");
                 return self.save_state(State { is_primary: true, generation: 1, ..State::default() });
             }
-            Ok(Err(failure)) => failure,
-            Err(cancelled) => Failure::Now(cancelled),
+            Ok(Err(error)) | Err(error) => error,
         };
         // The files are useless, and may be what fills the disk.
         clean_up_stale_server(&self.files, record.port());
         let _ = fs::remove_dir_all(&self.files);
         self.backoff.attempted();
-        match failure {
-            Failure::Now(error) => Err(format!("it can't be restored yet: {error}")),
-            Failure::Ever(error) => {
-                tracing::error!(database = self.id, error, "failed to restore database, giving up");
+        match error.retry() {
+            Retry::Soon | Retry::AfterChange => Err(SqlError::context("failed to restore the database", error)),
+            Retry::Never => {
+                tracing::error!(database = self.id, %error, "failed to restore database, giving up");
                 self.write_record(revision, &DatabaseRecord { restore_failed: true, ..record.clone() }).await.map(drop)
             }
         }
     }
 
     /// Creates an empty database.
-    async fn create(&mut self, programs: &Programs) -> Result<(), String> {
-        let failed = |e: std::io::Error| e.to_string();
+    async fn create(&mut self, programs: &Programs) -> Result<(), SqlError> {
         let _ = fs::remove_dir_all(&self.files);
-        fs::create_dir_all(&self.files).map_err(failed)?;
-        programs.chown(&self.files).map_err(failed)?;
+        fs::create_dir_all(&self.files)?;
+        programs.chown(&self.files)?;
         let arguments = |visible_dir: &str| {
             let fixed = [
                 "--auth-local=peer",
@@ -181,7 +180,7 @@ impl Database {
         self.save_state(State { is_primary: true, generation: 1, ..State::default() })
     }
 
-    async fn promote(&mut self, programs: &Programs, record: &DatabaseRecord) -> Result<(), String> {
+    async fn promote(&mut self, programs: &Programs, record: &DatabaseRecord) -> Result<(), SqlError> {
         let generation = record.group.generation;
         if self.server.is_none() {
             // The server starts as a replica without a reachable primary, and is promoted from its current position.
@@ -197,7 +196,7 @@ impl Database {
         // replayed all WAL.
         let promote = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_promote(true, 5) ELSE true END";
         if self.query_value(promote, PROMOTION_TIMEOUT).await? != "t" {
-            return Err("the server is still replaying its log before its promotion".to_owned());
+            return Err(SqlError::Timeout("the server to replay its WAL before its promotion"));
         }
         self.save_state(State { is_primary: true, generation, ..State::default() })?;
         // Until this checkpoint, `pg_rewind` sees the old timeline, and concludes that other servers need no rewind.
@@ -211,7 +210,7 @@ impl Database {
         (revision, record): (u64, &DatabaseRecord),
         others: &[NodeName],
         timeline: u32,
-    ) -> Result<(), String> {
+    ) -> Result<(), SqlError> {
         let generation = record.group.generation;
         let is_streaming = |report: &Report| {
             report.role == Role::Replica && report.generation == generation && report.timeline == Some(timeline)
@@ -226,7 +225,7 @@ impl Database {
             // The new settings apply to all sessions only once the checkpointer has loaded them.
             self.query("CHECKPOINT", CHECKPOINT_TIMEOUT).await?;
             let flushed = self.query_value("SELECT pg_current_wal_flush_lsn()", QUERY_TIMEOUT).await?;
-            let flushed = position(&flushed).ok_or("a position in the log can't be read")?;
+            let flushed = position(&flushed).ok_or(SqlError::UnexpectedResponse("a WAL position"))?;
             let deadline = Instant::now() + SYNC_TIMEOUT;
             loop {
                 let report = self.host.region.report_of(node, &self.id).await;
@@ -235,7 +234,7 @@ impl Database {
                 }
                 if Instant::now() > deadline {
                     self.ensure_running(programs, self.desired_config(record, None, None)).await?;
-                    return Err(format!("{node} doesn't get everything in time"));
+                    return Err(SqlError::NotReady(format!("the standby on {node} didn't catch up in time")));
                 }
                 tokio::time::sleep(POLL_INTERVAL / 4).await;
             }

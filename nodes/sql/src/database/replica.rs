@@ -1,12 +1,13 @@
 //! Reconciles a replica, which is the standby or a read replica.
 
-use super::{Database, FAILURES_MAX, QUERY_TIMEOUT, STARTS, State, replica_name};
+use super::{Database, FAILURES_MAX, QUERY_TIMEOUT, State, replica_name};
 use crate::backoff::Backoff;
 use crate::config::{Primary, ServerConfig};
 use crate::diagnosis::is_wal_removed;
+use crate::error::SqlError;
 use crate::session::position;
 use crate::wal::{SEGMENT_BYTES, branch_point, names, pending_timeline};
-use breakwater_sql_contract::{DatabaseRecord, INCOMPATIBLE_PARAMETERS, Role};
+use breakwater_sql_contract::{DatabaseRecord, Role};
 use breakwater_supervisor::Programs;
 use breakwater_types::NodeName;
 use std::time::Duration;
@@ -41,7 +42,7 @@ fn highest(one: [u32; REPLICA_LIMITS.len()], other: [u32; REPLICA_LIMITS.len()])
 
 impl Database {
     /// Returns the server to replicate from: the primary of this database, or of its source if it is a read replica.
-    fn primary(&self, record: &DatabaseRecord) -> Result<Option<(NodeName, DatabaseRecord, Primary)>, String> {
+    fn primary(&self, record: &DatabaseRecord) -> Result<Option<(NodeName, DatabaseRecord, Primary)>, SqlError> {
         let source = match &record.source {
             Some(id) => self.host.region.databases.get(id)?.map(|(_, source)| source),
             None => Some(record.clone()),
@@ -63,7 +64,7 @@ impl Database {
         programs: &Programs,
         revision: u64,
         record: &DatabaseRecord,
-    ) -> Result<(), String> {
+    ) -> Result<(), SqlError> {
         let Some((node, source, primary)) = self.primary(record)? else { return self.poll_replication().await };
         let generation = source.group.generation;
         let needs_copy = self.state.generation == 0 || self.state.may_have_diverged;
@@ -144,9 +145,14 @@ impl Database {
     }
 
     /// Decides what to do about a replica that doesn't start or accepts no queries.
-    async fn repair(&mut self, record: &DatabaseRecord, source: &DatabaseRecord, error: String) -> Result<(), String> {
+    async fn repair(
+        &mut self,
+        record: &DatabaseRecord,
+        source: &DatabaseRecord,
+        error: SqlError,
+    ) -> Result<(), SqlError> {
         // Neither cause means that the files are damaged.
-        if self.full_since.is_some() || error.starts_with(INCOMPATIBLE_PARAMETERS) {
+        if self.full_since.is_some() || matches!(error, SqlError::IncompatibleParameters(_)) {
             self.wal_hold = None;
             self.report(|report| report.timeline = None);
             return Err(error);
@@ -169,11 +175,12 @@ impl Database {
                     self.report(|report| (report.is_running, report.timeline) = (false, None));
                 }
                 let is_stalled = since.elapsed() > STALL_TIMEOUT;
-                if is_stalled && !error.starts_with(STARTS) {
+                let is_recovering = matches!(error, SqlError::Recovering(_));
+                if is_stalled && !is_recovering {
                     self.kill().await;
-                    return Err(format!("the server doesn't respond, and is restarted: {error}"));
+                    return Err(SqlError::context("restarting the unresponsive server", error));
                 }
-                let lacks_wal = error.starts_with(STARTS) && is_wal_removed(&self.run_log.tail());
+                let lacks_wal = is_recovering && is_wal_removed(&self.run_log.tail());
                 lacks_wal.then_some(WAL_REMOVED).or(is_stalled.then_some("doesn't become consistent"))
             }
         };
@@ -187,7 +194,7 @@ impl Database {
 
     /// Whether the replica has replayed more of a previous primary's WAL than its source has. PostgreSQL then keeps
     /// serving that state, and never switches to the source's timeline.
-    async fn has_diverged(&mut self, node: &NodeName, source: &str) -> Result<bool, String> {
+    async fn has_diverged(&mut self, node: &NodeName, source: &str) -> Result<bool, SqlError> {
         let folder = self.files.join("pg_wal");
         let Some((own, timeline)) = pending_timeline(&names(&folder)?) else { return Ok(false) };
         let replayed = position(&self.query_value("SELECT pg_last_wal_replay_lsn()", QUERY_TIMEOUT).await?);
@@ -202,7 +209,7 @@ impl Database {
     }
 
     /// Queries the replica's progress, and updates its report.
-    async fn poll_replication(&mut self) -> Result<(), String> {
+    async fn poll_replication(&mut self) -> Result<(), SqlError> {
         if self.server.is_none() {
             return Ok(());
         }

@@ -1,6 +1,7 @@
 //! The master user and its privileges.
 
 use super::{Database, QUERY_TIMEOUT, SLOW_OPERATION_TIMEOUT};
+use crate::error::SqlError;
 use crate::session::{SUPERUSER, name, quoted};
 use breakwater_sql_contract::DatabaseRecord;
 
@@ -36,7 +37,7 @@ fn has_new_password(applied: &str, marker: &str, is_restored: bool) -> bool {
 impl Database {
     /// The marker is a comment on the superuser, which users can't change. It commits with the password, and so reaches
     /// standbys, replicas and backups with it.
-    async fn set_password(&mut self, record: &DatabaseRecord) -> Result<(), String> {
+    async fn set_password(&mut self, record: &DatabaseRecord) -> Result<(), SqlError> {
         let find = format!("SELECT coalesce(shobj_description('{SUPERUSER}'::regrole, 'pg_authid'), '')");
         let (applied, marker) = (self.query_value(&find, QUERY_TIMEOUT).await?, password_marker(record));
         if applied == marker {
@@ -50,7 +51,7 @@ impl Database {
     }
 
     /// Creates the master user, its roles and the initial database, unless they exist.
-    pub(super) async fn ensure_master_user(&mut self, record: &DatabaseRecord) -> Result<(), String> {
+    pub(super) async fn ensure_master_user(&mut self, record: &DatabaseRecord) -> Result<(), SqlError> {
         let master = &record.master;
         if self.query_value("SELECT count(*) FROM pg_roles WHERE rolname = 'rds_superuser'", QUERY_TIMEOUT).await?
             == "0"

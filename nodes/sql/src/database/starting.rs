@@ -3,8 +3,8 @@
 use super::{Database, POLL_INTERVAL, QUERY_TIMEOUT};
 use crate::config::{ServerConfig, configure};
 use crate::diagnosis::{RunLog, fatal_error, is_parameter_error, is_wal_removed};
+use crate::error::SqlError;
 use crate::server::{Server, clean_up_stale_server};
-use breakwater_sql_contract::INCOMPATIBLE_PARAMETERS;
 use breakwater_supervisor::Programs;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -14,8 +14,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Database {
     /// Starts the server, or reloads its configuration if that has changed.
-    pub(super) async fn ensure_running(&mut self, programs: &Programs, config: ServerConfig) -> Result<(), String> {
-        let failed = |e: std::io::Error| format!("its files can't be written: {e}");
+    pub(super) async fn ensure_running(&mut self, programs: &Programs, config: ServerConfig) -> Result<(), SqlError> {
+        let failed = |e: std::io::Error| SqlError::context("failed to write the server's configuration", e);
         let is_new = programs.install_certificate(&self.files, &self.host.identity).map_err(failed)?;
         if is_new || self.config.as_ref() != Some(&config) {
             configure(programs, &self.files, &config).map_err(failed)?;
@@ -28,9 +28,7 @@ impl Database {
             return Ok(());
         }
         let files = self.files.clone();
-        tokio::task::spawn_blocking(move || clean_up_stale_server(&files, config.port))
-            .await
-            .map_err(|e| e.to_string())?;
+        tokio::task::spawn_blocking(move || clean_up_stale_server(&files, config.port)).await?;
         let (log, address) = (self.log(), SocketAddr::new(config.address, config.port));
         self.run_log = RunLog::begin(&log);
         self.server = Some(Server::start(programs, &self.files, Some(address), &log)?);
@@ -43,7 +41,7 @@ impl Database {
             }
             // A new copy accepts queries once it has replayed the WAL that was written during the copy.
             if Instant::now() > deadline || config.primary.is_some() && is_wal_removed(&self.run_log.tail()) {
-                return Err("the server starts, and takes no queries yet".to_owned());
+                return Err(SqlError::Timeout("the server to accept queries"));
             }
             tokio::time::sleep(POLL_INTERVAL / 10).await;
         }
@@ -51,13 +49,13 @@ impl Database {
         Ok(())
     }
 
-    fn start_error(&self, config: &ServerConfig) -> String {
+    fn start_error(&self, config: &ServerConfig) -> SqlError {
         match fatal_error(&self.run_log.tail()) {
             Some(error) if is_parameter_error(error) && !config.settings.is_empty() && self.full_since.is_none() => {
-                format!("{INCOMPATIBLE_PARAMETERS}{error}")
+                SqlError::IncompatibleParameters(error.to_owned())
             }
-            Some(error) => format!("the server doesn't start: {error}"),
-            None => "the server doesn't start: see its log".to_owned(),
+            Some(error) => SqlError::StartFailed(error.to_owned()),
+            None => SqlError::StartFailed("see its log".to_owned()),
         }
     }
 }

@@ -1,0 +1,72 @@
+//! The errors of this crate, and the retry policy that the nodes' errors share.
+
+use breakwater_meta::MetaError;
+use breakwater_transport::CallError;
+use breakwater_types::NodeName;
+use std::io;
+
+/// Whether to repeat an operation that has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Retry {
+    /// The failure is transient: the next attempt may succeed.
+    Soon,
+    /// The failure persists until a user or an operator changes something. Retry rarely, or when the record changes.
+    AfterChange,
+    /// The operation can never succeed.
+    Never,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum SupervisorError {
+    #[error(transparent)]
+    Store(#[from] MetaError),
+    /// The node may not have registered yet.
+    #[error("node {0} isn't registered")]
+    UnknownNode(NodeName),
+    #[error("{node}: {source}")]
+    Call { node: NodeName, source: CallError },
+    /// The node received the request, and responded with a failure.
+    #[error("{node}: {reason}")]
+    PeerFailed { node: NodeName, reason: String },
+    #[error("{program}: {source}")]
+    ProgramIo { program: String, source: io::Error },
+    #[error("{0} timed out")]
+    ProgramTimeout(String),
+    /// `reason` is the last line of the program's error output.
+    #[error("{program}: {reason}")]
+    ProgramFailed { program: String, reason: String },
+
+    /// A record or message is damaged, or was written by an incompatible version.
+    #[error("failed to encode or decode a record or message: {0}")]
+    Codec(String),
+    #[error("there is no node to call")]
+    NoNodes,
+    #[error("servers must not run as root, and the user {0} doesn't exist")]
+    NoUser(String),
+    #[error("failed to read /etc/passwd: {0}")]
+    UserLookup(io::Error),
+}
+
+impl SupervisorError {
+    pub fn program_failed(program: &str, stderr: &str) -> Self {
+        let reason = stderr.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("no reason given");
+        SupervisorError::ProgramFailed { program: program.to_owned(), reason: reason.to_owned() }
+    }
+
+    pub fn retry(&self) -> Retry {
+        match self {
+            Self::Store(MetaError::NotApplied(_) | MetaError::Unknown(_))
+            | Self::UnknownNode(_)
+            | Self::Call { .. }
+            | Self::PeerFailed { .. }
+            | Self::ProgramIo { .. }
+            | Self::ProgramTimeout(_)
+            | Self::ProgramFailed { .. } => Retry::Soon,
+            Self::Store(MetaError::Invalid(_))
+            | Self::Codec(_)
+            | Self::NoNodes
+            | Self::NoUser(_)
+            | Self::UserLookup(_) => Retry::AfterChange,
+        }
+    }
+}
