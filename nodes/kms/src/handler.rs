@@ -44,10 +44,10 @@ impl Handler for VaultHandler {
                 KmsRequest::RootKey => return Err((Refusal::Forbidden, "only kms-nodes get the root key".to_owned())),
                 request if is_slow(&request) => {
                     let vault = self.0.clone();
-                    let task = tokio::task::spawn_blocking(move || vault.answer(&request));
+                    let task = tokio::task::spawn_blocking(move || vault.execute(&request));
                     task.await.map_err(|e| failed(&e))?
                 }
-                request => self.0.answer(&request),
+                request => self.0.execute(&request),
             };
             let response = response.map_err(|e| failed(&e))?;
             to_stored(&response).map(Bytes::from).map_err(|e| (Refusal::Failed, e))

@@ -130,7 +130,7 @@ impl Vault {
         }
     }
 
-    pub fn answer(&self, request: &KmsRequest) -> Result<KmsResponse, VaultError> {
+    pub fn execute(&self, request: &KmsRequest) -> Result<KmsResponse, VaultError> {
         Ok(match request {
             KmsRequest::Generate { key, number, spec } => {
                 let (plain, public) = generate(*spec)?;
@@ -184,7 +184,7 @@ mod tests {
     }
 
     fn generate_material(vault: &Vault, spec: KeySpec) -> Material {
-        match vault.answer(&KmsRequest::Generate { key: [1; 16], number: 0, spec }) {
+        match vault.execute(&KmsRequest::Generate { key: [1; 16], number: 0, spec }) {
             Ok(KmsResponse::Generated { sealed, .. }) => Material { key: [1; 16], number: 0, spec, sealed },
             other => panic!("{other:?}"),
         }
@@ -207,21 +207,21 @@ mod tests {
         let plaintext = Secret(b"plain".to_vec());
         let encrypt =
             KmsRequest::Encrypt { with: with.clone(), algorithm, plaintext: plaintext.clone(), context: vec![7] };
-        let Ok(KmsResponse::Bytes(sealed)) = a.answer(&encrypt) else { panic!("not encrypted") };
+        let Ok(KmsResponse::Bytes(sealed)) = a.execute(&encrypt) else { panic!("not encrypted") };
         let decrypt = |with: &Material, context: Vec<u8>| KmsRequest::Decrypt {
             with: with.clone(),
             algorithm,
             ciphertext: sealed.0.clone(),
             context,
         };
-        assert_eq!(b.answer(&decrypt(&with, vec![7])), Ok(KmsResponse::Bytes(plaintext)));
-        assert_eq!(b.answer(&decrypt(&with, vec![8])), Ok(KmsResponse::InvalidCiphertext));
-        assert_eq!(other_region.answer(&decrypt(&with, vec![7])), Err(VaultError::InvalidMaterial));
+        assert_eq!(b.execute(&decrypt(&with, vec![7])), Ok(KmsResponse::Bytes(plaintext)));
+        assert_eq!(b.execute(&decrypt(&with, vec![8])), Ok(KmsResponse::InvalidCiphertext));
+        assert_eq!(other_region.execute(&decrypt(&with, vec![7])), Err(VaultError::InvalidMaterial));
         // The material is rejected under another key's name, even while it is cached.
         let renamed = Material { key: [2; 16], ..with.clone() };
-        assert_eq!(b.answer(&decrypt(&renamed, vec![7])), Err(VaultError::InvalidMaterial));
+        assert_eq!(b.execute(&decrypt(&renamed, vec![7])), Err(VaultError::InvalidMaterial));
         let unknown = Material { sealed: vec![0; 60], ..with };
-        assert_eq!(b.answer(&decrypt(&unknown, vec![7])), Err(VaultError::InvalidMaterial));
+        assert_eq!(b.execute(&decrypt(&unknown, vec![7])), Err(VaultError::InvalidMaterial));
     }
 
     #[test]
@@ -229,15 +229,15 @@ mod tests {
         let vault = vault(1);
         let with = generate_material(&vault, KeySpec::SymmetricDefault);
         let request = KmsRequest::DataKey { with: with.clone(), bytes: 32, context: vec![] };
-        let Ok(KmsResponse::DataKey { plain, sealed }) = vault.answer(&request) else { panic!("no data key") };
+        let Ok(KmsResponse::DataKey { plain, sealed }) = vault.execute(&request) else { panic!("no data key") };
         let algorithm = Algorithm::SymmetricDefault;
         let decrypt = KmsRequest::Decrypt { with: with.clone(), algorithm, ciphertext: sealed, context: vec![] };
-        assert_eq!((plain.0.len(), vault.answer(&decrypt)), (32, Ok(KmsResponse::Bytes(plain))));
+        assert_eq!((plain.0.len(), vault.execute(&decrypt)), (32, Ok(KmsResponse::Bytes(plain))));
         let too_long = KmsRequest::DataKey { with, bytes: 1_025, context: vec![] };
-        assert_eq!(vault.answer(&too_long), Err(VaultError::Unsuitable));
+        assert_eq!(vault.execute(&too_long), Err(VaultError::Unsuitable));
         let hmac = generate_material(&vault, KeySpec::Hmac256);
         assert_eq!(
-            vault.answer(&KmsRequest::DataKey { with: hmac, bytes: 32, context: vec![] }),
+            vault.execute(&KmsRequest::DataKey { with: hmac, bytes: 32, context: vec![] }),
             Err(VaultError::Unsuitable)
         );
     }
