@@ -7,6 +7,7 @@
 mod callers;
 mod config;
 pub mod disk;
+mod open_files;
 mod pages;
 mod process;
 mod shutdown;
@@ -15,6 +16,7 @@ pub mod telemetry;
 
 pub use callers::Callers;
 pub use config::Common;
+pub use open_files::raise_open_files_limit;
 pub use pages::{Pages, Readiness};
 pub use shutdown::Shutdown;
 pub use source::{ConfigError, Named, Setting, Source};

@@ -260,7 +260,7 @@ mod tests {
             slots: slots.to_vec(),
             has_open_slots: false,
         };
-        let view = [node("me", &[(0, 3)]), node("former", &[(4, 5)])];
+        let view = [node("me", &[(0, 3)]), node("previous", &[(4, 5)])];
         assert_eq!(missing(&[(2, 6)], &view), [4, 5, 6]);
     }
 

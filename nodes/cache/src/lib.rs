@@ -14,6 +14,7 @@ mod error;
 mod handler;
 mod installed;
 mod lease;
+mod limits;
 mod member;
 mod memcached;
 mod metrics;

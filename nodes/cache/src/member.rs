@@ -224,7 +224,7 @@ impl Member {
             tls: record.uses_tls.then(|| self.host.certificate.clone()),
         });
         let task = match record.engine {
-            Engine::Redis => tokio::spawn(proxy.clone().serve(listener, self.host.connections_max)),
+            Engine::Redis => tokio::spawn(proxy.clone().serve(listener, self.host.limits.for_server(Engine::Redis))),
             Engine::Memcached => {
                 let (host, id) = (self.host.clone(), self.key.0.clone());
                 tokio::spawn(memcached::serve(proxy.clone(), listener, host, id))

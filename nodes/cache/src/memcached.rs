@@ -1,27 +1,26 @@
 //! memcached's arguments, and a proxy that adds ElastiCache's Auto Discovery command, which lists a cluster's nodes.
 
 use crate::node::Host;
-use crate::proxy::{Fence, Proxy};
-use breakwater_cache_contract::servers::{CacheRecord, Published};
-use breakwater_net::Listener;
+use crate::proxy::{Fence, Proxy, accept_clients};
+use breakwater_cache_contract::servers::{CacheRecord, Engine, Published};
+use breakwater_net::{Listener, Stream};
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::Mutex;
 
 pub const SOCKET: &str = "memcached.sock";
 const BUFFER_BYTES: usize = 16 << 10;
 /// Longer command lines are passed through without inspection.
 const LINE_BYTES_MAX: usize = 8 << 10;
-const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// The first byte of the binary protocol.
 const BINARY: u8 = 0x80;
 const DISCOVERY_COMMANDS: [&[u8]; 2] = [b"config get cluster", b"get AmazonElastiCache:cluster"];
 
-pub fn arguments(record: &CacheRecord) -> Vec<String> {
+pub fn arguments(record: &CacheRecord, connections_max: usize) -> Vec<String> {
     let megabytes = (record.memory_bytes >> 20).max(1).to_string();
     let mut arguments: Vec<String> =
         ["-s", SOCKET, "-a", "0700", "-U", "0", "-m", &megabytes].map(str::to_owned).to_vec();
+    arguments.extend(["-c".to_owned(), connections_max.to_string()]);
     for (name, value) in &record.settings {
         match (name.as_str(), value.as_str()) {
             ("max_item_size", value) => arguments.extend(["-I".to_owned(), value.to_owned()]),
@@ -146,30 +145,23 @@ fn nodes(record: &CacheRecord, published: &Published) -> Vec<u8> {
     format!("CONFIG cluster 0 {}\r\n{text}\r\nEND\r\n", text.len()).into_bytes()
 }
 
-/// As [`Proxy::serve`], for clients that may ask for the cluster's nodes.
+/// Like [`Proxy::serve`], but also responds to Auto Discovery commands.
 pub async fn serve(proxy: Arc<Proxy>, listener: Listener, host: Arc<Host>, id: String) {
-    let permits = Arc::new(Semaphore::new(host.connections_max));
-    loop {
-        let Ok(place) = permits.clone().acquire_owned().await else { return };
-        let Ok((client, _)) = listener.accept().await else {
-            tokio::time::sleep(RETRY_DELAY).await;
-            continue;
-        };
-        let (proxy, host, id) = (proxy.clone(), host.clone(), id.clone());
-        tokio::spawn(async move {
-            let _place = place;
-            let Some((fence, server)) = proxy.server().await else { return };
-            let discovery_response = || {
-                let record = host.caches.get(&id).ok().flatten().map(|(_, record)| record);
-                record.map(|record| nodes(&record, &host.published)).unwrap_or_default()
-            };
-            if proxy.tls.is_none() {
-                return relay(client, server, &fence, discovery_response).await;
-            }
-            if let Some(client) = proxy.accept_tls(client).await {
-                relay(client, server, &fence, discovery_response).await;
-            }
-        });
+    let limit = host.limits.for_server(Engine::Memcached);
+    accept_clients(listener, limit, |client| serve_client(proxy.clone(), client, host.clone(), id.clone())).await;
+}
+
+async fn serve_client(proxy: Arc<Proxy>, client: Stream, host: Arc<Host>, id: String) {
+    let Some((fence, server)) = proxy.server().await else { return };
+    let discovery_response = || {
+        let record = host.caches.get(&id).ok().flatten().map(|(_, record)| record);
+        record.map(|record| nodes(&record, &host.published)).unwrap_or_default()
+    };
+    if proxy.tls.is_none() {
+        return relay(client, server, &fence, discovery_response).await;
+    }
+    if let Some(client) = proxy.accept_tls(client).await {
+        relay(client, server, &fence, discovery_response).await;
     }
 }
 

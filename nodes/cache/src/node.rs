@@ -4,6 +4,7 @@ use crate::copies;
 use crate::handler::EnginesHandler;
 use crate::installed::Installed;
 use crate::lease::GrantedLeases;
+use crate::limits::ConnectionLimits;
 use crate::member::{self, Key};
 use crate::metrics::{self, MetricValues, ServerMetrics};
 use crate::proxy::Fence;
@@ -14,7 +15,7 @@ use breakwater_cache_contract::copies::{COPIES, CopyRecord};
 use breakwater_cache_contract::servers::{CACHES, CacheRecord, Published, Report};
 use breakwater_identity::Credentials;
 use breakwater_metrics::{MetricSender, Minute, publish};
-use breakwater_node::{Pages, Shutdown};
+use breakwater_node::{Pages, Shutdown, raise_open_files_limit};
 use breakwater_supervisor::{Peers, Records, supervise_all};
 use breakwater_transport::Kind;
 use breakwater_types::{NodeKind, NodeName};
@@ -52,7 +53,7 @@ pub struct Host {
     pub log: PathBuf,
     pub engines: Arc<Installed>,
     pub certificate: Arc<Credentials>,
-    pub connections_max: usize,
+    pub limits: ConnectionLimits,
     pub published: Published,
     pub reports: Mutex<BTreeMap<Key, Report>>,
     pub primaries: Mutex<BTreeMap<Key, ActivePrimary>>,
@@ -114,7 +115,11 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
         log: common.run_dir.with_file_name("log"),
         engines: Installed::start(settings.programs.clone()),
         certificate: joining.certificate.clone(),
-        connections_max: settings.connections_max,
+        limits: ConnectionLimits::new(
+            settings.redis_connections_max,
+            settings.memcached_connections_max,
+            raise_open_files_limit(),
+        ),
         published: settings.published,
         reports: Mutex::default(),
         primaries: Mutex::default(),

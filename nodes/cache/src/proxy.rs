@@ -6,6 +6,7 @@
 //! Unencrypted connections are handed over to Redis, which checks a [`LeaseFile`] before each read and write. All other
 //! connections are proxied here.
 
+use crate::limits::ServerLimit;
 use crate::server::{dial, receiver_name};
 use breakwater_handover::{ConnectionReceiver, Lease, send_connection};
 use breakwater_identity::Credentials;
@@ -20,7 +21,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::UnixStream;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -152,25 +153,13 @@ impl Proxy {
     }
 
     /// Accepts connections until the future is dropped.
-    pub async fn serve(self: Arc<Self>, listener: Listener, connections_max: usize) {
-        let permits = Arc::new(Semaphore::new(connections_max));
-        let acceptor = Acceptor::new(listener);
-        loop {
-            let Ok(permit) = permits.clone().acquire_owned().await else { return };
-            match acceptor.next().await {
-                Ok((client, lifeline)) => {
-                    let (proxy, address) = (self.clone(), acceptor.address);
-                    tokio::spawn(async move {
-                        proxy.serve_client(client, address).await;
-                        drop((permit, lifeline));
-                    });
-                }
-                Err(e) => {
-                    tracing::warn!(error = %e, "failed to accept connection, will retry");
-                    tokio::time::sleep(RETRY_DELAY).await;
-                }
-            }
-        }
+    pub async fn serve(self: Arc<Self>, listener: Listener, limit: ServerLimit) {
+        let address = listener.local_addr().ok();
+        accept_clients(listener, limit, |client| {
+            let proxy = self.clone();
+            async move { proxy.serve_client(client, address).await }
+        })
+        .await;
     }
 
     async fn wait_for_open_fence(&self) -> Option<Arc<Fence>> {
@@ -188,7 +177,21 @@ impl Proxy {
     /// Connects to the server once it accepts clients.
     pub async fn server(&self) -> Option<(Arc<Fence>, UnixStream)> {
         let fence = self.wait_for_open_fence().await?;
-        Some((fence, dial(&self.folder, self.socket).await.ok()?))
+        Some((fence, self.connect().await?))
+    }
+
+    /// Connects to the server's socket. Unlike TCP, a Unix socket fails immediately while its backlog is full, as in a
+    /// burst of new clients.
+    async fn connect(&self) -> Option<UnixStream> {
+        let deadline = Instant::now() + SERVER_WAIT_TIMEOUT;
+        loop {
+            match dial(&self.folder, self.socket).await {
+                Err(e) if e.kind() == std::io::ErrorKind::WouldBlock && Instant::now() < deadline => {
+                    tokio::time::sleep(RETRY_DELAY).await
+                }
+                result => return result.ok(),
+            }
+        }
     }
 
     pub async fn accept_tls(&self, client: Stream) -> Option<TlsStream<Stream>> {
@@ -199,7 +202,7 @@ impl Proxy {
     async fn serve_client(&self, client: Stream, address: Option<SocketAddr>) {
         let Some(fence) = self.wait_for_open_fence().await else { return };
         let Some(client) = self.hand_over(client, address, &fence).await else { return };
-        let Ok(server) = dial(&self.folder, self.socket).await else { return };
+        let Some(server) = self.connect().await else { return };
         if self.tls.is_none() {
             return copy_both(client, server, &fence).await;
         }
@@ -226,10 +229,32 @@ impl Proxy {
     }
 }
 
+/// Runs `serve` in a task for each client, until the future is dropped.
+pub async fn accept_clients<F>(listener: Listener, limit: ServerLimit, serve: impl Fn(Stream) -> F)
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let acceptor = Acceptor::new(listener);
+    while let Some(permits) = limit.acquire().await {
+        match acceptor.next().await {
+            Ok((client, lifeline)) => {
+                let serving = serve(client);
+                tokio::spawn(async move {
+                    serving.await;
+                    drop((permits, lifeline));
+                });
+            }
+            Err(e) => {
+                tracing::warn!(error = %e, "failed to accept connection, will retry");
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+        }
+    }
+}
+
 /// Accepts connections from clients, and receives those that other nodes on this host hand over.
 struct Acceptor {
     listener: Listener,
-    address: Option<SocketAddr>,
     receiver: Option<ConnectionReceiver>,
 }
 
@@ -244,7 +269,7 @@ impl Acceptor {
                 )
                 .ok()
         });
-        Acceptor { listener, address, receiver }
+        Acceptor { listener, receiver }
     }
 
     /// Returns the next connection, with its lifeline if it was handed over. Dropping the lifeline notifies the sender.

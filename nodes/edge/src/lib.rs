@@ -17,6 +17,12 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+const CONNECTIONS_MAX: usize = 4_096;
+/// This is enough for two memcached nodes at AWS's limit of 65,000 clients each.
+const DATABASE_CONNECTIONS_MAX: usize = 1 << 17;
+/// The client's socket, and the server's socket or the lifeline.
+const FILES_PER_CONNECTION: usize = 2;
+
 struct Ports {
     front: SocketAddr,
     dynamodb: SocketAddr,
@@ -26,11 +32,15 @@ struct Ports {
     fronts: Vec<Named>,
     dynamos: Vec<Named>,
     connections_max: usize,
+    database_connections_max: usize,
     first_byte_ms: u64,
 }
 
 fn read(source: &mut Source) -> (Common, Ports) {
     let common = Common::read(source);
+    let connections_max = source.or("connections_max", CONNECTIONS_MAX, "maximum number of open connections per port");
+    // A configured `connections_max` also applies to databases, as it did before they had their own setting.
+    let database_default = if connections_max == CONNECTIONS_MAX { DATABASE_CONNECTIONS_MAX } else { connections_max };
     let ports = Ports {
         front: source.required("front", "where the region's AWS endpoint is published"),
         dynamodb: source.required("dynamodb", "where the DynamoDB endpoint of the data nodes is published"),
@@ -39,7 +49,12 @@ fn read(source: &mut Source) -> (Common, Ports) {
         controls: source.or("controls", vec![], "status pages of control nodes, polled for database routes"),
         fronts: source.required("fronts", "front doors of control nodes"),
         dynamos: source.required("dynamos", "front doors of dynamo nodes"),
-        connections_max: source.or("connections_max", 4_096, "maximum number of open connections per port"),
+        connections_max,
+        database_connections_max: source.or(
+            "database_connections_max",
+            database_default,
+            "maximum number of open connections to all databases and caches",
+        ),
         first_byte_ms: source.or("first_byte_ms", 10_000, "milliseconds to wait for a client's first byte"),
     };
     (common, ports)
@@ -59,6 +74,7 @@ pub fn main() -> ExitCode {
         if common.address.is_loopback() {
             breakwater_net::set_source(common.address);
         }
+        let open_files = breakwater_node::raise_open_files_limit();
         let metrics = Metrics::default();
         pages.register(|registry| metrics.register(registry));
         let mut backends = Vec::new();
@@ -77,7 +93,9 @@ pub fn main() -> ExitCode {
             forwarding.spawn(Arc::new(forwarder).run(listener));
         }
         if let Some(address) = ports.databases {
-            let (open_max, stopping) = (ports.connections_max, stopping.clone());
+            // A quarter of the open files is reserved for the AWS endpoints.
+            let open_max = ports.database_connections_max.min(open_files / 4 * 3 / FILES_PER_CONNECTION);
+            let stopping = stopping.clone();
             tokio::spawn(Databases { address, controls: ports.controls, open_max, stopping }.run());
         }
         pages.set_status({

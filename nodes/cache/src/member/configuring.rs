@@ -130,7 +130,8 @@ impl Member {
         }
         let programs = self.host.engines.programs(Engine::Memcached)?;
         programs.chown(&self.folder)?;
-        let (arguments, log) = (|_: &str| memcached::arguments(record), self.log_file());
+        let (arguments, log) =
+            (|_: &str| memcached::arguments(record, self.host.limits.memcached_connections()), self.log_file());
         match Server::start(&programs, &self.folder, "memcached", arguments, memcached::SOCKET, &log).await {
             Ok(server) => {
                 self.server = Some(server);
