@@ -1,4 +1,4 @@
-//! Recovery from a full disk: a node whose storage has failed exits, its agent restarts it, and it waits for free space.
+//! Recovery from a full disk: a node whose storage has failed exits, is restarted by its agent, and waits for space.
 //!
 //! Until then its peers treat it like any node that is down, and its pages report the reason.
 
