@@ -36,6 +36,8 @@ pub struct Tagging {
     pub returns_tags: bool,
     /// The service's own spelling of `aws:ResourceTag/${TagKey}`, as `ssm:resourceTag/${TagKey}`.
     pub condition_key: Option<&'static str>,
+    /// The service's own spelling of `aws:RequestTag/${TagKey}`, as `rds:req-tag/${TagKey}`.
+    pub request_key: Option<&'static str>,
     pub tags_max: usize,
     /// The error code for more tags than that, if it isn't [`Api::invalid`].
     pub too_many_code: Option<&'static str>,
@@ -50,6 +52,7 @@ impl Tagging {
         is_map: false,
         returns_tags: false,
         condition_key: None,
+        request_key: None,
         tags_max: 50,
         too_many_code: None,
     };

@@ -31,6 +31,11 @@ pub trait Tagged: Record {
     fn principal_ids(&self) -> PrincipalIds {
         PrincipalIds::new()
     }
+
+    /// The values of [`ResourceKind::attribute_keys`].
+    fn attributes(&self) -> Vec<(&'static str, String)> {
+        Vec::new()
+    }
 }
 
 pub(crate) type EditTags<'e> = &'e (dyn Fn(&mut Tags) -> Result<(), AwsError> + Sync);
@@ -41,6 +46,7 @@ pub(crate) struct TagsAndPolicy {
     pub tags: Tags,
     pub policy: Option<String>,
     pub principal_ids: PrincipalIds,
+    pub attributes: Vec<(&'static str, String)>,
 }
 
 /// Reads and changes the tags in a stored record without naming its type.
@@ -68,6 +74,10 @@ pub struct ResourceKind {
     pub not_found: fn(&str) -> AwsError,
     pub already_exists: fn(&str) -> AwsError,
     pub tag_access: Option<TagAccess>,
+    /// Replaces [`crate::Tagging::condition_key`] if each kind has its own, as `rds:db-tag/${TagKey}`.
+    pub tag_key: Option<&'static str>,
+    /// Condition keys that describe the stored resource, as `rds:DatabaseClass`. An operation may override them.
+    pub attribute_keys: &'static [&'static str],
 }
 
 impl PartialEq for ResourceKind {
@@ -89,6 +99,8 @@ impl ResourceKind {
                 AwsError::client("ResourceAlreadyExistsException", format!("{name} already exists."))
             },
             tag_access: None,
+            tag_key: None,
+            attribute_keys: &[],
         }
     }
 
@@ -133,7 +145,7 @@ pub fn name_in(name_or_arn: &str) -> &str {
 fn read_tags<R: Tagged>(stored: &[u8]) -> Result<TagsAndPolicy, AwsError> {
     let mut record: R = from_stored(stored).map_err(AwsError::internal)?;
     let (policy, principal_ids) = (record.policy().map(str::to_owned), record.principal_ids());
-    Ok(TagsAndPolicy { policy, principal_ids, tags: std::mem::take(record.tags()) })
+    Ok(TagsAndPolicy { policy, principal_ids, attributes: record.attributes(), tags: std::mem::take(record.tags()) })
 }
 
 fn edit_tags<R: Tagged>(key: Vec<u8>, stored: &[u8], edit: EditTags<'_>) -> Result<(Op, Tags), AwsError> {

@@ -3,7 +3,7 @@
 //! An operation names its resources. The kit loads their tags and policies before authorization, sets the condition keys of
 //! tags, and requires the tagging action from a caller who creates something with tags.
 
-mod names;
+pub mod names;
 pub mod tagging;
 
 use crate::context::ServiceContext;
@@ -40,6 +40,8 @@ pub trait ResourceOperation: 'static {
     const ACCESS: Access;
     /// None if the operation acts on no particular resource: policies then name `*`.
     const KIND: Option<ResourceKind>;
+    /// The further kinds that [`Self::resources`] returns, if they have condition keys of their own.
+    const OTHER_KINDS: &'static [ResourceKind] = &[];
     /// The IAM action without the service's prefix.
     const ACTION: &'static str = Self::NAME;
     const PLANE: Plane = Plane::Control;
@@ -99,6 +101,8 @@ pub const fn resource_entry<T: ResourceOperation>() -> OperationEntry<T::Context
 struct Target {
     arn: Arn,
     tags: Tags,
+    tag_key: Option<&'static str>,
+    attributes: Vec<(&'static str, String)>,
     policy: Option<ResourcePolicy>,
 }
 
@@ -116,7 +120,7 @@ async fn load(store: &Store<'_>, call: &Call, kind: ResourceKind, key: &[u8], ar
         stored = (access.read)(&entry.value)?;
     }
     let policy = stored.policy.and_then(|document| for_authorization(&document, &stored.principal_ids));
-    Ok(Target { arn, tags: stored.tags, policy })
+    Ok(Target { arn, tags: stored.tags, tag_key: kind.tag_key, attributes: stored.attributes, policy })
 }
 
 /// Compiled once for each service, not for each operation.
@@ -135,7 +139,13 @@ async fn targets<C: ServiceContext>(
         targets.push(load(&ctx.store(), call, kind, &location.key, location.arn).await?);
     }
     if targets.is_empty() {
-        targets.push(Target { arn: Arn::any(), tags: Tags::new(), policy: None });
+        targets.push(Target {
+            arn: Arn::any(),
+            tags: Tags::new(),
+            tag_key: None,
+            attributes: Vec::new(),
+            policy: None,
+        });
     }
     Ok(targets)
 }
@@ -161,11 +171,15 @@ impl<T: ResourceOperation> Adapter<T> {
     const NEEDS_TAGGING_ACTION: bool = Self::ADDS_TAGS && !matches!(T::ACCESS, Access::Tagging);
     const IS_TAGGED: bool = matches!(T::KIND, Some(ResourceKind { tag_access: Some(_), .. }));
     const OWN_TAG_KEY: &'static Option<&'static str> = &T::Context::API.tagging.condition_key;
+    const OWN_REQUEST_KEY: &'static Option<&'static str> = &T::Context::API.tagging.request_key;
     const KEYS: &'static Names = &Names::EMPTY
         .with_if(Self::ADDS_TAGS, &["aws:RequestTag/${TagKey}"])
         .with_if(Self::IS_TAGGED, &["aws:ResourceTag/${TagKey}"])
         .with_if(!matches!(T::TAGS, RequestTags::None), &["aws:TagKeys"])
         .with_if(Self::IS_TAGGED, Self::OWN_TAG_KEY.as_slice())
+        .with_if(Self::ADDS_TAGS, Self::OWN_REQUEST_KEY.as_slice())
+        .with_keys_of(T::KIND.as_slice())
+        .with_keys_of(T::OTHER_KINDS)
         .with_if(true, T::CONDITION_KEYS);
     const ACTIONS: &'static Names = &Names::EMPTY
         .with_if(Self::NEEDS_TAGGING_ACTION, &[Self::TAGGING_ACTION.as_str()])
@@ -173,7 +187,12 @@ impl<T: ResourceOperation> Adapter<T> {
 
     fn request_conditions(request: &T::Request, keys: &mut ConditionKeys) {
         match T::TAGS {
-            RequestTags::Adds(tags) => request_tags(keys, Some(tags(request))),
+            RequestTags::Adds(tags) => {
+                request_tags(keys, Some(tags(request)));
+                for (own_key, tag) in Self::OWN_REQUEST_KEY.iter().cycle().zip(tags(request)) {
+                    keys.set(own_key.replace("${TagKey}", &tag.key), tag.value.as_str());
+                }
+            }
             RequestTags::Removes(names) if !names(request).is_empty() => {
                 keys.set_many("aws:TagKeys", names(request).to_vec());
             }
@@ -184,8 +203,11 @@ impl<T: ResourceOperation> Adapter<T> {
 
     fn part<'r>(action: &'static str, request: &'r T::Request, target: &'r Target) -> Part<'r> {
         let conditions = Box::new(|keys: &mut ConditionKeys| {
+            for (key, value) in &target.attributes {
+                keys.set(*key, value.as_str());
+            }
             Self::request_conditions(request, keys);
-            resource_tags(keys, &target.tags, *Self::OWN_TAG_KEY);
+            resource_tags(keys, &target.tags, target.tag_key.or(*Self::OWN_TAG_KEY));
         });
         Part { action, resource: target.arn.clone(), conditions, policy: target.policy.clone(), owner: None }
     }

@@ -1,5 +1,7 @@
 //! Joins names at compile time, so that an operation's action and condition keys follow from its declaration.
 
+use crate::resource_kind::ResourceKind;
+
 const ACTION_BYTES_MAX: usize = 96;
 const NAMES_MAX: usize = 32;
 
@@ -37,10 +39,34 @@ pub struct Names {
 impl Names {
     pub const EMPTY: Names = Names { names: [""; NAMES_MAX], len: 0 };
 
-    pub const fn with_if(mut self, applies: bool, names: &[&'static str]) -> Names {
-        if applies {
-            self.names.split_at_mut(self.len).1.split_at_mut(names.len()).0.copy_from_slice(names);
-            self.len += names.len();
+    /// Condition keys and actions ignore case.
+    const fn contains(&self, name: &str) -> bool {
+        let mut names = self.as_slice();
+        while let [first, rest @ ..] = names {
+            if first.eq_ignore_ascii_case(name) {
+                return true;
+            }
+            names = rest;
+        }
+        false
+    }
+
+    /// Adds the names that aren't listed yet.
+    pub const fn with_if(mut self, applies: bool, mut names: &[&'static str]) -> Names {
+        while let [name, rest @ ..] = names {
+            if applies && !self.contains(name) {
+                self.names[self.len] = *name;
+                self.len += 1;
+            }
+            names = rest;
+        }
+        self
+    }
+
+    pub const fn with_keys_of(mut self, mut kinds: &[ResourceKind]) -> Names {
+        while let [kind, rest @ ..] = kinds {
+            self = self.with_if(true, kind.tag_key.as_slice()).with_if(true, kind.attribute_keys);
+            kinds = rest;
         }
         self
     }

@@ -52,6 +52,7 @@ impl<C: ServiceContext> ResourceOperation for AddTags<C> {
     const NAME: &'static str = C::API.tagging.add;
     const ACCESS: Access = Access::Tagging;
     const KIND: Option<ResourceKind> = Some(C::TAGGED_KINDS[0]);
+    const OTHER_KINDS: &'static [ResourceKind] = C::TAGGED_KINDS;
     const TAGS: RequestTags<AddRequest> = RequestTags::Adds(|request| &request.tags);
 
     fn resources(request: &AddRequest) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
@@ -79,6 +80,7 @@ impl<C: ServiceContext> ResourceOperation for RemoveTags<C> {
     const NAME: &'static str = C::API.tagging.remove;
     const ACCESS: Access = Access::Tagging;
     const KIND: Option<ResourceKind> = Some(C::TAGGED_KINDS[0]);
+    const OTHER_KINDS: &'static [ResourceKind] = C::TAGGED_KINDS;
     const TAGS: RequestTags<RemoveRequest> = RequestTags::Removes(|request| &request.tag_keys);
 
     fn resources(request: &RemoveRequest) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
@@ -111,6 +113,7 @@ impl<C: ServiceContext> ResourceOperation for ListTags<C> {
     const NAME: &'static str = C::API.tagging.list;
     const ACCESS: Access = Access::Read;
     const KIND: Option<ResourceKind> = Some(C::TAGGED_KINDS[0]);
+    const OTHER_KINDS: &'static [ResourceKind] = C::TAGGED_KINDS;
 
     fn resources(request: &ListRequest) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
         Ok(vec![(C::kind_of(&request.resource_arn)?, &request.resource_arn)])
