@@ -17,7 +17,7 @@ use crate::metrics::Metrics;
 use crate::mount::{Described, Mounted};
 use crate::mounts::{Asked, Mounts};
 use crate::objects;
-use crate::relay::{self, Relay, Relayed, RelayedAnswer};
+use crate::relay::{self, Relay, RelayedRequest, RelayedResponse};
 use breakwater_aws::arn::Arn;
 use breakwater_aws::audit::{self, Pending, Recorder};
 use breakwater_aws::authorize::{About, Authorizer};
@@ -278,7 +278,7 @@ impl Front {
 
     /// Answers a request that another front door of the region got.
     #[boxed]
-    pub async fn serve_relayed(self: Arc<Self>, request: Relayed) -> Option<RelayedAnswer> {
+    pub async fn serve_relayed(self: Arc<Self>, request: RelayedRequest) -> Option<RelayedResponse> {
         let connection = Connection::new();
         if let Some(tls) = request.tls() {
             // Fails only if it were set already.
@@ -287,11 +287,11 @@ impl Front {
         let source = request.source;
         let (parts, body) = request.into_parts()?;
         let response = self.respond(&parts, Sent::Whole(body), source, &connection).await.ok()?;
-        if let Some(answer) = RelayedAnswer::new(response, relay::OBJECT_BYTES_MAX).await {
+        if let Some(answer) = RelayedResponse::new(response, relay::OBJECT_BYTES_MAX).await {
             return Some(answer);
         }
         let refusal = answer::not_served(&RequestId::random(), &parts.headers, objects::SERVICE, relay::TOO_LARGE);
-        RelayedAnswer::new(refusal, relay::OBJECT_BYTES_MAX).await
+        RelayedResponse::new(refusal, relay::OBJECT_BYTES_MAX).await
     }
 
     async fn respond(
@@ -326,7 +326,14 @@ impl Front {
     }
 
     /// Hands a request on to the front door that has its service.
-    async fn relay(&self, relay: &dyn Relay, request: Relayed, room: Room, format: Format, id: &RequestId) -> Answer {
+    async fn relay(
+        &self,
+        relay: &dyn Relay,
+        request: RelayedRequest,
+        room: Room,
+        format: Format,
+        id: &RequestId,
+    ) -> Answer {
         let deadline = Instant::now() + self.limits.request_deadline;
         let answered = relay.relay(request, deadline).await;
         drop(room);
@@ -411,7 +418,7 @@ impl Front {
         connection.enter(Phase::Busy);
         if let Some(relay) = relay {
             let format = answer::format(&parts.headers, body.is_empty(), true).unwrap_or(Format::Xml);
-            let request = Relayed::new(parts, sent, source, connection.tls.get());
+            let request = RelayedRequest::new(parts, sent, source, connection.tls.get());
             return Ok(self.relay(relay, request, room, format, &request_id).await);
         }
         let format = match query {

@@ -29,6 +29,6 @@ pub use addresses::Addresses;
 pub use connection::{BoxError, RouteBody};
 pub use front::{Front, FrontBuilder, HEALTH_PATH, Origin, Route};
 pub use limits::Limits;
-pub use relay::{Relay, Relayed, RelayedAnswer};
+pub use relay::{Relay, RelayedRequest, RelayedResponse};
 pub use server::Server;
 pub use unchecked::UNCHECKED;

@@ -21,7 +21,7 @@ type Headers = Vec<(String, Bytes)>;
 
 /// A wire type, never stored.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Relayed {
+pub struct RelayedRequest {
     method: String,
     uri: String,
     headers: Headers,
@@ -33,7 +33,7 @@ pub struct Relayed {
 
 /// A wire type, never stored.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct RelayedAnswer {
+pub struct RelayedResponse {
     status: u16,
     headers: Headers,
     body: Bytes,
@@ -41,7 +41,11 @@ pub struct RelayedAnswer {
 
 /// The way to the other front doors.
 pub trait Relay: Send + Sync + 'static {
-    fn relay(&self, request: Relayed, deadline: Instant) -> BoxFuture<'static, Result<RelayedAnswer, AwsError>>;
+    fn relay(
+        &self,
+        request: RelayedRequest,
+        deadline: Instant,
+    ) -> BoxFuture<'static, Result<RelayedResponse, AwsError>>;
 }
 
 fn told(headers: &HeaderMap) -> Headers {
@@ -57,9 +61,9 @@ fn heard(headers: Headers) -> Option<HeaderMap> {
     headers.into_iter().map(heard).collect()
 }
 
-impl Relayed {
+impl RelayedRequest {
     pub(crate) fn new(parts: &Parts, body: Bytes, source: SocketAddr, tls: Option<&Tls>) -> Self {
-        Relayed {
+        RelayedRequest {
             method: parts.method.to_string(),
             uri: parts.uri.to_string(),
             headers: told(&parts.headers),
@@ -81,12 +85,12 @@ impl Relayed {
     }
 }
 
-impl RelayedAnswer {
+impl RelayedResponse {
     /// None where the body is too long, or ends early.
     pub(crate) async fn new(response: Response<AnswerBody>, bytes_max: usize) -> Option<Self> {
         let (parts, body) = response.into_parts();
         let body = Limited::new(body, bytes_max).collect().await.ok()?.to_bytes();
-        Some(RelayedAnswer { status: parts.status.as_u16(), headers: told(&parts.headers), body })
+        Some(RelayedResponse { status: parts.status.as_u16(), headers: told(&parts.headers), body })
     }
 
     /// None where it is no HTTP.

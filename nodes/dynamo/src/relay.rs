@@ -1,7 +1,7 @@
 //! Relays requests for the control nodes' services, so that clients can use this node's port for every service.
 
 use breakwater_aws::AwsError;
-use breakwater_front::{Relay, Relayed, RelayedAnswer};
+use breakwater_front::{Relay, RelayedRequest, RelayedResponse};
 use breakwater_transport::{CallError, Kind, Refusal, Transport};
 use breakwater_types::NodeName;
 use bytes::Bytes;
@@ -20,7 +20,7 @@ async fn call_first_available(
     nodes: &[NodeName],
     request: Bytes,
     deadline: Instant,
-) -> Result<RelayedAnswer, AwsError> {
+) -> Result<RelayedResponse, AwsError> {
     let mut reason = "no control node is known".to_owned();
     for node in nodes {
         match transport.call(node, Kind::Front, 0, request.clone(), deadline).await {
@@ -35,7 +35,11 @@ async fn call_first_available(
 }
 
 impl Relay for ToControlNodes {
-    fn relay(&self, request: Relayed, deadline: Instant) -> BoxFuture<'static, Result<RelayedAnswer, AwsError>> {
+    fn relay(
+        &self,
+        request: RelayedRequest,
+        deadline: Instant,
+    ) -> BoxFuture<'static, Result<RelayedResponse, AwsError>> {
         let (transport, nodes) = (self.transport.clone(), self.nodes.clone());
         Box::pin(async move {
             let request = postcard::to_allocvec(&request).map_err(AwsError::internal)?;
