@@ -197,7 +197,7 @@ impl Front {
                 headers: &signed.headers,
                 body: &sent,
             };
-            let SignedObject { principal, chunks } = front.verifier.verify_object(&request, &path)?;
+            let SignedObject { principal, chunks, .. } = front.verifier.verify_object(&request, &path)?;
             let (body, trailers) = match chunks {
                 Some(chunks) => chunks.read(&sent)?,
                 None => (sent, Vec::new()),
