@@ -113,9 +113,9 @@ def test_a_person_signs_in_enrols_mfa_and_makes_and_revokes_a_key(at, iam, perso
     at.press("Deactivate")
     assert [row[:2] for row in at.rows("#keys")] == [[key, "Inactive"]]
     until(lambda: [outcome(client.get_caller_identity) for _ in range(6)], lambda got: set(got) == {"InvalidClientTokenId"})
-    assert not at.driver.find_element(By.XPATH, "//button[.='Delete permanently']").is_displayed(), "it isn't asked before"
+    assert not at.driver.find_element(By.XPATH, "//button[.='Delete for good']").is_displayed(), "it isn't asked before"
     at.open_up("Delete")
-    at.press("Delete permanently")
+    at.press("Delete for good")
     assert at.notice == "The access key was deleted." and not at.driver.find_elements(By.ID, "keys")
     assert iam.list_access_keys(UserName=person)["AccessKeyMetadata"] == []
 
@@ -180,9 +180,9 @@ def test_what_is_of_nothing_or_cannot_be_looked_up_is_said_without_a_call(at, pe
         assert at.title == "Not found" and "There is no such page" in at.text("main"), page
         assert at.driver.title.startswith("Not found"), page
     for query, words in [
-        ("from=yesterday", "From must be a date such as 2026-11-24, not “yesterday”"),
+        ("from=yesterday", "From is a day such as 2026-11-24, which “yesterday” isn't"),
         ("to=2026-02-30", "“2026-02-30”"),
-        ("by=ReadOnly&value=maybe", "Read-only must be true or false"),
+        ("by=ReadOnly&value=maybe", "Read-only is true or false"),
         ("by=Color&value=red", "“Color”"),
     ]:
         at.open(f"events?{query}")
@@ -207,7 +207,7 @@ def test_one_goes_on_with_the_page_that_was_asked_for(at, person, account):
     assert at.title == "Events" and at.driver.current_url == f"{at.console}/{asked_for}"
     at.sign_out()
     at.open("users")
-    assert at.title == "Sign in" and at.notice == "Sign in to continue."
+    assert at.title == "Sign in" and at.notice == "Sign in to go on."
     for elsewhere in ("//evil.example", "https://evil.example/", "%5C%5Cevil.example", "../../", "sign-out", "users/../x"):
         at.sign_in(account, person, page=f"sign-in?next={elsewhere}")
         assert at.title == "Who am I" and at.driver.current_url == f"{at.console}/", elsewhere
@@ -220,11 +220,11 @@ def test_a_form_that_isnt_of_the_session_does_nothing(at, iam, person, account):
     field = "document.querySelector('form[action$=\"key/create\"] input[name=token]')"
     at.driver.execute_script(f"{field}.value = 'f'.repeat(32)")
     at.press("Create access key")
-    assert at.title == "Request rejected"
+    assert at.title == "Not done"
     at.open(f"user?name={person}")
     at.driver.execute_script(f"{field}.remove()")
     at.press("Create access key")
-    assert at.title == "Request rejected"
+    assert at.title == "Not done"
     # Another site's form, with the token even: on this host the browser sends the cookie along, from another it doesn't.
     at.open()
     token = at.driver.find_element(By.NAME, "token").get_property("value")
@@ -232,11 +232,11 @@ def test_a_form_that_isnt_of_the_session_does_nothing(at, iam, person, account):
         for host in ("127.0.0.1", "localhost"):
             at.driver.get(f"http://{host}:{port}/")
             at._leave(at.driver.find_element(By.TAG_NAME, "button").click)
-            assert at.title == "Request rejected" and "Another site sent this form" in at.driver.page_source
+            assert at.title == "Not done" and "Another site sent this form" in at.driver.page_source
     with another_site(f"{at.console}/sign-in", form="0" * 32, account=account, user=person, password=PASSWORD) as port:
         at.driver.get(f"http://localhost:{port}/")
         at._leave(at.driver.find_element(By.TAG_NAME, "button").click)
-        assert at.title == "Request rejected", "it would sign her in as somebody else"
+        assert at.title == "Not done", "it would sign her in as somebody else"
     assert iam.list_access_keys(UserName=person)["AccessKeyMetadata"] == []
     at.open()
     assert at.title == "Who am I"

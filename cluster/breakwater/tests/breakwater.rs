@@ -1,4 +1,4 @@
-//! Tests what `breakwater` starts and with which arguments, using shell scripts in place of `host-agent` and `docker`.
+//! `breakwater` with a shell script as `host-agent`, and one as `docker`: what it starts, and with what.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::PermissionsExt;
@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 
 struct Machine {
     dir: PathBuf,
-    /// Returns an offset whose published ports are free. The developer's own region may be using the default ones.
+    /// Of published ports that nobody has: a region of whoever runs the tests may be at the usual ones.
     offset: String,
 }
 
-/// The number of hosts in a region with default settings.
+/// Of a region with the usual settings.
 const HOSTS: usize = 19;
 
 fn free_offset() -> u16 {
@@ -25,7 +25,7 @@ fn write_program(path: &Path, body: &str) {
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
 }
 
-/// Killed when the test ends. `down` stops the processes that it started.
+/// Ended with the test; what it has started is ended by `down`.
 struct Running(Child);
 
 impl Drop for Running {
@@ -39,7 +39,7 @@ impl Machine {
     fn new(test: &str) -> Machine {
         let dir = std::env::temp_dir().join(format!("breakwater-launcher-{test}-{}", std::process::id()));
         std::fs::create_dir_all(dir.join("bin")).unwrap();
-        // The fake agent records how it was started beside its settings.
+        // Beside the folder of settings stands what the agent was started with.
         write_program(&dir.join("bin/host-agent"), "env > \"$(dirname \"$2\")/run/env\"\nexec sleep 600");
         write_program(&dir.join("bin/docker"), &format!("echo \"$@\" >> {}/docker.log", dir.display()));
         std::fs::copy(env!("CARGO_BIN_EXE_breakwater"), dir.join("bin/breakwater")).unwrap();
@@ -73,7 +73,7 @@ impl Machine {
         self.dir.join("regions").join(region).join("hosts").join(host)
     }
 
-    /// `up` never becomes ready with fake agents, so this waits only until all of them have been started.
+    /// `up` never gets ready with such agents: it is left waiting until all have been started.
     fn up(&self, change: impl FnOnce(&mut Command), region: &str) -> Running {
         let mut command = self.breakwater();
         command.args(["up", "--port-offset", &self.offset]).stdout(Stdio::null()).stderr(Stdio::null());
@@ -113,14 +113,14 @@ fn runs(pid: u32) -> bool {
 }
 
 #[test]
-fn down_stops_only_what_up_started() {
+fn down_ends_what_up_has_started_and_nothing_else() {
     let machine = Machine::new("down");
     let up = machine.up(|_| {}, "breakwater");
     let agents = machine.agents("breakwater");
     assert_eq!(agents.len(), HOSTS);
     assert!(agents.iter().all(|pid| runs(*pid)));
     drop(up);
-    // Simulate a reused pid: the number matches, but the start time doesn't.
+    // A pid that is used again: ours by number, not by the moment it was started.
     let mut bystander = Command::new("sleep").arg("600").spawn().unwrap();
     let file = machine.host("breakwater", "edge").join("run/node.pid");
     std::fs::write(file, format!("{} 1\n", bystander.id())).unwrap();
@@ -132,7 +132,7 @@ fn down_stops_only_what_up_started() {
     bystander.wait().unwrap();
 }
 
-/// Polls until there is a value.
+/// Looks until there is something.
 fn until<T>(seconds: u64, what: &str, look: impl Fn() -> Option<T>) -> T {
     let deadline = Instant::now() + Duration::from_secs(seconds);
     loop {
@@ -159,22 +159,21 @@ fn up_again_starts_only_what_was_killed_and_keeps_the_secrets() {
     let old = std::fs::read(&victim).unwrap();
     let _up = machine.up(|_| {}, "breakwater");
     until(5, "the killed host is started", || (std::fs::read(&victim).unwrap() != old).then_some(()));
-    let unchanged = machine.agents("breakwater").into_iter().filter(|pid| before.contains(pid)).count();
-    assert_eq!(unchanged, HOSTS - 1);
+    let kept = machine.agents("breakwater").into_iter().filter(|pid| before.contains(pid)).count();
+    assert_eq!(kept, HOSTS - 1);
     assert_eq!(std::fs::read(&credentials).unwrap(), secret);
 }
 
-/// If an agent is killed before it records its node's pid, the node must die too, or it would later compete for its
-/// files.
+/// The node's pid isn't noted yet when its agent is killed: it must not stay behind, and fight over its files later.
 #[test]
-fn killing_an_agent_also_kills_its_new_node() {
+fn a_kill_ends_what_the_agent_has_just_started_too() {
     let machine = Machine::new("group");
     let child =
         "sleep 600 & echo $! > \"$(dirname \"$2\")/run/child\"; env > \"$(dirname \"$2\")/run/env\"; exec sleep 600";
     write_program(&machine.dir.join("bin/host-agent"), child);
     let up = machine.up(|_| {}, "breakwater");
     drop(up);
-    // The agents have been started, but may not have got this far yet.
+    // Started, they may not have come so far yet.
     let child = |host: &str| -> u32 {
         let file = machine.host("breakwater", host).join("run/child");
         until(30, "it has a child", || std::fs::read_to_string(&file).ok()?.trim().parse().ok())
@@ -209,7 +208,7 @@ fn a_wiped_host_is_down_and_has_lost_its_data_but_not_its_identity() {
     assert!(!host.join("data").exists() && other.join("data/log/1").exists());
     assert_eq!(std::fs::read(host.join("identity/ca.pem")).unwrap(), identity);
     assert_eq!(machine.agents("breakwater").into_iter().filter(|pid| runs(*pid)).count(), HOSTS - 1);
-    // Repeat the command now that nothing is left.
+    // Once more, with nothing left.
     assert!(machine.run(&["chaos", "wipe", "dynamo-node-b1"]).status.success());
 }
 
@@ -217,15 +216,15 @@ fn a_wiped_host_is_down_and_has_lost_its_data_but_not_its_identity() {
 fn a_containers_disk_is_wiped_from_inside_a_container() {
     let machine = Machine::new("wiped-container");
     let log = machine.dir.join("docker.log");
-    let response = "case \"$*\" in ps*) echo 1;; *State.Running*) echo false;; *Config.Image*) echo the-image;; esac";
-    write_program(&machine.dir.join("bin/docker"), &format!("echo \"$@\" >> {}; {response}", log.display()));
+    let answer = "case \"$*\" in ps*) echo 1;; *State.Running*) echo false;; *Config.Image*) echo the-image;; esac";
+    write_program(&machine.dir.join("bin/docker"), &format!("echo \"$@\" >> {}; {answer}", log.display()));
     let done = machine.run(&["--docker", "chaos", "wipe", "dynamo-node-b1"]);
     assert!(done.status.success(), "{done:?}");
-    let calls = std::fs::read_to_string(&log).unwrap();
-    let run = calls.lines().find(|line| line.starts_with("run ")).unwrap();
+    let asked = std::fs::read_to_string(&log).unwrap();
+    let run = asked.lines().find(|line| line.starts_with("run ")).unwrap();
     assert!(run.contains("--volumes-from breakwater-dynamo-node-b1 ") && run.contains(" the-image "), "{run}");
     assert!(run.contains("rm -rf /var/lib/breakwater/data"), "{run}");
-    assert!(!calls.contains("kill"), "it wasn't running: {calls}");
+    assert!(!asked.contains("kill"), "it wasn't running: {asked}");
 }
 
 #[test]
@@ -262,17 +261,14 @@ fn an_unknown_target_is_refused_and_nothing_is_touched() {
 }
 
 #[test]
-fn a_region_that_was_never_started_is_reported_missing() {
+fn what_was_never_started_is_said_to_be_missing() {
     let machine = Machine::new("missing");
     for words in [&["status"][..], &["status", "--json"], &["chaos", "kill", "all"], &["down"], &["down", "--wipe"]] {
         let done = machine.run(words);
         assert_eq!(done.status.code(), Some(1), "{words:?}");
-        let error_text = String::from_utf8_lossy(&done.stderr).into_owned();
-        assert!(
-            error_text.contains("there is no region") && error_text.lines().count() == 1,
-            "{words:?}: {error_text}"
-        );
-        // The same holds if there is no container.
+        let said = String::from_utf8_lossy(&done.stderr).into_owned();
+        assert!(said.contains("there is no region") && said.lines().count() == 1, "{words:?}: {said}");
+        // The same where no container is.
         assert_eq!(machine.run(&[&["--docker"], words].concat()).status.code(), Some(1), "{words:?}");
     }
     let up = machine.run(&["--docker", "up"]);
@@ -280,7 +276,7 @@ fn a_region_that_was_never_started_is_reported_missing() {
 }
 
 #[test]
-fn status_shows_the_history_of_a_host() {
+fn the_story_of_a_host_is_in_its_status() {
     let machine = Machine::new("story");
     let up = machine.up(|_| {}, "breakwater");
     drop(up);
@@ -302,7 +298,7 @@ fn status_shows_the_history_of_a_host() {
 }
 
 #[test]
-fn status_tolerates_a_closed_pipe() {
+fn a_reader_of_status_may_go_away() {
     let machine = Machine::new("reader");
     let up = machine.up(|_| {}, "breakwater");
     drop(up);
@@ -310,9 +306,9 @@ fn status_tolerates_a_closed_pipe() {
     let mut status = status.args(["status", "--watch"]).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     drop(status.stdout.take());
     assert!(status.wait().unwrap().success());
-    let mut error_text = String::new();
-    std::io::Read::read_to_string(&mut status.stderr.take().unwrap(), &mut error_text).unwrap();
-    assert_eq!(error_text, "");
+    let mut said = String::new();
+    std::io::Read::read_to_string(&mut status.stderr.take().unwrap(), &mut said).unwrap();
+    assert_eq!(said, "");
 }
 
 #[test]
@@ -325,7 +321,7 @@ fn the_regions_name_in_the_environment_is_no_setting_of_its_nodes() {
         "other",
     );
     let environment = std::fs::read_to_string(machine.host("other", "edge").join("run/env")).unwrap();
-    // The message must not print the environment, which may hold the developer's secrets.
+    // The message must not show an environment: it may hold secrets of whoever runs the test.
     assert!(!environment.lines().any(|l| l.starts_with("BREAKWATER_NAME=")), "BREAKWATER_NAME is in it");
 }
 
@@ -349,17 +345,17 @@ fn a_wipe_of_containers_removes_their_data() {
     let root = machine.dir.join("regions/breakwater");
     std::fs::create_dir_all(&root).unwrap();
     let done = machine.run(&["--docker", "down", "--wipe"]);
-    let error_text = String::from_utf8_lossy(&done.stdout).into_owned();
-    assert!(error_text.contains("its data removed"), "{error_text}");
+    let said = String::from_utf8_lossy(&done.stdout).into_owned();
+    assert!(said.contains("its data removed"), "{said}");
     assert!(!root.exists());
 }
 
 #[test]
-fn up_continues_when_its_output_is_closed() {
+fn a_start_goes_on_though_nobody_reads_what_it_says() {
     let machine = Machine::new("up-reader");
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
-    // Returns once all agents have been started.
+    // Comes back once all agents have been started.
     let mut up = machine.up(
         |command| {
             command.stdout(writer);
@@ -370,20 +366,20 @@ fn up_continues_when_its_output_is_closed() {
 }
 
 #[test]
-fn a_port_in_use_is_reported_immediately() {
+fn a_port_that_somebody_else_has_is_told_at_once() {
     let machine = Machine::new("port");
     let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let port = taken.local_addr().unwrap().port();
     let done = machine.run(&["up", "--port-offset", &(port - 8_000).to_string()]);
-    let error_text = String::from_utf8_lossy(&done.stderr).into_owned();
-    assert_eq!(error_text, format!("breakwater: port {port} is in use by another process: choose --port-offset\n"));
+    let said = String::from_utf8_lossy(&done.stderr).into_owned();
+    assert_eq!(said, format!("breakwater: port {port} is in use by another process: choose --port-offset\n"));
     assert!(!machine.dir.join("regions/breakwater").exists(), "another offset can be chosen");
     let beyond = machine.run(&["up", "--port-offset", "60000"]);
     assert!(!beyond.status.success() && String::from_utf8_lossy(&beyond.stderr).contains("57535"), "{beyond:?}");
 }
 
 #[test]
-fn the_ports_of_a_region_cannot_change() {
+fn a_region_keeps_its_ports_and_says_so() {
     let machine = Machine::new("offset");
     drop(machine.up(
         |command| {
@@ -392,22 +388,19 @@ fn the_ports_of_a_region_cannot_change() {
         "second",
     ));
     let done = machine.run(&["--name", "second", "up", "--port-offset", "3000"]);
-    let error_text = String::from_utf8_lossy(&done.stderr).into_owned();
-    assert!(
-        !done.status.success() && error_text.contains(&format!("--port-offset {}", machine.offset)),
-        "{error_text}"
-    );
-    assert!(error_text.contains("`breakwater down --wipe --name second`"), "{error_text}");
+    let said = String::from_utf8_lossy(&done.stderr).into_owned();
+    assert!(!done.status.success() && said.contains(&format!("--port-offset {}", machine.offset)), "{said}");
+    assert!(said.contains("`breakwater down --wipe --name second`"), "{said}");
     let wiped = machine.run(&["--name", "second", "down", "--wipe"]);
     assert!(String::from_utf8_lossy(&wiped.stdout).contains("were not removed: second."), "{wiped:?}");
 }
 
-fn error_text(done: &Output) -> String {
+fn said(done: &Output) -> String {
     String::from_utf8_lossy(&done.stderr).into_owned()
 }
 
 #[test]
-fn a_region_refuses_different_start_options() {
+fn a_region_refuses_options_that_it_was_not_made_with() {
     let machine = Machine::new("options");
     drop(machine.up(
         |command| {
@@ -415,17 +408,16 @@ fn a_region_refuses_different_start_options() {
         },
         "breakwater",
     ));
-    for (option, requested, own) in [
+    for (option, asked, own) in [
         ("--region", "us-east-1", "eu-west-3"),
         ("--account", "444455556666", "111122223333"),
         ("--dynamo-nodes", "2", "1"),
         ("--partitions-min", "4", "1"),
         ("--engine", "sled", "fjall"),
     ] {
-        let done = machine.run(&["up", option, requested]);
+        let done = machine.run(&["up", option, asked]);
         assert!(
-            !done.status.success()
-                && error_text(&done).contains(&format!("with {option} {own}: `breakwater down --wipe`")),
+            !done.status.success() && said(&done).contains(&format!("with {option} {own}: `breakwater down --wipe`")),
             "{done:?}"
         );
     }
@@ -437,14 +429,14 @@ fn a_name_that_no_profile_can_have_is_refused() {
     let machine = Machine::new("names");
     for bad in ["two words", "../up", "a]b", ""] {
         let done = machine.run(&["up", "--name", bad, "--port-offset", &machine.offset]);
-        assert!(!done.status.success() && error_text(&done).contains("can't be the name of a region"), "{done:?}");
+        assert!(!done.status.success() && said(&done).contains("can't be the name of a region"), "{done:?}");
     }
     assert!(!machine.dir.join("regions").exists() && !machine.dir.join("up").exists());
     let long = machine.dir.join("x".repeat(80));
     let done =
         machine.breakwater().env("BREAKWATER_ROOT", &long).args(["up", "--port-offset", &machine.offset]).output();
     let done = done.unwrap();
-    assert!(!done.status.success() && error_text(&done).contains("too long for the Unix sockets"), "{done:?}");
+    assert!(!done.status.success() && said(&done).contains("too long for the Unix sockets"), "{done:?}");
     assert!(!long.exists());
 }
 
@@ -455,7 +447,7 @@ fn a_host_that_cant_start_is_reported_with_its_last_error() {
     let began = Instant::now();
     let done = machine.run(&["up", "--port-offset", &machine.offset]);
     assert!(
-        !done.status.success() && error_text(&done).contains("control-node-a1 doesn't start: the disk is on fire."),
+        !done.status.success() && said(&done).contains("control-node-a1 doesn't start: the disk is on fire."),
         "{done:?}"
     );
     assert!(began.elapsed() < Duration::from_secs(20), "it doesn't wait for its whole time");
@@ -470,10 +462,7 @@ fn a_folder_that_cant_be_written_is_named() {
         machine.breakwater().env("BREAKWATER_ROOT", &file).args(["up", "--port-offset", &machine.offset]).output();
     let done = done.unwrap();
     let folder = file.join("breakwater");
-    assert!(
-        !done.status.success() && error_text(&done).contains(&format!("folder {}: ", folder.display())),
-        "{done:?}"
-    );
+    assert!(!done.status.success() && said(&done).contains(&format!("folder {}: ", folder.display())), "{done:?}");
 }
 
 #[test]
@@ -495,57 +484,57 @@ fn chaos_on_a_zone_skips_a_host_that_is_down() {
     drop(machine.up(|_| {}, "breakwater"));
     assert!(machine.run(&["chaos", "kill", "dynamo-node-b1"]).status.success());
     let done = machine.run(&["chaos", "pause", "az-b"]);
-    let output = String::from_utf8_lossy(&done.stdout).into_owned();
+    let told = String::from_utf8_lossy(&done.stdout).into_owned();
     assert!(done.status.success(), "{done:?}");
     assert_eq!(
-        output,
+        told,
         "skipped dynamo-node-b1: it is down\npause control-node-b1\npause kms-node-b1\npause sql-node-b1\npause dax-node-b1\npause cache-node-b1\n"
     );
     let done = machine.run(&["chaos", "cut", "dynamo-node-b1"]);
     assert!(
-        !done.status.success() && error_text(&done).contains("`breakwater chaos start dynamo-node-b1` starts it"),
+        !done.status.success() && said(&done).contains("`breakwater chaos start dynamo-node-b1` starts it"),
         "{done:?}"
     );
 }
 
 #[test]
-fn random_faults_print_their_generated_seed() {
+fn random_faults_need_no_seed_and_tell_theirs() {
     let machine = Machine::new("random");
     drop(machine.up(|_| {}, "breakwater"));
     let done = machine.run(&["chaos", "random", "--faults", "0", "--seconds", "0"]);
-    assert!(done.status.success() && error_text(&done).starts_with("--seed "), "{done:?}");
+    assert!(done.status.success() && said(&done).starts_with("--seed "), "{done:?}");
     let done = machine.run(&["chaos", "kill"]);
-    assert!(!done.status.success() && error_text(&done).contains("`breakwater chaos kill az-b`"), "{done:?}");
+    assert!(!done.status.success() && said(&done).contains("`breakwater chaos kill az-b`"), "{done:?}");
 }
 
-/// Errors omit socket paths and HTTP statuses, which don't help the user.
+/// Paths of sockets and HTTP statuses don't help the reader of an error.
 #[test]
-fn errors_suggest_a_next_step() {
+fn an_error_tells_what_to_do() {
     let machine = Machine::new("errors");
     drop(machine.up(|_| {}, "breakwater"));
     for words in [&["account", "list"][..], &["host-profile", "dynamo-node-a1"], &["trail-files", "list"]] {
         let done = machine.run(words);
-        assert!(!done.status.success() && error_text(&done).contains("`breakwater status` shows why"), "{done:?}");
-        assert!(!error_text(&done).contains(".sock"), "{done:?}");
+        assert!(!done.status.success() && said(&done).contains("`breakwater status` shows why"), "{done:?}");
+        assert!(!said(&done).contains(".sock"), "{done:?}");
     }
     let done = machine.run(&["chaos", "cut", "dynamo-node-b1"]);
     let expected = "breakwater: the node of dynamo-node-b1 doesn't answer: `breakwater status` shows why\n";
-    assert_eq!(error_text(&done), expected);
+    assert_eq!(said(&done), expected);
 }
 
 #[test]
 fn hints_name_what_the_user_typed() {
     let machine = Machine::new("hints");
     let done = machine.breakwater().env("BREAKWATER_SCRIPTS", "scripts").arg("status").output().unwrap();
-    assert!(error_text(&done).ends_with(": `scripts/up` starts one\n"), "{done:?}");
+    assert!(said(&done).ends_with(": `scripts/up` starts one\n"), "{done:?}");
     let elsewhere = machine.dir.join("elsewhere");
     let done = machine.run(&["status", "--name", "second", "--root", elsewhere.to_str().unwrap()]);
     let expected = format!(": `breakwater up --name second --root {}` starts one\n", elsewhere.display());
-    assert!(error_text(&done).ends_with(&expected), "{done:?}");
+    assert!(said(&done).ends_with(&expected), "{done:?}");
 }
 
 #[test]
-fn regions_are_stored_in_the_users_data_folder() {
+fn regions_are_kept_in_the_users_data_folder() {
     let machine = Machine::new("data");
     let data = machine.dir.join("share");
     let run = |words: &[&str]| {
@@ -557,11 +546,11 @@ fn regions_are_stored_in_the_users_data_folder() {
         "there is no region \"breakwater\" in {}: `breakwater up` starts one\n",
         data.join("breakwater").display()
     );
-    assert!(error_text(&done).ends_with(&expected), "{done:?}");
+    assert!(said(&done).ends_with(&expected), "{done:?}");
     write_program(&machine.dir.join("bin/host-agent"), "exit 1");
     let done = run(&["up", "--port-offset", &machine.offset]);
     assert!(
-        !done.status.success() && error_text(&done).contains("doesn't start: its agent ended without an error."),
+        !done.status.success() && said(&done).contains("doesn't start: its agent ended without an error."),
         "{done:?}"
     );
     assert!(data.join("breakwater/breakwater/region.json").exists());
@@ -572,10 +561,10 @@ fn a_missing_program_is_named_with_what_installs_it() {
     let machine = Machine::new("programs");
     std::fs::remove_file(machine.dir.join("bin/host-agent")).unwrap();
     let done = machine.run(&["up", "--port-offset", &machine.offset]);
-    assert!(!done.status.success() && error_text(&done).contains("host-agent is missing in"), "{done:?}");
-    // This is the layout of the Debian package.
+    assert!(!done.status.success() && said(&done).contains("host-agent is missing in"), "{done:?}");
+    // As the Debian package has it.
     std::fs::create_dir_all(machine.dir.join("lib/breakwater")).unwrap();
     write_program(&machine.dir.join("lib/breakwater/host-agent"), "sleep 0.2; echo 'host-agent: found' >&2; exit 1");
     let done = machine.run(&["up", "--port-offset", &machine.offset]);
-    assert!(error_text(&done).contains("doesn't start: found."), "{done:?}");
+    assert!(said(&done).contains("doesn't start: found."), "{done:?}");
 }

@@ -1,4 +1,4 @@
-//! Tests the real `edge-node` against fake front doors that the test controls.
+//! The real `edge-node` in front of front doors that the test holds in its hand.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -8,27 +8,26 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
-const HEALTHY: u8 = 0;
+const WELL: u8 = 0;
 const DRAINING: u8 = 1;
-/// Accepts connections and never responds, like a paused process.
+/// Takes connections and never answers, as a stopped process does.
 const PAUSED: u8 = 2;
 
-/// The timeout for something that should happen promptly.
-const TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a thing may take that should happen soon.
+const SOON: Duration = Duration::from_secs(5);
 
-/// Responds to health checks according to its state, and to other requests with its name. `slow` waits until `go` is
-/// set.
-struct FrontDoor {
+/// Answers health questions as it is told to; to anything else it says its name, and `slow` only once `go` is set.
+struct Door {
     address: SocketAddr,
     state: Arc<AtomicU8>,
     go: Arc<AtomicU8>,
 }
 
-impl FrontDoor {
-    fn open(name: &'static str) -> FrontDoor {
+impl Door {
+    fn open(name: &'static str) -> Door {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
-        let (state, go) = (Arc::new(AtomicU8::new(HEALTHY)), Arc::new(AtomicU8::new(0)));
+        let (state, go) = (Arc::new(AtomicU8::new(WELL)), Arc::new(AtomicU8::new(0)));
         let (its_state, its_go) = (state.clone(), go.clone());
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
@@ -36,7 +35,7 @@ impl FrontDoor {
                 std::thread::spawn(move || serve(stream, name, &state, &go));
             }
         });
-        FrontDoor { address, state, go }
+        Door { address, state, go }
     }
 
     fn be(&self, state: u8) {
@@ -46,28 +45,28 @@ impl FrontDoor {
 
 fn serve(mut stream: TcpStream, name: &str, state: &AtomicU8, go: &AtomicU8) {
     loop {
-        let mut request = Vec::new();
-        while !request.ends_with(b"\r\n\r\n") {
+        let mut question = Vec::new();
+        while !question.ends_with(b"\r\n\r\n") {
             let mut byte = [0];
             if !matches!(stream.read(&mut byte), Ok(1)) {
                 return;
             }
-            request.push(byte[0]);
+            question.push(byte[0]);
         }
-        let request = String::from_utf8_lossy(&request).into_owned();
+        let question = String::from_utf8_lossy(&question).into_owned();
         while state.load(Ordering::SeqCst) == PAUSED {
             std::thread::sleep(Duration::from_millis(5));
         }
-        let status = if request.contains("/_breakwater/health") && state.load(Ordering::SeqCst) == DRAINING {
+        let status = if question.contains("/_breakwater/health") && state.load(Ordering::SeqCst) == DRAINING {
             "503 Service Unavailable"
         } else {
             "200 OK"
         };
-        while request.starts_with("GET /slow") && go.load(Ordering::SeqCst) == 0 {
+        while question.starts_with("GET /slow") && go.load(Ordering::SeqCst) == 0 {
             std::thread::sleep(Duration::from_millis(5));
         }
-        let response = format!("HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{name}", name.len());
-        if stream.write_all(response.as_bytes()).is_err() || request.starts_with("GET /last") {
+        let answer = format!("HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{name}", name.len());
+        if stream.write_all(answer.as_bytes()).is_err() || question.starts_with("GET /last") {
             return;
         }
     }
@@ -118,7 +117,7 @@ impl Edge {
 
     fn client(&self) -> TcpStream {
         let stream = TcpStream::connect(self.front).unwrap();
-        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        stream.set_read_timeout(Some(SOON)).unwrap();
         stream
     }
 
@@ -152,19 +151,19 @@ impl Drop for Edge {
 }
 
 fn until(what: &str, holds: impl Fn() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + SOON;
     while !holds() {
         assert!(Instant::now() < deadline, "not in time: {what}");
         std::thread::sleep(Duration::from_millis(10));
     }
 }
 
-fn send_request(stream: &mut TcpStream, path: &str) {
+fn ask(stream: &mut TcpStream, path: &str) {
     write!(stream, "GET {path} HTTP/1.1\r\nHost: h\r\n\r\n").unwrap();
 }
 
-/// Returns the response's body, or None if the connection was closed first.
-fn response(stream: &mut TcpStream) -> Option<String> {
+/// The answer's body, or nothing where the connection ended before it.
+fn answer(stream: &mut TcpStream) -> Option<String> {
     let mut got = Vec::new();
     let mut byte = [0];
     loop {
@@ -183,8 +182,8 @@ fn response(stream: &mut TcpStream) -> Option<String> {
 }
 
 #[test]
-fn a_dead_front_door_is_skipped_and_the_others_share_the_load() {
-    let (a, b) = (FrontDoor::open("a"), FrontDoor::open("b"));
+fn a_front_door_that_refuses_is_passed_over_and_the_living_share_the_load() {
+    let (a, b) = (Door::open("a"), Door::open("b"));
     let gone = SocketAddr::from(([127, 0, 0, 1], free_port()));
     let edge = Edge::start("refused", &[("gone", gone), ("a", a.address), ("b", b.address)]);
     until("both are alive", || edge.page("/status").matches("\"takes_connections\":true").count() >= 4);
@@ -192,8 +191,8 @@ fn a_dead_front_door_is_skipped_and_the_others_share_the_load() {
     let mut from_a = 0;
     for _ in 0..10 {
         let mut client = edge.client();
-        send_request(&mut client, "/");
-        from_a += usize::from(response(&mut client).expect("no client may see that one door is gone") == "a");
+        ask(&mut client, "/");
+        from_a += usize::from(answer(&mut client).expect("no client may see that one door is gone") == "a");
         clients.push(client);
     }
     assert!((4..=6).contains(&from_a), "{from_a} of 10 went to a");
@@ -201,15 +200,15 @@ fn a_dead_front_door_is_skipped_and_the_others_share_the_load() {
 
 #[test]
 fn a_burst_of_clients_is_spread_too() {
-    let (a, b) = (FrontDoor::open("a"), FrontDoor::open("b"));
+    let (a, b) = (Door::open("a"), Door::open("b"));
     let edge = Edge::start("burst", &[("a", a.address), ("b", b.address)]);
     until("both are alive", || edge.page("/status").matches("\"takes_connections\":true").count() >= 4);
     for round in 0..10 {
         let mut clients: Vec<TcpStream> = (0..12).map(|_| edge.client()).collect();
         let mut from_a = 0;
         for client in &mut clients {
-            send_request(client, "/");
-            from_a += usize::from(response(client).unwrap() == "a");
+            ask(client, "/");
+            from_a += usize::from(answer(client).unwrap() == "a");
         }
         assert!((4..=8).contains(&from_a), "round {round}: {from_a} of 12 went to a");
         drop(clients);
@@ -219,105 +218,105 @@ fn a_burst_of_clients_is_spread_too() {
 
 #[test]
 fn connections_to_a_paused_front_door_are_cut_and_new_ones_go_elsewhere() {
-    let (a, b) = (FrontDoor::open("a"), FrontDoor::open("b"));
+    let (a, b) = (Door::open("a"), Door::open("b"));
     let edge = Edge::start("paused", &[("a", a.address), ("b", b.address)]);
     until("both are alive", || edge.page("/status").matches("\"takes_connections\":true").count() >= 4);
     let mut clients = [edge.client(), edge.client()];
     for client in &mut clients {
-        send_request(client, "/");
-        response(client).unwrap();
+        ask(client, "/");
+        answer(client).unwrap();
     }
     a.be(PAUSED);
     let paused = Instant::now();
     let cut = clients.iter_mut().filter_map(|client| {
-        send_request(client, "/");
-        response(client).is_none().then_some(())
+        ask(client, "/");
+        answer(client).is_none().then_some(())
     });
     assert_eq!(cut.count(), 1, "the connection to the paused door ends, the other one doesn't");
     assert!(paused.elapsed() < Duration::from_secs(2), "noticed after {:?}", paused.elapsed());
     for _ in 0..4 {
         let mut client = edge.client();
-        send_request(&mut client, "/");
-        assert_eq!(response(&mut client).as_deref(), Some("b"));
+        ask(&mut client, "/");
+        assert_eq!(answer(&mut client).as_deref(), Some("b"));
     }
 }
 
 #[test]
 fn a_front_door_that_drains_finishes_what_it_has_begun() {
-    let (a, b) = (FrontDoor::open("a"), FrontDoor::open("b"));
+    let (a, b) = (Door::open("a"), Door::open("b"));
     let edge = Edge::start("drains", &[("a", a.address), ("b", b.address)]);
     until("both are alive", || edge.page("/status").matches("\"takes_connections\":true").count() >= 4);
     let mut clients = [edge.client(), edge.client()];
     for client in &mut clients {
-        send_request(client, "/slow");
+        ask(client, "/slow");
     }
     a.be(DRAINING);
     until("the edge has noticed", || edge.page("/status").contains("\"takes_connections\":false"));
     a.go.store(1, Ordering::SeqCst);
     b.go.store(1, Ordering::SeqCst);
     for client in &mut clients {
-        assert!(response(client).is_some(), "a request in flight was cut");
+        assert!(answer(client).is_some(), "a request in flight was cut");
     }
 }
 
 #[test]
-fn an_idle_client_releases_its_slot_when_its_server_closes() {
-    let a = FrontDoor::open("a");
+fn a_silent_client_keeps_no_place_after_its_server_has_closed() {
+    let a = Door::open("a");
     let edge = Edge::start("silent", &[("a", a.address)]);
     let mut client = edge.client();
-    send_request(&mut client, "/last");
-    response(&mut client).unwrap();
+    ask(&mut client, "/last");
+    answer(&mut client).unwrap();
     until("the edge has let go of the connection", || edge.open() == 0);
     drop(client);
 }
 
 #[test]
 fn a_graceful_stop_of_the_edge_lets_requests_in_flight_finish() {
-    let a = FrontDoor::open("a");
+    let a = Door::open("a");
     let edge = Edge::start("stops", &[("a", a.address)]);
     let mut client = edge.client();
-    send_request(&mut client, "/slow");
+    ask(&mut client, "/slow");
     until("it is forwarded", || edge.open() == 1);
     let done = Command::new("kill").arg(edge.child.id().to_string()).status().unwrap();
     assert!(done.success());
-    until("the edge stops accepting connections", || TcpStream::connect(edge.front).is_err());
+    until("the edge takes nobody any more", || TcpStream::connect(edge.front).is_err());
     a.go.store(1, Ordering::SeqCst);
-    assert_eq!(response(&mut client).as_deref(), Some("a"));
+    assert_eq!(answer(&mut client).as_deref(), Some("a"));
 }
 
 #[test]
-fn idle_clients_do_not_block_new_ones() {
-    let a = FrontDoor::open("a");
+fn silent_clients_keep_nobody_out() {
+    let a = Door::open("a");
     let edge = Edge::start_with("room", &[("a", a.address)], "connections_max = 8\n");
     let mut busy = edge.client();
-    send_request(&mut busy, "/slow");
+    ask(&mut busy, "/slow");
     until("it is forwarded", || edge.open() == 1);
-    // With the busy connection, this reaches the limit for one address.
+    // With the busy one as many as one address may have.
     let mut silent: Vec<TcpStream> = (0..5).map(|_| edge.client()).collect();
-    until("the oldest idle client is evicted", || {
+    until("the first of the silent ones gives way", || {
         let mut more = edge.client();
         // It may be closed already.
         let _ = write!(more, "GET / HTTP/1.1\r\nHost: h\r\n\r\n");
-        response(&mut more).is_some()
+        answer(&mut more).is_some()
     });
     assert!(edge.metric("edge_connections_gave_way_total") >= 1);
-    silent[0].set_read_timeout(Some(TIMEOUT)).unwrap();
+    silent[0].set_read_timeout(Some(SOON)).unwrap();
     assert!(matches!(silent[0].read(&mut [0]), Ok(0) | Err(_)), "it is closed");
     a.go.store(1, Ordering::SeqCst);
-    assert_eq!(response(&mut busy).as_deref(), Some("a"), "a client with a request in flight is not evicted");
+    assert_eq!(answer(&mut busy).as_deref(), Some("a"), "one that waits for its answer stays");
 }
 
 #[test]
-fn a_client_that_sends_nothing_is_disconnected() {
-    let a = FrontDoor::open("a");
+fn who_says_nothing_at_all_is_not_waited_for() {
+    let a = Door::open("a");
     let edge = Edge::start_with("first-byte", &[("a", a.address)], "first_byte_ms = 200\n");
     let mut spoken = edge.client();
-    send_request(&mut spoken, "/");
-    assert_eq!(response(&mut spoken).as_deref(), Some("a"));
+    ask(&mut spoken, "/");
+    assert_eq!(answer(&mut spoken).as_deref(), Some("a"));
     let mut silent = edge.client();
     assert!(matches!(silent.read(&mut [0]), Ok(0)), "it is closed");
     assert_eq!(edge.metric("edge_connections_silent_total"), 1);
-    // A client that has sent data may stay idle for longer.
-    send_request(&mut spoken, "/");
-    assert_eq!(response(&mut spoken).as_deref(), Some("a"));
+    // Who has spoken may be silent for longer.
+    ask(&mut spoken, "/");
+    assert_eq!(answer(&mut spoken).as_deref(), Some("a"));
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-const TIMEOUT: Duration = Duration::from_secs(8);
+const SOON: Duration = Duration::from_secs(8);
 
 struct Host {
     dir: PathBuf,
@@ -16,7 +16,7 @@ struct Host {
 }
 
 fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + SOON;
     loop {
         if let Some(found) = look() {
             return found;
@@ -26,7 +26,7 @@ fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-/// Whether the process exists and is not a zombie.
+/// Neither gone nor a zombie.
 fn runs(pid: u32) -> bool {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     stat.rsplit_once(") ").is_some_and(|(_, rest)| !rest.starts_with(['Z', 'X']))
@@ -141,10 +141,10 @@ fn a_service_that_ignores_sigterm_is_killed_within_the_bound() {
     host.start_agent();
     let service = until("the service runs", || host.service_pid());
     signal("-TERM", host.agent_pid());
-    let began = Instant::now();
+    let asked = Instant::now();
     let mut agent = host.agent.take().unwrap();
     assert!(agent.wait().unwrap().success());
-    assert!(began.elapsed() < Duration::from_secs(12), "{:?}", began.elapsed());
+    assert!(asked.elapsed() < Duration::from_secs(12), "{:?}", asked.elapsed());
     assert!(!runs(service));
 }
 

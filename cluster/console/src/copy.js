@@ -1,4 +1,4 @@
-// Copies the text of the element that a button names. The buttons stay hidden without this script.
+// Copies what stands in the element that a button names. Without this script there are no such buttons.
 for (const button of document.querySelectorAll("button[data-copies]")) {
   button.hidden = false;
   button.addEventListener("click", async () => {

@@ -1,74 +1,74 @@
-//! Records sign-in and sign-out events in CloudTrail, in AWS's format.
+//! What signing in and out leaves in CloudTrail, as AWS records it.
 
 use super::Console;
-use super::request::PageRequest;
+use super::asked::Asked;
 use super::session::Person;
 use breakwater_aws::AwsError;
 use breakwater_aws::audit::{self, Event};
 use breakwater_types::{AccountId, rfc3339};
 use serde_json::{Value, json};
 
-/// AWS's placeholder for an unknown user name, which may be a password typed into the wrong field.
+/// AWS's words where the name isn't anybody's: it may well be a password that went into the wrong field.
 const HIDDEN: &str = "HIDDEN_DUE_TO_SECURITY_REASONS";
 const AGENT_CHARACTERS_MAX: usize = 1_024;
 
-pub enum Subject<'a> {
-    Existing(&'a Person),
+pub enum Whom<'a> {
+    Known(&'a Person),
     Unknown(&'a AccountId),
 }
 
 pub struct SignIn<'a> {
-    /// The event name, such as `ConsoleLogin`.
+    /// As `ConsoleLogin`.
     pub name: &'static str,
-    pub subject: Subject<'a>,
-    /// None on success.
+    pub whom: Whom<'a>,
+    /// None where it succeeded.
     pub failure: Option<&'static str>,
     pub mfa: Option<&'a str>,
 }
 
-fn identity(subject: &Subject<'_>) -> Value {
-    match subject {
-        Subject::Unknown(account) => {
+fn identity(whom: &Whom<'_>) -> Value {
+    match whom {
+        Whom::Unknown(account) => {
             json!({"type": "IAMUser", "accountId": account, "accessKeyId": "", "userName": HIDDEN})
         }
-        Subject::Existing(person) => {
-            let mut identity = json!({
+        Whom::Known(person) => {
+            let mut who = json!({
                 "type": if person.user.is_some() { "IAMUser" } else { "Root" },
                 "principalId": person.id,
                 "arn": person.arn,
                 "accountId": person.account,
             });
             match &person.user {
-                Some(name) => identity["userName"] = name.as_str().into(),
-                None => identity["accessKeyId"] = "".into(),
+                Some(name) => who["userName"] = name.as_str().into(),
+                None => who["accessKeyId"] = "".into(),
             }
-            identity
+            who
         }
     }
 }
 
-fn event(region: &str, request: &PageRequest, unix_ms: i64, of: &SignIn<'_>) -> Event {
+fn event(region: &str, asked: &Asked, unix_ms: i64, of: &SignIn<'_>) -> Event {
     let id = audit::new_id();
-    let account = match &of.subject {
-        Subject::Existing(person) => &person.account,
-        Subject::Unknown(account) => account,
+    let account = match &of.whom {
+        Whom::Known(person) => &person.account,
+        Whom::Unknown(account) => account,
     };
     let outcome = if of.failure.is_none() { "Success" } else { "Failure" };
-    let host = request.host.as_deref().unwrap_or_default();
-    let scheme = if request.tls.is_some() { "https" } else { "http" };
-    let agent = request.user_agent().map(|agent| agent.chars().take(AGENT_CHARACTERS_MAX).collect::<String>());
+    let host = asked.host.as_deref().unwrap_or_default();
+    let scheme = if asked.tls.is_some() { "https" } else { "http" };
+    let agent = asked.user_agent().map(|agent| agent.chars().take(AGENT_CHARACTERS_MAX).collect::<String>());
     let mut record = json!({
         "eventVersion": "1.08",
-        "userIdentity": identity(&of.subject),
+        "userIdentity": identity(&of.whom),
         "eventTime": rfc3339(unix_ms.div_euclid(1_000)),
         "eventSource": "signin.amazonaws.com",
         "eventName": of.name,
         "awsRegion": region,
-        "sourceIPAddress": request.source.ip().to_canonical().to_string(),
+        "sourceIPAddress": asked.source.ip().to_canonical().to_string(),
         "userAgent": agent,
     });
-    if let Some(reason) = of.failure {
-        record["errorMessage"] = reason.into();
+    if let Some(why) = of.failure {
+        record["errorMessage"] = why.into();
     }
     record["requestParameters"] = Value::Null;
     record["responseElements"] = json!({ of.name: outcome });
@@ -87,7 +87,7 @@ fn event(region: &str, request: &PageRequest, unix_ms: i64, of: &SignIn<'_>) -> 
     record["managementEvent"] = true.into();
     record["recipientAccountId"] = account.as_str().into();
     record["eventCategory"] = "Management".into();
-    if let Some(tls) = &request.tls {
+    if let Some(tls) = &asked.tls {
         record["tlsDetails"] =
             json!({"tlsVersion": tls.version, "cipherSuite": tls.cipher, "clientProvidedHostHeader": host});
     }
@@ -97,9 +97,9 @@ fn event(region: &str, request: &PageRequest, unix_ms: i64, of: &SignIn<'_>) -> 
         id,
         done: of.failure.is_none(),
         access_key_id: String::new(),
-        user_name: match &of.subject {
-            Subject::Existing(person) => person.name().to_owned(),
-            Subject::Unknown(_) => HIDDEN.to_owned(),
+        user_name: match &of.whom {
+            Whom::Known(person) => person.name().to_owned(),
+            Whom::Unknown(_) => HIDDEN.to_owned(),
         },
         resources: Vec::new(),
         record: record.to_string(),
@@ -107,12 +107,12 @@ fn event(region: &str, request: &PageRequest, unix_ms: i64, of: &SignIn<'_>) -> 
 }
 
 impl Console {
-    /// Returns once the event is stored. Callers must not respond before that.
-    pub async fn record(&self, request: &PageRequest, of: SignIn<'_>) -> Result<(), AwsError> {
+    /// Nobody is answered before it is kept.
+    pub async fn record(&self, asked: &Asked, of: SignIn<'_>) -> Result<(), AwsError> {
         if !self.recorder.is_active() {
             return Ok(());
         }
-        let event = event(self.region.as_str(), request, self.iam.clock.unix_ms(), &of);
+        let event = event(self.region.as_str(), asked, self.iam.clock.unix_ms(), &of);
         self.recorder.record(vec![event], self.deadline()).await
     }
 }

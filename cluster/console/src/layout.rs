@@ -1,4 +1,4 @@
-//! The layout and the components that all pages share.
+//! What all pages look like.
 
 use super::PATH;
 use super::visitor::Visitor;
@@ -7,7 +7,7 @@ use breakwater_iam::shapes;
 use maud::{DOCTYPE, Markup, html};
 use serde_json::Value;
 
-/// A message at the top of a page.
+/// What a page says before anything else.
 pub enum Notice {
     Done(String),
     Failed(String),
@@ -15,20 +15,20 @@ pub enum Notice {
 }
 
 impl From<&AwsError> for Notice {
-    /// Shows AWS's error code and message.
+    /// In AWS's words.
     fn from(e: &AwsError) -> Notice {
-        Notice::Failed(error_text(e))
+        Notice::Failed(words(e))
     }
 }
 
-pub fn error_text(e: &AwsError) -> String {
+pub fn words(e: &AwsError) -> String {
     match e.message.is_empty() {
         true => e.code.to_string(),
         false => format!("{}: {}", e.code, e.message),
     }
 }
 
-fn render_notice(notice: &Notice) -> Markup {
+fn shown(notice: &Notice) -> Markup {
     match notice {
         Notice::Done(text) => html! { p.notice.done role="status" { (text) } },
         Notice::Failed(text) => html! { p.notice.failed role="alert" { (text) } },
@@ -58,13 +58,13 @@ fn document(title: &str, header: &Markup, main: &Markup) -> Markup {
     }
 }
 
-/// Renders a page for a user who is not signed in.
+/// A page for who isn't signed in.
 pub fn plain(title: &str, notice: Option<&Notice>, content: &Markup) -> Markup {
     let header = html! { header.bar { span.brand { "Breakwater" } } };
     let main = html! {
         div.narrow.card {
             h1 { (title) }
-            @if let Some(notice) = notice { (render_notice(notice)) }
+            @if let Some(notice) = notice { (shown(notice)) }
             (content)
         }
     };
@@ -89,7 +89,7 @@ const SECTIONS: [(&str, &str); 15] = [
     ("events", "Events"),
 ];
 
-/// Renders a page for a signed-in user, with `section` highlighted in the navigation.
+/// A page of a visitor's, in one of the sections.
 pub fn page(visitor: &Visitor<'_>, title: &str, section: &str, notice: Option<&Notice>, content: &Markup) -> Markup {
     let person = &visitor.session.person;
     let header = html! {
@@ -114,18 +114,18 @@ pub fn page(visitor: &Visitor<'_>, title: &str, section: &str, notice: Option<&N
     };
     let main = html! {
         h1 { (title) }
-        @if let Some(notice) = notice { (render_notice(notice)) }
+        @if let Some(notice) = notice { (shown(notice)) }
         (content)
     };
     document(title, &header, &main)
 }
 
-/// Renders the CSRF token, which proves that a form came from a page of the same session.
+/// Proves that a form is of a page of the same session.
 pub fn token(visitor: &Visitor<'_>) -> Markup {
     html! { input type="hidden" name="token" value=(visitor.session.token()); }
 }
 
-/// Renders a form that consists of one button.
+/// A form of one button.
 pub fn button(visitor: &Visitor<'_>, action: &str, fields: &[(&str, &str)], class: &str, name: &str) -> Markup {
     html! {
         form.inline method="post" action={(PATH) "/" (action)} {
@@ -136,7 +136,7 @@ pub fn button(visitor: &Visitor<'_>, action: &str, fields: &[(&str, &str)], clas
     }
 }
 
-/// Renders a button for an irreversible action, which needs a second click to confirm.
+/// A form of one button that can't be undone: it is opened first.
 pub fn confirmed(visitor: &Visitor<'_>, action: &str, fields: &[(&str, &str)], name: &str, sure: &str) -> Markup {
     html! {
         details.confirm {
@@ -146,12 +146,12 @@ pub fn confirmed(visitor: &Visitor<'_>, action: &str, fields: &[(&str, &str)], n
     }
 }
 
-/// Wraps wide content in a box that can be scrolled, also with the keyboard.
+/// What is wider than some screens, in a box of its own that the keyboard scrolls too.
 pub fn scrolled(label: &str, table: &Markup) -> Markup {
     html! { div.scroll tabindex="0" role="region" aria-label=(label) { (table) } }
 }
 
-/// Links to the page of one resource.
+/// To a page about one thing.
 pub fn link(page: &str, field: &str, value: &str) -> Markup {
     html! { a href=(address(page, field, value)) { (value) } }
 }
@@ -160,20 +160,20 @@ pub fn address(page: &str, field: &str, value: &str) -> String {
     format!("{PATH}/{page}?{field}={}", shapes::encoded(value))
 }
 
-/// Renders a section of a page or its error, so that one denied call doesn't hide the other sections.
+/// A part of a page whose call may have been denied: the page's other parts are shown all the same.
 pub fn part(heading: &str, content: Result<Markup, AwsError>) -> Markup {
     html! {
         section.card {
             h2 { (heading) }
             @match content {
                 Ok(content) => (content),
-                Err(e) => (render_notice(&Notice::from(&e))),
+                Err(e) => (shown(&Notice::from(&e))),
             }
         }
     }
 }
 
-/// Returns a string member of a response, or an empty string.
+/// A text member of an answer; nothing where it isn't there.
 pub fn text<'a>(value: &'a Value, member: &str) -> &'a str {
     value[member].as_str().unwrap_or_default()
 }
@@ -182,12 +182,12 @@ pub fn list<'a>(value: &'a Value, member: &str) -> &'a [Value] {
     value[member].as_array().map_or(&[], Vec::as_slice)
 }
 
-/// Replaces an empty string with a dash.
+/// A text that may be missing.
 pub fn or_dash(text: &str) -> &str {
     if text.is_empty() { "–" } else { text }
 }
 
-/// Formats a timestamp such as `2026-11-23T20:15:00Z` for display.
+/// `2026-11-23T20:15:00Z`, as people read it.
 pub fn time(text: &str) -> Markup {
     html! {
         @if text.is_empty() { "–" } @else {

@@ -1,22 +1,23 @@
-//! The web console. Users sign in with a password, and the calls of each page are authorized and audited by the front
-//! door like those of any client.
+//! The web console: sign-in with a password, and pages whose calls pass the front door's authorization and audit as
+//! those of any client do.
 //!
-//! Pages are rendered on the server and work without JavaScript. The session is stored in an encrypted cookie that
-//! every control node can decrypt (`session`). It ends after twelve hours, on sign-out, or when the password changes.
-//! Every change is a form posted from a page of the same session ([`Console::handle`]).
+//! Pages are rendered here and work without a script. Who is signed in stands sealed in a cookie that every control node
+//! opens (`session`); it ends after twelve hours, when its user signs out, and when her password is another one. Whatever
+//! changes something is a form that was posted from a page of the same session ([`Console::answer`]).
 
+mod asked;
 mod events;
 mod layout;
 mod next;
 mod pages;
 mod reply;
-mod request;
 mod sealing;
 mod session;
 mod visitor;
 
 pub use sealing::keys;
 
+use asked::Asked;
 use breakwater_aws::Recorder;
 use breakwater_front::{Addresses, Front, Route, RouteBody};
 use breakwater_iam as iam;
@@ -24,7 +25,6 @@ use breakwater_types::Region;
 use http::{Request, Response};
 use hyper::body::Incoming;
 use reply::Reply;
-use request::PageRequest;
 use sealing::Sealer;
 use std::future::Future;
 use std::net::SocketAddr;
@@ -34,13 +34,14 @@ use std::time::Duration;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-/// The console's path on the front door.
+/// Where it stands on the front door.
 pub const PATH: &str = "/_console";
-/// The burst and refill rate of failed sign-ins per address. A tighter limit per user applies across the region.
-const FAILURE_BURST: u32 = 30;
-const FAILURE_REFILL_PER_S: f64 = 0.2;
-/// The timeout of a request to the control store.
-const STORE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Sign-ins of one address that may fail at once, and how fast they are forgotten. Guessing at one user is bounded more tightly,
+/// by who she is, for the whole region.
+const FAILURES_AT_ONCE: u32 = 30;
+const FAILURES_FORGOTTEN_PER_S: f64 = 0.2;
+/// What one page may take of the control store's time.
+const PATIENCE: Duration = Duration::from_secs(5);
 
 pub struct Console {
     iam: Arc<iam::Context>,
@@ -48,7 +49,7 @@ pub struct Console {
     region: Region,
     sealer: Sealer,
     addresses: Addresses,
-    /// Set after construction, because the front door contains the console.
+    /// Set when it is built: it has the console itself as a part.
     front: OnceLock<Weak<Front>>,
 }
 
@@ -59,7 +60,7 @@ impl Console {
         region: Region,
         keys: Vec<(u32, Zeroizing<Vec<u8>>)>,
     ) -> Arc<Console> {
-        let (sealer, addresses) = (Sealer::new(keys), Addresses::new(FAILURE_BURST, FAILURE_REFILL_PER_S));
+        let (sealer, addresses) = (Sealer::new(keys), Addresses::new(FAILURES_AT_ONCE, FAILURES_FORGOTTEN_PER_S));
         Arc::new(Console { iam, recorder, region, sealer, addresses, front: OnceLock::new() })
     }
 
@@ -67,44 +68,44 @@ impl Console {
         Arc::new(Pages(self.clone()))
     }
 
-    /// Sets the front door that handles the calls of pages.
+    /// Its pages' calls are made through this front door, from now on.
     pub fn behind(&self, front: &Arc<Front>) {
-        // There is only one front door, so a second call changes nothing.
+        // Built once.
         let _ = self.front.set(Arc::downgrade(front));
     }
 
     fn deadline(&self) -> Instant {
-        Instant::now() + STORE_TIMEOUT
+        Instant::now() + PATIENCE
     }
 
     fn now(&self) -> i64 {
         self.iam.now()
     }
 
-    async fn handle(&self, request: PageRequest) -> Reply {
-        let page = (request.posted, request.path.as_str());
+    async fn answer(&self, asked: Asked) -> Reply {
+        let page = (asked.posted, asked.path.as_str());
         match page {
             (false, "style.css") => return reply::style(),
             (false, "copy.js") => return reply::script(),
-            (true, _) if request.is_cross_site => return pages::refused::cross_site(),
-            (false, "sign-in") => return pages::sign_in::show(self, &request),
-            (true, "sign-in") => return pages::sign_in::check(self, &request).await,
-            (false, "second-factor") => return pages::second_factor::show(self, &request).await,
-            (true, "second-factor") => return pages::second_factor::check(self, &request).await,
+            (true, _) if asked.from_elsewhere => return pages::refused::elsewhere(),
+            (false, "sign-in") => return pages::sign_in::show(self, &asked),
+            (true, "sign-in") => return pages::sign_in::check(self, &asked).await,
+            (false, "second-factor") => return pages::second_factor::show(self, &asked).await,
+            (true, "second-factor") => return pages::second_factor::check(self, &asked).await,
             _ => {}
         }
-        let visitor = match visitor::of(self, &request).await {
+        let visitor = match visitor::of(self, &asked).await {
             Ok(Some(visitor)) => visitor,
-            Ok(None) => return pages::sign_in::redirect_here(self, &request),
+            Ok(None) => return pages::sign_in::sent_here(self, &asked),
             Err(e) => return pages::refused::unavailable(&e),
         };
-        if request.posted && !visitor.session.has_csrf_token(request.form.get("token")) {
+        if asked.posted && !visitor.session.is_form_of(asked.form.get("token")) {
             return pages::refused::forged(&visitor);
         }
         if visitor.must_change_password() && !matches!(page.1, "password" | "sign-out") {
-            return Reply::redirect("password");
+            return Reply::go("password");
         }
-        if lacks_resource_name(&request) {
+        if is_of_nothing(&asked) {
             return pages::refused::missing(&visitor);
         }
         match page {
@@ -159,22 +160,19 @@ impl Console {
     }
 }
 
-/// Whether the page needs a resource name and the request has none. Such a request makes no call, which would only fail
-/// and be audited.
-fn lacks_resource_name(request: &PageRequest) -> bool {
-    let subject = match (request.posted, request.path.as_str()) {
+/// Whether it's a page about one thing that isn't named: no call is made for it, to fail and to be recorded.
+fn is_of_nothing(asked: &Asked) -> bool {
+    let subject = match (asked.posted, asked.path.as_str()) {
         (
             false,
             "user" | "role" | "table" | "database" | "cache" | "dax" | "secret" | "parameter" | "metrics" | "alarm"
             | "dashboard" | "topic" | "stack" | "bucket" | "rule",
-        ) => request.query.get("name"),
-        (true, "database/failover" | "cache/failover" | "secret/reveal" | "parameter/reveal") => {
-            request.form.get("name")
-        }
-        (false, "event" | "kms-key") => request.query.get("id"),
-        (true, "kms-key/change") => request.form.get("id"),
+        ) => asked.query.get("name"),
+        (true, "database/failover" | "cache/failover" | "secret/reveal" | "parameter/reveal") => asked.form.get("name"),
+        (false, "event" | "kms-key") => asked.query.get("id"),
+        (true, "kms-key/change") => asked.form.get("id"),
         (true, "key/create" | "key/change" | "mfa/create" | "mfa/enable" | "mfa/cancel" | "mfa/remove") => {
-            request.form.get("user")
+            asked.form.get("user")
         }
         _ => return false,
     };
@@ -191,9 +189,9 @@ impl Route for Pages {
     ) -> Pin<Box<dyn Future<Output = Response<RouteBody>> + Send>> {
         let console = self.0.clone();
         Box::pin(async move {
-            let secure = request::is_secure(&request);
-            let reply = match PageRequest::read(request, source).await {
-                Ok(request) => console.handle(request).await,
+            let secure = asked::is_secure(&request);
+            let reply = match Asked::read(request, source).await {
+                Ok(asked) => console.answer(asked).await,
                 Err(status) => pages::refused::malformed(status),
             };
             reply.into_response(secure)

@@ -1,7 +1,7 @@
-//! Validates the page to return to after sign-in. Any link can supply this value, so only GET pages of this console are
-//! accepted.
+//! The page that somebody asked for before she signed in, to go on with afterwards. It comes back from the browser, where
+//! anybody's link may have put it: only a page of this console's that is read is gone on to.
 
-/// The allowed pages. Sign-in, sign-out and POST targets are excluded.
+/// Those that are worth it: not signing in and out, nor what is posted.
 const PAGES: [&str; 32] = [
     "users",
     "user",
@@ -36,10 +36,10 @@ const PAGES: [&str; 32] = [
     "event",
     "password",
 ];
-/// Longer targets are ignored, because the target is also stored in an encrypted cookie.
+/// Longer ones are forgotten: it stands in a sealed cookie too.
 const BYTES_MAX: usize = 1_000;
 
-/// Returns the target if it is an allowed address below [`super::PATH`].
+/// It as an address below [`super::PATH`], if it is one.
 pub fn page(target: &str) -> Option<&str> {
     let path = target.split_once('?').map_or(target, |(path, _)| path);
     let plain = |b: u8| b.is_ascii_graphic() && !matches!(b, b'\\' | b'#' | b'"' | b'<' | b'>');
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_console_pages_are_return_targets() {
+    fn one_goes_on_to_pages_of_this_console_alone() {
         for ours in
             ["users", "user?name=ann%2Bx", "events?by=EventName&value=a%20b&from=2026-11-24&to=", "event?id=//x"]
         {

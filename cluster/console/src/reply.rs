@@ -1,4 +1,4 @@
-//! The console's responses: pages, redirects and static files.
+//! What a browser gets: a page, or where to go on.
 
 use super::PATH;
 use breakwater_front::RouteBody;
@@ -10,7 +10,7 @@ use maud::Markup;
 const STYLE: &str = include_str!("style.css");
 const SCRIPT: &str = include_str!("copy.js");
 
-/// Forbids external resources, inline code and framing. Images must be data URLs.
+/// Nothing from elsewhere, nothing inline, nowhere in a frame; pictures that are written into the page.
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; img-src data:; form-action 'self'; \
                       frame-ancestors 'none'; base-uri 'none'";
 
@@ -19,43 +19,43 @@ pub struct Reply {
     kind: &'static str,
     body: Bytes,
     location: Option<String>,
-    /// The name, value and lifetime in seconds of each cookie.
+    /// Name and value, with its life in seconds.
     cookies: Vec<(String, String, i64)>,
-    is_cacheable: bool,
-    /// Whether the browser reloads the page periodically.
-    refresh: bool,
+    kept: bool,
+    /// The browser reads it again after a while.
+    again: bool,
 }
 
 /// Metrics change once a minute.
-const REFRESH_INTERVAL_S: &str = "30";
+const AGAIN_S: &str = "30";
 
 pub fn style() -> Reply {
-    Reply { kind: "text/css; charset=utf-8", is_cacheable: true, ..Reply::new(StatusCode::OK, STYLE) }
+    Reply { kind: "text/css; charset=utf-8", kept: true, ..Reply::new(StatusCode::OK, STYLE) }
 }
 
 pub fn script() -> Reply {
-    Reply { kind: "text/javascript; charset=utf-8", is_cacheable: true, ..Reply::new(StatusCode::OK, SCRIPT) }
+    Reply { kind: "text/javascript; charset=utf-8", kept: true, ..Reply::new(StatusCode::OK, SCRIPT) }
 }
 
 impl Reply {
     fn new(status: StatusCode, body: impl Into<Bytes>) -> Reply {
         let (kind, body) = ("text/html; charset=utf-8", body.into());
-        Reply { status, kind, body, location: None, cookies: Vec::new(), is_cacheable: false, refresh: false }
+        Reply { status, kind, body, location: None, cookies: Vec::new(), kept: false, again: false }
     }
 
     pub fn page(status: StatusCode, markup: Markup) -> Reply {
         Reply::new(status, markup.into_string())
     }
 
-    /// Redirects to another page of the console with a GET.
-    pub fn redirect(page: &str) -> Reply {
+    /// To another page of the console's, by reading it.
+    pub fn go(page: &str) -> Reply {
         let location = Some(format!("{PATH}/{page}"));
         Reply { location, ..Reply::new(StatusCode::SEE_OTHER, "") }
     }
 
-    /// Makes the browser reload the page periodically.
-    pub fn with_refresh(self) -> Reply {
-        Reply { refresh: true, ..self }
+    /// A page about what changes by itself.
+    pub fn again(self) -> Reply {
+        Reply { again: true, ..self }
     }
 
     pub fn with_cookie(mut self, name: String, value: String, seconds: i64) -> Reply {
@@ -74,19 +74,19 @@ impl Reply {
         let headers = response.headers_mut();
         for (name, value) in [
             (header::CONTENT_TYPE, self.kind),
-            // Pages contain private data, including secrets that are shown only once.
-            (header::CACHE_CONTROL, if self.is_cacheable { "public, max-age=300" } else { "no-store" }),
+            // A page holds what is its user's alone, and some of it is shown once.
+            (header::CACHE_CONTROL, if self.kept { "public, max-age=300" } else { "no-store" }),
             (header::CONTENT_SECURITY_POLICY, POLICY),
             (header::X_FRAME_OPTIONS, "DENY"),
             (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
-            // With `no-referrer`, browsers would also omit the origin of a posted form.
+            // With none at all, browsers would keep back where a form was sent from.
             (header::REFERRER_POLICY, "same-origin"),
         ] {
             headers.insert(name, HeaderValue::from_static(value));
         }
         headers.insert("cross-origin-opener-policy", HeaderValue::from_static("same-origin"));
-        if self.refresh {
-            headers.insert(header::REFRESH, HeaderValue::from_static(REFRESH_INTERVAL_S));
+        if self.again {
+            headers.insert(header::REFRESH, HeaderValue::from_static(AGAIN_S));
         }
         if let Some(Ok(location)) = self.location.map(HeaderValue::try_from) {
             headers.insert(header::LOCATION, location);

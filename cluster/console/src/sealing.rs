@@ -1,5 +1,5 @@
-//! Encrypts and authenticates cookies. The keys are shared by the control nodes only, so that any of them can open a
-//! cookie.
+//! What the console hands to a browser and wants back unchanged and unread: sealed with a key that control nodes alone
+//! have, so that any of them opens it.
 
 use aes_gcm::aead::{Aead, KeyInit, Payload};
 use aes_gcm::{Aes256Gcm, Nonce};
@@ -15,10 +15,10 @@ use zeroize::Zeroizing;
 const KEYS: &[u8] = b"control/console-key/";
 const KEYS_MAX: usize = 100;
 const NONCE_BYTES: usize = 12;
-/// Longer input is rejected before decoding.
+/// Longer texts aren't read at all.
 const TEXT_BYTES_MAX: usize = 4_096;
 
-/// Returns the numbered keys, newest last. The first call creates the first key.
+/// The keys by number, the newest last; the first one is made at the first start.
 pub async fn keys(meta: &MetaClient, deadline: Instant) -> Result<Vec<(u32, Zeroizing<Vec<u8>>)>, MetaError> {
     let first = [KEYS, &1u32.to_be_bytes()].concat();
     let key: Zeroizing<[u8; 32]> = Zeroizing::new(rand::random());
@@ -34,28 +34,28 @@ pub async fn keys(meta: &MetaClient, deadline: Instant) -> Result<Vec<(u32, Zero
     Ok(keys.collect())
 }
 
-/// The purpose is authenticated with the data, so a cookie can't be reused for another purpose.
+/// What a sealed text is for: it opens as nothing else.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
     Session,
-    /// The password is verified, and the MFA code is still required.
-    PendingMfa,
+    /// A password that was right, whose user has a second factor to show.
+    HalfWay,
 }
 
 impl Purpose {
     fn about(self) -> &'static [u8] {
         match self {
             Purpose::Session => b"breakwater console session 1",
-            Purpose::PendingMfa => b"breakwater console half way 1",
+            Purpose::HalfWay => b"breakwater console half way 1",
         }
     }
 }
 
 pub struct Sealer {
     keys: Vec<(u32, Aes256Gcm)>,
-    /// Identifies the region in cookie names. Browsers store cookies by host, which all regions on a machine share.
+    /// Of this region: a browser keeps cookies by host, and regions of one machine share it.
     name: String,
-    /// Keyed with the first key, which remains when keys are added.
+    /// Keyed with the first key, which stays when others come.
     digests: Hmac<Sha256>,
 }
 
@@ -69,18 +69,17 @@ impl Sealer {
         Sealer { keys: keys.collect(), name, digests }
     }
 
-    /// Returns the name of a cookie for this region.
+    /// The name of a cookie of this region's.
     pub fn cookie(&self, what: &str) -> String {
         format!("breakwater-{}-{what}", self.name)
     }
 
-    /// Returns a keyed digest that clients can't compute, such as the key that counts failed sign-ins of an unknown
-    /// name.
+    /// Of texts, for who must not compute it: where the wrong passwords of a name that nobody has are counted.
     pub fn digest(&self, texts: [&str; 2]) -> [u8; 32] {
         let mut mac = self.digests.clone();
         mac.update(b"breakwater console digest 1");
         for text in texts {
-            // The length prefix keeps different pairs from hashing the same bytes.
+            // The length first: no two pairs are the same bytes.
             mac.update(&(text.len() as u64).to_be_bytes());
             mac.update(text.as_bytes());
         }
@@ -95,7 +94,7 @@ impl Sealer {
         Some(BASE64URL_NOPAD.encode(&[&number.to_be_bytes()[..], &nonce, &sealed].concat()))
     }
 
-    /// Returns None unless this region's console sealed the text for this purpose.
+    /// None for what this region's console hasn't sealed for this purpose.
     pub fn open<T: DeserializeOwned>(&self, purpose: Purpose, text: &str) -> Option<T> {
         if text.len() > TEXT_BYTES_MAX {
             return None;
@@ -119,11 +118,11 @@ mod tests {
     }
 
     #[test]
-    fn a_cookie_opens_only_for_its_purpose_and_region() {
+    fn a_text_opens_for_its_purpose_in_its_region_alone() {
         let text = sealer(1).seal(Purpose::Session, &"ann").unwrap();
         let open = |seed, purpose| sealer(seed).open::<String>(purpose, &text);
         assert_eq!(open(1, Purpose::Session).as_deref(), Some("ann"));
-        assert_eq!((open(1, Purpose::PendingMfa), open(2, Purpose::Session)), (None, None));
+        assert_eq!((open(1, Purpose::HalfWay), open(2, Purpose::Session)), (None, None));
         assert_ne!(sealer(1).cookie("session"), sealer(2).cookie("session"));
         let rotated = Sealer::new(vec![(1, Zeroizing::new(vec![1; 32])), (2, Zeroizing::new(vec![2; 32]))]);
         assert!(rotated.open::<String>(Purpose::Session, &text).is_some());
@@ -131,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn digests_depend_on_the_first_key_and_on_text_boundaries() {
+    fn digests_hang_on_the_first_key_and_on_where_a_text_ends() {
         let digest = |texts| sealer(1).digest(texts);
         assert_eq!(digest(["ab", "c"]), digest(["ab", "c"]));
         assert_ne!(digest(["ab", "c"]), digest(["a", "bc"]));
@@ -142,7 +141,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn modified_and_forged_cookies_are_rejected(at in 0usize..200, bit in 0u8..8, text in "[A-Za-z0-9_-]{0,200}|.{0,60}") {
+        fn changed_and_invented_texts_are_refused(at in 0usize..200, bit in 0u8..8, text in "[A-Za-z0-9_-]{0,200}|.{0,60}") {
             let sealer = sealer(1);
             let sealed = sealer.seal(Purpose::Session, &"ann").unwrap();
             let mut bytes = BASE64URL_NOPAD.decode(sealed.as_bytes()).unwrap();

@@ -1,4 +1,4 @@
-//! The session of a signed-in user, which is stored in an encrypted cookie.
+//! Who is signed in, as it stands sealed in a cookie.
 
 use super::Console;
 use super::sealing::Purpose;
@@ -10,19 +10,19 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use subtle::ConstantTimeEq;
 
-/// The session lifetime, which is the same as in AWS.
-pub const LIFETIME_S: i64 = 12 * 3_600;
-/// The time that a user has to enter the MFA code.
-pub const MFA_TIMEOUT_S: i64 = 300;
+/// As AWS.
+pub const LASTS_S: i64 = 12 * 3_600;
+/// For the second factor.
+pub const HALF_WAY_S: i64 = 300;
 const TOKEN_BYTES: usize = 16;
 
-/// The IAM user or root user of a session.
+/// Whom somebody signs in as.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Person {
     pub account: AccountId,
     /// None for the root user.
     pub user: Option<String>,
-    /// The user id (`AIDA…`), or the account id for the root user.
+    /// `AIDA…`, or the account's number.
     pub id: String,
     pub arn: String,
 }
@@ -37,7 +37,7 @@ impl Person {
         self.user.as_deref().unwrap_or("root")
     }
 
-    /// Returns the id under which the user's password is stored.
+    /// What her password is kept under.
     pub fn login_id(&self) -> &str {
         if self.user.is_some() { &self.id } else { breakwater_iam::passwords::login::ROOT }
     }
@@ -47,28 +47,28 @@ impl Person {
     }
 }
 
-/// A sign-in whose password is verified and whose MFA code is still required.
+/// A password that was right.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct PendingMfa {
+pub struct HalfWay {
     pub person: Person,
-    /// The generation of the password.
+    /// Of the password.
     pub generation: u64,
     pub expires_unix_s: i64,
-    /// The page to continue to, validated by [`super::next`].
+    /// Where she wants to go on, as [`super::next`] has it.
     pub next: Option<String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Session {
-    /// The access key id (`ASIA…`) that the session's calls report. It has no secret key.
+    /// `ASIA…`: the access key id that its calls show; no secret goes with it.
     pub id: String,
     pub person: Person,
     pub issued_unix_s: i64,
     pub expires_unix_s: i64,
     pub mfa_unix_s: Option<i64>,
-    /// The generation of the password at sign-in. The session ends when it changes.
+    /// Of the password that it was begun with: with another one it ends.
     pub generation: u64,
-    /// The CSRF token in the session's forms, which other sites can't read.
+    /// Stands in the forms of its pages, where no other site can read it.
     token: [u8; TOKEN_BYTES],
 }
 
@@ -78,7 +78,7 @@ impl Session {
             id: temporary_id(&person.account),
             person,
             issued_unix_s: now_unix_s,
-            expires_unix_s: now_unix_s + LIFETIME_S,
+            expires_unix_s: now_unix_s + LASTS_S,
             mfa_unix_s,
             generation,
             token: rand::random(),
@@ -89,13 +89,13 @@ impl Session {
         HEXLOWER.encode(&self.token)
     }
 
-    /// Whether a form's CSRF token belongs to this session.
-    pub fn has_csrf_token(&self, token: Option<&str>) -> bool {
+    /// Whether a form with this token is of one of its pages.
+    pub fn is_form_of(&self, token: Option<&str>) -> bool {
         let given = token.unwrap_or_default().as_bytes();
         given.ct_eq(self.token().as_bytes()).into()
     }
 
-    /// Returns the principal of the session's calls: as in AWS, a temporary session of the user.
+    /// Who makes its calls, as AWS has it: a temporary session of the user's.
     pub fn principal(&self) -> Arc<Principal> {
         let person = &self.person;
         let session = breakwater_aws::Session {
@@ -129,14 +129,14 @@ impl Console {
         self.sealer.cookie("session")
     }
 
-    pub fn pending_mfa_cookie(&self) -> String {
+    pub fn half_way_cookie(&self) -> String {
         self.sealer.cookie("half-way")
     }
 
-    /// Returns the name, value and lifetime in seconds of the session cookie.
+    /// The session's cookie: name, value, life in seconds.
     pub fn sealed(&self, session: &Session) -> Option<(String, String, i64)> {
-        let lifetime_s = session.expires_unix_s - self.now();
-        Some((self.session_cookie(), self.sealer.seal(Purpose::Session, session)?, lifetime_s))
+        let lasts_s = session.expires_unix_s - self.now();
+        Some((self.session_cookie(), self.sealer.seal(Purpose::Session, session)?, lasts_s))
     }
 }
 
@@ -145,15 +145,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_csrf_token_is_valid_only_for_its_session() {
+    fn a_form_is_of_its_own_session_alone() {
         let person = Person::root(AccountId::new("111122223333").unwrap());
         let begin = || Session::begin(person.clone(), 1, None, 5);
         let (one, other) = (begin(), begin());
-        assert!(one.has_csrf_token(Some(&one.token())));
+        assert!(one.is_form_of(Some(&one.token())));
         for wrong in [None, Some(""), Some(other.token().as_str()), Some(&one.token()[1..])] {
-            assert!(!one.has_csrf_token(wrong), "{wrong:?}");
+            assert!(!one.is_form_of(wrong), "{wrong:?}");
         }
         assert!(one.principal().session.as_ref().unwrap().is_signed_in());
-        assert_eq!(one.expires_unix_s - one.issued_unix_s, LIFETIME_S);
+        assert_eq!(one.expires_unix_s - one.issued_unix_s, LASTS_S);
     }
 }

@@ -145,7 +145,7 @@ pub fn targets<'a>(region: &'a Region, target: &str) -> Result<Vec<&'a Host>> {
             .and_then(|rest| if prefix == "dax:" { Some(("node", rest)) } else { rest.split_once(':') });
         if let Some((role, name)) = rest {
             let host = engine_host(region, role, (kind, name));
-            return Ok(named(&[host.with_context(|| format!("no {role} found for {kind} {name}"))?]));
+            return Ok(named(&[host.with_context(|| format!("no {role} of a {kind} {name} now"))?]));
         }
     }
     if target == "meta-leader" {

@@ -1,4 +1,4 @@
-//! The canonical request, which client and server both hash.
+//! A request in the one form that both sides hash.
 
 use crate::claim::{Claim, pairs};
 use http::HeaderMap;
@@ -22,7 +22,7 @@ fn encode(bytes: &[u8], keep_slash: bool, out: &mut Vec<u8>) {
     }
 }
 
-/// Decodes a query value. `+` is a space, and a `%` that starts no escape is left unchanged.
+/// A query's value as its bytes; `+` is a space, and a `%` that begins no escape stays.
 pub fn percent_decode(text: &str) -> Cow<'_, [u8]> {
     let b = text.as_bytes();
     if !b.iter().any(|c| matches!(c, b'%' | b'+')) {
@@ -77,7 +77,7 @@ fn path(raw: &str, s3: bool, out: &mut Vec<u8>) {
     }
 }
 
-/// Decodes a path, in which `+` is not a space.
+/// In a path a `+` is itself.
 fn percent_decode_path(raw: &str) -> Vec<u8> {
     let plus = raw.replace('+', "%2B");
     percent_decode(&plus).into_owned()
@@ -105,7 +105,7 @@ fn query(raw: Option<&str>, presigned: bool, out: &mut Vec<u8>) {
     }
 }
 
-/// Writes a header value, trimmed and with runs of whitespace collapsed.
+/// Trimmed, runs of spaces as one.
 fn header_value(value: &[u8], out: &mut Vec<u8>) {
     let mut space = false;
     for &b in value.trim_ascii() {

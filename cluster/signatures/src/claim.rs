@@ -1,4 +1,4 @@
-//! Parses the signature fields of a request, without verifying them.
+//! What a request says about its signature, before any of it is believed.
 
 use super::{ALGORITHM, timestamp};
 use crate::canonical::percent_decode;
@@ -12,17 +12,17 @@ pub struct Claim<'a> {
     pub algorithm: Cow<'a, str>,
     /// `keyid/date/region/service/aws4_request`.
     pub credential: Cow<'a, str>,
-    /// Lowercase names, sorted.
+    /// Names in lower case and in order.
     pub signed_headers: Vec<Cow<'a, str>>,
     pub signature: Cow<'a, str>,
     /// In ISO 8601's basic format.
     pub timestamp: Cow<'a, str>,
     pub unix_s: i64,
-    /// How many seconds a presigned request is valid.
+    /// Seconds for which a presigned request is good.
     pub expires_s: Option<i64>,
-    /// The session token of temporary credentials.
+    /// Of temporary credentials.
     pub security_token: Option<Cow<'a, str>>,
-    /// Whether the signature is in the query string rather than in a header.
+    /// In the query rather than in a header.
     pub presigned: bool,
 }
 
@@ -30,7 +30,7 @@ fn incomplete(message: String) -> AwsError {
     AwsError::framework("IncompleteSignatureException", message)
 }
 
-/// The service in the request's credential scope. Nothing is verified.
+/// For which service a request says that it is signed; nothing is verified.
 pub fn service_of<'a>(headers: &'a HeaderMap, query: Option<&'a str>) -> Option<Cow<'a, str>> {
     // Fast path: this runs for each request, and most are signed by header. Verification parses the whole claim later.
     if query.is_none()
@@ -44,7 +44,7 @@ pub fn service_of<'a>(headers: &'a HeaderMap, query: Option<&'a str>) -> Option<
     scope(&claim.credential).map(|[_, _, _, service, _]| Cow::Owned(service.to_owned()))
 }
 
-/// Splits a credential into key id, date, region, service and terminator. Returns None unless it has five parts.
+/// Key id, date, region, service and `aws4_request`; none where there are more or fewer.
 fn scope(credential: &str) -> Option<[&str; 5]> {
     let mut parts = credential.trim_end_matches('/').split('/');
     let mut five = [""; 5];
@@ -99,7 +99,7 @@ impl<'a> Claim<'a> {
     fn from_header(value: Cow<'a, str>, headers: &'a HeaderMap) -> Result<Self, AwsError> {
         match value {
             Cow::Borrowed(text) => Self::parse_header(text, headers),
-            // A header that is not UTF-8 is never valid. It is parsed only to produce AWS's error message.
+            // Bytes that are no UTF-8: no signature of ours has them, but the words of the error must be had.
             Cow::Owned(text) => match Self::parse_header(&text, headers) {
                 Err(e) => Err(e),
                 Ok(_) => Err(incomplete(format!("Authorization={text}"))),

@@ -1,4 +1,4 @@
-//! Clock jumps: requests are rejected for their timestamp, and accepted again once the clock is corrected.
+//! A clock that jumps: what is refused then is refused for the time, and what is good again later is let in again.
 
 use super::*;
 use aws_credential_types::Credentials as AwsCredentials;
@@ -13,15 +13,15 @@ use zeroize::Zeroizing;
 const NOW_S: i64 = 1_795_448_000;
 const HOUR_MS: i64 = 3_600_000;
 
-struct Fixture {
+struct Place {
     clock: Arc<ManualClock>,
     keys: Arc<SecretKeys>,
     token: String,
 }
 
-impl Fixture {
-    /// Creates a session that expires in an hour.
-    fn new() -> Fixture {
+impl Place {
+    /// With a session that lasts an hour from now.
+    fn new() -> Place {
         let keys = Arc::new(SecretKeys::new([]));
         keys.sessions().replace([(1, Zeroizing::new(vec![7; 32]))]);
         let session = breakwater_aws::Session {
@@ -41,10 +41,10 @@ impl Fixture {
             more: Default::default(),
         };
         let token = keys.sessions().seal(&session).unwrap();
-        Fixture { clock: ManualClock::new(NOW_S * 1_000), keys, token }
+        Place { clock: ManualClock::new(NOW_S * 1_000), keys, token }
     }
 
-    /// Verifies a request signed at the given client time. Returns the error code or "OK".
+    /// By a client whose clock shows this.
     fn call(&self, client_unix_s: i64) -> String {
         let mut request = Request::builder().method("POST").uri("http://h/").header("host", "h").body(()).unwrap();
         let identity = AwsCredentials::new("ASIAONE", "secret", Some(self.token.clone()), None, "test").into();
@@ -61,34 +61,34 @@ impl Fixture {
 }
 
 #[test]
-fn a_clock_jump_rejects_requests_until_it_is_corrected() {
-    let fixture = Fixture::new();
-    assert_eq!(fixture.call(NOW_S), "OK");
-    // When the node's clock is wrong, clients get an error about the time, not about their key.
+fn a_node_whose_clock_jumps_refuses_by_the_time_and_forgets_it_when_it_is_back() {
+    let place = Place::new();
+    assert_eq!(place.call(NOW_S), "OK");
+    // The node is ahead, or behind: honest clients are refused for their time, not for their key.
     for jump in [HOUR_MS / 2, -HOUR_MS / 2, 48 * HOUR_MS, -48 * HOUR_MS] {
-        fixture.clock.jump_ms(jump);
-        assert_eq!(fixture.call(NOW_S), "InvalidSignatureException", "{jump} ms");
-        fixture.clock.jump_ms(-jump);
-        assert_eq!(fixture.call(NOW_S), "OK", "{jump} ms");
+        place.clock.jump_ms(jump);
+        assert_eq!(place.call(NOW_S), "InvalidSignatureException", "{jump} ms");
+        place.clock.jump_ms(-jump);
+        assert_eq!(place.call(NOW_S), "OK", "{jump} ms");
     }
-    // A jump within the allowed skew has no effect.
+    // Within what clocks may differ it is nobody's concern.
     for jump in [14 * 60_000, -14 * 60_000] {
-        fixture.clock.jump_ms(jump);
-        assert_eq!(fixture.call(NOW_S), "OK", "{jump} ms");
-        fixture.clock.jump_ms(-jump);
+        place.clock.jump_ms(jump);
+        assert_eq!(place.call(NOW_S), "OK", "{jump} ms");
+        place.clock.jump_ms(-jump);
     }
 }
 
 #[test]
-fn a_session_expires_by_the_nodes_clock() {
-    let fixture = Fixture::new();
-    fixture.clock.advance_ms(HOUR_MS - 1_000);
-    assert_eq!(fixture.call(fixture.clock.unix_s()), "OK");
-    fixture.clock.advance_ms(1_000);
+fn a_session_ends_by_the_nodes_clock_whatever_the_client_says() {
+    let place = Place::new();
+    place.clock.advance_ms(HOUR_MS - 1_000);
+    assert_eq!(place.call(place.clock.unix_s()), "OK");
+    place.clock.advance_ms(1_000);
     for said in [0, -600, 600] {
-        assert_eq!(fixture.call(fixture.clock.unix_s() + said), "ExpiredTokenException", "{said} s");
+        assert_eq!(place.call(place.clock.unix_s() + said), "ExpiredTokenException", "{said} s");
     }
-    // A node whose clock is a day behind rejects current requests.
-    fixture.clock.jump_ms(-24 * HOUR_MS);
-    assert_eq!(fixture.call(NOW_S + 3_600), "InvalidSignatureException");
+    // Set back by a day, a node takes requests of that day alone.
+    place.clock.jump_ms(-24 * HOUR_MS);
+    assert_eq!(place.call(NOW_S + 3_600), "InvalidSignatureException");
 }

@@ -1,4 +1,4 @@
-//! Sources of signing keys. Control nodes hold the secrets; data nodes hold only keys derived from them.
+//! Who knows which access keys: control nodes the secrets, data nodes keys derived from them.
 
 use crate::key::{SigningKey, derive_signing_key};
 use crate::key_parts::{KEY_PARTS, part_of};
@@ -11,43 +11,37 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-/// A signing key and the principal that owns it.
+/// A key to check a signature with, and who it belongs to.
 #[derive(Clone, Debug)]
-pub struct PrincipalKey {
+pub struct Found {
     pub key: Arc<SigningKey>,
     pub principal: Arc<Principal>,
 }
 
-/// The reason that no signing key was found.
+/// Why there is no key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum LookupError {
+pub enum Lookup {
     /// No such access key, or it is not active.
     #[error("unknown access key")]
     Unknown,
     /// The access key exists, but this node holds no signing key for that day, region and service.
-    #[error("this node has no signing key for that day and service")]
-    NotOnThisNode,
+    #[error("no signing key here for that day and service")]
+    NotKnownHere,
 }
 
-/// Looks up signing keys in memory.
+/// Answers from memory.
 pub trait Credentials: Send + Sync + 'static {
-    /// The keys that decrypt session tokens.
+    /// What opens the tokens of temporary credentials.
     fn sessions(&self) -> &SessionKeys;
     /// `date` is `YYYYMMDD`.
-    fn signing_key(
-        &self,
-        access_key_id: &str,
-        date: &str,
-        region: &str,
-        service: &str,
-    ) -> Result<PrincipalKey, LookupError>;
+    fn signing_key(&self, access_key_id: &str, date: &str, region: &str, service: &str) -> Result<Found, Lookup>;
     /// Signs a text as version 2 does, with the secret itself.
-    fn legacy_signature(&self, _access_key_id: &str, _text: &[u8]) -> Result<([u8; 20], Arc<Principal>), LookupError> {
-        Err(LookupError::NotOnThisNode)
+    fn legacy_signature(&self, _access_key_id: &str, _text: &[u8]) -> Result<([u8; 20], Arc<Principal>), Lookup> {
+        Err(Lookup::NotKnownHere)
     }
 }
 
-/// An access key with its secret, as held by a control node.
+/// An access key with its secret, as a control node knows it.
 #[derive(Clone)]
 pub struct SecretKey {
     pub secret: Zeroizing<String>,
@@ -70,14 +64,14 @@ struct Cached {
 
 struct SecretEntry {
     secret: SecretKey,
-    /// This stays small: the verifier requests only current dates, its own region and its mounted services.
+    /// At most a handful: the verifier asks only for today's dates, its own region, its mounted services.
     derived: RwLock<Vec<Cached>>,
 }
 
-/// The number of derived keys cached for each access key. The oldest is evicted first.
+/// Derived keys kept for each access key; the oldest goes first.
 const DERIVED_MAX: usize = 64;
 
-/// Holds the secrets, and derives and caches signing keys.
+/// Knows the secrets; derives signing keys and remembers them.
 #[derive(Default)]
 pub struct SecretKeys {
     keys: ArcSwap<HashMap<String, Arc<SecretEntry>>>,
@@ -97,7 +91,7 @@ impl SecretKeys {
         this
     }
 
-    /// Replaces the set of active access keys.
+    /// All active access keys, in place of those known before.
     pub fn replace(&self, keys: impl IntoIterator<Item = SecretKey>) {
         let map = keys
             .into_iter()
@@ -114,19 +108,13 @@ impl Credentials for SecretKeys {
     fn sessions(&self) -> &SessionKeys {
         &self.sessions
     }
-    fn signing_key(
-        &self,
-        access_key_id: &str,
-        date: &str,
-        region: &str,
-        service: &str,
-    ) -> Result<PrincipalKey, LookupError> {
+    fn signing_key(&self, access_key_id: &str, date: &str, region: &str, service: &str) -> Result<Found, Lookup> {
         let keys = self.keys.load();
-        let entry = keys.get(access_key_id).ok_or(LookupError::Unknown)?;
-        let date8: [u8; 8] = date.as_bytes().try_into().map_err(|_| LookupError::NotOnThisNode)?;
+        let entry = keys.get(access_key_id).ok_or(Lookup::Unknown)?;
+        let date8: [u8; 8] = date.as_bytes().try_into().map_err(|_| Lookup::NotKnownHere)?;
         let is = |c: &Cached| c.date == date8 && &*c.region == region && &*c.service == service;
         if let Some(cached) = entry.derived.read().iter().find(|c| is(c)) {
-            return Ok(PrincipalKey { key: cached.key.clone(), principal: entry.secret.principal.clone() });
+            return Ok(Found { key: cached.key.clone(), principal: entry.secret.principal.clone() });
         }
         let key = Arc::new(derive_signing_key(&entry.secret.secret, date, region, service));
         let mut derived = entry.derived.write();
@@ -134,11 +122,11 @@ impl Credentials for SecretKeys {
             derived.remove(0);
         }
         derived.push(Cached { date: date8, region: region.into(), service: service.into(), key: key.clone() });
-        Ok(PrincipalKey { key, principal: entry.secret.principal.clone() })
+        Ok(Found { key, principal: entry.secret.principal.clone() })
     }
-    fn legacy_signature(&self, access_key_id: &str, text: &[u8]) -> Result<([u8; 20], Arc<Principal>), LookupError> {
+    fn legacy_signature(&self, access_key_id: &str, text: &[u8]) -> Result<([u8; 20], Arc<Principal>), Lookup> {
         let keys = self.keys.load();
-        let SecretKey { secret, principal } = &keys.get(access_key_id).ok_or(LookupError::Unknown)?.secret;
+        let SecretKey { secret, principal } = &keys.get(access_key_id).ok_or(Lookup::Unknown)?.secret;
         Ok((hmac_sha1(secret, text), principal.clone()))
     }
 }
@@ -157,14 +145,14 @@ pub(super) struct DerivedKey {
 #[derive(Debug, Default)]
 struct Derived {
     rows: HashMap<String, Vec<DerivedKey>>,
-    /// None until the first update arrives.
+    /// None before anything was heard.
     last_date: Option<String>,
 }
 
-/// Holds only signing keys, which stay valid for the days that they cover even without further updates.
+/// Knows signing keys only, for the days that it was given. What it last heard stays valid for those days.
 #[derive(Debug)]
 pub struct DerivedKeys {
-    /// One entry for each of the [`KEY_PARTS`] partitions.
+    /// [`KEY_PARTS`] of them.
     parts: Vec<ArcSwap<Derived>>,
     sessions: SessionKeys,
 }
@@ -176,7 +164,7 @@ impl Default for DerivedKeys {
 }
 
 impl DerivedKeys {
-    /// Replaces one partition. If `rows` is empty, all of its access keys become unknown.
+    /// A whole part, in place of the one before. It may be empty: then every key of it is unknown.
     pub(super) fn replace(&self, part: usize, rows: Vec<DerivedKey>, last_date: Option<String>) {
         let mut map: HashMap<String, Vec<DerivedKey>> = HashMap::new();
         for row in rows {
@@ -185,9 +173,9 @@ impl DerivedKeys {
         self.parts[part].store(Arc::new(Derived { rows: map, last_date }));
     }
 
-    /// The last day (`YYYYMMDD`) that all partitions cover. The node can work until then without updates.
+    /// The last day for which all keys were given, `YYYYMMDD`: how long this node can do without news.
     pub fn last_date(&self) -> Option<String> {
-        // None sorts first, so a partition that was never received yields None.
+        // None is the least.
         self.parts.iter().map(|part| part.load().last_date.clone()).min().flatten()
     }
 }
@@ -196,24 +184,18 @@ impl Credentials for DerivedKeys {
     fn sessions(&self) -> &SessionKeys {
         &self.sessions
     }
-    fn signing_key(
-        &self,
-        access_key_id: &str,
-        date: &str,
-        region: &str,
-        service: &str,
-    ) -> Result<PrincipalKey, LookupError> {
+    fn signing_key(&self, access_key_id: &str, date: &str, region: &str, service: &str) -> Result<Found, Lookup> {
         let derived = self.parts[part_of(access_key_id.as_bytes())].load();
-        // Until the partition has been received, the node cannot know whether the key exists.
+        // A node that has heard nothing yet can't call any key unknown.
         if derived.last_date.is_none() {
-            return Err(LookupError::NotOnThisNode);
+            return Err(Lookup::NotKnownHere);
         }
-        let of_key = derived.rows.get(access_key_id).ok_or(LookupError::Unknown)?;
+        let of_key = derived.rows.get(access_key_id).ok_or(Lookup::Unknown)?;
         of_key
             .iter()
             .find(|r| r.date == date && r.region == region && r.service == service)
-            .map(|r| PrincipalKey { key: r.key.clone(), principal: r.principal.clone() })
-            .ok_or(LookupError::NotOnThisNode)
+            .map(|r| Found { key: r.key.clone(), principal: r.principal.clone() })
+            .ok_or(Lookup::NotKnownHere)
     }
 }
 
@@ -237,31 +219,25 @@ mod tests {
     }
 
     #[test]
-    fn derived_keys_cover_only_the_installed_scope() {
+    fn derived_tables_know_what_they_were_given_and_no_more() {
         let secrets = SecretKeys::new([secret_key("AKIAONE")]);
         let derived = DerivedKeys::default();
-        assert_eq!(
-            derived.signing_key("AKIAONE", "20261123", "r", "dynamodb").unwrap_err(),
-            LookupError::NotOnThisNode
-        );
+        assert_eq!(derived.signing_key("AKIAONE", "20261123", "r", "dynamodb").unwrap_err(), Lookup::NotKnownHere);
         let days = vec!["20261123".to_owned(), "20261124".to_owned()];
         KeySet::derive(&[secret_key("AKIAONE")], "r", "dynamodb", days.clone(), &[]).install(&derived);
         let found = derived.signing_key("AKIAONE", "20261124", "r", "dynamodb").unwrap();
         let of_secret = secrets.signing_key("AKIAONE", "20261124", "r", "dynamodb").unwrap();
         assert_eq!(found.key.expose(), of_secret.key.expose());
-        assert_eq!(derived.signing_key("AKIATWO", "20261123", "r", "dynamodb").unwrap_err(), LookupError::Unknown);
-        assert_eq!(
-            derived.signing_key("AKIAONE", "20261125", "r", "dynamodb").unwrap_err(),
-            LookupError::NotOnThisNode
-        );
-        assert_eq!(derived.signing_key("AKIAONE", "20261123", "r", "iam").unwrap_err(), LookupError::NotOnThisNode);
+        assert_eq!(derived.signing_key("AKIATWO", "20261123", "r", "dynamodb").unwrap_err(), Lookup::Unknown);
+        assert_eq!(derived.signing_key("AKIAONE", "20261125", "r", "dynamodb").unwrap_err(), Lookup::NotKnownHere);
+        assert_eq!(derived.signing_key("AKIAONE", "20261123", "r", "iam").unwrap_err(), Lookup::NotKnownHere);
         assert_eq!(derived.last_date().as_deref(), Some("20261124"));
         KeySet::derive(&[], "r", "dynamodb", days, &[]).install(&derived);
-        assert_eq!(derived.signing_key("AKIAONE", "20261124", "r", "dynamodb").unwrap_err(), LookupError::Unknown);
+        assert_eq!(derived.signing_key("AKIAONE", "20261124", "r", "dynamodb").unwrap_err(), Lookup::Unknown);
     }
 
     #[test]
-    fn partitions_are_independent_and_unavailable_until_received() {
+    fn a_part_changes_nothing_in_the_others_and_nothing_is_unknown_before_its_part_is_heard() {
         let derived = DerivedKeys::default();
         let days = || vec!["20261123".to_owned()];
         let (one, two) = (part_of(b"AKIAONE"), part_of(b"AKIATWO"));
@@ -269,17 +245,17 @@ mod tests {
         let found = |id| derived.signing_key(id, "20261123", "r", "dynamodb").map(|_| ());
         let set = KeySet::derive(&[secret_key("AKIAONE")], "r", "dynamodb", days(), &[]);
         set.install_part(one, &derived).unwrap();
-        assert_eq!((found("AKIAONE"), found("AKIATWO")), (Ok(()), Err(LookupError::NotOnThisNode)));
+        assert_eq!((found("AKIAONE"), found("AKIATWO")), (Ok(()), Err(Lookup::NotKnownHere)));
         assert_eq!(derived.last_date(), None);
         assert!(set.install_part(two, &derived).is_err() && set.install_part(SESSIONS_PART + 1, &derived).is_err());
         let none = KeySet::derive(&[], "r", "dynamodb", days(), &[]);
         for part in (0..KEY_PARTS).filter(|part| *part != one) {
             none.install_part(part, &derived).unwrap();
         }
-        assert_eq!((found("AKIAONE"), found("AKIATWO")), (Ok(()), Err(LookupError::Unknown)));
+        assert_eq!((found("AKIAONE"), found("AKIATWO")), (Ok(()), Err(Lookup::Unknown)));
         assert_eq!(derived.last_date().as_deref(), Some("20261123"));
         none.install_part(one, &derived).unwrap();
-        assert_eq!(found("AKIAONE"), Err(LookupError::Unknown));
+        assert_eq!(found("AKIAONE"), Err(Lookup::Unknown));
     }
 
     #[test]
@@ -290,7 +266,7 @@ mod tests {
         }
         assert!(secrets.keys.load()["AKIAONE"].derived.read().len() <= DERIVED_MAX);
         secrets.replace([]);
-        assert_eq!(secrets.signing_key("AKIAONE", "20261123", "r1", "dynamodb").unwrap_err(), LookupError::Unknown);
+        assert_eq!(secrets.signing_key("AKIAONE", "20261123", "r1", "dynamodb").unwrap_err(), Lookup::Unknown);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Signing keys, derived from a secret access key for one day, region and service.
+//! Signing keys: what a secret access key becomes for one day, region and service.
 
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
@@ -13,11 +13,11 @@ fn hmac(key: &[u8], data: &[u8]) -> Zeroizing<[u8; 32]> {
     Zeroizing::new(mac.finalize().into_bytes().into())
 }
 
-/// A key that is valid for one access key, day, region and service. Data nodes hold these instead of secrets.
+/// Can sign for one access key, day, region and service, and for nothing else. Data nodes hold these, never secrets.
 #[derive(Clone)]
 pub struct SigningKey {
     bytes: Zeroizing<[u8; 32]>,
-    /// The HMAC state with the key's two blocks already hashed, which saves half of the work of each signature.
+    /// With the key's two blocks already hashed: half of the work of every signature.
     mac: HmacSha256,
 }
 
@@ -27,7 +27,7 @@ impl SigningKey {
         SigningKey { bytes: Zeroizing::new(bytes), mac }
     }
 
-    /// Returns the key's bytes, for sending to another node over an encrypted channel.
+    /// For handing the key to a node that needs it, over an encrypted channel.
     pub fn expose(&self) -> &[u8; 32] {
         &self.bytes
     }

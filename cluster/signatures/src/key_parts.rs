@@ -1,38 +1,38 @@
-//! Signing keys are partitioned, so that a change to one access key resends only its partition.
+//! Signing keys in parts, so that a change of one access key sends a part and not all of them, however many there are.
 
 use crate::KeySet;
 use breakwater_types::stable_hash;
 use serde::{Deserialize, Serialize};
 
-/// The number of partitions. An access key is assigned by a hash of its id.
+/// Parts that access keys fall into by their ids.
 pub const KEY_PARTS: usize = 256;
-/// The extra partition that holds the keys for session tokens.
+/// The part after them, of what opens session tokens.
 pub const SESSIONS_PART: usize = KEY_PARTS;
 
-/// The partition of an access key.
+/// The part of an access key.
 pub fn part_of(access_key_id: &[u8]) -> usize {
     (stable_hash(access_key_id) % KEY_PARTS as u64) as usize
 }
 
-/// A data node's request for changed partitions. It describes what the node already has.
+/// What a data node knows, when it asks for what has changed.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct KeysRequest {
-    /// The control store's revision at the last update.
+pub struct KeysAsked {
+    /// The control store's revision as of which it was told last.
     pub revision: u64,
-    /// The digest of each partition. A missing or zero digest means that the node lacks that partition.
+    /// Of its parts; 0, or none at all, for what it doesn't know.
     pub digests: Vec<u64>,
 }
 
-impl KeysRequest {
+impl KeysAsked {
     pub fn digest(&self, part: usize) -> u64 {
         self.digests.get(part).copied().unwrap_or_default()
     }
 
-    /// Records the revision and digests of an update.
-    pub fn learn(&mut self, update: &KeysUpdate) {
-        self.revision = update.revision;
+    /// What it knows once it has been told.
+    pub fn learn(&mut self, told: &KeysTold) {
+        self.revision = told.revision;
         self.digests.resize(SESSIONS_PART + 1, 0);
-        for part in &update.parts {
+        for part in &told.parts {
             if let Some(digest) = self.digests.get_mut(usize::from(part.number)) {
                 *digest = part.digest;
             }
@@ -40,11 +40,11 @@ impl KeysRequest {
     }
 }
 
-/// The partitions that differ from those that the data node has.
+/// Parts that are other ones than those that the data node knows.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct KeysUpdate {
+pub struct KeysTold {
     pub revision: u64,
-    /// Whether more partitions differ, in which case the node requests them immediately.
+    /// Whether there are further ones: it asks again at once.
     pub more: bool,
     pub parts: Vec<KeysPart>,
 }
@@ -61,17 +61,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_update_sets_only_its_own_digests() {
+    fn what_was_told_is_known_and_nothing_else() {
         let part = |number, digest| KeysPart {
             number,
             digest,
             set: KeySet::derive(&[], "r", "dynamodb", vec!["20261123".to_owned()], &[]),
         };
-        let mut request = KeysRequest::default();
-        request.learn(&KeysUpdate { revision: 7, more: true, parts: vec![part(3, 9), part(60_000, 1)] });
-        assert_eq!((request.revision, request.digest(3), request.digest(4)), (7, 9, 0));
-        request.learn(&KeysUpdate { revision: 8, more: false, parts: vec![part(256, 5)] });
-        assert_eq!((request.revision, request.digest(3), request.digest(SESSIONS_PART)), (8, 9, 5));
+        let mut known = KeysAsked::default();
+        known.learn(&KeysTold { revision: 7, more: true, parts: vec![part(3, 9), part(60_000, 1)] });
+        assert_eq!((known.revision, known.digest(3), known.digest(4)), (7, 9, 0));
+        known.learn(&KeysTold { revision: 8, more: false, parts: vec![part(256, 5)] });
+        assert_eq!((known.revision, known.digest(3), known.digest(SESSIONS_PART)), (8, 9, 5));
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! The keys that control nodes send to data nodes: one service's signing keys for the coming days, and the keys for
-//! session tokens. Data nodes store this record, so new fields go only at its end.
+//! What control nodes tell data nodes: signing keys of one service for the days to come, and what opens session tokens.
+//! Data nodes keep it as it is, so it may grow at its end only.
 
 use crate::credentials::{Credentials, DerivedKey, DerivedKeys, SecretKey};
 use crate::key::{SigningKey, derive_signing_key};
@@ -15,7 +15,7 @@ struct Row {
     access_key_id: String,
     account: AccountId,
     arn: String,
-    /// One key for each entry of `days`.
+    /// One for each of the days.
     keys: Vec<[u8; 32]>,
 }
 
@@ -23,7 +23,7 @@ struct Row {
 pub struct KeySet {
     region: String,
     service: String,
-    /// The days covered, as `YYYYMMDD`.
+    /// As `YYYYMMDD`.
     days: Vec<String>,
     rows: Vec<Row>,
     session_keys: Vec<(u32, Vec<u8>)>,
@@ -65,7 +65,7 @@ impl KeySet {
         }
     }
 
-    /// Replaces all keys in `into`.
+    /// In place of all that was known before.
     pub fn install(&self, into: &DerivedKeys) {
         let mut parts: Vec<Vec<DerivedKey>> = (0..KEY_PARTS).map(|_| Vec::new()).collect();
         for row in self.keys() {
@@ -77,14 +77,14 @@ impl KeySet {
         self.install_sessions(into);
     }
 
-    /// Replaces one partition of `into`.
+    /// In place of what was known before of this part.
     pub fn install_part(&self, part: usize, into: &DerivedKeys) -> Result<(), String> {
         if part == SESSIONS_PART {
             self.install_sessions(into);
             return Ok(());
         }
         if part > SESSIONS_PART || self.rows.iter().any(|row| part_of(row.access_key_id.as_bytes()) != part) {
-            return Err(format!("an access key does not belong in partition {part}"));
+            return Err(format!("an access key stands in another part than {part}"));
         }
         into.replace(part, self.keys(), self.last_date());
         Ok(())
@@ -98,12 +98,12 @@ impl KeySet {
         self.days.iter().max().cloned()
     }
 
-    /// Expands the rows. A key whose ARN names no identity is skipped.
+    /// A key that belongs to nobody is left out.
     fn keys(&self) -> Vec<DerivedKey> {
         let mut keys = Vec::with_capacity(self.rows.len() * self.days.len());
         for row in &self.rows {
             let Some(identity) = Identity::of_arn(&row.arn) else {
-                tracing::error!(arn = row.arn, "failed to parse the owner of an access key, skipping the key");
+                tracing::error!(arn = row.arn, "an access key that belongs to nobody");
                 continue;
             };
             let principal = Arc::new(Principal {

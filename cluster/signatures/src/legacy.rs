@@ -2,7 +2,7 @@
 
 use crate::canonical::percent_decode;
 use crate::claim::pairs;
-use crate::credentials::LookupError;
+use crate::credentials::Lookup;
 use crate::verify::{SignedRequest, Verifier};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use breakwater_aws::call::Principal;
@@ -98,8 +98,8 @@ impl Verifier {
         let text = to_sign(request, &sent, expires);
         let token = sent.get("x-amz-security-token").map(String::as_str);
         let found = self.legacy(id, token, text.as_bytes()).map_err(|lookup| match lookup {
-            LookupError::Unknown => AwsError::invalid_token(),
-            LookupError::NotOnThisNode => AwsError::unavailable("this node cannot verify version 2 signatures"),
+            Lookup::Unknown => AwsError::invalid_token(),
+            Lookup::NotKnownHere => AwsError::unavailable("this node cannot verify version 2 signatures"),
         })?;
         let (ours, principal) = found;
         if !bool::from(BASE64_STANDARD.encode(ours).as_bytes().ct_eq(signature.as_bytes())) {

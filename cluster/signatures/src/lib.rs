@@ -1,6 +1,6 @@
-//! Verifies AWS Signature Version 4, in headers and in presigned URLs.
+//! AWS Signature Version 4, as the server sees it: header form and presigned query form.
 //!
-//! The order of checks and the error messages follow DynamoDB. The canonical request follows
+//! Order of checks and wording of errors follow what DynamoDB answers; the canonical form follows
 //! <https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_sigv-create-signed-request.html>.
 //!
 //! Start reading at [`Verifier::verify`].
@@ -20,20 +20,20 @@ mod timestamp;
 mod verify;
 
 pub use claim::service_of;
-pub use credentials::{Credentials, DerivedKeys, LookupError, PrincipalKey, SecretKey, SecretKeys};
+pub use credentials::{Credentials, DerivedKeys, Found, Lookup, SecretKey, SecretKeys};
 pub use key::{SigningKey, derive_signing_key};
-pub use key_parts::{KEY_PARTS, KeysPart, KeysRequest, KeysUpdate, SESSIONS_PART, part_of};
+pub use key_parts::{KEY_PARTS, KeysAsked, KeysPart, KeysTold, SESSIONS_PART, part_of};
 pub use key_set::KeySet;
 pub use legacy::is_legacy;
 pub use query_headers::query_headers;
 pub use s3::{Chunks, SignedObject, is_unsigned};
-pub use sessions::{OpenedSession, SessionKeys, TOKEN_BYTES_MAX};
+pub use sessions::{Opened, SessionKeys, TOKEN_BYTES_MAX};
 pub use sign::Signer;
 pub use verify::{GLOBAL_REGION, SignedRequest, Verifier};
 
 /// The only algorithm.
 pub const ALGORITHM: &str = "AWS4-HMAC-SHA256";
-/// The allowed clock skew in either direction.
+/// How far a request's time may be off, either way.
 pub const SKEW_S_MAX: i64 = 15 * 60;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Requests signed by AWS's own crate must verify, and must fail once they are modified.
+//! Requests signed by AWS's own crate must pass, and none that was changed afterwards may.
 
 use super::*;
 use aws_credential_types::Credentials as AwsCredentials;
@@ -129,7 +129,7 @@ proptest! {
     }
 }
 
-/// Vectors from AWS's signing test suite: get-vanilla, get-vanilla-query-order-encoded, get-header-value-trim,
+/// Of AWS's signing test suite: get-vanilla, get-vanilla-query-order-encoded, get-header-value-trim,
 /// post-x-www-form-urlencoded.
 #[test]
 fn aws_test_suite() {

@@ -94,6 +94,8 @@ pub struct Chunks {
 pub struct SignedObject {
     pub principal: Arc<Principal>,
     pub chunks: Option<Chunks>,
+    /// When the request was signed, if it is a presigned URL of version 4.
+    pub presigned_unix_s: Option<i64>,
 }
 
 impl Verifier {
@@ -101,7 +103,7 @@ impl Verifier {
     pub fn verify_object(&self, request: &SignedRequest<'_>, path: &str) -> Result<SignedObject, AwsError> {
         if is_legacy(request.query) {
             let principal = self.verify_legacy(&SignedRequest { path, ..*request })?;
-            return Ok(SignedObject { principal, chunks: None });
+            return Ok(SignedObject { principal, chunks: None, presigned_unix_s: None });
         }
         let claim = Claim::read(request.headers, request.query)?;
         let payload_hash = request.headers.get(HASH).and_then(|hash| hash.to_str().ok());
@@ -136,7 +138,11 @@ impl Verifier {
                 None
             }
         };
-        Ok(SignedObject { principal: found.principal, chunks })
+        Ok(SignedObject {
+            principal: found.principal,
+            chunks,
+            presigned_unix_s: claim.presigned.then_some(claim.unix_s),
+        })
     }
 }
 

@@ -1,9 +1,8 @@
-//! Temporary credentials. The entire session is sealed in its token, so any front door with the region's sealing keys
-//! can verify it without a lookup.
+//! Temporary credentials: everything about a session is sealed in its token, so that any front door that has the region's
+//! sealing key knows it without asking anybody.
 //!
-//! Control nodes and data nodes are front doors, so an attacker who controls one can forge tokens. To limit that risk,
-//! only they hold the keys, which are sent over mTLS, stored encrypted and rotated daily, and sessions expire within
-//! hours.
+//! Front doors are control nodes and data nodes: whoever takes over one of those can make tokens. What bounds that: the key
+//! is theirs alone, it is sent over mTLS and stored sealed, another one seals every day, and sessions end within hours.
 
 use crate::key::{SigningKey, derive_signing_key};
 use aes_gcm::aead::{Aead, KeyInit, Payload};
@@ -18,8 +17,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use zeroize::Zeroizing;
 
-/// A decrypted session and its cached signing keys.
-pub struct OpenedSession {
+/// A session whose token was opened, with what is derived from it.
+pub struct Opened {
     pub principal: Arc<Principal>,
     pub session: Arc<Session>,
     derived: Mutex<Vec<(String, Arc<SigningKey>)>>,
@@ -27,12 +26,12 @@ pub struct OpenedSession {
 
 const DERIVED_MAX: usize = 8;
 
-impl OpenedSession {
-    /// Derives the session's signing key for a day, region and service.
+impl Opened {
+    /// Of the session's secret, for this day, region and service.
     pub fn signing_key(&self, date: &str, region: &str, service: &str) -> Arc<SigningKey> {
         let name = format!("{date}/{region}/{service}");
         let mut derived = self.derived.lock();
-        if let Some((_, key)) = derived.iter().find(|(cached, _)| *cached == name) {
+        if let Some((_, key)) = derived.iter().find(|(known, _)| *known == name) {
             return key.clone();
         }
         let key = Arc::new(derive_signing_key(&self.session.secret, date, region, service));
@@ -45,14 +44,14 @@ impl OpenedSession {
 }
 
 const FORMAT: u8 = 1;
-/// The format that includes [`SessionMore`]. Tokens that don't need it use the first, which every build can read.
+/// With [`SessionMore`]. Tokens that need none of it are of the format that every build opens.
 const FORMAT_MORE: u8 = 2;
 const NONCE_BYTES: usize = 12;
-const AAD: &[u8] = b"breakwater session";
-/// Each format has its own associated data, so that a token cannot pass as the other format.
-const AAD_MORE: &[u8] = b"breakwater session 2";
-const AAD_MESSAGE: &[u8] = b"breakwater authorization message";
-/// Longer tokens are rejected without being decoded.
+const ABOUT: &[u8] = b"breakwater session";
+/// Another one, so that no token passes for one of the other format.
+const ABOUT_MORE: &[u8] = b"breakwater session 2";
+const ABOUT_MESSAGE: &[u8] = b"breakwater authorization message";
+/// Longer tokens aren't read at all.
 pub const TOKEN_BYTES_MAX: usize = 16 * 1024;
 const OPENED_MAX: usize = 10_000;
 
@@ -60,10 +59,10 @@ const OPENED_MAX: usize = 10_000;
 #[derive(Default)]
 pub struct SessionKeys {
     keys: ArcSwap<Vec<(u32, Aes256Gcm)>>,
-    /// The number of the newest key that may encrypt. Newer keys only decrypt until every node has them.
+    /// The newest one that seals; newer ones only open, until every node knows them.
     sealing: AtomicU32,
-    /// A cache of decrypted tokens, by digest.
-    opened: RwLock<HashMap<[u8; 32], Arc<OpenedSession>>>,
+    /// Tokens that were opened, by their digest.
+    opened: RwLock<HashMap<[u8; 32], Arc<Opened>>>,
 }
 
 impl std::fmt::Debug for SessionKeys {
@@ -73,12 +72,12 @@ impl std::fmt::Debug for SessionKeys {
 }
 
 impl SessionKeys {
-    /// Replaces the keys and encrypts with the newest. Keys that are not 32 bytes long are skipped.
+    /// In place of those known before, the newest one seals; keys that aren't of 32 bytes are left out.
     pub fn replace(&self, keys: impl IntoIterator<Item = (u32, Zeroizing<Vec<u8>>)>) {
         self.replace_sealing(keys, u32::MAX);
     }
 
-    /// Like [`Self::replace`], but encrypts with no key newer than `sealing`.
+    /// The same, with the number of the newest key that seals already.
     pub fn replace_sealing(&self, keys: impl IntoIterator<Item = (u32, Zeroizing<Vec<u8>>)>, sealing: u32) {
         self.sealing.store(sealing, Ordering::Relaxed);
         let keys = keys.into_iter().filter_map(|(n, key)| Some((n, Aes256Gcm::new_from_slice(&key).ok()?)));
@@ -86,37 +85,37 @@ impl SessionKeys {
         self.opened.write().clear();
     }
 
-    /// Encrypts a session as a token. Returns None if there is no key yet.
+    /// None where there is no key yet.
     pub fn seal(&self, session: &Session) -> Option<String> {
         match session.more == SessionMore::default() {
-            true => self.seal_bytes(FORMAT, AAD, &Zeroizing::new(postcard::to_stdvec(session).ok()?)),
+            true => self.seal_bytes(FORMAT, ABOUT, &Zeroizing::new(postcard::to_stdvec(session).ok()?)),
             false => {
                 let plain = Zeroizing::new(postcard::to_stdvec(&(session, &session.more)).ok()?);
-                self.seal_bytes(FORMAT_MORE, AAD_MORE, &plain)
+                self.seal_bytes(FORMAT_MORE, ABOUT_MORE, &plain)
             }
         }
     }
 
-    /// Encrypts the reason for a denied call, so that only this region can decode it.
+    /// What only this region can read again: why a call was refused.
     pub fn seal_message(&self, text: &str) -> Option<String> {
-        self.seal_bytes(FORMAT, AAD_MESSAGE, text.as_bytes())
+        self.seal_bytes(FORMAT, ABOUT_MESSAGE, text.as_bytes())
     }
 
     pub fn open_message(&self, message: &str) -> Option<String> {
-        let (format, plain) = self.unseal_bytes(message, |_| AAD_MESSAGE)?;
+        let (format, plain) = self.unseal_bytes(message, |_| ABOUT_MESSAGE)?;
         (format == FORMAT).then(|| String::from_utf8(plain.to_vec()).ok()).flatten()
     }
 
-    fn seal_bytes(&self, format: u8, aad: &[u8], plain: &[u8]) -> Option<String> {
+    fn seal_bytes(&self, format: u8, about: &[u8], plain: &[u8]) -> Option<String> {
         let keys = self.keys.load();
         let (number, key) = keys.iter().rev().find(|(number, _)| *number <= self.sealing.load(Ordering::Relaxed))?;
         let nonce: [u8; NONCE_BYTES] = rand::random();
-        let sealed = key.encrypt(&Nonce::from(nonce), Payload { msg: plain, aad }).ok()?;
+        let sealed = key.encrypt(&Nonce::from(nonce), Payload { msg: plain, aad: about }).ok()?;
         let token = [&[format][..], &number.to_be_bytes(), &nonce, &sealed].concat();
         Some(base64::engine::general_purpose::STANDARD.encode(token))
     }
 
-    fn unseal_bytes(&self, token: &str, aad: impl Fn(u8) -> &'static [u8]) -> Option<(u8, Zeroizing<Vec<u8>>)> {
+    fn unseal_bytes(&self, token: &str, about: impl Fn(u8) -> &'static [u8]) -> Option<(u8, Zeroizing<Vec<u8>>)> {
         if token.len() > TOKEN_BYTES_MAX {
             return None;
         }
@@ -126,12 +125,12 @@ impl SessionKeys {
         let (nonce, sealed) = rest.split_first_chunk::<NONCE_BYTES>()?;
         let keys = self.keys.load();
         let (_, key) = keys.iter().find(|(n, _)| *n == u32::from_be_bytes(*number))?;
-        let payload = Payload { msg: sealed, aad: aad(*format) };
+        let payload = Payload { msg: sealed, aad: about(*format) };
         Some((*format, Zeroizing::new(key.decrypt(&Nonce::from(*nonce), payload).ok()?)))
     }
 
-    /// Decrypts a token. Returns None unless one of this region's keys sealed it.
-    pub fn open(&self, token: &str) -> Option<Arc<OpenedSession>> {
+    /// None for what no key of this region has sealed.
+    pub fn open(&self, token: &str) -> Option<Arc<Opened>> {
         if token.len() > TOKEN_BYTES_MAX {
             return None;
         }
@@ -148,9 +147,9 @@ impl SessionKeys {
         Some(opened)
     }
 
-    fn unseal(&self, token: &str) -> Option<OpenedSession> {
-        let aad = |format| if format == FORMAT_MORE { AAD_MORE } else { AAD };
-        let (format, plain) = self.unseal_bytes(token, aad)?;
+    fn unseal(&self, token: &str) -> Option<Opened> {
+        let about = |format| if format == FORMAT_MORE { ABOUT_MORE } else { ABOUT };
+        let (format, plain) = self.unseal_bytes(token, about)?;
         let (mut session, rest) = postcard::take_from_bytes::<Session>(&plain).ok()?;
         match format {
             FORMAT => {}
@@ -169,7 +168,7 @@ impl SessionKeys {
             identity,
             session: Some(session.clone()),
         };
-        Some(OpenedSession { principal: Arc::new(principal), session, derived: Mutex::default() })
+        Some(Opened { principal: Arc::new(principal), session, derived: Mutex::default() })
     }
 }
 
@@ -236,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn newer_fields_round_trip_and_formats_are_not_interchangeable() {
+    fn what_came_later_is_kept_and_no_format_passes_for_the_other() {
         let keys = keys(1);
         let mut federated = session();
         federated.more.provider = Some("arn:aws:iam::111122223333:oidc-provider/idp.example".to_owned());

@@ -1,4 +1,4 @@
-//! Timestamps in ISO 8601's basic format, as used in signatures, and HTTP dates.
+//! ISO 8601's basic format, which signatures carry, and the dates that HTTP has.
 
 use time::format_description::well_known::Rfc2822;
 use time::{Date, Month, OffsetDateTime, PrimitiveDateTime, Time, UtcOffset};

@@ -1,12 +1,12 @@
-//! Verifies a request's signature, timestamp and credential scope.
+//! Is this request signed by who it says, now, for us?
 
 use super::{ALGORITHM, SKEW_S_MAX, timestamp};
 use crate::canonical::{self, sha256_hex};
 use crate::claim::Claim;
-use crate::credentials::{Credentials, LookupError, PrincipalKey};
+use crate::credentials::{Credentials, Found, Lookup};
 use crate::legacy::hmac_sha1;
 use crate::s3::{self, S3};
-use crate::sessions::OpenedSession;
+use crate::sessions::Opened;
 use breakwater_aws::call::Principal;
 use breakwater_aws::error::AwsError;
 use breakwater_types::SharedClock;
@@ -14,14 +14,14 @@ use http::HeaderMap;
 use std::sync::Arc;
 use subtle::ConstantTimeEq;
 
-/// The signing region of global services.
+/// For which requests to services without regions are signed.
 pub const GLOBAL_REGION: &str = "us-east-1";
 
 /// What a signature covers.
 #[derive(Clone, Copy, Debug)]
 pub struct SignedRequest<'a> {
     pub method: &'a str,
-    /// The path as sent, still percent-encoded.
+    /// As sent, escapes and all.
     pub path: &'a str,
     pub query: Option<&'a str>,
     pub headers: &'a HeaderMap,
@@ -50,8 +50,8 @@ impl Verifier {
         Verifier { region: region.into(), credentials, clock }
     }
 
-    /// Returns the principal that signed the request, or AWS's error. The checks run in DynamoDB's order. A `global`
-    /// service accepts [`GLOBAL_REGION`] as well as this region.
+    /// Who signed the request, or AWS's error. The order of the checks is DynamoDB's. What is `global` is signed for
+    /// [`GLOBAL_REGION`], or for this region.
     pub fn verify(&self, service: &str, global: bool, request: &SignedRequest<'_>) -> Result<Arc<Principal>, AwsError> {
         let claim = Claim::read(request.headers, request.query)?;
         self.check(service, global, request, &claim, &sha256_hex(request.body)).map(|found| found.principal)
@@ -65,7 +65,7 @@ impl Verifier {
         request: &SignedRequest<'_>,
         claim: &Claim<'_>,
         body_hash: &[u8],
-    ) -> Result<PrincipalKey, AwsError> {
+    ) -> Result<Found, AwsError> {
         self.check_time(service, claim)?;
         check_signed_headers(claim, request.headers)?;
         claim.check_algorithm()?;
@@ -78,10 +78,8 @@ impl Verifier {
             None => {
                 let found = self.credentials.signing_key(access_key_id, date, region, service);
                 found.map_err(|lookup| match lookup {
-                    LookupError::Unknown => AwsError::invalid_token(),
-                    LookupError::NotOnThisNode => {
-                        AwsError::unavailable("this node has no signing key for this access key and day")
-                    }
+                    Lookup::Unknown => AwsError::invalid_token(),
+                    Lookup::NotKnownHere => AwsError::unavailable("no signing key here for this access key and day"),
                 })?
             }
         };
@@ -111,7 +109,8 @@ impl Verifier {
         Ok(found)
     }
 
-    /// Verifies a SigV4 string to sign from a protocol other than HTTP. The caller must have checked its last line.
+    /// Who signed a text of another protocol than HTTP: the string to sign as SigV4 has it, of which the caller has checked
+    /// the last line.
     pub fn verify_text(
         &self,
         service: &str,
@@ -149,17 +148,17 @@ impl Verifier {
         self.clock.unix_s()
     }
 
-    /// Computes the version 2 signature of `text`, and returns it with the access key's owner.
+    /// What this access key's version 2 signature of the text is, and whose it is.
     pub(crate) fn legacy(
         &self,
         access_key_id: &str,
         token: Option<&str>,
         text: &[u8],
-    ) -> Result<([u8; 20], Arc<Principal>), LookupError> {
+    ) -> Result<([u8; 20], Arc<Principal>), Lookup> {
         let Some(token) = token else { return self.credentials.legacy_signature(access_key_id, text) };
         let opened = self.credentials.sessions().open(token);
-        let signs = |o: &Arc<OpenedSession>| o.session.access_key_id == access_key_id && !o.session.is_signed_in();
-        let opened = opened.filter(signs).ok_or(LookupError::Unknown)?;
+        let signs = |o: &Arc<Opened>| o.session.access_key_id == access_key_id && !o.session.is_signed_in();
+        let opened = opened.filter(signs).ok_or(Lookup::Unknown)?;
         Ok((hmac_sha1(&opened.session.secret, text), opened.principal.clone()))
     }
 
@@ -173,8 +172,8 @@ impl Verifier {
         }
     }
 
-    /// Derives the signing key of temporary credentials from their token, which must match the access key. A session
-    /// without a secret is rejected, because anyone could derive its key.
+    /// The key of temporary credentials: their token says it all, if it is one of ours and theirs. Of a session without a
+    /// secret everybody could derive the key.
     fn session(
         &self,
         token: &str,
@@ -182,11 +181,11 @@ impl Verifier {
         date: &str,
         region: &str,
         service: &str,
-    ) -> Result<PrincipalKey, AwsError> {
+    ) -> Result<Found, AwsError> {
         let opened = self.credentials.sessions().open(token);
-        let signs = |o: &Arc<OpenedSession>| o.session.access_key_id == access_key_id && !o.session.is_signed_in();
+        let signs = |o: &Arc<Opened>| o.session.access_key_id == access_key_id && !o.session.is_signed_in();
         let opened = opened.filter(signs).ok_or_else(AwsError::invalid_token)?;
-        Ok(PrincipalKey { key: opened.signing_key(date, region, service), principal: opened.principal.clone() })
+        Ok(Found { key: opened.signing_key(date, region, service), principal: opened.principal.clone() })
     }
 
     fn check_time(&self, service: &str, claim: &Claim<'_>) -> Result<(), AwsError> {
@@ -194,15 +193,15 @@ impl Verifier {
         if service == S3 {
             return s3::check_time(claim, now);
         }
-        // STS ignores the expiry: EKS tokens specify 60 seconds but are used for 15 minutes.
+        // STS doesn't look at it: EKS's tokens say 60 seconds, and are presented for a quarter of an hour.
         let expires_s = claim.expires_s.filter(|_| service != "sts");
         let (stamp, basic) = (&claim.timestamp, timestamp::format_basic);
-        let valid_for_s = expires_s.map_or(SKEW_S_MAX, |e| e.min(SKEW_S_MAX));
-        if claim.unix_s < now.saturating_sub(valid_for_s) {
-            let bound = if valid_for_s == SKEW_S_MAX { "15 min.".to_owned() } else { format!("{valid_for_s} sec.") };
+        let good_for_s = expires_s.map_or(SKEW_S_MAX, |e| e.min(SKEW_S_MAX));
+        if claim.unix_s < now.saturating_sub(good_for_s) {
+            let bound = if good_for_s == SKEW_S_MAX { "15 min.".to_owned() } else { format!("{good_for_s} sec.") };
             return Err(invalid(format!(
                 "Signature expired: {stamp} is now earlier than {} ({} - {bound})",
-                basic(now - valid_for_s),
+                basic(now - good_for_s),
                 basic(now)
             )));
         }
@@ -226,7 +225,7 @@ fn check_scope(
     scope_service: &str,
     terminator: &str,
 ) -> Result<(), AwsError> {
-    // The timestamp was validated as ISO 8601's basic format, so it is 16 ASCII characters.
+    // The timestamp has passed as ISO 8601's basic format: sixteen signs of ASCII.
     let day = claim.timestamp.get(..8).unwrap_or_default();
     if region == expected && scope_service == service && terminator == "aws4_request" && date == day {
         return Ok(());
@@ -251,14 +250,14 @@ fn check_scope(
     Err(invalid(wrong.join(" ")))
 }
 
-/// Checks that the signature covers `Host` and every `x-amz-` header that can affect the operation.
+/// `Host`, and every `x-amz-` header that says what is to be done, must be covered.
 fn check_signed_headers(claim: &Claim<'_>, headers: &HeaderMap) -> Result<(), AwsError> {
     let signed = |name: &str| claim.signed_headers.iter().any(|h| h == name);
     if !signed("host") {
         return Err(invalid("'Host' or ':authority' must be a 'SignedHeader' in the AWS Authorization.".to_owned()));
     }
     for name in headers.keys().map(http::HeaderName::as_str).filter(|n| n.starts_with("x-amz-")) {
-        // Some browser SDKs add this header after signing. It has no effect here.
+        // Browsers put their agent's name there, after signing in some SDKs; it has no meaning to us.
         if name != "x-amz-user-agent" && !signed(name) {
             return Err(invalid(format!("'{}' must be a 'SignedHeader' in the AWS Authorization.", title_case(name))));
         }

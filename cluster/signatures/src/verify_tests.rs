@@ -1,5 +1,5 @@
 use super::*;
-use crate::{PrincipalKey, SigningKey, derive_signing_key};
+use crate::{Found, SigningKey, derive_signing_key};
 use breakwater_types::{AccountId, ManualClock};
 use http::HeaderValue;
 
@@ -15,9 +15,9 @@ impl Credentials for One {
         static NONE: std::sync::LazyLock<crate::SessionKeys> = std::sync::LazyLock::new(Default::default);
         &NONE
     }
-    fn signing_key(&self, id: &str, date: &str, region: &str, service: &str) -> Result<PrincipalKey, LookupError> {
+    fn signing_key(&self, id: &str, date: &str, region: &str, service: &str) -> Result<Found, Lookup> {
         match (id, self.here) {
-            ("AKID", true) => Ok(PrincipalKey {
+            ("AKID", true) => Ok(Found {
                 key: Arc::new(derive_signing_key(SECRET, date, region, service)),
                 principal: Arc::new(Principal {
                     access_key_id: id.to_owned(),
@@ -27,8 +27,8 @@ impl Credentials for One {
                     session: None,
                 }),
             }),
-            ("AKID", false) => Err(LookupError::NotOnThisNode),
-            _ => Err(LookupError::Unknown),
+            ("AKID", false) => Err(Lookup::NotKnownHere),
+            _ => Err(Lookup::Unknown),
         }
     }
 }
@@ -124,7 +124,7 @@ fn dates_that_are_malformed_or_off() {
         "InvalidSignatureException",
         "Signature not yet current: 20150830T125101Z is still later than 20150830T125100Z (20150830T123600Z + 15 min.)",
     );
-    // At the edge of the window the time is accepted, so the error is about the signature.
+    // On the edge of the window it is the signature that counts.
     for edge in ["20150830T122100Z", "20150830T125100Z"] {
         let (_, message) = refused(None, &[("authorization", &auth), ("x-amz-date", edge)]);
         assert!(message.starts_with("The request signature we calculated"), "{message}");
@@ -157,7 +157,7 @@ fn sts_ignores_how_long_a_presigned_request_says_that_it_is_good() {
         let request = SignedRequest { method: "GET", path: "/", query: Some(&query), headers: &headers, body: b"" };
         verifier.verify("sts", true, &request).unwrap_err().message.into_owned()
     };
-    // The time is accepted, so the error is about the signature.
+    // The time passes, so that the signature counts.
     assert!(refused("20150830T122100Z").starts_with("The request signature we calculated"));
     assert!(refused("20150830T122059Z").starts_with("Signature expired: 20150830T122059Z is now earlier"));
 }
@@ -212,7 +212,7 @@ fn scopes_that_are_not_ours() {
 }
 
 #[test]
-fn a_mismatch_reports_the_string_to_sign_but_not_the_signature() {
+fn a_wrong_signature_is_told_what_it_should_have_been_but_not_the_signature() {
     let date = ("x-amz-date", "20150830T123600Z");
     let auth = authorization(SCOPE, "host;x-amz-date");
     let (code, message) = refused(None, &[("authorization", &auth), date]);
@@ -268,27 +268,27 @@ fn sign_with(key: &SigningKey, headers: &mut HeaderMap, names: &str, timestamp: 
 }
 
 #[test]
-fn a_session_token_is_refused_without_session_keys() {
+fn a_session_token_is_refused_until_there_are_sessions() {
     let mut map = headers(&[("x-amz-date", "20150830T123600Z"), ("x-amz-security-token", "abc")]);
     sign(&mut map, "host;x-amz-date;x-amz-security-token", "20150830T123600Z", b"{}");
     let e = verify_with(true, None, &map, b"{}").unwrap_err();
     assert_eq!(e.code, "UnrecognizedClientException");
 }
 
-/// Credentials that have session keys but no access keys.
+/// Knows sessions alone.
 struct Sessions(crate::SessionKeys);
 
 impl Credentials for Sessions {
     fn sessions(&self) -> &crate::SessionKeys {
         &self.0
     }
-    fn signing_key(&self, _: &str, _: &str, _: &str, _: &str) -> Result<PrincipalKey, LookupError> {
-        Err(LookupError::Unknown)
+    fn signing_key(&self, _: &str, _: &str, _: &str, _: &str) -> Result<Found, Lookup> {
+        Err(Lookup::Unknown)
     }
 }
 
 #[test]
-fn a_session_without_a_secret_cannot_sign() {
+fn nobody_signs_with_a_session_that_has_no_secret() {
     let outcome = |secret: &str| {
         let keys = crate::SessionKeys::default();
         keys.replace([(1, zeroize::Zeroizing::new(vec![7; 32]))]);

@@ -1,4 +1,4 @@
-//! `host-agent` runs beside the node on every host. It starts, stops and supervises the node, and reports host metrics.
+//! `host-agent`: on every host beside the node. Starts, stops and watches the host's service, reports on the host.
 
 mod host;
 mod metadata;
@@ -16,28 +16,28 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long to wait for the agent's port, which a previous agent may hold while it exits.
-const BIND_TIMEOUT: Duration = Duration::from_secs(10);
-const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// How long another process may keep the agent's port, as an agent before this one that is still ending.
+const PORT_WAIT: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_millis(100);
 
 fn read(source: &mut Source) -> (Common, ServiceSettings, Metadata) {
     (Common::read(source), ServiceSettings::read(source), Metadata::read(source))
 }
 
 async fn serve(pages: &Pages, address: SocketAddr) -> Result<()> {
-    let until = Instant::now() + BIND_TIMEOUT;
+    let until = Instant::now() + PORT_WAIT;
     loop {
         match pages.serve(address).await {
             Err(e) if e.kind() == ErrorKind::AddrInUse && Instant::now() < until => {
-                tracing::warn!(%address, "failed to bind port because it is in use, will retry");
-                tokio::time::sleep(RETRY_DELAY).await;
+                tracing::warn!(%address, "the port is in use: waits until it is free");
+                tokio::time::sleep(PAUSE).await;
             }
             served => return served.map(drop).with_context(|| format!("listening on {address}")),
         }
     }
 }
 
-/// Runs the agent until it receives a signal to stop.
+/// Runs the agent until it is told to stop.
 #[must_use]
 pub fn main() -> ExitCode {
     let (common, service, metadata) = match settings("host-agent", read) {
@@ -70,7 +70,7 @@ pub fn main() -> ExitCode {
         serve(&pages, common.at(common.metrics_port)).await?;
         pages.serve_admin(&common.run_dir.join("host-agent.sock"))?;
         pages.ready();
-        // Connect from the host's address, so that peers can distinguish hosts.
+        // So that the other side can tell hosts apart.
         breakwater_net::set_source(common.address);
         metadata.start(&common).await;
         service.run(shutdown).await

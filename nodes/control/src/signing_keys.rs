@@ -4,7 +4,7 @@ use crate::session_keys;
 use breakwater_consensus::Group;
 use breakwater_iam::credentials;
 use breakwater_meta::{Entry, Mirror, records};
-use breakwater_signatures::{KEY_PARTS, KeySet, KeysPart, KeysRequest, KeysUpdate, SESSIONS_PART, SecretKey, part_of};
+use breakwater_signatures::{KEY_PARTS, KeySet, KeysAsked, KeysPart, KeysTold, SESSIONS_PART, SecretKey, part_of};
 use breakwater_transport::{Handler, Inbound, Refusal};
 use breakwater_types::{Region, SharedClock, stable_hash};
 use bytes::Bytes;
@@ -52,7 +52,7 @@ fn id_of(entry: &Entry) -> &[u8] {
 }
 
 /// Which parts to tell now of those that differ, and whether some are left.
-fn to_tell(asked: &KeysRequest, digests: &[u64], counts: &[usize]) -> (Vec<usize>, bool) {
+fn to_tell(asked: &KeysAsked, digests: &[u64], counts: &[usize]) -> (Vec<usize>, bool) {
     let mut differing = (0..digests.len()).filter(|part| digests[*part] != asked.digest(*part)).peekable();
     let (mut parts, mut keys) = (Vec::new(), 0);
     while let Some(part) = differing.next_if(|_| keys < TOLD_MAX) {
@@ -64,7 +64,7 @@ fn to_tell(asked: &KeysRequest, digests: &[u64], counts: &[usize]) -> (Vec<usize
 
 /// What a data node asks: in parts, or as nodes of before there were parts.
 enum Question {
-    Parts(KeysRequest),
+    Parts(KeysAsked),
     /// The digest of the whole set that it knows, and the revision as of which it was told.
     Whole(u64, u64),
 }
@@ -153,7 +153,7 @@ impl KeysHandler {
                 None => set(&[], &session_keys::read(&self.session_keys)),
             },
         };
-        encoded(&KeysUpdate { revision, more, parts: tell.into_iter().map(part).collect() }).map(Some)
+        encoded(&KeysTold { revision, more, parts: tell.into_iter().map(part).collect() }).map(Some)
     }
 }
 
@@ -228,7 +228,7 @@ mod tests {
     #[test]
     fn what_a_node_doesnt_know_is_told_in_answers_of_bounded_size() {
         let (digests, counts) = (vec![7; KEY_PARTS + 1], vec![1_000; KEY_PARTS]);
-        let (mut asked, mut answers, mut told) = (KeysRequest::default(), 0, Vec::new());
+        let (mut asked, mut answers, mut told) = (KeysAsked::default(), 0, Vec::new());
         loop {
             let (parts, more) = to_tell(&asked, &digests, &counts);
             assert!(parts.len() <= TOLD_MAX / 1_000 + 1);
@@ -248,7 +248,7 @@ mod tests {
     #[test]
     fn questions_are_read_or_refused() {
         assert!(matches!(Question::read(&[1; 16]), Ok(Question::Whole(..))));
-        let asked = KeysRequest { revision: 9, digests: vec![3; KEY_PARTS + 1] };
+        let asked = KeysAsked { revision: 9, digests: vec![3; KEY_PARTS + 1] };
         let read = Question::read(&records::to_stored(&asked).unwrap()).unwrap();
         assert!(matches!(&read, Question::Parts(read) if read.digests == asked.digests) && read.revision() == 9);
         assert!(Question::read(&[]).is_err() && Question::read(&[0xff; 40]).is_err());

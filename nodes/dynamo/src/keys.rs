@@ -2,7 +2,7 @@
 //! that callers are known with every control node down, also after a restart.
 
 use breakwater_meta::records;
-use breakwater_signatures::{DerivedKeys, KeySet, KeysRequest, KeysUpdate, SESSIONS_PART};
+use breakwater_signatures::{DerivedKeys, KeySet, KeysAsked, KeysTold, SESSIONS_PART};
 use breakwater_storage::{Batch, Engine};
 use breakwater_transport::{CallError, Kind, Refusal, Transport};
 use breakwater_types::NodeName;
@@ -41,7 +41,7 @@ pub fn load(store: &dyn Engine, keys: &DerivedKeys) {
 
 /// Asks for new ones, for ever: whoever answered is asked again at once, and answers when there are other ones.
 pub async fn follow(transport: Arc<Transport>, control: Vec<NodeName>, store: Arc<dyn Engine>, keys: Arc<DerivedKeys>) {
-    let mut follower = Follower { transport, store, keys, known: KeysRequest::default(), whole: 0 };
+    let mut follower = Follower { transport, store, keys, known: KeysAsked::default(), whole: 0 };
     for node in control.iter().cycle() {
         let e = loop {
             if let Err(e) = follower.ask(node).await {
@@ -57,7 +57,7 @@ struct Follower {
     transport: Arc<Transport>,
     store: Arc<dyn Engine>,
     keys: Arc<DerivedKeys>,
-    known: KeysRequest,
+    known: KeysAsked,
     /// The digest of the whole set, from a control node that knows no parts.
     whole: u64,
 }
@@ -77,7 +77,7 @@ impl Follower {
             }
             Err(e) => return Err(e.to_string()),
         };
-        let told: KeysUpdate = records::from_message(&answer)?;
+        let told: KeysTold = records::from_message(&answer)?;
         if told.revision < self.known.revision {
             return Err("it is older than what is known".to_owned());
         }
@@ -117,7 +117,7 @@ impl Follower {
             (0..=SESSIONS_PART).for_each(|part| batch.delete(part_key(part)));
             self.keep(batch).await;
         }
-        self.known = KeysRequest { revision, digests: Vec::new() };
+        self.known = KeysAsked { revision, digests: Vec::new() };
         self.whole = digest;
         Ok(())
     }

@@ -38,29 +38,29 @@ struct Ports {
 
 fn read(source: &mut Source) -> (Common, Ports) {
     let common = Common::read(source);
-    let connections_max = source.or("connections_max", CONNECTIONS_MAX, "maximum number of open connections per port");
+    let connections_max = source.or("connections_max", CONNECTIONS_MAX, "open connections of each port");
     // A configured `connections_max` also applies to databases, as it did before they had their own setting.
     let database_default = if connections_max == CONNECTIONS_MAX { DATABASE_CONNECTIONS_MAX } else { connections_max };
     let ports = Ports {
         front: source.required("front", "where the region's AWS endpoint is published"),
         dynamodb: source.required("dynamodb", "where the DynamoDB endpoint of the data nodes is published"),
-        console: source.optional("console", "second address of the AWS endpoint, for when browsers block its port"),
+        console: source.optional("console", "another port for the AWS endpoint, where browsers block the first one"),
         databases: source.optional("databases", "address at which the endpoints of databases are published"),
-        controls: source.or("controls", vec![], "status pages of control nodes, polled for database routes"),
+        controls: source.or("controls", vec![], "pages of control nodes, which know the databases"),
         fronts: source.required("fronts", "front doors of control nodes"),
         dynamos: source.required("dynamos", "front doors of dynamo nodes"),
         connections_max,
         database_connections_max: source.or(
             "database_connections_max",
             database_default,
-            "maximum number of open connections to all databases and caches",
+            "open connections to all databases and caches",
         ),
-        first_byte_ms: source.or("first_byte_ms", 10_000, "milliseconds to wait for a client's first byte"),
+        first_byte_ms: source.or("first_byte_ms", 10_000, "in which a client says something"),
     };
     (common, ports)
 }
 
-/// Runs the node until it receives a signal to stop.
+/// Runs the node until it is told to stop.
 #[must_use]
 pub fn main() -> ExitCode {
     let (common, ports) = match settings("edge-node", read) {
@@ -69,8 +69,7 @@ pub fn main() -> ExitCode {
     };
     run("edge-node", &common.clone(), |shutdown| async move {
         let pages = Pages::new(json!({"name": common.name, "kind": "edge", "zone": null}));
-        // Front doors trust this address. Without it, the kernel would choose a different loopback address as the
-        // source.
+        // Front doors trust this address. Of a machine's loopback addresses another one would be taken by itself.
         if common.address.is_loopback() {
             breakwater_net::set_source(common.address);
         }
@@ -122,7 +121,7 @@ pub fn main() -> ExitCode {
         stop.send_replace(true);
         let bound = Duration::from_millis(common.drain_ms);
         if tokio::time::timeout(bound, forwarding.join_all()).await.is_err() {
-            tracing::warn!("drain timed out, closing the remaining connections");
+            tracing::warn!("connections are cut that didn't end in time");
         }
         Ok(())
     })

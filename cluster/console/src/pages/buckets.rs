@@ -39,10 +39,10 @@ fn address(bucket: &str, prefix: &str, token: Option<&str>) -> String {
 }
 
 pub async fn show(visitor: &Visitor<'_>) -> Reply {
-    let query = |name: &str| visitor.request.query.get(name).unwrap_or_default();
+    let query = |name: &str| visitor.asked.query.get(name).unwrap_or_default();
     let (name, prefix) = (query("name"), query("prefix"));
     let mut request = json!({"Bucket": name, "Prefix": prefix, "Delimiter": "/", "MaxKeys": PAGE});
-    if let Some(marker) = visitor.request.query.get("marker") {
+    if let Some(marker) = visitor.asked.query.get("marker") {
         request["ContinuationToken"] = marker.into();
     }
     let response = match visitor.call("s3", "ListObjectsV2", request).await {

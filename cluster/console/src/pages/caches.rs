@@ -134,7 +134,7 @@ async fn hit_rate(visitor: &Visitor<'_>, queries: Vec<Value>) -> Result<Markup, 
 }
 
 pub async fn show(visitor: &Visitor<'_>) -> Reply {
-    let name = visitor.request.query.get("name").unwrap_or_default();
+    let name = visitor.asked.query.get("name").unwrap_or_default();
     let events = json!({"SourceIdentifier": name, "Duration": EVENTS_MINUTES});
     let (group, events) = futures::join!(
         visitor.call("elasticache", "DescribeReplicationGroups", json!({"ReplicationGroupId": name})),
@@ -182,20 +182,20 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
         (part("Hit rate", hits))
         (part("Events", events.map(|events| timeline(&events))))
     };
-    page(visitor, cache.name(), SECTION, &content).with_refresh()
+    page(visitor, cache.name(), SECTION, &content).again()
 }
 
 pub async fn fail_over(visitor: &Visitor<'_>) -> Reply {
-    let (name, shard) = (visitor.request.field("name"), visitor.request.field("shard"));
+    let (name, shard) = (visitor.asked.field("name"), visitor.asked.field("shard"));
     let request = json!({"ReplicationGroupId": name, "NodeGroupId": if shard.is_empty() { "0001" } else { shard }});
     match visitor.call("elasticache", "TestFailover", request).await {
-        Ok(_) => Reply::redirect(&format!("cache?name={}", breakwater_iam::shapes::encoded(name))),
+        Ok(_) => Reply::go(&format!("cache?name={}", breakwater_iam::shapes::encoded(name))),
         Err(e) => failed(visitor, name, SECTION, &e),
     }
 }
 
 pub async fn show_dax(visitor: &Visitor<'_>) -> Reply {
-    let name = visitor.request.query.get("name").unwrap_or_default();
+    let name = visitor.asked.query.get("name").unwrap_or_default();
     let (response, events) = futures::join!(
         visitor.call("dax", "DescribeClusters", json!({"ClusterNames": [name]})),
         visitor.call("dax", "DescribeEvents", json!({"SourceName": name, "Duration": EVENTS_MINUTES}))
@@ -226,5 +226,5 @@ pub async fn show_dax(visitor: &Visitor<'_>) -> Reply {
         (part("Hit rate", hits))
         (part("Events", events.map(|events| timeline(&events))))
     };
-    page(visitor, text(cluster, "ClusterName"), SECTION, &content).with_refresh()
+    page(visitor, text(cluster, "ClusterName"), SECTION, &content).again()
 }

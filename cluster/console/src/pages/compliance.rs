@@ -35,11 +35,11 @@ pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
 }
 
 fn next_of(visitor: &Visitor<'_>) -> Value {
-    visitor.request.query.get("marker").map_or_else(|| json!({}), |marker| json!({"NextToken": marker}))
+    visitor.asked.query.get("marker").map_or_else(|| json!({}), |marker| json!({"NextToken": marker}))
 }
 
 pub async fn show(visitor: &Visitor<'_>) -> Reply {
-    let name = visitor.request.query.get("name").unwrap_or_default();
+    let name = visitor.asked.query.get("name").unwrap_or_default();
     let mut request = next_of(visitor);
     request["ConfigRuleName"] = name.into();
     let response = match visitor.call("config", "GetComplianceDetailsByConfigRule", request).await {

@@ -9,7 +9,7 @@ const LAG_HOURS: f64 = 3.0;
 
 pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
     let mut request = json!({"MaxRecords": 50});
-    if let Some(marker) = visitor.request.query.get("marker") {
+    if let Some(marker) = visitor.asked.query.get("marker") {
         request["Marker"] = marker.into();
     }
     let response = match visitor.call("rds", "DescribeDBInstances", request).await {
@@ -55,7 +55,7 @@ async fn lag(visitor: &Visitor<'_>, name: &str) -> Result<Markup, AwsError> {
 }
 
 pub async fn show(visitor: &Visitor<'_>) -> Reply {
-    let name = visitor.request.query.get("name").unwrap_or_default();
+    let name = visitor.asked.query.get("name").unwrap_or_default();
     let events = json!({"SourceIdentifier": name, "SourceType": "db-instance", "Duration": HOURS * 60});
     let (instance, events, snapshots) = futures::join!(
         visitor.call("rds", "DescribeDBInstances", json!({"DBInstanceIdentifier": name})),
@@ -119,9 +119,9 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
 }
 
 pub async fn fail_over(visitor: &Visitor<'_>) -> Reply {
-    let name = visitor.request.field("name");
+    let name = visitor.asked.field("name");
     match visitor.call("rds", "RebootDBInstance", json!({"DBInstanceIdentifier": name, "ForceFailover": true})).await {
-        Ok(_) => Reply::redirect(&format!("database?name={}", breakwater_iam::shapes::encoded(name))),
+        Ok(_) => Reply::go(&format!("database?name={}", breakwater_iam::shapes::encoded(name))),
         Err(e) => failed(visitor, name, "databases", &e),
     }
 }

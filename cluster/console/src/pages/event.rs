@@ -1,20 +1,20 @@
-//! One CloudTrail event, with its full record.
+//! One event, with its whole record.
 
 use super::events::Filter;
 use super::*;
 
 pub async fn show(visitor: &Visitor<'_>) -> Reply {
-    let id = visitor.request.query.get("id").unwrap_or_default();
+    let id = visitor.asked.query.get("id").unwrap_or_default();
     let request = json!({"LookupAttributes": [{"AttributeKey": "EventId", "AttributeValue": id}]});
-    let response = match visitor.call("cloudtrail", "LookupEvents", request).await {
-        Ok(response) => response,
+    let answer = match visitor.call("cloudtrail", "LookupEvents", request).await {
+        Ok(answer) => answer,
         Err(e) => return failed(visitor, "Event", "events", &e),
     };
-    let Some(event) = list(&response, "Events").first() else { return super::refused::missing(visitor) };
+    let Some(event) = list(&answer, "Events").first() else { return super::refused::missing(visitor) };
     let record: Value = serde_json::from_str(text(event, "CloudTrailEvent")).unwrap_or_default();
     let pretty = serde_json::to_string_pretty(&record).unwrap_or_default();
-    let next = visitor.request.query.get("next").unwrap_or_default();
-    let back = Filter::of(visitor.request).address("events", [("next", next)]);
+    let next = visitor.asked.query.get("next").unwrap_or_default();
+    let back = Filter::of(visitor.asked).address("events", [("next", next)]);
     let content = html! {
         p { a href=(back) { "Back to the events" } }
         section.card {

@@ -1,4 +1,4 @@
-//! The CloudTrail event history, filtered by one attribute and by date.
+//! The account's audit trail: what LookupEvents finds, by one attribute and time, page by page.
 
 use super::*;
 use breakwater_types::rfc3339;
@@ -16,9 +16,9 @@ const ATTRIBUTES: [(&str, &str); 8] = [
     ("AccessKeyId", "Access key"),
     ("EventId", "Event ID"),
 ];
-const PAGE_SIZE: u32 = 25;
+const SHOWN: u32 = 25;
 
-/// The values of the filter form.
+/// What was asked for, as the form has it.
 #[derive(Clone, Copy)]
 pub struct Filter<'a> {
     by: &'a str,
@@ -28,37 +28,39 @@ pub struct Filter<'a> {
 }
 
 impl<'a> Filter<'a> {
-    pub fn of(request: &'a PageRequest) -> Filter<'a> {
-        let get = |name| request.query.get(name).unwrap_or_default().trim();
+    pub fn of(asked: &'a Asked) -> Filter<'a> {
+        let get = |name| asked.query.get(name).unwrap_or_default().trim();
         Filter { by: get("by"), value: get("value"), from: get("from"), to: get("to") }
     }
 
-    /// Returns an error message if the filter is invalid.
+    /// What can't be looked up, in words.
     fn problem(&self) -> Option<String> {
         let Filter { by, value, from, to } = *self;
         for (field, text) in [("From", from), ("To", to)] {
             if !text.is_empty() && day(text).is_none() {
-                return Some(format!("{field} must be a date such as 2026-11-24, not “{text}”."));
+                return Some(format!(
+                    "{field} is a day such as 2026-11-24, which “{text}” isn't. Nothing was looked up."
+                ));
             }
         }
         if !by.is_empty() && ATTRIBUTES.iter().all(|(key, _)| *key != by) {
-            return Some(format!("Events can't be looked up by “{by}”."));
+            return Some(format!("Events can't be looked up by “{by}”. Nothing was looked up."));
         }
         if by == "ReadOnly" && !matches!(value, "" | "true" | "false") {
-            return Some(format!("Read-only must be true or false, not “{value}”."));
+            return Some(format!("Read-only is true or false, not “{value}”. Nothing was looked up."));
         }
         None
     }
 
     fn request(&self, token: Option<&str>) -> Value {
-        let mut request = json!({"MaxResults": PAGE_SIZE});
+        let mut request = json!({"MaxResults": SHOWN});
         if !self.value.is_empty() {
             request["LookupAttributes"] = json!([{"AttributeKey": self.by, "AttributeValue": self.value}]);
         }
         if let Some(from) = day(self.from) {
             request["StartTime"] = from.midnight().assume_utc().unix_timestamp().into();
         }
-        // The end date is inclusive.
+        // The whole day.
         if let Some(to) = day(self.to).and_then(|day| day.checked_add(Duration::DAY)) {
             request["EndTime"] = (to.midnight().assume_utc().unix_timestamp() - 1).into();
         }
@@ -68,7 +70,7 @@ impl<'a> Filter<'a> {
         request
     }
 
-    /// Returns the address of a page with this filter and additional query fields.
+    /// Of a page that keeps the filter, with further fields.
     pub fn address<const N: usize>(&self, page: &str, more: [(&str, &str); N]) -> String {
         let fields =
             [("by", self.by), ("value", self.value), ("from", self.from), ("to", self.to)].into_iter().chain(more);
@@ -100,7 +102,7 @@ fn form(filter: &Filter<'_>) -> Markup {
     }
 }
 
-/// Renders the outcome of an event: success or its error.
+/// In a record, what kind of outcome it tells of.
 pub fn outcome(record: &Value) -> Markup {
     let error = record["errorCode"].as_str().or_else(|| record["errorMessage"].as_str());
     html! {
@@ -112,26 +114,26 @@ pub fn outcome(record: &Value) -> Markup {
 }
 
 pub async fn show(visitor: &Visitor<'_>) -> Reply {
-    let filter = Filter::of(visitor.request);
+    let filter = Filter::of(visitor.asked);
     if let Some(problem) = filter.problem() {
         let notice = Notice::Failed(problem);
         let page = layout::page(visitor, "Events", "events", Some(&notice), &form(&filter));
         return Reply::page(StatusCode::BAD_REQUEST, page);
     }
-    let next = visitor.request.query.get("next");
+    let next = visitor.asked.query.get("next");
     let request = filter.request(next);
-    let response = match visitor.call("cloudtrail", "LookupEvents", request).await {
-        Ok(response) => response,
-        Err(e) => return page_with_error(visitor, "Events", "events", Some(&e), &form(&filter)),
+    let answer = match visitor.call("cloudtrail", "LookupEvents", request).await {
+        Ok(answer) => answer,
+        Err(e) => return noticed(visitor, "Events", "events", Some(&e), &form(&filter)),
     };
-    let events = list(&response, "Events");
+    let events = list(&answer, "Events");
     let content = html! {
         (form(&filter))
         div.card {
             @if events.is_empty() { p.faint { "There are none." } } @else {
                 (scrolled("Events", &table(events, &filter, next.unwrap_or_default())))
             }
-            @if let Some(token) = response["NextToken"].as_str() {
+            @if let Some(token) = answer["NextToken"].as_str() {
                 p.more { a href=(filter.address("events", [("next", token)])) rel="next" { "Older events" } }
             }
         }
@@ -139,7 +141,7 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
     page(visitor, "Events", "events", &content)
 }
 
-/// Each link carries the filter and page token, so that the event's page can link back.
+/// An event's page leads back to the filter and the page of it that it was found on.
 fn table(events: &[Value], filter: &Filter<'_>, next: &str) -> Markup {
     html! {
         table #events {
@@ -172,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_filter_covers_full_days_and_one_attribute() {
+    fn a_filter_asks_for_whole_days_and_one_attribute() {
         let filter = Filter { by: "EventName", value: "CreateUser", from: "2026-11-24", to: "2026-11-24" };
         assert_eq!(
             filter.request(Some("t")),
@@ -189,11 +191,11 @@ mod tests {
     }
 
     #[test]
-    fn invalid_filters_are_explained() {
+    fn what_cannot_be_looked_up_is_said() {
         let good = Filter { by: "ReadOnly", value: "true", from: "2026-11-24", to: "" };
         assert_eq!(good.problem(), None);
         let problem = |filter: Filter<'_>| filter.problem().unwrap_or_default();
-        assert!(problem(Filter { from: "yesterday", ..good }).starts_with("From must be a date"));
+        assert!(problem(Filter { from: "yesterday", ..good }).starts_with("From is a day"));
         assert!(problem(Filter { to: "2026-02-30", ..good }).contains("“2026-02-30”"));
         assert!(problem(Filter { value: "maybe", ..good }).contains("true or false"));
         assert!(problem(Filter { by: "Color", ..good }).contains("“Color”"));

@@ -1,4 +1,4 @@
-//! The home page, which shows the user's identity and session.
+//! Who am I.
 
 use super::*;
 use layout::moment;
@@ -11,10 +11,10 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
     let session = &visitor.session;
     let hint = match (&session.person.user, session.mfa_unix_s) {
         (None, _) => Some(html! {
-            p { "You are the account's root user, which has full access. Use it only in emergencies, and sign in as an IAM user otherwise." }
+            p { "You are the account's root user, who may do everything. Use it in emergencies only, and as an IAM user otherwise." }
         }),
         (Some(user), None) => Some(html! {
-            p { "You signed in with only a password. "
+            p { "You signed in with a password alone. "
                 a href=(layout::address("user", "name", user)) { "Enrol an MFA device" }
                 " to protect your account." }
         }),
@@ -36,7 +36,7 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
             h2 { "Session" }
             dl {
                 dt { "Signed in" } dd { (moment(session.issued_unix_s)) }
-                dt { "Expires" } dd { (moment(session.expires_unix_s)) }
+                dt { "Ends" } dd { (moment(session.expires_unix_s)) }
                 dt { "Second factor" }
                 dd #factor {
                     @match session.mfa_unix_s {

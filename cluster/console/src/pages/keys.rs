@@ -1,22 +1,22 @@
-//! Creates, activates, deactivates and deletes access keys.
+//! Making, switching and deleting access keys.
 
 use super::*;
 
 pub async fn create(visitor: &Visitor<'_>) -> Reply {
-    let user = visitor.request.field("user");
-    let created = match visitor.call("iam", "CreateAccessKey", json!({"UserName": user})).await {
-        Ok(response) => response["AccessKey"].clone(),
+    let user = visitor.asked.field("user");
+    let made = match visitor.call("iam", "CreateAccessKey", json!({"UserName": user})).await {
+        Ok(answer) => answer["AccessKey"].clone(),
         Err(e) => return super::user::with_error(visitor, user, &e).await,
     };
     let content = html! {
         section.card {
-            p { "The secret is shown only once. Store it where only its user can read it." }
+            p { "The secret is shown this once: keep it where only its user reads." }
             dl {
                 dt { "Access key ID" }
-                dd { code #key { (text(&created, "AccessKeyId")) } " "
+                dd { code #key { (text(&made, "AccessKeyId")) } " "
                     button.minor type="button" data-copies="key" hidden { "Copy" } }
                 dt { "Secret access key" }
-                dd { code #secret { (text(&created, "SecretAccessKey")) } " "
+                dd { code #secret { (text(&made, "SecretAccessKey")) } " "
                     button.minor type="button" data-copies="secret" hidden { "Copy" } }
             }
         }
@@ -26,7 +26,7 @@ pub async fn create(visitor: &Visitor<'_>) -> Reply {
 }
 
 pub async fn change(visitor: &Visitor<'_>) -> Reply {
-    let [user, key, to] = ["user", "key", "to"].map(|name| visitor.request.field(name));
+    let [user, key, to] = ["user", "key", "to"].map(|name| visitor.asked.field(name));
     let (changed, done) = if to == "deleted" {
         let request = json!({"UserName": user, "AccessKeyId": key});
         (visitor.call("iam", "DeleteAccessKey", request).await, "key-deleted")
@@ -40,8 +40,8 @@ pub async fn change(visitor: &Visitor<'_>) -> Reply {
     }
 }
 
-/// Redirects to the user's page, which shows a confirmation.
+/// To the user's page, which says what was done.
 pub fn back(visitor: &Visitor<'_>, user: &str, done: &str) -> Reply {
     let mark = visitor.console.mark(&visitor.session, done);
-    Reply::redirect(&format!("user?name={}&done={done}&mark={mark}", breakwater_iam::shapes::encoded(user)))
+    Reply::go(&format!("user?name={}&done={done}&mark={mark}", breakwater_iam::shapes::encoded(user)))
 }

@@ -10,7 +10,7 @@ fn names<'a>(aliases: &'a [Value], id: &'a str) -> Vec<&'a str> {
 
 pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
     let mut request = json!({"Limit": 50});
-    if let Some(marker) = visitor.request.query.get("marker") {
+    if let Some(marker) = visitor.asked.query.get("marker") {
         request["Marker"] = marker.into();
     }
     let (response, aliases) = futures::join!(
@@ -45,7 +45,7 @@ pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
 }
 
 pub async fn show(visitor: &Visitor<'_>) -> Reply {
-    let id = visitor.request.query.get("id").unwrap_or_default();
+    let id = visitor.asked.query.get("id").unwrap_or_default();
     let request = json!({"KeyId": id});
     let (key, policy, aliases) = futures::join!(
         visitor.call("kms", "DescribeKey", request.clone()),
@@ -82,10 +82,10 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
 
 /// Enables or disables a key.
 pub async fn change(visitor: &Visitor<'_>) -> Reply {
-    let (id, to) = (visitor.request.field("id"), visitor.request.field("to"));
+    let (id, to) = (visitor.asked.field("id"), visitor.asked.field("to"));
     let operation = if to == "EnableKey" { "EnableKey" } else { "DisableKey" };
     match visitor.call("kms", operation, json!({"KeyId": id})).await {
-        Ok(_) => Reply::redirect(&format!("kms-key?id={}", breakwater_iam::shapes::encoded(id))),
+        Ok(_) => Reply::go(&format!("kms-key?id={}", breakwater_iam::shapes::encoded(id))),
         Err(e) => failed(visitor, id, "kms-keys", &e),
     }
 }

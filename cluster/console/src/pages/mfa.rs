@@ -1,4 +1,4 @@
-//! Enrols an MFA device: the user scans a QR code and enters two codes.
+//! Enrolling an MFA device: a picture to scan, two codes to prove that it was.
 
 use super::keys::back;
 use super::*;
@@ -6,17 +6,17 @@ use breakwater_iam::mfa::{address, qr_png};
 use data_encoding::{BASE32_NOPAD, BASE64};
 use zeroize::Zeroizing;
 
-/// A device that is created but not enabled. After a wrong code, its seed is read back from the posted form.
-struct PendingDevice<'a> {
+/// A device that was made and isn't enabled: the page that shows its seed again has it from its own form.
+struct Fresh<'a> {
     user: &'a str,
     serial: &'a str,
     seed: &'a str,
 }
 
-const SEED_CHARACTERS_MAX: usize = 128;
+const SEED_SIGNS_MAX: usize = 128;
 
-fn show(visitor: &Visitor<'_>, device: &PendingDevice<'_>, e: Option<&AwsError>) -> Reply {
-    let PendingDevice { user, serial, seed } = *device;
+fn show(visitor: &Visitor<'_>, device: &Fresh<'_>, e: Option<&AwsError>) -> Reply {
+    let Fresh { user, serial, seed } = *device;
     let name = serial.rsplit('/').next().unwrap_or_default();
     let text = Zeroizing::new(address(name, visitor.session.person.account.as_str(), seed));
     let picture = match qr_png(&text) {
@@ -34,8 +34,8 @@ fn show(visitor: &Visitor<'_>, device: &PendingDevice<'_>, e: Option<&AwsError>)
             div {
                 p #whose { "The device " b { (name) } " will be the second factor of " b { (user) } "." }
                 ol {
-                    li { "Scan the QR code with an authenticator app." }
-                    li { "Enter two consecutive codes from the app." }
+                    li { "Scan the picture with an authenticator app." }
+                    li { "Give two codes that the app shows one after the other." }
                 }
                 details {
                     summary { "Show secret key" }
@@ -56,33 +56,33 @@ fn show(visitor: &Visitor<'_>, device: &PendingDevice<'_>, e: Option<&AwsError>)
             }
         }
     };
-    page_with_error(visitor, "Enrol an MFA device", "users", e, &content)
+    noticed(visitor, "Enrol an MFA device", "users", e, &content)
 }
 
 pub async fn create(visitor: &Visitor<'_>) -> Reply {
-    let (user, name) = (visitor.request.field("user"), visitor.request.field("device"));
-    let created = match visitor.call("iam", "CreateVirtualMFADevice", json!({"VirtualMFADeviceName": name})).await {
-        Ok(response) => response["VirtualMFADevice"].clone(),
+    let (user, name) = (visitor.asked.field("user"), visitor.asked.field("device"));
+    let made = match visitor.call("iam", "CreateVirtualMFADevice", json!({"VirtualMFADeviceName": name})).await {
+        Ok(answer) => answer["VirtualMFADevice"].clone(),
         Err(e) => return super::user::with_error(visitor, user, &e).await,
     };
-    // AWS encodes the base32 seed again in base64.
-    let seed = BASE64.decode(text(&created, "Base32StringSeed").as_bytes()).unwrap_or_default();
+    // As AWS sends it: the base32 text, once more in base64.
+    let seed = BASE64.decode(text(&made, "Base32StringSeed").as_bytes()).unwrap_or_default();
     let seed = Zeroizing::new(String::from_utf8(seed).unwrap_or_default());
-    show(visitor, &PendingDevice { user, serial: text(&created, "SerialNumber"), seed: &seed }, None)
+    show(visitor, &Fresh { user, serial: text(&made, "SerialNumber"), seed: &seed }, None)
 }
 
 pub async fn enable(visitor: &Visitor<'_>) -> Reply {
-    let [user, serial, seed] = ["user", "serial", "seed"].map(|name| visitor.request.field(name));
+    let [user, serial, seed] = ["user", "serial", "seed"].map(|name| visitor.asked.field(name));
     let request = json!({
         "UserName": user,
         "SerialNumber": serial,
-        "AuthenticationCode1": visitor.request.field("code1"),
-        "AuthenticationCode2": visitor.request.field("code2"),
+        "AuthenticationCode1": visitor.asked.field("code1"),
+        "AuthenticationCode2": visitor.asked.field("code2"),
     });
     match visitor.call("iam", "EnableMFADevice", request).await {
         Ok(_) => back(visitor, user, "enrolled"),
-        Err(e) if seed.len() <= SEED_CHARACTERS_MAX && BASE32_NOPAD.decode(seed.as_bytes()).is_ok() => {
-            show(visitor, &PendingDevice { user, serial, seed }, Some(&e))
+        Err(e) if seed.len() <= SEED_SIGNS_MAX && BASE32_NOPAD.decode(seed.as_bytes()).is_ok() => {
+            show(visitor, &Fresh { user, serial, seed }, Some(&e))
         }
         Err(e) => super::user::with_error(visitor, user, &e).await,
     }
@@ -96,11 +96,11 @@ async fn delete(visitor: &Visitor<'_>, user: &str, serial: &str, done: &str) -> 
 }
 
 pub async fn cancel(visitor: &Visitor<'_>) -> Reply {
-    delete(visitor, visitor.request.field("user"), visitor.request.field("serial"), "cancelled").await
+    delete(visitor, visitor.asked.field("user"), visitor.asked.field("serial"), "cancelled").await
 }
 
 pub async fn remove(visitor: &Visitor<'_>) -> Reply {
-    let [user, serial] = ["user", "serial"].map(|name| visitor.request.field(name));
+    let [user, serial] = ["user", "serial"].map(|name| visitor.asked.field(name));
     let request = json!({"UserName": user, "SerialNumber": serial});
     match visitor.call("iam", "DeactivateMFADevice", request).await {
         Ok(_) => delete(visitor, user, serial, "removed").await,

@@ -1,4 +1,4 @@
-//! The console's pages, and the components that several of them use.
+//! The pages, one in a file.
 
 pub mod buckets;
 pub mod caches;
@@ -30,44 +30,44 @@ pub mod users;
 use super::layout::{self, Notice, list, text};
 use super::reply::Reply;
 use super::visitor::Visitor;
-use super::{Console, PATH, request::PageRequest};
+use super::{Console, PATH, asked::Asked};
 use breakwater_aws::AwsError;
 use http::StatusCode;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
-/// Returns a page with status 200.
+/// A page of a visitor's that tells of what went well.
 fn page(visitor: &Visitor<'_>, title: &str, section: &str, content: &Markup) -> Reply {
     Reply::page(StatusCode::OK, layout::page(visitor, title, section, None, content))
 }
 
-/// Returns a page with the message and status of a failed call.
+/// With what a call's error says, and its status.
 fn failed(visitor: &Visitor<'_>, title: &str, section: &str, e: &AwsError) -> Reply {
-    page_with_error(visitor, title, section, Some(e), &html! {})
+    noticed(visitor, title, section, Some(e), &html! {})
 }
 
-fn page_with_error(visitor: &Visitor<'_>, title: &str, section: &str, e: Option<&AwsError>, content: &Markup) -> Reply {
+fn noticed(visitor: &Visitor<'_>, title: &str, section: &str, e: Option<&AwsError>, content: &Markup) -> Reply {
     let status = e.map_or(StatusCode::OK, |e| StatusCode::from_u16(e.status).unwrap_or(StatusCode::BAD_REQUEST));
     Reply::page(status, layout::page(visitor, title, section, e.map(Notice::from).as_ref(), content))
 }
 
-/// Renders a response member that is a Unix time in seconds.
+/// A time that an answer has in seconds.
 fn second(value: &Value, member: &str) -> Markup {
     html! { @match value[member].as_f64() { Some(at) => (layout::moment(at as i64)), None => "–" } }
 }
 
-/// Formats an endpoint as `address:port`, or an empty string if it has none yet.
+/// Where clients connect; nothing until that is known.
 fn endpoint(endpoint: &Value) -> String {
     endpoint["Port"].as_u64().map(|port| format!("{}:{port}", text(endpoint, "Address"))).unwrap_or_default()
 }
 
-/// Renders a DescribeEvents response, newest first.
-fn timeline(response: &Value) -> Markup {
-    let events = list(response, "Events");
+/// What DescribeEvents answers, the newest first.
+fn timeline(answer: &Value) -> Markup {
+    let events = list(answer, "Events");
     html! {
-        @if events.is_empty() { p.faint { "No events in the last 24 hours." } } @else {
+        @if events.is_empty() { p.faint { "Nothing in the last day." } } @else {
             table #timeline {
-                thead { tr { th scope="col" { "Time" } th scope="col" { "Event" } } }
+                thead { tr { th scope="col" { "Time" } th scope="col" { "What happened" } } }
                 tbody {
                     @for event in events.iter().rev() { tr { td { (second(event, "Date")) } td { (text(event, "Message")) } } }
                 }
@@ -76,18 +76,18 @@ fn timeline(response: &Value) -> Markup {
     }
 }
 
-/// Links to the next page of a list.
-fn more(page: &str, response: &Value) -> Markup {
+/// To the next page of a list.
+fn more(page: &str, answer: &Value) -> Markup {
     html! {
-        @if let Some(marker) = response["Marker"].as_str() {
+        @if let Some(marker) = answer["Marker"].as_str() {
             p.more { a href=(layout::address(page, "marker", marker)) rel="next" { "Next page" } }
         }
     }
 }
 
-/// Builds the request for one page of an IAM list.
-fn list_request(request: &PageRequest) -> Value {
-    match request.query.get("marker") {
+/// What a list's page is asked for.
+fn list_request(asked: &Asked) -> Value {
+    match asked.query.get("marker") {
         Some(marker) => json!({"MaxItems": "50", "Marker": marker}),
         None => json!({"MaxItems": "50"}),
     }

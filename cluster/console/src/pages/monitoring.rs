@@ -111,12 +111,12 @@ pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
     let content = html! {
         (part("Alarms", alarms)) (part("Dashboards", dashboards)) (part("Metrics", services))
     };
-    page(visitor, "Monitoring", SECTION, &content).with_refresh()
+    page(visitor, "Monitoring", SECTION, &content).again()
 }
 
 /// Shows a namespace: one chart per metric name, with one line per set of dimensions.
 pub async fn metrics(visitor: &Visitor<'_>) -> Reply {
-    let namespace = visitor.request.query.get("name").unwrap_or_default();
+    let namespace = visitor.asked.query.get("name").unwrap_or_default();
     let response = match visitor.call("monitoring", "ListMetrics", json!({"Namespace": namespace})).await {
         Ok(response) => response,
         Err(e) => return failed(visitor, namespace, SECTION, &e),
@@ -144,7 +144,7 @@ pub async fn metrics(visitor: &Visitor<'_>) -> Reply {
         @if charts.is_empty() { p.faint { "This namespace has no metrics." } }
         div.widgets { @for one in &charts { div.card.half { (one) } } }
     };
-    page(visitor, namespace, SECTION, &content).with_refresh()
+    page(visitor, namespace, SECTION, &content).again()
 }
 
 /// Returns the queries that an alarm evaluates.
@@ -175,7 +175,7 @@ async fn alarm_chart(visitor: &Visitor<'_>, alarm: &Value) -> Result<Markup, Aws
 }
 
 pub async fn alarm(visitor: &Visitor<'_>) -> Reply {
-    let name = visitor.request.query.get("name").unwrap_or_default();
+    let name = visitor.asked.query.get("name").unwrap_or_default();
     let types = ["MetricAlarm", "CompositeAlarm"];
     let (found, history) = futures::join!(
         visitor.call("monitoring", "DescribeAlarms", json!({"AlarmNames": [name], "AlarmTypes": types})),
@@ -220,7 +220,7 @@ pub async fn alarm(visitor: &Visitor<'_>) -> Reply {
         (part("Recent data", alarm_chart(visitor, alarm).await))
         (part("History", history))
     };
-    page(visitor, name, SECTION, &content).with_refresh()
+    page(visitor, name, SECTION, &content).again()
 }
 
 async fn widget(visitor: &Visitor<'_>, widget: &Value, hours: f64) -> Result<Markup, AwsError> {
@@ -254,7 +254,7 @@ async fn widget(visitor: &Visitor<'_>, widget: &Value, hours: f64) -> Result<Mar
 }
 
 pub async fn dashboard(visitor: &Visitor<'_>) -> Reply {
-    let name = visitor.request.query.get("name").unwrap_or_default();
+    let name = visitor.asked.query.get("name").unwrap_or_default();
     let response = match visitor.call("monitoring", "GetDashboard", json!({"DashboardName": name})).await {
         Ok(response) => response,
         Err(e) => return failed(visitor, name, SECTION, &e),
@@ -278,7 +278,7 @@ pub async fn dashboard(visitor: &Visitor<'_>) -> Reply {
                 // AWS's grid has 24 columns, which are mapped to three widths.
                 @let width = match widget["width"].as_i64().unwrap_or(6) { ..=8 => "third", 9..=16 => "half", _ => "whole" };
                 div class={"card " (width)} {
-                    @match drawn { Ok(drawn) => (drawn), Err(e) => p.notice.failed { (layout::error_text(e)) } }
+                    @match drawn { Ok(drawn) => (drawn), Err(e) => p.notice.failed { (layout::words(e)) } }
                 }
             }
         }
@@ -286,5 +286,5 @@ pub async fn dashboard(visitor: &Visitor<'_>) -> Reply {
             p.notice.failed { "This dashboard is too large for one page: " (all.len() - drawn.len()) " widgets are left out." }
         }
     };
-    page(visitor, name, SECTION, &content).with_refresh()
+    page(visitor, name, SECTION, &content).again()
 }

@@ -1,4 +1,4 @@
-//! Changes the user's own password. A user who must change it is redirected here from all other pages.
+//! Changing one's own password; whoever has to do so first gets no other page.
 
 use super::*;
 use crate::session::Session;
@@ -8,7 +8,7 @@ fn form(visitor: &Visitor<'_>, status: StatusCode, notice: Option<&Notice>) -> R
     let content = html! {
         div.card {
             @if visitor.session.person.user.is_none() {
-                p { "The root user's password is managed by the operator and can't be changed here." }
+                p { "The root user's password is the operator's: it can't be changed here." }
             } @else {
                 form method="post" action={(PATH) "/password"} {
                     (layout::token(visitor))
@@ -27,14 +27,14 @@ fn form(visitor: &Visitor<'_>, status: StatusCode, notice: Option<&Notice>) -> R
 }
 
 pub fn show(visitor: &Visitor<'_>) -> Reply {
-    let words = "You must set a new password to continue.";
+    let words = "You have to set a new password before you go on.";
     let notice = visitor.must_change_password().then(|| Notice::Failed(words.to_owned()));
     form(visitor, StatusCode::OK, notice.as_ref())
 }
 
 pub async fn change(visitor: &Visitor<'_>) -> Reply {
-    // The fields are not trimmed, because whitespace may be part of a password.
-    let [old, new, again] = ["old", "new", "again"].map(|name| visitor.request.form.get(name).unwrap_or_default());
+    // As they are: white space may be part of a password.
+    let [old, new, again] = ["old", "new", "again"].map(|name| visitor.asked.form.get(name).unwrap_or_default());
     if new != again {
         let words = "The new passwords are not the same. Nothing was changed.";
         return form(visitor, StatusCode::BAD_REQUEST, Some(&Notice::Failed(words.to_owned())));
@@ -47,15 +47,15 @@ pub async fn change(visitor: &Visitor<'_>) -> Reply {
     renewed(visitor).await.unwrap_or_else(|e| super::refused::unavailable(&e))
 }
 
-/// Changing the password has ended all sessions, including this one, so a new session replaces it.
+/// All sessions of the former password have ended, this one too: it goes on as one of the new password's.
 async fn renewed(visitor: &Visitor<'_>) -> Result<Reply, AwsError> {
     let (console, before) = (visitor.console, &visitor.session);
     let login = console.login(&login::key(&before.person.account, before.person.login_id())).await?;
-    let Some(login) = login else { return Ok(Reply::redirect("sign-in?ended=1")) };
+    let Some(login) = login else { return Ok(Reply::go("sign-in?ended=1")) };
     let mut session = Session::begin(before.person.clone(), login.generation, before.mfa_unix_s, before.issued_unix_s);
-    // Changing the password must not extend the session.
+    // Changing passwords makes no session last longer.
     session.expires_unix_s = before.expires_unix_s;
-    let sealed = console.sealed(&session).ok_or_else(|| AwsError::internal("the console has no cookie key"))?;
+    let sealed = console.sealed(&session).ok_or_else(|| AwsError::internal("no key to seal with"))?;
     let mark = console.mark(&session, "changed");
-    Ok(Reply::redirect(&format!("?done=changed&mark={mark}")).with_cookie(sealed.0, sealed.1, sealed.2))
+    Ok(Reply::go(&format!("?done=changed&mark={mark}")).with_cookie(sealed.0, sealed.1, sealed.2))
 }

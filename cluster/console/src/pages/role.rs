@@ -1,10 +1,10 @@
-//! One role, with its trust policy and permissions.
+//! One role: who may assume it, and what it may do.
 
 use super::*;
 use breakwater_aws::query::Form;
 use layout::{or_dash, part, time};
 
-/// Decodes and indents a policy document, which IAM returns URL-encoded.
+/// Documents come as a URL has them.
 fn document(encoded: &str) -> String {
     let form = Form::parse(format!("d={encoded}").as_bytes()).unwrap_or_default();
     let text = form.get("d").unwrap_or_default();
@@ -13,15 +13,15 @@ fn document(encoded: &str) -> String {
 }
 
 pub async fn show(visitor: &Visitor<'_>) -> Reply {
-    let name = visitor.request.query.get("name").unwrap_or_default();
-    let input = || json!({"RoleName": name});
+    let name = visitor.asked.query.get("name").unwrap_or_default();
+    let request = || json!({"RoleName": name});
     let (role, attached, inline) = futures::join!(
-        visitor.call("iam", "GetRole", input()),
-        visitor.call("iam", "ListAttachedRolePolicies", input()),
-        visitor.call("iam", "ListRolePolicies", input()),
+        visitor.call("iam", "GetRole", request()),
+        visitor.call("iam", "ListAttachedRolePolicies", request()),
+        visitor.call("iam", "ListRolePolicies", request()),
     );
     let role = match role {
-        Ok(response) => response["Role"].clone(),
+        Ok(answer) => answer["Role"].clone(),
         Err(e) => return failed(visitor, name, "roles", &e),
     };
     let content = html! {
@@ -31,12 +31,12 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
                 dt { "ARN" } dd { code { (text(&role, "Arn")) } }
                 dt { "Description" } dd { (or_dash(text(&role, "Description"))) }
                 dt { "Created" } dd { (time(text(&role, "CreateDate"))) }
-                dt { "Maximum session duration" } dd { (role["MaxSessionDuration"]) " s" }
+                dt { "Sessions last at most" } dd { (role["MaxSessionDuration"]) " s" }
             }
         }
-        section.card { h2 { "Trust policy" } pre { (document(text(&role, "AssumeRolePolicyDocument"))) } }
-        (part("Attached policies", attached.map(|response| super::user::attached(&response))))
-        (part("Inline policies", inline.map(|response| super::user::names(&response, "PolicyNames"))))
+        section.card { h2 { "Who may assume it" } pre { (document(text(&role, "AssumeRolePolicyDocument"))) } }
+        (part("Attached policies", attached.map(|answer| super::user::attached(&answer))))
+        (part("Inline policies", inline.map(|answer| super::user::names(&answer, "PolicyNames"))))
     };
     page(visitor, name, "roles", &content)
 }

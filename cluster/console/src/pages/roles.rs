@@ -4,15 +4,15 @@ use super::*;
 use layout::{or_dash, scrolled, time};
 
 pub async fn show(visitor: &Visitor<'_>) -> Reply {
-    let response = match visitor.call("iam", "ListRoles", list_request(visitor.request)).await {
-        Ok(response) => response,
+    let answer = match visitor.call("iam", "ListRoles", list_request(visitor.asked)).await {
+        Ok(answer) => answer,
         Err(e) => return failed(visitor, "Roles", "roles", &e),
     };
-    let roles = list(&response, "Roles");
+    let roles = list(&answer, "Roles");
     let content = html! {
         div.card {
             @if roles.is_empty() { p.faint { "There are no roles." } } @else { (scrolled("Roles", &table(roles))) }
-            (more("roles", &response))
+            (more("roles", &answer))
         }
     };
     page(visitor, "Roles", "roles", &content)

@@ -1,9 +1,9 @@
-//! The second step of sign-in, which checks the MFA code after a correct password.
+//! The code of the MFA device, after a password that was right.
 
 use super::*;
-use crate::events::{SignIn, Subject};
+use crate::events::{SignIn, Whom};
 use crate::sealing::Purpose;
-use crate::session::{PendingMfa, Person};
+use crate::session::{HalfWay, Person};
 use breakwater_aws::{Call, Principal, RequestId};
 use breakwater_iam::{mfa, passwords::login};
 use breakwater_types::Scope;
@@ -13,13 +13,13 @@ use tokio::time::Instant;
 const WRONG: &str =
     "The code is wrong, was used already, or came after too many wrong ones. Please wait for the next one.";
 
-/// Returns the sign-in whose password was recently verified in this browser.
-async fn pending_mfa(console: &Console, request: &PageRequest) -> Result<Option<PendingMfa>, AwsError> {
-    let cookie = request.cookie(&console.pending_mfa_cookie());
-    let pending = cookie.and_then(|cookie| console.sealer.open::<PendingMfa>(Purpose::PendingMfa, cookie));
-    let Some(pending) = pending.filter(|pending| pending.expires_unix_s > console.now()) else { return Ok(None) };
-    let login = console.login(&login::key(&pending.person.account, pending.person.login_id())).await?;
-    Ok(login.filter(|login| login.generation == pending.generation).map(|_| pending))
+/// Whose password was right, in this browser, a moment ago.
+async fn half_way(console: &Console, asked: &Asked) -> Result<Option<HalfWay>, AwsError> {
+    let cookie = asked.cookie(&console.half_way_cookie());
+    let half = cookie.and_then(|cookie| console.sealer.open::<HalfWay>(Purpose::HalfWay, cookie));
+    let Some(half) = half.filter(|half| half.expires_unix_s > console.now()) else { return Ok(None) };
+    let login = console.login(&login::key(&half.person.account, half.person.login_id())).await?;
+    Ok(login.filter(|login| login.generation == half.generation).map(|_| half))
 }
 
 async fn devices(console: &Console, person: &Person) -> Result<Vec<String>, AwsError> {
@@ -28,7 +28,7 @@ async fn devices(console: &Console, person: &Person) -> Result<Vec<String>, AwsE
 
 fn form(devices: &[String], notice: Option<&Notice>) -> Markup {
     let content = html! {
-        p { "Your account is protected with multi-factor authentication. Enter the code from your authenticator app." }
+        p { "Your account is protected with multi-factor authentication. Please give the code of your authenticator app." }
         form method="post" action={(PATH) "/second-factor"} {
             @if devices.len() > 1 {
                 label { "MFA device"
@@ -40,55 +40,54 @@ fn form(devices: &[String], notice: Option<&Notice>) -> Markup {
                 input name="code" required inputmode="numeric" pattern="[0-9]{6}" maxlength="6" autocomplete="one-time-code" autofocus; }
             button { "Submit" }
         }
-        p.more { a href={(PATH) "/sign-in"} { "Sign in as a different user" } }
+        p.more { a href={(PATH) "/sign-in"} { "Sign in as somebody else" } }
     };
     layout::plain("Multi-factor authentication", notice, &content)
 }
 
-pub async fn show(console: &Console, request: &PageRequest) -> Reply {
+pub async fn show(console: &Console, asked: &Asked) -> Reply {
     let found: Result<_, AwsError> = async {
-        let Some(pending) = pending_mfa(console, request).await? else { return Ok(None) };
-        Ok(Some(devices(console, &pending.person).await?))
+        let Some(half) = half_way(console, asked).await? else { return Ok(None) };
+        Ok(Some(devices(console, &half.person).await?))
     }
     .await;
     match found {
         Ok(Some(devices)) => Reply::page(StatusCode::OK, form(&devices, None)),
-        Ok(None) => Reply::redirect("sign-in"),
+        Ok(None) => Reply::go("sign-in"),
         Err(e) => super::refused::unavailable(&e),
     }
 }
 
-pub async fn check(console: &Console, request: &PageRequest) -> Reply {
-    attempt(console, request).await.unwrap_or_else(|e| super::refused::unavailable(&e))
+pub async fn check(console: &Console, asked: &Asked) -> Reply {
+    attempt(console, asked).await.unwrap_or_else(|e| super::refused::unavailable(&e))
 }
 
-/// No CSRF token is needed: forms of other sites don't carry the cookie, and a code is valid only once.
-async fn attempt(console: &Console, request: &PageRequest) -> Result<Reply, AwsError> {
-    let Some(pending) = pending_mfa(console, request).await? else { return Ok(Reply::redirect("sign-in?ended=1")) };
-    let devices = devices(console, &pending.person).await?;
-    let Some(device) = devices.iter().find(|device| *device == request.field("device")) else {
-        // The device was deactivated or replaced in the meantime.
-        return Ok(Reply::redirect("sign-in?ended=1").without_cookie(console.pending_mfa_cookie()));
+/// Needs no form token: the cookie isn't sent with other sites' forms, and a code counts once.
+async fn attempt(console: &Console, asked: &Asked) -> Result<Reply, AwsError> {
+    let Some(half) = half_way(console, asked).await? else { return Ok(Reply::go("sign-in?ended=1")) };
+    let devices = devices(console, &half.person).await?;
+    let Some(device) = devices.iter().find(|device| *device == asked.field("device")) else {
+        // It was deactivated, or another one was enabled, meanwhile.
+        return Ok(Reply::go("sign-in?ended=1").without_cookie(console.half_way_cookie()));
     };
-    let (call, address) = (console.call_of(&pending.person, request), request.source.ip());
+    let (call, address) = (console.call_of(&half.person, asked), asked.source.ip());
     if !console.addresses.take(address, Instant::now()) {
         return Err(AwsError::throttling());
     }
-    let verified = mfa::verify(&console.iam, &call, Some(device), Some(request.field("code"))).await;
+    let verified = mfa::verify(&console.iam, &call, Some(device), Some(asked.field("code"))).await;
     if verified.as_ref().is_ok() || verified.as_ref().is_err_and(|e| e.status >= 500) {
         console.addresses.give_back(address);
     }
     match verified {
         Ok(Some(when)) => {
-            let next = pending.next.as_deref();
-            super::sign_in::enter(console, request, pending.person, pending.generation, Some((device, when)), next)
-                .await
+            let next = half.next.as_deref();
+            super::sign_in::enter(console, asked, half.person, half.generation, Some((device, when)), next).await
         }
-        Ok(None) => Ok(Reply::redirect("second-factor")),
+        Ok(None) => Ok(Reply::go("second-factor")),
         Err(e) if e.status >= 500 => Err(e),
         Err(_) => {
-            let (subject, failure) = (Subject::Existing(&pending.person), Some(super::sign_in::FAILED));
-            console.record(request, SignIn { name: "ConsoleLogin", subject, failure, mfa: Some(device) }).await?;
+            let (whom, failure) = (Whom::Known(&half.person), Some(super::sign_in::FAILED));
+            console.record(asked, SignIn { name: "ConsoleLogin", whom, failure, mfa: Some(device) }).await?;
             let page = form(&devices, Some(&Notice::Failed(WRONG.to_owned())));
             Ok(Reply::page(StatusCode::FORBIDDEN, page))
         }
@@ -96,8 +95,8 @@ async fn attempt(console: &Console, request: &PageRequest) -> Result<Reply, AwsE
 }
 
 impl Console {
-    /// Builds the call context for IAM lookups on behalf of a user who is not signed in yet.
-    fn call_of(&self, person: &Person, request: &PageRequest) -> Call {
+    /// For what IAM looks up of somebody who isn't signed in yet.
+    fn call_of(&self, person: &Person, asked: &Asked) -> Call {
         let principal = Principal {
             access_key_id: String::new(),
             account: person.account.clone(),
@@ -110,8 +109,8 @@ impl Console {
             scope: Arc::new(Scope::new(person.account.clone(), self.region.clone())),
             principal: Arc::new(principal),
             deadline: self.deadline(),
-            source: request.source,
-            secure: request.tls.is_some(),
+            source: asked.source,
+            secure: asked.tls.is_some(),
             user_agent: None,
             provenance: Default::default(),
             received_unix_ms: self.iam.clock.unix_ms(),

@@ -46,7 +46,7 @@ pub async fn parameters(visitor: &Visitor<'_>) -> Reply {
 
 async fn show_all(visitor: &Visitor<'_>, kind: &Kind) -> Reply {
     let mut request = json!({"MaxResults": 50});
-    if let Some(token) = visitor.request.query.get("marker") {
+    if let Some(token) = visitor.asked.query.get("marker") {
         request["NextToken"] = token.into();
     }
     let mut response = match visitor.call(kind.service, kind.list.0, request).await {
@@ -90,7 +90,7 @@ fn value(visitor: &Visitor<'_>, kind: &Kind, name: &str, revealed: Option<&str>)
 }
 
 pub async fn secret(visitor: &Visitor<'_>) -> Reply {
-    show_secret(visitor, visitor.request.query.get("name").unwrap_or_default(), None).await
+    show_secret(visitor, visitor.asked.query.get("name").unwrap_or_default(), None).await
 }
 
 async fn show_secret(visitor: &Visitor<'_>, name: &str, revealed: Option<&str>) -> Reply {
@@ -131,7 +131,7 @@ async fn show_secret(visitor: &Visitor<'_>, name: &str, revealed: Option<&str>) 
 }
 
 pub async fn parameter(visitor: &Visitor<'_>) -> Reply {
-    show_parameter(visitor, visitor.request.query.get("name").unwrap_or_default(), None).await
+    show_parameter(visitor, visitor.asked.query.get("name").unwrap_or_default(), None).await
 }
 
 async fn show_parameter(visitor: &Visitor<'_>, name: &str, revealed: Option<&str>) -> Reply {
@@ -160,7 +160,7 @@ async fn show_parameter(visitor: &Visitor<'_>, name: &str, revealed: Option<&str
 }
 
 pub async fn reveal_secret(visitor: &Visitor<'_>) -> Reply {
-    let name = visitor.request.field("name");
+    let name = visitor.asked.field("name");
     match visitor.call(SECRETS.service, SECRETS.read, json!({"SecretId": name})).await {
         Ok(response) => {
             let binary = text(&response, "SecretBinary");
@@ -172,7 +172,7 @@ pub async fn reveal_secret(visitor: &Visitor<'_>) -> Reply {
 }
 
 pub async fn reveal_parameter(visitor: &Visitor<'_>) -> Reply {
-    let name = visitor.request.field("name");
+    let name = visitor.asked.field("name");
     match visitor.call(PARAMETERS.service, PARAMETERS.read, json!({"Name": name, "WithDecryption": true})).await {
         Ok(response) => show_parameter(visitor, name, Some(text(&response["Parameter"], "Value"))).await,
         Err(e) => failed(visitor, name, PARAMETERS.page, &e),

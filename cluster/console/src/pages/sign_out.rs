@@ -1,7 +1,7 @@
-//! Signs out: the session is revoked on every node, even if its cookie was copied.
+//! Signing out: the session ends on every node, wherever its cookie may be.
 
 use super::*;
-use crate::events::{SignIn, Subject};
+use crate::events::{SignIn, Whom};
 use breakwater_guard::records;
 use breakwater_iam::errors;
 use breakwater_iam::passwords::login::{self, Login};
@@ -15,13 +15,13 @@ fn unreachable(e: MetaError) -> AwsError {
 
 pub async fn done(visitor: &Visitor<'_>) -> Reply {
     let console = visitor.console;
-    let subject = Subject::Existing(&visitor.session.person);
+    let whom = Whom::Known(&visitor.session.person);
     let ended = async {
         end(visitor).await?;
-        console.record(visitor.request, SignIn { name: "Logout", subject, failure: None, mfa: None }).await
+        console.record(visitor.asked, SignIn { name: "Logout", whom, failure: None, mfa: None }).await
     };
     match ended.await {
-        Ok(()) => Reply::redirect("sign-in?out=1").without_cookie(console.session_cookie()),
+        Ok(()) => Reply::go("sign-in?out=1").without_cookie(console.session_cookie()),
         Err(e) => super::refused::unavailable(&e),
     }
 }

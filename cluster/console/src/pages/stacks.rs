@@ -6,7 +6,7 @@ use layout::{or_dash, part, scrolled};
 const SECTION: &str = "stacks";
 
 pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
-    let request = match visitor.request.query.get("marker") {
+    let request = match visitor.asked.query.get("marker") {
         Some(marker) => json!({"NextToken": marker}),
         None => json!({}),
     };
@@ -87,7 +87,7 @@ fn events(response: &Value) -> Markup {
 }
 
 pub async fn show(visitor: &Visitor<'_>) -> Reply {
-    let name = visitor.request.query.get("name").unwrap_or_default();
+    let name = visitor.asked.query.get("name").unwrap_or_default();
     let request = json!({"StackName": name});
     let (described, created, happened) = futures::join!(
         visitor.call("cloudformation", "DescribeStacks", request.clone()),

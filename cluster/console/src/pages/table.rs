@@ -6,12 +6,12 @@ use breakwater_types::rfc3339;
 use layout::{or_dash, part, scrolled, time};
 
 pub async fn show(visitor: &Visitor<'_>) -> Reply {
-    let name = visitor.request.query.get("name").unwrap_or_default();
+    let name = visitor.asked.query.get("name").unwrap_or_default();
     let table = match visitor.call("dynamodb", "DescribeTable", json!({"TableName": name})).await {
         Ok(mut response) => response["Table"].take(),
         Err(e) => return failed(visitor, name, "tables", &e),
     };
-    let search = Search::of(visitor.request);
+    let search = Search::of(visitor.asked);
     let Some(keys) = Keys::of(&table, search.index) else { return refused::missing(visitor) };
     let found = match search.request(name, &keys) {
         Ok((operation, request)) => visitor.call("dynamodb", operation, request).await.map_err(|e| Notice::from(&e)),
@@ -45,7 +45,7 @@ fn state(table: &Value, expiry: &Result<Value, AwsError>) -> Markup {
     let stream = &table["StreamSpecification"]["StreamViewType"];
     let expires = match expiry {
         Ok(response) => or_dash(text(&response["TimeToLiveDescription"], "AttributeName")).to_owned(),
-        Err(e) => layout::error_text(e),
+        Err(e) => layout::words(e),
     };
     let on_demand = table["BillingModeSummary"]["BillingMode"] == "PAY_PER_REQUEST";
     html! {

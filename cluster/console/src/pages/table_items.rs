@@ -70,7 +70,7 @@ pub struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    pub fn of(request: &'a PageRequest) -> Search<'a> {
+    pub fn of(request: &'a Asked) -> Search<'a> {
         let get = |name: &str| request.query.get(name).unwrap_or_default();
         let [hash, range] = FIELDS.map(|names| names.iter().map(|name| get(name)).collect());
         Search { index: get("index"), hash, range, comparison: get("comparison"), from: request.query.get("from") }

@@ -5,7 +5,7 @@ use layout::scrolled;
 
 pub async fn show(visitor: &Visitor<'_>) -> Reply {
     let mut request = json!({"Limit": 50});
-    if let Some(last) = visitor.request.query.get("marker") {
+    if let Some(last) = visitor.asked.query.get("marker") {
         request["ExclusiveStartTableName"] = last.into();
     }
     let response = match visitor.call("dynamodb", "ListTables", request).await {

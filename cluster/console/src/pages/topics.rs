@@ -15,7 +15,7 @@ fn last(arn: &str) -> &str {
 }
 
 pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
-    let request = match visitor.request.query.get("marker") {
+    let request = match visitor.asked.query.get("marker") {
         Some(marker) => json!({"NextToken": marker}),
         None => json!({}),
     };
@@ -97,11 +97,11 @@ async fn undelivered_messages(visitor: &Visitor<'_>, name: &str, arn: &str) -> R
 }
 
 pub async fn show(visitor: &Visitor<'_>) -> Reply {
-    let name = visitor.request.query.get("name").unwrap_or_default();
+    let name = visitor.asked.query.get("name").unwrap_or_default();
     let (account, region) = (&visitor.session.person.account, visitor.console.region.as_str());
     let arn = format!("arn:aws:sns:{region}:{account}:{name}");
     let mut request = json!({"TopicArn": arn});
-    if let Some(marker) = visitor.request.query.get("marker") {
+    if let Some(marker) = visitor.asked.query.get("marker") {
         request["NextToken"] = marker.into();
     }
     let response = match visitor.call("sns", "ListSubscriptionsByTopic", request).await {

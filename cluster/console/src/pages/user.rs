@@ -1,4 +1,4 @@
-//! One IAM user, with access keys, MFA devices, groups and policies.
+//! One user: her keys, her MFA devices, and what she may do.
 
 use super::*;
 use layout::{button, confirmed, part, scrolled, time};
@@ -6,58 +6,58 @@ use layout::{button, confirmed, part, scrolled, time};
 const DONE: [(&str, &str); 5] = [
     ("key-deleted", "The access key was deleted."),
     ("key-changed", "The access key was changed."),
-    ("enrolled", "The MFA device was enrolled. Signing in now requires a code from it."),
+    ("enrolled", "The MFA device was enrolled. From now on a code of it is asked for when you sign in."),
     ("removed", "The MFA device was removed."),
     ("cancelled", "Nothing was enrolled."),
 ];
 
 pub async fn show(visitor: &Visitor<'_>) -> Reply {
-    let name = visitor.request.query.get("name").unwrap_or_default();
+    let name = visitor.asked.query.get("name").unwrap_or_default();
     let done = visitor.done();
     let done = DONE.iter().find(|(code, _)| Some(*code) == done).map(|(_, words)| Notice::Done((*words).to_owned()));
     of(visitor, name, StatusCode::OK, done).await
 }
 
-/// Shows the user's page with the error of a failed action.
+/// After something that failed.
 pub async fn with_error(visitor: &Visitor<'_>, name: &str, e: &AwsError) -> Reply {
     let status = StatusCode::from_u16(e.status).unwrap_or(StatusCode::BAD_REQUEST);
     of(visitor, name, status, Some(Notice::from(e))).await
 }
 
 async fn of(visitor: &Visitor<'_>, name: &str, status: StatusCode, notice: Option<Notice>) -> Reply {
-    let input = || json!({"UserName": name});
+    let request = || json!({"UserName": name});
     let (user, login, keys, devices, groups, policies, inline) = futures::join!(
-        visitor.call("iam", "GetUser", input()),
-        visitor.call("iam", "GetLoginProfile", input()),
-        visitor.call("iam", "ListAccessKeys", input()),
-        visitor.call("iam", "ListMFADevices", input()),
-        visitor.call("iam", "ListGroupsForUser", input()),
-        visitor.call("iam", "ListAttachedUserPolicies", input()),
-        visitor.call("iam", "ListUserPolicies", input()),
+        visitor.call("iam", "GetUser", request()),
+        visitor.call("iam", "GetLoginProfile", request()),
+        visitor.call("iam", "ListAccessKeys", request()),
+        visitor.call("iam", "ListMFADevices", request()),
+        visitor.call("iam", "ListGroupsForUser", request()),
+        visitor.call("iam", "ListAttachedUserPolicies", request()),
+        visitor.call("iam", "ListUserPolicies", request()),
     );
     let all = [&user, &login, &keys, &devices, &groups, &policies, &inline];
-    if all.iter().all(|response| response.as_ref().is_err_and(is_denied)) {
-        let content = html! { div.card { p { (missing_view_permissions(visitor, name)) } } };
+    if all.iter().all(|answer| answer.as_ref().is_err_and(is_denied)) {
+        let content = html! { div.card { p { (who_may_see(visitor, name)) } } };
         return Reply::page(StatusCode::FORBIDDEN, layout::page(visitor, name, "users", notice.as_ref(), &content));
     }
-    let user = user.map(|response| response["User"].clone());
+    let user = user.map(|answer| answer["User"].clone());
     if let Err(e) = &user
         && matches!(&*e.code, "NoSuchEntity" | "ValidationError")
     {
         return failed(visitor, name, "users", e);
     }
     let name = user.as_ref().map_or(name, |user| text(user, "UserName"));
-    let login = login.map(|response| response["LoginProfile"].clone());
+    let login = login.map(|answer| answer["LoginProfile"].clone());
     let content = html! {
         (part("User", user.as_ref().map(|user| facts(user, login.as_ref())).map_err(Clone::clone)))
-        (part("Access keys", keys.map(|response| access_keys(visitor, name, &response))))
+        (part("Access keys", keys.map(|answer| access_keys(visitor, name, &answer))))
         (part("MFA devices", match devices {
-            Err(e) if is_denied(&e) && is_own(visitor, name) => Ok(html! { p { (missing_mfa_permissions(visitor, name)) } }),
-            devices => devices.map(|response| mfa_devices(visitor, name, &response)),
+            Err(e) if is_denied(&e) && is_own(visitor, name) => Ok(html! { p { (who_may_enrol(visitor, name)) } }),
+            devices => devices.map(|answer| mfa_devices(visitor, name, &answer)),
         }))
-        (part("Groups", groups.map(|response| groups_of(&response))))
-        (part("Attached policies", policies.map(|response| attached(&response))))
-        (part("Inline policies", inline.map(|response| names(&response, "PolicyNames"))))
+        (part("Groups", groups.map(|answer| groups_of(&answer))))
+        (part("Attached policies", policies.map(|answer| attached(&answer))))
+        (part("Inline policies", inline.map(|answer| names(&answer, "PolicyNames"))))
     };
     Reply::page(status, layout::page(visitor, name, "users", notice.as_ref(), &content))
 }
@@ -70,19 +70,19 @@ fn is_own(visitor: &Visitor<'_>, name: &str) -> bool {
     visitor.session.person.user.as_deref() == Some(name)
 }
 
-/// Explains which permissions are missing, instead of showing the same denial for every call.
-fn missing_view_permissions(visitor: &Visitor<'_>, name: &str) -> Markup {
+/// For who may see nothing of a user: what to ask for, rather than what every call of the page was answered.
+fn who_may_see(visitor: &Visitor<'_>, name: &str) -> Markup {
     html! {
         @if is_own(visitor, name) {
-            "Your policies don't allow you to view this page. " (missing_mfa_permissions(visitor, name))
+            "Your policies allow you none of this page. " (who_may_enrol(visitor, name))
         } @else {
             "Your policies don't let you see this user: an administrator must allow you " code { "iam:GetUser" }
-            " and related actions on this user."
+            " and the like on her."
         }
     }
 }
 
-fn missing_mfa_permissions(visitor: &Visitor<'_>, name: &str) -> Markup {
+fn who_may_enrol(visitor: &Visitor<'_>, name: &str) -> Markup {
     let person = &visitor.session.person;
     let device = format!("arn:aws:iam::{}:mfa/{name}", person.account);
     html! {
@@ -104,7 +104,7 @@ fn facts(user: &Value, login: Result<&Value, &AwsError>) -> Markup {
                     Ok(login) if login["PasswordResetRequired"] == true => { "yes, " span.tag.off { "has to be changed" } },
                     Ok(login) => { "yes, since " (time(text(login, "CreateDate"))) },
                     Err(e) if e.code == "NoSuchEntity" => "no",
-                    Err(e) => (layout::error_text(e)),
+                    Err(e) => (layout::words(e)),
                 }
             }
             dt { "Last signed in" } dd { (time(text(user, "PasswordLastUsed"))) }
@@ -112,8 +112,8 @@ fn facts(user: &Value, login: Result<&Value, &AwsError>) -> Markup {
     }
 }
 
-fn access_keys(visitor: &Visitor<'_>, name: &str, response: &Value) -> Markup {
-    let keys = list(response, "AccessKeyMetadata");
+fn access_keys(visitor: &Visitor<'_>, name: &str, answer: &Value) -> Markup {
+    let keys = list(answer, "AccessKeyMetadata");
     html! {
         @if keys.is_empty() { p.faint { "There are none." } } @else {
             (scrolled("Access keys", &keys_table(visitor, name, keys)))
@@ -139,7 +139,7 @@ fn keys_table(visitor: &Visitor<'_>, name: &str, keys: &[Value]) -> Markup {
                                 (button(visitor, "key/change", &to("Inactive"), "minor", "Deactivate"))
                             } @else {
                                 (button(visitor, "key/change", &to("Active"), "minor", "Activate"))
-                                (confirmed(visitor, "key/change", &to("deleted"), "Delete", "Delete permanently"))
+                                (confirmed(visitor, "key/change", &to("deleted"), "Delete", "Delete for good"))
                             }
                         }
                     }
@@ -149,8 +149,8 @@ fn keys_table(visitor: &Visitor<'_>, name: &str, keys: &[Value]) -> Markup {
     }
 }
 
-fn mfa_devices(visitor: &Visitor<'_>, name: &str, response: &Value) -> Markup {
-    let devices = list(response, "MFADevices");
+fn mfa_devices(visitor: &Visitor<'_>, name: &str, answer: &Value) -> Markup {
+    let devices = list(answer, "MFADevices");
     html! {
         @if devices.is_empty() { p.faint { "There are none." } } @else {
             (scrolled("MFA devices", &devices_table(visitor, name, devices)))
@@ -178,7 +178,7 @@ fn devices_table(visitor: &Visitor<'_>, name: &str, devices: &[Value]) -> Markup
                         td { code { (serial) } }
                         td { (time(text(device, "EnableDate"))) }
                         td.actions {
-                            (confirmed(visitor, "mfa/remove", &[("user", name), ("serial", serial)], "Remove", "Remove permanently"))
+                            (confirmed(visitor, "mfa/remove", &[("user", name), ("serial", serial)], "Remove", "Remove for good"))
                         }
                     }
                 }
@@ -187,24 +187,24 @@ fn devices_table(visitor: &Visitor<'_>, name: &str, devices: &[Value]) -> Markup
     }
 }
 
-fn groups_of(response: &Value) -> Markup {
-    let groups = list(response, "Groups");
+fn groups_of(answer: &Value) -> Markup {
+    let groups = list(answer, "Groups");
     html! {
         @if groups.is_empty() { p.faint { "There are none." } }
         @for group in groups { p { (text(group, "GroupName")) " " span.faint { (text(group, "Arn")) } } }
     }
 }
 
-pub fn attached(response: &Value) -> Markup {
-    let policies = list(response, "AttachedPolicies");
+pub fn attached(answer: &Value) -> Markup {
+    let policies = list(answer, "AttachedPolicies");
     html! {
         @if policies.is_empty() { p.faint { "There are none." } }
         @for policy in policies { p { (text(policy, "PolicyName")) " " span.faint { (text(policy, "PolicyArn")) } } }
     }
 }
 
-pub fn names(response: &Value, member: &str) -> Markup {
-    let names = list(response, member);
+pub fn names(answer: &Value, member: &str) -> Markup {
+    let names = list(answer, member);
     html! {
         @if names.is_empty() { p.faint { "There are none." } }
         @for name in names { p { (name.as_str().unwrap_or_default()) } }

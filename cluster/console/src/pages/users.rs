@@ -4,14 +4,14 @@ use super::*;
 use layout::{scrolled, time};
 
 pub async fn show(visitor: &Visitor<'_>) -> Reply {
-    let response = match visitor.call("iam", "ListUsers", list_request(visitor.request)).await {
-        Ok(response) => response,
+    let answer = match visitor.call("iam", "ListUsers", list_request(visitor.asked)).await {
+        Ok(answer) => answer,
         Err(e) => return failed(visitor, "Users", "users", &e),
     };
     let content = html! {
         div.card {
-            (scrolled("Users", &table(list(&response, "Users"))))
-            (more("users", &response))
+            (scrolled("Users", &table(list(&answer, "Users"))))
+            (more("users", &answer))
         }
     };
     page(visitor, "Users", "users", &content)

@@ -1,4 +1,4 @@
-//! Updates a managed policy's attachment count in the transaction that attaches or detaches it.
+//! Counting what managed policies are attached to, in the transaction that attaches them.
 
 use super::errors;
 use super::service_linked_roles;
@@ -7,7 +7,7 @@ use breakwater_aws::{AwsError, Call};
 use breakwater_guard::aws_managed;
 use breakwater_meta::{Compare, Op};
 
-/// The transaction being built.
+/// A change under way.
 #[derive(Default)]
 pub struct Attach {
     pub compares: Vec<Compare>,
@@ -15,8 +15,7 @@ pub struct Attach {
 }
 
 impl Attach {
-    /// Adds `by` to the count of the policy, which must exist. AWS managed policies cannot be deleted, so they are not
-    /// counted.
+    /// One more or one less of the policy, which must exist. AWS's own aren't counted: they can't be deleted.
     pub async fn count(&mut self, ctx: &Context, call: &Call, arn: &str, by: i32) -> Result<(), AwsError> {
         if by > 0 {
             service_linked_roles::check_attachable(arn)?;
@@ -31,8 +30,7 @@ impl Attach {
             _ => e,
         })?;
         let count = policy.record.attachments.checked_add_signed(by);
-        policy.record.attachments =
-            count.ok_or_else(|| AwsError::internal("a policy's attachment count is out of range"))?;
+        policy.record.attachments = count.ok_or_else(|| AwsError::internal("a policy's attachments are miscounted"))?;
         if policy.record.default_document().is_none() {
             return Err(errors::no_such_policy(arn));
         }

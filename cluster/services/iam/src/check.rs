@@ -1,4 +1,4 @@
-//! Validation of names, paths, tags and policy documents, with AWS's error messages.
+//! What names, paths, tags and documents must be like, in the framework's words.
 
 use super::errors::{invalid_input, malformed, quota, validation};
 use super::policies::DOCUMENT_MAX;
@@ -14,7 +14,7 @@ pub fn constraint(value: &str, at: &str, constraint: &str) -> AwsError {
     ))
 }
 
-/// Unwraps a required parameter.
+/// A parameter that must be there.
 pub fn required<'a>(value: Option<&'a str>, at: &str) -> Result<&'a str, AwsError> {
     value.ok_or_else(|| {
         validation(format!(
@@ -23,11 +23,11 @@ pub fn required<'a>(value: Option<&'a str>, at: &str) -> Result<&'a str, AwsErro
     })
 }
 
-/// Checks a maximum length from AWS's model. Operations call this before authorization, so that policy patterns are
-/// never matched against huge values.
+/// What AWS's model bounds. Operations look at it before a policy's patterns are compared with it, so that nobody pays for
+/// a megabyte's comparison.
 pub fn at_most(value: Option<&str>, at: &str, most: usize) -> Result<(), AwsError> {
     match value.is_some_and(|value| value.chars().count() > most) {
-        // The oversized value is not echoed.
+        // What is that long isn't repeated.
         true => Err(constraint("", at, &format!("Member must have length less than or equal to {most}"))),
         false => Ok(()),
     }
@@ -41,7 +41,7 @@ fn is_name(c: char) -> bool {
     c.is_ascii_alphanumeric() || "_+=,.@-".contains(c)
 }
 
-/// Validates an IAM name of at most `most` characters.
+/// A name of IAM's, of at most `most` signs.
 pub fn name<'a>(value: Option<&'a str>, at: &str, most: usize) -> Result<&'a str, AwsError> {
     let value = required(value, at)?;
     if value.is_empty() {
@@ -59,7 +59,7 @@ pub fn name<'a>(value: Option<&'a str>, at: &str, most: usize) -> Result<&'a str
     Ok(value)
 }
 
-/// Validates a path such as `/` or `/division/team/`.
+/// `/` or `/division/team/`.
 pub fn path(value: Option<&str>) -> Result<&str, AwsError> {
     let Some(value) = value else { return Ok("/") };
     let fits = value.starts_with('/')
@@ -75,7 +75,7 @@ pub fn path(value: Option<&str>) -> Result<&str, AwsError> {
     }
 }
 
-/// Validates the PathPrefix filter of a list operation.
+/// What a list's path must begin with.
 pub fn path_prefix(value: Option<&str>) -> Result<&str, AwsError> {
     match value {
         None => Ok("/"),
@@ -88,7 +88,7 @@ pub fn path_prefix(value: Option<&str>) -> Result<&str, AwsError> {
     }
 }
 
-/// The PolicyUsageFilter of ListPolicies and ListEntitiesForPolicy.
+/// What a list of policies, or of a policy's entities, is narrowed to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PolicyUse {
     Permissions,
@@ -101,8 +101,8 @@ pub fn policy_usage(value: Option<&str>) -> Result<Option<PolicyUse>, AwsError> 
         Some("PermissionsPolicy") => Ok(Some(PolicyUse::Permissions)),
         Some("PermissionsBoundary") => Ok(Some(PolicyUse::Boundary)),
         Some(other) => {
-            let rule = "Member must satisfy enum value set: [PermissionsPolicy, PermissionsBoundary]";
-            Err(constraint(other, "policyUsageFilter", rule))
+            let words = "Member must satisfy enum value set: [PermissionsPolicy, PermissionsBoundary]";
+            Err(constraint(other, "policyUsageFilter", words))
         }
     }
 }
@@ -118,7 +118,7 @@ pub fn max_items(value: Option<i64>) -> Result<Option<usize>, AwsError> {
     }
 }
 
-/// Checks a policy document's length, including whitespace, before it is parsed.
+/// A policy's text of any kind, before it is read: AWS's model bounds it, white space and all.
 fn document_text<'a>(value: Option<&'a str>, at: &str) -> Result<&'a str, AwsError> {
     const MOST: usize = 131_072;
     let value = required(value, at)?;
@@ -131,19 +131,19 @@ fn document_text<'a>(value: Option<&'a str>, at: &str) -> Result<&'a str, AwsErr
     Ok(value)
 }
 
-/// The size of a policy document for quotas, which exclude whitespace.
+/// What quotas count of a policy's text: all but white space.
 pub fn size(document: &str) -> usize {
     document.chars().filter(|c| !c.is_whitespace()).count()
 }
 
-/// Validates an inline policy. Its size counts towards the entity's quota, which the caller checks.
+/// A policy's text that is to be written into an entity, whose quota all of its policies share.
 pub fn document(value: Option<&str>) -> Result<&str, AwsError> {
     let value = document_text(value, "policyDocument")?;
     Policy::parse_new(value, Use::Identity).map_err(|e| malformed(e.0))?;
     Ok(value)
 }
 
-/// Validates a managed policy, including its size quota.
+/// A managed policy's text, which has a quota of its own.
 pub fn managed_document(value: Option<&str>) -> Result<&str, AwsError> {
     let value = document_text(value, "policyDocument")?;
     if size(value) > DOCUMENT_MAX {
@@ -153,7 +153,7 @@ pub fn managed_document(value: Option<&str>) -> Result<&str, AwsError> {
     Ok(value)
 }
 
-/// Validates a role's trust policy.
+/// Who may assume a role.
 pub fn trust<'a>(value: Option<&'a str>, at: &str) -> Result<&'a str, AwsError> {
     const MOST: usize = 2_048;
     let value = document_text(value, at)?;
@@ -173,7 +173,7 @@ pub fn description(value: Option<&str>) -> Result<(), AwsError> {
     }
 }
 
-/// Validates a role's MaxSessionDuration: one to twelve hours.
+/// How long sessions of a role may last: an hour to twelve.
 pub fn session_s(value: Option<i64>) -> Result<u32, AwsError> {
     match value {
         None => Ok(3_600),
@@ -197,7 +197,7 @@ fn is_tag(text: &str) -> bool {
     text.chars().all(|c| c.is_alphanumeric() || " _.:/=+-@".contains(c))
 }
 
-/// Checks the number and lengths of a request's tags.
+/// How many tags a request brings at most, and how long they are.
 pub fn tag_lengths(tags: Option<&[Tag]>) -> Result<(), AwsError> {
     let tags = tags.unwrap_or_default();
     if tags.len() > TAGS_MAX {
@@ -213,13 +213,13 @@ pub fn tag_lengths(tags: Option<&[Tag]>) -> Result<(), AwsError> {
 pub fn tag_keys(keys: Option<&[String]>) -> Result<(), AwsError> {
     let keys = keys.unwrap_or_default();
     if keys.len() > TAGS_MAX {
-        let rule = format!("Member must have length less than or equal to {TAGS_MAX}");
-        return Err(constraint("", "tagKeys", &rule));
+        let words = format!("Member must have length less than or equal to {TAGS_MAX}");
+        return Err(constraint("", "tagKeys", &words));
     }
     (1..).zip(keys).try_for_each(|(n, key)| at_most(Some(key), &format!("tagKeys.{n}.member"), TAG_KEY_MAX))
 }
 
-/// Validates `more` and merges it into `tags`.
+/// Adds tags to those that are there.
 pub fn tag(tags: &mut BTreeMap<String, String>, more: &[Tag]) -> Result<(), AwsError> {
     tag_lengths(Some(more))?;
     for (n, tag) in (1..).zip(more) {
@@ -232,16 +232,16 @@ pub fn tag(tags: &mut BTreeMap<String, String>, more: &[Tag]) -> Result<(), AwsE
             if !is_tag(text) {
                 let at = format!("tags.{n}.member.{member}");
                 let pattern = format!("[\\p{{L}}\\p{{Z}}\\p{{N}}_.:/=+\\-@]{repeated}");
-                let rule = format!("Member must satisfy regular expression pattern: {pattern}");
-                return Err(constraint(text, &at, &rule));
+                let words = format!("Member must satisfy regular expression pattern: {pattern}");
+                return Err(constraint(text, &at, &words));
             }
         }
         if key.to_lowercase().starts_with("aws:") {
             return Err(invalid_input("System tags cannot be added/updated/deleted by requester"));
         }
-        // Keys are case-insensitive, and retain their first spelling.
-        let existing = tags.keys().find(|existing| existing.to_lowercase() == key.to_lowercase()).cloned();
-        tags.insert(existing.unwrap_or_else(|| key.to_owned()), value.to_owned());
+        // Keys are the same in any case; the spelling that came first stays.
+        let known = tags.keys().find(|known| known.to_lowercase() == key.to_lowercase()).cloned();
+        tags.insert(known.unwrap_or_else(|| key.to_owned()), value.to_owned());
     }
     let twice = |at: usize| more[..at].iter().any(|t| t.key.to_lowercase() == more[at].key.to_lowercase());
     if (0..more.len()).any(twice) {
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn condition_values_are_limited_as_in_the_model() {
+    fn what_conditions_compare_is_no_longer_than_awss_model_says() {
         let mut tags = BTreeMap::new();
         let long = "x".repeat(1_000_000);
         let one = |key: &str, value: &str| Tag { key: key.to_owned(), value: value.to_owned() };

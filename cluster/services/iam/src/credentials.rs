@@ -1,4 +1,4 @@
-//! Access keys, stored in the control store under keys that only control nodes may read.
+//! Access keys: in the control store, under keys that only control nodes may read.
 
 use anyhow::{Context, Result};
 use breakwater_aws::{Identity, Principal};
@@ -19,29 +19,29 @@ struct StoredKey {
     access_key_id: String,
     secret: String,
     account: AccountId,
-    /// The ARN of the user or of the account's root.
+    /// Of the user, or of the account's root.
     arn: String,
-    /// Read only by nodes from before IAM policies were introduced.
+    /// For nodes of before there were policies.
     administrator: bool,
 }
 
-/// The initial credentials, as written by the launcher.
+/// As the launcher wrote it.
 #[derive(Deserialize)]
-struct InitialCredentials {
+struct First {
     access_key_id: String,
     secret_access_key: String,
     account_id: AccountId,
-    /// None in files from before passwords were introduced.
+    /// None in files of before there were passwords.
     #[serde(default)]
     root_password: Option<String>,
 }
 
-/// Encodes an access key for the store.
+/// An access key as it is stored.
 pub fn stored(id: &str, secret: &str, account: &AccountId, arn: &str) -> Result<Vec<u8>, String> {
     to_stored(id, secret, account, arn, false)
 }
 
-/// Re-encodes a stored key with its user's new ARN.
+/// The same key under another ARN of its user.
 pub fn with_arn(stored: &[u8], arn: &str) -> Result<Vec<u8>, String> {
     let mut key: StoredKey = records::from_stored(stored)?;
     key.arn = arn.to_owned();
@@ -65,8 +65,8 @@ pub fn account_of(stored: &[u8]) -> Result<AccountId, String> {
     records::from_stored::<StoredKey>(stored).map(|stored| stored.account)
 }
 
-/// Creates the first account's administrator and access key, on the first start only. Returns the root password, which
-/// is stored separately once all nodes support passwords.
+/// Puts the administrator and her key into the store at the first start; later it is the account's own affair what
+/// becomes of them. Gives the root user's password, which is put there when all nodes know of passwords.
 pub async fn load_first(
     dir: &Path,
     meta: &MetaClient,
@@ -79,15 +79,15 @@ pub async fn load_first(
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         Err(e) => return Err(e).with_context(|| path.display().to_string()),
     };
-    let first: InitialCredentials = serde_json::from_slice(&text).with_context(|| path.display().to_string())?;
+    let first: First = serde_json::from_slice(&text).with_context(|| path.display().to_string())?;
     let (account, key) = (first.account_id, first.access_key_id);
-    create_account(meta, clock, &account, &key, &first.secret_access_key, None, deadline).await?;
+    make_account(meta, clock, &account, &key, &first.secret_access_key, None, deadline).await?;
     Ok(first.root_password.map(|password| (account, Zeroizing::new(password))))
 }
 
-/// Creates an account with an administrator user. `root` is the write that stores the root password. Returns false and
-/// changes nothing if the account exists.
-pub async fn create_account(
+/// Makes an account with an administrator who is not its root, and with what puts its root's password there. False where
+/// there was one already: it stays as it is.
+pub async fn make_account(
     meta: &MetaClient,
     clock: &SharedClock,
     account: &AccountId,
@@ -102,35 +102,35 @@ pub async fn create_account(
     let user = administrator(access_key_id.to_owned(), clock.unix_s());
     let user_key = iam::key(account, iam::Kind::User, ADMINISTRATOR);
     let user_value = iam::write(&user).map_err(anyhow::Error::msg)?;
-    // The marker makes this happen once: a restart must not restore a deleted administrator or access key.
-    let marker = mark(account);
-    let mut success = vec![Op::put(key, value), Op::put(user_key, user_value), Op::put(marker.clone(), Vec::new())];
+    // Once in an account's life: who deleted the administrator, or her key, doesn't get them back by a restart.
+    let made = mark(account);
+    let mut success = vec![Op::put(key, value), Op::put(user_key, user_value), Op::put(made.clone(), Vec::new())];
     success.extend(root);
-    let txn = Txn { compares: vec![Compare::Absent(marker)], success, failure: vec![] };
+    let txn = Txn { compares: vec![Compare::Absent(made)], success, failure: vec![] };
     Ok(meta.txn(txn, deadline).await?.succeeded)
 }
 
-/// Whether a store key belongs to an access key. The value names the owning account.
+/// Whether a key of the control store is that of an access key, whose value says whose it is.
 pub fn is_access_key(key: &[u8]) -> bool {
     key.starts_with(PREFIX) || key.starts_with(crate::secrets::INACTIVE)
 }
 
-/// The store key that marks an account as existing.
+/// The key that an account has for as long as it exists.
 pub fn mark(account: &AccountId) -> Vec<u8> {
-    [ACCOUNT_MARKERS, account.as_str().as_bytes()].concat()
+    [MADE, account.as_str().as_bytes()].concat()
 }
 
 pub fn is_mark(key: &[u8]) -> bool {
-    key.starts_with(ACCOUNT_MARKERS)
+    key.starts_with(MADE)
 }
 
-/// The ids of all accounts, sorted.
+/// All accounts, in order.
 pub async fn accounts(meta: &MetaClient, deadline: Instant) -> Result<Vec<String>> {
-    let mut range = RangeRequest::prefix(ACCOUNT_MARKERS, 500);
+    let mut range = RangeRequest::prefix(MADE, 500);
     let mut all = Vec::new();
     loop {
         let page = meta.range(range.clone(), deadline).await?;
-        let names = page.entries.iter().filter_map(|e| String::from_utf8(e.key[ACCOUNT_MARKERS.len()..].to_vec()).ok());
+        let names = page.entries.iter().filter_map(|e| String::from_utf8(e.key[MADE.len()..].to_vec()).ok());
         all.extend(names);
         let (true, Some(last)) = (page.more, page.entries.last()) else { return Ok(all) };
         range.start = [&last.key[..], &[0]].concat();
@@ -138,14 +138,14 @@ pub async fn accounts(meta: &MetaClient, deadline: Instant) -> Result<Vec<String
 }
 
 const ADMINISTRATOR: &str = "administrator";
-/// Whether the account exists.
+/// Whether there is such an account.
 pub async fn is_account(meta: &MetaClient, account: &AccountId, deadline: Instant) -> Result<bool, MetaError> {
-    let marker = mark(account);
-    Ok(meta.get(&marker, deadline).await?.is_some())
+    let made = mark(account);
+    Ok(meta.get(&made, deadline).await?.is_some())
 }
 
-/// The prefix of the markers of existing accounts.
-const ACCOUNT_MARKERS: &[u8] = b"control/account-made/";
+/// Accounts that have got their administrator.
+const MADE: &[u8] = b"control/account-made/";
 
 fn administrator(access_key_id: String, now_unix_s: i64) -> iam::User {
     iam::User {
@@ -164,7 +164,7 @@ fn administrator(access_key_id: String, now_unix_s: i64) -> iam::User {
     }
 }
 
-/// Updates the front door's access keys whenever the store changes.
+/// Keeps the front door's keys as the store has them.
 pub async fn follow(mirror: Arc<Mirror>, keys: Arc<SecretKeys>) {
     let mut changed = mirror.changed();
     loop {
@@ -175,18 +175,17 @@ pub async fn follow(mirror: Arc<Mirror>, keys: Arc<SecretKeys>) {
     }
 }
 
-/// All active access keys in the mirror.
+/// All keys that the mirror shows now.
 pub fn read(mirror: &Mirror) -> Vec<SecretKey> {
     mirror.scan_prefix(PREFIX).iter().filter_map(|entry| secret_key(entry)).collect()
 }
 
 pub fn secret_key(entry: &Entry) -> Option<SecretKey> {
     let stored = records::from_stored::<StoredKey>(&entry.value).and_then(|stored| {
-        let identity = Identity::of_arn(&stored.arn).ok_or("its ARN names no user or root")?;
+        let identity = Identity::of_arn(&stored.arn).ok_or("it belongs to nobody")?;
         Ok((stored, identity))
     });
-    let (stored, identity) =
-        stored.inspect_err(|e| tracing::error!(error = e, "failed to decode access key, ignoring it")).ok()?;
+    let (stored, identity) = stored.inspect_err(|e| tracing::error!(error = e, "an access key can't be read")).ok()?;
     Some(SecretKey {
         secret: Zeroizing::new(stored.secret),
         principal: Arc::new(Principal {

@@ -1,4 +1,4 @@
-//! IAM's errors, with AWS's messages.
+//! IAM's errors, in its words.
 
 use breakwater_aws::AwsError;
 use breakwater_guard::records::Kind;
@@ -52,7 +52,7 @@ pub fn malformed(message: impl Into<String>) -> AwsError {
     AwsError::new("MalformedPolicyDocument", 400, message.into())
 }
 
-/// The resource was modified concurrently.
+/// Others changed the same all the time.
 pub fn conflict() -> AwsError {
     AwsError::new(
         "ConcurrentModification",

@@ -1,7 +1,7 @@
-//! Records when credentials and services were last used, from this node's calls and from data nodes' reports.
+//! Writes down when credentials and services were last used: what this node has noted, and what data nodes tell it.
 //!
-//! The records are in the control store, readable only by control nodes: each access key's last use, and each user's or
-//! role's last use of each service and management operation.
+//! In the control store, under keys that only control nodes read: an access key's last use, and a user's or role's last
+//! use of each service and of each of its management operations.
 
 use anyhow::{Context, Result};
 use breakwater_guard::{Usages, Use};
@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The stored record of a last use.
+/// As it is stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastUsed {
     pub unix_s: i64,
@@ -25,12 +25,12 @@ pub struct LastUsed {
     pub region: String,
 }
 
-/// The number of uses written in one round, which bounds the write rate.
-const USES_PER_ROUND_MAX: usize = 500;
-/// The number of records in one transaction. Each takes a compare and a put.
+/// Taken together: this bounds how fast they are written.
+const TOGETHER_MAX: usize = 500;
+/// Records of one transaction, which has twice as many parts.
 const RECORDS_MAX: usize = 300;
 const ATTEMPTS: usize = 5;
-const STORE_TIMEOUT: Duration = Duration::from_secs(3);
+const PATIENCE: Duration = Duration::from_secs(3);
 
 pub fn access_keys(account: &AccountId) -> Vec<u8> {
     format!("control/used/key/{account}/").into_bytes()
@@ -40,18 +40,18 @@ pub fn access_key(account: &AccountId, id: &str) -> Vec<u8> {
     [&access_keys(account)[..], id.as_bytes()].concat()
 }
 
-/// The key prefix of a principal's records by service.
+/// Before the names of services.
 pub fn services(account: &AccountId, principal_id: &str) -> Vec<u8> {
     format!("control/used/by/{account}/{principal_id}/").into_bytes()
 }
 
-/// The key prefix of a principal's records by service and operation.
+/// Before the names of a service's operations.
 pub fn operations(account: &AccountId, principal_id: &str) -> Vec<u8> {
     format!("control/used/operation/{account}/{principal_id}/").into_bytes()
 }
 
-/// The operations that delete the records of a user or role.
-pub fn delete_records(account: &AccountId, principal_id: &str) -> [Op; 2] {
+/// What is gone with a user or role.
+pub fn forget(account: &AccountId, principal_id: &str) -> [Op; 2] {
     [services(account, principal_id), operations(account, principal_id)]
         .map(|start| Op::DeleteRange { end: breakwater_meta::prefix_end(&start), start })
 }
@@ -60,9 +60,9 @@ fn records_of(uses: &[Use]) -> BTreeMap<Vec<u8>, LastUsed> {
     let mut all: BTreeMap<Vec<u8>, LastUsed> = BTreeMap::new();
     let mut set = |key: Vec<u8>, one: &Use| {
         let last = LastUsed { unix_s: one.unix_s, service: one.service.clone(), region: one.region.clone() };
-        let existing = all.entry(key).or_insert_with(|| last.clone());
-        if existing.unix_s < last.unix_s {
-            *existing = last;
+        let known = all.entry(key).or_insert_with(|| last.clone());
+        if known.unix_s < last.unix_s {
+            *known = last;
         }
     };
     for one in uses {
@@ -81,17 +81,15 @@ fn records_of(uses: &[Use]) -> BTreeMap<Vec<u8>, LastUsed> {
     all
 }
 
-/// Writes the records that are newer than the stored ones.
+/// Writes what is newer than what is known.
 async fn write(meta: &MetaClient, records: &[(Vec<u8>, LastUsed)]) -> Result<()> {
     for _ in 0..ATTEMPTS {
-        let end = Instant::now() + STORE_TIMEOUT;
+        let end = Instant::now() + PATIENCE;
         let gets = records.iter().map(|(key, _)| Op::Get { key: key.clone() }).collect();
-        let existing = meta.txn(Txn { success: gets, ..Txn::default() }, end).await?;
+        let known = meta.txn(Txn { success: gets, ..Txn::default() }, end).await?;
         let mut txn = Txn::default();
-        for ((key, last), response) in records.iter().zip(existing.responses) {
-            let OpResponse::Entry(entry) = response else {
-                anyhow::bail!("unexpected response type from the control store")
-            };
+        for ((key, last), response) in records.iter().zip(known.responses) {
+            let OpResponse::Entry(entry) = response else { anyhow::bail!("an answer to another question") };
             let before = entry.as_ref().and_then(|e| records::from_stored::<LastUsed>(&e.value).ok());
             if before.is_some_and(|before| before.unix_s >= last.unix_s) {
                 continue;
@@ -106,21 +104,21 @@ async fn write(meta: &MetaClient, records: &[(Vec<u8>, LastUsed)]) -> Result<()>
             return Ok(());
         }
     }
-    Err(anyhow::anyhow!("the records were modified concurrently"))
+    Err(anyhow::anyhow!("others wrote the same all the time"))
 }
 
-/// Writes the collected uses to the control store at each interval.
-pub async fn flush_periodically(usages: Arc<Usages>, meta: MetaClient, formats: Arc<Formats>, interval: Duration) {
+/// Writes down what there is, again and again.
+pub async fn keep(usages: Arc<Usages>, meta: MetaClient, formats: Arc<Formats>, every: Duration) {
     loop {
-        tokio::time::sleep(interval).await;
+        tokio::time::sleep(every).await;
         if formats.active() < TRAILS {
             continue;
         }
-        let uses = usages.take(USES_PER_ROUND_MAX);
+        let uses = usages.take(TOGETHER_MAX);
         let records: Vec<_> = records_of(&uses).into_iter().collect();
-        for chunk in records.chunks(RECORDS_MAX) {
-            if let Err(e) = write(&meta, chunk).await.context("last uses") {
-                tracing::debug!(error = format!("{e:#}"), "failed to store last uses, will retry");
+        for some in records.chunks(RECORDS_MAX) {
+            if let Err(e) = write(&meta, some).await.context("last uses") {
+                tracing::debug!(error = format!("{e:#}"), "last uses wait for the control store");
                 usages.add(uses);
                 break;
             }
@@ -128,7 +126,7 @@ pub async fn flush_periodically(usages: Arc<Usages>, meta: MetaClient, formats: 
     }
 }
 
-/// Receives the uses that data nodes report.
+/// Takes what data nodes have noted.
 pub struct UsageHandler(pub Arc<Usages>);
 
 impl Handler for UsageHandler {

@@ -1,5 +1,5 @@
-//! IAM: users, groups, roles, credentials and policies, stored in the control store. `breakwater_guard::Guard`
-//! authorizes requests on every node, from a mirror of these records.
+//! IAM: users, groups, access keys and policies, kept in the control store. Who may do what is decided by
+//! `breakwater_guard::Guard` on every node, from a mirror of what is written here.
 
 mod access_keys;
 mod account;
@@ -215,7 +215,7 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     entry::<tagging::ListTags<tagging::OfOidcProvider>>(),
 ];
 
-/// AWS's operations that are not implemented. This list may only shrink.
+/// What AWS has and we lack. This list may only shrink.
 const MISSING: &[&str] = &[
     "AcceptDelegationRequest",
     "AssociateDelegationRequest",
@@ -238,7 +238,7 @@ const MISSING: &[&str] = &[
     "UpdateDelegationRequest",
 ];
 
-/// The user named in the request, or else the caller if it is a user.
+/// The user that a request names, or the one who calls; none for root.
 pub fn named_or_self<'a>(call: &'a Call, name: Option<&'a str>) -> Option<&'a str> {
     named_or(&call.principal.identity, name)
 }
@@ -251,7 +251,7 @@ fn named_or<'a>(caller: &'a Identity, name: Option<&'a str>) -> Option<&'a str> 
     }
 }
 
-/// Like [`named_or_self`], but validates the name and fails if there is none.
+/// The same, for what users alone have: who calls must be one, if the request names none.
 pub fn user_or_caller<'a>(call: &'a Call, name: Option<&'a str>, most: usize) -> Result<&'a str, AwsError> {
     user_or(&call.principal.identity, name, most)
 }
@@ -263,39 +263,39 @@ fn user_or<'a>(caller: &'a Identity, name: Option<&'a str>, most: usize) -> Resu
     }
 }
 
-/// The ARN of a resource that is about to be created.
+/// The ARN that something is about to get.
 pub fn new_arn(call: &Call, kind: Kind, path: Option<&str>, name: Option<&str>) -> Arn {
     Arn::raw(records::arn(&call.principal.account, kind, path.unwrap_or("/"), name.unwrap_or_default()))
 }
 
-/// An ARN such as `arn:aws:iam::111122223333:user/`, for authorizing list operations.
+/// As `arn:aws:iam::111122223333:user/`, for lists.
 pub fn any_arn(call: &Call, resource: &str) -> Arn {
     Arn::raw(format!("arn:aws:iam::{}:{resource}", call.principal.account))
 }
 
 impl Context {
-    /// The ARN of a named resource, with its path from the local mirror, or `/` if it is not found there.
+    /// The ARN of what has this name, with its path as this node has heard it; as if at `/` where it isn't known.
     fn arn(&self, call: &Call, kind: Kind, name: Option<&str>) -> Arn {
         let account = &call.principal.account;
         let Some(name) = name else { return Arn::raw(call.principal.arn.clone()) };
         let entry = self.mirror.get(&records::key(account, kind, name));
-        let stored = entry.and_then(|entry| match kind {
+        let known = entry.and_then(|entry| match kind {
             Kind::User => records::read::<User>(&entry.value).ok().map(|u| (u.path, u.name)),
             Kind::Group => records::read::<records::Group>(&entry.value).ok().map(|g| (g.path, g.name)),
             Kind::Role => records::read::<records::Role>(&entry.value).ok().map(|r| (r.path, r.name)),
             Kind::Policy => records::read::<ManagedPolicy>(&entry.value).ok().map(|p| (p.path, p.name)),
             Kind::Mfa => records::read::<records::MfaDevice>(&entry.value).ok().map(|d| (d.path, d.name)),
-            // Providers have no path.
+            // They have no path.
             Kind::OidcProvider | Kind::SamlProvider => None,
             Kind::InstanceProfile => {
                 records::read::<records::InstanceProfile>(&entry.value).ok().map(|p| (p.path, p.name))
             }
         });
-        let (path, name) = stored.unwrap_or_else(|| ("/".to_owned(), name.to_owned()));
+        let (path, name) = known.unwrap_or_else(|| ("/".to_owned(), name.to_owned()));
         Arn::raw(records::arn(account, kind, &path, &name))
     }
 
-    /// The old and new ARNs of a resource that is renamed. The caller needs permission on both.
+    /// What is renamed, as it is and as it will be: the caller needs leave for both.
     fn before_and_after(
         &self,
         call: &Call,
@@ -310,7 +310,7 @@ impl Context {
         }
         let resource = before.as_str().split_once(':').and_then(|_| before.as_str().splitn(6, ':').nth(5));
         let (path, old_name) = match resource.and_then(|resource| resource.find('/').map(|at| &resource[at..])) {
-            Some(path_and_name) => path_and_name.split_at(path_and_name.rfind('/').map_or(0, |at| at + 1)),
+            Some(whole) => whole.split_at(whole.rfind('/').map_or(0, |at| at + 1)),
             None => ("/", ""),
         };
         let account = &call.principal.account;
@@ -318,7 +318,7 @@ impl Context {
         vec![before, Arn::raw(after)]
     }
 
-    /// Sets `iam:PermissionsBoundary` to the current boundary of a user or role.
+    /// The boundary that a user or role has now, as the policies that delegate administration ask for it.
     fn boundary_key(&self, call: &Call, kind: Kind, name: Option<&str>, keys: &mut ConditionKeys) {
         let entry = name.and_then(|name| self.mirror.get(&records::key(&call.principal.account, kind, name)));
         let boundary = entry.and_then(|entry| match kind {
@@ -336,7 +336,7 @@ impl Context {
         }
     }
 
-    /// Reads a customer managed policy by its ARN.
+    /// A managed policy of the account's own, by its ARN.
     async fn policy(&self, call: &Call, arn: &str) -> Result<Versioned<ManagedPolicy>, AwsError> {
         let account = &call.principal.account;
         if arn.len() < 20 || !arn.starts_with("arn:") {
@@ -358,7 +358,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_caller_that_is_not_a_user_must_name_one() {
+    fn who_is_no_user_must_name_one() {
         let ann = Identity::User("ann".to_owned());
         assert_eq!((user_or(&ann, None, 64).unwrap(), user_or(&ann, Some("bob"), 64).unwrap()), ("ann", "bob"));
         for caller in [Identity::Role("r".to_owned()), Identity::Federated("f".to_owned()), Identity::Root] {

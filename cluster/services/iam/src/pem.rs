@@ -1,4 +1,4 @@
-//! Parses and validates the PEM certificates and keys in requests.
+//! Certificates and keys in PEM, as requests bring them.
 
 use super::check;
 use breakwater_aws::AwsError;
@@ -6,12 +6,12 @@ use rustls_pki_types::PrivateKeyDer;
 use rustls_pki_types::pem::{PemObject, SectionKind};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// The maximum length of a certificate or key, in characters.
+/// Characters of a certificate's or a key's text.
 pub const BODY_MAX: usize = 16_384;
-/// The maximum number of certificates in a chain.
+/// Certificates of one chain.
 const CHAIN_MAX: usize = 20;
 
-/// Validates a required, non-empty string of at most `most` characters.
+/// A text of at most so many characters.
 pub fn text<'a>(value: Option<&'a str>, at: &str, most: usize) -> Result<&'a str, AwsError> {
     let value = check::required(value, at)?;
     match value.chars().count() {
@@ -31,14 +31,14 @@ fn unreadable() -> AwsError {
     malformed("Unable to parse certificate. Please ensure the certificate is in PEM format.")
 }
 
-/// Parses a text that holds exactly one certificate.
+/// The one certificate of a text.
 pub fn certificate(text: &str) -> Result<Vec<u8>, AwsError> {
     let [one] = <[Vec<u8>; 1]>::try_from(certificates(text, 1).ok_or_else(unreadable)?).map_err(|_| unreadable())?;
     parsed(&one)?;
     Ok(one)
 }
 
-/// Parses a text that holds only certificates. A key included by mistake would otherwise be stored and returned.
+/// Those of a text that holds nothing else: a key that came with one by mistake would be stored and told with it.
 fn certificates(text: &str, most: usize) -> Option<Vec<Vec<u8>>> {
     let text = text.trim();
     if !text.starts_with("-----BEGIN CERTIFICATE-----") || !text.ends_with("-----END CERTIFICATE-----") {
@@ -61,7 +61,7 @@ fn parsed(der: &[u8]) -> Result<X509Certificate<'_>, AwsError> {
     }
 }
 
-/// The certificate's expiry in Unix seconds.
+/// Unix seconds at which it ends.
 pub fn expires(der: &[u8]) -> Result<i64, AwsError> {
     Ok(parsed(der)?.validity().not_after.timestamp())
 }
@@ -72,7 +72,7 @@ pub fn is_valid_at(der: &[u8], unix_s: i64) -> Result<bool, AwsError> {
     Ok((validity.not_before.timestamp()..=validity.not_after.timestamp()).contains(&unix_s))
 }
 
-/// Checks that the private key matches the certificate.
+/// Whether the private key is the certificate's.
 pub fn check_key(der: &[u8], key: &str) -> Result<(), AwsError> {
     let bad = || malformed("Unable to parse private key. Please ensure the key is unencrypted and in PEM format.");
     let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| bad())?;
@@ -85,7 +85,7 @@ pub fn check_key(der: &[u8], key: &str) -> Result<(), AwsError> {
     Ok(())
 }
 
-/// Checks that each certificate in the chain issued the previous one, starting with `der`.
+/// Each certificate of the chain has to be the issuer of the one before, from the certificate itself on.
 pub fn check_chain(der: &[u8], chain: &str) -> Result<(), AwsError> {
     let bad = |index: i64| {
         malformed(&format!(
@@ -113,7 +113,7 @@ mod tests {
     use super::*;
     use rcgen::{CertificateParams, Issuer, KeyPair};
 
-    fn generate(name: &str, by: Option<&Issuer<'_, KeyPair>>) -> (String, KeyPair, CertificateParams) {
+    fn made(name: &str, by: Option<&Issuer<'_, KeyPair>>) -> (String, KeyPair, CertificateParams) {
         let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
         params.distinguished_name.push(rcgen::DnType::CommonName, name);
         params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
@@ -127,10 +127,10 @@ mod tests {
 
     #[test]
     fn keys_and_chains_have_to_fit() {
-        let (root, root_key, root_params) = generate("root", None);
+        let (root, root_key, root_params) = made("root", None);
         let issuer = Issuer::new(root_params, root_key);
-        let (leaf, key, _) = generate("leaf", Some(&issuer));
-        let (other, other_key, _) = generate("other", None);
+        let (leaf, key, _) = made("leaf", Some(&issuer));
+        let (other, other_key, _) = made("other", None);
         let der = certificate(&leaf).unwrap();
         assert!(check_key(&der, &key.serialize_pem()).is_ok());
         assert_eq!(check_key(&der, &other_key.serialize_pem()).unwrap_err().code, "KeyPairMismatch");

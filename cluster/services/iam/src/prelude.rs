@@ -1,6 +1,6 @@
 //! Imports that all IAM operations share.
 
-pub use super::account::check_quota;
+pub use super::account::room_for;
 pub use super::attach::Attach;
 pub use super::check::{self, Tag};
 pub use super::policies::DOCUMENT_MAX;

@@ -1,5 +1,5 @@
-//! The secrets of access keys, which only control nodes may read. Inactive keys are stored under a separate prefix, so
-//! that no signing keys are derived from them.
+//! Secrets of access keys: in the control store, where only control nodes read. Those of inactive keys lie apart, so that
+//! nobody derives signing keys from them.
 
 use super::errors;
 use super::store::{Change, Context};
@@ -11,11 +11,11 @@ use zeroize::Zeroizing;
 
 pub const INACTIVE: &[u8] = b"control/inactive-access-key/";
 
-/// Generates a secret of 40 characters.
+/// Forty signs.
 pub fn new_secret() -> Zeroizing<String> {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    const SIGNS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let random: Zeroizing<[u8; 40]> = Zeroizing::new(rand::random());
-    Zeroizing::new(random.iter().map(|b| char::from(ALPHABET[usize::from(*b & 63)])).collect())
+    Zeroizing::new(random.iter().map(|b| char::from(SIGNS[usize::from(*b & 63)])).collect())
 }
 
 fn active(id: &str) -> Vec<u8> {
@@ -35,7 +35,7 @@ pub fn delete(id: &str) -> [Op; 2] {
     [Op::Delete { key: active(id) }, Op::Delete { key: inactive(id) }]
 }
 
-/// The account of an active or inactive access key, or None if the key does not exist.
+/// Whose account a key belongs to, active or not; None where there is no such key.
 pub async fn account_of(ctx: &Context, call: &Call, id: &str) -> Result<Option<AccountId>, AwsError> {
     for key in [active(id), inactive(id)] {
         let entry = ctx.meta.get(&key, call.deadline).await.map_err(|e| errors::unavailable(&e.to_string()))?;
@@ -46,7 +46,7 @@ pub async fn account_of(ctx: &Context, call: &Call, id: &str) -> Result<Option<A
     Ok(None)
 }
 
-/// Activates or deactivates an access key.
+/// Makes a key active or inactive.
 pub async fn switch(ctx: &Context, call: &Call, id: &str, to_active: bool) -> Result<Change<()>, AwsError> {
     let (from, to) = if to_active { (inactive(id), active(id)) } else { (active(id), inactive(id)) };
     let entry = ctx.meta.get(&from, call.deadline).await.map_err(|e| errors::unavailable(&e.to_string()))?;
@@ -58,7 +58,7 @@ pub async fn switch(ctx: &Context, call: &Call, id: &str, to_active: bool) -> Re
     })
 }
 
-/// Updates the owner's ARN in an access key after its user was renamed.
+/// Gives a key to the same user under another ARN.
 pub async fn of_user(ctx: &Context, call: &Call, id: &str, is_active: bool, arn: &str) -> Result<Change<()>, AwsError> {
     let key = if is_active { active(id) } else { inactive(id) };
     let entry = ctx.meta.get(&key, call.deadline).await.map_err(|e| errors::unavailable(&e.to_string()))?;
@@ -78,7 +78,7 @@ pub fn no_such_key(id: &str) -> AwsError {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn secrets_have_forty_characters_and_differ() {
+    fn secrets_are_of_forty_signs_and_differ() {
         let (a, b) = (super::new_secret(), super::new_secret());
         assert!(a.len() == 40 && *a != *b);
     }

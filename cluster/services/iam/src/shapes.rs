@@ -1,4 +1,4 @@
-//! Converts records to response shapes, and generates ids.
+//! How records look in answers.
 
 use super::usage::Usage;
 use breakwater_guard::AwsManaged;
@@ -13,19 +13,19 @@ use std::collections::{BTreeMap, HashMap};
 use time::OffsetDateTime;
 use time::macros::format_description;
 
-/// Formats a time as `2026-11-23T20:15:00Z`.
+/// As `2026-11-23T20:15:00Z`.
 pub fn time(unix_s: i64) -> String {
     let format = format_description!("[year]-[month]-[day]T[hour]:[minute]:[second]Z");
     let at = OffsetDateTime::from_unix_timestamp(unix_s).unwrap_or(OffsetDateTime::UNIX_EPOCH);
     at.format(&format).unwrap_or_default()
 }
 
-/// Uppercase letters and the digits 2 to 7.
-const ID_ALPHABET: data_encoding::Encoding = data_encoding::BASE32_NOPAD;
+/// Capitals and the digits from 2 to 7.
+const ID_SIGNS: data_encoding::Encoding = data_encoding::BASE32_NOPAD;
 
-/// Generates a random id of `length` characters, at most 32.
+/// At most 32 signs.
 pub fn random_id(length: usize) -> String {
-    let mut id = ID_ALPHABET.encode(&rand::random::<[u8; 20]>());
+    let mut id = ID_SIGNS.encode(&rand::random::<[u8; 20]>());
     id.truncate(length);
     id
 }
@@ -40,23 +40,23 @@ pub fn unique_id(prefix: &str) -> String {
     id_of_length(prefix, 21)
 }
 
-/// Key ids are one character shorter: `AKIA…` for access keys, `APKA…` for public keys.
+/// Ids of keys are one sign shorter: `AKIA…` for access keys, `APKA…` for public ones.
 pub fn key_id(prefix: &str) -> String {
     id_of_length(prefix, 20)
 }
 
-/// Generates a temporary access key id (`ASIA…`). As at AWS, it encodes the account id.
+/// The id of a temporary access key, as `ASIA…`: like AWS's, it holds the number of its account.
 pub fn temporary_id(account: &AccountId) -> String {
     let number: u64 = account.as_str().parse().unwrap_or_default();
     let [random, more @ ..]: [u8; 5] = rand::random();
-    // The layout is one set bit, 40 bits of account id, then random bits.
+    // The highest bit is set, then come 40 bits of the account's number, and what makes the id unique.
     let head = (1 << 47) | (number << 7) | u64::from(random & 0x7f);
-    format!("ASIA{}", ID_ALPHABET.encode(&[&head.to_be_bytes()[2..], &more].concat()))
+    format!("ASIA{}", ID_SIGNS.encode(&[&head.to_be_bytes()[2..], &more].concat()))
 }
 
-/// Decodes the account id from a temporary access key id.
+/// The account whose number such an id holds.
 pub fn account_in(id: &str) -> Option<AccountId> {
-    let bytes = ID_ALPHABET.decode(id.get(4..)?.as_bytes()).ok().filter(|bytes| bytes.len() == 10)?;
+    let bytes = ID_SIGNS.decode(id.get(4..)?.as_bytes()).ok().filter(|bytes| bytes.len() == 10)?;
     let head = bytes.iter().take(6).fold(0u64, |head, byte| (head << 8) | u64::from(*byte));
     AccountId::new(format!("{:012}", (head & 0x7fff_ffff_ff80) >> 7)).ok()
 }
@@ -65,8 +65,8 @@ pub fn tags(tags: &BTreeMap<String, String>) -> Value {
     tags.iter().map(|(key, value)| json!({"Key": key, "Value": value})).collect()
 }
 
-/// Describes a user. Lists pass `detailed` as false, which omits tags and boundary.
-pub fn user(account: &AccountId, user: &User, detailed: bool) -> Value {
+/// Lists leave tags and boundary out.
+pub fn user(account: &AccountId, user: &User, whole: bool) -> Value {
     let mut shape = json!({
         "Path": user.path,
         "UserName": user.name,
@@ -74,10 +74,10 @@ pub fn user(account: &AccountId, user: &User, detailed: bool) -> Value {
         "Arn": records::arn(account, Kind::User, &user.path, &user.name),
         "CreateDate": time(user.created_unix_s),
     });
-    if detailed && !user.tags.is_empty() {
+    if whole && !user.tags.is_empty() {
         shape["Tags"] = tags(&user.tags);
     }
-    if let (true, Some(arn)) = (detailed, &user.boundary) {
+    if let (true, Some(arn)) = (whole, &user.boundary) {
         shape["PermissionsBoundary"] = json!({"PermissionsBoundaryType": "Policy", "PermissionsBoundaryArn": arn});
     }
     shape
@@ -93,7 +93,7 @@ pub fn group(account: &AccountId, group: &Group) -> Value {
     })
 }
 
-pub fn role(account: &AccountId, role: &Role, detailed: bool) -> Value {
+pub fn role(account: &AccountId, role: &Role, whole: bool) -> Value {
     let mut shape = json!({
         "Path": role.path,
         "RoleName": role.name,
@@ -106,10 +106,10 @@ pub fn role(account: &AccountId, role: &Role, detailed: bool) -> Value {
     if let Some(description) = &role.description {
         shape["Description"] = description.as_str().into();
     }
-    if detailed && !role.tags.is_empty() {
+    if whole && !role.tags.is_empty() {
         shape["Tags"] = tags(&role.tags);
     }
-    if let (true, Some(arn)) = (detailed, &role.boundary) {
+    if let (true, Some(arn)) = (whole, &role.boundary) {
         shape["PermissionsBoundary"] = json!({"PermissionsBoundaryType": "Policy", "PermissionsBoundaryArn": arn});
     }
     shape
@@ -140,14 +140,14 @@ pub fn access_key(user: &str, key: &AccessKey) -> Value {
     })
 }
 
-/// The usage counts of policies, by ARN.
+/// What each policy is used for, by ARN.
 pub type Usages = HashMap<String, Usage>;
 
-pub fn policy(account: &AccountId, policy: &ManagedPolicy, usages: &Usages, detailed: bool) -> Value {
+pub fn policy(account: &AccountId, policy: &ManagedPolicy, usages: &Usages, whole: bool) -> Value {
     let arn = records::arn(account, Kind::Policy, &policy.path, &policy.name);
-    let boundaries = usages.get(&arn).map_or(0, |usage| usage.boundaries);
-    // The record's count includes uses as a permissions boundary.
-    let attached = usize::try_from(policy.attachments).unwrap_or_default().saturating_sub(boundaries);
+    let bounds = usages.get(&arn).map_or(0, |usage| usage.bounds);
+    // The record counts both kinds of use.
+    let attached = usize::try_from(policy.attachments).unwrap_or_default().saturating_sub(bounds);
     let mut shape = json!({
         "PolicyName": policy.name,
         "PolicyId": policy.id,
@@ -155,30 +155,30 @@ pub fn policy(account: &AccountId, policy: &ManagedPolicy, usages: &Usages, deta
         "Path": policy.path,
         "DefaultVersionId": format!("v{}", policy.default),
         "AttachmentCount": attached,
-        "PermissionsBoundaryUsageCount": boundaries,
+        "PermissionsBoundaryUsageCount": bounds,
         "IsAttachable": true,
         "CreateDate": time(policy.created_unix_s),
         "UpdateDate": time(policy.updated_unix_s),
     });
-    if detailed && !policy.description.is_empty() {
+    if whole && !policy.description.is_empty() {
         shape["Description"] = policy.description.as_str().into();
     }
-    if detailed && !policy.tags.is_empty() {
+    if whole && !policy.tags.is_empty() {
         shape["Tags"] = tags(&policy.tags);
     }
     shape
 }
 
-/// A fixed creation date for AWS managed policies.
-const AWS_CREATED_UNIX_S: i64 = 1_423_161_600;
+/// AWS's own were there before us.
+const AWS_MADE_UNIX_S: i64 = 1_423_161_600;
 
-/// Derives a unique id that is the same on every node.
+/// Of no other policy, and the same at every node.
 fn aws_policy_id(arn: &str) -> String {
     let encoded = BASE32_NOPAD.encode(&Sha256::digest(arn.as_bytes()));
     format!("ANPA{encoded:.16}")
 }
 
-pub fn aws_policy(policy: &AwsManaged, usages: &Usages, detailed: bool) -> Value {
+pub fn aws_policy(policy: &AwsManaged, usages: &Usages, whole: bool) -> Value {
     let usage = usages.get(&policy.arn).copied().unwrap_or_default();
     let mut shape = json!({
         "PolicyName": policy.name,
@@ -187,18 +187,18 @@ pub fn aws_policy(policy: &AwsManaged, usages: &Usages, detailed: bool) -> Value
         "Path": policy.path,
         "DefaultVersionId": "v1",
         "AttachmentCount": usage.attached,
-        "PermissionsBoundaryUsageCount": usage.boundaries,
+        "PermissionsBoundaryUsageCount": usage.bounds,
         "IsAttachable": true,
-        "CreateDate": time(AWS_CREATED_UNIX_S),
-        "UpdateDate": time(AWS_CREATED_UNIX_S),
+        "CreateDate": time(AWS_MADE_UNIX_S),
+        "UpdateDate": time(AWS_MADE_UNIX_S),
     });
-    if detailed {
+    if whole {
         shape["Description"] = policy.description.as_str().into();
     }
     shape
 }
 
-/// Percent-encodes a policy document, as IAM's responses do.
+/// Documents are sent as a URL has them.
 pub fn encoded(document: &str) -> String {
     let mut out = String::with_capacity(document.len() * 2);
     for byte in document.bytes() {
@@ -210,21 +210,21 @@ pub fn encoded(document: &str) -> String {
     out
 }
 
-pub fn version(version: &PolicyVersion, default: bool, detailed: bool) -> Value {
+pub fn version(version: &PolicyVersion, default: bool, whole: bool) -> Value {
     let mut shape = json!({
         "VersionId": format!("v{}", version.number),
         "IsDefaultVersion": default,
         "CreateDate": time(version.created_unix_s),
     });
-    if detailed {
+    if whole {
         shape["Document"] = encoded(&version.document).into();
     }
     shape
 }
 
-pub fn aws_version(policy: &AwsManaged, detailed: bool) -> Value {
-    let only = PolicyVersion { number: 1, document: policy.document.clone(), created_unix_s: AWS_CREATED_UNIX_S };
-    version(&only, true, detailed)
+pub fn aws_version(policy: &AwsManaged, whole: bool) -> Value {
+    let only = PolicyVersion { number: 1, document: policy.document.clone(), created_unix_s: AWS_MADE_UNIX_S };
+    version(&only, true, whole)
 }
 
 #[cfg(test)]
@@ -243,7 +243,7 @@ mod tests {
         let key = temporary_id(&account);
         assert!(key.len() == 20 && key != temporary_id(&account), "{key}");
         assert_eq!(account_in(&key), Some(account));
-        // This is a published AWS key id.
+        // A published one of AWS's.
         assert_eq!(account_in("ASIAQNZGKIQY56JQ7WML").unwrap().as_str(), "029608264753");
         assert!(account_in("ASIA1").is_none() && account_in("").is_none() && account_in("ASIAééé").is_none());
         let ids: std::collections::BTreeSet<String> =

@@ -1,4 +1,4 @@
-//! IAM's access to the control store. Operations read, validate, and write only if nothing changed in between.
+//! IAM's part of the control store: its operations read, check, and write if nothing has changed meanwhile.
 
 use super::errors::{self, conflict};
 use crate::issuers::Issuers;
@@ -19,26 +19,26 @@ use tokio::time::Instant;
 
 pub struct Context {
     pub meta: MetaClient,
-    /// The mirror of [`records::PREFIX`] that this node's guard uses.
+    /// Of [`records::PREFIX`], as this node's guard sees it.
     pub mirror: Arc<Mirror>,
     pub clock: SharedClock,
-    /// Includes the keys that seal session tokens.
+    /// Seal session tokens.
     pub keys: Arc<SecretKeys>,
-    /// The storage format that all nodes support.
+    /// What may be stored.
     pub formats: Arc<Formats>,
     /// Keys of identity providers.
     pub issuers: Arc<Issuers>,
 }
 
-/// How long a write waits to appear in this node's mirror.
-const MIRROR_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long a change waits to be seen by this node's own guard.
+const SEEN: Duration = Duration::from_millis(500);
 
 impl Context {
     pub fn now(&self) -> i64 {
         self.clock.unix_s()
     }
 
-    /// Rejects a request that needs a format which some nodes do not yet support, as during an upgrade.
+    /// Refuses what nodes of an older format, which a region has during an upgrade, wouldn't understand.
     pub fn needs_format(&self, format: u32) -> Result<(), AwsError> {
         match self.formats.active() >= format {
             true => Ok(()),
@@ -50,7 +50,7 @@ impl Context {
         Store { meta: &self.meta, conflict }
     }
 
-    /// Reads a record. The read is linearizable.
+    /// Linearizable.
     pub async fn find<T: DeserializeOwned>(&self, call: &Call, key: Vec<u8>) -> Result<Option<Versioned<T>>, AwsError> {
         self.store().find(call, key).await
     }
@@ -70,7 +70,7 @@ impl Context {
         self.store().all(call, prefix).await
     }
 
-    /// Like [`Self::all`], with the part of each key after the prefix.
+    /// The same, each with what its key says after the prefix.
     pub async fn all_with_names<T: DeserializeOwned>(
         &self,
         call: &Call,
@@ -79,24 +79,23 @@ impl Context {
         self.store().all_with_names(call, prefix).await
     }
 
-    /// Commits the change that `plan` returns, retrying on conflict. Then waits until this node's mirror has it.
+    /// Does what `plan` says, planning anew where somebody else was faster. Ends when this node's own guard has seen it.
     pub async fn change<'p, F>(&self, call: &Call, plan: impl FnMut() -> F + Send) -> Result<Value, AwsError>
     where
         F: Future<Output = Result<Change<Value>, AwsError>> + Send + 'p,
     {
-        let (response, revision) = self.commit(call, plan).await?;
-        self.wait_for_mirror(call, revision).await;
-        Ok(response)
+        let (answer, revision) = self.commit(call, plan).await?;
+        self.seen(call, revision).await;
+        Ok(answer)
     }
 
-    /// Gives read-your-writes to a client that stays on this node. Other nodes receive the change asynchronously.
+    /// So that the same client, asking this node, finds it in force. Others hear of it as fast as they can.
     #[boxed]
-    async fn wait_for_mirror(&self, call: &Call, revision: u64) {
-        self.mirror.wait_for(revision, call.deadline.min(Instant::now() + MIRROR_TIMEOUT)).await;
+    async fn seen(&self, call: &Call, revision: u64) {
+        self.mirror.wait_for(revision, call.deadline.min(Instant::now() + SEEN)).await;
     }
 
-    /// Like [`Self::change`], without waiting, for records that the guard does not read. The call's audit event is
-    /// committed in the same transaction.
+    /// The same for what no guard looks at. The call's event is committed with it.
     pub async fn commit<'p, F>(&self, call: &Call, plan: impl FnMut() -> F + Send) -> Result<(Value, u64), AwsError>
     where
         F: Future<Output = Result<Change<Value>, AwsError>> + Send + 'p,
@@ -104,8 +103,8 @@ impl Context {
         self.store().commit(call, plan).await
     }
 
-    /// Commits a side effect without the call's audit event, such as marking an MFA code as used.
-    pub async fn commit_side_effect<R, F>(&self, call: &Call, plan: impl FnMut() -> F) -> Result<(R, u64), AwsError>
+    /// A change that isn't what the call asks for: a code that counts once.
+    pub async fn note<R, F>(&self, call: &Call, plan: impl FnMut() -> F) -> Result<(R, u64), AwsError>
     where
         F: Future<Output = Result<Change<R>, AwsError>>,
     {
@@ -113,13 +112,13 @@ impl Context {
     }
 }
 
-/// One page of an IAM list.
+/// A page of a list, as IAM cuts it.
 pub struct Page<T> {
     pub items: Vec<T>,
     pub marker: Option<String>,
 }
 
-/// Returns at most `max` items after `marker`. The marker is the last name returned, so names must be unique.
+/// What comes after `marker`, at most `max` of it. The marker is the last name shown: each must be another.
 pub fn page<T>(all: Vec<T>, name: impl Fn(&T) -> String, marker: Option<&str>, max: Option<usize>) -> Page<T> {
     let max = max.unwrap_or(100);
     let order = |name: String| (name.to_lowercase(), name);
@@ -133,23 +132,23 @@ pub fn page<T>(all: Vec<T>, name: impl Fn(&T) -> String, marker: Option<&str>, m
 }
 
 impl<T> Page<T> {
-    /// Builds the response, with the items under `name`.
+    /// As the answer's members, under `name`.
     pub fn into_json(self, name: &str, shape: impl Fn(T) -> serde_json::Value) -> serde_json::Value {
-        page_response(name, self.items.into_iter().map(shape).collect(), self.marker)
+        shown(name, self.items.into_iter().map(shape).collect(), self.marker)
     }
 }
 
-fn page_response(name: &str, items: Vec<Value>, marker: Option<String>) -> Value {
-    let mut response = serde_json::Map::new();
-    response.insert("IsTruncated".to_owned(), marker.is_some().into());
+fn shown(name: &str, items: Vec<Value>, marker: Option<String>) -> Value {
+    let mut answer = serde_json::Map::new();
+    answer.insert("IsTruncated".to_owned(), marker.is_some().into());
     if let Some(marker) = marker {
-        response.insert("Marker".to_owned(), marker.into());
+        answer.insert("Marker".to_owned(), marker.into());
     }
-    response.insert(name.to_owned(), items.into());
-    response.into()
+    answer.insert(name.to_owned(), items.into());
+    answer.into()
 }
 
-/// The key prefix of one kind of record in the caller's account.
+/// Of the account that the caller belongs to.
 pub fn prefix(call: &Call, kind: Kind) -> Vec<u8> {
     records::prefix(&call.principal.account, kind)
 }
@@ -193,7 +192,7 @@ mod tests {
         let second = page(names(), String::clone, first.marker.as_deref(), Some(3));
         assert_eq!((second.items, second.marker), (vec!["D".to_owned()], None));
         assert_eq!(page(names(), String::clone, Some("zz"), None).items.len(), 0);
-        // The names of a user's inline policies may differ only in case.
+        // Names of policies within a user differ by case alone.
         let cases = || ["a", "A"].map(str::to_owned).to_vec();
         let first = page(cases(), String::clone, None, Some(1));
         let second = page(cases(), String::clone, first.marker.as_deref(), Some(1));

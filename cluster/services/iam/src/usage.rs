@@ -1,4 +1,4 @@
-//! Counts the uses of managed policies as attachments and as permissions boundaries.
+//! What managed policies are used for: attached to users, groups and roles, or as a boundary.
 
 use super::store::Context;
 use breakwater_aws::Call;
@@ -9,11 +9,11 @@ use std::collections::HashMap;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     pub attached: usize,
-    pub boundaries: usize,
+    pub bounds: usize,
 }
 
 impl Context {
-    /// Counts by policy ARN, from the local mirror. Unused policies are omitted.
+    /// By the policies' ARNs, as this node has heard; a policy that isn't used is left out.
     pub fn usage(&self, call: &Call) -> HashMap<String, Usage> {
         usage_of(self, &call.principal.account)
     }
@@ -26,7 +26,7 @@ fn usage_of(ctx: &Context, account: &AccountId) -> HashMap<String, Usage> {
             all.entry(arn).or_default().attached += 1;
         }
         if let Some(arn) = boundary {
-            all.entry(arn).or_default().boundaries += 1;
+            all.entry(arn).or_default().bounds += 1;
         }
     };
     for entry in ctx.mirror.scan_prefix(&records::prefix(account, Kind::User)) {

@@ -1,6 +1,6 @@
-//! AssumeRole, authorized by the caller's policies and the role's trust policy.
+//! AssumeRole: the caller's policies and the role's trust policy decide, as AWS documents it.
 
-use super::federated::SessionAttributes;
+use super::federated::Vouched;
 use super::session::{self, PolicyArn};
 use super::target::{self, Target};
 use breakwater_aws::query::from_text;
@@ -32,44 +32,44 @@ pub struct Request {
     serial_number: Option<String>,
     token_code: Option<String>,
     source_identity: Option<String>,
-    /// The time of the MFA authentication in this request.
+    /// When the caller has proven that she holds her MFA device.
     #[serde(skip)]
     mfa_unix_s: Option<i64>,
     #[serde(skip)]
     role: OnceLock<Option<Target>>,
-    /// The source identity and transitive tags inherited from the caller's session.
+    /// What the caller's session hands on: a source identity, and tags that no other may replace.
     #[serde(skip)]
     inherited_source: Option<String>,
     #[serde(skip)]
     inherited_tags: Vec<(String, String)>,
 }
 
-/// The maximum duration of a role assumed with temporary credentials, including those of GetSessionToken.
+/// Role chaining: a role that is assumed with temporary credentials, those of GetSessionToken included, is assumed for an
+/// hour at most.
 const CHAINED_MAX_S: i64 = 3_600;
 
 impl Request {
-    /// The role, read once from the local mirror, so that the role that is authorized is the one that is assumed.
+    /// The role, as this node has heard of it when it was first asked for: what is authorized is what is assumed.
     fn role(&self, ctx: &Context) -> Option<&Target> {
         self.role.get_or_init(|| Target::find(ctx, self.role_arn.as_deref()?)).as_ref()
     }
 
-    /// Inherits the transitive tags and source identity of the caller's session, and rejects conflicting ones.
+    /// Tags of the caller's session that go on, and what keeps the request's own from being set.
     fn inherit(&mut self, call: &Call) -> Result<(), AwsError> {
         let Some(before) = call.principal.session.as_deref() else { return Ok(()) };
         let is = |a: &str, b: &str| a.to_lowercase() == b.to_lowercase();
-        let is_transitive =
-            |key: &str| before.more.transitive_tag_keys.iter().any(|transitive_key| is(transitive_key, key));
-        self.inherited_tags = before.tags.iter().filter(|(key, _)| is_transitive(key)).cloned().collect();
+        let goes_on = |key: &str| before.more.transitive_tag_keys.iter().any(|known| is(known, key));
+        self.inherited_tags = before.tags.iter().filter(|(key, _)| goes_on(key)).cloned().collect();
         if let Some(audit) = call.audit.as_ref().filter(|_| !self.inherited_tags.is_empty()) {
-            audit.adds("incomingTransitiveTags", session::audit_tags(&self.inherited_tags));
+            audit.adds("incomingTransitiveTags", session::told_tags(&self.inherited_tags));
         }
-        if self.tags.iter().flatten().any(|tag| is_transitive(&tag.key)) {
+        if self.tags.iter().flatten().any(|tag| goes_on(&tag.key)) {
             return Err(errors::validation(
                 "One of the specified transitive tag keys can't be set because it conflicts with a transitive tag key \
                  from the calling session.",
             ));
         }
-        // A source identity persists across role chaining.
+        // Once set it stays, whatever roles follow.
         self.inherited_source = before.source_identity.clone();
         if let (Some(audit), Some(source), None) = (&call.audit, &self.inherited_source, &self.source_identity) {
             audit.adds("sourceIdentity", source.as_str().into());
@@ -122,7 +122,7 @@ impl Operation for AssumeRole {
         let transitive = request.transitive_tag_keys.as_deref().unwrap_or_default();
         session::tags(request.tags.as_deref().unwrap_or_default(), transitive)?;
         session::unbounded_policies(request.policy.as_deref(), request.policy_arns.as_deref())?;
-        mfa::validate_code(request.serial_number.as_deref(), request.token_code.as_deref())
+        mfa::given(request.serial_number.as_deref(), request.token_code.as_deref())
     }
 
     async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut Request) -> Result<(), AwsError> {
@@ -169,16 +169,15 @@ impl Operation for AssumeRole {
         if call.principal.identity == Identity::Root {
             return Err(AwsError::new("AccessDenied", 403, "Roles may not be assumed by root accounts."));
         }
-        let target =
-            request.role(ctx).cloned().ok_or_else(|| AwsError::internal("the call was authorized without a role"))?;
+        let target = request.role(ctx).cloned().ok_or_else(|| AwsError::internal("allowed without a role"))?;
         let chained = call.principal.session.is_some();
-        let duration_s = session::duration(request.duration_seconds, 3_600, 43_200)?;
-        if chained && duration_s > CHAINED_MAX_S {
+        let lasts_s = session::duration(request.duration_seconds, 3_600, 43_200)?;
+        if chained && lasts_s > CHAINED_MAX_S {
             return Err(errors::validation(
                 "The requested DurationSeconds exceeds the 1 hour session limit for roles assumed by role chaining.",
             ));
         }
-        target.check_duration(duration_s)?;
+        target.may_last(lasts_s)?;
         let name = session::session_name(request.role_session_name.as_deref(), "roleSessionName")?;
         let policies = session::unbounded_policies(request.policy.as_deref(), request.policy_arns.as_deref())?;
         let transitive = request.transitive_tag_keys.unwrap_or_default();
@@ -188,13 +187,13 @@ impl Operation for AssumeRole {
         let inherited = request.inherited_tags.iter().map(|(key, _)| key.clone());
         let transitive = inherited.chain(transitive).collect();
         let own = request.tags.unwrap_or_default().into_iter().map(|t| (t.key, t.value));
-        let attributes = SessionAttributes {
+        let vouched = Vouched {
             name: name.to_owned(),
             tags: request.inherited_tags.into_iter().chain(own).collect(),
             transitive,
             source_identity: request.inherited_source.or(request.source_identity),
         };
-        session::assumed(ctx, call, &target, attributes, duration_s, policies, |session| {
+        session::assumed(ctx, call, &target, vouched, lasts_s, policies, |session| {
             session.mfa_unix_s = request.mfa_unix_s;
         })
     }

@@ -1,11 +1,11 @@
-//! AssumeRoleWithSAML, authenticated by an assertion from a SAML provider that the account trusts.
+//! AssumeRoleWithSAML: for who has nothing but an assertion of a SAML provider that the account trusts.
 //!
-//! The call is unsigned, so its cost is limited: cheap checks run first, the provider's metadata is cached, and only a
-//! few assertions are verified at a time, on blocking threads.
+//! Anybody may call it. So what is wrong at first sight is refused first, the provider's metadata is read once and not for
+//! each call, and few responses are verified at once, where they keep nobody else from working.
 
-mod metadata_cache;
+mod known;
 
-use super::federated::{self, FederatedSession, SessionAttributes};
+use super::federated::{self, Assumed, Vouched};
 use super::session::{self, PolicyArn};
 use super::target::{self, Target};
 use super::{denied, invalid_token, token_refused};
@@ -25,7 +25,7 @@ use sha1::{Digest as _, Sha1};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
-/// Each verification takes milliseconds of CPU.
+/// Each takes milliseconds of a core.
 const VERIFYING_MAX: usize = 2;
 /// Further calls are throttled.
 const WAITING_MAX: usize = 64;
@@ -51,21 +51,21 @@ pub struct Request {
     proof: Option<Proof>,
 }
 
-/// The caller's identity from the verified assertion.
+/// Who calls, once the assertion is verified.
 struct Proof {
     caller: Federated,
     target: Option<Target>,
-    /// The value of `saml:doc`: `account/provider`.
+    /// `account/provider`.
     document: String,
     assertion: Assertion,
     name_qualifier: String,
     subject_type: String,
-    /// The session attributes that the provider asserts.
-    attributes: SessionAttributes,
-    duration_s: Option<i64>,
+    /// What the provider wants the session to be.
+    vouched: Vouched,
+    lasts_s: Option<i64>,
 }
 
-/// The single value of an AWS attribute in the assertion, if present.
+/// The one value of an attribute of AWS's, if it is there.
 fn one<'a>(assertion: &'a Assertion, name: &str) -> Result<Option<&'a str>, AwsError> {
     match assertion.values(name) {
         [] => Ok(None),
@@ -80,7 +80,7 @@ fn session_duration(assertion: &Assertion) -> Result<Option<i64>, AwsError> {
     seconds.map(Some).ok_or_else(|| invalid_token("SessionDuration is not from 900 to 43200"))
 }
 
-fn session_attributes(assertion: &Assertion) -> Result<SessionAttributes, AwsError> {
+fn vouched(assertion: &Assertion) -> Result<Vouched, AwsError> {
     let name = one(assertion, "RoleSessionName")?.unwrap_or_default();
     if session::session_name(Some(name), "roleSessionName").is_err() {
         return Err(invalid_token(
@@ -96,14 +96,14 @@ fn session_attributes(assertion: &Assertion) -> Result<SessionAttributes, AwsErr
             (None, _) => {}
         }
     }
-    let attributes = SessionAttributes {
+    let vouched = Vouched {
         name: name.to_owned(),
         tags,
         transitive: assertion.values("TransitiveTagKeys").to_vec(),
         source_identity: one(assertion, "SourceIdentity")?.map(str::to_owned),
     };
-    attributes.check()?;
-    Ok(attributes)
+    vouched.check()?;
+    Ok(vouched)
 }
 
 /// The account and the name in a provider's ARN.
@@ -129,16 +129,16 @@ impl Request {
         }
         let now = call.received_unix_ms.div_euclid(1_000);
         if now >= provider.valid_until_unix_s {
-            return Err(invalid_token("The provider's metadata has expired"));
+            return Err(invalid_token("The provider's metadata is not valid any more"));
         }
         let response = Response::decode(self.assertion.as_deref().unwrap_or_default()).map_err(token_refused)?;
         let _waiting = WAITING.try_acquire().map_err(|_| AwsError::throttling())?;
         let key = saml_providers::metadata_key(&account, name);
-        let metadata = metadata_cache::metadata(ctx, call, key, entry.mod_revision).await?.ok_or_else(unknown)?;
-        let permit = VERIFYING.acquire().await.map_err(AwsError::internal)?;
+        let metadata = known::metadata(ctx, call, key, entry.mod_revision).await?.ok_or_else(unknown)?;
+        let turn = VERIFYING.acquire().await.map_err(AwsError::internal)?;
         let verified = tokio::task::spawn_blocking(move || {
-            // The permit is held until the work ends, even if the caller has gone.
-            let _permit = permit;
+            // Kept to the end, also when nobody waits for it any more.
+            let _turn = turn;
             response.verify(&metadata, now)
         });
         let assertion = verified.await.map_err(AwsError::internal)?.map_err(token_refused)?;
@@ -179,8 +179,8 @@ impl Operation for AssumeRoleWithSaml {
         federated::role_arn(request.principal_arn.as_deref(), "principalArn")?;
         let assertion = check::required(request.assertion.as_deref(), "sAMLAssertion")?;
         if !(4..=saml::RESPONSE_BYTES_MAX).contains(&assertion.len()) {
-            let rule = "Member must have length between 4 and 100000, inclusive";
-            return Err(check::constraint("", "sAMLAssertion", rule));
+            let words = "Member must have length between 4 and 100000, inclusive";
+            return Err(check::constraint("", "sAMLAssertion", words));
         }
         session::duration(request.duration_seconds, 3_600, 43_200)?;
         session::policies(request.policy.as_deref(), request.policy_arns.as_deref()).map(|_| ())
@@ -194,17 +194,17 @@ impl Operation for AssumeRoleWithSaml {
         }
         let role_arn = request.role_arn.as_deref().unwrap_or_default();
         let provider = saml_providers::arn(&account, &name);
-        // The assertion lists the permitted roles as pairs of role and provider, in either order.
+        // The provider says which roles it lets her have: pairs of a role and of itself, in either order.
         let granted = assertion.values("Role").iter().any(|pair| {
             let pair = pair.split_once(',').map(|(a, b)| (a.trim(), b.trim()));
             pair == Some((role_arn, provider.as_str())) || pair == Some((provider.as_str(), role_arn))
         });
-        // A provider can grant only roles of its own account.
+        // A provider speaks for roles of its own account.
         if !granted || target::account_of(role_arn).as_ref() != Some(&account) {
             return Err(denied(Self::ACTION));
         }
-        let (attributes, duration_s) = (session_attributes(&assertion)?, session_duration(&assertion)?);
-        attributes.audit(call);
+        let (vouched, lasts_s) = (vouched(&assertion)?, session_duration(&assertion)?);
+        vouched.tell(call);
         let hashed = Sha1::digest(format!("{}{account}/{name}", assertion.issuer));
         let name_qualifier = base64::engine::general_purpose::STANDARD.encode(hashed);
         let caller = Federated {
@@ -220,7 +220,7 @@ impl Operation for AssumeRoleWithSaml {
         let target = Target::find(ctx, role_arn);
         let document = format!("{account}/{name}");
         let subject_type = subject_type(&assertion.subject_format);
-        let proof = Proof { caller, target, document, assertion, name_qualifier, subject_type, attributes, duration_s };
+        let proof = Proof { caller, target, document, assertion, name_qualifier, subject_type, vouched, lasts_s };
         request.proof = Some(proof);
         Ok(())
     }
@@ -230,12 +230,12 @@ impl Operation for AssumeRoleWithSaml {
     }
 
     fn further_actions(request: &Request) -> Vec<&'static str> {
-        request.proof.as_ref().map(|proof| proof.attributes.further_actions()).unwrap_or_default()
+        request.proof.as_ref().map(|proof| proof.vouched.further_actions()).unwrap_or_default()
     }
 
     fn conditions(_ctx: &Context, _call: &Call, request: &Request, keys: &mut ConditionKeys) {
         let Some(proof) = &request.proof else { return };
-        proof.attributes.conditions(keys);
+        proof.vouched.conditions(keys);
         for (key, value) in [
             ("saml:aud", &proof.assertion.recipient),
             ("saml:doc", &proof.document),
@@ -258,26 +258,25 @@ impl Operation for AssumeRoleWithSaml {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-        let proof =
-            request.proof.ok_or_else(|| AwsError::internal("the call was authorized without a verified assertion"))?;
-        let target = proof.target.ok_or_else(|| AwsError::internal("the call was authorized without a role"))?;
-        let requested = session::duration(request.duration_seconds.or(proof.duration_s), 3_600, 43_200)?;
-        target.check_duration(requested)?;
-        // Use the shortest of the requested duration and the provider's limits.
-        let granted = proof.duration_s.unwrap_or(requested);
-        let ends = proof.assertion.session_ends_unix_s.map_or(requested, |ends| ends - ctx.now());
-        let duration_s = requested.min(granted).min(ends);
-        if duration_s < 1 {
+        let proof = request.proof.ok_or_else(|| AwsError::internal("allowed without a proof"))?;
+        let target = proof.target.ok_or_else(|| AwsError::internal("allowed without a role"))?;
+        let asked = session::duration(request.duration_seconds.or(proof.lasts_s), 3_600, 43_200)?;
+        target.may_last(asked)?;
+        // The shorter of what is asked for and of what the provider grants.
+        let granted = proof.lasts_s.unwrap_or(asked);
+        let ends = proof.assertion.session_ends_unix_s.map_or(asked, |ends| ends - ctx.now());
+        let lasts_s = asked.min(granted).min(ends);
+        if lasts_s < 1 {
             return Err(errors::validation("The provider's session has ended."));
         }
-        let assumed = FederatedSession {
+        let assumed = Assumed {
             target,
-            attributes: proof.attributes,
-            duration_s,
+            vouched: proof.vouched,
+            lasts_s,
             policies: session::policies(request.policy.as_deref(), request.policy_arns.as_deref())?,
             provider: match proof.caller.caller.kind {
                 CallerKind::Saml { provider } => provider,
-                _ => return Err(AwsError::internal("the verified caller is not a SAML caller")),
+                _ => return Err(AwsError::internal("a proof of another kind")),
             },
             keys: vec![
                 ("saml:namequalifier".to_owned(), proof.name_qualifier.clone()),
@@ -285,12 +284,12 @@ impl Operation for AssumeRoleWithSaml {
                 ("saml:sub_type".to_owned(), proof.subject_type.clone()),
             ],
         };
-        let mut response = assumed.begin(ctx, call)?;
-        response["Subject"] = proof.assertion.subject.into();
-        response["SubjectType"] = proof.subject_type.into();
-        response["Issuer"] = proof.assertion.issuer.into();
-        response["Audience"] = proof.assertion.recipient.into();
-        response["NameQualifier"] = proof.name_qualifier.into();
-        Ok(response)
+        let mut answer = assumed.begin(ctx, call)?;
+        answer["Subject"] = proof.assertion.subject.into();
+        answer["SubjectType"] = proof.subject_type.into();
+        answer["Issuer"] = proof.assertion.issuer.into();
+        answer["Audience"] = proof.assertion.recipient.into();
+        answer["NameQualifier"] = proof.name_qualifier.into();
+        Ok(answer)
     }
 }

@@ -1,6 +1,6 @@
-//! AssumeRoleWithWebIdentity, authenticated by a token from an OpenID Connect provider that the account trusts.
+//! AssumeRoleWithWebIdentity: for who has nothing but a token of an OpenID Connect provider that the account trusts.
 
-use super::federated::{self, FederatedSession, SessionAttributes};
+use super::federated::{self, Assumed, Vouched};
 use super::session::{self, PolicyArn};
 use super::target::{self, Target};
 use super::{denied, invalid_token, token_refused};
@@ -34,7 +34,7 @@ pub struct Request {
     proof: Option<Proof>,
 }
 
-/// The caller's identity from the verified token.
+/// Who calls, once the token is verified.
 struct Proof {
     caller: Federated,
     target: Option<Target>,
@@ -42,11 +42,11 @@ struct Proof {
     url: String,
     audience: String,
     claims: Claims,
-    attributes: SessionAttributes,
+    vouched: Vouched,
 }
 
 impl Request {
-    /// Verifies the token with the provider's keys and returns its claims.
+    /// The claims of the token, which the provider's key has signed.
     async fn verified(&self, ctx: &Context, call: &Call) -> Result<(OidcProvider, Claims), AwsError> {
         let token = Token::parse(self.web_identity_token.as_deref().unwrap_or_default()).map_err(token_refused)?;
         let issuer = token.issuer();
@@ -57,11 +57,11 @@ impl Request {
         let entry = url.and_then(|url| ctx.mirror.get(&records::key(&account, Kind::OidcProvider, url)));
         let provider: Option<OidcProvider> = entry.and_then(|entry| records::read(&entry.value).ok());
         let provider = provider.filter(|p| Some(p.url.as_str()) == url).ok_or_else(unknown)?;
-        let cached = ctx.issuers.keys(&account, &provider, None).await?;
-        let claims = match token.verify(&cached.keys) {
-            // The provider may have rotated its keys.
+        let known = ctx.issuers.keys(&account, &provider, None).await?;
+        let claims = match token.verify(&known.keys) {
+            // It may have a new one.
             Err(Refused::UnknownKey) => {
-                token.verify(&ctx.issuers.keys(&account, &provider, Some(cached.at)).await?.keys)
+                token.verify(&ctx.issuers.keys(&account, &provider, Some(known.at)).await?.keys)
             }
             verified => verified,
         };
@@ -116,14 +116,14 @@ impl Operation for AssumeRoleWithWebIdentity {
         ctx.needs_format(TRAILS)?;
         let (provider, mut claims) = request.verified(ctx, call).await?;
         let audience = claims.audience(&provider.client_ids).map_err(token_refused)?.to_owned();
-        let attributes = SessionAttributes {
+        let vouched = Vouched {
             name: request.role_session_name.clone().unwrap_or_default(),
             tags: std::mem::take(&mut claims.tags),
             transitive: std::mem::take(&mut claims.transitive_tag_keys),
             source_identity: claims.source_identity.take(),
         };
-        attributes.check()?;
-        attributes.audit(call);
+        vouched.check()?;
+        vouched.tell(call);
         let role_arn = request.role_arn.as_deref().unwrap_or_default();
         let account = target::account_of(role_arn).ok_or_else(|| denied(Self::ACTION))?;
         let arn = records::arn(&account, Kind::OidcProvider, "/", &provider.url);
@@ -138,7 +138,7 @@ impl Operation for AssumeRoleWithWebIdentity {
             identity_provider: arn.clone(),
         };
         let target = Target::find(ctx, role_arn);
-        request.proof = Some(Proof { caller, target, provider: arn, url: provider.url, audience, claims, attributes });
+        request.proof = Some(Proof { caller, target, provider: arn, url: provider.url, audience, claims, vouched });
         Ok(())
     }
 
@@ -147,12 +147,12 @@ impl Operation for AssumeRoleWithWebIdentity {
     }
 
     fn further_actions(request: &Request) -> Vec<&'static str> {
-        request.proof.as_ref().map(|proof| proof.attributes.further_actions()).unwrap_or_default()
+        request.proof.as_ref().map(|proof| proof.vouched.further_actions()).unwrap_or_default()
     }
 
     fn conditions(_ctx: &Context, _call: &Call, request: &Request, keys: &mut ConditionKeys) {
-        let Some(Proof { claims, url, audience, attributes, .. }) = &request.proof else { return };
-        attributes.conditions(keys);
+        let Some(Proof { claims, url, audience, vouched, .. }) = &request.proof else { return };
+        vouched.conditions(keys);
         keys.set(format!("{url}:aud"), audience.as_str());
         keys.set(format!("{url}:sub"), claims.subject.as_str());
         if claims.authorized_party.is_some() {
@@ -173,15 +173,14 @@ impl Operation for AssumeRoleWithWebIdentity {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-        let proof =
-            request.proof.ok_or_else(|| AwsError::internal("the call was authorized without a verified token"))?;
-        let target = proof.target.ok_or_else(|| AwsError::internal("the call was authorized without a role"))?;
-        let duration_s = session::duration(request.duration_seconds, 3_600, 43_200)?;
-        target.check_duration(duration_s)?;
-        let assumed = FederatedSession {
+        let proof = request.proof.ok_or_else(|| AwsError::internal("allowed without a proof"))?;
+        let target = proof.target.ok_or_else(|| AwsError::internal("allowed without a role"))?;
+        let lasts_s = session::duration(request.duration_seconds, 3_600, 43_200)?;
+        target.may_last(lasts_s)?;
+        let assumed = Assumed {
             target,
-            attributes: proof.attributes,
-            duration_s,
+            vouched: proof.vouched,
+            lasts_s,
             policies: session::policies(request.policy.as_deref(), request.policy_arns.as_deref())?,
             provider: proof.provider.clone(),
             keys: vec![
@@ -189,10 +188,10 @@ impl Operation for AssumeRoleWithWebIdentity {
                 (format!("{}:sub", proof.url), proof.claims.subject.clone()),
             ],
         };
-        let mut response = assumed.begin(ctx, call)?;
-        response["SubjectFromWebIdentityToken"] = proof.claims.subject.into();
-        response["Provider"] = proof.provider.into();
-        response["Audience"] = proof.audience.into();
-        Ok(response)
+        let mut answer = assumed.begin(ctx, call)?;
+        answer["SubjectFromWebIdentityToken"] = proof.claims.subject.into();
+        answer["Provider"] = proof.provider.into();
+        answer["Audience"] = proof.audience.into();
+        Ok(answer)
     }
 }

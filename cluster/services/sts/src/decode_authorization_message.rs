@@ -1,6 +1,6 @@
-//! DecodeAuthorizationMessage: decrypts the reason that a call was denied.
+//! DecodeAuthorizationMessage: why a call was refused, from the message that only this region can read.
 //!
-//! Services for which AWS encodes denials, mainly EC2, create such messages with
+//! Services whose refusals AWS encodes (EC2's, mostly) are the ones that make such messages, by
 //! [`breakwater_signatures::SessionKeys::seal_message`].
 
 use breakwater_aws::{Access, Arn, AwsError, Call, Operation, Plane};
@@ -37,8 +37,8 @@ impl Operation for DecodeAuthorizationMessage {
     async fn handle(ctx: &Arc<Context>, _call: &Call, request: Request) -> Result<Value, AwsError> {
         let message = check::required(request.encoded_message.as_deref(), "encodedMessage")?;
         if !(1..=CHARACTERS_MAX).contains(&message.len()) {
-            let rule = "Member must have length between 1 and 10240, inclusive";
-            return Err(check::constraint("", "encodedMessage", rule));
+            let words = "Member must have length between 1 and 10240, inclusive";
+            return Err(check::constraint("", "encodedMessage", words));
         }
         let opened = ctx.keys.sessions().open_message(message);
         let text =

@@ -1,4 +1,4 @@
-//! The parts of assuming a role that SAML and web identity federation share.
+//! What assuming a role has in common for those whom an identity provider vouches for.
 
 use super::session;
 use super::target::Target;
@@ -15,21 +15,21 @@ pub fn role_arn<'a>(value: Option<&'a str>, at: &str) -> Result<&'a str, AwsErro
     }
 }
 
-/// The attributes of a new session, from the identity provider or from the request.
+/// What a session is to be: as a provider says, and where it leaves that to the caller, she.
 #[derive(Default)]
-pub struct SessionAttributes {
+pub struct Vouched {
     pub name: String,
     pub tags: Vec<(String, String)>,
     pub transitive: Vec<String>,
     pub source_identity: Option<String>,
 }
 
-impl SessionAttributes {
+impl Vouched {
     fn session_tags(&self) -> Vec<Tag> {
         self.tags.iter().map(|(key, value)| Tag { key: key.clone(), value: value.clone() }).collect()
     }
 
-    /// Checks that the provider's tags and source identity are valid for a session.
+    /// Whether what the provider says of the session fits into one.
     pub fn check(&self) -> Result<(), AwsError> {
         let fits = session::tags(&self.session_tags(), &self.transitive).and_then(|()| {
             let source = self.source_identity.as_deref();
@@ -38,12 +38,12 @@ impl SessionAttributes {
         fits.map_err(|e| super::invalid_token(e.message))
     }
 
-    /// Adds the attributes to the call's audit event.
-    pub fn audit(&self, call: &Call) {
+    /// Of the event: what the provider says of the session.
+    pub fn tell(&self, call: &Call) {
         let Some(audit) = &call.audit else { return };
         audit.adds("roleSessionName", self.name.as_str().into());
         if !self.tags.is_empty() {
-            audit.adds("principalTags", session::audit_tags(&self.tags));
+            audit.adds("principalTags", session::told_tags(&self.tags));
         }
         if !self.transitive.is_empty() {
             audit.adds("transitiveTagKeys", self.transitive.clone().into());
@@ -69,22 +69,22 @@ impl SessionAttributes {
     }
 }
 
-/// A federated session that is about to be issued.
-pub struct FederatedSession {
+/// A session to be made.
+pub struct Assumed {
     pub target: Target,
-    pub attributes: SessionAttributes,
-    pub duration_s: i64,
-    /// The session policies: documents and ARNs.
+    pub vouched: Vouched,
+    pub lasts_s: i64,
+    /// Documents and ARNs.
     pub policies: (Vec<String>, Vec<String>),
     pub provider: String,
-    /// Condition keys that the session carries.
+    /// Condition keys that go on with it.
     pub keys: Vec<(String, String)>,
 }
 
-impl FederatedSession {
-    /// Issues the session. Returns the response with its credentials and assumed-role user.
+impl Assumed {
+    /// Its credentials and its user, as answers begin.
     pub fn begin(self, ctx: &Context, call: &Call) -> Result<Value, AwsError> {
-        session::assumed(ctx, call, &self.target, self.attributes, self.duration_s, self.policies, |session| {
+        session::assumed(ctx, call, &self.target, self.vouched, self.lasts_s, self.policies, |session| {
             session.more.provider = Some(self.provider);
             session.more.keys = self.keys;
         })

@@ -1,4 +1,4 @@
-//! GetAccessKeyInfo: the account that an access key belongs to.
+//! GetAccessKeyInfo: whose account an access key belongs to.
 
 use breakwater_aws::{Access, Arn, AwsError, Call, Operation, Plane};
 use breakwater_iam::{Context, check, errors, secrets, shapes};
@@ -32,10 +32,10 @@ impl Operation for GetAccessKeyInfo {
         let id = check::required(request.access_key_id.as_deref(), "accessKeyId")?;
         let is_id = |b: u8| b.is_ascii_alphanumeric() || b == b'_';
         if !(16..=128).contains(&id.len()) || !id.bytes().all(is_id) {
-            let rule = "Member must have length between 16 and 128, inclusive";
-            return Err(check::constraint(id, "accessKeyId", rule));
+            let words = "Member must have length between 16 and 128, inclusive";
+            return Err(check::constraint(id, "accessKeyId", words));
         }
-        // Temporary keys are not stored, but their ids encode the account.
+        // Temporary ones are kept nowhere: their account stands in them.
         let account = match id.starts_with("ASIA") {
             true => shapes::account_in(id),
             false => secrets::account_of(ctx, call, id).await?,

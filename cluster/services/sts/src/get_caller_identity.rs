@@ -21,7 +21,7 @@ impl Operation for GetCallerIdentity {
     const PLANE: Plane = Plane::Control;
     const RESOURCE_TYPE: &'static str = "*";
 
-    /// There is no resource to authorize: AWS allows this call even under an explicit deny.
+    /// None: AWS answers it also to who is denied it.
     fn resources(_ctx: &Context, _call: &Call, _request: &Request) -> Vec<Arn> {
         Vec::new()
     }

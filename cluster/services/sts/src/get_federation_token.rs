@@ -1,4 +1,4 @@
-//! GetFederationToken: credentials for a user of the caller's application, with at most the caller's permissions.
+//! GetFederationToken: credentials that a user makes for somebody of her own application, with at most her rights.
 
 use super::session::{self, PolicyArn};
 use breakwater_aws::query::from_text;
@@ -26,8 +26,8 @@ pub struct Request {
 }
 
 const DEFAULT_S: i64 = 43_200;
-const MAX_S: i64 = 129_600;
-const ROOT_MAX_S: i64 = 3_600;
+const MOST_S: i64 = 129_600;
+const ROOT_MOST_S: i64 = 3_600;
 
 impl Operation for GetFederationToken {
     type Context = Context;
@@ -44,10 +44,10 @@ impl Operation for GetFederationToken {
 
     fn validate(call: &Call, request: &Request) -> Result<(), AwsError> {
         session::federated_name(request.name.as_deref())?;
-        session::duration(request.duration_seconds, DEFAULT_S, MAX_S)?;
+        session::duration(request.duration_seconds, DEFAULT_S, MOST_S)?;
         session::tags(request.tags.as_deref().unwrap_or_default(), &[])?;
         session::policies(request.policy.as_deref(), request.policy_arns.as_deref())?;
-        // Checked before authorization, because the guard would report invalid credentials instead.
+        // Whatever its policies allow: the guard would say that there are no such credentials.
         match &call.principal.session {
             Some(_) => {
                 Err(AwsError::new("AccessDenied", 403, "Cannot call GetFederationToken with session credentials"))
@@ -72,18 +72,18 @@ impl Operation for GetFederationToken {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         ctx.needs_format(TRAILS)?;
         let name = session::federated_name(request.name.as_deref())?;
-        let requested = session::duration(request.duration_seconds, DEFAULT_S, MAX_S)?;
-        let duration_s = if call.principal.identity == Identity::Root { requested.min(ROOT_MAX_S) } else { requested };
+        let asked = session::duration(request.duration_seconds, DEFAULT_S, MOST_S)?;
+        let lasts_s = if call.principal.identity == Identity::Root { asked.min(ROOT_MOST_S) } else { asked };
         let account = &call.principal.account;
         let (arn, id) = (format!("arn:aws:sts::{account}:federated-user/{name}"), format!("{account}:{name}"));
         let issuer = (call.principal.arn.clone(), super::user_id(ctx, call)?);
-        let mut session = session::begin(ctx, call, arn.clone(), id.clone(), duration_s);
+        let mut session = session::begin(ctx, call, arn.clone(), id.clone(), lasts_s);
         (session.policies, session.policy_arns) =
             session::policies(request.policy.as_deref(), request.policy_arns.as_deref())?;
         session.tags = request.tags.iter().flatten().map(|t| (t.key.clone(), t.value.clone())).collect();
         session.more.issuer = Some(issuer);
-        let mut response = session::issue(ctx, &session)?;
-        response["FederatedUser"] = json!({"FederatedUserId": id, "Arn": arn});
-        Ok(response)
+        let mut answer = session::begun(ctx, &session)?;
+        answer["FederatedUser"] = json!({"FederatedUserId": id, "Arn": arn});
+        Ok(answer)
     }
 }

@@ -1,4 +1,4 @@
-//! GetSessionToken: temporary credentials with the caller's own permissions. The call needs no permission.
+//! GetSessionToken: temporary credentials with the caller's own rights. Needs no permission.
 
 use super::session;
 use breakwater_aws::query::from_text;
@@ -20,8 +20,8 @@ pub struct Request {
 }
 
 const DEFAULT_S: i64 = 43_200;
-const MAX_S: i64 = 129_600;
-const ROOT_MAX_S: i64 = 3_600;
+const MOST_S: i64 = 129_600;
+const ROOT_MOST_S: i64 = 3_600;
 
 impl Operation for GetSessionToken {
     type Context = Context;
@@ -34,7 +34,7 @@ impl Operation for GetSessionToken {
     const LOGS_RESPONSE: bool = true;
     const RESOURCE_TYPE: &'static str = "*";
 
-    /// There is no resource to authorize, because the session has no more permissions than the caller.
+    /// None: it gives nobody more than she has.
     fn resources(_ctx: &Context, _call: &Call, _request: &Request) -> Vec<Arn> {
         Vec::new()
     }
@@ -43,13 +43,13 @@ impl Operation for GetSessionToken {
         if call.principal.session.is_some() {
             return Err(AwsError::new("AccessDenied", 403, "Cannot call GetSessionToken with session credentials"));
         }
-        let requested = session::duration(request.duration_seconds, DEFAULT_S, MAX_S)?;
+        let asked = session::duration(request.duration_seconds, DEFAULT_S, MOST_S)?;
         let user_id = super::user_id(ctx, call)?;
-        let duration_s = if call.principal.identity == Identity::Root { requested.min(ROOT_MAX_S) } else { requested };
+        let lasts_s = if call.principal.identity == Identity::Root { asked.min(ROOT_MOST_S) } else { asked };
         let (serial, token) = (request.serial_number.as_deref(), request.token_code.as_deref());
         let mfa_unix_s = mfa::verify(ctx, call, serial, token).await?;
-        let mut session = session::begin(ctx, call, call.principal.arn.clone(), user_id, duration_s);
+        let mut session = session::begin(ctx, call, call.principal.arn.clone(), user_id, lasts_s);
         session.mfa_unix_s = mfa_unix_s;
-        session::issue(ctx, &session)
+        session::begun(ctx, &session)
     }
 }

@@ -1,4 +1,4 @@
-//! STS: the caller's identity, and temporary credentials.
+//! STS: who am I, and temporary credentials.
 
 mod assume_role;
 mod assume_role_with_saml;
@@ -44,7 +44,7 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     entry::<get_session_token::GetSessionToken>(),
 ];
 
-/// AWS's operations that are not implemented. This list may only shrink.
+/// What AWS has and we lack. This list may only shrink.
 const MISSING: &[&str] = &["AssumeRoot", "GetDelegatedAccessToken", "GetWebIdentityToken"];
 
 fn token_refused(refused: Refused) -> AwsError {
@@ -59,12 +59,12 @@ fn token_refused(refused: Refused) -> AwsError {
     }
 }
 
-/// The same error as the guard's for unsigned calls. It reveals nothing about the role's trust policy.
+/// As the guard refuses who has no credentials: the role's trust is nobody's business who isn't trusted.
 fn denied(action: &str) -> AwsError {
     AwsError::new("AccessDenied", 403, format!("Not authorized to perform {action}"))
 }
 
-/// The caller's unique id: `AIDA…`, `AROA…:session`, or the account id.
+/// `AIDA…`, `AROA…:session`, or the account's number.
 fn user_id(ctx: &Context, call: &Call) -> Result<String, AwsError> {
     let principal = &call.principal;
     let of = |kind, name: &str| ctx.mirror.get(&key(&principal.account, kind, name));
@@ -75,7 +75,7 @@ fn user_id(ctx: &Context, call: &Call) -> Result<String, AwsError> {
         Identity::User(name) => of(Kind::User, name).and_then(|e| read::<User>(&e.value).ok()).map(|user| user.id),
         Identity::Role(name) => of(Kind::Role, name).and_then(|e| read::<Role>(&e.value).ok()).map(|role| role.id),
     };
-    // A session is invalid if its user or role was deleted and recreated, but stays valid if its user was renamed.
+    // What is made anew under the same name is another one.
     let renamed = |session: &breakwater_aws::Session| {
         ctx.mirror.get(&breakwater_guard::records::renamed_key(&principal.account, &session.user_id)).is_some()
     };

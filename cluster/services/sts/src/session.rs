@@ -1,6 +1,6 @@
-//! Issues temporary credentials.
+//! Making temporary credentials.
 
-use super::federated::SessionAttributes;
+use super::federated::Vouched;
 use super::target::Target;
 use breakwater_aws::{AwsError, Call, Session, SessionMore};
 use breakwater_guard::records::{self, Kind};
@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Validates DurationSeconds, which must be from 900 to `most`.
+/// As messages and limits have it: seconds, at least 900.
 pub fn duration(value: Option<i64>, default: i64, most: i64) -> Result<i64, AwsError> {
     let value = value.unwrap_or(default);
     if value < 900 {
@@ -24,8 +24,8 @@ pub fn duration(value: Option<i64>, default: i64, most: i64) -> Result<i64, AwsE
         ));
     }
     if value > most {
-        let rule = format!("Member must have value less than or equal to {most}");
-        return Err(constraint(&value.to_string(), "durationSeconds", &rule));
+        let words = format!("Member must have value less than or equal to {most}");
+        return Err(constraint(&value.to_string(), "durationSeconds", &words));
     }
     Ok(value)
 }
@@ -46,7 +46,7 @@ fn too_large() -> AwsError {
     )
 }
 
-/// Validates session policies, for operations whose model limits the inline policy's length.
+/// The policies that a session is made with, where AWS's model bounds the one in the request.
 pub fn policies(inline: Option<&str>, arns: Option<&[PolicyArn]>) -> Result<(Vec<String>, Vec<String>), AwsError> {
     if let Some(inline) = inline.filter(|inline| inline.chars().count() > POLICY_CHARACTERS_MAX) {
         let begin: String = inline.chars().take(POLICY_CHARACTERS_MAX).collect();
@@ -55,7 +55,7 @@ pub fn policies(inline: Option<&str>, arns: Option<&[PolicyArn]>) -> Result<(Vec
     unbounded_policies(inline, arns)
 }
 
-/// Validates session policies for AssumeRole, where only the session's size limits their length.
+/// As AssumeRole has them: the model doesn't bound their length, a session does.
 pub fn unbounded_policies(
     inline: Option<&str>,
     arns: Option<&[PolicyArn]>,
@@ -77,21 +77,21 @@ pub fn unbounded_policies(
     Ok((inline.map(str::to_owned).into_iter().collect(), arns))
 }
 
-/// A regular expression from AWS's model, and the characters that it allows.
+/// A regular expression of AWS's model, and which characters it stands for.
 struct Pattern {
-    rule: &'static str,
+    words: &'static str,
     takes: fn(char) -> bool,
 }
 
-const NAME: Pattern = Pattern { rule: "[\\w+=,.@-]*", takes: |c| c.is_ascii_alphanumeric() || "_+=,.@-".contains(c) };
+const NAME: Pattern = Pattern { words: "[\\w+=,.@-]*", takes: |c| c.is_ascii_alphanumeric() || "_+=,.@-".contains(c) };
 const EXTERNAL_ID: Pattern =
-    Pattern { rule: "[\\w+=,.@:\\/-]*", takes: |c| c.is_ascii_alphanumeric() || "_+=,.@:/-".contains(c) };
+    Pattern { words: "[\\w+=,.@:\\/-]*", takes: |c| c.is_ascii_alphanumeric() || "_+=,.@:/-".contains(c) };
 const POLICY_CHARACTERS: Pattern = Pattern {
-    rule: "[\\u0009\\u000A\\u000D\\u0020-\\u00FF]+",
+    words: "[\\u0009\\u000A\\u000D\\u0020-\\u00FF]+",
     takes: |c| matches!(c, '\t' | '\n' | '\r' | ' '..='\u{ff}'),
 };
 
-/// Checks a value's length and pattern, with AWS's messages.
+/// A value within the bounds of AWS's model, in the model's words.
 fn bounded<'a>(
     value: &'a str,
     at: &str,
@@ -99,24 +99,24 @@ fn bounded<'a>(
     pattern: &Pattern,
 ) -> Result<&'a str, AwsError> {
     let length = value.chars().count();
-    let rule = if length < least {
+    let words = if length < least {
         format!("Member must have length greater than or equal to {least}")
     } else if length > most {
         format!("Member must have length less than or equal to {most}")
     } else if !value.chars().all(pattern.takes) {
-        format!("Member must satisfy regular expression pattern: {}", pattern.rule)
+        format!("Member must satisfy regular expression pattern: {}", pattern.words)
     } else {
         return Ok(value);
     };
-    Err(constraint(value, at, &rule))
+    Err(constraint(value, at, &words))
 }
 
-/// Validates a session name or a source identity.
+/// A session's name, or a source identity.
 pub fn session_name<'a>(value: Option<&'a str>, at: &str) -> Result<&'a str, AwsError> {
     bounded(check::required(value, at)?, at, (2, 64), &NAME)
 }
 
-/// Validates a federated user's name.
+/// Who gets a federated user's session.
 pub fn federated_name(value: Option<&str>) -> Result<&str, AwsError> {
     bounded(check::required(value, "name")?, "name", (2, 32), &NAME)
 }
@@ -125,8 +125,8 @@ pub fn external_id(value: Option<&str>) -> Result<(), AwsError> {
     value.map_or(Ok(()), |id| bounded(id, "externalId", (2, 1_224), &EXTERNAL_ID).map(|_| ()))
 }
 
-/// Creates a session that starts now. The caller fills in the remaining fields.
-pub fn begin(ctx: &Context, call: &Call, arn: String, user_id: String, duration_s: i64) -> Session {
+/// A session of now, that lasts so long; its maker fills in what else there is.
+pub fn begin(ctx: &Context, call: &Call, arn: String, user_id: String, lasts_s: i64) -> Session {
     let now = ctx.now();
     Session {
         access_key_id: shapes::temporary_id(&call.principal.account),
@@ -136,7 +136,7 @@ pub fn begin(ctx: &Context, call: &Call, arn: String, user_id: String, duration_
         role: None,
         user_id,
         issued_unix_s: now,
-        expires_unix_s: now + duration_s,
+        expires_unix_s: now + lasts_s,
         mfa_unix_s: None,
         policies: Vec::new(),
         policy_arns: Vec::new(),
@@ -148,7 +148,7 @@ pub fn begin(ctx: &Context, call: &Call, arn: String, user_id: String, duration_
 
 pub const FURTHER_ACTIONS: &[&str] = &["sts:TagSession", "sts:SetSourceIdentity"];
 
-/// The additional actions that a session with tags or a source identity requires.
+/// What the caller needs beside, for a session with tags of its own or with a source identity.
 pub fn further_actions(tags: bool, source_identity: bool) -> Vec<&'static str> {
     [(tags, "sts:TagSession"), (source_identity, "sts:SetSourceIdentity")]
         .into_iter()
@@ -156,40 +156,41 @@ pub fn further_actions(tags: bool, source_identity: bool) -> Vec<&'static str> {
         .collect()
 }
 
-/// Issues a session of a role, and returns the response with its credentials. `policies` are documents and ARNs.
+/// The answer's beginning, with the credentials of a session of a role that lasts so long; `policies` are documents and
+/// ARNs.
 pub fn assumed(
     ctx: &Context,
     call: &Call,
     target: &Target,
-    attributes: SessionAttributes,
-    duration_s: i64,
+    vouched: Vouched,
+    lasts_s: i64,
     policies: (Vec<String>, Vec<String>),
     more: impl FnOnce(&mut Session),
 ) -> Result<Value, AwsError> {
-    let (Target { account, role }, name) = (target, attributes.name);
+    let (Target { account, role }, name) = (target, vouched.name);
     let arn = format!("arn:aws:sts::{account}:assumed-role/{}/{name}", role.name);
     let id = format!("{}:{name}", role.id);
     let user = json!({"AssumedRoleId": id, "Arn": arn});
-    let mut session = begin(ctx, call, arn, id, duration_s);
+    let mut session = begin(ctx, call, arn, id, lasts_s);
     session.account = account.clone();
     session.access_key_id = shapes::temporary_id(account);
     session.role = Some((role.name.clone(), records::arn(account, Kind::Role, &role.path, &role.name)));
     (session.policies, session.policy_arns) = policies;
-    session.tags = attributes.tags;
-    session.source_identity = attributes.source_identity;
-    session.more.transitive_tag_keys = attributes.transitive;
+    session.tags = vouched.tags;
+    session.source_identity = vouched.source_identity;
+    session.more.transitive_tag_keys = vouched.transitive;
     more(&mut session);
-    let mut response = issue(ctx, &session)?;
-    response["AssumedRoleUser"] = user;
+    let mut answer = begun(ctx, &session)?;
+    answer["AssumedRoleUser"] = user;
     if let Some(source) = &session.source_identity {
-        response["SourceIdentity"] = source.as_str().into();
+        answer["SourceIdentity"] = source.as_str().into();
     }
-    Ok(response)
+    Ok(answer)
 }
 
-/// Validates session tags. The transitive keys must be among them.
+/// Session tags as AWS bounds them, and which of them go on: those must be among them.
 pub fn tags(tags: &[Tag], transitive: &[String]) -> Result<(), AwsError> {
-    // Use IAM's message with ValidationError, the only fitting code in STS's model.
+    // With IAM's words, and STS's code: its model knows no other one for them.
     check::tag(&mut BTreeMap::new(), tags).map_err(|e| errors::validation(e.message))?;
     match transitive.iter().all(|key| tags.iter().any(|tag| tag.key.to_lowercase() == key.to_lowercase())) {
         true => Ok(()),
@@ -197,38 +198,38 @@ pub fn tags(tags: &[Tag], transitive: &[String]) -> Result<(), AwsError> {
     }
 }
 
-/// Formats tags for an audit event.
-pub fn audit_tags(tags: &[(String, String)]) -> Value {
+/// As events have them.
+pub fn told_tags(tags: &[(String, String)]) -> Value {
     Value::Object(tags.iter().map(|(key, value)| (key.clone(), value.as_str().into())).collect())
 }
 
-/// The percentage of the token's available space that policies and tags take, or None if there are none.
+/// What policies and tags take of a token, in percent of what it has for them; none where there are none.
 fn packed_percent(session: &Session, token_bytes: usize) -> Option<usize> {
     let tags = session.tags.iter().flat_map(|(key, value)| [key, value]);
     let packed: usize = session.policies.iter().chain(&session.policy_arns).chain(tags).map(String::len).sum();
-    // Tokens are encoded in base64.
+    // A token is written in base64.
     let (most, all) = (TOKEN_BYTES_MAX / 4 * 3, token_bytes / 4 * 3);
     let room = most - all.saturating_sub(packed).min(most - 1);
     (packed > 0).then(|| (packed * 100).div_ceil(room))
 }
 
-/// Seals the session. Returns the response with `Credentials` and, if applicable, `PackedPolicySize`.
-pub fn issue(ctx: &Context, session: &Session) -> Result<Value, AwsError> {
+/// An answer's beginning: `Credentials`, and `PackedPolicySize` where there is any.
+pub fn begun(ctx: &Context, session: &Session) -> Result<Value, AwsError> {
     let token = ctx.keys.sessions().seal(session);
-    let token = token.ok_or_else(|| AwsError::internal("no key is available to seal the session"))?;
+    let token = token.ok_or_else(|| AwsError::internal("no key to seal a session with"))?;
     if token.len() > TOKEN_BYTES_MAX {
         return Err(too_large());
     }
-    let mut response = json!({"Credentials": {
+    let mut answer = json!({"Credentials": {
         "AccessKeyId": session.access_key_id,
         "SecretAccessKey": session.secret,
         "SessionToken": token,
         "Expiration": shapes::time(session.expires_unix_s),
     }});
     if let Some(percent) = packed_percent(session, token.len()) {
-        response["PackedPolicySize"] = percent.into();
+        answer["PackedPolicySize"] = percent.into();
     }
-    Ok(response)
+    Ok(answer)
 }
 
 #[cfg(test)]
@@ -236,13 +237,13 @@ mod tests {
     use super::*;
     use breakwater_types::AccountId;
 
-    fn error_of<T: std::fmt::Debug>(refused: Result<T, AwsError>) -> (String, String) {
+    fn told<T: std::fmt::Debug>(refused: Result<T, AwsError>) -> (String, String) {
         let refused = refused.unwrap_err();
         (refused.code.to_string(), refused.message.to_string())
     }
 
     #[test]
-    fn packed_size_is_a_percentage_of_the_available_space() {
+    fn what_is_packed_is_told_in_percent_of_what_there_is_room_for() {
         let session = |policy: usize| Session {
             access_key_id: String::new(),
             secret: String::new(),
@@ -259,7 +260,7 @@ mod tests {
             source_identity: None,
             more: SessionMore::default(),
         };
-        // The session's other fields take 1,024 of the 12,288 bytes.
+        // 1,024 bytes of 12,288 are of the session itself.
         let token = |packed: usize| (packed + 1_024) / 3 * 4;
         assert_eq!(packed_percent(&session(0), token(0)), None);
         assert_eq!(packed_percent(&session(1_126), token(1_126)), Some(10));
@@ -268,28 +269,28 @@ mod tests {
     }
 
     #[test]
-    fn invalid_values_get_the_models_messages() {
-        let failed = |value: &str, at: &str, rule: &str| {
+    fn what_is_out_of_bounds_is_refused_in_the_models_words() {
+        let failed = |value: &str, at: &str, words: &str| {
             let begin =
                 format!("1 validation error detected: Value '{value}' at '{at}' failed to satisfy constraint: ");
-            ("ValidationError".to_owned(), begin + rule)
+            ("ValidationError".to_owned(), begin + words)
         };
         let name = "Member must satisfy regular expression pattern: [\\w+=,.@-]*";
-        assert_eq!(error_of(session_name(Some("a b"), "roleSessionName")), failed("a b", "roleSessionName", name));
-        assert_eq!(error_of(federated_name(Some("a/b"))), failed("a/b", "name", name));
+        assert_eq!(told(session_name(Some("a b"), "roleSessionName")), failed("a b", "roleSessionName", name));
+        assert_eq!(told(federated_name(Some("a/b"))), failed("a/b", "name", name));
         let short = "Member must have length greater than or equal to 2";
-        assert_eq!(error_of(session_name(Some(""), "roleSessionName")), failed("", "roleSessionName", short));
-        assert_eq!(error_of(federated_name(Some("a"))), failed("a", "name", short));
+        assert_eq!(told(session_name(Some(""), "roleSessionName")), failed("", "roleSessionName", short));
+        assert_eq!(told(federated_name(Some("a"))), failed("a", "name", short));
         let long = "a".repeat(70);
-        let rule = |most| format!("Member must have length less than or equal to {most}");
-        assert_eq!(error_of(session_name(Some(&long), "roleSessionName")), failed(&long, "roleSessionName", &rule(64)));
-        assert_eq!(error_of(federated_name(Some(&long))), failed(&long, "name", &rule(32)));
+        let words = |most| format!("Member must have length less than or equal to {most}");
+        assert_eq!(told(session_name(Some(&long), "roleSessionName")), failed(&long, "roleSessionName", &words(64)));
+        assert_eq!(told(federated_name(Some(&long))), failed(&long, "name", &words(32)));
         assert!(session_name(Some("ann@example.com_+=,.-"), "roleSessionName").is_ok());
         assert!(external_id(Some("a:b/c")).is_ok() && external_id(None).is_ok());
         let id = "Member must satisfy regular expression pattern: [\\w+=,.@:\\/-]*";
-        assert_eq!(error_of(external_id(Some("a b"))), failed("a b", "externalId", id));
+        assert_eq!(told(external_id(Some("a b"))), failed("a b", "externalId", id));
         let long = "a".repeat(1_225);
-        assert_eq!(error_of(external_id(Some(&long))), failed(&long, "externalId", &rule(1_224)));
+        assert_eq!(told(external_id(Some(&long))), failed(&long, "externalId", &words(1_224)));
     }
 
     #[test]
@@ -297,16 +298,16 @@ mod tests {
         let statement = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"*","Resource":"*"}}"#;
         let padded = |length: usize| format!("{statement}{}", " ".repeat(length - statement.len()));
         assert!(policies(Some(&padded(2_048)), None).is_ok() && unbounded_policies(Some(&padded(2_048)), None).is_ok());
-        let (code, message) = error_of(policies(Some(&padded(2_049)), None));
+        let (code, message) = told(policies(Some(&padded(2_049)), None));
         assert_eq!(code, "ValidationError");
         assert!(
             message.ends_with(
                 "at 'policy' failed to satisfy constraint: Member must have length less than or equal to 2048"
             )
         );
-        assert_eq!(error_of(unbounded_policies(Some(&padded(2_049)), None)).0, "PackedPolicyTooLarge");
+        assert_eq!(told(unbounded_policies(Some(&padded(2_049)), None)).0, "PackedPolicyTooLarge");
         for wrong in ["", "{\"a\": \"\u{100}\"}"] {
-            assert_eq!(error_of(unbounded_policies(Some(wrong), None)).0, "ValidationError", "{wrong}");
+            assert_eq!(told(unbounded_policies(Some(wrong), None)).0, "ValidationError", "{wrong}");
         }
     }
 }

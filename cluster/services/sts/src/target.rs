@@ -1,4 +1,4 @@
-//! The role to be assumed, and its trust policy.
+//! The role that is to be assumed, and whom it trusts.
 
 use breakwater_aws::{Arn, AwsError, ResourcePolicy};
 use breakwater_guard::records::{self, Kind, Role};
@@ -21,7 +21,7 @@ pub fn account_of(role_arn: &str) -> Option<AccountId> {
 }
 
 impl Target {
-    /// Reads the role from the local mirror.
+    /// As this node has heard of it.
     pub fn find(ctx: &Context, role_arn: &str) -> Option<Target> {
         let account = account_of(role_arn)?;
         let entry = ctx.mirror.get(&records::key(&account, Kind::Role, role_arn.rsplit('/').next()?))?;
@@ -29,9 +29,9 @@ impl Target {
         (records::arn(&account, Kind::Role, &role.path, &role.name) == role_arn).then_some(Target { account, role })
     }
 
-    /// Fails if the duration exceeds the role's MaxSessionDuration.
-    pub fn check_duration(&self, duration_s: i64) -> Result<(), AwsError> {
-        match duration_s <= i64::from(self.role.max_session_s) {
+    /// An error where a session of this role may not last so long.
+    pub fn may_last(&self, lasts_s: i64) -> Result<(), AwsError> {
+        match lasts_s <= i64::from(self.role.max_session_s) {
             true => Ok(()),
             false => Err(errors::validation(
                 "The requested DurationSeconds exceeds the MaxSessionDuration set for this role.",
@@ -40,17 +40,16 @@ impl Target {
     }
 }
 
-/// The role's trust policy. A missing role gets an empty one, which allows nothing.
+/// Its trust policy. A role that isn't there trusts nobody.
 pub fn trust(ctx: &Context, target: Option<&Target>) -> ResourcePolicy {
-    let effective_policy = target.map(|target| trusted::effective_policy(&ctx.mirror, &target.account, &target.role));
-    let unreadable = |e: &_| tracing::error!(error = ?e, "failed to parse a role's trust policy, denying access");
-    let trust = effective_policy
-        .and_then(|effective_policy| Policy::parse(&effective_policy, Use::Trust).inspect_err(unreadable).ok());
+    let meant = target.map(|target| trusted::meant(&ctx.mirror, &target.account, &target.role));
+    let unreadable = |e: &_| tracing::error!(error = ?e, "a role's trust policy can't be read: it trusts nobody");
+    let trust = meant.and_then(|meant| Policy::parse(&meant, Use::Trust).inspect_err(unreadable).ok());
     let policy = trust.unwrap_or(Policy { id: None, statements: Vec::new() });
     ResourcePolicy { policy: Arc::new(policy), must_allow: true }
 }
 
-/// The resource of an unsigned call. It is `*` for a missing role, so that nothing about the account is revealed.
+/// What is asked for without credentials: nothing of another's account is told of a role that isn't there.
 pub fn resource(target: Option<&Target>, role_arn: Option<&str>) -> Arn {
     Arn::raw(target.and(role_arn).unwrap_or("*").to_owned())
 }

@@ -100,12 +100,7 @@ impl Identities {
             Guard::bounded(identities.clone(), common.region.as_str(), settings.callers.identities_stale_ms_max);
         let usages = Usages::new(guard.clone());
         transport.register(Kind::Usage, &[NodeKind::Dynamo], Arc::new(usage::UsageHandler(usages.clone())));
-        tokio::spawn(usage::flush_periodically(
-            usages.clone(),
-            meta.clone(),
-            format.clone(),
-            settings.callers.uses_every,
-        ));
+        tokio::spawn(usage::keep(usages.clone(), meta.clone(), format.clone(), settings.callers.uses_every));
         let iam = Arc::new(iam::Context {
             meta: meta.clone(),
             mirror: identities.clone(),

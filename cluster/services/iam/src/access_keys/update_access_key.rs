@@ -34,8 +34,8 @@ impl Operation for UpdateAccessKey {
             "Active" => true,
             "Inactive" => false,
             other => {
-                let rule = "Member must satisfy enum value set: [Active, Inactive]";
-                return Err(check::constraint(other, "status", rule));
+                let words = "Member must satisfy enum value set: [Active, Inactive]";
+                return Err(check::constraint(other, "status", words));
             }
         };
         ctx.change(call, || async {

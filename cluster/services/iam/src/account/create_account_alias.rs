@@ -44,7 +44,7 @@ impl Operation for CreateAccountAlias {
             let mut compares = vec![Compare::Absent(super::owner_key(alias))];
             let mut ops = vec![put(super::owner_key(alias), &account.to_string())?];
             match before {
-                // A new alias replaces the previous one.
+                // A new one takes the place of the one before it.
                 Some(mut before) => {
                     compares.push(before.unchanged());
                     ops.push(Op::Delete { key: super::owner_key(&before.record) });

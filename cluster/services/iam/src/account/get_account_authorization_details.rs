@@ -1,4 +1,4 @@
-//! GetAccountAuthorizationDetails: users, groups, roles and policies, with all of their permissions.
+//! GetAccountAuthorizationDetails: users, groups, roles and policies, with all that says who may do what.
 
 use crate::prelude::*;
 use crate::roles::trusted;
@@ -17,14 +17,14 @@ pub struct Request {
 
 const KINDS: [&str; 5] = ["User", "Role", "Group", "LocalManagedPolicy", "AWSManagedPolicy"];
 
-/// The lists of the response, in paging order.
+/// Under which list an entry stands, by the order in which they are shown.
 const LISTS: [&str; 4] = ["UserDetailList", "GroupDetailList", "RoleDetailList", "Policies"];
 
 const ROLES: usize = 2;
 
 struct Detail {
     list: usize,
-    /// Unique within its list.
+    /// Of no other entry in the same list.
     name: String,
     shape: Value,
 }
@@ -52,7 +52,7 @@ async fn roles(ctx: &Context, call: &Call) -> Result<Vec<Detail>, AwsError> {
     let profiles: Vec<InstanceProfile> = ctx.all(call, &store::prefix(call, Kind::InstanceProfile)).await?;
     let roles: Vec<Role> = ctx.all(call, &store::prefix(call, Kind::Role)).await?;
     let shape = |mut role: Role| {
-        role.trust = trusted::effective_policy(&ctx.mirror, account, &role);
+        role.trust = trusted::meant(&ctx.mirror, account, &role);
         let of = profiles.iter().filter(|profile| profile.role.as_ref() == Some(&role.name));
         let more = json!({
             "RolePolicyList": inline(&role.policies),
@@ -62,7 +62,7 @@ async fn roles(ctx: &Context, call: &Call) -> Result<Vec<Detail>, AwsError> {
         });
         let mut shape = with(shapes::role(account, &role, true), more);
         if let Value::Object(members) = &mut shape {
-            // ListRoles returns these members, but RoleDetail lacks them.
+            // Lists of roles have these, details don't.
             members.remove("MaxSessionDuration");
             members.remove("Description");
         }
@@ -85,7 +85,7 @@ async fn policies(ctx: &Context, call: &Call, local: bool, aws: bool) -> Result<
         }));
     }
     if aws {
-        // Only the AWS managed policies that the account uses are listed.
+        // Of AWS's own, those that the account uses.
         let used = aws_managed_all().filter(|policy| usage.contains_key(&policy.arn));
         all.extend(used.map(|policy| {
             let shape = shapes::aws_policy(policy, &usage, true);
@@ -114,13 +114,13 @@ impl Operation for GetAccountAuthorizationDetails {
         let max = check::max_items(request.max_items)?;
         let filter = request.filter.unwrap_or_default();
         if let Some(wrong) = filter.iter().find(|kind| !KINDS.contains(&kind.as_str())) {
-            let rule = format!("Member must satisfy enum value set: [{}]", KINDS.join(", "));
-            return Err(check::constraint(wrong, "filter", &rule));
+            let words = format!("Member must satisfy enum value set: [{}]", KINDS.join(", "));
+            return Err(check::constraint(wrong, "filter", &words));
         }
-        let includes = |kind: &str| filter.is_empty() || filter.iter().any(|requested| requested == kind);
+        let wants = |kind: &str| filter.is_empty() || filter.iter().any(|wanted| wanted == kind);
         let account = &call.principal.account;
         let mut all = Vec::new();
-        if includes("User") {
+        if wants("User") {
             let users: Vec<User> = ctx.all(call, &store::prefix(call, Kind::User)).await?;
             all.extend(users.into_iter().map(|user| {
                 let more = json!({
@@ -131,7 +131,7 @@ impl Operation for GetAccountAuthorizationDetails {
                 Detail { list: 0, name: user.name.clone(), shape: with(shapes::user(account, &user, true), more) }
             }));
         }
-        if includes("Group") {
+        if wants("Group") {
             let groups: Vec<Group> = ctx.all(call, &store::prefix(call, Kind::Group)).await?;
             all.extend(groups.into_iter().map(|group| {
                 let more = json!({
@@ -141,28 +141,28 @@ impl Operation for GetAccountAuthorizationDetails {
                 Detail { list: 1, name: group.name.clone(), shape: with(shapes::group(account, &group), more) }
             }));
         }
-        if includes("Role") {
+        if wants("Role") {
             all.extend(roles(ctx, call).await?);
         }
-        all.extend(policies(ctx, call, includes("LocalManagedPolicy"), includes("AWSManagedPolicy")).await?);
+        all.extend(policies(ctx, call, wants("LocalManagedPolicy"), wants("AWSManagedPolicy")).await?);
         let order = |detail: &Detail| format!("{}/{}", detail.list, detail.name);
         let page = store::page(all, order, request.marker.as_deref(), max);
-        let mut response = json!({"IsTruncated": page.marker.is_some()});
+        let mut answer = json!({"IsTruncated": page.marker.is_some()});
         if let Some(marker) = page.marker {
-            response["Marker"] = marker.into();
+            answer["Marker"] = marker.into();
         }
         for list in LISTS {
-            response[list] = json!([]);
+            answer[list] = json!([]);
         }
         for mut detail in page.items {
             if let (ROLES, Some(id)) = (detail.list, detail.shape["RoleId"].as_str()) {
                 let last = ctx.role_last_used(call, id).await?;
                 detail.shape["RoleLastUsed"] = last;
             }
-            if let Some(list) = response[LISTS[detail.list]].as_array_mut() {
+            if let Some(list) = answer[LISTS[detail.list]].as_array_mut() {
                 list.push(detail.shape);
             }
         }
-        Ok(response)
+        Ok(answer)
     }
 }

@@ -7,7 +7,7 @@ use crate::prelude::*;
 use crate::server_certificates::{self, ServerCertificate};
 use breakwater_aws::query::ENTRIES;
 
-/// AWS's default quotas, and counts of root credentials that accounts here cannot have.
+/// Quotas of AWS's that hold here too, and what this region's accounts don't have.
 const FIXED: [(&str, usize); 16] = [
     ("AccessKeysPerUserQuota", 2),
     ("AccountAccessKeysPresent", 0),

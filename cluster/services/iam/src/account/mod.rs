@@ -1,4 +1,4 @@
-//! Account-level operations: alias, summary and quotas.
+//! The account itself: its alias, and how much of everything it has and may have.
 
 mod create_account_alias;
 mod delete_account_alias;
@@ -13,29 +13,29 @@ pub use delete_account_alias::DeleteAccountAlias;
 pub use get_account_authorization_details::GetAccountAuthorizationDetails;
 pub use get_account_summary::GetAccountSummary;
 pub use list_account_aliases::ListAccountAliases;
-pub use quotas::check_quota;
+pub use quotas::room_for;
 pub use set_security_token_service_preferences::SetSecurityTokenServicePreferences;
 
 use super::check;
 use breakwater_aws::AwsError;
 use breakwater_types::AccountId;
 
-/// The key of an account's alias.
+/// Where an account's alias stands.
 fn key(account: &AccountId) -> Vec<u8> {
     format!("iam/aws/{account}/alias").into_bytes()
 }
 
-/// The key that maps an alias to its account. Aliases are unique in the region.
+/// Whose an alias is: there is but one of that name in the region.
 fn owner_key(alias: &str) -> Vec<u8> {
     format!("iam/alias/{alias}").into_bytes()
 }
 
-/// Validates an alias: 3 to 63 lowercase letters and digits, with single hyphens between them.
+/// 3 to 63 lower-case letters, digits and single hyphens between them.
 fn alias(value: Option<&str>) -> Result<&str, AwsError> {
     let value = check::required(value, "accountAlias")?;
-    let is_allowed = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
+    let is_sign = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
     let fits = (3..=63).contains(&value.len())
-        && value.bytes().all(is_allowed)
+        && value.bytes().all(is_sign)
         && !value.starts_with('-')
         && !value.ends_with('-')
         && !value.contains("--");

@@ -1,8 +1,8 @@
-//! Per-account quotas, set to AWS's defaults.
+//! How many of each an account may have, as AWS's default quotas.
 
 use crate::prelude::*;
 
-/// The quota's name and limit.
+/// The quota's name, and the most.
 pub fn quota(kind: Kind) -> (&'static str, usize) {
     match kind {
         Kind::User => ("UsersPerAccount", 5_000),
@@ -16,13 +16,13 @@ pub fn quota(kind: Kind) -> (&'static str, usize) {
     }
 }
 
-/// Counts in the local mirror, so concurrent requests on several nodes may slightly exceed a quota.
+/// As this node has heard: several nodes at once may let in a few more.
 pub fn count(ctx: &Context, call: &Call, kind: Kind) -> usize {
     ctx.mirror.count_prefix(&store::prefix(call, kind))
 }
 
-/// Fails if the account has reached its quota for this kind.
-pub fn check_quota(ctx: &Context, call: &Call, kind: Kind) -> Result<(), AwsError> {
+/// An error where the account has as many as it may have.
+pub fn room_for(ctx: &Context, call: &Call, kind: Kind) -> Result<(), AwsError> {
     let (name, most) = quota(kind);
     if count(ctx, call, kind) < most { Ok(()) } else { Err(errors::quota(name, most)) }
 }

@@ -1,5 +1,5 @@
-//! SetSecurityTokenServicePreferences selects the token version of the global endpoint. This region has only one kind
-//! of token, so the preference is only stored and reported by GetAccountSummary.
+//! SetSecurityTokenServicePreferences: which tokens the global endpoint gives. This region has one kind, good everywhere
+//! in it; the preference is kept, and told by the account's summary.
 
 use crate::prelude::*;
 use breakwater_types::AccountId;
@@ -17,7 +17,7 @@ fn key(account: &AccountId) -> Vec<u8> {
     format!("control/sts-preferences/{account}").into_bytes()
 }
 
-/// The account's preferred token version, 1 or 2.
+/// 1 or 2.
 pub async fn token_version(ctx: &Context, call: &Call) -> Result<u32, AwsError> {
     Ok(ctx.find::<u32>(call, key(&call.principal.account)).await?.map_or(1, |found| found.record))
 }

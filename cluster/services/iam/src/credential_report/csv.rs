@@ -1,4 +1,4 @@
-//! Builds the credential report's CSV.
+//! The report's lines.
 
 use crate::last_use::{self, LastUsed};
 use crate::passwords::login::{self, Login};
@@ -14,15 +14,15 @@ const COLUMNS: &str = "user,arn,user_creation_time,password_enabled,password_las
     cert_1_last_rotated,cert_2_active,cert_2_last_rotated,additional_credentials_info";
 
 const NONE: &str = "N/A";
-/// The last use of a password that was never used.
+/// Of a password that nobody has signed in with.
 const UNUSED: &str = "no_information";
 
-/// Formats a time as in the report: `2026-11-23T20:15:00+00:00`.
+/// As reports write times: `2026-11-23T20:15:00+00:00`.
 fn time(unix_s: i64) -> String {
     shapes::time(unix_s).replace('Z', "+00:00")
 }
 
-/// The four password columns: enabled, last used, last changed and next rotation.
+/// A password's four columns: whether there is one, last used, last changed, next rotation.
 fn password(login: Option<&Login>, policy: Option<&PasswordPolicy>) -> [String; 4] {
     let none = || NONE.to_owned();
     let Some(login) = login else { return ["false".to_owned(), none(), none(), none()] };
@@ -49,7 +49,7 @@ fn certificate(certificate: Option<&SigningCertificate>) -> [String; 2] {
     }
 }
 
-/// The row of the root user, which has no access keys or certificates here.
+/// The account's root, whose keys and certificates don't exist here.
 fn root(account: &str, created_unix_s: i64, login: Option<&Login>) -> String {
     let mut cells = vec!["<root_account>".to_owned(), format!("arn:aws:iam::{account}:root"), time(created_unix_s)];
     let used = login.map_or_else(|| NONE.to_owned(), |login| login.used_unix_s.map_or_else(|| UNUSED.to_owned(), time));
@@ -60,7 +60,7 @@ fn root(account: &str, created_unix_s: i64, login: Option<&Login>) -> String {
     cells.join(",")
 }
 
-/// Quotes a cell that contains a comma or a quotation mark.
+/// Everything that IAM lets into names and paths needs no quotes here, but for a comma.
 fn quoted(cell: String) -> String {
     if cell.contains([',', '"']) { format!("\"{}\"", cell.replace('"', "\"\"")) } else { cell }
 }

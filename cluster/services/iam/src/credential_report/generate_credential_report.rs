@@ -1,6 +1,6 @@
 //! GenerateCredentialReport.
 
-use super::{PIECE_BYTES, Report, VALID_FOR_S, csv, key, piece_key};
+use super::{GOOD_FOR_S, PIECE_BYTES, Report, csv, key, piece_key};
 use crate::prelude::*;
 
 pub struct GenerateCredentialReport;
@@ -26,8 +26,8 @@ impl Operation for GenerateCredentialReport {
         let account = &call.principal.account;
         let now = ctx.now();
         let before = ctx.find::<Report>(call, key(account)).await?;
-        let age = before.as_ref().map(|report| now - report.record.generated_unix_s);
-        if age.is_some_and(|age| (0..VALID_FOR_S).contains(&age)) {
+        let age = before.as_ref().map(|report| now - report.record.made_unix_s);
+        if age.is_some_and(|age| (0..GOOD_FOR_S).contains(&age)) {
             return Ok(json!({"State": "COMPLETE"}));
         }
         let text = csv::report(ctx, call).await?;
@@ -35,7 +35,7 @@ impl Operation for GenerateCredentialReport {
         let count = u32::try_from(pieces.len()).map_err(AwsError::internal)?;
         let (response, _) = ctx
             .commit(call, || async {
-                let mut ops = vec![put(key(account), &Report { generated_unix_s: now, pieces: count })?];
+                let mut ops = vec![put(key(account), &Report { made_unix_s: now, pieces: count })?];
                 for (number, piece) in (0..count).zip(&pieces) {
                     ops.push(Op::put(piece_key(account, number), piece.to_vec()));
                 }

@@ -1,6 +1,6 @@
 //! GetCredentialReport.
 
-use super::{Report, VALID_FOR_S, key, piece_key};
+use super::{GOOD_FOR_S, Report, key, piece_key};
 use crate::prelude::*;
 
 pub struct GetCredentialReport;
@@ -31,8 +31,8 @@ impl Operation for GetCredentialReport {
         let Some(report) = ctx.find::<Report>(call, key(account)).await? else {
             return Err(AwsError::new("ReportNotPresent", 410, "No report is present; generate one first."));
         };
-        let Report { generated_unix_s, pieces } = report.record;
-        if ctx.now() - generated_unix_s >= VALID_FOR_S {
+        let Report { made_unix_s, pieces } = report.record;
+        if ctx.now() - made_unix_s >= GOOD_FOR_S {
             return Err(expired());
         }
         let mut content = Vec::new();
@@ -44,7 +44,7 @@ impl Operation for GetCredentialReport {
         Ok(json!({
             "Content": data_encoding::BASE64.encode(&content),
             "ReportFormat": "text/csv",
-            "GeneratedTime": shapes::time(generated_unix_s),
+            "GeneratedTime": shapes::time(made_unix_s),
         }))
     }
 }

@@ -1,5 +1,4 @@
-//! The credential report: a CSV file of all users and the state of their credentials, generated at most every four
-//! hours.
+//! The credential report: a CSV file of all users and the state of their credentials, made at most every four hours.
 
 mod csv;
 mod generate_credential_report;
@@ -11,14 +10,14 @@ pub use get_credential_report::GetCredentialReport;
 use super::prelude::*;
 use breakwater_types::AccountId;
 
-/// A report is returned, and not regenerated, for this long.
-const VALID_FOR_S: i64 = 4 * 3_600;
-/// A report is stored in pieces, because an entry of the control store holds at most 1 MiB.
+/// For so long a report is given out, and no other is made.
+const GOOD_FOR_S: i64 = 4 * 3_600;
+/// Pieces that a report is stored in: an entry of the control store holds no more than 1 MiB.
 const PIECE_BYTES: usize = 512 * 1024;
 
 #[derive(Serialize, Deserialize)]
 struct Report {
-    generated_unix_s: i64,
+    made_unix_s: i64,
     pieces: u32,
 }
 

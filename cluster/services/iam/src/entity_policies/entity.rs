@@ -1,34 +1,34 @@
-//! The entities that have policies: users, groups and roles.
+//! What has policies.
 
 use crate::prelude::*;
 use serde::de::DeserializeOwned;
 
-/// Describes one kind of entity for the generic policy operations.
+/// Names of the operations on one kind of entity, and where its policies are.
 pub trait Entity: Send + Sync + 'static {
     type Record: Serialize + DeserializeOwned + Send + Sync;
     const KIND: Kind;
-    /// Whether it can have a permissions boundary, which sets `iam:PermissionsBoundary`.
+    /// It may have a permissions boundary, which policies that delegate its administration ask for.
     const BOUNDED: bool = true;
-    /// The name member as error messages spell it, such as `userName`.
+    /// `userName`, as messages spell it.
     const AT: &'static str;
     /// Names and actions, in the order: put, get, delete, list inline; attach, detach, list attached.
     const OPERATIONS: [(&'static str, &'static str); 7];
-    /// The maximum total size of its inline policies, excluding whitespace.
+    /// The most characters of all its inline policies together, white space not counted.
     const INLINE_MAX: usize;
     const ATTACHED_QUOTA: &'static str;
-    /// Rejects changes to a service-linked role.
+    /// Refuses what only a service changes.
     fn protect(_record: &Self::Record) -> Result<(), AwsError> {
         Ok(())
     }
     fn policies(record: &Self::Record) -> &Policies;
     fn policies_mut(record: &mut Self::Record) -> &mut Policies;
-    /// The entity's name in the request.
+    /// The request's own name of it.
     fn name(names: &Names) -> Option<&str>;
-    /// The response member that names the entity, and its value.
+    /// How an answer names it.
     fn shape(record: &Self::Record) -> (&'static str, String);
 }
 
-/// The name of the user, group or role in a request.
+/// A request names a user or a group.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Names {
@@ -132,7 +132,7 @@ impl Entity for OfRole {
     }
 }
 
-/// Returns the entity's validated name.
+/// The name, checked.
 pub fn name<E: Entity>(names: &Names) -> Result<&str, AwsError> {
     check::name(E::name(names), E::AT, 128)
 }
@@ -141,7 +141,7 @@ pub fn no_such_inline<E: Entity>(policy: &str) -> AwsError {
     errors::missing(&format!("{} policy", word::<E>()), policy)
 }
 
-/// The kind as error messages spell it, such as `user`.
+/// `user`, as messages have it.
 pub fn word<E: Entity>() -> &'static str {
     E::AT.trim_end_matches("Name")
 }

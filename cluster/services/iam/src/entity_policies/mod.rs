@@ -1,4 +1,4 @@
-//! Inline and attached policies of users, groups and roles. Each operation is generic over the kind of entity.
+//! Policies of users, groups and roles: written into them, or attached. Each operation is written once, for all.
 
 mod attach;
 mod delete_inline;

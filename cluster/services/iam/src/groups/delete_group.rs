@@ -28,7 +28,7 @@ impl Operation for DeleteGroup {
         let name = check::name(request.group_name.as_deref(), "groupName", 128)?;
         ctx.change(call, || async {
             let group = ctx.named::<Group>(call, Kind::Group, name).await?;
-            // Adding a member also rewrites the group's record, so comparing its revision covers this read.
+            // Who joins changes the group's record too: its revision, compared, covers this.
             let members: Vec<String> = ctx.all(call, &store::member_prefix(&call.principal.account, name)).await?;
             let policies = &group.record.policies;
             let first = if !members.is_empty() {

@@ -36,14 +36,14 @@ impl Operation for GetGroup {
         let page = store::page(members, String::clone, request.marker.as_deref(), max);
         let mut users = Vec::new();
         for member in &page.items {
-            // Skip a user that was deleted concurrently.
+            // One that was removed meanwhile is a member no more.
             if let Some(user) = ctx.find::<User>(call, records::key(account, Kind::User, member)).await? {
                 users.push(user.record);
             }
         }
         let page = store::Page { items: users, marker: page.marker };
-        let mut response = page.into_json("Users", |user| shapes::user(account, &user, false));
-        response["Group"] = shapes::group(account, &group.record);
-        Ok(response)
+        let mut answer = page.into_json("Users", |user| shapes::user(account, &user, false));
+        answer["Group"] = shapes::group(account, &group.record);
+        Ok(answer)
     }
 }

@@ -1,4 +1,4 @@
-//! Groups and their members.
+//! Groups and who is in them.
 
 mod add_user_to_group;
 mod create_group;

@@ -1,8 +1,8 @@
-//! UpdateGroup: changes a group's name or path.
+//! UpdateGroup: another name or path.
 
 use crate::prelude::*;
 
-/// The most members of a group that is renamed. All are rewritten in one transaction of at most 1,024 steps.
+/// Of a group that gets another name: all of them are written in one transaction, which has at most 1,024 steps.
 const MEMBERS_MAX: usize = 250;
 
 pub struct UpdateGroup;
@@ -25,7 +25,7 @@ impl Operation for UpdateGroup {
     const PLANE: Plane = Plane::Control;
     const RESOURCE_TYPE: &'static str = "group";
 
-    /// The caller needs permission on both the old and the new ARN.
+    /// The group as it is, and as it will be.
     fn resources(ctx: &Context, call: &Call, request: &Request) -> Vec<Arn> {
         let name = Some(request.group_name.as_deref().unwrap_or_default());
         ctx.before_and_after(call, Kind::Group, name, request.new_path.as_deref(), request.new_group_name.as_deref())
@@ -52,7 +52,7 @@ impl Operation for UpdateGroup {
                 ops.push(found.delete());
             }
             if after.name != found.record.name {
-                // A concurrent change of membership also rewrites the group's record, so the transaction detects it.
+                // Who joins or leaves meanwhile changes the group's record too.
                 let members: Vec<String> = ctx.all(call, &store::member_prefix(account, name)).await?;
                 if members.len() > MEMBERS_MAX {
                     return Err(errors::quota("MembersOfRenamedGroup", MEMBERS_MAX));

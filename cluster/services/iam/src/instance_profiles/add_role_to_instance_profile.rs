@@ -27,7 +27,7 @@ impl Operation for AddRoleToInstanceProfile {
         vec![ctx.arn(call, Kind::InstanceProfile, Some(request.instance_profile_name.as_deref().unwrap_or_default()))]
     }
 
-    /// Giving a role to an instance requires `iam:PassRole`.
+    /// Who hands a role to code must be allowed to pass it on.
     fn further_grants(ctx: &Context, call: &Call, request: &Request) -> Vec<(&'static str, Arn)> {
         vec![("iam:PassRole", ctx.arn(call, Kind::Role, Some(request.role_name.as_deref().unwrap_or_default())))]
     }
@@ -45,7 +45,7 @@ impl Operation for AddRoleToInstanceProfile {
             profile.record.role = Some(role.record.name.clone());
             let account = &call.principal.account;
             let index = put(store::role_profile_key(account, &role.record.name, name), &profile.record.name)?;
-            // The role is rewritten too, so that a concurrent DeleteRole conflicts and retries.
+            // The role is written too, so that who deletes it meanwhile looks again.
             let ops = vec![profile.put()?, role.put()?, index];
             Ok(Change { compares: vec![profile.unchanged(), role.unchanged()], ops, response: json!({}) })
         })

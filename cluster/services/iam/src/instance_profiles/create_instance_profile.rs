@@ -47,7 +47,7 @@ impl Operation for CreateInstanceProfile {
         let mut tags = BTreeMap::new();
         check::tag(&mut tags, request.tags.as_deref().unwrap_or_default())?;
         let account = &call.principal.account;
-        check_quota(ctx, call, Kind::InstanceProfile)?;
+        room_for(ctx, call, Kind::InstanceProfile)?;
         ctx.change(call, || async {
             let profile = InstanceProfile {
                 name: name.to_owned(),

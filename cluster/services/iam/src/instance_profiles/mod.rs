@@ -1,4 +1,4 @@
-//! Instance profiles, which give a role to the code on an instance.
+//! Instance profiles: what hands a role to code on a host.
 
 mod add_role_to_instance_profile;
 mod create_instance_profile;
@@ -18,7 +18,7 @@ pub use remove_role_from_instance_profile::RemoveRoleFromInstanceProfile;
 
 use super::prelude::*;
 
-/// Describes profiles with their roles. A role that was deleted concurrently is omitted.
+/// Profiles with their roles, as answers have them. A role that is just being deleted is left out.
 async fn shapes_of(ctx: &Context, call: &Call, profiles: &[&InstanceProfile]) -> Result<Vec<Value>, AwsError> {
     let account = &call.principal.account;
     let mut all = Vec::new();
@@ -32,7 +32,7 @@ async fn shapes_of(ctx: &Context, call: &Call, profiles: &[&InstanceProfile]) ->
     Ok(all)
 }
 
-/// Builds one page of a list of profiles.
+/// A page of a list of them.
 async fn page_of(
     ctx: &Context,
     call: &Call,

@@ -1,4 +1,4 @@
-//! Fetches one document from a provider over TLS, with a size limit and without following redirects.
+//! One document from a provider's server, over TLS: bounded, and from nowhere else than asked.
 
 use http::header::{ACCEPT, HOST, USER_AGENT};
 use http::{Request, StatusCode, Uri};
@@ -13,13 +13,13 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// The reason that a fetch failed. The details are only logged.
+/// Why there is no document. The texts go to the log alone.
 #[derive(Debug)]
 pub enum Failed {
     Unreachable(String),
-    /// The server's certificate is not trusted.
+    /// Nobody whom we trust vouches for the server.
     Untrusted,
-    /// The response is invalid.
+    /// What it sent is of no use.
     Unusable(String),
 }
 
@@ -31,8 +31,8 @@ fn unreachable(what: impl std::fmt::Display) -> Failed {
     Failed::Unreachable(what.to_string())
 }
 
-/// Rejects link-local and similar addresses, so that a provider's URL cannot reach a metadata service.
-fn is_permitted(address: &SocketAddr) -> bool {
+/// Hosts of a link-local address, as metadata services, are no identity providers; nobody else may make us ask them.
+fn may_be_asked(address: &SocketAddr) -> bool {
     match address.ip().to_canonical() {
         IpAddr::V4(ip) => !ip.is_link_local() && !ip.is_multicast() && !ip.is_unspecified() && !ip.is_broadcast(),
         IpAddr::V6(ip) => !ip.is_unicast_link_local() && !ip.is_multicast() && !ip.is_unspecified(),
@@ -47,8 +47,8 @@ async fn connect(uri: &Uri, tls: &Arc<ClientConfig>) -> Result<TlsStream<TcpStre
     let host = host.strip_prefix('[').and_then(|h| h.strip_suffix(']')).unwrap_or(host);
     let name = ServerName::try_from(host.to_owned()).map_err(unusable)?;
     let addresses = tokio::net::lookup_host((host, uri.port_u16().unwrap_or(443))).await.map_err(unreachable)?;
-    let mut last = unreachable("the host has no permitted address");
-    for address in addresses.filter(is_permitted) {
+    let mut last = unreachable("no address that may be asked");
+    for address in addresses.filter(may_be_asked) {
         match TcpStream::connect(address).await {
             Ok(stream) => {
                 return TlsConnector::from(tls.clone()).connect(name, stream).await.map_err(|e| {
@@ -64,23 +64,23 @@ async fn connect(uri: &Uri, tls: &Arc<ClientConfig>) -> Result<TlsStream<TcpStre
     Err(last)
 }
 
-/// Aborts the connection's task when dropped.
-struct AbortOnDrop(tokio::task::JoinHandle<()>);
+/// Ends the connection with whoever waited for it.
+struct Driven(tokio::task::JoinHandle<()>);
 
-impl Drop for AbortOnDrop {
+impl Drop for Driven {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
-/// Fetches the document at this URL. A redirect is an error.
+/// The document at this URL. A redirect isn't followed: it is no document.
 pub async fn get(url: &str, tls: &Arc<ClientConfig>, bytes_max: usize) -> Result<Bytes, Failed> {
     let uri: Uri = url.parse().map_err(unusable)?;
     let stream = connect(&uri, tls).await?;
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(unreachable)?;
-    let _connection = AbortOnDrop(tokio::spawn(async move {
-        // A connection error also fails the request, which reports it.
+    let _driven = Driven(tokio::spawn(async move {
+        // What goes wrong there is told to who waits for the answer.
         let _ = connection.await;
     }));
     let authority = uri.authority().map(http::uri::Authority::as_str).unwrap_or_default();
@@ -99,8 +99,8 @@ pub async fn get(url: &str, tls: &Arc<ClientConfig>, bytes_max: usize) -> Result
     body.map(|body| body.to_bytes()).map_err(unusable)
 }
 
-/// Returns the last certificate of the server's chain.
-pub async fn last_certificate(url: &str, tls: &Arc<ClientConfig>) -> Result<CertificateDer<'static>, Failed> {
+/// The last certificate of the chain that the server shows.
+pub async fn highest(url: &str, tls: &Arc<ClientConfig>) -> Result<CertificateDer<'static>, Failed> {
     let uri: Uri = url.parse().map_err(unusable)?;
     let stream = connect(&uri, tls).await?;
     let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
@@ -110,7 +110,7 @@ pub async fn last_certificate(url: &str, tls: &Arc<ClientConfig>) -> Result<Cert
 #[cfg(test)]
 mod tests {
     #[test]
-    fn link_local_and_unspecified_addresses_are_rejected() {
+    fn link_local_and_no_addresses_are_not_asked() {
         for (address, may) in [
             ("127.0.0.1:443", true),
             ("10.0.0.7:443", true),
@@ -122,7 +122,7 @@ mod tests {
             ("0.0.0.0:443", false),
             ("224.0.0.1:443", false),
         ] {
-            assert_eq!(super::is_permitted(&address.parse().unwrap()), may, "{address}");
+            assert_eq!(super::may_be_asked(&address.parse().unwrap()), may, "{address}");
         }
     }
 }

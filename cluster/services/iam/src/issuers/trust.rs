@@ -1,5 +1,5 @@
-//! Verifies a provider's server certificate against this machine's certificate authorities or the provider's
-//! thumbprints.
+//! Who vouches for a provider's server: an authority that this machine trusts, or a certificate that the provider's
+//! thumbprints name.
 
 use super::https::Failed;
 use rustls::client::WebPkiServerVerifier;
@@ -11,7 +11,7 @@ use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootC
 use sha1::{Digest as _, Sha1};
 use std::sync::Arc;
 
-/// IAM's thumbprint: the SHA-1 of a certificate, in hexadecimal.
+/// As IAM has it: the SHA-1 of a certificate, in hexadecimal.
 pub fn thumbprint(certificate: &CertificateDer<'_>) -> String {
     Sha1::digest(certificate).iter().map(|b| format!("{b:02x}")).collect()
 }
@@ -19,7 +19,7 @@ pub fn thumbprint(certificate: &CertificateDer<'_>) -> String {
 #[derive(Debug)]
 pub struct Trust {
     provider: Arc<CryptoProvider>,
-    /// None if the machine has no trusted authorities.
+    /// None on a machine that trusts nobody.
     authorities: Option<Arc<WebPkiServerVerifier>>,
 }
 
@@ -29,7 +29,7 @@ impl Trust {
         let mut roots = RootCertStore::empty();
         let found = rustls_native_certs::load_native_certs();
         for e in &found.errors {
-            tracing::debug!(error = %e, "failed to load some of this machine's root certificates");
+            tracing::debug!(error = %e, "authorities that this machine trusts can't be read");
         }
         roots.add_parsable_certificates(found.certs);
         let authorities = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone()).build().ok();
@@ -42,9 +42,9 @@ impl Trust {
         Ok(Arc::new(config.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth()))
     }
 
-    /// A TLS configuration that also trusts the certificates with these thumbprints.
+    /// Also whom these thumbprints name.
     pub fn with(&self, thumbprints: &[String]) -> Result<Arc<ClientConfig>, Failed> {
-        let verifier = ProviderVerifier {
+        let verifier = Vouched {
             provider: self.provider.clone(),
             authorities: self.authorities.clone(),
             thumbprints: Some(thumbprints.to_vec()),
@@ -52,23 +52,23 @@ impl Trust {
         self.config(Arc::new(verifier)).map_err(|e| Failed::Unreachable(e.to_string()))
     }
 
-    /// A TLS configuration that accepts any certificate. Use it only to read the server's chain.
-    pub fn accept_any(&self) -> Result<Arc<ClientConfig>, Failed> {
-        let verifier = ProviderVerifier { provider: self.provider.clone(), authorities: None, thumbprints: None };
+    /// To see who is there: nothing that such a server says is believed.
+    pub fn in_anybody(&self) -> Result<Arc<ClientConfig>, Failed> {
+        let verifier = Vouched { provider: self.provider.clone(), authorities: None, thumbprints: None };
         self.config(Arc::new(verifier)).map_err(|e| Failed::Unreachable(e.to_string()))
     }
 }
 
 #[derive(Debug)]
-struct ProviderVerifier {
+struct Vouched {
     provider: Arc<CryptoProvider>,
     authorities: Option<Arc<WebPkiServerVerifier>>,
-    /// None accepts any certificate.
+    /// None where everybody will do.
     thumbprints: Option<Vec<String>>,
 }
 
-impl ProviderVerifier {
-    /// Verifies the chain against one of its own certificates that matches a thumbprint.
+impl Vouched {
+    /// By a certificate of the chain itself that a thumbprint names.
     fn by_thumbprint(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -90,8 +90,7 @@ impl ProviderVerifier {
         if !is_named(end_entity) {
             return Err(CertificateError::UnknownIssuer.into());
         }
-        // The thumbprint matches the server's own certificate. It needs no issuer, but its name and dates must be
-        // valid.
+        // The server's own certificate: nobody else has to vouch for it, but it has to be for this name and this time.
         rustls::client::verify_server_name(&ParsedCertificate::try_from(end_entity)?, name)?;
         let (_, parsed) = x509_parser::parse_x509_certificate(end_entity).map_err(|_| CertificateError::BadEncoding)?;
         let now = i64::try_from(now.as_secs()).map_err(|_| CertificateError::Expired)?;
@@ -103,7 +102,7 @@ impl ProviderVerifier {
     }
 }
 
-impl ServerCertVerifier for ProviderVerifier {
+impl ServerCertVerifier for Vouched {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,

@@ -1,4 +1,4 @@
-//! The entities that a report covers: the user or role itself, a group's members, or all that have a policy.
+//! Who uses what a report is about: the user or role itself, a group's members, everybody who has a policy.
 
 use crate::prelude::*;
 use crate::simulation::input::{self, Input, Source};
@@ -12,9 +12,9 @@ pub struct Entity {
     pub path: String,
 }
 
-/// The user, group, role or policy that a report is about.
+/// What a report is about.
 pub struct Subject {
-    /// The policies that grant its permissions.
+    /// Its permissions.
     pub policies: Vec<Arc<Policy>>,
     pub entities: Vec<Entity>,
 }

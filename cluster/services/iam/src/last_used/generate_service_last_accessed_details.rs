@@ -34,11 +34,11 @@ impl Operation for GenerateServiceLastAccessedDetails {
             None | Some("SERVICE_LEVEL") => false,
             Some("ACTION_LEVEL") => true,
             Some(other) => {
-                let rule = "Member must satisfy enum value set: [SERVICE_LEVEL, ACTION_LEVEL]";
-                return Err(check::constraint(other, "granularity", rule));
+                let words = "Member must satisfy enum value set: [SERVICE_LEVEL, ACTION_LEVEL]";
+                return Err(check::constraint(other, "granularity", words));
             }
         };
-        // Fail now if the subject does not exist.
+        // What isn't there has no report.
         entities::subject(ctx, call, arn).await?;
         let account = &call.principal.account;
         let job = Job {
@@ -46,7 +46,7 @@ impl Operation for GenerateServiceLastAccessedDetails {
             arn: arn.to_owned(),
             operations,
             created_unix_s: ctx.now(),
-            by: job::requester(call),
+            by: job::asker(call),
         };
         let (response, _) = ctx
             .commit(call, || async {

@@ -11,7 +11,7 @@ pub struct Request {
     access_key_id: Option<String>,
 }
 
-/// Finds the access key's user in the local mirror.
+/// Whose key it is, as this node has heard.
 fn owner(ctx: &Context, call: &Call, id: &str) -> Option<User> {
     let users = ctx.mirror.scan_prefix(&store::prefix(call, Kind::User));
     let mut users = users.iter().filter_map(|entry| records::read::<User>(&entry.value).ok());

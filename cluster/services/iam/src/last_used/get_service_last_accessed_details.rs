@@ -17,19 +17,19 @@ pub struct Request {
     marker: Option<String>,
 }
 
-/// The most recent use of a service, and the number of entities that used it.
+/// The last use by anybody, and by how many it was used.
 #[derive(Default)]
 struct Uses<'a> {
     last: Option<(&'a Entity, LastUsed)>,
     entities: usize,
-    /// The most recent use of each operation, by name.
+    /// By the operation's name.
     operations: BTreeMap<String, (&'a Entity, LastUsed)>,
 }
 
 impl<'a> Uses<'a> {
     fn add(&mut self, entity: &'a Entity, last: LastUsed) {
         self.entities += 1;
-        if self.last.as_ref().is_none_or(|(_, latest)| latest.unix_s < last.unix_s) {
+        if self.last.as_ref().is_none_or(|(_, known)| known.unix_s < last.unix_s) {
             self.last = Some((entity, last));
         }
     }
@@ -87,9 +87,9 @@ impl Operation for GetServiceLastAccessedDetails {
             let prefix = last_use::operations(&call.principal.account, &entity.id);
             for (name, last) in ctx.all_with_names::<LastUsed>(call, &prefix).await? {
                 let Some((_, operation)) = name.split_once('/').filter(|_| last.unix_s >= since) else { continue };
-                let latest = &mut uses.entry(last.service.clone()).or_default().operations;
-                if latest.get(operation).is_none_or(|(_, latest)| latest.unix_s < last.unix_s) {
-                    latest.insert(operation.to_owned(), (entity, last));
+                let known = &mut uses.entry(last.service.clone()).or_default().operations;
+                if known.get(operation).is_none_or(|(_, known)| known.unix_s < last.unix_s) {
+                    known.insert(operation.to_owned(), (entity, last));
                 }
             }
         }
@@ -98,11 +98,11 @@ impl Operation for GetServiceLastAccessedDetails {
             .map(|(space, name)| (space, uses.remove(space).unwrap_or_default().shape(space, name, job.operations)))
             .collect();
         let page = store::page(all, |(space, _)| (*space).to_owned(), request.marker.as_deref(), max);
-        let mut response = page.into_json("ServicesLastAccessed", |(_, shape)| shape);
-        if let (Value::Object(response), Value::Object(head)) = (&mut response, job::head(&job)) {
-            response.extend(head);
+        let mut answer = page.into_json("ServicesLastAccessed", |(_, shape)| shape);
+        if let (Value::Object(answer), Value::Object(head)) = (&mut answer, job::head(&job)) {
+            answer.extend(head);
         }
-        response["JobType"] = if job.operations { "ACTION_LEVEL" } else { "SERVICE_LEVEL" }.into();
-        Ok(response)
+        answer["JobType"] = if job.operations { "ACTION_LEVEL" } else { "SERVICE_LEVEL" }.into();
+        Ok(answer)
     }
 }

@@ -1,4 +1,4 @@
-//! GetServiceLastAccessedDetailsWithEntities: the entities that used a service, most recent first.
+//! GetServiceLastAccessedDetailsWithEntities: who used a service, the latest first.
 
 use super::{entities, job};
 use crate::last_use::{self, LastUsed};
@@ -48,20 +48,20 @@ impl Operation for GetServiceLastAccessedDetailsWithEntities {
             if let Some(last) = last {
                 shape["LastAuthenticated"] = shapes::time(last).into();
             }
-            // Sort the most recent use first, and entities that never used the service last.
+            // The latest first; who never used it comes last.
             let order = format!("{:020} {}", i64::MAX - last.unwrap_or(0), entity.arn);
             all.push((order, shape));
         }
         let page = store::page(all, |(order, _)| order.clone(), request.marker.as_deref(), max);
-        let mut response = page.into_json("EntityDetailsList", |(_, shape)| shape);
-        if let (Value::Object(response), Value::Object(head)) = (&mut response, job::head(&job)) {
-            response.extend(head);
+        let mut answer = page.into_json("EntityDetailsList", |(_, shape)| shape);
+        if let (Value::Object(answer), Value::Object(head)) = (&mut answer, job::head(&job)) {
+            answer.extend(head);
         }
-        Ok(response)
+        Ok(answer)
     }
 }
 
-/// Validates a service namespace such as `dynamodb`.
+/// As `dynamodb`.
 pub fn namespace(value: Option<&str>) -> Result<&str, AwsError> {
     let value = check::required(value, "serviceNamespace")?;
     let fits =

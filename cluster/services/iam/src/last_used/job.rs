@@ -1,4 +1,4 @@
-//! Last-accessed report jobs. Only the request is stored; the report is computed from current data when it is read.
+//! Reports of last uses: what was asked, kept under a job's id. A report is made when it is read, of what is known then.
 
 use crate::prelude::*;
 use breakwater_types::AccountId;
@@ -6,15 +6,15 @@ use breakwater_types::AccountId;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Job {
     pub id: String,
-    /// The ARN of the user, group, role or policy that the report is about.
+    /// Of the user, group, role or policy that it is about.
     pub arn: String,
     pub operations: bool,
     pub created_unix_s: i64,
-    /// The requester, which alone may read the report.
+    /// Who asked: nobody else may read it.
     pub by: String,
 }
 
-/// The number of jobs retained for each account. The oldest are deleted first.
+/// Kept for an account; the oldest go.
 pub const JOBS_MAX: usize = 200;
 
 pub fn prefix(account: &AccountId) -> Vec<u8> {
@@ -25,8 +25,8 @@ pub fn key(account: &AccountId, id: &str) -> Vec<u8> {
     [&prefix(account)[..], id.as_bytes()].concat()
 }
 
-/// The caller's ARN, or the role's for an assumed role.
-pub fn requester(call: &Call) -> String {
+/// The caller, or the role of her session.
+pub fn asker(call: &Call) -> String {
     let role = call.principal.session.as_ref().and_then(|session| session.role.as_ref());
     role.map_or_else(|| call.principal.arn.clone(), |(_, arn)| arn.clone())
 }
@@ -37,12 +37,12 @@ pub async fn find(ctx: &Context, call: &Call, id: Option<&str>) -> Result<Job, A
         return Err(check::constraint(id, "jobId", "Member must have length between 36 and 36, inclusive"));
     }
     let found = ctx.find::<Job>(call, key(&call.principal.account, id)).await?.map(|found| found.record);
-    found.filter(|job| job.by == requester(call)).ok_or_else(|| {
+    found.filter(|job| job.by == asker(call)).ok_or_else(|| {
         AwsError::new("NoSuchEntity", 404, format!("Cannot find Service Last Accessed Details for JobId {id}"))
     })
 }
 
-/// The job's status members, which both Get operations return.
+/// The members that both kinds of answers begin with.
 pub fn head(job: &Job) -> Value {
     let at = shapes::time(job.created_unix_s);
     json!({"JobStatus": "COMPLETED", "JobCreationDate": at, "JobCompletionDate": at})

@@ -16,7 +16,7 @@ pub struct Request {
 }
 
 const NAMESPACES_MAX: usize = 200;
-/// The number of services on one page.
+/// Services of one answer.
 const PAGE: usize = 100;
 
 fn shape(input: &Input) -> Option<Value> {
@@ -48,14 +48,14 @@ impl Operation for ListPoliciesGrantingServiceAccess {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let arn = check::required(request.arn.as_deref(), "arn")?;
-        let requested = request.service_namespaces.unwrap_or_default();
-        if requested.is_empty() || requested.len() > NAMESPACES_MAX {
-            let rule = "Member must have length between 1 and 200, inclusive";
-            return Err(check::constraint(&format!("[{} members]", requested.len()), "serviceNamespaces", rule));
+        let asked = request.service_namespaces.unwrap_or_default();
+        if asked.is_empty() || asked.len() > NAMESPACES_MAX {
+            let words = "Member must have length between 1 and 200, inclusive";
+            return Err(check::constraint(&format!("[{} members]", asked.len()), "serviceNamespaces", words));
         }
-        requested.iter().try_for_each(|space| namespace(Some(space)).map(|_| ()))?;
+        asked.iter().try_for_each(|space| namespace(Some(space)).map(|_| ()))?;
         let source = Source::find(ctx, call, arn).await?;
-        let spaces: BTreeSet<String> = requested.into_iter().map(|space| space.to_lowercase()).collect();
+        let spaces: BTreeSet<String> = asked.into_iter().map(|space| space.to_lowercase()).collect();
         let page = store::page(spaces.into_iter().collect(), String::clone, request.marker.as_deref(), Some(PAGE));
         Ok(page.into_json("PoliciesGrantingServiceAccess", |space| {
             let policies: Vec<Value> =

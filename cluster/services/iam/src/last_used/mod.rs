@@ -17,17 +17,17 @@ pub use list_policies_granting_service_access::ListPoliciesGrantingServiceAccess
 use super::prelude::*;
 use crate::last_use::{self, LastUsed};
 
-/// Older uses are not reported. This is AWS's tracking period.
+/// Older uses aren't told, as AWS's tracking period.
 const TRACKED_S: i64 = 400 * 86_400;
 
 impl Context {
-    /// The last use of an access key.
+    /// Of an access key.
     pub async fn key_last_used(&self, call: &Call, id: &str) -> Result<Option<LastUsed>, AwsError> {
         let found = self.find::<LastUsed>(call, last_use::access_key(&call.principal.account, id)).await?;
         Ok(found.map(|found| found.record))
     }
 
-    /// A user's or role's last use of each service.
+    /// Of a user or role: each service's last use.
     async fn services_last_used(&self, call: &Call, id: &str) -> Result<Vec<LastUsed>, AwsError> {
         let since = self.now() - TRACKED_S;
         let mut all: Vec<LastUsed> = self.all(call, &last_use::services(&call.principal.account, id)).await?;
@@ -35,7 +35,7 @@ impl Context {
         Ok(all)
     }
 
-    /// A role's `RoleLastUsed`, which is empty if the role was not used.
+    /// A role's `RoleLastUsed`: empty where it wasn't.
     pub async fn role_last_used(&self, call: &Call, id: &str) -> Result<Value, AwsError> {
         let last = self.services_last_used(call, id).await?.into_iter().max_by_key(|last| last.unix_s);
         Ok(match last {

@@ -1,7 +1,7 @@
 //! CreateVirtualMFADevice.
 
 use super::seed::Seed;
-use super::{device, qr_code};
+use super::{device, picture};
 use crate::prelude::*;
 use data_encoding::{BASE32_NOPAD, BASE64};
 use zeroize::Zeroizing;
@@ -52,7 +52,7 @@ impl Operation for CreateVirtualMfaDevice {
         let mut tags = BTreeMap::new();
         check::tag(&mut tags, request.tags.as_deref().unwrap_or_default())?;
         let account = &call.principal.account;
-        check_quota(ctx, call, Kind::Mfa)?;
+        room_for(ctx, call, Kind::Mfa)?;
         let bytes = device::new_seed();
         let text = Zeroizing::new(BASE32_NOPAD.encode(&*bytes));
         let device = MfaDevice {
@@ -83,7 +83,7 @@ impl Operation for CreateVirtualMfaDevice {
                 Ok(Change { compares: vec![Compare::Absent(key)], ops, response: json!({"VirtualMFADevice": shape}) })
             })
             .await?;
-        let picture = qr_code::qr_png(&Zeroizing::new(qr_code::address(name, account.as_str(), &text)))?;
+        let picture = picture::qr_png(&Zeroizing::new(picture::address(name, account.as_str(), &text)))?;
         let shape = &mut response["VirtualMFADevice"];
         shape["Base32StringSeed"] = BASE64.encode(text.as_bytes()).into();
         shape["QRCodePNG"] = BASE64.encode(&picture).into();

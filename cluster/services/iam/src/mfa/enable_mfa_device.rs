@@ -3,7 +3,7 @@
 use super::device;
 use crate::prelude::*;
 
-/// The maximum number of devices for one user.
+/// A user may have so many.
 const DEVICES_MAX: usize = 8;
 
 pub struct EnableMfaDevice;
@@ -57,7 +57,7 @@ impl Operation for EnableMfaDevice {
             device.record.user = Some(user.record.name.clone());
             device.record.enabled_unix_s = Some(now);
             let index = store::user_mfa_key(account, name, &device.record.name);
-            // The user is rewritten too, so that a concurrent DeleteUser or EnableMFADevice conflicts.
+            // The user is written too: whoever deletes her meanwhile, or enables another device, notices.
             let ops = vec![user.put()?, device.put()?, seed.put()?, put(index, &device.record.name)?];
             let compares = vec![user.unchanged(), device.unchanged(), seed.unchanged()];
             Ok(Change { compares, ops, response: json!({}) })

@@ -1,4 +1,4 @@
-//! The MFA devices that a user must present a code from when signing in.
+//! The devices that a user has to show a code of when she signs in.
 
 use super::device;
 use crate::prelude::*;
@@ -6,7 +6,7 @@ use breakwater_meta::{MetaClient, MetaError, RangeRequest};
 use breakwater_types::AccountId;
 use tokio::time::Instant;
 
-/// A read limit that is above the quota for one user.
+/// More than a user may have.
 const DEVICES_MAX: usize = 20;
 
 async fn read(meta: &MetaClient, account: &AccountId, user: &str, deadline: Instant) -> Result<Vec<String>, MetaError> {
@@ -24,7 +24,7 @@ async fn read(meta: &MetaClient, account: &AccountId, user: &str, deadline: Inst
     Ok(serials)
 }
 
-/// The serial numbers of a user's enabled devices. The root user has none. The reads are linearizable.
+/// Their serial numbers; the root user has none. Linearizable.
 pub async fn enabled(
     ctx: &Context,
     account: &AccountId,

@@ -30,11 +30,11 @@ impl Operation for GetMfaDevice {
         let serial = mfa::serial(request.serial_number.as_deref())?;
         let name = user_or_caller(call, request.user_name.as_deref(), 128)?;
         let device = device::device_of(ctx, call, name, serial).await?;
-        let mut response = json!({"SerialNumber": serial});
+        let mut answer = json!({"SerialNumber": serial});
         if let (Some(user), Some(enabled)) = (&device.record.user, device.record.enabled_unix_s) {
-            response["UserName"] = user.as_str().into();
-            response["EnableDate"] = shapes::time(enabled).into();
+            answer["UserName"] = user.as_str().into();
+            answer["EnableDate"] = shapes::time(enabled).into();
         }
-        Ok(response)
+        Ok(answer)
     }
 }

@@ -30,20 +30,20 @@ impl Operation for ListVirtualMfaDevices {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let max = check::max_items(request.max_items)?;
-        let expected = match request.assignment_status.as_deref() {
+        let wanted = match request.assignment_status.as_deref() {
             None | Some("Any") => None,
             Some("Assigned") => Some(true),
             Some("Unassigned") => Some(false),
             Some(other) => {
-                let rule = "Member must satisfy enum value set: [Assigned, Unassigned, Any]";
-                return Err(check::constraint(other, "assignmentStatus", rule));
+                let words = "Member must satisfy enum value set: [Assigned, Unassigned, Any]";
+                return Err(check::constraint(other, "assignmentStatus", words));
             }
         };
         let account = &call.principal.account;
         let mut devices: Vec<MfaDevice> = ctx.all(call, &store::prefix(call, Kind::Mfa)).await?;
-        devices.retain(|device| expected.is_none_or(|assigned| device.user.is_some() == assigned));
+        devices.retain(|device| wanted.is_none_or(|assigned| device.user.is_some() == assigned));
         let page = store::page(devices, |d| device::arn(account, d), request.marker.as_deref(), max);
-        let mut described = Vec::new();
+        let mut shown = Vec::new();
         for device in &page.items {
             let mut shape = json!({"SerialNumber": device::arn(account, device)});
             if let (Some(user), Some(enabled)) = (&device.user, device.enabled_unix_s) {
@@ -53,8 +53,8 @@ impl Operation for ListVirtualMfaDevices {
                     shape["User"] = shapes::user(account, &user.record, false);
                 }
             }
-            described.push(shape);
+            shown.push(shape);
         }
-        Ok(store::Page { items: described, marker: page.marker }.into_json("VirtualMFADevices", |shape| shape))
+        Ok(store::Page { items: shown, marker: page.marker }.into_json("VirtualMFADevices", |shape| shape))
     }
 }

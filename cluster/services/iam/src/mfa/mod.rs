@@ -1,4 +1,4 @@
-//! Virtual MFA devices: their TOTP seeds, which only control nodes read, and the verification of codes.
+//! Virtual MFA devices: TOTP seeds that control nodes alone read, and the codes that are asked of their users.
 
 mod create_virtual_mfa_device;
 mod deactivate_mfa_device;
@@ -9,7 +9,7 @@ mod enabled;
 mod get_mfa_device;
 mod list_mfa_devices;
 mod list_virtual_mfa_devices;
-mod qr_code;
+mod picture;
 mod resync_mfa_device;
 mod seed;
 mod totp;
@@ -24,6 +24,6 @@ pub use enabled::enabled;
 pub use get_mfa_device::GetMfaDevice;
 pub use list_mfa_devices::ListMfaDevices;
 pub use list_virtual_mfa_devices::ListVirtualMfaDevices;
-pub use qr_code::{address, qr_png};
+pub use picture::{address, qr_png};
 pub use resync_mfa_device::ResyncMfaDevice;
-pub use verify::{validate_code, verify};
+pub use verify::{given, verify};

@@ -1,27 +1,27 @@
-//! A device's seed and usage state. Each code is accepted once, and repeated failures lock the device.
+//! A device's seed, and what was done with it: a code counts once, and guessing ends soon.
 
 use super::totp;
 use serde::{Deserialize, Serialize};
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
-/// The seed's size: 64 characters of base32, as at AWS.
+/// Bytes of a seed: 64 signs of base32, as AWS makes them.
 pub const SEED_BYTES: usize = 40;
-/// The number of time steps before and after the device's current step in which a code is accepted.
+/// Steps before and after the device's own in which its code counts.
 const WINDOW: i64 = 1;
-/// The clock drift allowed when a device is enabled and when it is resynchronized, in steps.
+/// How far off a device's clock may be when it is enabled, and when it is synchronised again.
 const ENABLE_WINDOW: i64 = 20;
 const RESYNC_WINDOW: i64 = 2_880;
-/// After this many consecutive failures, each further one doubles the lockout.
-const FAILURES_MAX: u32 = 5;
-const LOCKOUT_S: i64 = 30;
-const LOCKOUT_MAX_S: i64 = 900;
+/// Wrong codes in a row before each further one costs a wait, which doubles.
+const WRONG_MAX: u32 = 5;
+const WAIT_S: i64 = 30;
+const WAIT_MAX_S: i64 = 900;
 
 #[derive(Serialize, Deserialize, Zeroize, ZeroizeOnDrop)]
 pub struct Seed {
     bytes: Vec<u8>,
     /// The newest step whose code was used.
     used: i64,
-    /// The number of steps by which the device's clock is ahead.
+    /// By how many steps the device's clock is ahead of ours.
     ahead: i64,
     wrong: u32,
     wrong_unix_s: i64,
@@ -36,17 +36,17 @@ impl Seed {
         totp::is_code(&self.bytes, step, code)
     }
 
-    /// Whether the device is locked out after too many failures.
-    pub fn is_locked_out(&self, now_unix_s: i64) -> bool {
-        let Some(over) = self.wrong.checked_sub(FAILURES_MAX) else { return false };
-        let wait_s = (LOCKOUT_S << over.min(10)).min(LOCKOUT_MAX_S);
-        // A negative age is not a lockout, so a clock that was set back cannot extend it.
+    /// Whether too many wrong codes came just now: none is looked at for a while.
+    pub fn is_shut(&self, now_unix_s: i64) -> bool {
+        let Some(over) = self.wrong.checked_sub(WRONG_MAX) else { return false };
+        let wait_s = (WAIT_S << over.min(10)).min(WAIT_MAX_S);
+        // A clock that was set back doesn't shut it for longer than that.
         (0..wait_s).contains(&(now_unix_s - self.wrong_unix_s))
     }
 
-    /// Whether the code is current and unused. Records the success or failure.
+    /// Whether this is the device's code, now and for the first time; either is noted.
     pub fn accept(&mut self, code: u32, now_unix_s: i64) -> bool {
-        if self.is_locked_out(now_unix_s) {
+        if self.is_shut(now_unix_s) {
             return false;
         }
         let middle = totp::step(now_unix_s) + self.ahead;
@@ -65,17 +65,17 @@ impl Seed {
         }
     }
 
-    /// Finds two consecutive codes within the window and records the device's clock drift.
+    /// Takes two codes that follow each other, and sets the device's clock by them.
     fn synchronise(&mut self, codes: [u32; 2], now_unix_s: i64, window: i64) -> bool {
         let now = totp::step(now_unix_s);
-        // Used steps are accepted again only if this node's clock was set back since.
+        // Codes that were used count again only where our clock was set back since.
         let free = |step: i64| step > self.used || self.used > now + window;
         let is_pair = |step: &i64| free(*step) && self.is_code(*step, codes[0]) && self.is_code(step + 1, codes[1]);
-        // Search the nearest steps first, since a distant pair may match by chance.
+        // The nearest first: pairs are equal by chance, if rarely.
         let nearest = (0..=window).flat_map(|off| [now - 1 - off, now - 1 + off]);
         let Some(step) = { nearest }.find(is_pair) else { return false };
         self.used = step + 1;
-        // The normal window already covers a drift of one step.
+        // A step off is what the window is for.
         let ahead = step + 1 - now;
         self.ahead = if ahead.abs() <= WINDOW { 0 } else { ahead };
         self.wrong = 0;
@@ -87,7 +87,7 @@ impl Seed {
     }
 
     pub fn resynchronise(&mut self, codes: [u32; 2], now_unix_s: i64) -> bool {
-        !self.is_locked_out(now_unix_s) && self.synchronise(codes, now_unix_s, RESYNC_WINDOW)
+        !self.is_shut(now_unix_s) && self.synchronise(codes, now_unix_s, RESYNC_WINDOW)
     }
 }
 
@@ -127,12 +127,12 @@ mod tests {
     }
 
     #[test]
-    fn clock_drift_is_tracked() {
+    fn a_device_that_is_late_is_followed() {
         let mut seed = seed();
         assert!(seed.enable([code(-11), code(-10)], NOW));
         assert!(!seed.accept(code(0), NOW));
         assert!(seed.accept(code(-9), NOW));
-        // Only a resynchronization finds a drift of an hour.
+        // An hour off: only a synchronisation finds it.
         assert!(!seed.accept(code(120), NOW));
         assert!(seed.resynchronise([code(120), code(121)], NOW));
         assert!(!seed.resynchronise([code(120), code(121)], NOW), "they were used");
@@ -140,20 +140,20 @@ mod tests {
     }
 
     #[test]
-    fn repeated_failures_lock_the_device_temporarily() {
+    fn guessing_ends_soon_and_not_for_good() {
         let mut seed = seed();
         assert!(seed.enable([code(-1), code(0)], NOW));
         let wrong = (0..).find(|guess| ![code(-1), code(0), code(1), code(2)].contains(guess)).unwrap();
-        for _ in 0..FAILURES_MAX {
-            assert!(!seed.is_locked_out(NOW));
+        for _ in 0..WRONG_MAX {
+            assert!(!seed.is_shut(NOW));
             assert!(!seed.accept(wrong, NOW));
         }
-        assert!(seed.is_locked_out(NOW) && !seed.accept(code(1), NOW));
-        let later = NOW + LOCKOUT_S;
-        assert!(!seed.is_locked_out(later) && seed.accept(code(2), later));
-        assert!(!seed.is_locked_out(NOW), "a correct code ends the lockout");
+        assert!(seed.is_shut(NOW) && !seed.accept(code(1), NOW));
+        let later = NOW + WAIT_S;
+        assert!(!seed.is_shut(later) && seed.accept(code(2), later));
+        assert!(!seed.is_shut(NOW), "the right one ends it");
         seed.wrong = u32::MAX;
-        assert!(!seed.is_locked_out(seed.wrong_unix_s + LOCKOUT_MAX_S));
+        assert!(!seed.is_shut(seed.wrong_unix_s + WAIT_MAX_S));
     }
 
     #[test]

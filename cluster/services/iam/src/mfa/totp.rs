@@ -1,16 +1,16 @@
-//! Time-based one-time passwords (RFC 6238) as authenticator apps use them: HMAC-SHA1, 30 seconds, six digits.
+//! Time-based one-time passwords, RFC 6238, as authenticator apps make them: HMAC-SHA1, 30 seconds, six digits.
 
 use totp_rs::{Algorithm, Builder, Totp};
 
 const STEP_S: i64 = 30;
 
-/// The time step that contains `unix_s`.
+/// The step that a moment is in.
 pub fn step(unix_s: i64) -> i64 {
     unix_s.div_euclid(STEP_S)
 }
 
-/// The code generator for a seed, or None if the seed is shorter than the RFC allows. It counts time in steps and
-/// allows no skew: [`super::seed::Seed`] applies the window and tracks used codes.
+/// What makes a seed's codes; none for a seed that is shorter than the RFC allows. Its time is counted in steps, and it has
+/// no window: [`super::seed::Seed`] has one, and knows which codes were used.
 pub fn generator(seed: &[u8]) -> Option<Totp> {
     let builder = Builder::new().with_algorithm(Algorithm::SHA1).with_digits(6).with_step_duration(1).with_skew(0);
     builder.with_secret(seed).build().ok()
@@ -22,7 +22,7 @@ pub fn is_code(seed: &[u8], step: i64, code: u32) -> bool {
     totp.check(&format!("{code:06}"), step).is_some()
 }
 
-/// Parses exactly six digits.
+/// Six digits.
 pub fn parse(code: &str) -> Option<u32> {
     (code.len() == 6 && code.bytes().all(|b| b.is_ascii_digit())).then(|| code.parse().ok()).flatten()
 }
@@ -35,7 +35,7 @@ mod tests {
     #[test]
     fn codes_are_the_rfcs() {
         let seed = b"12345678901234567890";
-        for (unix_s, expected) in [
+        for (unix_s, wanted) in [
             (59, 287_082),
             (1_111_111_109, 81_804),
             (1_111_111_111, 50_471),
@@ -43,7 +43,7 @@ mod tests {
             (2_000_000_000, 279_037),
             (20_000_000_000, 353_130),
         ] {
-            let steps = (-1..=1).map(|off| is_code(seed, step(unix_s) + off, expected));
+            let steps = (-1..=1).map(|off| is_code(seed, step(unix_s) + off, wanted));
             assert_eq!(steps.collect::<Vec<_>>(), [false, true, false], "{unix_s}");
         }
     }

@@ -1,4 +1,4 @@
-//! Verifies the MFA code in a request for temporary credentials.
+//! The code that comes with a request for temporary credentials.
 
 use super::device::{code, device_of, seed};
 use crate::prelude::*;
@@ -8,8 +8,8 @@ fn failed(message: &'static str) -> AwsError {
     AwsError::new("AccessDenied", 403, message)
 }
 
-/// Checks that serial number and code are both well-formed or both absent.
-pub fn validate_code(serial: Option<&str>, token: Option<&str>) -> Result<(), AwsError> {
+/// Checked as they are spelt: both or neither.
+pub fn given(serial: Option<&str>, token: Option<&str>) -> Result<(), AwsError> {
     match (serial, token) {
         (None, None) => Ok(()),
         (Some(serial), Some(token)) => {
@@ -22,15 +22,15 @@ pub fn validate_code(serial: Option<&str>, token: Option<&str>) -> Result<(), Aw
     }
 }
 
-/// Returns the time of the MFA authentication, or None if the request has no code. A code is accepted once across all
-/// nodes.
+/// When the caller has proven that she holds the device; none where she doesn't say so. A code counts once, on whatever
+/// node it is used.
 pub async fn verify(
     ctx: &Context,
     call: &Call,
     serial: Option<&str>,
     token: Option<&str>,
 ) -> Result<Option<i64>, AwsError> {
-    validate_code(serial, token)?;
+    given(serial, token)?;
     let (Some(serial), Some(_)) = (serial, token) else { return Ok(None) };
     let code = code(token, "tokenCode")?;
     let unknown = || {
@@ -40,22 +40,18 @@ pub async fn verify(
         )
     };
     let Identity::User(user) = &call.principal.identity else { return Err(unknown()) };
-    let (is_valid, _) = ctx
-        .commit_side_effect(call, || async {
+    let (right, _) = ctx
+        .note(call, || async {
             let device = device_of(ctx, call, user, serial).await.map_err(|e| match &*e.code {
                 "NoSuchEntity" => unknown(),
                 _ => e,
             })?;
             let mut seed = seed(ctx, call, &device.record).await?;
-            let is_valid = seed.record.accept(code, ctx.now());
-            Ok(Change {
-                compares: vec![device.unchanged(), seed.unchanged()],
-                ops: vec![seed.put()?],
-                response: is_valid,
-            })
+            let right = seed.record.accept(code, ctx.now());
+            Ok(Change { compares: vec![device.unchanged(), seed.unchanged()], ops: vec![seed.put()?], response: right })
         })
         .await?;
-    if is_valid {
+    if right {
         return Ok(Some(ctx.now()));
     }
     Err(failed("MultiFactorAuthentication failed with invalid MFA one time pass code."))

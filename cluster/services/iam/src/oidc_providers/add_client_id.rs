@@ -31,7 +31,7 @@ impl Operation for AddClientId {
         ctx.change(call, || async {
             let mut provider = super::find(ctx, call, request.arn.as_deref()).await?;
             let ids = &mut provider.record.client_ids;
-            if ids.iter().any(|existing| existing == id) {
+            if ids.iter().any(|known| known == id) {
                 // Adding it again changes nothing.
                 return Ok(Change { compares: vec![provider.unchanged()], ops: vec![], response: json!({}) });
             }

@@ -54,7 +54,7 @@ impl Operation for CreateOidcProvider {
         let mut client_ids: Vec<String> = Vec::new();
         for id in request.client_ids.as_deref().unwrap_or_default() {
             let id = super::client_id(Some(id), "clientIDList")?;
-            if !client_ids.iter().any(|existing| existing == id) {
+            if !client_ids.iter().any(|known| known == id) {
                 client_ids.push(id.to_owned());
             }
         }
@@ -65,9 +65,9 @@ impl Operation for CreateOidcProvider {
         let mut thumbprints = super::thumbprints(given)?;
         let mut tags = BTreeMap::new();
         check::tag(&mut tags, request.tags.as_deref().unwrap_or_default())?;
-        check_quota(ctx, call, Kind::OidcProvider)?;
+        room_for(ctx, call, Kind::OidcProvider)?;
         if thumbprints.is_empty() {
-            // Like AWS, use the thumbprint of the last certificate in the server's chain.
+            // As AWS: that of the highest certificate which the server shows.
             thumbprints = vec![ctx.issuers.thumbprint(url, call.deadline).await?];
         }
         let key = records::key(&call.principal.account, Kind::OidcProvider, url);

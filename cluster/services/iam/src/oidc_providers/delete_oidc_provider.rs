@@ -24,7 +24,7 @@ impl Operation for DeleteOidcProvider {
         vec![Arn::raw(request.arn.clone().unwrap_or_default())]
     }
 
-    /// Roles that trust the provider remain, but it can no longer be used. Deleting a missing provider succeeds.
+    /// Roles that trust it stay, and then trust nobody by it. One that isn't there is as good as deleted.
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         ctx.change(call, || async {
             match super::find(ctx, call, request.arn.as_deref()).await {

@@ -26,15 +26,15 @@ impl Operation for GetOidcProvider {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let provider = super::find(ctx, call, request.arn.as_deref()).await?.record;
-        let mut response = json!({
+        let mut answer = json!({
             "Url": provider.url,
             "ClientIDList": provider.client_ids,
             "ThumbprintList": provider.thumbprints,
             "CreateDate": shapes::time(provider.created_unix_s),
         });
         if !provider.tags.is_empty() {
-            response["Tags"] = shapes::tags(&provider.tags);
+            answer["Tags"] = shapes::tags(&provider.tags);
         }
-        Ok(response)
+        Ok(answer)
     }
 }

@@ -1,4 +1,4 @@
-//! OpenID Connect providers, whose tokens AssumeRoleWithWebIdentity accepts.
+//! OpenID Connect providers: whose tokens AssumeRoleWithWebIdentity believes.
 
 mod add_client_id;
 mod create_oidc_provider;
@@ -19,13 +19,13 @@ pub use update_thumbprint::UpdateThumbprint;
 use super::prelude::*;
 use super::store::Versioned;
 
-/// AWS's limits.
+/// AWS's bounds.
 const CLIENT_IDS_MAX: usize = 100;
 const THUMBPRINTS_MAX: usize = 5;
 const URL_CHARACTERS_MAX: usize = 255;
 
-/// Validates `https://host/path` and returns it without the scheme, as used in ARNs and condition keys. Unlike at AWS,
-/// a port is allowed, because providers in a private region often have one.
+/// `https://host/path` without its scheme, which the ARN and the condition keys leave out. Unlike AWS's, it may have a
+/// port: providers of a private region do.
 fn url(value: Option<&str>) -> Result<&str, AwsError> {
     let value = check::required(value, "url")?;
     if value.is_empty() || value.chars().count() > URL_CHARACTERS_MAX {
@@ -34,11 +34,11 @@ fn url(value: Option<&str>) -> Result<&str, AwsError> {
     let wrong = || errors::invalid_input(format!("Invalid Open ID Connect Provider URL: {value}"));
     let rest = value.strip_prefix("https://").ok_or_else(wrong)?;
     let rest = rest.strip_suffix('/').unwrap_or(rest);
-    let is_allowed = |b: u8| b.is_ascii_alphanumeric() || b"-._~/:[]+%".contains(&b);
+    let is_sign = |b: u8| b.is_ascii_alphanumeric() || b"-._~/:[]+%".contains(&b);
     let authority = rest.split('/').next().unwrap_or_default();
     let uri: Result<http::Uri, _> = value.parse();
     let fits = !authority.is_empty()
-        && rest.bytes().all(is_allowed)
+        && rest.bytes().all(is_sign)
         && !rest[authority.len()..].contains([':', '[', ']'])
         && uri.is_ok_and(|uri| uri.host().is_some_and(|host| !host.is_empty()));
     if fits { Ok(rest) } else { Err(wrong()) }
@@ -52,7 +52,7 @@ fn client_id<'a>(value: Option<&'a str>, at: &str) -> Result<&'a str, AwsError> 
     }
 }
 
-/// Validates thumbprints, and returns them in lowercase without duplicates.
+/// In lower case, each once.
 fn thumbprints(values: &[String]) -> Result<Vec<String>, AwsError> {
     if values.len() > THUMBPRINTS_MAX {
         return Err(errors::invalid_input("Thumbprint list must contain fewer than 5 entries."));
@@ -60,8 +60,8 @@ fn thumbprints(values: &[String]) -> Result<Vec<String>, AwsError> {
     let mut all: Vec<String> = Vec::new();
     for value in values {
         if value.len() != 40 || !value.bytes().all(|b| b.is_ascii_hexdigit()) {
-            let rule = "Member must have length greater than or equal to 40";
-            return Err(check::constraint(value, "thumbprintList", rule));
+            let words = "Member must have length greater than or equal to 40";
+            return Err(check::constraint(value, "thumbprintList", words));
         }
         let value = value.to_lowercase();
         if !all.contains(&value) {

@@ -26,12 +26,12 @@ impl Operation for RemoveClientId {
         vec![Arn::raw(request.arn.clone().unwrap_or_default())]
     }
 
-    /// Removing a missing client id succeeds.
+    /// Removing one that isn't there changes nothing.
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let id = super::client_id(request.client_id.as_deref(), "clientID")?;
         ctx.change(call, || async {
             let mut provider = super::find(ctx, call, request.arn.as_deref()).await?;
-            provider.record.client_ids.retain(|existing| existing != id);
+            provider.record.client_ids.retain(|known| known != id);
             Ok(Change { compares: vec![provider.unchanged()], ops: vec![provider.put()?], response: json!({}) })
         })
         .await

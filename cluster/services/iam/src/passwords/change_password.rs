@@ -1,7 +1,7 @@
-//! ChangePassword: changes the calling user's own password.
+//! ChangePassword: of the user who calls.
 
-use super::guesses::{self, Attempt, Counter};
-use super::{hash, login, policy, validate_password};
+use super::guesses::{self, Attempt, Place};
+use super::{given, hash, login, policy};
 use crate::prelude::*;
 use breakwater_aws::{Identity, ResourcePolicy};
 use breakwater_types::formats::TRAILS;
@@ -30,7 +30,7 @@ impl Operation for ChangePassword {
     const RESOURCE_TYPE: &'static str = "user";
 
     fn resource_policy(ctx: &Context, call: &Call, _request: &Request) -> Option<ResourcePolicy> {
-        policy::self_service_policy(ctx, call)
+        policy::lets_change(ctx, call)
     }
 
     fn resources(ctx: &Context, call: &Call, _request: &Request) -> Vec<Arn> {
@@ -42,37 +42,37 @@ impl Operation for ChangePassword {
         let Identity::User(name) = &call.principal.identity else {
             return Err(AwsError::new("InvalidUserType", 400, "Only IAM Users can change their own password"));
         };
-        let old = validate_password(request.old_password.as_deref(), "oldPassword")?;
-        let new = validate_password(request.new_password.as_deref(), "newPassword")?;
+        let old = given(request.old_password.as_deref(), "oldPassword")?;
+        let new = given(request.new_password.as_deref(), "newPassword")?;
         let (_, login) = login::of(ctx, call, name).await?;
         let login = login.record;
-        let counter = Counter::of_user(&call.principal.account, &login.user_id);
-        // Count the attempt, so that the holder of an access key cannot use this to guess the user's password.
-        let attempt = guesses::count(&ctx.meta, &counter, ctx.now(), call.deadline).await;
+        let place = Place::known(&call.principal.account, &login.user_id);
+        // Who holds a user's access key must not find out her password by this.
+        let attempt = guesses::count(&ctx.meta, &place, ctx.now(), call.deadline).await;
         let Attempt::Counted { before } = attempt.map_err(unreachable)? else {
             return Err(AwsError::new(
                 "EntityTemporarilyUnmodifiable",
                 409,
-                "The password can't be changed now: there were too many failed attempts. Try again later.",
+                "The password can't be changed for now: there were too many attempts with a wrong one.",
             ));
         };
         match hash::is_one_of(old, vec![login.hash.clone()]).await {
             Ok(true) => {}
             Ok(false) => return Err(AwsError::new("AccessDenied", 403, "The old password was incorrect.")),
             Err(e) => {
-                // The password was not checked, because the node is hashing too many others.
-                guesses::undo(&ctx.meta, &counter, before, call.deadline).await.map_err(unreachable)?;
+                // Nothing was looked at: too many others' passwords are.
+                guesses::take_back(&ctx.meta, &place, before, call.deadline).await.map_err(unreachable)?;
                 return Err(e);
             }
         }
-        guesses::reset(&ctx.meta, &counter, call.deadline).await.map_err(unreachable)?;
+        guesses::forget(&ctx.meta, &place, call.deadline).await.map_err(unreachable)?;
         let policy = policy::of(ctx, call).await?;
         policy::check(policy.as_ref(), &new)?;
-        policy::check_reuse(policy.as_ref(), &login, &new).await?;
+        policy::is_new(policy.as_ref(), &login, &new).await?;
         let hash = hash::hash(new).await?;
         let planned = || async {
             let (user, mut now) = login::of(ctx, call, name).await?;
-            // The password was changed concurrently, so the old one is no longer valid.
+            // Another password came in between: the old one isn't right any more.
             if now.record.generation != login.generation {
                 return Err(errors::conflict());
             }

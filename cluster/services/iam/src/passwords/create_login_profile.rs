@@ -1,7 +1,7 @@
 //! CreateLoginProfile.
 
 use super::login::{self, Login};
-use super::{hash, policy, validate_password};
+use super::{given, hash, policy};
 use crate::prelude::*;
 use breakwater_types::formats::TRAILS;
 
@@ -33,7 +33,7 @@ impl Operation for CreateLoginProfile {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         ctx.needs_format(TRAILS)?;
         let name = user_or_caller(call, request.user_name.as_deref(), 64)?;
-        let password = validate_password(request.password.as_deref(), "password")?;
+        let password = given(request.password.as_deref(), "password")?;
         ctx.named::<User>(call, Kind::User, name).await?;
         policy::check(policy::of(ctx, call).await?.as_ref(), &password)?;
         let hash = hash::hash(password).await?;

@@ -1,4 +1,4 @@
-//! DeleteAccountPasswordPolicy: restores AWS's default policy.
+//! DeleteAccountPasswordPolicy: AWS's default holds again.
 
 use super::policy::{self, PasswordPolicy};
 use crate::prelude::*;

@@ -20,7 +20,7 @@ impl Operation for GetAccountPasswordPolicy {
     const RESOURCE_TYPE: &'static str = "*";
 
     fn resource_policy(ctx: &Context, call: &Call, _request: &Request) -> Option<ResourcePolicy> {
-        policy::self_service_policy(ctx, call)
+        policy::lets_change(ctx, call)
     }
 
     fn resources(_ctx: &Context, _call: &Call, _request: &Request) -> Vec<Arn> {

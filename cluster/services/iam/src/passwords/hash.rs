@@ -1,6 +1,6 @@
-//! Password hashing with Argon2id. Each record stores its cost, so that the default can be raised later.
+//! What is stored of a password: Argon2id, whose cost stands in the record, so that it can be raised later.
 //!
-//! Hashing is deliberately slow, so it runs on blocking threads, with limited concurrency and a bounded queue.
+//! Hashing is made to be slow: it runs off the threads that serve requests, a few at a time, and so many may wait.
 
 use argon2::{Algorithm, Argon2, Params, Version};
 use breakwater_aws::AwsError;
@@ -14,19 +14,19 @@ use zeroize::Zeroizing;
 const MEMORY_KIB: u32 = 19 * 1_024;
 const PASSES: u32 = 2;
 const LANES: u32 = 1;
-/// Limits on the cost in a stored record, so that a damaged one cannot exhaust memory.
+/// Of a record that was read; a damaged one must not take all memory.
 const MEMORY_KIB_MAX: u32 = 256 * 1_024;
 const PASSES_MAX: u32 = 16;
 
 const SALT_BYTES: usize = 16;
 const TAG_BYTES: usize = 32;
 
-/// The number of passwords that one process hashes concurrently.
-const CONCURRENCY_MAX: usize = 2;
-/// The length of the queue. Further requests are throttled.
+/// Passwords that one process hashes at once.
+const TOGETHER_MAX: usize = 2;
+/// Those that wait for it; more are told to try again.
 const WAITING_MAX: usize = 64;
 
-static HASHING: Semaphore = Semaphore::const_new(CONCURRENCY_MAX);
+static TOGETHER: Semaphore = Semaphore::const_new(TOGETHER_MAX);
 static WAITING: AtomicUsize = AtomicUsize::new(0);
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,7 +47,7 @@ impl std::fmt::Debug for Hash {
 impl Hash {
     fn tag_of(&self, password: &str) -> Result<[u8; TAG_BYTES], String> {
         if self.memory_kib > MEMORY_KIB_MAX || self.passes > PASSES_MAX || self.lanes > PASSES_MAX {
-            return Err("the password hash's cost is out of bounds".to_owned());
+            return Err("its cost is out of bounds".to_owned());
         }
         let params =
             Params::new(self.memory_kib, self.passes, self.lanes, Some(TAG_BYTES)).map_err(|e| e.to_string())?;
@@ -57,43 +57,41 @@ impl Hash {
         Ok(tag)
     }
 
-    fn matches(&self, password: &str) -> Result<bool, String> {
+    fn is_of(&self, password: &str) -> Result<bool, String> {
         Ok(self.tag_of(password)?.ct_eq(&self.tag).into())
     }
 
-    /// A hash that matches no password, so that checking an unknown user takes the usual time.
+    /// That of no password, at the usual cost: what is compared where there is nobody to compare with.
     pub fn decoy() -> Hash {
         Hash { memory_kib: MEMORY_KIB, passes: PASSES, lanes: LANES, salt: [0; SALT_BYTES], tag: [0; TAG_BYTES] }
     }
 }
 
-/// A slot in the hashing queue.
-struct QueueSlot;
+/// One place among those that wait.
+struct Place;
 
-impl QueueSlot {
-    fn take() -> Option<QueueSlot> {
+impl Place {
+    fn take() -> Option<Place> {
         if WAITING.fetch_add(1, Ordering::Relaxed) >= WAITING_MAX {
             WAITING.fetch_sub(1, Ordering::Relaxed);
             return None;
         }
-        Some(QueueSlot)
+        Some(Place)
     }
 }
 
-impl Drop for QueueSlot {
+impl Drop for Place {
     fn drop(&mut self) {
         WAITING.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-async fn run_blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, String> + Send + 'static,
-) -> Result<T, AwsError> {
-    let slot = QueueSlot::take().ok_or_else(AwsError::throttling)?;
-    let permit = HASHING.acquire().await.map_err(AwsError::internal)?;
-    drop(slot);
+async fn apart<T: Send + 'static>(work: impl FnOnce() -> Result<T, String> + Send + 'static) -> Result<T, AwsError> {
+    let place = Place::take().ok_or_else(AwsError::throttling)?;
+    let permit = TOGETHER.acquire().await.map_err(AwsError::internal)?;
+    drop(place);
     let done = tokio::task::spawn_blocking(move || {
-        // The permit is held until the work ends, even if the caller has gone.
+        // Given back when the work is done, also where nobody waits for it any more.
         let _permit = permit;
         work()
     });
@@ -101,7 +99,7 @@ async fn run_blocking<T: Send + 'static>(
 }
 
 pub async fn hash(password: Zeroizing<String>) -> Result<Hash, AwsError> {
-    run_blocking(move || {
+    apart(move || {
         let mut hash = Hash { salt: rand::random(), ..Hash::decoy() };
         hash.tag = hash.tag_of(&password)?;
         Ok(hash)
@@ -109,12 +107,12 @@ pub async fn hash(password: Zeroizing<String>) -> Result<Hash, AwsError> {
     .await
 }
 
-/// Whether the password matches any of the hashes.
+/// Whether this is the password of any of these.
 pub async fn is_one_of(password: Zeroizing<String>, hashes: Vec<Hash>) -> Result<bool, AwsError> {
-    run_blocking(move || {
+    apart(move || {
         let mut found = false;
         for hash in hashes {
-            found |= hash.matches(&password)?;
+            found |= hash.is_of(&password)?;
         }
         Ok(found)
     })
@@ -130,7 +128,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_hash_matches_only_its_password() {
+    async fn a_password_is_its_own_hashs_and_no_others() {
         let (a, b) = (hash(text("right")).await.unwrap(), hash(text("right")).await.unwrap());
         assert_ne!(a, b, "each has its own salt");
         assert!(is_one_of(text("right"), vec![a.clone()]).await.unwrap());
@@ -148,7 +146,7 @@ mod tests {
             Hash { memory_kib: 0, ..Hash::decoy() },
             Hash { lanes: 0, ..Hash::decoy() },
         ] {
-            assert!(bad.matches("x").is_err());
+            assert!(bad.is_of("x").is_err());
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The login profile of a user or of the root user. Only control nodes may read it.
+//! What is kept of a user's password, or of the root user's, where only control nodes read.
 
 use super::hash::Hash;
 use super::policy::PasswordPolicy;
@@ -6,30 +6,30 @@ use crate::prelude::*;
 use crate::store::Versioned;
 use breakwater_types::AccountId;
 
-/// The number of previous passwords retained, which is the most that a policy can require.
-pub const HISTORY_MAX: usize = 24;
+/// Former passwords that are remembered: as many as a policy may ask for.
+pub const BEFORE_MAX: usize = 24;
 
-/// The number of signed-out sessions that are tracked individually.
+/// Sessions that were ended before their time and are remembered one by one.
 const SIGNED_OUT_MAX: usize = 50;
 
-/// Replaces the user id in the key of the root user's record.
+/// The root user's, under its account, instead of a user's id.
 pub const ROOT: &str = "root";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Login {
     pub user_id: String,
     pub created_unix_s: i64,
-    /// When the password was last changed.
+    /// When the password became what it is.
     pub changed_unix_s: i64,
     pub reset_required: bool,
-    /// When the password was last used to sign in.
+    /// When somebody signed in with it last.
     pub used_unix_s: Option<i64>,
     pub hash: Hash,
-    /// The hashes of previous passwords, newest last.
-    pub history: Vec<Hash>,
-    /// Changes with each password, which invalidates the sessions that began with an earlier one.
+    /// Of former passwords, the newest last.
+    pub before: Vec<Hash>,
+    /// Another one with each password: sessions that were begun with a former one end by it.
     pub generation: u64,
-    /// The ids of signed-out sessions, each with its expiry in Unix seconds.
+    /// Sessions whose user signed out, by id, with when they end anyway (seconds since 1970).
     pub signed_out: Vec<(String, i64)>,
 }
 
@@ -37,18 +37,18 @@ pub fn prefix(account: &AccountId) -> Vec<u8> {
     format!("control/login/{account}/").into_bytes()
 }
 
-/// The key of a user's login profile, by user id.
+/// Of a user by her id.
 pub fn key(account: &AccountId, user_id: &str) -> Vec<u8> {
     [&prefix(account)[..], user_id.as_bytes()].concat()
 }
 
-/// The action required before a user with the correct password may proceed.
+/// Why nobody gets in with a password that is right, or gets no further than to a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Due {
     Nothing,
-    /// The user must change the password first.
+    /// It has to be changed first.
     Change,
-    /// The password has expired, and only an administrator can reset it.
+    /// It has expired, and only an administrator can set another.
     Administrator,
 }
 
@@ -61,26 +61,26 @@ impl Login {
             reset_required,
             used_unix_s: None,
             hash,
-            history: Vec::new(),
+            before: Vec::new(),
             generation: rand::random(),
             signed_out: Vec::new(),
         }
     }
 
     pub fn change(&mut self, hash: Hash, now_unix_s: i64) {
-        self.history.push(std::mem::replace(&mut self.hash, hash));
-        let over = self.history.len().saturating_sub(HISTORY_MAX);
-        self.history.drain(..over);
+        self.before.push(std::mem::replace(&mut self.hash, hash));
+        let over = self.before.len().saturating_sub(BEFORE_MAX);
+        self.before.drain(..over);
         self.changed_unix_s = now_unix_s;
         self.generation = rand::random();
         self.signed_out.clear();
     }
 
-    /// Revokes a session, so that no copy of its cookie works.
+    /// Ends a session of this password's, wherever its cookie may be.
     pub fn sign_out(&mut self, session: &str, expires_unix_s: i64, now_unix_s: i64) {
         self.signed_out.retain(|(_, expires)| *expires > now_unix_s);
         if self.signed_out.len() >= SIGNED_OUT_MAX {
-            // The list is full, so revoke all sessions rather than leave this one valid.
+            // All of them end, rather than that one lives on.
             self.generation = rand::random();
             self.signed_out.clear();
         } else if !self.has_signed_out(session) {
@@ -92,15 +92,15 @@ impl Login {
         self.signed_out.iter().any(|(id, _)| id == session)
     }
 
-    /// The hashes of the `count` newest passwords, including the current one.
+    /// The newest passwords, the present one among them.
     pub fn newest(&self, count: usize) -> Vec<Hash> {
-        std::iter::once(&self.hash).chain(self.history.iter().rev()).take(count).cloned().collect()
+        std::iter::once(&self.hash).chain(self.before.iter().rev()).take(count).cloned().collect()
     }
 
     pub fn due(&self, policy: Option<&PasswordPolicy>, now_unix_s: i64) -> Due {
         let expired = policy.is_some_and(|policy| policy.is_expired(self.changed_unix_s, now_unix_s));
         match policy {
-            // As at AWS, a password that must be changed at the next sign-in does not expire before then.
+            // As AWS: one that an administrator set to be changed at once doesn't expire before that.
             Some(policy) if expired && !self.reset_required && policy.hard_expiry == Some(true) => Due::Administrator,
             _ if expired || self.reset_required => Due::Change,
             _ => Due::Nothing,
@@ -120,7 +120,7 @@ pub fn no_such(user: &str) -> AwsError {
     AwsError::new("NoSuchEntity", 404, format!("Login Profile for User {user} cannot be found."))
 }
 
-/// Reads a user of the caller's account and its login profile. The reads are linearizable.
+/// A user of the caller's account with her password. Linearizable.
 pub async fn of(ctx: &Context, call: &Call, name: &str) -> Result<(Versioned<User>, Versioned<Login>), AwsError> {
     let user = ctx.named::<User>(call, Kind::User, name).await?;
     let found = ctx.find::<Login>(call, key(&call.principal.account, &user.record.id)).await?;
@@ -128,7 +128,7 @@ pub async fn of(ctx: &Context, call: &Call, name: &str) -> Result<(Versioned<Use
     Ok((user, login))
 }
 
-/// The time of each user's last sign-in, by user id.
+/// When each user of the account signed in last, by her id.
 pub async fn last_used(ctx: &Context, call: &Call) -> Result<BTreeMap<String, i64>, AwsError> {
     let all: Vec<Login> = ctx.all(call, &prefix(&call.principal.account)).await?;
     Ok(all.into_iter().filter_map(|login| Some((login.user_id, login.used_unix_s?))).collect())
@@ -141,18 +141,18 @@ mod tests {
     const NOW: i64 = 1_790_000_000;
 
     #[test]
-    fn password_history_is_bounded() {
+    fn former_passwords_are_remembered_the_newest_first_and_bounded() {
         let mut login = Login::new("AIDA", Hash::decoy(), true, NOW);
         let first = login.generation;
         for at in 1..=30 {
             login.change(Hash::decoy(), NOW + at);
         }
-        assert_eq!((login.history.len(), login.newest(3).len(), login.newest(99).len()), (24, 3, 25));
+        assert_eq!((login.before.len(), login.newest(3).len(), login.newest(99).len()), (24, 3, 25));
         assert_ne!(login.generation, first);
     }
 
     #[test]
-    fn revoked_sessions_are_tracked_until_they_expire_and_are_bounded() {
+    fn sessions_that_were_ended_are_remembered_until_they_end_anyway_and_bounded() {
         let mut login = Login::new("AIDA", Hash::decoy(), false, NOW);
         let first = login.generation;
         login.sign_out("one", NOW + 10, NOW);

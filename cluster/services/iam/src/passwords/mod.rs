@@ -1,7 +1,7 @@
-//! Passwords: hashing, lockout, the account's password policy, and their operations.
+//! Passwords: how they are stored, who may guess them how often, what they must be like, and the operations on them.
 //!
-//! Only control nodes may read login profiles. They are stored by user id, so a renamed user keeps its password and a
-//! new user with the same name has none.
+//! What is stored of a password lies where only control nodes read, under the user's id: a renamed user keeps hers, and
+//! one who is made anew under the same name has none.
 
 mod change_password;
 mod create_login_profile;
@@ -31,22 +31,22 @@ use zeroize::Zeroizing;
 
 const CHARACTERS_MAX: usize = 128;
 
-/// Validates a password in a request, without echoing it in an error.
-fn validate_password(value: Option<&str>, at: &str) -> Result<Zeroizing<String>, AwsError> {
+/// A password of a request. No message repeats it.
+fn given(value: Option<&str>, at: &str) -> Result<Zeroizing<String>, AwsError> {
     let value = check::required(value, at)?;
-    let is_allowed = |c: char| matches!(c, '\t' | '\n' | '\r' | ' '..='\u{ff}');
+    let is_sign = |c: char| matches!(c, '\t' | '\n' | '\r' | ' '..='\u{ff}');
     let wrong = match value.chars().count() {
         0 => Some("Member must have length greater than or equal to 1".to_owned()),
         n if n > CHARACTERS_MAX => Some(format!("Member must have length less than or equal to {CHARACTERS_MAX}")),
-        _ if !value.chars().all(is_allowed) => {
+        _ if !value.chars().all(is_sign) => {
             Some("Member must satisfy regular expression pattern: [\\u0009\\u000A\\u000D\\u0020-\\u00FF]+".to_owned())
         }
         _ => None,
     };
     match wrong {
         None => Ok(Zeroizing::new(value.to_owned())),
-        Some(rule) => Err(errors::validation(format!(
-            "1 validation error detected: Value at '{at}' failed to satisfy constraint: {rule}"
+        Some(words) => Err(errors::validation(format!(
+            "1 validation error detected: Value at '{at}' failed to satisfy constraint: {words}"
         ))),
     }
 }
@@ -56,9 +56,9 @@ mod tests {
     #[test]
     fn a_password_that_is_refused_is_not_repeated() {
         for bad in ["", &"s3cr3t".repeat(30), "s3cr3t\u{100}", "s3cr3t\0"] {
-            let e = super::validate_password(Some(bad), "password").unwrap_err();
+            let e = super::given(Some(bad), "password").unwrap_err();
             assert!(!e.message.contains("s3cr3t") && e.code == "ValidationError", "{}", e.message);
         }
-        assert_eq!(&**super::validate_password(Some("é ok\t"), "password").as_ref().unwrap(), "é ok\t");
+        assert_eq!(&**super::given(Some("é ok\t"), "password").as_ref().unwrap(), "é ok\t");
     }
 }

@@ -1,4 +1,4 @@
-//! An account's password policy, or AWS's default.
+//! What an account's passwords must be like: its own policy, or AWS's default.
 
 use super::hash;
 use super::login::Login;
@@ -15,21 +15,21 @@ pub struct PasswordPolicy {
     pub numbers: bool,
     pub uppercase: bool,
     pub lowercase: bool,
-    /// Whether every user may change their own password.
+    /// Every user may change her own.
     pub users_may_change: bool,
     pub max_age_days: Option<u32>,
-    /// The number of recent passwords, including the current one, that may not be reused.
+    /// Former passwords, the present one among them, that nobody may set again.
     pub reuse_prevention: Option<u32>,
     pub hard_expiry: Option<bool>,
 }
 
-/// The default policy: the minimum length, and the number of character classes.
+/// Of accounts that have set none: so long, and of three kinds of signs.
 const DEFAULT_LENGTH: u32 = 8;
 const DEFAULT_KINDS: usize = 3;
 
 const SYMBOLS: &str = "!@#$%^&*()_+-=[]{}|'";
 
-/// The key of the policy. It is not secret, so it is under the prefix that data nodes read too.
+/// Not a secret: every node may read it.
 pub fn key(account: &AccountId) -> Vec<u8> {
     format!("iam/aws/{account}/password-policy").into_bytes()
 }
@@ -38,21 +38,21 @@ pub fn no_such(account: &AccountId) -> AwsError {
     AwsError::new("NoSuchEntity", 404, format!("The Password Policy with domain name {account} cannot be found."))
 }
 
-/// Reads the account's own policy, if any. The read is linearizable.
+/// The account's own, if it has one. Linearizable.
 pub async fn of(ctx: &Context, call: &Call) -> Result<Option<PasswordPolicy>, AwsError> {
     let found = ctx.find::<PasswordPolicy>(call, key(&call.principal.account)).await?;
     Ok(found.map(|found| found.record))
 }
 
-/// Reads the account's own policy from the local mirror.
-pub fn cached(ctx: &Context, account: &AccountId) -> Option<PasswordPolicy> {
+/// As this node has heard.
+pub fn known(ctx: &Context, account: &AccountId) -> Option<PasswordPolicy> {
     records::read(&ctx.mirror.get(&key(account))?.value).ok()
 }
 
-/// A resource policy that lets the caller change their own password, if the password policy allows that.
-pub fn self_service_policy(ctx: &Context, call: &Call) -> Option<ResourcePolicy> {
+/// Where the account's policy lets every user change her own password, that is hers by a policy on the account itself.
+pub fn lets_change(ctx: &Context, call: &Call) -> Option<ResourcePolicy> {
     let Identity::User(_) = &call.principal.identity else { return None };
-    cached(ctx, &call.principal.account).filter(|policy| policy.users_may_change)?;
+    known(ctx, &call.principal.account).filter(|policy| policy.users_may_change)?;
     let document = json!({
         "Version": "2012-10-17",
         "Statement": {
@@ -70,7 +70,7 @@ pub fn violated(message: impl Into<String>) -> AwsError {
     AwsError::new("PasswordPolicyViolation", 400, message.into())
 }
 
-/// Checks a password against the policy, or against AWS's default if there is none.
+/// Whether a password is as the policy wants it, or as AWS's default does where there is none.
 pub fn check(policy: Option<&PasswordPolicy>, password: &str) -> Result<(), AwsError> {
     let has = |is: fn(char) -> bool| password.chars().any(is);
     let kinds = [
@@ -89,15 +89,15 @@ pub fn check(policy: Option<&PasswordPolicy>, password: &str) -> Result<(), AwsE
             false => Err(violated("Password does not conform to the account password policy.")),
         };
     };
-    let required = [policy.symbols, policy.numbers, policy.uppercase, policy.lowercase];
-    match kinds.iter().zip(required).find(|((there, _), required)| *required && !there) {
+    let wanted = [policy.symbols, policy.numbers, policy.uppercase, policy.lowercase];
+    match kinds.iter().zip(wanted).find(|((there, _), wanted)| *wanted && !there) {
         None => Ok(()),
         Some(((_, kind), _)) => Err(violated(format!("Password should have at least one {kind}"))),
     }
 }
 
-/// Rejects a password that the policy forbids reusing. If a reset is required, it must differ from the current one.
-pub async fn check_reuse(
+/// That a password wasn't used before, as far back as the policy wants it; and where it has to be another one, that it is.
+pub async fn is_new(
     policy: Option<&PasswordPolicy>,
     login: &Login,
     password: &Zeroizing<String>,
@@ -105,8 +105,8 @@ pub async fn check_reuse(
     let back = policy.and_then(|policy| policy.reuse_prevention).unwrap_or_default();
     let back = back.max(u32::from(login.reset_required));
     if back > 0 {
-        let previous = login.newest(usize::try_from(back).unwrap_or(usize::MAX));
-        if hash::is_one_of(password.clone(), previous).await? {
+        let former = login.newest(usize::try_from(back).unwrap_or(usize::MAX));
+        if hash::is_one_of(password.clone(), former).await? {
             return Err(violated("Password has been used before: it must differ from your previous passwords."));
         }
     }
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_default_requires_eight_characters_of_three_classes() {
+    fn the_default_asks_for_eight_signs_of_three_kinds() {
         for good in ["Abcdefg1", "abcdef1!", "ABCDEF1|", "Abcdefg'", "Pässwort1"] {
             assert!(check(None, good).is_ok(), "{good}");
         }
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn an_accounts_policy_replaces_the_default() {
+    fn an_accounts_own_policy_takes_the_defaults_place() {
         let mut policy = PasswordPolicy { minimum_length: 6, ..PasswordPolicy::default() };
         assert!(check(Some(&policy), "aaaaaa").is_ok());
         assert!(check(Some(&policy), "aaaaa").unwrap_err().message.ends_with("minimum length of 6"));

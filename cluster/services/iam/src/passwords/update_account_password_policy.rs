@@ -1,4 +1,4 @@
-//! UpdateAccountPasswordPolicy: omitted members return to their defaults.
+//! UpdateAccountPasswordPolicy: what isn't named gets its default, whatever it was before.
 
 use super::policy::{self, PasswordPolicy};
 use crate::prelude::*;
@@ -33,14 +33,14 @@ pub struct Request {
 const LENGTH: i64 = 6;
 
 fn within(value: i64, range: &RangeInclusive<i64>, at: &str) -> Result<u32, AwsError> {
-    let rule = if value < *range.start() {
+    let words = if value < *range.start() {
         format!("Member must have value greater than or equal to {}", range.start())
     } else if value > *range.end() {
         format!("Member must have value less than or equal to {}", range.end())
     } else {
         return u32::try_from(value).map_err(AwsError::internal);
     };
-    Err(check::constraint(&value.to_string(), at, &rule))
+    Err(check::constraint(&value.to_string(), at, &words))
 }
 
 impl Request {

@@ -1,6 +1,6 @@
-//! UpdateLoginProfile: sets a user's password, or requires the user to change it.
+//! UpdateLoginProfile: an administrator sets a user's password, or has her set another.
 
-use super::{hash, login, policy, validate_password};
+use super::{given, hash, login, policy};
 use crate::prelude::*;
 use breakwater_types::formats::TRAILS;
 
@@ -32,20 +32,20 @@ impl Operation for UpdateLoginProfile {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         ctx.needs_format(TRAILS)?;
         let name = check::name(request.user_name.as_deref(), "userName", 64)?;
-        let password = request.password.as_deref().map(|text| validate_password(Some(text), "password")).transpose()?;
+        let password = request.password.as_deref().map(|text| given(Some(text), "password")).transpose()?;
         let (_, login) = login::of(ctx, call, name).await?;
         let (mut new, mut generation) = (None, 0);
         if let Some(password) = password {
             let policy = policy::of(ctx, call).await?;
             policy::check(policy.as_ref(), &password)?;
-            policy::check_reuse(policy.as_ref(), &login.record, &password).await?;
+            policy::is_new(policy.as_ref(), &login.record, &password).await?;
             new = Some(hash::hash(password).await?);
             generation = login.record.generation;
         }
         let planned = || async {
             let (user, mut login) = login::of(ctx, call, name).await?;
             if let Some(hash) = &new {
-                // The reuse check is valid only if the password has not changed since.
+                // What was compared with the former ones must still be newer than all of them.
                 if login.record.generation != generation {
                     return Err(errors::conflict());
                 }

@@ -38,8 +38,8 @@ impl Operation for ListEntitiesForPolicy {
         let of_use = check::policy_usage(request.policy_usage_filter.as_deref())?;
         const FILTERS: [&str; 5] = ["User", "Role", "Group", "LocalManagedPolicy", "AWSManagedPolicy"];
         if let Some(wrong) = filter.filter(|filter| !FILTERS.contains(filter)) {
-            let rule = format!("Member must satisfy enum value set: [{}]", FILTERS.join(", "));
-            return Err(check::constraint(wrong, "entityFilter", &rule));
+            let words = format!("Member must satisfy enum value set: [{}]", FILTERS.join(", "));
+            return Err(check::constraint(wrong, "entityFilter", &words));
         }
         let uses = |policies: &Policies, boundary: Option<&String>| {
             let attached = of_use != Some(check::PolicyUse::Boundary) && policies.attached.contains(arn);
@@ -70,15 +70,15 @@ impl Operation for ListEntitiesForPolicy {
         let of = |kind: &str| -> Vec<Value> {
             page.items.iter().filter(|(k, ..)| *k == kind).map(|(.., shape)| shape.clone()).collect()
         };
-        let mut response = json!({
+        let mut answer = json!({
             "PolicyUsers": of("PolicyUsers"),
             "PolicyGroups": of("PolicyGroups"),
             "PolicyRoles": of("PolicyRoles"),
             "IsTruncated": page.marker.is_some(),
         });
         if let Some(marker) = &page.marker {
-            response["Marker"] = marker.as_str().into();
+            answer["Marker"] = marker.as_str().into();
         }
-        Ok(response)
+        Ok(answer)
     }
 }

@@ -37,7 +37,7 @@ impl Operation for ListPolicyVersions {
                 (policy.versions, policy.default)
             }
         };
-        // Versions are listed newest first.
+        // The newest first.
         versions.sort_by_key(|version| std::cmp::Reverse(version.number));
         let order = |version: &PolicyVersion| format!("{:010}", u32::MAX - version.number);
         let page = store::page(versions, order, request.marker.as_deref(), max);

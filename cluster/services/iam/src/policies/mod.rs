@@ -25,15 +25,15 @@ pub use set_default_policy_version::SetDefaultPolicyVersion;
 use crate::check;
 use breakwater_aws::AwsError;
 
-/// The maximum size of a managed policy, excluding whitespace.
+/// Characters of a managed policy, white space not counted.
 pub const DOCUMENT_MAX: usize = 6_144;
 
-/// Parses a version id such as `v3`.
+/// 3 from `v3`.
 fn version_number(id: Option<&str>) -> Result<u32, AwsError> {
     let id = check::required(id, "versionId")?;
     let number = id.strip_prefix('v').and_then(|n| n.parse().ok()).filter(|n| *n > 0);
-    let rule = "Member must satisfy regular expression pattern: v[1-9][0-9]*(\\.[A-Za-z0-9-]*)?";
-    number.ok_or_else(|| check::constraint(id, "versionId", rule))
+    let words = "Member must satisfy regular expression pattern: v[1-9][0-9]*(\\.[A-Za-z0-9-]*)?";
+    number.ok_or_else(|| check::constraint(id, "versionId", words))
 }
 
 fn no_such_version(arn: &str, version: u32) -> AwsError {

@@ -56,9 +56,7 @@ impl Operation for CreateRole {
         let name = check::name(request.role_name.as_deref(), "roleName", 64)?;
         let path = check::path(request.path.as_deref())?;
         if path.starts_with(crate::service_linked_roles::PATH) {
-            return Err(errors::invalid_input(
-                "Roles under this path can only be created with CreateServiceLinkedRole.",
-            ));
+            return Err(errors::invalid_input("Roles under this path are made by CreateServiceLinkedRole."));
         }
         let trust = check::trust(request.assume_role_policy_document.as_deref(), "assumeRolePolicyDocument")?;
         check::description(request.description.as_deref())?;
@@ -66,7 +64,7 @@ impl Operation for CreateRole {
         let mut tags = BTreeMap::new();
         check::tag(&mut tags, request.tags.as_deref().unwrap_or_default())?;
         let account = &call.principal.account;
-        check_quota(ctx, call, Kind::Role)?;
+        room_for(ctx, call, Kind::Role)?;
         ctx.change(call, || async {
             let mut attach = Attach::default();
             if let Some(arn) = &request.permissions_boundary {
@@ -89,11 +87,11 @@ impl Operation for CreateRole {
             if ctx.find::<Role>(call, key.clone()).await?.is_some() {
                 return Err(errors::exists("Role", name));
             }
-            let response = json!({"Role": shapes::role(account, &role, true)});
+            let answer = json!({"Role": shapes::role(account, &role, true)});
             attach.compares.push(Compare::Absent(key.clone()));
             attach.ops.push(put(key, &role)?);
             attach.ops.push(put(trusted::key(account, name), &ids)?);
-            Ok(attach.into_change(response))
+            Ok(attach.into_change(answer))
         })
         .await
     }

@@ -50,7 +50,7 @@ impl Operation for DeleteRole {
             }
             attach.compares.push(role.unchanged());
             attach.ops.push(role.delete());
-            attach.ops.extend(last_use::delete_records(account, &role.record.id));
+            attach.ops.extend(last_use::forget(account, &role.record.id));
             attach.ops.push(Op::Delete { key: trusted::key(account, name) });
             Ok(attach.into_change(json!({})))
         })

@@ -28,7 +28,7 @@ impl Operation for GetRole {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let name = check::name(request.role_name.as_deref(), "roleName", 64)?;
         let mut role = ctx.named::<Role>(call, Kind::Role, name).await?;
-        role.record.trust = trusted::effective_policy(&ctx.mirror, &call.principal.account, &role.record);
+        role.record.trust = trusted::meant(&ctx.mirror, &call.principal.account, &role.record);
         let mut shape = shapes::role(&call.principal.account, &role.record, true);
         shape["RoleLastUsed"] = ctx.role_last_used(call, &role.record.id).await?;
         Ok(json!({ "Role": shape }))

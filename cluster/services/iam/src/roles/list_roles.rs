@@ -36,7 +36,7 @@ impl Operation for ListRoles {
         let page = store::page(roles, |role| role.name.clone(), request.marker.as_deref(), max);
         let account = &call.principal.account;
         Ok(page.into_json("Roles", |mut role| {
-            role.trust = trusted::effective_policy(&ctx.mirror, account, &role);
+            role.trust = trusted::meant(&ctx.mirror, account, &role);
             shapes::role(account, &role, false)
         }))
     }

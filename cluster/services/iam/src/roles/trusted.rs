@@ -1,8 +1,8 @@
-//! Resolves the principals of a trust policy. Like AWS, it records the unique ids that users and roles had when the
-//! policy was written, so that a later entity with the same name is not trusted.
+//! Whom a role's trust policy means: AWS keeps the unique ids that users and roles had when the policy was written, so
+//! that who comes later under the same name isn't trusted.
 //!
-//! The policy is stored as written, with the ids next to it. When it is read, a renamed principal appears with its
-//! current ARN, and a deleted one as its id, which matches no caller.
+//! The policy is stored as it was written, and beside it the ids. Where those whom it names have another ARN by now, it is
+//! read, and shown, with that one; where they are gone, with the id in its place, which no caller matches.
 
 use crate::credentials::is_account;
 use crate::prelude::*;
@@ -12,7 +12,7 @@ use breakwater_types::AccountId;
 /// The unique ids of users and roles that a trust policy names, by ARN.
 pub type Ids = BTreeMap<String, String>;
 
-/// The key of a role's ids: `iam/aws/111122223333/trusted/ROLE`.
+/// `iam/aws/111122223333/trusted/ROLE`.
 pub fn key(account: &AccountId, role: &str) -> Vec<u8> {
     format!("iam/aws/{account}/trusted/{}", role.to_lowercase()).into_bytes()
 }
@@ -53,7 +53,7 @@ fn record_of(arn: &str) -> Option<(Kind, Vec<u8>)> {
     Some((kind, records::key(&account, kind, path.rsplit('/').next()?)))
 }
 
-/// The unique id in a record, if the record has exactly this ARN.
+/// The id in a record, if it is of whom this ARN means.
 fn id_in(kind: Kind, arn: &str, record: &[u8]) -> Option<String> {
     let account = AccountId::new(arn.split(':').nth(4)?).ok()?;
     let (id, path, name) = match kind {
@@ -68,31 +68,31 @@ fn is_unique_id(text: &str) -> bool {
     fits && (text.starts_with("AIDA") || text.starts_with("AROA"))
 }
 
-/// The account that a principal names by its id or root ARN.
+/// The account that a principal names as a whole: by its number, or as its root.
 fn account_of(principal: &str) -> Option<AccountId> {
     let root = principal.strip_prefix("arn:aws:iam::").and_then(|rest| rest.strip_suffix(":root"));
     AccountId::new(root.unwrap_or(principal)).ok()
 }
 
-/// Returns a new trust policy as it is stored, and the ids of its principals, all of which must exist. As at AWS, an
-/// account id becomes its root ARN.
+/// A new trust policy as it is kept, and the ids of all whom it names. Nobody can be named who isn't there; an account's
+/// number becomes the ARN of its root, as AWS does it.
 pub async fn resolve(ctx: &Context, call: &Call, trust: &str) -> Result<(String, Ids), AwsError> {
     let mut document: Value = serde_json::from_str(trust).map_err(|e| errors::malformed(e.to_string()))?;
     let (mut ids, mut numbers) = (Ids::new(), false);
     for principal in principals(&mut document) {
         let Some(name) = principal.as_str() else { continue };
-        let invalid = || errors::malformed(format!("Invalid principal in policy: \"AWS\":\"{name}\""));
-        // A unique id stands for a deleted principal.
+        let nobody = || errors::malformed(format!("Invalid principal in policy: \"AWS\":\"{name}\""));
+        // As a policy shows who is gone.
         if is_unique_id(name) {
-            return Err(invalid());
+            return Err(nobody());
         }
         if let Some(account) = account_of(name) {
-            let exists = account == call.principal.account
+            let known = account == call.principal.account
                 || is_account(&ctx.meta, &account, call.deadline)
                     .await
                     .map_err(|e| errors::unavailable(&e.to_string()))?;
-            if !exists {
-                return Err(invalid());
+            if !known {
+                return Err(nobody());
             }
             let root = format!("arn:aws:iam::{account}:root");
             numbers |= name != root;
@@ -101,15 +101,15 @@ pub async fn resolve(ctx: &Context, call: &Call, trust: &str) -> Result<(String,
         }
         let Some((kind, key)) = record_of(name) else { continue };
         let entry = ctx.meta.get(&key, call.deadline).await.map_err(|e| errors::unavailable(&e.to_string()))?;
-        let id = entry.and_then(|entry| id_in(kind, name, &entry.value)).ok_or_else(invalid)?;
+        let id = entry.and_then(|entry| id_in(kind, name, &entry.value)).ok_or_else(nobody)?;
         ids.insert(name.to_owned(), id);
     }
     Ok((if numbers { document.to_string() } else { trust.to_owned() }, ids))
 }
 
-/// The current ARN of the entity with this id that a policy named as `arn`, or None if it was deleted. A user may have
-/// a new name or path.
-fn current_arn(arn: &str, id: &str, get: &impl Fn(&[u8]) -> Option<Vec<u8>>) -> Option<String> {
+/// The ARN that somebody with this id has now, whom a policy named by `arn`; nothing where they are gone. Users may have
+/// been renamed, or moved to another path, and are the same users still.
+fn present(arn: &str, id: &str, get: &impl Fn(&[u8]) -> Option<Vec<u8>>) -> Option<String> {
     let account = AccountId::new(arn.split(':').nth(4)?).ok()?;
     let (kind, key) = record_of(arn)?;
     let found = |key: &[u8]| -> Option<String> {
@@ -126,16 +126,17 @@ fn current_arn(arn: &str, id: &str, get: &impl Fn(&[u8]) -> Option<Vec<u8>>) -> 
     })
 }
 
-/// The effective trust policy: renamed principals have their current ARNs, and deleted ones are replaced by their ids.
-pub fn effective_policy(mirror: &Mirror, account: &AccountId, role: &Role) -> String {
-    effective_with(|key| mirror.get(key).map(|entry| entry.value.to_vec()), account, role)
+/// The policy as it is meant now: with the ARNs that those whom it names have now, and with ids in place of those who are
+/// gone, whoever has their names.
+pub fn meant(mirror: &Mirror, account: &AccountId, role: &Role) -> String {
+    meant_by(|key| mirror.get(key).map(|entry| entry.value.to_vec()), account, role)
 }
 
-fn effective_with(get: impl Fn(&[u8]) -> Option<Vec<u8>>, account: &AccountId, role: &Role) -> String {
+fn meant_by(get: impl Fn(&[u8]) -> Option<Vec<u8>>, account: &AccountId, role: &Role) -> String {
     let ids = get(&key(account, &role.name)).and_then(|ids| records::read::<Ids>(&ids).ok()).unwrap_or_default();
     let changed = |arn: &str| -> Option<String> {
         let id = ids.get(arn)?;
-        Some(current_arn(arn, id, &get).unwrap_or_else(|| id.clone())).filter(|now| now != arn)
+        Some(present(arn, id, &get).unwrap_or_else(|| id.clone())).filter(|now| now != arn)
     };
     if ids.keys().all(|arn| changed(arn).is_none()) {
         return role.trust.clone();
@@ -176,9 +177,9 @@ mod tests {
         assert!(is_unique_id("AIDA1234567890ABCDEF") && !is_unique_id("arn:aws:iam::111122223333:user/x"));
     }
 
-    /// Regression test: renaming a user broke every policy that named it. At AWS, policies follow the user.
+    /// AWS: a policy follows the user, whatever she is called. Renaming her broke every policy that named her.
     #[test]
-    fn a_policy_follows_a_renamed_user() {
+    fn a_policy_follows_a_user_to_her_new_name() {
         let account = AccountId::new("111122223333").unwrap();
         let user = |name: &str, path: &str, id: &str| {
             let user = User {
@@ -211,23 +212,20 @@ mod tests {
         let ids = (key(&account, "r"), records::write(&ids).unwrap());
         let renamed =
             |name: &str| (records::renamed_key(&account, "AIDAANN"), records::write(&name.to_owned()).unwrap());
-        let effective_policy = |more: &[(Vec<u8>, Vec<u8>)]| {
+        let meant = |more: &[(Vec<u8>, Vec<u8>)]| {
             let all: BTreeMap<Vec<u8>, Vec<u8>> = more.iter().chain([&ids]).cloned().collect();
-            let effective_policy = effective_with(|key| all.get(key).cloned(), &account, &role);
-            let mut effective_policy: Value = serde_json::from_str(&effective_policy).unwrap();
-            principals(&mut effective_policy)[0].as_str().unwrap().to_owned()
+            let meant = meant_by(|key| all.get(key).cloned(), &account, &role);
+            let mut meant: Value = serde_json::from_str(&meant).unwrap();
+            principals(&mut meant)[0].as_str().unwrap().to_owned()
         };
-        assert_eq!(effective_policy(&[user("ann", "/", "AIDAANN")]), ann);
+        assert_eq!(meant(&[user("ann", "/", "AIDAANN")]), ann);
         let bea = "arn:aws:iam::111122223333:user/bea";
-        assert_eq!(effective_policy(&[user("bea", "/", "AIDAANN"), renamed("bea")]), bea);
-        // The first ann was renamed, and a new user took the name.
-        assert_eq!(
-            effective_policy(&[user("ann", "/", "AIDAOTHER"), user("bea", "/", "AIDAANN"), renamed("bea")]),
-            bea
-        );
-        assert_eq!(effective_policy(&[user("ann", "/p/", "AIDAANN")]), "arn:aws:iam::111122223333:user/p/ann");
+        assert_eq!(meant(&[user("bea", "/", "AIDAANN"), renamed("bea")]), bea);
+        // Another ann came, and the first one moved.
+        assert_eq!(meant(&[user("ann", "/", "AIDAOTHER"), user("bea", "/", "AIDAANN"), renamed("bea")]), bea);
+        assert_eq!(meant(&[user("ann", "/p/", "AIDAANN")]), "arn:aws:iam::111122223333:user/p/ann");
         for gone in [vec![], vec![user("ann", "/", "AIDAOTHER")], vec![user("bea", "/", "AIDAOTHER"), renamed("bea")]] {
-            assert_eq!(effective_policy(&gone), "AIDAANN");
+            assert_eq!(meant(&gone), "AIDAANN");
         }
     }
 }

@@ -34,7 +34,7 @@ impl Operation for UpdateRole {
         let max_session_s = request.max_session_duration.map(|n| check::session_s(Some(n))).transpose()?;
         ctx.change(call, || async {
             let mut role = ctx.named::<Role>(call, Kind::Role, name).await?;
-            // Only the description of a service-linked role may be changed.
+            // Its description is the account's own, also where a service has the rest.
             if max_session_s.is_some() {
                 service_linked_roles::protect(&role.record)?;
             }
@@ -42,7 +42,7 @@ impl Operation for UpdateRole {
                 role.record.description = Some(description.clone());
             }
             role.record.max_session_s = max_session_s.unwrap_or(role.record.max_session_s);
-            // Clients expect an empty result element, which a null member produces.
+            // AWS's answer has a result without members, which clients look for: a null leaves it empty.
             let response = json!({"UpdateRoleResponse": null});
             Ok(Change { compares: vec![role.unchanged()], ops: vec![role.put()?], response })
         })

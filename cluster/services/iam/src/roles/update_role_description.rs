@@ -34,9 +34,8 @@ impl Operation for UpdateRoleDescription {
             let mut role = ctx.named::<Role>(call, Kind::Role, name).await?;
             role.record.description = Some(description.to_owned());
             let account = &call.principal.account;
-            let effective_role =
-                Role { trust: trusted::effective_policy(&ctx.mirror, account, &role.record), ..role.record.clone() };
-            let response = json!({"Role": shapes::role(account, &effective_role, true)});
+            let shown = Role { trust: trusted::meant(&ctx.mirror, account, &role.record), ..role.record.clone() };
+            let response = json!({"Role": shapes::role(account, &shown, true)});
             Ok(Change { compares: vec![role.unchanged()], ops: vec![role.put()?], response })
         })
         .await

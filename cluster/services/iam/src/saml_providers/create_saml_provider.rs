@@ -51,7 +51,7 @@ impl Operation for CreateSamlProvider {
         let mut tags = BTreeMap::new();
         check::tag(&mut tags, request.tags.as_deref().unwrap_or_default())?;
         let account = &call.principal.account;
-        check_quota(ctx, call, Kind::SamlProvider)?;
+        room_for(ctx, call, Kind::SamlProvider)?;
         let key = records::key(account, Kind::SamlProvider, name);
         ctx.change(call, || async {
             if ctx.find::<SamlProvider>(call, key.clone()).await?.is_some() {

@@ -24,7 +24,7 @@ impl Operation for DeleteSamlProvider {
         vec![Arn::raw(request.arn.clone().unwrap_or_default())]
     }
 
-    /// Roles that trust the provider remain, but it can no longer be used.
+    /// Roles that trust it stay, and then trust nobody by it.
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         ctx.change(call, || async {
             let provider = super::find(ctx, call, request.arn.as_deref()).await?;

@@ -28,15 +28,15 @@ impl Operation for GetSamlProvider {
         let provider = super::find(ctx, call, request.arn.as_deref()).await?.record;
         let key = super::metadata_key(&call.principal.account, &provider.name);
         let metadata = ctx.find::<String>(call, key).await?.map(|found| found.record);
-        let mut response = json!({
+        let mut answer = json!({
             "SAMLProviderUUID": provider.id,
             "SAMLMetadataDocument": metadata,
             "CreateDate": shapes::time(provider.created_unix_s),
             "ValidUntil": shapes::time(provider.valid_until_unix_s),
         });
         if !provider.tags.is_empty() {
-            response["Tags"] = shapes::tags(&provider.tags);
+            answer["Tags"] = shapes::tags(&provider.tags);
         }
-        Ok(response)
+        Ok(answer)
     }
 }

@@ -1,4 +1,4 @@
-//! SAML providers, whose assertions AssumeRoleWithSAML accepts.
+//! SAML providers: whose assertions AssumeRoleWithSAML believes.
 
 mod create_saml_provider;
 mod delete_saml_provider;
@@ -17,12 +17,12 @@ use super::store::Versioned;
 use breakwater_federation::saml::Metadata;
 
 const METADATA_CHARACTERS_MIN: usize = 1_000;
-/// AWS allows ten million characters, which exceeds this region's limit on forms.
+/// AWS takes ten million; a form here holds less.
 const METADATA_BYTES_MAX: usize = 512 << 10;
-/// The validity reported for metadata that has no expiry.
+/// What providers without an end are said to be valid for.
 const VALID_S: i64 = 100 * 365 * 86_400;
 
-/// The key of a provider's metadata. It is stored separately, because it is large and only control nodes need it.
+/// Where a provider's metadata stands: it is long, and only control nodes look at it.
 pub fn metadata_key(account: &breakwater_types::AccountId, name: &str) -> Vec<u8> {
     format!("control/saml-metadata/{account}/{}", name.to_lowercase()).into_bytes()
 }
@@ -37,16 +37,16 @@ fn name(value: Option<&str>) -> Result<&str, AwsError> {
     }
 }
 
-/// Validates the metadata document, and returns it with its expiry.
+/// The document, which must be of use, and until when it is valid.
 fn metadata(value: Option<&str>, now: i64) -> Result<(&str, i64), AwsError> {
     let value = check::required(value, "sAMLMetadataDocument")?;
     if value.chars().count() < METADATA_CHARACTERS_MIN {
-        let rule = "Member must have length greater than or equal to 1000";
-        return Err(check::constraint("", "sAMLMetadataDocument", rule));
+        let words = "Member must have length greater than or equal to 1000";
+        return Err(check::constraint("", "sAMLMetadataDocument", words));
     }
     if value.len() > METADATA_BYTES_MAX {
-        let rule = format!("Member must have length less than or equal to {METADATA_BYTES_MAX}");
-        return Err(check::constraint("", "sAMLMetadataDocument", &rule));
+        let words = format!("Member must have length less than or equal to {METADATA_BYTES_MAX}");
+        return Err(check::constraint("", "sAMLMetadataDocument", &words));
     }
     let metadata = Metadata::parse(value).map_err(|e| errors::invalid_input(e.to_string()))?;
     Ok((value, metadata.valid_until_unix_s.unwrap_or(now + VALID_S)))

@@ -29,9 +29,9 @@ impl Operation for DeleteServerCertificate {
         let account = &call.principal.account;
         let change = || async {
             let found = named(ctx, call, request.server_certificate_name.as_deref()).await?;
-            let parts = [body_key, chain_key, private_key].map(|key| key(account, &found.record.id));
+            let apart = [body_key, chain_key, private_key].map(|key| key(account, &found.record.id));
             let mut ops = vec![found.delete()];
-            ops.extend(parts.map(|key| Op::Delete { key }));
+            ops.extend(apart.map(|key| Op::Delete { key }));
             Ok(Change { compares: vec![found.unchanged()], ops, response: json!({}) })
         };
         ctx.change(call, change).await

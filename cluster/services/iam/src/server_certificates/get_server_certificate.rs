@@ -1,4 +1,4 @@
-//! GetServerCertificate: returns everything except the private key.
+//! GetServerCertificate: all but its private key.
 
 use super::{arn_of, body_key, chain_key, metadata, named, text};
 use crate::prelude::*;

@@ -1,4 +1,5 @@
-//! TLS server certificates. Their private keys are readable only by control nodes and are never returned.
+//! Certificates for services that speak TLS in an account's name. Their private keys are stored where only control nodes
+//! read, and never told.
 
 mod delete_server_certificate;
 mod get_server_certificate;
@@ -16,13 +17,13 @@ use super::prelude::*;
 use super::store::Versioned;
 use breakwater_types::AccountId;
 
-/// The quota for each account.
+/// Of an account.
 pub const CERTIFICATES_MAX: usize = 20;
 
 use breakwater_guard::records::server_certificate_key as key;
 pub use breakwater_guard::records::{ServerCertificate, server_certificates as prefix};
 
-/// Body and chain are stored separately, because listing and authorization do not need them.
+/// Apart: neither lists nor decisions read texts.
 fn body_key(account: &AccountId, id: &str) -> Vec<u8> {
     format!("control/server-certificate-body/{account}/{id}").into_bytes()
 }
@@ -31,7 +32,7 @@ fn chain_key(account: &AccountId, id: &str) -> Vec<u8> {
     format!("control/server-certificate-chain/{account}/{id}").into_bytes()
 }
 
-/// The private key is stored separately, for the services that terminate TLS with it.
+/// Apart: nothing but a service that speaks in its name reads it.
 fn private_key(account: &AccountId, id: &str) -> Vec<u8> {
     format!("control/server-certificate-key/{account}/{id}").into_bytes()
 }
@@ -40,21 +41,21 @@ pub fn arn(account: &AccountId, path: &str, name: &str) -> Arn {
     Arn::raw(format!("arn:aws:iam::{account}:server-certificate{path}{name}"))
 }
 
-/// The certificate's ARN, with its path from the local mirror, or `/` if it is not found there.
+/// With its path as this node has heard it; as if at `/` where it isn't known.
 pub fn arn_of(ctx: &Context, call: &Call, name: Option<&str>) -> Arn {
     let account = &call.principal.account;
     let name = name.unwrap_or_default();
-    let existing = ctx.mirror.get(&key(account, name));
-    match existing.and_then(|entry| records::read::<ServerCertificate>(&entry.value).ok()) {
-        Some(existing) => arn(account, &existing.path, &existing.name),
+    let known = ctx.mirror.get(&key(account, name));
+    match known.and_then(|entry| records::read::<ServerCertificate>(&entry.value).ok()) {
+        Some(known) => arn(account, &known.path, &known.name),
         None => arn(account, "/", name),
     }
 }
 
-/// Reads a certificate's body or chain.
+/// One of the texts that are kept apart.
 async fn text(ctx: &Context, call: &Call, key: &[u8]) -> Result<String, AwsError> {
     let entry = ctx.meta.get(key, call.deadline).await.map_err(|e| errors::unavailable(&e.to_string()))?;
-    let entry = entry.ok_or_else(|| AwsError::internal("the server certificate's body or chain is missing"))?;
+    let entry = entry.ok_or_else(|| AwsError::internal("a certificate without its text"))?;
     Ok(String::from_utf8_lossy(&entry.value).into_owned())
 }
 

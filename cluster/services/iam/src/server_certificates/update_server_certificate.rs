@@ -1,4 +1,4 @@
-//! UpdateServerCertificate: changes a certificate's name or path.
+//! UpdateServerCertificate: another name or path.
 
 use super::{ServerCertificate, arn, arn_of, exists, key, named};
 use crate::prelude::*;
@@ -23,12 +23,13 @@ impl Operation for UpdateServerCertificate {
     const PLANE: Plane = Plane::Control;
     const RESOURCE_TYPE: &'static str = "server-certificate";
 
-    /// The caller needs permission on both the old and the new ARN.
+    /// The certificate as it is, and as it will be.
     fn resources(ctx: &Context, call: &Call, request: &Request) -> Vec<Arn> {
         let before = arn_of(ctx, call, request.server_certificate_name.as_deref());
-        let (path, name) = before.as_str().split_once(":server-certificate").map_or(("/", ""), |(_, path_and_name)| {
-            path_and_name.split_at(path_and_name.rfind('/').map_or(0, |at| at + 1))
-        });
+        let (path, name) = before
+            .as_str()
+            .split_once(":server-certificate")
+            .map_or(("/", ""), |(_, whole)| whole.split_at(whole.rfind('/').map_or(0, |at| at + 1)));
         let path = request.new_path.as_deref().unwrap_or(path);
         let name = request.new_server_certificate_name.as_deref().unwrap_or(name);
         let after = arn(&call.principal.account, path, name);

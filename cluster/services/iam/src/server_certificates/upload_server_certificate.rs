@@ -8,7 +8,7 @@ use crate::prelude::*;
 use breakwater_types::formats::TRAILS;
 use zeroize::Zeroizing;
 
-/// AWS's limit on a chain, in characters. The limit on forms is lower.
+/// Characters of a chain; the longest form that is read at all ends before.
 const CHAIN_CHARACTERS_MAX: usize = 2_097_152;
 
 pub struct UploadServerCertificate;

@@ -1,6 +1,6 @@
 //! CreateServiceLinkedRole.
 
-use super::{PATH, services};
+use super::{PATH, known};
 use crate::prelude::*;
 use breakwater_types::formats::TRAILS;
 
@@ -19,7 +19,7 @@ pub struct Request {
 
 impl Request {
     fn role_name(&self) -> String {
-        let base = self.service.as_deref().and_then(services::find).map_or("", |linked| linked.role);
+        let base = self.service.as_deref().and_then(known::find).map_or("", |known| known.role);
         match &self.custom_suffix {
             Some(suffix) => format!("{base}_{suffix}"),
             None => base.to_owned(),
@@ -59,12 +59,12 @@ impl Operation for CreateServiceLinkedRole {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let service = check::name(request.service.as_deref(), "aWSServiceName", 128)?;
         check::description(request.description.as_deref())?;
-        let linked = services::find(service).ok_or_else(|| {
+        let known = known::find(service).ok_or_else(|| {
             errors::invalid_input(format!("{service} is not a service that has a service-linked role in this region."))
         })?;
         if let Some(suffix) = request.custom_suffix.as_deref() {
             check::name(Some(suffix), "customSuffix", 64)?;
-            if !linked.suffix {
+            if !known.suffix {
                 return Err(errors::invalid_input(format!("Custom suffix is not allowed for {service}")));
             }
         }
@@ -76,7 +76,7 @@ impl Operation for CreateServiceLinkedRole {
         });
         ctx.needs_format(TRAILS)?;
         let account = &call.principal.account;
-        check_quota(ctx, call, Kind::Role)?;
+        room_for(ctx, call, Kind::Role)?;
         ctx.change(call, || async {
             let key = records::key(account, Kind::Role, &name);
             if ctx.find::<Role>(call, key.clone()).await?.is_some() {
@@ -94,7 +94,7 @@ impl Operation for CreateServiceLinkedRole {
                 max_session_s: SESSION_S,
                 policies: Policies {
                     inline: BTreeMap::new(),
-                    attached: [format!("arn:aws:iam::aws:policy{PATH}{}", linked.policy)].into(),
+                    attached: [format!("arn:aws:iam::aws:policy{PATH}{}", known.policy)].into(),
                 },
                 boundary: None,
                 tags: BTreeMap::new(),

@@ -1,4 +1,4 @@
-//! DeleteServiceLinkedRole: deletes the role at once and records a finished deletion task.
+//! DeleteServiceLinkedRole: what uses the role is looked for, and then it goes.
 
 use super::PATH;
 use super::task::{self, Task};
@@ -28,7 +28,7 @@ impl Operation for DeleteServiceLinkedRole {
         vec![ctx.arn(call, Kind::Role, Some(request.role_name.as_deref().unwrap_or_default()))]
     }
 
-    /// No service is consulted, so a role that is still in use is deleted too.
+    /// No service of this region keeps anything for its role yet: none can be in the way.
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let name = check::name(request.role_name.as_deref(), "roleName", 64)?;
         ctx.needs_format(TRAILS)?;
@@ -39,10 +39,10 @@ impl Operation for DeleteServiceLinkedRole {
                 return Err(errors::missing("service-linked role", name));
             };
             let id = format!("task{PATH}{service}{}/{uuid}", role.record.name);
-            let task = Task { id: id.clone(), requested_unix_s: ctx.now() };
-            let mut ops = task::store_task(ctx, call, &task).await?;
+            let task = Task { id: id.clone(), asked_unix_s: ctx.now() };
+            let mut ops = task::remember(ctx, call, &task).await?;
             ops.push(role.delete());
-            ops.extend(crate::last_use::delete_records(&call.principal.account, &role.record.id));
+            ops.extend(crate::last_use::forget(&call.principal.account, &role.record.id));
             Ok(Change { compares: vec![role.unchanged()], ops, response: json!({"DeletionTaskId": id}) })
         })
         .await

@@ -1,9 +1,9 @@
-//! Service-linked roles. The service defines their trust policy and permissions, which users cannot change.
+//! Roles that belong to a service: it says who they trust and what they may do, and nobody else changes that.
 
 mod create_service_linked_role;
 mod delete_service_linked_role;
 mod get_service_linked_role_deletion_status;
-mod services;
+mod known;
 mod task;
 
 pub use create_service_linked_role::CreateServiceLinkedRole;
@@ -12,10 +12,10 @@ pub use get_service_linked_role_deletion_status::GetServiceLinkedRoleDeletionSta
 
 use super::prelude::*;
 
-/// The path prefix of all service-linked roles.
+/// Before the paths of all of them.
 pub const PATH: &str = "/aws-service-role/";
 
-/// Rejects a change to a service-linked role.
+/// Refuses changes of a role that its service alone makes.
 pub fn protect(role: &Role) -> Result<(), AwsError> {
     if !role.path.starts_with(PATH) {
         return Ok(());
@@ -27,7 +27,7 @@ pub fn protect(role: &Role) -> Result<(), AwsError> {
     Err(AwsError::new("UnmodifiableEntity", 400, message))
 }
 
-/// Rejects attaching a service-linked role's policy to anything else.
+/// Refuses to give a service's own policy to anything but its role.
 pub fn check_attachable(arn: &str) -> Result<(), AwsError> {
     if !arn.starts_with("arn:aws:iam::aws:policy/aws-service-role/") {
         return Ok(());

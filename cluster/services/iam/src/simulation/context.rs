@@ -1,4 +1,4 @@
-//! The condition keys of a simulation: those in the request, and those derived from the caller.
+//! Condition keys that a simulation is given, and those that follow from its caller.
 
 use super::input::Source;
 use crate::prelude::*;
@@ -20,7 +20,7 @@ pub struct ContextEntry {
 const TYPES: &str = "Member must satisfy enum value set: [string, stringList, numeric, numericList, boolean, \
                      booleanList, ip, ipList, binary, binaryList, date, dateList]";
 
-/// Whether a value is valid for its type. Returns None for an unknown type.
+/// Whether a value is one of its type.
 fn fits(kind: &str, value: &str) -> Option<bool> {
     let address = || value.split_once('/').map_or(value, |(address, _)| address).parse::<IpAddr>().is_ok();
     let short = || matches!(value.len(), 4 | 7 | 10) && value.bytes().all(|b| b.is_ascii_digit() || b == b'-');
@@ -71,7 +71,7 @@ impl ContextEntry {
     }
 }
 
-/// The condition keys that every request of this caller would have.
+/// What a request of this caller would have, whatever it asks for.
 pub fn of_caller(ctx: &Context, caller: &Caller, source: Option<&Source>) -> ConditionKeys {
     let mut keys = ConditionKeys::default();
     let now = ctx.now();

@@ -1,4 +1,4 @@
-//! GetContextKeysForCustomPolicy: the condition keys that the given policies use.
+//! GetContextKeysForCustomPolicy: the condition keys that policies look at.
 
 use super::input::Input;
 use crate::prelude::*;
@@ -13,10 +13,10 @@ pub struct Request {
     policy_input_list: Option<Vec<String>>,
 }
 
-/// Lists the keys without duplicates. Documents may be large, so they are parsed on a blocking thread.
-pub async fn keys(stored: Vec<Input>, given: Vec<String>) -> Result<Value, AwsError> {
+/// Each once, in order. Documents may be long: they are read off the runtime's threads.
+pub async fn keys(known: Vec<Input>, given: Vec<String>) -> Result<Value, AwsError> {
     let read = move || {
-        let mut inputs = stored;
+        let mut inputs = known;
         inputs.extend(Input::list("PolicyInputList", &given)?);
         let keys = context_keys(inputs.iter().flat_map(|input| &input.policy.statements));
         Ok(json!({ "ContextKeyNames": keys }))

@@ -1,4 +1,4 @@
-//! GetContextKeysForPrincipalPolicy: the condition keys that the policies of a user, group or role use.
+//! GetContextKeysForPrincipalPolicy: the condition keys that the policies of a user, group or role look at.
 
 use super::get_context_keys_for_custom_policy::keys;
 use super::input::Source;

@@ -1,17 +1,17 @@
-//! The policies of a simulation, with the ids and types by which results refer to them.
+//! The policies of a simulation, with what answers call them.
 
 use crate::prelude::*;
 use breakwater_policy::{Policy, Use, lines_and_columns};
 use std::borrow::Cow;
 use std::sync::OnceLock;
 
-/// The maximum length of a document in a request.
+/// Characters of a document that a request brings.
 const DOCUMENT_CHARACTERS_MAX: usize = 131_072;
 
-/// Where a policy comes from.
+/// Where a policy stands.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// An inline policy of a user, group or role.
+    /// In a user, group or role of this name, under the policy's own.
     Inline {
         entity: String,
         policy: String,
@@ -24,19 +24,19 @@ pub enum Origin {
 
 pub struct Input {
     pub origin: Origin,
-    /// The SourcePolicyId, such as `user_ann_read`, `AdministratorAccess` or `PolicyInputList.1`.
+    /// As `user_ann_read`, `AdministratorAccess`, `PolicyInputList.1`.
     pub id: String,
-    /// The SourcePolicyType, such as `user` or `aws-managed`.
+    /// As `user`, `aws-managed`.
     pub kind: &'static str,
     pub document: Cow<'static, str>,
     pub policy: Arc<Policy>,
-    positions: OnceLock<Vec<[(usize, usize); 2]>>,
+    places: OnceLock<Vec<[(usize, usize); 2]>>,
 }
 
 impl Input {
-    /// The line and column at which each statement starts and ends, computed once for all results.
-    pub fn positions(&self) -> &[[(usize, usize); 2]] {
-        self.positions.get_or_init(|| lines_and_columns(&self.document))
+    /// Where each statement starts and ends, as lines and columns: measured once for all results.
+    pub fn places(&self) -> &[[(usize, usize); 2]] {
+        self.places.get_or_init(|| lines_and_columns(&self.document))
     }
 
     fn read(origin: Origin, id: String, kind: &'static str, document: &str, used: Use) -> Result<Input, AwsError> {
@@ -46,10 +46,10 @@ impl Input {
         };
         let policy = policy.map_err(|e| errors::invalid_input(e.0))?;
         let document = Cow::Owned(document.to_owned());
-        Ok(Input { origin, id, kind, document, policy: Arc::new(policy), positions: OnceLock::new() })
+        Ok(Input { origin, id, kind, document, policy: Arc::new(policy), places: OnceLock::new() })
     }
 
-    /// Parses the documents of a request's list, numbering them from 1.
+    /// Documents of a request's list, numbered from 1.
     pub fn list(name: &str, documents: &[String]) -> Result<Vec<Input>, AwsError> {
         let numbered = documents.iter().enumerate();
         numbered
@@ -67,14 +67,14 @@ impl Input {
         Self::read(Origin::Given, id.to_owned(), kind, document, used)
     }
 
-    /// Reads a customer managed or AWS managed policy.
+    /// A managed policy, the account's own or one of AWS's.
     pub async fn managed(ctx: &Context, call: &Call, arn: &str) -> Result<Input, AwsError> {
         let id = arn.rsplit('/').next().unwrap_or(arn).to_owned();
         let origin = Origin::Managed { arn: arn.to_owned() };
         if let Some(managed) = aws_managed(arn) {
             let document = Cow::Borrowed(managed.document.as_str());
-            let (policy, positions) = (managed.policy.clone(), OnceLock::new());
-            return Ok(Input { origin, id, kind: "aws-managed", document, policy, positions });
+            let (policy, places) = (managed.policy.clone(), OnceLock::new());
+            return Ok(Input { origin, id, kind: "aws-managed", document, policy, places });
         }
         let policy = ctx.policy(call, arn).await?;
         let document = policy.record.default_document().ok_or_else(|| errors::no_such_policy(arn))?;
@@ -101,7 +101,7 @@ impl Input {
     }
 }
 
-/// A user, group or role with all policies that apply to it.
+/// A user, group or role with everything that says what it may do.
 pub struct Source {
     pub kind: Kind,
     pub arn: String,
@@ -112,11 +112,11 @@ pub struct Source {
     pub boundary: Option<Input>,
 }
 
-pub fn invalid_entity_arn(arn: &str) -> AwsError {
+pub fn unclear(arn: &str) -> AwsError {
     errors::invalid_input(format!("Invalid Entity Arn: {arn} does not clearly define entity type and name."))
 }
 
-/// Parses the kind and name from the ARN of a user, group or role.
+/// The kind and name that an ARN of a user, group or role says.
 pub fn entity(arn: &str) -> Result<(Kind, &str), AwsError> {
     if !(20..=2_048).contains(&arn.len()) {
         return Err(check::constraint(
@@ -126,19 +126,19 @@ pub fn entity(arn: &str) -> Result<(Kind, &str), AwsError> {
         ));
     }
     let resource = arn.splitn(6, ':').nth(5).and_then(|resource| resource.split_once('/'));
-    let (kind, path) = resource.filter(|_| arn.starts_with("arn:aws:iam::")).ok_or_else(|| invalid_entity_arn(arn))?;
+    let (kind, path) = resource.filter(|_| arn.starts_with("arn:aws:iam::")).ok_or_else(|| unclear(arn))?;
     let kind = match kind {
         "user" => Kind::User,
         "group" => Kind::Group,
         "role" => Kind::Role,
-        _ => return Err(invalid_entity_arn(arn)),
+        _ => return Err(unclear(arn)),
     };
-    let name = path.rsplit('/').next().filter(|name| !name.is_empty()).ok_or_else(|| invalid_entity_arn(arn))?;
+    let name = path.rsplit('/').next().filter(|name| !name.is_empty()).ok_or_else(|| unclear(arn))?;
     Ok((kind, name))
 }
 
 impl Source {
-    /// Reads the entity and its policies. Each read is linearizable, but they are not one snapshot.
+    /// Linearizable, record by record.
     pub async fn find(ctx: &Context, call: &Call, arn: &str) -> Result<Source, AwsError> {
         let account = &call.principal.account;
         let (kind, name) = entity(arn)?;

@@ -1,11 +1,11 @@
-//! Policy simulation: runs the evaluator that authorizes real requests, without performing the actions.
+//! What would be allowed: questions to the evaluator that guards the front door, without doing what they ask about.
 
+mod asked;
 mod context;
-mod evaluate;
 mod get_context_keys_for_custom_policy;
 mod get_context_keys_for_principal_policy;
 pub mod input;
-mod request;
+mod questions;
 mod scenario;
 mod simulate_custom_policy;
 mod simulate_principal_policy;

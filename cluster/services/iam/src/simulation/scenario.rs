@@ -1,4 +1,4 @@
-//! EC2 scenarios, and the resource types that each requires.
+//! Scenarios of EC2: which resources have to be there for one.
 
 use crate::prelude::*;
 

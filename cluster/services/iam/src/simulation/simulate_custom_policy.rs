@@ -1,14 +1,14 @@
-//! SimulateCustomPolicy: simulates the policies in the request.
+//! SimulateCustomPolicy: of policies that the request brings.
 
+use super::asked::{self, Asked};
 use super::context;
-use super::request::{self, SimulationRequest};
 use crate::prelude::*;
 
 pub struct SimulateCustomPolicy;
 
 impl Operation for SimulateCustomPolicy {
     type Context = Context;
-    type Request = SimulationRequest;
+    type Request = Asked;
     type Response = Value;
     const NAME: &'static str = "SimulateCustomPolicy";
     const ACTION: &'static str = "iam:SimulateCustomPolicy";
@@ -16,11 +16,11 @@ impl Operation for SimulateCustomPolicy {
     const PLANE: Plane = Plane::Control;
     const RESOURCE_TYPE: &'static str = "*";
 
-    fn resources(_ctx: &Context, _call: &Call, _request: &SimulationRequest) -> Vec<Arn> {
+    fn resources(_ctx: &Context, _call: &Call, _request: &Asked) -> Vec<Arn> {
         vec![Arn::raw("*".to_owned())]
     }
 
-    async fn handle(ctx: &Arc<Context>, call: &Call, request: SimulationRequest) -> Result<Value, AwsError> {
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: Asked) -> Result<Value, AwsError> {
         if !request.has_policies() {
             check::required(None, "policyInputList")?;
         }
@@ -30,16 +30,16 @@ impl Operation for SimulateCustomPolicy {
             None if request.has_resource_policy() => {
                 return Err(errors::invalid_input("CallerArn is required when a resource policy is simulated."));
             }
-            None => request::default_caller(call),
+            None => asked::somebody(call),
         };
-        let mut caller_keys = context::of_caller(ctx, &caller, None);
+        let mut known = context::of_caller(ctx, &caller, None);
         if let Some(breakwater_aws::Identity::User(name)) = breakwater_aws::Identity::of_arn(&caller.arn)
             && !name.is_empty()
         {
-            caller_keys.set("aws:username", name);
-            caller_keys.set("aws:PrincipalArn", caller.arn.as_str());
+            known.set("aws:username", name);
+            known.set("aws:PrincipalArn", caller.arn.as_str());
         }
-        let (simulation, start, max) = request.simulation(call, identity, boundary, caller, caller_keys)?;
+        let (simulation, start, max) = request.simulation(call, identity, boundary, caller, known)?;
         simulation.page(start, max).await
     }
 }

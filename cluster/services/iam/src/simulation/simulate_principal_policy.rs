@@ -1,8 +1,8 @@
-//! SimulatePrincipalPolicy: simulates the policies of a user, group or role.
+//! SimulatePrincipalPolicy: of the policies that a user, group or role has.
 
+use super::asked::{self, Asked};
 use super::context;
 use super::input::Source;
-use super::request::{self, SimulationRequest};
 use crate::prelude::*;
 use breakwater_policy::{Caller, CallerKind};
 
@@ -13,7 +13,7 @@ pub struct SimulatePrincipalPolicy;
 pub struct Request {
     policy_source_arn: Option<String>,
     #[serde(flatten)]
-    common: SimulationRequest,
+    asked: Asked,
 }
 
 impl Operation for SimulatePrincipalPolicy {
@@ -32,13 +32,13 @@ impl Operation for SimulatePrincipalPolicy {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let arn = check::required(request.policy_source_arn.as_deref(), "policySourceArn")?;
-        let common = request.common;
+        let asked = request.asked;
         let mut source = Source::find(ctx, call, arn).await?;
         let account = call.principal.account.to_string();
-        let caller = match (common.caller()?, source.kind) {
+        let caller = match (asked.caller()?, source.kind) {
             (Some(caller), _) => caller,
             (None, Kind::User) => Caller { arn: source.arn.clone(), account, kind: CallerKind::User },
-            (None, _) if common.has_resource_policy() => {
+            (None, _) if asked.has_resource_policy() => {
                 return Err(errors::invalid_input(
                     "A resource policy can be simulated for a user only: name one in CallerArn.",
                 ));
@@ -47,13 +47,13 @@ impl Operation for SimulatePrincipalPolicy {
                 let arn = format!("arn:aws:sts::{account}:assumed-role/{}/", source.name);
                 Caller { arn, account, kind: CallerKind::Role { role: source.arn.clone() } }
             }
-            (None, _) => request::default_caller(call),
+            (None, _) => asked::somebody(call),
         };
-        let caller_keys = context::of_caller(ctx, &caller, Some(&source));
+        let known = context::of_caller(ctx, &caller, Some(&source));
         let mut identity = std::mem::take(&mut source.identity);
-        identity.extend(common.policies()?);
-        let boundary = common.boundary()?.or(source.boundary);
-        let (simulation, start, max) = common.simulation(call, identity, boundary, caller, caller_keys)?;
+        identity.extend(asked.policies()?);
+        let boundary = asked.boundary()?.or(source.boundary);
+        let (simulation, start, max) = asked.simulation(call, identity, boundary, caller, known)?;
         simulation.page(start, max).await
     }
 }

@@ -1,4 +1,4 @@
-//! ListUserTags and its equivalents for the other taggable resources.
+//! ListUserTags, ListRoleTags, ListPolicyTags, ListMFADeviceTags.
 
 use super::tagged::{Names, Tagged};
 use crate::prelude::*;

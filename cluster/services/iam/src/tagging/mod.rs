@@ -1,4 +1,4 @@
-//! The tag, untag and list operations, generic over IAM's taggable resources.
+//! Tags of users, roles, managed policies, MFA devices and instance profiles: the same three operations on each.
 
 mod list_tags;
 mod tag;

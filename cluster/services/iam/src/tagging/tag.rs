@@ -1,4 +1,4 @@
-//! TagUser and its equivalents for the other taggable resources.
+//! TagUser, TagRole, TagPolicy, TagMFADevice.
 
 use super::tagged::{Names, Tagged};
 use crate::prelude::*;

@@ -1,4 +1,4 @@
-//! IAM's taggable resources.
+//! What has tags.
 
 use crate::oidc_providers;
 use crate::prelude::*;
@@ -7,12 +7,12 @@ use crate::server_certificates::{self, ServerCertificate};
 use crate::store::Versioned;
 use serde::de::DeserializeOwned;
 
-/// Describes one kind of resource for the generic tag operations.
+/// Names of the operations on one kind, and where its tags are.
 pub trait Tagged: Send + Sync + 'static {
     type Record: Serialize + DeserializeOwned + Send + Sync;
     /// Names and actions, in the order: tag, untag, list.
     const OPERATIONS: [(&'static str, &'static str); 3];
-    /// The resource type, such as `user`.
+    /// As `user`.
     const RESOURCE_TYPE: &'static str;
     fn arn(ctx: &Context, call: &Call, names: &Names) -> Arn;
     fn find(
@@ -23,7 +23,7 @@ pub trait Tagged: Send + Sync + 'static {
     fn tags(record: &mut Self::Record) -> &mut BTreeMap<String, String>;
 }
 
-/// The members that identify a resource. Each operation uses one of them.
+/// A request names one of them.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Names {

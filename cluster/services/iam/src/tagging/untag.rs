@@ -1,4 +1,4 @@
-//! UntagUser and its equivalents for the other taggable resources.
+//! UntagUser, UntagRole, UntagPolicy, UntagMFADevice.
 
 use super::tagged::{Names, Tagged};
 use crate::prelude::*;

@@ -52,14 +52,14 @@ impl Operation for CreateServiceSpecificCredential {
         let name = check::name(request.user_name.as_deref(), "userName", 64)?;
         let service = check::required(request.service_name.as_deref(), "serviceName")?;
         service_specific::service(service)?;
-        let key = KEYS.iter().find(|(existing, _)| *existing == service);
+        let key = KEYS.iter().find(|(known, _)| *known == service);
         let now = ctx.now();
         let expires_unix_s = match (request.credential_age_days, key) {
             (None, _) => None,
             (Some(days @ 1..=36_600), Some(_)) => Some(now + days * DAY_S),
             (Some(days), Some(_)) => {
-                let rule = "Member must have value between 1 and 36600, inclusive";
-                return Err(check::constraint(&days.to_string(), "credentialAgeDays", rule));
+                let words = "Member must have value between 1 and 36600, inclusive";
+                return Err(check::constraint(&days.to_string(), "credentialAgeDays", words));
             }
             (Some(_), None) => {
                 return Err(errors::invalid_input(format!("CredentialAgeDays is not supported for service {service}")));
@@ -91,8 +91,8 @@ impl Operation for CreateServiceSpecificCredential {
                 created_unix_s: now,
                 expires_unix_s,
             };
-            let response = json!({"ServiceSpecificCredential": credential.describe_fully(own, &secret)});
-            credential::added(call, &user, &credential, response)
+            let answer = json!({"ServiceSpecificCredential": credential.whole(own, &secret)});
+            credential::added(call, &user, &credential, answer)
         };
         Ok(ctx.commit(call, change).await?.0)
     }

@@ -5,20 +5,20 @@ use crate::store::Versioned;
 use breakwater_types::AccountId;
 use serde::de::DeserializeOwned;
 
-/// Describes one kind of credential for the generic operations.
+/// Names of the operations on one kind, and where its parts are.
 pub trait UserCredential: Serialize + DeserializeOwned + Clone + Send + Sync + 'static {
-    /// The segment of the store key that identifies this kind.
+    /// Under which its records stand.
     const WORD: &'static str;
     /// Names and actions, in the order: list, update, delete.
     const OPERATIONS: [(&'static str, &'static str); 3];
-    /// The list's member in the response.
+    /// The member of a list's answer.
     const LIST: &'static str;
     fn id(&self) -> &str;
     fn set_active(&mut self, active: bool);
     fn no_such(id: &str) -> AwsError;
-    /// The credential's validated id from the request.
-    fn requested_id(names: &Names) -> Result<&str, AwsError>;
-    /// Describes the credential as in a list.
+    /// The request's own name of it.
+    fn asked(names: &Names) -> Result<&str, AwsError>;
+    /// As a list has it.
     fn shape(&self, user: &str) -> Value;
 }
 
@@ -32,7 +32,7 @@ pub struct Names {
     pub service_specific_credential_id: Option<String>,
 }
 
-/// The key prefix of an account's credentials of this kind.
+/// Of the whole account.
 pub fn prefix<C: UserCredential>(account: &AccountId) -> Vec<u8> {
     format!("control/{}/{account}/", C::WORD).into_bytes()
 }
@@ -49,14 +49,14 @@ pub async fn of_user<C: UserCredential>(ctx: &Context, call: &Call, user_id: &st
     ctx.all(call, &user_prefix::<C>(&call.principal.account, user_id)).await
 }
 
-/// Reads the named or calling user, and the credential that the request identifies.
+/// The user whom a request names or who calls, and one credential of hers.
 pub async fn find<C: UserCredential>(
     ctx: &Context,
     call: &Call,
     names: &Names,
 ) -> Result<(Versioned<User>, Versioned<C>), AwsError> {
     let user = user(ctx, call, names.user_name.as_deref()).await?;
-    let id = C::requested_id(names)?;
+    let id = C::asked(names)?;
     let found = ctx.find::<C>(call, key::<C>(&call.principal.account, &user.record.id, id)).await?;
     Ok((user, found.ok_or_else(|| C::no_such(id))?))
 }
@@ -66,7 +66,7 @@ pub async fn user(ctx: &Context, call: &Call, name: Option<&str>) -> Result<Vers
     ctx.named::<User>(call, Kind::User, name).await
 }
 
-/// Stores a new credential. The user is rewritten too, so that a concurrent deletion or addition conflicts.
+/// Writes one more. The user is written too: whoever deletes her meanwhile, or adds another, looks again.
 pub fn added<C: UserCredential>(
     call: &Call,
     user: &Versioned<User>,
@@ -82,13 +82,13 @@ pub fn status(active: bool) -> &'static str {
     if active { "Active" } else { "Inactive" }
 }
 
-/// Validates a credential id.
+/// What AWS takes for an id of this kind.
 pub fn id<'a>(value: Option<&'a str>, at: &str, least: usize) -> Result<&'a str, AwsError> {
     let value = check::required(value, at)?;
     let fits = value.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_');
     if fits && (least..=128).contains(&value.len()) {
         return Ok(value);
     }
-    let rule = format!("Member must have length between {least} and 128, inclusive");
-    Err(check::constraint(value, at, &rule))
+    let words = format!("Member must have length between {least} and 128, inclusive");
+    Err(check::constraint(value, at, &words))
 }

@@ -15,8 +15,8 @@ pub struct Request {
     encoding: Option<String>,
 }
 
-/// Describes the key, including its body and fingerprint.
-pub fn describe_fully(key: &SshPublicKey, user: &str, body: &str) -> Value {
+/// With the key itself.
+pub fn whole(key: &SshPublicKey, user: &str, body: &str) -> Value {
     let mut shape = key.shape(user);
     shape["Fingerprint"] = ssh_format::fingerprint(&key.blob).into();
     shape["SSHPublicKeyBody"] = body.into();
@@ -41,12 +41,13 @@ impl Operation for GetSshPublicKey {
         let (user, key) = credential::find::<SshPublicKey>(ctx, call, &request.names).await?;
         let body = match check::required(request.encoding.as_deref(), "encoding")? {
             "SSH" => ssh_format::ssh(&key.record.blob),
-            "PEM" => ssh_format::pem(&key.record.blob)
-                .ok_or_else(|| AwsError::internal("failed to decode a stored SSH public key"))?,
+            "PEM" => {
+                ssh_format::pem(&key.record.blob).ok_or_else(|| AwsError::internal("a stored key can't be read"))?
+            }
             other => {
                 return Err(check::constraint(other, "encoding", "Member must satisfy enum value set: [SSH, PEM]"));
             }
         };
-        Ok(json!({"SSHPublicKey": describe_fully(&key.record, &user.record.name, &body)}))
+        Ok(json!({"SSHPublicKey": whole(&key.record, &user.record.name, &body)}))
     }
 }

@@ -1,4 +1,4 @@
-//! ListServiceSpecificCredentials: for one user or for all users.
+//! ListServiceSpecificCredentials: of one user, or of all.
 
 use super::credential::{self, UserCredential};
 use super::service_specific::{self, ServiceSpecificCredential};

@@ -1,5 +1,5 @@
-//! Signing certificates, SSH public keys and service-specific credentials. Only control nodes may read them. They are
-//! stored by user id, so renaming a user does not move them.
+//! A user's credentials beside access keys and devices: signing certificates, SSH public keys, passwords of single
+//! services. They are kept by the user's unique id, where only control nodes read, so another name moves nothing.
 
 mod create_service_specific_credential;
 mod credential;
@@ -33,7 +33,7 @@ pub use upload_ssh_public_key::UploadSshPublicKey;
 use super::prelude::*;
 use credential::of_user;
 
-/// What must be deleted before the user, in AWS's order and wording.
+/// What has to be deleted before the user can be, in the order of AWS's checks and in its words.
 pub async fn first_to_delete(ctx: &Context, call: &Call, user_id: &str) -> Result<Option<&'static str>, AwsError> {
     if !of_user::<SigningCertificate>(ctx, call, user_id).await?.is_empty() {
         return Ok(Some("delete certificates"));

@@ -1,4 +1,4 @@
-//! ResetServiceSpecificCredential: replaces the secret.
+//! ResetServiceSpecificCredential: another secret in place of the one before.
 
 use super::credential::{self, Names};
 use super::service_specific::{self, ServiceSpecificCredential};
@@ -25,8 +25,7 @@ impl Operation for ResetServiceSpecificCredential {
         let change = || async {
             let (user, mut found) = credential::find::<ServiceSpecificCredential>(ctx, call, &request).await?;
             found.record.secret_sha256 = service_specific::digest(&secret);
-            let response =
-                json!({"ServiceSpecificCredential": found.record.describe_fully(&user.record.name, &secret)});
+            let response = json!({"ServiceSpecificCredential": found.record.whole(&user.record.name, &secret)});
             Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response })
         };
         Ok(ctx.commit(call, change).await?.0)

@@ -1,16 +1,16 @@
-//! A user name and password, or an API key, for a service that does not use AWS signatures.
+//! A name and password, or a key, for one service that doesn't take AWS's signatures.
 
 use super::credential::{self, Names, UserCredential};
 use crate::prelude::*;
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
-/// The secret is returned only once. It has 256 random bits, so an unsalted digest is safe to store.
+/// The secret itself is told once. It has 256 bits of chance, so its digest is as good as it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ServiceSpecificCredential {
     pub id: String,
     pub service: String,
-    /// The user name or alias, such as `ann-at-111122223333`.
+    /// The user's part of it, as `ann-at-111122223333`.
     pub service_user: String,
     pub secret_sha256: [u8; 32],
     pub active: bool,
@@ -45,8 +45,8 @@ impl ServiceSpecificCredential {
         KEYS.iter().any(|(service, _)| *service == self.service)
     }
 
-    /// Describes the credential with its secret, for Create and Reset.
-    pub fn describe_fully(&self, user: &str, secret: &str) -> Value {
+    /// With its secret, for the one time that it is told.
+    pub fn whole(&self, user: &str, secret: &str) -> Value {
         let mut shape = self.shape(user);
         shape[if self.is_key() { "ServiceCredentialSecret" } else { "ServicePassword" }] = secret.into();
         shape
@@ -71,7 +71,7 @@ impl UserCredential for ServiceSpecificCredential {
         let message = format!("The Service Specific Credential with id {id} cannot be found.");
         AwsError::new("NoSuchEntity", 404, message)
     }
-    fn requested_id(names: &Names) -> Result<&str, AwsError> {
+    fn asked(names: &Names) -> Result<&str, AwsError> {
         credential::id(names.service_specific_credential_id.as_deref(), "serviceSpecificCredentialId", 20)
     }
     fn shape(&self, user: &str) -> Value {

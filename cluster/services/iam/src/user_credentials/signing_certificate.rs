@@ -1,4 +1,4 @@
-//! A user's X.509 signing certificate.
+//! A certificate that a user's requests could be signed with.
 
 use super::credential::{self, Names, UserCredential};
 use crate::prelude::*;
@@ -7,7 +7,7 @@ use crate::prelude::*;
 pub struct SigningCertificate {
     pub user_id: String,
     pub id: String,
-    /// The certificate in PEM.
+    /// PEM.
     pub body: String,
     pub active: bool,
     pub uploaded_unix_s: i64,
@@ -30,7 +30,7 @@ impl UserCredential for SigningCertificate {
     fn no_such(id: &str) -> AwsError {
         AwsError::new("NoSuchEntity", 404, format!("The Certificate with id {id} cannot be found."))
     }
-    fn requested_id(names: &Names) -> Result<&str, AwsError> {
+    fn asked(names: &Names) -> Result<&str, AwsError> {
         credential::id(names.certificate_id.as_deref(), "certificateId", 24)
     }
     fn shape(&self, user: &str) -> Value {

@@ -1,4 +1,4 @@
-//! RSA public keys in IAM's two encodings: `ssh-rsa AAAA…` (RFC 4253) and PEM (RFC 5280).
+//! RSA public keys in the two encodings that IAM takes and gives: `ssh-rsa AAAA…` (RFC 4253) and PEM (RFC 5280).
 
 use md5::{Digest, Md5};
 use x509_parser::prelude::FromDer;
@@ -10,10 +10,10 @@ const BITS: std::ops::RangeInclusive<usize> = 2_048..=16_384;
 /// rsaEncryption with its NULL, as an AlgorithmIdentifier.
 const RSA: [u8; 15] = [0x30, 13, 6, 9, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 1, 5, 0];
 
-/// The reason that a key is rejected.
+/// Why a key is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KeyError {
-    /// The text is in neither encoding.
+pub enum Bad {
+    /// Neither of the encodings.
     Encoding,
     /// Not an RSA key of 2,048 bits or more.
     Key,
@@ -27,7 +27,7 @@ fn field<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     Some(field)
 }
 
-/// The exponent and modulus as unsigned big-endian numbers.
+/// Exponent and modulus, as numbers without a sign.
 fn numbers(blob: &[u8]) -> Option<(&[u8], &[u8])> {
     let mut rest = blob;
     let name = field(&mut rest)?;
@@ -55,29 +55,29 @@ fn blob(exponent: &[u8], modulus: &[u8]) -> Vec<u8> {
     blob
 }
 
-fn checked(blob: Vec<u8>) -> Result<Vec<u8>, KeyError> {
-    let (exponent, modulus) = numbers(&blob).ok_or(KeyError::Key)?;
+fn checked(blob: Vec<u8>) -> Result<Vec<u8>, Bad> {
+    let (exponent, modulus) = numbers(&blob).ok_or(Bad::Key)?;
     let bits = modulus.len() * 8 - modulus.first().map_or(0, |b| b.leading_zeros() as usize);
     let odd = modulus.last().is_some_and(|b| b & 1 == 1) && exponent.last().is_some_and(|b| b & 1 == 1);
-    if BITS.contains(&bits) && odd && exponent.len() <= 8 { Ok(blob) } else { Err(KeyError::Key) }
+    if BITS.contains(&bits) && odd && exponent.len() <= 8 { Ok(blob) } else { Err(Bad::Key) }
 }
 
-/// Parses either encoding into SSH's wire format.
-pub fn read(text: &str) -> Result<Vec<u8>, KeyError> {
+/// Reads either encoding into SSH's.
+pub fn read(text: &str) -> Result<Vec<u8>, Bad> {
     let text = text.trim();
     if let Some(rest) = text.strip_prefix("ssh-rsa ") {
-        let data = rest.split_ascii_whitespace().next().ok_or(KeyError::Encoding)?;
-        let blob = data_encoding::BASE64.decode(data.as_bytes()).map_err(|_| KeyError::Encoding)?;
+        let data = rest.split_ascii_whitespace().next().ok_or(Bad::Encoding)?;
+        let blob = data_encoding::BASE64.decode(data.as_bytes()).map_err(|_| Bad::Encoding)?;
         return checked(blob);
     }
-    let pem = x509_parser::pem::parse_x509_pem(text.as_bytes()).map_err(|_| KeyError::Encoding)?.1;
+    let pem = x509_parser::pem::parse_x509_pem(text.as_bytes()).map_err(|_| Bad::Encoding)?.1;
     if pem.label != "PUBLIC KEY" {
-        return Err(KeyError::Encoding);
+        return Err(Bad::Encoding);
     }
-    let (_, info) = SubjectPublicKeyInfo::from_der(&pem.contents).map_err(|_| KeyError::Key)?;
+    let (_, info) = SubjectPublicKeyInfo::from_der(&pem.contents).map_err(|_| Bad::Key)?;
     match info.parsed() {
         Ok(PublicKey::RSA(key)) => checked(blob(key.exponent, key.modulus)),
-        _ => Err(KeyError::Key),
+        _ => Err(Bad::Key),
     }
 }
 
@@ -104,7 +104,7 @@ pub fn pem(blob: &[u8]) -> Option<String> {
     Some(format!("-----BEGIN PUBLIC KEY-----\n{}\n-----END PUBLIC KEY-----\n", lines.join("\n")))
 }
 
-/// The MD5 of the key in SSH's wire format, as `aa:bb:…`.
+/// As `aa:bb:…`: the MD5 of the key as SSH encodes it.
 pub fn fingerprint(blob: &[u8]) -> String {
     let digest = Md5::digest(blob);
     digest.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(":")
@@ -131,11 +131,11 @@ mod tests {
 
     #[test]
     fn what_is_no_key_is_refused() {
-        assert_eq!(read(&ssh(&key(1_024))), Err(KeyError::Key));
-        assert_eq!(read(&ssh(&key(2_048)[..100])), Err(KeyError::Key));
+        assert_eq!(read(&ssh(&key(1_024))), Err(Bad::Key));
+        assert_eq!(read(&ssh(&key(2_048)[..100])), Err(Bad::Key));
         for bad in ["", "ssh-rsa", "ssh-rsa %", "ssh-ed25519 AAAA", "-----BEGIN PUBLIC KEY-----\n", "x"] {
-            assert_eq!(read(bad), Err(KeyError::Encoding), "{bad}");
+            assert_eq!(read(bad), Err(Bad::Encoding), "{bad}");
         }
-        assert_eq!(read("-----BEGIN PUBLIC KEY-----\nAAAA\n-----END PUBLIC KEY-----\n"), Err(KeyError::Key));
+        assert_eq!(read("-----BEGIN PUBLIC KEY-----\nAAAA\n-----END PUBLIC KEY-----\n"), Err(Bad::Key));
     }
 }

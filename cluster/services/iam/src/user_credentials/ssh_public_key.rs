@@ -1,4 +1,4 @@
-//! A user's SSH public key.
+//! A public key with which a user shows who she is over SSH.
 
 use super::credential::{self, Names, UserCredential};
 use crate::prelude::*;
@@ -6,7 +6,7 @@ use crate::prelude::*;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SshPublicKey {
     pub id: String,
-    /// The RSA key in SSH's wire format.
+    /// As SSH encodes an RSA key.
     pub blob: Vec<u8>,
     pub active: bool,
     pub uploaded_unix_s: i64,
@@ -29,7 +29,7 @@ impl UserCredential for SshPublicKey {
     fn no_such(id: &str) -> AwsError {
         AwsError::new("NoSuchEntity", 404, format!("The Public Key with id {id} cannot be found."))
     }
-    fn requested_id(names: &Names) -> Result<&str, AwsError> {
+    fn asked(names: &Names) -> Result<&str, AwsError> {
         credential::id(names.ssh_public_key_id.as_deref(), "sSHPublicKeyId", 20)
     }
     fn shape(&self, user: &str) -> Value {

@@ -1,4 +1,4 @@
-//! UpdateSigningCertificate, UpdateSSHPublicKey and UpdateServiceSpecificCredential, which set the status.
+//! UpdateSigningCertificate, UpdateSSHPublicKey, UpdateServiceSpecificCredential: active or not.
 
 use super::credential::{self, Names, UserCredential};
 use crate::prelude::*;
@@ -32,8 +32,8 @@ impl<C: UserCredential> Operation for Update<C> {
             "Active" => true,
             "Inactive" => false,
             other => {
-                let rule = "Member must satisfy enum value set: [Active, Inactive]";
-                return Err(check::constraint(other, "status", rule));
+                let words = "Member must satisfy enum value set: [Active, Inactive]";
+                return Err(check::constraint(other, "status", words));
             }
         };
         let change = || async {

@@ -42,7 +42,7 @@ impl Operation for UploadSigningCertificate {
         let change = || async {
             let user = credential::user(ctx, call, request.user_name.as_deref()).await?;
             let others = credential::of_user::<SigningCertificate>(ctx, call, &user.record.id).await?;
-            if others.iter().any(|other| pem::certificate(&other.body).is_ok_and(|existing| existing == der)) {
+            if others.iter().any(|other| pem::certificate(&other.body).is_ok_and(|known| known == der)) {
                 let message = "The certificate is already associated with this user.";
                 return Err(AwsError::new("DuplicateCertificate", 409, message));
             }
@@ -56,8 +56,8 @@ impl Operation for UploadSigningCertificate {
                 active: true,
                 uploaded_unix_s: ctx.now(),
             };
-            let response = json!({"Certificate": certificate.shape(&user.record.name)});
-            credential::added(call, &user, &certificate, response)
+            let answer = json!({"Certificate": certificate.shape(&user.record.name)});
+            credential::added(call, &user, &certificate, answer)
         };
         Ok(ctx.commit(call, change).await?.0)
     }

@@ -1,8 +1,8 @@
 //! UploadSSHPublicKey.
 
 use super::credential;
-use super::get_ssh_public_key::describe_fully;
-use super::ssh_format::{self, KeyError};
+use super::get_ssh_public_key::whole;
+use super::ssh_format::{self, Bad};
 use super::ssh_public_key::SshPublicKey;
 use crate::pem;
 use crate::prelude::*;
@@ -37,12 +37,12 @@ impl Operation for UploadSshPublicKey {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let body = pem::text(request.body.as_deref(), "sSHPublicKeyBody", pem::BODY_MAX)?;
         let blob = ssh_format::read(body).map_err(|bad| match bad {
-            KeyError::Encoding => AwsError::new(
+            Bad::Encoding => AwsError::new(
                 "UnrecognizedPublicKeyEncoding",
                 400,
                 "The public key encoding is not recognized: it must be ssh-rsa or PEM.",
             ),
-            KeyError::Key => {
+            Bad::Key => {
                 AwsError::new("InvalidPublicKey", 400, "The public key is not an RSA key of 2048 to 16384 bits.")
             }
         })?;
@@ -59,8 +59,8 @@ impl Operation for UploadSshPublicKey {
                 return Err(errors::quota("SSHPublicKeysPerUser", KEYS_MAX));
             }
             let key = SshPublicKey { id: id.clone(), blob: blob.clone(), active: true, uploaded_unix_s: ctx.now() };
-            let response = json!({"SSHPublicKey": describe_fully(&key, &user.record.name, body)});
-            credential::added(call, &user, &key, response)
+            let answer = json!({"SSHPublicKey": whole(&key, &user.record.name, body)});
+            credential::added(call, &user, &key, answer)
         };
         Ok(ctx.commit(call, change).await?.0)
     }

@@ -53,7 +53,7 @@ impl Operation for CreateUser {
         let mut tags = BTreeMap::new();
         check::tag(&mut tags, request.tags.as_deref().unwrap_or_default())?;
         let account = &call.principal.account;
-        check_quota(ctx, call, Kind::User)?;
+        room_for(ctx, call, Kind::User)?;
         ctx.change(call, || async {
             let mut attach = Attach::default();
             if let Some(arn) = &request.permissions_boundary {
@@ -74,10 +74,10 @@ impl Operation for CreateUser {
             if ctx.find::<User>(call, key.clone()).await?.is_some() {
                 return Err(errors::exists("User", name));
             }
-            let response = json!({"User": shapes::user(account, &user, true)});
+            let answer = json!({"User": shapes::user(account, &user, true)});
             attach.compares.push(Compare::Absent(key.clone()));
             attach.ops.push(put(key, &user)?);
-            Ok(attach.into_change(response))
+            Ok(attach.into_change(answer))
         })
         .await
     }

@@ -1,7 +1,7 @@
 //! DeleteUser.
 
 use crate::last_use;
-use crate::passwords::guesses::Counter;
+use crate::passwords::guesses::Place;
 use crate::passwords::login::{self, Login};
 use crate::prelude::*;
 use crate::user_credentials;
@@ -62,8 +62,8 @@ impl Operation for DeleteUser {
             }
             attach.compares.extend([user.unchanged(), Compare::Absent(login)]);
             attach.ops.push(user.delete());
-            attach.ops.push(Counter::of_user(&call.principal.account, &record.id).remove());
-            attach.ops.extend(last_use::delete_records(&call.principal.account, &record.id));
+            attach.ops.push(Place::known(&call.principal.account, &record.id).remove());
+            attach.ops.extend(last_use::forget(&call.principal.account, &record.id));
             attach.ops.push(Op::Delete { key: records::renamed_key(&call.principal.account, &record.id) });
             Ok(attach.into_change(json!({})))
         })

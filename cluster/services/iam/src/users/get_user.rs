@@ -12,7 +12,7 @@ pub struct Request {
     user_name: Option<String>,
 }
 
-/// Describes the root user. It has no record, so its creation date is that of the account's oldest user.
+/// The root user, who has no record of its own: it is as old as the account's first user.
 async fn root(ctx: &Context, call: &Call) -> Result<Value, AwsError> {
     let account = &call.principal.account;
     let users: Vec<User> = ctx.all(call, &store::prefix(call, Kind::User)).await?;

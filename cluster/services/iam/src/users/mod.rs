@@ -3,10 +3,10 @@
 mod create_user;
 mod delete_user;
 mod delete_user_permissions_boundary;
+mod follows;
 mod get_user;
 mod list_users;
 mod put_user_permissions_boundary;
-mod rename;
 mod update_user;
 
 pub use create_user::CreateUser;

@@ -1,6 +1,6 @@
-//! UpdateUser: changes a user's name or path.
+//! UpdateUser: another name or path.
 
-use super::rename;
+use super::follows;
 use crate::prelude::*;
 
 pub struct UpdateUser;
@@ -23,7 +23,7 @@ impl Operation for UpdateUser {
     const PLANE: Plane = Plane::Control;
     const RESOURCE_TYPE: &'static str = "user";
 
-    /// The caller needs permission on both the old and the new ARN.
+    /// The user as she is, and as she will be.
     fn resources(ctx: &Context, call: &Call, request: &Request) -> Vec<Arn> {
         let name = request.user_name.as_deref();
         ctx.before_and_after(call, Kind::User, name, request.new_path.as_deref(), request.new_user_name.as_deref())
@@ -44,7 +44,7 @@ impl Operation for UpdateUser {
                 return Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: json!({}) });
             }
             let key = records::key(account, Kind::User, &after.name);
-            let mut change = rename::move_records(ctx, call, &found.record, &after).await?;
+            let mut change = follows::moves(ctx, call, &found.record, &after).await?;
             change.compares.push(found.unchanged());
             if key != found.key {
                 if ctx.find::<User>(call, key.clone()).await?.is_some() {

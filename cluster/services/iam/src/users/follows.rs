@@ -1,10 +1,10 @@
-//! Updates the records that refer to a user by name or ARN when the user is renamed.
+//! What follows a user who gets another name or path: everything that is found by her name, and what knows her ARN.
 
 use crate::prelude::*;
 use crate::secrets;
 
-/// Moves group memberships, MFA devices and access keys. Records stored by user id need no change.
-pub async fn move_records(ctx: &Context, call: &Call, before: &User, after: &User) -> Result<Change<()>, AwsError> {
+/// Her memberships, MFA devices and access keys. Whatever else is kept by her unique id needs no move.
+pub async fn moves(ctx: &Context, call: &Call, before: &User, after: &User) -> Result<Change<()>, AwsError> {
     let account = &call.principal.account;
     let mut change = Change { compares: Vec::new(), ops: Vec::new(), response: () };
     for group in &before.groups {
@@ -34,7 +34,7 @@ pub async fn move_records(ctx: &Context, call: &Call, before: &User, after: &Use
         change.compares.extend(moved.compares);
         change.ops.extend(moved.ops);
     }
-    // Existing sessions have the old name, so they find the user by id.
+    // Her sessions have the name that she had, and her id.
     change.ops.push(put(records::renamed_key(account, &after.id), &after.name)?);
     Ok(change)
 }

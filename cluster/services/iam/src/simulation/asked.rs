@@ -1,8 +1,8 @@
-//! The request members and validation that both simulation operations share.
+//! What both simulations are asked, and the checks that are common to them.
 
 use super::context::ContextEntry;
-use super::evaluate::Simulation;
 use super::input::{self, Input};
+use super::questions::Simulation;
 use super::scenario;
 use crate::prelude::*;
 use breakwater_aws::Identity;
@@ -10,7 +10,7 @@ use breakwater_policy::{Caller, CallerKind, Use};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct SimulationRequest {
+pub struct Asked {
     #[serde(default, deserialize_with = "check::list")]
     policy_input_list: Option<Vec<String>>,
     #[serde(default, deserialize_with = "check::list")]
@@ -30,7 +30,7 @@ pub struct SimulationRequest {
     marker: Option<String>,
 }
 
-/// The default page size.
+/// Of a list of results, where none is asked for.
 const PAGE: usize = 100;
 
 fn action(name: &str) -> Result<(), AwsError> {
@@ -46,7 +46,7 @@ fn resource(arn: &str) -> Result<(), AwsError> {
     if fits { Ok(()) } else { Err(errors::invalid_input(format!("Invalid resource ARN: {arn}"))) }
 }
 
-/// Parses a ResourceOwner, which is an account id or an ARN.
+/// An account's number, or its ARN.
 fn owner(text: &str) -> Result<String, AwsError> {
     let account = text.strip_prefix("arn:aws:iam::").and_then(|rest| rest.split(':').next()).unwrap_or(text);
     match breakwater_types::AccountId::new(account) {
@@ -55,7 +55,7 @@ fn owner(text: &str) -> Result<String, AwsError> {
     }
 }
 
-impl SimulationRequest {
+impl Asked {
     pub fn policies(&self) -> Result<Vec<Input>, AwsError> {
         Input::list("PolicyInputList", self.policy_input_list.as_deref().unwrap_or_default())
     }
@@ -64,7 +64,7 @@ impl SimulationRequest {
         self.policy_input_list.is_some()
     }
 
-    /// The boundary in the request, which replaces the entity's own.
+    /// The boundary that the request brings, in place of the entity's own.
     pub fn boundary(&self) -> Result<Option<Input>, AwsError> {
         let given = self.permissions_boundary_policy_input_list.as_deref().unwrap_or_default();
         if given.len() > 1 {
@@ -73,13 +73,13 @@ impl SimulationRequest {
         Ok(Input::list("PermissionsBoundaryPolicyInputList", given)?.pop())
     }
 
-    /// The user in CallerArn, if given.
+    /// The user whom the request names as the caller.
     pub fn caller(&self) -> Result<Option<Caller>, AwsError> {
         let Some(arn) = &self.caller_arn else { return Ok(None) };
         let user = Identity::of_arn(arn).filter(|identity| matches!(identity, Identity::User(_)));
         let account = arn.split(':').nth(4).unwrap_or_default().to_owned();
         if user.is_none() || breakwater_types::AccountId::new(&account).is_err() {
-            return Err(input::invalid_entity_arn(arn));
+            return Err(input::unclear(arn));
         }
         Ok(Some(Caller { arn: arn.clone(), account, kind: CallerKind::User }))
     }
@@ -88,15 +88,14 @@ impl SimulationRequest {
         self.resource_policy.is_some()
     }
 
-    /// Validates the request. Returns the simulation, the first result's index and the page size. `caller_keys` are the
-    /// condition keys derived from the caller.
+    /// Everything that is asked, checked. `known` are condition keys that follow from the caller.
     pub fn simulation(
         self,
         call: &Call,
         identity: Vec<Input>,
         boundary: Option<Input>,
         caller: Caller,
-        caller_keys: ConditionKeys,
+        known: ConditionKeys,
     ) -> Result<(Simulation, usize, usize), AwsError> {
         let actions = self.action_names.unwrap_or_default();
         if actions.is_empty() {
@@ -116,12 +115,12 @@ impl SimulationRequest {
             Some(text) => owner(text)?,
             None => caller.account.clone(),
         };
-        let mut context = caller_keys;
+        let mut context = known;
         for entry in self.context_entries.unwrap_or_default() {
             entry.set(&mut context)?;
         }
         let max = check::max_items(self.max_items)?.unwrap_or(PAGE);
-        // The marker is the number of results already returned.
+        // A marker says how many results came before.
         let start = match self.marker.as_deref().map(str::parse) {
             None => 0,
             Some(Ok(start)) => start,
@@ -142,8 +141,8 @@ impl SimulationRequest {
     }
 }
 
-/// The default caller: an unnamed user of this account.
-pub fn default_caller(call: &Call) -> Caller {
+/// Who calls where nobody is named: a user of this account without a name.
+pub fn somebody(call: &Call) -> Caller {
     let account = call.principal.account.to_string();
     Caller { arn: format!("arn:aws:iam::{account}:user/"), account, kind: CallerKind::User }
 }

@@ -1,4 +1,4 @@
-//! Parses a browser's request, with limits on its size.
+//! What a browser asks for, read within bounds.
 
 use super::PATH;
 use breakwater_aws::query::Form;
@@ -9,23 +9,23 @@ use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use std::net::SocketAddr;
 
-/// No form of the console is larger.
+/// No form of ours is longer.
 const FORM_BYTES_MAX: usize = 64 * 1024;
 const HOST_BYTES_MAX: usize = 255;
-/// The total size of all cookies.
+/// Of all cookies together.
 const COOKIES_BYTES_MAX: usize = 16 * 1024;
 
-pub struct PageRequest {
-    /// Whether the method is POST rather than GET or HEAD.
+pub struct Asked {
+    /// Rather than read.
     pub posted: bool,
-    /// The path below [`PATH`], without leading or trailing slashes.
+    /// Below [`PATH`], without a slash at its ends.
     pub path: String,
     /// The path with its query, as they were sent.
     pub target: String,
     pub query: Form,
     pub form: Form,
-    /// Whether the browser's headers show that another site sent the request.
-    pub is_cross_site: bool,
+    /// The browser says that another site sent this.
+    pub from_elsewhere: bool,
     pub source: SocketAddr,
     pub tls: Option<audit::Tls>,
     pub host: Option<String>,
@@ -41,14 +41,14 @@ fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
 }
 
-/// Browsers report the origin of a form in headers that pages can't change. If both headers are missing, only the
-/// form's CSRF token protects it.
-fn is_cross_site(headers: &HeaderMap, host: Option<&str>) -> bool {
+/// Browsers say where a form was sent from, and pages can't have them say something else. What is neither said is left to
+/// the form's token.
+fn is_from_elsewhere(headers: &HeaderMap, host: Option<&str>) -> bool {
     let site = headers.get("sec-fetch-site").map(|value| value.to_str().unwrap_or_default());
     if site.is_some_and(|site| !matches!(site, "same-origin" | "none")) {
         return true;
     }
-    // The scheme is ignored, because a proxy may have terminated TLS.
+    // Without its scheme: what stands before the front door may have ended the TLS.
     let origin = headers.get(header::ORIGIN).map(|value| value.to_str().unwrap_or_default());
     origin.is_some_and(|origin| match (origin.split_once("://"), host) {
         (Some((_, authority)), Some(host)) => !authority.eq_ignore_ascii_case(host),
@@ -56,9 +56,9 @@ fn is_cross_site(headers: &HeaderMap, host: Option<&str>) -> bool {
     })
 }
 
-impl PageRequest {
-    /// The error is the status of the response.
-    pub async fn read(request: Request<Incoming>, source: SocketAddr) -> Result<PageRequest, StatusCode> {
+impl Asked {
+    /// An error is the status to answer with.
+    pub async fn read(request: Request<Incoming>, source: SocketAddr) -> Result<Asked, StatusCode> {
         let (parts, body) = request.into_parts();
         let posted = match parts.method {
             Method::GET | Method::HEAD => false,
@@ -83,13 +83,13 @@ impl PageRequest {
         let host = text(headers, "host").or(authority).filter(|host| host.len() <= HOST_BYTES_MAX).map(str::to_owned);
         let path = parts.uri.path().strip_prefix(PATH).unwrap_or_default().trim_matches('/').to_owned();
         let target = parts.uri.query().map_or_else(|| path.clone(), |query| format!("{path}?{query}"));
-        Ok(PageRequest {
+        Ok(Asked {
             posted,
             path,
             target,
             query: Form::parse(parts.uri.query().unwrap_or_default().as_bytes()).map_err(malformed)?,
             form,
-            is_cross_site: is_cross_site(headers, host.as_deref()),
+            from_elsewhere: is_from_elsewhere(headers, host.as_deref()),
             source,
             tls: parts.extensions.get::<audit::Tls>().cloned(),
             host,
@@ -103,7 +103,7 @@ impl PageRequest {
         pairs.filter(|(its_name, _)| *its_name == name).map(|(_, value)| value).next()
     }
 
-    /// Returns the trimmed value of a form field, or an empty string.
+    /// A field that was filled in.
     pub fn field(&self, name: &str) -> &str {
         self.form.get(name).unwrap_or_default().trim()
     }
@@ -129,12 +129,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cross_site_requests_are_detected() {
-        let cross_site = |all: &[(&'static str, &'static str)]| {
+    fn what_another_site_sent_is_told_from_our_own() {
+        let elsewhere = |all: &[(&'static str, &'static str)]| {
             let headers = all
                 .iter()
                 .map(|(name, value)| (header::HeaderName::from_static(name), HeaderValue::from_static(value)));
-            is_cross_site(&headers.collect(), Some("127.0.0.1:4566"))
+            is_from_elsewhere(&headers.collect(), Some("127.0.0.1:4566"))
         };
         for ours in [
             &[][..],
@@ -142,7 +142,7 @@ mod tests {
             &[("origin", "https://127.0.0.1:4566"), ("sec-fetch-site", "same-origin")],
             &[("sec-fetch-site", "none")],
         ] {
-            assert!(!cross_site(ours), "{ours:?}");
+            assert!(!elsewhere(ours), "{ours:?}");
         }
         for theirs in [
             &[("origin", "http://127.0.0.1:4567")][..],
@@ -152,7 +152,7 @@ mod tests {
             &[("sec-fetch-site", "cross-site")],
             &[("sec-fetch-site", "")],
         ] {
-            assert!(cross_site(theirs), "{theirs:?}");
+            assert!(elsewhere(theirs), "{theirs:?}");
         }
     }
 }

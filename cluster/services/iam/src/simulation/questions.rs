@@ -1,4 +1,4 @@
-//! Evaluates a simulation and builds its results.
+//! A simulation, made of all that it needs, and its results.
 
 use super::input::Input;
 use crate::prelude::*;
@@ -9,8 +9,8 @@ use breakwater_policy::{
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The time budget of one page. Remaining results move to the next page.
-const PAGE_TIME_MAX: Duration = Duration::from_secs(2);
+/// How long one page is worked on: what it lacks then, the next one has.
+const PATIENCE: Duration = Duration::from_secs(2);
 
 pub struct Simulation {
     pub identity: Vec<Input>,
@@ -18,14 +18,14 @@ pub struct Simulation {
     pub resource: Option<Input>,
     pub caller: Caller,
     pub context: ConditionKeys,
-    /// The account that owns the resource policy, and resources whose ARN has no account.
+    /// The account of resources whose ARN names none, and of the resource's policy.
     pub owner: String,
     pub actions: Vec<String>,
     pub resources: Vec<String>,
     pub deadline: Instant,
 }
 
-/// Names the policies by their index, because their real names may not be unique.
+/// Policies of one layer, by their place in it: names may be there twice.
 fn numbered<'a>(inputs: &'a [Input], numbers: &'a [String]) -> Vec<Named<'a>> {
     inputs.iter().zip(numbers).map(|(input, number)| Named { name: number, policy: &input.policy }).collect()
 }
@@ -39,13 +39,13 @@ fn decision_word(effects: &[Effect]) -> &'static str {
 }
 
 impl Simulation {
-    /// Computes at most `max` results from index `start`. This can be slow, so it runs on a blocking thread.
+    /// Results from the `start`th on, at most `max`, off the runtime's threads: what is asked may be much.
     pub async fn page(self, start: usize, max: usize) -> Result<Value, AwsError> {
         tokio::task::spawn_blocking(move || self.results(start, max)).await.map_err(AwsError::internal)?
     }
 
     fn results(&self, start: usize, max: usize) -> Result<Value, AwsError> {
-        let end = self.deadline.min(Instant::now() + PAGE_TIME_MAX);
+        let end = self.deadline.min(Instant::now() + PATIENCE);
         let numbers: Vec<String> = (0..self.identity.len().max(1)).map(|n| n.to_string()).collect();
         let identity = numbered(&self.identity, &numbers);
         let sources = Sources {
@@ -61,22 +61,22 @@ impl Simulation {
         while at < all && results.len() < max {
             let (action, resource) =
                 (&self.actions[at / self.resources.len()], &self.resources[at % self.resources.len()]);
-            // A page has at least one result, so that paging makes progress.
+            // A page has one result at least, or nobody would get further.
             let until = if results.is_empty() { self.deadline } else { end };
             match self.result(action, resource, &sources, until) {
                 Some(result) => results.push(result),
                 None if results.is_empty() => {
-                    return Err(errors::unavailable("the simulation exceeded the request's deadline"));
+                    return Err(errors::unavailable("a simulation took longer than its request may"));
                 }
                 None => break,
             }
             at += 1;
         }
-        let mut response = json!({"EvaluationResults": results, "IsTruncated": at < all});
+        let mut answer = json!({"EvaluationResults": results, "IsTruncated": at < all});
         if at < all {
-            response["Marker"] = at.to_string().into();
+            answer["Marker"] = at.to_string().into();
         }
-        Ok(response)
+        Ok(answer)
     }
 
     fn account<'a>(&'a self, resource: &'a str) -> &'a str {
@@ -86,7 +86,7 @@ impl Simulation {
         }
     }
 
-    /// Returns None if the deadline passes. It is checked between steps, each of which is linear in the policies.
+    /// Nothing where it isn't there in time: its parts are as long as the policies.
     fn result(&self, action: &str, resource: &str, sources: &Sources<'_>, until: Instant) -> Option<Value> {
         let in_time = || (Instant::now() < until).then_some(());
         in_time()?;
@@ -105,8 +105,8 @@ impl Simulation {
             Outcome::Denied(Why::Silent(_)) => Vec::new(),
             // A boundary allows nothing by itself.
             Outcome::Allowed => {
-                let granting: Vec<_> = matched.iter().filter(|(p, _)| p.layer != Layer::Boundary).copied().collect();
-                deciding(&granting).into_iter().map(|place| self.statement(place)).collect()
+                let rights: Vec<_> = matched.iter().filter(|(p, _)| p.layer != Layer::Boundary).copied().collect();
+                deciding(&rights).into_iter().map(|place| self.statement(place)).collect()
             }
             Outcome::Denied(Why::Explicit(_)) => deciding(&matched).into_iter().map(|p| self.statement(p)).collect(),
         };
@@ -161,7 +161,7 @@ impl Simulation {
         };
         let Some(input) = input else { return Value::Null };
         let mut shape = json!({"SourcePolicyId": input.id, "SourcePolicyType": input.kind});
-        if let Some([start, end]) = input.positions().get(place.statement) {
+        if let Some([start, end]) = input.places().get(place.statement) {
             for (name, (line, column)) in [("StartPosition", start), ("EndPosition", end)] {
                 shape[name] = json!({"Line": line, "Column": column});
             }

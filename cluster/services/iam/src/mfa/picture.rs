@@ -1,18 +1,18 @@
-//! The QR code from which an authenticator app reads a seed.
+//! The picture that an authenticator app takes a seed from.
 
 use breakwater_aws::AwsError;
 use qrcodegen::{QrCode, QrCodeEcc};
 
-/// The pixels for each module, and the modules of white border.
+/// Pixels a square, and squares of white around.
 const SCALE: usize = 5;
 const BORDER: i32 = 4;
 
-/// The `otpauth` URI, in the form that IAM's documentation gives.
+/// As IAM's documentation has it.
 pub fn address(device: &str, account: &str, seed: &str) -> String {
     format!("otpauth://totp/{device}@{account}?secret={seed}")
 }
 
-/// Renders a QR code as a one-bit PNG.
+/// A QR code as PNG, one bit a pixel.
 pub fn qr_png(text: &str) -> Result<Vec<u8>, AwsError> {
     let code = QrCode::encode_text(text, QrCodeEcc::Medium).map_err(AwsError::internal)?;
     let side = usize::try_from(code.size() + 2 * BORDER).map_err(AwsError::internal)? * SCALE;
@@ -21,7 +21,7 @@ pub fn qr_png(text: &str) -> Result<Vec<u8>, AwsError> {
     for y in 0..side {
         for x in 0..side {
             let square = |at: usize| i32::try_from(at / SCALE).unwrap_or(0) - BORDER;
-            // Modules outside the code are white.
+            // Outside of the code all is white.
             if !code.get_module(square(x), square(y)) {
                 pixels[y * row_bytes + x / 8] |= 0x80 >> (x % 8);
             }

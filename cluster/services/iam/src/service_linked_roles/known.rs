@@ -1,87 +1,87 @@
-//! The services that have a service-linked role.
+//! The services that have such a role.
 
-pub struct LinkedService {
+pub struct Known {
     /// The service's principal.
     pub service: &'static str,
     pub role: &'static str,
-    /// The name of its AWS managed policy under `aws-service-role/`.
+    /// Of AWS's policies under `aws-service-role/`.
     pub policy: &'static str,
-    /// Whether an account may have several, distinguished by a suffix.
+    /// Whether an account may have several, told apart by a suffix.
     pub suffix: bool,
 }
 
-const fn linked(service: &'static str, role: &'static str, policy: &'static str, suffix: bool) -> LinkedService {
-    LinkedService { service, role, policy, suffix }
+const fn known(service: &'static str, role: &'static str, policy: &'static str, suffix: bool) -> Known {
+    Known { service, role, policy, suffix }
 }
 
-pub const ALL: [LinkedService; 15] = [
-    linked("autoscaling.amazonaws.com", "AWSServiceRoleForAutoScaling", "AutoScalingServiceRolePolicy", true),
-    linked("cloudtrail.amazonaws.com", "AWSServiceRoleForCloudTrail", "CloudTrailServiceRolePolicy", false),
-    linked("config.amazonaws.com", "AWSServiceRoleForConfig", "AWSConfigServiceRolePolicy", false),
-    linked(
+pub const ALL: [Known; 15] = [
+    known("autoscaling.amazonaws.com", "AWSServiceRoleForAutoScaling", "AutoScalingServiceRolePolicy", true),
+    known("cloudtrail.amazonaws.com", "AWSServiceRoleForCloudTrail", "CloudTrailServiceRolePolicy", false),
+    known("config.amazonaws.com", "AWSServiceRoleForConfig", "AWSConfigServiceRolePolicy", false),
+    known(
         "contributorinsights.dynamodb.amazonaws.com",
         "AWSServiceRoleForDynamoDBCloudWatchContributorInsights",
         "DynamoDBCloudWatchContributorInsightsServiceRolePolicy",
         false,
     ),
-    linked("dax.amazonaws.com", "AWSServiceRoleForDAX", "DAXServiceRolePolicy", false),
-    linked(
+    known("dax.amazonaws.com", "AWSServiceRoleForDAX", "DAXServiceRolePolicy", false),
+    known(
         "dynamodb.application-autoscaling.amazonaws.com",
         "AWSServiceRoleForApplicationAutoScaling_DynamoDBTable",
         "AWSApplicationAutoscalingDynamoDBTablePolicy",
         false,
     ),
-    linked("elasticache.amazonaws.com", "AWSServiceRoleForElastiCache", "ElastiCacheServiceRolePolicy", false),
-    linked(
+    known("elasticache.amazonaws.com", "AWSServiceRoleForElastiCache", "ElastiCacheServiceRolePolicy", false),
+    known(
         "elasticbeanstalk.amazonaws.com",
         "AWSServiceRoleForElasticBeanstalk",
         "AWSElasticBeanstalkServiceRolePolicy",
         false,
     ),
-    linked(
+    known(
         "elasticloadbalancing.amazonaws.com",
         "AWSServiceRoleForElasticLoadBalancing",
         "AWSElasticLoadBalancingServiceRolePolicy",
         false,
     ),
-    linked(
+    known(
         "kinesisreplication.dynamodb.amazonaws.com",
         "AWSServiceRoleForDynamoDBKinesisDataStreamsReplication",
         "DynamoDBKinesisReplicationServiceRolePolicy",
         false,
     ),
-    linked(
+    known(
         "maintenance.elasticbeanstalk.amazonaws.com",
         "AWSServiceRoleForElasticBeanstalkMaintenance",
         "AWSElasticBeanstalkMaintenance",
         false,
     ),
-    linked("rds.amazonaws.com", "AWSServiceRoleForRDS", "AmazonRDSServiceRolePolicy", false),
-    linked(
+    known("rds.amazonaws.com", "AWSServiceRoleForRDS", "AmazonRDSServiceRolePolicy", false),
+    known(
         "rds.application-autoscaling.amazonaws.com",
         "AWSServiceRoleForApplicationAutoScaling_RDSCluster",
         "AWSApplicationAutoscalingRDSClusterPolicy",
         false,
     ),
-    linked(
+    known(
         "replication.dynamodb.amazonaws.com",
         "AWSServiceRoleForDynamoDBReplication",
         "DynamoDBReplicationServiceRolePolicy",
         false,
     ),
-    linked("ssm.amazonaws.com", "AWSServiceRoleForAmazonSSM", "AmazonSSMServiceRolePolicy", false),
+    known("ssm.amazonaws.com", "AWSServiceRoleForAmazonSSM", "AmazonSSMServiceRolePolicy", false),
 ];
 
-pub fn find(service: &str) -> Option<&'static LinkedService> {
-    ALL.iter().find(|linked| linked.service == service)
+pub fn find(service: &str) -> Option<&'static Known> {
+    ALL.iter().find(|known| known.service == service)
 }
 
 #[cfg(test)]
 mod tests {
     #[test]
     fn every_role_has_its_policy() {
-        for linked in &super::ALL {
-            let arn = format!("arn:aws:iam::aws:policy/aws-service-role/{}", linked.policy);
+        for known in &super::ALL {
+            let arn = format!("arn:aws:iam::aws:policy/aws-service-role/{}", known.policy);
             assert!(breakwater_guard::aws_managed(&arn).is_some(), "{arn}");
         }
     }
