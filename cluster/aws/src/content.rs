@@ -1,4 +1,4 @@
-//! What a request or an answer has beside its members: the contents of an object.
+//! The raw body that a request or a response carries beside its members, such as the contents of an S3 object.
 
 use bytes::Bytes;
 use http::StatusCode;
@@ -9,16 +9,16 @@ pub type Piece = Result<Bytes, Box<dyn std::error::Error + Send + Sync>>;
 
 pub enum Body {
     Whole(Bytes),
-    /// Piece by piece. An error cuts the connection: the client must not take it for the end.
+    /// A streamed body. An error closes the connection, so that the client doesn't mistake it for the end of the body.
     Pieces {
         first: Bytes,
         rest: mpsc::Receiver<Piece>,
     },
 }
 
-/// In place of the body that an operation's output would have.
+/// Replaces the body that would be serialized from the operation's output.
 pub struct Answer {
-    /// In place of the model's.
+    /// Overrides the status code in the model.
     pub status: Option<StatusCode>,
     pub content_type: Option<&'static str>,
     pub body: Body,
@@ -32,12 +32,27 @@ pub struct Document {
     pub checksums: Vec<(String, String)>,
 }
 
-/// Of a call whose operation has a body of bytes.
+/// How a client signed and sent a request. S3's policies have condition keys for this.
+pub struct Authentication {
+    /// Whether the signature is in the query string.
+    pub is_presigned: bool,
+    pub is_version_2: bool,
+    /// When a presigned URL was signed. Version 2 signatures have no such time.
+    pub presigned_unix_s: Option<i64>,
+    /// The `x-amz-content-sha256` header.
+    pub payload_hash: String,
+    /// As `1.3`. None for plain HTTP.
+    pub tls_version: Option<String>,
+}
+
+/// The request and response bodies of a call whose operation transfers raw bytes.
 #[derive(Default)]
 pub struct Content {
     pub sent: Bytes,
     pub document: Document,
-    answer: Mutex<Option<Answer>>,
+    /// None if another service of the region calls.
+    pub authentication: Option<Authentication>,
+    response: Mutex<Option<Answer>>,
 }
 
 impl Content {
@@ -49,12 +64,12 @@ impl Content {
         Content { document, ..Content::default() }
     }
 
-    pub fn answer(&self, answer: Answer) {
-        *self.answer.lock() = Some(answer);
+    pub fn answer(&self, response: Answer) {
+        *self.response.lock() = Some(response);
     }
 
     pub fn take_answer(&self) -> Option<Answer> {
-        self.answer.lock().take()
+        self.response.lock().take()
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! This crate must not: do input or output, hold an operation's logic, or depend on other crates of the workspace.
 //!
-//! Invariants: client input never causes a panic, and costs time and memory linear in its length within [`limits`]; a response that doesn't match the model is never sent; values of secret members never appear in a message.
+//! Invariants: client input never causes a panic, and costs time and memory linear in its length within [`limits`]; a
+//! response that doesn't match the model is never sent; values of secret members never appear in a message.
 //!
 //! Start reading at [`Model::of`] and [`Protocol`]. The models are written by `scripts/models`.
 //!

@@ -1,4 +1,5 @@
-//! Calls from one service to another. They go through the front door, so they are authorized and audited like a client's.
+//! Calls from one service to another. They go through the front door, so they are authorized and audited like a
+//! client's.
 
 use breakwater_aws::{AwsError, Principal};
 use breakwater_build::boxed;

@@ -30,8 +30,8 @@ pub trait ServiceContext: Send + Sync + 'static {
         kind.copied().ok_or_else(|| (Self::API.invalid)(format!("Invalid resource name: {arn}")))
     }
 
-    /// Resolves a name, for authorization and for the methods below alike. Override it if that takes a look-up, as when the
-    /// ARN has an id and the key has a name.
+    /// Resolves a name, for authorization and for the methods below alike. Override it if that takes a look-up, as when
+    /// the ARN has an id and the key has a name.
     fn locate<'c>(
         &'c self,
         call: &'c Call,

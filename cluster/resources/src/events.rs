@@ -1,4 +1,5 @@
-//! What has happened to a service's resources, as its DescribeEvents tells: `aws/ACCOUNT/REGION/SERVICE/event/TIME-RANDOM`.
+//! Resource events, which a service's DescribeEvents returns. Their keys are
+//! `aws/ACCOUNT/REGION/SERVICE/event/TIME-RANDOM`.
 
 use crate::store::{Store, put};
 use crate::task::{Pass, Task, TaskError};
@@ -12,17 +13,17 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Of how long ago a request asks for that says nothing else.
-const MINUTES: i64 = 60;
-const KEPT_MS: i64 = 14 * 86_400_000;
-const ATTEMPT: Duration = Duration::from_secs(10);
+/// How far back a request looks if it has neither a start time nor a duration.
+const DEFAULT_MINUTES: i64 = 60;
+const RETENTION_MS: i64 = 14 * 86_400_000;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventRecord {
     pub at_unix_ms: i64,
     /// The resource's name.
     pub source: String,
-    /// The event's own, or the kind of the resource: what the service tells apart.
+    /// The event's category or the resource's type, whichever the service filters by.
     pub category: String,
     pub message: String,
 }
@@ -31,7 +32,7 @@ fn prefix(scope: &Scope, service: &str) -> Vec<u8> {
     format!("{}/{service}/event/", scope.key_prefix()).into_bytes()
 }
 
-/// Writes it.
+/// Returns the operation that stores an event.
 pub fn event(
     service: &str,
     scope: &Scope,
@@ -44,11 +45,11 @@ pub fn event(
     put([prefix(scope, service), key.into_bytes()].concat(), &EventRecord { at_unix_ms, source, category, message })
 }
 
-/// Of when a request wants events.
+/// The time range of a DescribeEvents request.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Period {
-    /// Numbers as they were sent: within a request's own members, one with a fraction is no `f64`.
+    /// Times are `Number`s because a fraction doesn't deserialize as `f64` when this struct is flattened.
     start_time: Option<Number>,
     end_time: Option<Number>,
     /// In minutes.
@@ -59,14 +60,14 @@ impl Period {
     fn range(&self, now_unix_ms: i64) -> RangeInclusive<i64> {
         let ms = |seconds: &Number| (seconds.as_f64().unwrap_or_default() * 1_000.0).round() as i64;
         let until = self.end_time.as_ref().map_or(i64::MAX, ms);
-        let minutes = self.duration.unwrap_or(MINUTES);
+        let minutes = self.duration.unwrap_or(DEFAULT_MINUTES);
         let since = until.min(now_unix_ms).saturating_sub(minutes.saturating_mul(60_000));
         self.start_time.as_ref().map_or(since, ms)..=until
     }
 }
 
 impl Store<'_> {
-    /// Those of the caller's account, each with what pages know it by.
+    /// Returns the events of the caller's account in a period, each with the name that pagination uses.
     #[boxed]
     pub async fn events(
         &self,
@@ -86,7 +87,7 @@ impl Store<'_> {
 pub struct ExpireEvents {
     pub meta: MetaClient,
     pub clock: SharedClock,
-    /// As `rds/event/`.
+    /// The key prefixes within a scope, such as `rds/event/`.
     pub kinds: &'static [&'static str],
 }
 
@@ -96,13 +97,13 @@ impl Task for ExpireEvents {
     type State = ();
 
     async fn run_once(&self, pass: &Pass, (): &mut ()) -> Result<(), TaskError> {
-        let oldest_unix_ms = self.clock.unix_ms() - KEPT_MS;
+        let oldest_unix_ms = self.clock.unix_ms() - RETENTION_MS;
         for kind in self.kinds {
             let mut events = pass.scan::<EventRecord>(kind);
             while let Some((_, event)) = events.next().await? {
                 if event.record.at_unix_ms < oldest_unix_ms {
                     let txn = Txn { success: vec![event.delete()], ..Txn::default() };
-                    self.meta.txn(txn, Instant::now() + ATTEMPT).await?;
+                    self.meta.txn(txn, Instant::now() + REQUEST_TIMEOUT).await?;
                 }
             }
         }
@@ -121,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_without_times_wants_the_last_hour() {
+    fn the_period_defaults_to_the_last_hour() {
         let hour = 3_600_000;
         let of = |text: &str| serde_json::from_str::<Request>(text).unwrap().period.range(10 * hour);
         assert_eq!(of("{}"), 9 * hour..=i64::MAX);

@@ -1,4 +1,4 @@
-//! Pages of a list that is in the order of its keys. A page reads from its token on, so all pages together take linear time.
+//! Paginates records in key order. Each page starts reading at its token, so a full listing takes linear time.
 
 use crate::store::store_error;
 use crate::{Blob, Page, Store};
@@ -27,7 +27,7 @@ pub async fn list<T: DeserializeOwned>(
     filter: impl Fn(&T) -> bool,
 ) -> Result<Option<Page<T>>, AwsError> {
     let limit = query.limit.max(1);
-    // One more than the page shows whether there is another page.
+    // Reading one extra record reveals whether there is another page.
     let mut range = RangeRequest::prefix(&[query.prefix, query.name_prefix.as_bytes()].concat(), limit + 1);
     if let Some(token) = query.token {
         let Some(Blob(name)) = Blob::read(token).filter(|name| str::from_utf8(&name.0).is_ok()) else {
@@ -51,7 +51,7 @@ pub async fn list<T: DeserializeOwned>(
         }
         let Some(last) = batch.entries.last().filter(|_| batch.more) else { break };
         range.start = [&last.key[..], &[0]].concat();
-        // The filter rejects records: larger batches save round trips.
+        // The filter rejected some records, so larger batches save round trips.
         range.limit = (range.limit * 2).min(BATCH_MAX);
     }
     Ok(Some(Page { items, next: None }))

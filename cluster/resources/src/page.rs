@@ -1,8 +1,8 @@
-//! Lists that are answered in pages.
+//! Paginates a list that is held in memory.
 
 use crate::wire::Blob;
 
-/// A page, and what the next request brings to get the one behind it.
+/// A page of items, and the token for the next page.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Page<T> {
     pub items: Vec<T>,
@@ -10,7 +10,7 @@ pub struct Page<T> {
 }
 
 impl<T> Page<T> {
-    /// What comes after `token`, at most `limit` of it, in the order of the names. None where the token was never given.
+    /// Returns at most `limit` items after `token`, ordered by name, or None if the token is invalid.
     pub fn of(mut all: Vec<(String, T)>, token: Option<&str>, limit: usize) -> Option<Page<T>> {
         all.sort_by(|(a, _), (b, _)| a.cmp(b));
         let after = match token {
@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pages_go_on_where_they_ended_and_foreign_tokens_are_none() {
+    fn pages_continue_after_their_token_and_invalid_tokens_are_rejected() {
         let all = || ["c", "a", "b"].map(|name| (name.to_owned(), name)).to_vec();
         let first = Page::of(all(), None, 2).unwrap();
         assert_eq!((&first.items[..], first.next.is_some()), (&["a", "b"][..], true));

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 /// The tags of a stored resource.
 pub type Tags = BTreeMap<String, String>;
 
-/// A tag as most services' requests have it.
+/// A tag in the form that most services' requests use.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Tag {
@@ -49,8 +49,8 @@ pub fn resource_tags(keys: &mut ConditionKeys, tags: &Tags, own_key: Option<&str
     }
 }
 
-/// Returns the further action that creating something with tags needs. Without it, the caller could set the tags that
-/// policies depend on.
+/// Returns the additional action that creating a resource with tags requires. Without it, the caller could set the tags
+/// that policies depend on.
 pub fn tagging(action: &'static str, tags: Option<&[Tag]>) -> Vec<&'static str> {
     tags.filter(|tags| !tags.is_empty()).map_or_else(Vec::new, |_| vec![action])
 }

@@ -5,7 +5,7 @@ use breakwater_types::rfc3339;
 const DAY_MS: i64 = 86_400_000;
 const MINUTE_MS: i64 = 60_000;
 
-/// When the window, as `03:00-03:30`, last began.
+/// Returns when a daily window, such as `03:00-03:30`, last began.
 pub fn window_began(window: &str, now_unix_ms: i64) -> i64 {
     let start = window.split('-').next().and_then(|start| start.split_once(':'));
     let minutes =
@@ -14,7 +14,7 @@ pub fn window_began(window: &str, now_unix_ms: i64) -> i64 {
     (now_unix_ms - at).div_euclid(DAY_MS) * DAY_MS + at
 }
 
-/// As `orders-2026-12-21-03-00`.
+/// Appends the current minute to a name, as in `orders-2026-12-21-03-00`.
 pub fn name_with_time(name: &str, now_unix_ms: i64) -> String {
     let minute: String = rfc3339(now_unix_ms.div_euclid(1_000)).chars().take(16).collect();
     format!("{name}-{}", minute.replace(['T', ':'], "-"))

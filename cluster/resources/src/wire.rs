@@ -1,10 +1,10 @@
-//! Values as the requests and answers of modelled services have them.
+//! The wire forms of values in the requests and responses of modelled services.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 
-/// Bytes: base64 on the wire.
+/// Bytes that are base64 on the wire.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Blob(pub Vec<u8>);
 
@@ -25,7 +25,7 @@ impl Blob {
     }
 }
 
-/// A time, which answers have in seconds.
+/// Converts a time to seconds, the unit that responses use.
 pub fn seconds(unix_ms: i64) -> Value {
     json!(unix_ms as f64 / 1_000.0)
 }

@@ -35,8 +35,8 @@ fn invalid(message: &'static str) -> AwsError {
     AwsError::client("InvalidArgument", message)
 }
 
-/// The headers that the query adds to `headers`. Each `x-amz-` header among them is covered by the request's signature, which
-/// is verified separately, on the request as it was sent.
+/// The headers that the query adds to `headers`. Each `x-amz-` header among them is covered by the request's signature,
+/// which is verified separately, on the request as it was sent.
 pub fn query_headers(headers: &HeaderMap, query: Option<&str>) -> Result<HeaderMap, AwsError> {
     let legacy = is_legacy(query);
     let mut added = HeaderMap::new();

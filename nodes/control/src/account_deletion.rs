@@ -1,7 +1,7 @@
-//! Deletes an account with all that it holds in the control store. Tables go the way of DeleteTable.
+//! Deletes an account and all its records in the control store. Tables are marked for deletion, as by DeleteTable.
 //!
-//! Keys that belong to an account have its number as one part of their path; access keys, which are found by their id, have it
-//! in their value. What was begun and cut off is finished by another call: the account's own mark goes last.
+//! An account's keys have its id as one path segment. Access keys are looked up by their own id, so they have the
+//! account in their value. The account's marker is deleted last, so an interrupted deletion can be repeated.
 
 use breakwater_dynamodb::tables::{TableRecord, TableStatus};
 use breakwater_iam::credentials;
@@ -12,26 +12,25 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::Instant;
 
-const PAGE: usize = 500;
-/// Operations of one transaction.
-const TOGETHER: usize = 200;
+const PAGE_SIZE: usize = 500;
+const OPS_PER_TXN_MAX: usize = 200;
 
-/// The first number of an account in a key says whose it is: behind it, names may look like others.
-fn is_of(key: &[u8], account: &AccountId) -> bool {
+/// The first account id in a key is the owner's. Later segments are names, which may look like account ids.
+fn belongs_to(key: &[u8], account: &AccountId) -> bool {
     let is_number = |part: &&[u8]| part.len() == account.as_str().len() && part.iter().all(u8::is_ascii_digit);
     key.split(|byte| *byte == b'/').find(is_number) == Some(account.as_str().as_bytes())
 }
 
-/// Shorter than the launcher waits for an answer.
-const PATIENCE: Duration = Duration::from_secs(4);
+/// This is shorter than the launcher's timeout for the request.
+const DELETE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// What becomes of an entry, if it is the account's.
+/// Returns the operation that removes an entry, or None if the entry doesn't belong to the account.
 fn removal(entry: &Entry, account: &AccountId) -> Option<Result<Op, String>> {
     if credentials::is_access_key(&entry.key) {
         let owner = credentials::account_of(&entry.value).ok()?;
         return (owner == *account).then(|| Ok(Op::Delete { key: entry.key.to_vec() }));
     }
-    if !is_of(&entry.key, account) || credentials::is_mark(&entry.key) {
+    if !belongs_to(&entry.key, account) || credentials::is_mark(&entry.key) {
         return None;
     }
     let Ok(table) = TableRecord::from_stored(&entry.value) else {
@@ -40,23 +39,23 @@ fn removal(entry: &Entry, account: &AccountId) -> Option<Result<Op, String>> {
     if !entry.key.starts_with(b"aws/") {
         return Some(Ok(Op::Delete { key: entry.key.to_vec() }));
     }
-    // Its replicas are removed when its record says so.
+    // The record must stay in this status until the table's replicas have been removed.
     let deleting = TableRecord { status: TableStatus::Deleting, ..table };
     Some(deleting.to_stored().map(|value| Op::put(entry.key.to_vec(), value)))
 }
 
-/// False where there is no such account.
+/// Returns false if the account doesn't exist.
 pub async fn delete(meta: &MetaClient, account: &AccountId, deadline: Instant) -> Result<bool, String> {
     let failed = |e: MetaError| e.to_string();
     if !credentials::is_account(meta, account, deadline).await.map_err(failed)? {
         return Ok(false);
     }
-    let mut range = RangeRequest { start: vec![0], end: vec![u8::MAX; 64], limit: PAGE };
+    let mut range = RangeRequest { start: vec![0], end: vec![u8::MAX; 64], limit: PAGE_SIZE };
     loop {
         let page = meta.range(range.clone(), deadline).await.map_err(failed)?;
         let ops: Vec<Op> = page.entries.iter().filter_map(|entry| removal(entry, account)).collect::<Result<_, _>>()?;
-        for together in ops.chunks(TOGETHER) {
-            let txn = Txn { success: together.to_vec(), ..Txn::default() };
+        for batch in ops.chunks(OPS_PER_TXN_MAX) {
+            let txn = Txn { success: batch.to_vec(), ..Txn::default() };
             meta.txn(txn, deadline).await.map_err(failed)?;
         }
         let (true, Some(last)) = (page.more, page.entries.last()) else { break };
@@ -69,19 +68,19 @@ pub async fn delete(meta: &MetaClient, account: &AccountId, deadline: Instant) -
     Ok(true)
 }
 
-/// `/accounts/delete` from now on. The region's first account stays.
+/// Registers `/accounts/delete`. The region's first account can't be deleted.
 pub fn serve(pages: &Pages, meta: &MetaClient, first: &AccountId) {
     let (meta, first) = (meta.clone(), first.clone());
     pages.action("/accounts/delete", move |body| {
         let (meta, first) = (meta.clone(), first.clone());
         async move {
-            let asked: Value = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
-            let account = asked["account"].as_str().unwrap_or_default();
+            let request: Value = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
+            let account = request["account"].as_str().unwrap_or_default();
             let account = AccountId::new(account).map_err(|e| e.to_string())?;
             if account == first {
                 return Err(format!("{account} is the region's first account: it can't be deleted"));
             }
-            match delete(&meta, &account, Instant::now() + PATIENCE).await? {
+            match delete(&meta, &account, Instant::now() + DELETE_TIMEOUT).await? {
                 true => Ok(json!({ "account": account })),
                 false => Err(format!("there is no account {account}")),
             }
@@ -103,11 +102,15 @@ mod tests {
             mod_revision: 1,
             lease: None,
         };
-        let goes = |key: &str| removal(&entry(key), &account).is_some();
-        assert!(goes("iam/aws/444455556666/user/ann") && goes("control/sts-preferences/444455556666"));
-        assert!(goes("aws/444455556666/us-east-1/sns/topic") && goes("trail/aws/444455556666/us-east-1/audit"));
-        assert!(!goes("iam/aws/111122223333/user/444455556666x") && !goes("control/account-made/444455556666"));
-        assert!(!goes("aws/111122223333/us-east-1/sns/topic/444455556666"), "a name that looks like an account");
-        assert!(!goes("control/access-key/AKIA"), "its owner can't be read");
+        let is_removed = |key: &str| removal(&entry(key), &account).is_some();
+        assert!(is_removed("iam/aws/444455556666/user/ann") && is_removed("control/sts-preferences/444455556666"));
+        assert!(
+            is_removed("aws/444455556666/us-east-1/sns/topic") && is_removed("trail/aws/444455556666/us-east-1/audit")
+        );
+        assert!(
+            !is_removed("iam/aws/111122223333/user/444455556666x") && !is_removed("control/account-made/444455556666")
+        );
+        assert!(!is_removed("aws/111122223333/us-east-1/sns/topic/444455556666"), "a name that looks like an account");
+        assert!(!is_removed("control/access-key/AKIA"), "an access key whose owner can't be read");
     }
 }

@@ -1,4 +1,4 @@
-//! How often operations are called, as CloudWatch has it under AWS/Usage.
+//! Counts API calls for CloudWatch's `CallCount` metric in the AWS/Usage namespace.
 
 use breakwater_aws::Plane;
 use breakwater_aws::usage::{Usage, Used};
@@ -9,7 +9,7 @@ use parking_lot::RwLock;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Names of services under AWS/Usage. Others have the name that requests are signed for, in capitals.
+/// The names of services in AWS/Usage. Other services use their signing name in upper case.
 const NAMES: [(&str, &str); 6] = [
     ("application-autoscaling", "Application Auto Scaling"),
     ("cloudtrail", "CloudTrail"),
@@ -19,28 +19,28 @@ const NAMES: [(&str, &str); 6] = [
     ("secretsmanager", "Secrets Manager"),
 ];
 
-/// By service and operation.
+/// The counters by service and operation, then by account.
 type Counters = HashMap<(&'static str, &'static str), HashMap<AccountId, Arc<Counter>>>;
 
-/// Counts calls, and hands them on.
-pub struct Counted {
+/// Counts calls, and passes them on to `next`.
+pub struct CallCounter {
     next: Arc<dyn Usage>,
     minute: Arc<Minute>,
     counters: RwLock<Counters>,
 }
 
-impl Counted {
+impl CallCounter {
     /// Publishes the counts to the control nodes each minute.
     pub fn start(platform: &Platform, control: Vec<NodeName>, next: Arc<dyn Usage>) -> Self {
         let minute = Arc::new(Minute::default());
         publish(MetricSender::new(platform.transport.clone(), control), platform.clock.clone(), minute.clone());
-        Counted { next, minute, counters: RwLock::default() }
+        CallCounter { next, minute, counters: RwLock::default() }
     }
 
     fn counter(&self, used: &Used<'_>) -> Arc<Counter> {
-        let (what, account) = ((used.service, used.operation), &used.principal.account);
-        if let Some(known) = self.counters.read().get(&what).and_then(|by_account| by_account.get(account)) {
-            return known.clone();
+        let (key, account) = ((used.service, used.operation), &used.principal.account);
+        if let Some(existing) = self.counters.read().get(&key).and_then(|by_account| by_account.get(account)) {
+            return existing.clone();
         }
         let new = || {
             let name = NAMES.iter().find(|(service, _)| *service == used.service);
@@ -48,13 +48,13 @@ impl Counted {
             let dimensions = [("Type", "API"), ("Resource", used.operation), ("Service", &service), ("Class", "None")];
             self.minute.counter(MetricName::new(account, "AWS/Usage", "CallCount", &dimensions))
         };
-        self.counters.write().entry(what).or_default().entry(account.clone()).or_insert_with(new).clone()
+        self.counters.write().entry(key).or_default().entry(account.clone()).or_insert_with(new).clone()
     }
 }
 
-impl Usage for Counted {
+impl Usage for CallCounter {
     fn used(&self, used: &Used<'_>) {
-        // Data-plane calls are left out: tables have metrics of their own.
+        // Data-plane calls are not counted, because tables have metrics of their own.
         if used.plane == Plane::Control {
             self.counter(used).add();
         }

@@ -1,6 +1,6 @@
-//! DAX: its control plane, and what its nodes ask: who a client is, and credentials of their cluster's role.
+//! Handles requests from dax-nodes: for a client's permissions, and for credentials of their cluster's role.
 
-use crate::service_roles::Assuming;
+use crate::service_roles::RoleAssumption;
 use breakwater_aws::{About, Arn, Authorizer, Call, RequestId};
 use breakwater_build::boxed;
 use breakwater_dax as dax;
@@ -21,7 +21,6 @@ use tokio::time::Instant;
 const SERVICE: &str = "dax.amazonaws.com";
 const SESSION_S: i64 = 3_600;
 
-/// What answers dax-nodes.
 pub struct DaxHandler {
     hosts: Arc<dax::Hosts>,
     verifier: Verifier,
@@ -40,8 +39,8 @@ impl DaxHandler {
         from_stored(&entry.value)
     }
 
-    /// Which actions the signer of a text may do on the cluster.
-    fn rights(
+    /// Verifies a signed text, and returns the actions that its signer is_allowed perform on the cluster.
+    fn permissions(
         &self,
         cluster: &ClusterRecord,
         source: SocketAddr,
@@ -70,8 +69,8 @@ impl DaxHandler {
             content: None,
         };
         let about = About { conditions: &|_| {}, policy: None, caller: None, owner: None };
-        let may = |action: &&&'static str| self.guard.authorize(&call, action, &resource, &about).is_ok();
-        ControlResponse::Permissions(ACTIONS.iter().filter(may).map(|action| (*action).to_owned()).collect())
+        let is_allowed = |action: &&&'static str| self.guard.authorize(&call, action, &resource, &about).is_ok();
+        ControlResponse::Permissions(ACTIONS.iter().filter(is_allowed).map(|action| (*action).to_owned()).collect())
     }
 
     #[boxed]
@@ -82,7 +81,7 @@ impl DaxHandler {
             return Ok(ControlResponse::Refused(format!("there is no role {}", cluster.role)));
         };
         let role: Role = records::read(&entry.value)?;
-        let assuming = Assuming {
+        let assumption = RoleAssumption {
             service: SERVICE,
             region: &self.platform.region,
             account: &cluster.account,
@@ -91,24 +90,24 @@ impl DaxHandler {
             session_name: format!("dax-{}", cluster.name),
             unix_ms: self.platform.clock.unix_ms(),
         };
-        // What its creator was allowed to pass on is this ARN, not what its end names.
-        if assuming.role_arn() != cluster.role {
+        // The creator was allowed to pass this ARN, not a role of the same name with another path or account.
+        if assumption.role_arn() != cluster.role {
             return Ok(ControlResponse::Refused(format!("there is no role {}", cluster.role)));
         }
-        if !assuming.is_trusted() {
+        if !assumption.is_trusted() {
             return Ok(ControlResponse::Refused(format!("{} doesn't trust {SERVICE}", cluster.role)));
         }
-        let session = assuming.session(&*self.platform.recorder, SESSION_S, deadline).await?;
-        let token = self.platform.secret_keys.sessions().seal(&session).ok_or("no key to seal a session with")?;
+        let session = assumption.session(&*self.platform.recorder, SESSION_S, deadline).await?;
+        let token = self.platform.secret_keys.sessions().seal(&session).ok_or("no session key is available")?;
         let (access_key_id, secret) = (session.access_key_id, session.secret);
         Ok(ControlResponse::Role { access_key_id, secret, token, expires_unix_s: session.expires_unix_s })
     }
 
-    async fn answer(&self, asked: ControlRequest, deadline: Instant) -> Result<ControlResponse, String> {
-        match asked {
+    async fn respond(&self, request: ControlRequest, deadline: Instant) -> Result<ControlResponse, String> {
+        match request {
             ControlRequest::Permissions { cluster, source, access_key_id, token, text, signature } => {
                 let cluster = self.cluster(&cluster)?;
-                Ok(self.rights(&cluster, source, (&access_key_id, token.as_deref()), (&text, &signature)))
+                Ok(self.permissions(&cluster, source, (&access_key_id, token.as_deref()), (&text, &signature)))
             }
             ControlRequest::Role { cluster } => self.role(&self.cluster(&cluster)?, deadline).await,
         }
@@ -118,9 +117,9 @@ impl DaxHandler {
 impl Handler for DaxHandler {
     fn handle(self: Arc<Self>, call: Inbound) -> BoxFuture<'static, Result<Bytes, (Refusal, String)>> {
         Box::pin(async move {
-            let asked = from_message(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
-            let told = self.answer(asked, call.deadline).await.map_err(|e| (Refusal::Failed, e))?;
-            to_stored(&told).map(Bytes::from).map_err(|e| (Refusal::Failed, e))
+            let request = from_message(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
+            let response = self.respond(request, call.deadline).await.map_err(|e| (Refusal::Failed, e))?;
+            to_stored(&response).map(Bytes::from).map_err(|e| (Refusal::Failed, e))
         })
     }
 }

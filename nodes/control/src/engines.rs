@@ -1,4 +1,4 @@
-//! Calls of the nodes that run engines: each kind of node has an answerer of its own.
+//! Dispatches calls from the nodes that run engines to the handler for the caller's kind of node.
 
 use breakwater_transport::{Handler, Inbound, Refusal};
 use breakwater_types::NodeKind;
@@ -12,7 +12,7 @@ pub struct EnginesHandler {
     pub caches: Arc<dyn Handler>,
 }
 
-/// Who may call.
+/// The kinds of node that may call this handler.
 pub const CALLERS: [NodeKind; 3] = [NodeKind::Sql, NodeKind::Dax, NodeKind::Cache];
 
 impl Handler for EnginesHandler {

@@ -1,6 +1,6 @@
 //! Carries the calls of one service to another through this node's front door, and assumes roles for them.
 
-use crate::service_roles::Assuming;
+use crate::service_roles::RoleAssumption;
 use breakwater_aws::audit::Tls;
 use breakwater_aws::{AwsError, HeaderValue, Identity, Principal, Provenance, Recorder, RequestId};
 use breakwater_front::{Front, Origin};
@@ -60,7 +60,8 @@ impl FrontGateway {
         self.meta.get(&key, deadline).await.map_err(AwsError::unavailable)
     }
 
-    /// Creates a service's linked role on behalf of the account. IAM fixes its trust and permissions, and the call is audited.
+    /// Creates a service's linked role on behalf of the account. IAM fixes its trust and permissions, and the call is
+    /// audited.
     async fn create_linked_role(&self, service: &'static str, account: &AccountId) -> Result<Value, AwsError> {
         let root = Principal {
             access_key_id: String::new(),
@@ -101,7 +102,7 @@ impl FrontGateway {
     async fn assume_role(&self, service: &'static str, request: RoleRequest) -> Result<Arc<Principal>, AwsError> {
         let deadline = Instant::now() + ASSUME_TIMEOUT;
         let role = self.find_role(service, &request, deadline).await?;
-        let assuming = Assuming {
+        let assumption = RoleAssumption {
             service,
             region: &request.scope.region,
             account: &request.scope.account,
@@ -111,10 +112,10 @@ impl FrontGateway {
             unix_ms: self.clock.unix_ms(),
         };
         // The caller was allowed to pass this ARN, not a role of the same name with another path or account.
-        if assuming.role_arn() != request.role_arn {
+        if assumption.role_arn() != request.role_arn {
             return Err(no_such_role(&request));
         }
-        if !assuming.is_trusted() {
+        if !assumption.is_trusted() {
             return Err(AwsError::access_denied(format!("{} doesn't trust {service}", request.role_arn)));
         }
         let (key, soon) =
@@ -123,7 +124,7 @@ impl FrontGateway {
         if let Some(cached) = self.sessions.lock().get(&key).filter(|cached| is_fresh(cached)) {
             return Ok(cached.clone());
         }
-        let session = assuming.session(&*self.recorder, SESSION_S, deadline).await.map_err(AwsError::unavailable)?;
+        let session = assumption.session(&*self.recorder, SESSION_S, deadline).await.map_err(AwsError::unavailable)?;
         let principal = Arc::new(Principal {
             access_key_id: session.access_key_id.clone(),
             account: request.scope.account.clone(),

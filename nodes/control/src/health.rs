@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// Its parts are set as the node starts.
+/// The fields are set while the node starts.
 #[derive(Default)]
 pub struct Health {
     pub member: OnceLock<Member>,
@@ -28,8 +28,8 @@ impl Health {
         self.services.get_or_init(|| (platform.clone(), endpoints));
     }
 
-    /// Adds `problems`, which are this host's, `region_problems`, which several nodes may report, `tasks`, and the routes to
-    /// databases and caches for the edge.
+    /// Adds `problems`, which are this host's, `region_problems`, which several nodes may report, `tasks`, and the
+    /// routes to databases and caches for the edge.
     pub fn describe(&self, status: &mut Value) {
         let Some((platform, (rds, dax, caches))) = self.services.get() else {
             (status["problems"], status["region_problems"]) = (json!([]), crash_guard::problems().into());
@@ -46,7 +46,7 @@ impl Health {
     }
 }
 
-/// Lists the databases and caches that have too few copies. On a node that doesn't lead, it empties the list.
+/// Lists the databases and caches that have too few copies. On a follower, it empties the list.
 struct FindDegraded {
     endpoints: Endpoints,
     degraded: Arc<Mutex<Vec<String>>>,

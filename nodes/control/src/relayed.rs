@@ -1,4 +1,4 @@
-//! Requests for this node's services that came to a data node's front door.
+//! Serves the requests that a data node's front door relays to this node's services.
 
 use breakwater_front::Front;
 use breakwater_transport::{Handler, Inbound, Refusal};
@@ -15,9 +15,10 @@ impl Handler for RelayedHandler {
                 return Err((Refusal::Unhandled, "this front door isn't ready".to_owned()));
             }
             let request = postcard::from_bytes(&call.payload).map_err(|e| (Refusal::Malformed, e.to_string()))?;
-            let answer = self.0.clone().serve_relayed(request).await;
-            let answer = answer.ok_or_else(|| (Refusal::Malformed, "no HTTP request".to_owned()))?;
-            postcard::to_allocvec(&answer).map(Bytes::from).map_err(|e| (Refusal::Failed, e.to_string()))
+            let response = self.0.clone().serve_relayed(request).await;
+            let response = response
+                .ok_or_else(|| (Refusal::Malformed, "the relayed message is not a valid HTTP request".to_owned()))?;
+            postcard::to_allocvec(&response).map(Bytes::from).map_err(|e| (Refusal::Failed, e.to_string()))
         })
     }
 }

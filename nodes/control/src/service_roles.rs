@@ -1,4 +1,4 @@
-//! Roles that services of AWS assume for what they do: the trust policy alone decides, and CloudTrail gets a record of it.
+//! Lets AWS services assume roles. Only the trust policy is evaluated, and CloudTrail records the call.
 
 use breakwater_aws::audit::{answer_time, new_id, uuid};
 use breakwater_aws::{ConditionKeys, Event, Recorder, Session, SessionMore};
@@ -10,25 +10,25 @@ use breakwater_types::{AccountId, Region};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-/// A service that assumes a role.
-pub struct Assuming<'a> {
-    /// As `ec2.amazonaws.com`.
+/// A service's request to assume a role.
+pub struct RoleAssumption<'a> {
+    /// The service principal, such as `ec2.amazonaws.com`.
     pub service: &'static str,
     pub region: &'a Region,
     pub account: &'a AccountId,
     pub role: &'a Role,
-    /// For what it does it.
+    /// The resource on whose behalf the service acts.
     pub source_arn: String,
     pub session_name: String,
     pub unix_ms: i64,
 }
 
-impl Assuming<'_> {
+impl RoleAssumption<'_> {
     pub fn role_arn(&self) -> String {
         records::arn(self.account, Kind::Role, &self.role.path, &self.role.name)
     }
 
-    /// A service has no policies of its own.
+    /// Whether the role's trust policy allows the request. A service has no policies of its own.
     pub fn is_trusted(&self) -> bool {
         let Ok(policy) = Policy::parse(&self.role.trust, Use::Trust) else { return false };
         let (arn, now) = (self.role_arn(), self.unix_ms.div_euclid(1_000));
@@ -66,7 +66,7 @@ impl Assuming<'_> {
         decide(&question, &sources).is_allowed()
     }
 
-    /// Without a session: the role's trust policy refused it.
+    /// Returns the AssumeRole event. Without a session, it records that the trust policy denied the request.
     pub fn event(&self, session: Option<&Session>) -> Event {
         let (role_arn, id) = (self.role_arn(), new_id());
         let mut record = json!({
@@ -79,7 +79,7 @@ impl Assuming<'_> {
             "sourceIPAddress": self.service,
             "userAgent": self.service,
             "requestParameters": {"roleArn": role_arn, "roleSessionName": self.session_name},
-            // Secret and token are left out.
+            // The secret and the token are omitted.
             "responseElements": session.map(|s| json!({"credentials": {
                 "accessKeyId": s.access_key_id,
                 "expiration": answer_time(s.expires_unix_s),
@@ -112,8 +112,13 @@ impl Assuming<'_> {
         }
     }
 
-    /// Credentials of the role, once the event of them is kept.
-    pub async fn session(&self, recorder: &dyn Recorder, lasts_s: i64, deadline: Instant) -> Result<Session, String> {
+    /// Creates a session of the role, and returns it once its audit event is stored.
+    pub async fn session(
+        &self,
+        recorder: &dyn Recorder,
+        duration_s: i64,
+        deadline: Instant,
+    ) -> Result<Session, String> {
         let (role, account, now) = (self.role, self.account, self.unix_ms.div_euclid(1_000));
         let session = Session {
             access_key_id: temporary_id(account),
@@ -123,7 +128,7 @@ impl Assuming<'_> {
             role: Some((role.name.clone(), self.role_arn())),
             user_id: format!("{}:{}", role.id, self.session_name),
             issued_unix_s: now,
-            expires_unix_s: now + lasts_s,
+            expires_unix_s: now + duration_s,
             mfa_unix_s: None,
             policies: Vec::new(),
             policy_arns: Vec::new(),

@@ -17,7 +17,8 @@ use breakwater_transport::Kind;
 use breakwater_types::NodeKind;
 use std::sync::Arc;
 
-/// Every service, for `tests/coverage.md` and the tests that are derived from it. A node that mounts another doesn't start.
+/// Every service, for `tests/coverage.md` and the tests that are derived from it. A node that mounts another doesn't
+/// start.
 pub static SERVICES: &[&dyn Covered] = &[
     &breakwater_iam::SERVICE,
     &breakwater_sts::SERVICE,

@@ -1,4 +1,5 @@
-//! A call's events, with CloudTrail's record of it. Records are written member by member, since each management call has one.
+//! Builds the events of a call, each with its CloudTrail record. Every management call has a record, so records are
+//! serialized member by member, which is cheaper than building a tree of values.
 
 use super::elements::{ELEMENTS_BYTES_MAX, Members, elements, omitted, shortened, told_text};
 use super::{DataCall, Event, Pending, ROLE_DELIVERY, typed_resources, uuid};
@@ -10,26 +11,26 @@ use breakwater_types::{AccountId, rfc3339};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-/// Of CloudTrail's records.
+/// The version of CloudTrail's record format.
 const EVENT_VERSION: &str = "1.11";
-/// Limits of the request parameters of calls that failed, and of calls without valid credentials: anybody can send those, and they
-/// must not use up the space for events of changes.
+/// Size limits for the request parameters of failed calls and of calls without valid credentials. Any client can send
+/// such calls, and they must not use up the space for events that record changes.
 const FAILED_BYTES_MAX: usize = 16 * 1024;
-const UNPROVED_BYTES_MAX: usize = 2 * 1024;
-/// Resources of one call that are told.
+const UNAUTHENTICATED_BYTES_MAX: usize = 2 * 1024;
+/// The maximum number of resources that one record lists.
 const RESOURCES_MAX: usize = 20;
-/// Most records are shorter.
-const USUAL_BYTES: usize = 1_536;
+/// The initial capacity of a record. Most records are shorter.
+const TYPICAL_BYTES: usize = 1_536;
 
 /// A JSON object that is being written.
 struct Object(Vec<u8>);
 
 impl Object {
-    fn with_room(bytes: usize) -> Self {
+    fn with_capacity(bytes: usize) -> Self {
         Object(Vec::with_capacity(bytes))
     }
 
-    /// Names are ours: nothing in them needs an escape.
+    /// Member names are constants, so they need no escaping.
     fn name(&mut self, name: &'static str) {
         self.0.push(if self.0.is_empty() { b'{' } else { b',' });
         self.0.push(b'"');
@@ -39,11 +40,11 @@ impl Object {
 
     fn set(&mut self, name: &'static str, value: impl Serialize) {
         self.name(name);
-        // Writing texts and numbers to memory doesn't fail.
+        // Serializing strings and numbers to memory can't fail.
         let _ = serde_json::to_writer(&mut self.0, &value);
     }
 
-    /// A value that is JSON already.
+    /// Sets a member to a value that is already serialized.
     fn set_json(&mut self, name: &'static str, json: &str) {
         self.name(name);
         self.0.extend_from_slice(json.as_bytes());
@@ -65,13 +66,13 @@ struct Resource<'a> {
     arn: &'a str,
 }
 
-/// Of whom and to whom a record tells.
-struct Told<'a> {
+/// The parts of a record that depend on which account receives it.
+struct Recipient<'a> {
     /// The caller, as JSON.
-    who: &'a str,
+    identity: &'a str,
     account: &'a AccountId,
     id: u128,
-    /// Where two accounts have an event of the call.
+    /// The `sharedEventID`, which is set if two accounts receive an event for the call.
     shared: Option<u128>,
 }
 
@@ -84,38 +85,38 @@ fn error_code(pending: &Pending, e: &AwsError) -> String {
 }
 
 impl Call {
-    /// What a call that changes something writes together with the change: none where there are no events yet.
+    /// Returns the event that a mutating call commits together with its change, or None if the call is not audited.
     pub fn event(&self, response: &Value) -> Option<Event> {
         self.events(Ok(response)).into_iter().next()
     }
 
-    /// The caller's event; and that of the account whose resource was used, if it is another one's.
+    /// Returns the caller's event, and one for the resource's owner if that is a different account.
     pub fn events(&self, outcome: Result<&Value, &AwsError>) -> Vec<Event> {
         self.audit.as_ref().map_or_else(Vec::new, |pending| self.events_of(pending, outcome, None))
     }
 
-    /// Those of a data call.
-    pub fn data_events(&self, told: DataCall, outcome: Result<(), &AwsError>) -> Vec<Event> {
+    /// Returns the events of a data-plane call.
+    pub fn data_events(&self, data: DataCall, outcome: Result<(), &AwsError>) -> Vec<Event> {
         let outcome = outcome.map(|()| &Value::Null);
-        self.audit.as_ref().map_or_else(Vec::new, |pending| self.events_of(pending, outcome, Some(&told)))
+        self.audit.as_ref().map_or_else(Vec::new, |pending| self.events_of(pending, outcome, Some(&data)))
     }
 
     fn events_of(&self, pending: &Pending, outcome: Result<&Value, &AwsError>, data: Option<&DataCall>) -> Vec<Event> {
         let resources = pending.resources.lock().clone();
         let account_of = |arn: &String| AccountId::new(arn.split(':').nth(4)?).ok();
-        // A caller without credentials has no account: the event goes to that of the role that it wants to assume.
-        let asked = match self.principal.identity {
+        // A caller without credentials has no account, so the event goes to the account of the role it assumes.
+        let role_account = match self.principal.identity {
             Identity::Anonymous => resources.iter().find_map(account_of),
             _ => None,
         };
-        let own = asked.as_ref().unwrap_or(&self.principal.account);
+        let own = role_account.as_ref().unwrap_or(&self.principal.account);
         let done = outcome.is_ok();
         let other =
             resources.iter().filter_map(|arn| arn.split(':').nth(4)).find(|a| !a.is_empty() && *a != own.as_str());
         let other = other.filter(|_| done).and_then(|account| AccountId::new(account).ok());
         let shared = other.is_some().then_some(pending.id ^ 2);
-        let who = self.user_identity(pending);
-        let told = Told { who: &who, account: own, id: pending.id, shared };
+        let identity = self.user_identity(pending);
+        let recipient = Recipient { identity: &identity, account: own, id: pending.id, shared };
         let mut events = vec![Event {
             account: own.clone(),
             unix_ms: self.received_unix_ms,
@@ -123,16 +124,17 @@ impl Call {
             done,
             access_key_id: self.principal.access_key_id.clone(),
             user_name: self.user_name(pending),
-            record: self.record(pending, outcome, data, &resources, &told),
+            record: self.record(pending, outcome, data, &resources, &recipient),
             resources,
         }];
         if let Some(other) = other {
-            // As AWS has it: the account and the caller's unique id (which ends with a session's name), and no more.
-            let who = json!({"type": "AWSAccount", "principalId": pending.principal_id, "accountId": own}).to_string();
-            let told = Told { who: &who, account: &other, id: pending.id ^ 1, shared };
+            // As in AWS, the owner sees only the caller's account and unique id, which ends with the session name.
+            let identity =
+                json!({"type": "AWSAccount", "principalId": pending.principal_id, "accountId": own}).to_string();
+            let recipient = Recipient { identity: &identity, account: &other, id: pending.id ^ 1, shared };
             let resources = events[0].resources.clone();
-            let record = self.record(pending, outcome, data, &resources, &told);
-            let (access_key_id, user_name, id) = (String::new(), String::new(), told.id);
+            let record = self.record(pending, outcome, data, &resources, &recipient);
+            let (access_key_id, user_name, id) = (String::new(), String::new(), recipient.id);
             let unix_ms = self.received_unix_ms;
             events.push(Event { account: other, unix_ms, id, done, access_key_id, user_name, resources, record });
         }
@@ -145,11 +147,11 @@ impl Call {
         outcome: Result<&Value, &AwsError>,
         data: Option<&DataCall>,
         resources: &[String],
-        told: &Told<'_>,
+        recipient: &Recipient<'_>,
     ) -> String {
-        let mut record = Object::with_room(USUAL_BYTES);
+        let mut record = Object::with_capacity(TYPICAL_BYTES);
         record.set("eventVersion", EVENT_VERSION);
-        record.set_json("userIdentity", told.who);
+        record.set_json("userIdentity", recipient.identity);
         record.set("eventTime", rfc3339(self.received_unix_ms.div_euclid(1_000)));
         record.set("eventSource", format_args!("{}.amazonaws.com", pending.service));
         record.set("eventName", pending.operation);
@@ -164,17 +166,18 @@ impl Call {
             }
         }
         record.set_json("requestParameters", &self.parameters(pending, outcome.is_ok(), data));
-        record.set_json("responseElements", &answered(pending, outcome.ok().filter(|_| pending.logs_response)));
+        record
+            .set_json("responseElements", &response_elements(pending, outcome.ok().filter(|_| pending.logs_response)));
         record.set("requestID", self.request_id.as_str());
         record.set("readOnly", pending.read_only);
         let typed = typed_resources(resources);
-        let known = typed.iter().take(RESOURCES_MAX).filter_map(|(kind, arn)| {
+        let listed = typed.iter().take(RESOURCES_MAX).filter_map(|(kind, arn)| {
             let account = arn.split(':').nth(4).filter(|account| !account.is_empty())?;
             Some(Resource { account, kind, arn })
         });
-        let known: Vec<Resource<'_>> = known.collect();
-        if !known.is_empty() {
-            record.set("resources", known);
+        let listed: Vec<Resource<'_>> = listed.collect();
+        if !listed.is_empty() {
+            record.set("resources", listed);
         }
         if self.is_from_console() {
             record.set("sessionCredentialFromConsole", "true");
@@ -183,7 +186,7 @@ impl Call {
         record.set("managementEvent", pending.data.is_none());
         record.set("eventCategory", if pending.data.is_none() { "Management" } else { "Data" });
         if let Some(tls) = &pending.tls {
-            let mut details = Object::with_room(128);
+            let mut details = Object::with_capacity(128);
             details.set("tlsVersion", &tls.version);
             details.set("cipherSuite", &tls.cipher);
             if let Some(host) = &pending.host {
@@ -194,23 +197,23 @@ impl Call {
         if let Some(data) = data {
             record.set("apiVersion", data.api_version);
         }
-        record.set("eventID", uuid(told.id));
-        record.set("recipientAccountId", told.account);
-        if let Some(shared) = told.shared {
+        record.set("eventID", uuid(recipient.id));
+        record.set("recipientAccountId", recipient.account);
+        if let Some(shared) = recipient.shared {
             record.set("sharedEventID", uuid(shared));
         }
         record.end()
     }
 
-    /// As JSON.
+    /// Returns `requestParameters` as JSON.
     fn parameters(&self, pending: &Pending, done: bool, data: Option<&DataCall>) -> String {
         if let Some(data) = data {
-            let told = data.parameters.to_string();
-            return if told.len() > ELEMENTS_BYTES_MAX { omitted(told.len()).to_string() } else { told };
+            let json = data.parameters.to_string();
+            return if json.len() > ELEMENTS_BYTES_MAX { omitted(json.len()).to_string() } else { json };
         }
-        let unproved = self.principal.identity == Identity::Anonymous && pending.federated.get().is_none();
+        let unauthenticated = self.principal.identity == Identity::Anonymous && pending.federated.get().is_none();
         let bytes_max = match done {
-            _ if unproved => UNPROVED_BYTES_MAX,
+            _ if unauthenticated => UNAUTHENTICATED_BYTES_MAX,
             true => ELEMENTS_BYTES_MAX,
             false => FAILED_BYTES_MAX,
         };
@@ -218,7 +221,7 @@ impl Call {
         elements(members, &pending.request, &pending.more.lock(), bytes_max)
     }
 
-    /// As records and trails' selectors have it.
+    /// The value of `sessionCredentialFromConsole` in records and in the event selectors of trails.
     pub fn is_from_console(&self) -> bool {
         self.principal.session.as_ref().is_some_and(|session| session.is_signed_in())
     }
@@ -227,21 +230,21 @@ impl Call {
         match (&self.principal.identity, self.principal.session.as_deref()) {
             (Identity::Root, _) => "root".to_owned(),
             (Identity::User(name), _) => name.clone(),
-            // As LookupEvents has it: the session's name.
+            // LookupEvents reports the session name as the user name.
             (Identity::Role(_), Some(session)) => session.arn.rsplit('/').next().unwrap_or_default().to_owned(),
             (Identity::Role(name) | Identity::Federated(name), _) => name.clone(),
             (Identity::Anonymous, _) => pending.federated.get().map(|f| f.user_name.clone()).unwrap_or_default(),
         }
     }
 
-    /// As JSON.
+    /// Returns `userIdentity` as JSON.
     fn user_identity(&self, pending: &Pending) -> String {
         let principal = &self.principal;
         if principal.identity == Identity::Anonymous {
-            let who = pending.federated.get().map_or_else(|| json!({"type": "Unknown"}), federated_identity);
-            return who.to_string();
+            let identity = pending.federated.get().map_or_else(|| json!({"type": "Unknown"}), federated_identity);
+            return identity.to_string();
         }
-        let mut who = Object::with_room(256);
+        let mut identity = Object::with_capacity(256);
         let kind = match &principal.identity {
             Identity::Root => "Root",
             Identity::User(_) => "IAMUser",
@@ -249,15 +252,15 @@ impl Call {
             Identity::Federated(_) => "FederatedUser",
             Identity::Anonymous => "Unknown",
         };
-        who.set("type", kind);
-        who.set("principalId", &pending.principal_id);
-        who.set("arn", &principal.arn);
-        who.set("accountId", &principal.account);
-        who.set("accessKeyId", &principal.access_key_id);
+        identity.set("type", kind);
+        identity.set("principalId", &pending.principal_id);
+        identity.set("arn", &principal.arn);
+        identity.set("accountId", &principal.account);
+        identity.set("accessKeyId", &principal.access_key_id);
         if let Identity::User(name) = &principal.identity {
-            who.set("userName", name);
+            identity.set("userName", name);
         }
-        let Some(session) = &principal.session else { return who.end() };
+        let Some(session) = &principal.session else { return identity.end() };
         let mut context = json!({
             "attributes": {
                 "creationDate": rfc3339(session.issued_unix_s),
@@ -293,13 +296,13 @@ impl Call {
         if let Some((_, version)) = key(ROLE_DELIVERY) {
             context["ec2RoleDelivery"] = version.as_str().into();
         }
-        who.set("sessionContext", context);
-        who.end()
+        identity.set("sessionContext", context);
+        identity.end()
     }
 }
 
-/// What a call's answer says, as JSON.
-fn answered(pending: &Pending, response: Option<&Value>) -> String {
+/// Returns `responseElements` as JSON.
+fn response_elements(pending: &Pending, response: Option<&Value>) -> String {
     let Some(response) = response else { return "null".to_owned() };
     let members = if pending.query { Members::FormAnswer } else { Members::Json };
     match pending.modelled {
@@ -312,15 +315,15 @@ fn answered(pending: &Pending, response: Option<&Value>) -> String {
 }
 
 /// CloudTrail's `userIdentity` of a caller that a SAML or OIDC provider has identified.
-fn federated_identity(who: &Federated) -> Value {
-    let kind = match who.caller.kind {
+fn federated_identity(identity: &Federated) -> Value {
+    let kind = match identity.caller.kind {
         CallerKind::Saml { .. } => "SAMLUser",
         _ => "WebIdentityUser",
     };
     json!({
         "type": kind,
-        "principalId": shortened(&who.principal_id),
-        "userName": shortened(&who.user_name),
-        "identityProvider": who.identity_provider,
+        "principalId": shortened(&identity.principal_id),
+        "userName": shortened(&identity.user_name),
+        "identityProvider": identity.identity_provider,
     })
 }

@@ -29,8 +29,8 @@ fn sample(model: &Model, shape: &Shape) -> Value {
     }
 }
 
-/// Whether a member is a field of the request's type, also in a flattened part. serde rejects a field that occurs twice, and
-/// skips any other member however often it occurs.
+/// Whether a member is a field of the request's type, also in a flattened part. serde rejects a field that occurs
+/// twice, and skips any other member however often it occurs.
 fn is_field<C>(
     entry: &OperationEntry<C>,
     protocol: Protocol,

@@ -1,5 +1,5 @@
-//! The Query protocol's answers as JSON, which AWS writes for clients that accept JSON and no XML, as
-//! aws-iam-authenticator: the elements of the XML as members, lists as arrays, times as seconds since 1970.
+//! Query protocol responses as JSON, which AWS sends to clients that accept JSON but not XML, such as
+//! aws-iam-authenticator. XML elements become members, lists become arrays, and times become seconds since 1970.
 
 use super::{ENTRIES, result_wrapper, spelled};
 use crate::audit::elements::TIMES;
@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-/// A whole number of seconds as AWS writes it: with a decimal point.
+/// Converts a timestamp to whole seconds, which AWS writes with a decimal point.
 fn seconds(text: &str) -> Option<Value> {
     let at = OffsetDateTime::parse(text, &Rfc3339).ok()?;
     Some(Value::from(at.unix_timestamp() as f64))
@@ -17,39 +17,39 @@ fn seconds(text: &str) -> Option<Value> {
 fn member(name: &str, value: Value) -> Value {
     match value {
         Value::String(text) if TIMES.contains(&name) => seconds(&text).unwrap_or(Value::String(text)),
-        other => written(other),
+        other => convert(other),
     }
 }
 
-fn written(value: Value) -> Value {
+fn convert(value: Value) -> Value {
     match value {
-        Value::Array(members) => members.into_iter().map(written).collect(),
+        Value::Array(members) => members.into_iter().map(convert).collect(),
         Value::Object(mut fields) => match fields.remove(ENTRIES) {
-            // A map's keys are the caller's own words.
+            // The caller chooses a map's keys, so they don't identify timestamps.
             Some(Value::Object(entries)) => {
-                Value::Object(entries.into_iter().map(|(key, value)| (key, written(value))).collect())
+                Value::Object(entries.into_iter().map(|(key, value)| (key, convert(value))).collect())
             }
             _ => {
-                let there = fields.into_iter().filter(|(_, value)| !value.is_null());
-                Value::Object(there.map(|(name, value)| (name.clone(), member(&name, value))).collect())
+                let present = fields.into_iter().filter(|(_, value)| !value.is_null());
+                Value::Object(present.map(|(name, value)| (name.clone(), member(&name, value))).collect())
             }
         },
         scalar => scalar,
     }
 }
 
-/// An operation's answer, from what the operation answered with.
+/// Builds the response body from an operation's output.
 pub fn answer(service: &str, operation: &str, request_id: &str, json: &[u8]) -> Result<String, AwsError> {
     let value: Value = serde_json::from_slice(json).map_err(AwsError::internal)?;
     let mut response = Map::new();
     if let Some(wrapper) = result_wrapper(service, operation) {
-        response.insert(wrapper.to_owned(), written(value));
+        response.insert(wrapper.to_owned(), convert(value));
     }
     response.insert("ResponseMetadata".to_owned(), json!({ "RequestId": request_id }));
     Ok(json!({ format!("{operation}Response"): response }).to_string())
 }
 
-/// The error's status code, and its body.
+/// Returns the status code and the body of an error response.
 pub fn error(e: &AwsError, request_id: &str) -> (u16, String) {
     let (code, status) = spelled(e);
     let kind = if status >= 500 { "Receiver" } else { "Sender" };
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_have_the_elements_of_the_xml() {
+    fn responses_have_the_elements_of_the_xml() {
         let from = json!({"User": {"UserName": "a<b", "CreateDate": "2018-01-02T05:04:05Z", "Path": null,
             "Tags": [{"Key": "Expiration", "Value": "2018-01-02T05:04:05Z"}]}, "Summary": {"#entries": {"Expiration": 1}}});
         let got = answer("iam", "GetUser", "id-1", from.to_string().as_bytes()).unwrap();
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_have_their_codes_of_this_protocol() {
+    fn errors_use_the_codes_of_the_query_protocol() {
         let (status, body) = error(&AwsError::access_denied("no \"x\""), "i");
         let expected =
             json!({"Error": {"Code": "AccessDenied", "Message": "no \"x\"", "Type": "Sender"}, "RequestId": "i"});

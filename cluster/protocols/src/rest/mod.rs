@@ -35,8 +35,8 @@ pub struct RestJson;
 pub struct RestXml;
 
 impl RestXml {
-    /// A member of an error that holds response headers by name. Models don't describe them, but S3 sends some, such as the
-    /// ETag of a 304.
+    /// A member of an error that holds response headers by name. Models don't describe them, but S3 sends some, such as
+    /// the ETag of a 304.
     pub const ERROR_HEADERS: &'static str = "ResponseHeaders";
 }
 

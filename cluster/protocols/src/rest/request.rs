@@ -127,14 +127,15 @@ fn of_header(model: &Model, member: &Member, headers: &HeaderMap) -> Result<Opti
     }
 }
 
-/// Several lines of one header are a list (RFC 9110, section 5.3): the SDKs for Go and Java send a line for each element.
+/// Several lines of one header are a list (RFC 9110, section 5.3): the SDKs for Go and Java send a line for each
+/// element.
 fn joined(headers: &HeaderMap, name: &str) -> Option<Vec<u8>> {
     let lines: Vec<&[u8]> = headers.get_all(name).iter().map(HeaderValue::as_bytes).collect();
     (!lines.is_empty()).then(|| lines.join(&b','))
 }
 
-/// S3 accepts an enum's value in another case, as in `x-amz-checksum-mode: enabled` of the SDK for C++. Handlers and policies
-/// see the model's spelling.
+/// S3 accepts an enum's value in another case, as in `x-amz-checksum-mode: enabled` of the SDK for C++. Handlers and
+/// policies see the model's spelling.
 fn from_header_text(model: &Model, member: &Member, text: &str) -> Result<Value, WireError> {
     let values = &model.shape(member.shape).values;
     let canonical = values.iter().find(|value| model.metadata().is_s3() && value.eq_ignore_ascii_case(text));

@@ -79,8 +79,8 @@ impl Address<'_> {
         (!is_misdirected).then_some(operation)
     }
 
-    /// Whether the query selects a subresource that the operation isn't about. `DELETE /bucket/key?acl` must not delete the
-    /// object, and a part without its number must not replace it.
+    /// Whether the query selects a subresource that the operation isn't about. `DELETE /bucket/key?acl` must not delete
+    /// the object, and a part without its number must not replace it.
     fn names_other_subresource(&self, operation: Operation<'_>) -> bool {
         if self.query.is_empty() {
             return false;

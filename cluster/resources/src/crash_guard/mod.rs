@@ -1,9 +1,9 @@
 //! Keeps one stored record from crashing every control node in turn.
 //!
 //! A background task runs its work on each record through [`crate::Pass::process`]. A panic is caught there. A crash of
-//! the whole process, such as a stack overflow or running out of memory, leaves a marker that the restarted node finds. Both
-//! are counted in the control store. After two crashes the record is skipped and reported, until it changes or an hour has
-//! passed; work that completes resets the count.
+//! the whole process, such as a stack overflow or running out of memory, leaves a marker that the restarted node finds.
+//! Both are counted in the control store. After two crashes the record is skipped and reported, until it changes or an
+//! hour has passed; work that completes resets the count.
 //!
 //! The guard is global to the process, as a crash is. Before [`start`] the work runs unguarded.
 
@@ -30,7 +30,8 @@ use tokio::time::Instant;
 pub const PREFIX: &[u8] = b"cluster/crashes/";
 const CRASHES_MAX: u32 = 2;
 const SET_ASIDE_MS: i64 = 3_600_000;
-/// A node waits this long before it tries a record that has crashed, so that a crash on the previous leader is counted first.
+/// A node waits this long before it tries a record that has crashed, so that a crash on the previous leader is counted
+/// first.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 const EXPIRE_INTERVAL: Duration = Duration::from_secs(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

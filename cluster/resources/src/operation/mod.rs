@@ -1,7 +1,7 @@
 //! The one way to declare an operation of the control plane.
 //!
-//! An operation names its resources. The kit loads their tags and policies before authorization, sets the condition keys of
-//! tags, and requires the tagging action from a caller who creates something with tags.
+//! An operation names its resources. The kit loads their tags and policies before authorization, sets the condition
+//! keys of tags, and requires the tagging action from a caller who creates something with tags.
 
 pub mod names;
 pub mod tagging;
@@ -32,7 +32,8 @@ pub enum RequestTags<R> {
     Removes(fn(&R) -> &[String]),
 }
 
-/// An operation. [`operation!`](crate::operation!) writes the items that have no default, and [`resource_entry`] lists it.
+/// An operation. [`operation!`](crate::operation!) writes the items that have no default, and [`resource_entry`] lists
+/// it.
 pub trait ResourceOperation: 'static {
     type Context: ServiceContext;
     type Request: DeserializeOwned + Send + Sync + 'static;
@@ -56,8 +57,8 @@ pub trait ResourceOperation: 'static {
         "*"
     }
 
-    /// Every resource that the caller needs the action on. Each is authorized with its own tags and policy. Override it if
-    /// there are several, or if the request decides the kind.
+    /// Every resource that the caller needs the action on. Each is authorized with its own tags and policy. Override it
+    /// if there are several, or if the request decides the kind.
     fn resources(request: &Self::Request) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
         Ok(Self::KIND.map(|kind| (kind, Self::name(request))).into_iter().collect())
     }
@@ -79,8 +80,8 @@ pub trait ResourceOperation: 'static {
     ) -> impl Future<Output = Result<Value, AwsError>> + Send;
 }
 
-/// Writes the required items of a [`ResourceOperation`]: its name, request, access level, and the kind of its resource if it has
-/// one. The service's `Context` must be in scope.
+/// Writes the required items of a [`ResourceOperation`]: its name, request, access level, and the kind of its resource
+/// if it has one. The service's `Context` must be in scope.
 #[macro_export]
 macro_rules! operation {
     ($name:ident, $request:ty, $access:expr $(, $kind:expr)?) => {

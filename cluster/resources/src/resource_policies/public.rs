@@ -1,6 +1,7 @@
 //! Whether a policy is public: it is, unless fixed values restrict every statement that allows everyone.
 //!
-//! <https://docs.aws.amazon.com/AmazonS3/latest/userguide/access-control-block-public-access.html>, "The meaning of public".
+//! <https://docs.aws.amazon.com/AmazonS3/latest/userguide/access-control-block-public-access.html>, "The meaning of
+//! public".
 
 use serde_json::Value;
 use std::net::IpAddr;
@@ -33,8 +34,8 @@ fn is_fixed(value: &str) -> bool {
     !value.contains(['*', '?']) && !value.contains("${")
 }
 
-/// Whether a pattern matches only ARNs of one account. A wildcard of `StringLike` matches colons too, so there the fields
-/// before the account must be fixed as well.
+/// Whether a pattern matches only ARNs of one account. A wildcard of `StringLike` matches colons too, so there the
+/// fields before the account must be fixed as well.
 fn has_fixed_account(arn: &str, is_arn_operator: bool) -> bool {
     let parts: Vec<&str> = arn.splitn(6, ':').collect();
     let [before @ .., account, _] = &parts[..] else { return false };

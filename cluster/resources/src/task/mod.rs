@@ -1,7 +1,7 @@
 //! Background tasks of control nodes, and their runner.
 //!
-//! A task does one pass at a time. The runner owns the rest: leadership, the interval, a timeout, back-off after a failure,
-//! recovery from a panic, fresh state for each term, `/status` and metrics.
+//! A task does one pass at a time. The runner owns the rest: leadership, the interval, a timeout, back-off after a
+//! failure, recovery from a panic, fresh state for each term, `/status` and metrics.
 
 mod pass;
 mod status;
@@ -23,7 +23,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 const LEADERSHIP_INTERVAL: Duration = Duration::from_millis(100);
-/// The delay after the first failed pass. It doubles up to the task's interval, or up to [`RETRY_DELAY_MAX`] if that is longer.
+/// The delay after the first failed pass. It doubles up to the task's interval, or up to [`RETRY_DELAY_MAX`] if that is
+/// longer.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
 
@@ -49,13 +50,13 @@ pub trait Task: Send + Sync + 'static {
     const NAME: &'static str;
     /// The time from the end of one pass to the start of the next.
     const INTERVAL: Duration;
-    /// The time before the first pass of a term, if the interval isn't shorter. With a long interval alone, a task would never
-    /// run while leaders change often.
+    /// The time before the first pass of a term, if the interval isn't shorter. With a long interval alone, a task
+    /// would never run while leaders change often.
     const FIRST_DELAY: Duration = Duration::from_secs(60);
     /// A pass that takes longer is dropped, with its state.
     const TIMEOUT: Duration = Duration::from_secs(600);
-    /// Whether it runs only on the leader of the control store. A pass isn't interrupted when the leader changes, so its writes
-    /// need comparisons.
+    /// Whether it runs only on the leader of the control store. A pass isn't interrupted when the leader changes, so
+    /// its writes need comparisons.
     const LEADER_ONLY: bool = true;
 
     /// What passes remember. It starts as the default in each term, and after a panic or a timeout.

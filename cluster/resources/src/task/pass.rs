@@ -163,8 +163,9 @@ impl Pass {
         }
     }
 
-    /// Does the work on one record, and returns whether it succeeded. An error or a panic is logged and reported, and a record
-    /// that keeps crashing is set aside ([`crash_guard`]). `point` is the name of a fault point, as `task.stack`.
+    /// Does the work on one record, and returns whether it succeeded. An error or a panic is logged and reported, and a
+    /// record that keeps crashing is set aside ([`crash_guard`]). `point` is the name of a fault point, as
+    /// `task.stack`.
     pub fn process<'p>(
         &'p self,
         point: &'static str,

@@ -2,7 +2,7 @@
 
 use super::Instances;
 use super::association::Association;
-use crate::service_roles::Assuming;
+use crate::service_roles::RoleAssumption;
 use breakwater_guard::records::{self, InstanceProfile, Kind, Role};
 use breakwater_types::instance::instance_id;
 use breakwater_types::{AccountId, NodeName};
@@ -49,8 +49,8 @@ impl View {
 }
 
 /// EC2, which assumes the role of a host's profile.
-pub fn assuming<'a>(ctx: &'a Instances, account: &'a AccountId, role: &'a Role, host: &NodeName) -> Assuming<'a> {
-    Assuming {
+pub fn assuming<'a>(ctx: &'a Instances, account: &'a AccountId, role: &'a Role, host: &NodeName) -> RoleAssumption<'a> {
+    RoleAssumption {
         service: SERVICE,
         region: &ctx.region,
         account,

@@ -65,7 +65,8 @@ impl Identities {
         register(common, meta, stores.member.raft_id).await?;
         pages.not_ready("waits for the control store's contents");
         session_keys::make_first(meta, deadline()).await?;
-        // A control node that lags behind may have filled the mirrors. No caller may be refused, or let in, because of that.
+        // A control node that lags behind may have filled the mirrors. No caller may be refused, or let in, because of
+        // that.
         let revision = meta.revision(deadline()).await?;
         for mirror in [&access_keys, &identities, formats_mirror, &sealing_keys, &rotation] {
             anyhow::ensure!(mirror.wait_for(revision, deadline()).await, "the control store's contents didn't arrive");

@@ -5,7 +5,7 @@ use super::identities::Identities;
 use super::network::Network;
 use super::platform::Base;
 use super::stores::Stores;
-use crate::calls::Counted;
+use crate::calls::CallCounter;
 use crate::relayed::RelayedHandler;
 use crate::settings::Settings;
 use crate::{account_deletion, instances};
@@ -81,7 +81,7 @@ pub async fn open_front(
         let (keys, authorizer) = (platform.secret_keys.clone(), platform.authorizer.clone());
         let builder = FrontBuilder::new(scope, keys, authorizer, base.spool.clone(), platform.clock.clone(), registry)
             .ready(move || ready.is_ready())
-            .usage(Arc::new(Counted::start(platform, settings.control_nodes(), identities.usages.clone())))
+            .usage(Arc::new(CallCounter::start(platform, settings.control_nodes(), identities.usages.clone())))
             .route(console::PATH, console.route());
         built = Some(std::mem::take(&mut *platform.mounts.lock()).add_to(builder).build());
     });

@@ -174,7 +174,8 @@ impl Stores {
 
 type StartGroup = Box<dyn Fn() -> BoxFuture<'static, Result<Arc<Group>, StartError>> + Send + Sync>;
 
-/// Starts this node's replica of a group once all nodes know the group, which is from `first_format` on, and maintains its members.
+/// Starts this node's replica of a group once all nodes know the group, which is from `first_format` on, and maintains
+/// its members.
 async fn run_group(
     name: &'static str,
     first_format: u32,
