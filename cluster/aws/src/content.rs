@@ -17,7 +17,7 @@ pub enum Body {
 }
 
 /// Replaces the body that would be serialized from the operation's output.
-pub struct Answer {
+pub struct ContentResponse {
     /// Overrides the status code in the model.
     pub status: Option<StatusCode>,
     pub content_type: Option<&'static str>,
@@ -52,7 +52,7 @@ pub struct Content {
     pub document: Document,
     /// None if another service of the region calls.
     pub authentication: Option<Authentication>,
-    response: Mutex<Option<Answer>>,
+    response: Mutex<Option<ContentResponse>>,
 }
 
 impl Content {
@@ -64,11 +64,11 @@ impl Content {
         Content { document, ..Content::default() }
     }
 
-    pub fn answer(&self, response: Answer) {
+    pub fn answer(&self, response: ContentResponse) {
         *self.response.lock() = Some(response);
     }
 
-    pub fn take_answer(&self) -> Option<Answer> {
+    pub fn take_answer(&self) -> Option<ContentResponse> {
         self.response.lock().take()
     }
 }

@@ -2,7 +2,7 @@
 //! piece.
 
 use crate::connection::{AnswerBody, BoxError, Connection};
-use breakwater_aws::content::{Answer, Body, Document, Piece};
+use breakwater_aws::content::{Body, ContentResponse, Document, Piece};
 use breakwater_aws::error::AwsError;
 use breakwater_signatures::{is_legacy, is_unsigned, query_headers};
 use bytes::Bytes;
@@ -92,10 +92,10 @@ impl hyper::body::Body for Pieces {
 /// Puts an operation's own body in place of the model's.
 pub fn answered(
     mut response: Response<Vec<u8>>,
-    answer: Option<Answer>,
+    answer: Option<ContentResponse>,
     connection: &Arc<Connection>,
 ) -> Response<AnswerBody> {
-    let Some(Answer { status, content_type, body }) = answer else { return response.map(AnswerBody::whole) };
+    let Some(ContentResponse { status, content_type, body }) = answer else { return response.map(AnswerBody::whole) };
     if let Some(status) = status {
         *response.status_mut() = status;
     }
@@ -113,7 +113,7 @@ pub fn answered(
 }
 
 /// The whole body of an answer.
-pub async fn contents(answer: Option<Answer>, bytes_max: usize) -> Result<Vec<u8>, AwsError> {
+pub async fn contents(answer: Option<ContentResponse>, bytes_max: usize) -> Result<Vec<u8>, AwsError> {
     let too_large = || AwsError::client("EntityTooLarge", format!("The object has more than {bytes_max} bytes."));
     let (first, mut rest) = match answer.map(|answer| answer.body) {
         Some(Body::Whole(bytes)) => (bytes, None),

@@ -2,7 +2,7 @@
 
 use crate::errors::{argument, of_blobs, request};
 use crate::prelude::*;
-use breakwater_aws::content::{Answer, Body, Piece};
+use breakwater_aws::content::{Body, ContentResponse, Piece};
 use breakwater_build::boxed;
 use breakwater_types::AccountId;
 use bytes::{Bytes, BytesMut};
@@ -166,7 +166,7 @@ impl Context {
         object: &Object,
         range: Range<u64>,
         status: Option<StatusCode>,
-    ) -> Result<Answer, AwsError> {
+    ) -> Result<ContentResponse, AwsError> {
         let body = if range.end - range.start <= AT_ONCE {
             Body::Whole(self.whole(account, object, range).await?)
         } else {
@@ -174,7 +174,7 @@ impl Context {
             let first = rest.recv().await.ok_or_else(|| AwsError::internal("an object without contents"))?;
             Body::Pieces { first: first.map_err(error_of)?, rest }
         };
-        Ok(Answer { status, content_type: None, body })
+        Ok(ContentResponse { status, content_type: None, body })
     }
 }
 

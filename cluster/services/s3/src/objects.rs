@@ -8,7 +8,7 @@ use crate::lifecycle::add_end;
 use crate::prelude::*;
 use crate::record::About;
 use crate::versions::{Condition, Deleted};
-use breakwater_aws::content::{Answer, Body};
+use breakwater_aws::content::{Body, ContentResponse};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
@@ -24,7 +24,7 @@ pub fn sent(call: &Call) -> Bytes {
     call.content.as_ref().map(|content| content.sent.clone()).unwrap_or_default()
 }
 
-pub fn respond(call: &Call, answer: Answer) {
+pub fn respond(call: &Call, answer: ContentResponse) {
     if let Some(content) = &call.content {
         content.answer(answer);
     }
@@ -182,7 +182,7 @@ impl OnBucket for HeadObject {
             add_end(&mut answer, &bucket, &asked.key, &object);
         }
         let status = answer.get("ContentRange").map(|_| StatusCode::PARTIAL_CONTENT);
-        respond(call, Answer { status, content_type: None, body: Body::Whole(Bytes::new()) });
+        respond(call, ContentResponse { status, content_type: None, body: Body::Whole(Bytes::new()) });
         Ok(answer)
     }
 }
