@@ -64,11 +64,11 @@ impl Content {
         Content { document, ..Content::default() }
     }
 
-    pub fn answer(&self, response: ContentResponse) {
+    pub fn set_response(&self, response: ContentResponse) {
         *self.response.lock() = Some(response);
     }
 
-    pub fn take_answer(&self) -> Option<ContentResponse> {
+    pub fn take_response(&self) -> Option<ContentResponse> {
         self.response.lock().take()
     }
 }

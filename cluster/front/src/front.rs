@@ -659,7 +659,7 @@ impl Front {
         let content = Arc::new(Content::default());
         let input = Input { json: request, value: None, content: Some(content.clone()) };
         self.call_with(objects::SERVICE, "GetObject", principal, input, origin).await?;
-        objects::contents(content.take_answer(), bytes_max).await
+        objects::contents(content.take_response(), bytes_max).await
     }
 
     /// The same for PutObject.

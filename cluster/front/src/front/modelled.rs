@@ -155,7 +155,7 @@ impl Front {
         let json = self.perform(mount, index, principal, input, origin, slot).await?;
         let output = serde_json::from_slice(&json).map_err(AwsError::internal)?;
         let response = protocol.write(operation, &output, came.request_id.as_str()).map_err(AwsError::internal)?;
-        let answer = content.and_then(|content| content.take_answer());
+        let answer = content.and_then(|content| content.take_response());
         Ok(objects::answered(response, answer, came.connection))
     }
 

@@ -26,7 +26,7 @@ pub fn sent(call: &Call) -> Bytes {
 
 pub fn respond(call: &Call, answer: ContentResponse) {
     if let Some(content) = &call.content {
-        content.answer(answer);
+        content.set_response(answer);
     }
 }
 
