@@ -312,12 +312,12 @@ def report_full_disks() -> None:
             else:
                 raise SystemExit("a database writes on a full disk")
         # Only what lasts from one look at the records to the next is an event.
-        wait_for("an event", lambda: told("takes no writes there."))
+        wait_for("an event", lambda: told("writes are rejected."))
     wait_for("room", lambda: describe()["DBInstanceStatus"] == "available")
     with psycopg.connect(**place) as connection:
         connection.execute("TRUNCATE big")
 
-    print("full disks are reported:", *wait_for("an event", lambda: told("has room.")), flush=True)
+    print("full disks are reported:", *wait_for("an event", lambda: told("writes are accepted.")), flush=True)
 
 
 def finish_copies_after_full_disks() -> None:

@@ -1,38 +1,35 @@
-//! Passwords of databases' users, for secrets that are rotated.
+//! Lets Secrets Manager test and change the passwords of database users when it rotates a secret.
 
-use crate::passwords::{is_of, verifier};
+use crate::passwords::{matches_password, verifier};
 use crate::prelude::*;
 use breakwater_meta::records::{from_stored, to_stored};
-use breakwater_meta::{Compare, Entry, Op, Txn};
+use breakwater_meta::{Entry, Txn};
 use breakwater_secretsmanager::{Databases, Login};
 use breakwater_sql_contract::{NodeRequest, NodeResponse, PREFIX};
-use breakwater_types::Scope;
 use futures::future::BoxFuture;
-use std::time::Duration;
-use tokio::time::Instant;
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub struct Credentials(pub Arc<Context>);
 
 impl Credentials {
-    /// The database that a login is for, with its record as it is stored. It must be the account's own.
+    /// Returns the entry and the record of the account's database that a login is for.
     fn database(&self, scope: &Scope, login: &Login) -> Result<(Arc<Entry>, DatabaseRecord), String> {
-        let (its, first_port) = (INSTANCE.prefix(scope), self.0.endpoint.1);
+        let (prefix, first_port) = (INSTANCE.prefix(scope), self.0.endpoint.1);
         let entries = self.0.hosts.databases.scan_prefix(PREFIX);
         let mut all = entries.into_iter().filter_map(|entry| {
             let record: DatabaseRecord = from_stored(&entry.value).ok()?;
-            record.owner.starts_with(&its).then_some((entry, record))
+            record.owner.starts_with(&prefix).then_some((entry, record))
         });
         let found = all.find(|(_, record)| match &login.owned {
             Some(secret) => record.secret.as_ref() == Some(secret),
             None => login.port == Some(first_port + record.number),
         });
-        found.ok_or_else(|| "the secret names no endpoint of a database of its account (port)".to_owned())
+        found.ok_or_else(|| "the secret's port is not that of a database in its account".to_owned())
     }
 
-    async fn ask(&self, record: &DatabaseRecord, question: NodeRequest) -> Result<NodeResponse, String> {
-        self.0.hosts.ask(&record.group.primary, &question, PATIENCE).await
+    async fn call_primary(&self, record: &DatabaseRecord, request: NodeRequest) -> Result<NodeResponse, String> {
+        self.0.hosts.call(&record.group.primary, &request, REQUEST_TIMEOUT).await
     }
 }
 
@@ -40,10 +37,12 @@ impl Databases for Credentials {
     fn accepts<'d>(&'d self, scope: &'d Scope, login: &'d Login) -> BoxFuture<'d, Result<bool, String>> {
         Box::pin(async move {
             let (_, record) = self.database(scope, login)?;
-            let question = NodeRequest::Verifier { id: record.id.clone(), user: login.user.clone() };
-            match self.ask(&record, question).await? {
-                NodeResponse::Verifier(found) => Ok(found.is_some_and(|verifier| is_of(&verifier, &login.password))),
-                _ => Err("an answer to another question".to_owned()),
+            let request = NodeRequest::Verifier { id: record.id.clone(), user: login.user.clone() };
+            match self.call_primary(&record, request).await? {
+                NodeResponse::Verifier(stored) => {
+                    Ok(stored.is_some_and(|verifier| matches_password(&verifier, &login.password)))
+                }
+                _ => Err("unexpected response from the sql-node".to_owned()),
             }
         })
     }
@@ -53,17 +52,17 @@ impl Databases for Credentials {
             let (entry, mut record) = self.database(scope, login)?;
             let verifier = verifier(next);
             if login.user != record.master.name {
-                let question = NodeRequest::SetVerifier { id: record.id.clone(), user: login.user.clone(), verifier };
-                return self.ask(&record, question).await.map(|_| ());
+                let request = NodeRequest::SetVerifier { id: record.id.clone(), user: login.user.clone(), verifier };
+                return self.call_primary(&record, request).await.map(|_| ());
             }
-            // Its servers take it from there.
+            // The sql-nodes apply the master user's verifier from the record.
             record.master.verifier = verifier;
             let key = entry.key.to_vec();
             let compares = vec![Compare::ModRevision(key.clone(), entry.mod_revision)];
             let txn = Txn { compares, success: vec![Op::put(key, to_stored(&record)?)], failure: vec![] };
-            match self.0.meta.txn(txn, Instant::now() + PATIENCE).await {
-                Ok(done) if done.succeeded => Ok(()),
-                Ok(_) => Err("the database has changed meanwhile".to_owned()),
+            match self.0.meta.txn(txn, Instant::now() + REQUEST_TIMEOUT).await {
+                Ok(outcome) if outcome.succeeded => Ok(()),
+                Ok(_) => Err("the database was modified concurrently".to_owned()),
                 Err(e) => Err(e.to_string()),
             }
         })

@@ -1,10 +1,12 @@
-//! What can be ordered: DescribeDBEngineVersions, DescribeOrderableDBInstanceOptions. Versions are those that hosts have.
+//! DescribeDBEngineVersions and DescribeOrderableDBInstanceOptions. The versions are those that hosts have installed.
 
+use crate::hosts::{major_version, matches_version, version_numbers};
 use crate::parameter_groups::family_of;
-use crate::parameters;
 use crate::prelude::*;
-use std::collections::BTreeSet;
 
+/// Every version is available, and PostgreSQL has no list of character sets or time zones.
+pub const VERSIONS_IGNORED: &[&str] = &["IncludeAll", "ListSupportedCharacterSets", "ListSupportedTimezones"];
+const LICENSE: &str = "postgresql-license";
 const CLASSES: [(&str, &[&str]); 6] = [
     ("db.t3", &["micro", "small", "medium", "large", "xlarge", "2xlarge"]),
     ("db.t4g", &["micro", "small", "medium", "large", "xlarge", "2xlarge"]),
@@ -13,18 +15,6 @@ const CLASSES: [(&str, &[&str]); 6] = [
     ("db.r5", &["large", "xlarge", "2xlarge", "4xlarge"]),
     ("db.r6g", &["large", "xlarge", "2xlarge", "4xlarge"]),
 ];
-
-impl Context {
-    async fn versions(&self) -> BTreeSet<String> {
-        self.hosts.all().await.into_iter().flat_map(|host| host.versions).collect()
-    }
-}
-
-fn begins(version: &str, wished: Option<&String>) -> bool {
-    wished.is_none_or(|wished| {
-        version.strip_prefix(wished.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
-    })
-}
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -35,42 +25,43 @@ pub struct VersionsRequest {
     family: Option<String>,
     #[serde(default)]
     default_only: bool,
-    max_records: Option<usize>,
-    marker: Option<String>,
+    #[serde(default)]
+    filters: Vec<Filter>,
+    #[serde(flatten)]
+    page: PageRequest,
 }
 
 pub struct DescribeDBEngineVersions;
 
-impl Operation for DescribeDBEngineVersions {
-    type Context = Context;
-    type Request = VersionsRequest;
-    type Response = Value;
-    const NAME: &'static str = "DescribeDBEngineVersions";
-    const ACTION: &'static str = "rds:DescribeDBEngineVersions";
-    const ACCESS: Access = Access::List;
-    const PLANE: Plane = Plane::Control;
-    const RESOURCE_TYPE: &'static str = "*";
-
-    fn resources(_ctx: &Context, _call: &Call, _request: &VersionsRequest) -> Vec<Arn> {
-        vec![Arn::any()]
-    }
+impl ResourceOperation for DescribeDBEngineVersions {
+    operation!(DescribeDBEngineVersions, VersionsRequest, Access::List);
 
     async fn handle(ctx: &Arc<Context>, _call: &Call, request: VersionsRequest) -> Result<Value, AwsError> {
-        let is_wished = |version: &String| {
-            request.engine.as_deref().is_none_or(|engine| engine == "postgres")
-                && begins(version, request.engine_version.as_ref())
+        let supported = ["db-parameter-group-family", "engine", "engine-mode", "engine-version", "status"];
+        check_filters(&request.filters, &supported)?;
+        let is_requested = |version: &String| {
+            let passes = |filter: &Filter| match filter.name.as_str() {
+                "db-parameter-group-family" => filter.has(&family_of(version)),
+                "engine" => filter.has("postgres"),
+                "engine-mode" => filter.has("provisioned"),
+                "engine-version" => filter.has(version),
+                _ => filter.has("available"),
+            };
+            request.filters.iter().all(passes)
+                && request.engine.as_deref().is_none_or(|engine| engine == "postgres")
+                && matches_version(version, request.engine_version.as_deref())
                 && request.family.as_ref().is_none_or(|family| *family == family_of(version))
         };
-        let mut versions: Vec<String> = ctx.versions().await.into_iter().filter(is_wished).collect();
+        let mut versions: Vec<String> = ctx.hosts.versions().await.into_iter().filter(is_requested).collect();
         if request.default_only {
-            // The newest one, as CreateDBInstance takes it.
-            let newest = versions.iter().max_by_key(|version| parameters::numbers(version)).cloned();
+            // CreateDBInstance defaults to the newest version.
+            let newest = versions.iter().max_by_key(|version| version_numbers(version)).cloned();
             versions = newest.into_iter().collect();
         }
-        let shown = |version: &String| {
+        let describe = |version: &String| {
             json!({
                 "Engine": "postgres",
-                "MajorEngineVersion": version.split('.').next(),
+                "MajorEngineVersion": major_version(version),
                 "EngineVersion": version,
                 "DBParameterGroupFamily": family_of(version),
                 "DBEngineDescription": "PostgreSQL",
@@ -83,9 +74,7 @@ impl Operation for DescribeDBEngineVersions {
                 "Status": "available",
             })
         };
-        let named = versions.iter().map(|version| (version.clone(), shown(version))).collect();
-        let page = page(named, request.max_records, request.marker.as_deref())?;
-        Ok(paged("DBEngineVersions", page.items, page.next))
+        request.page.response("DBEngineVersions", versions.iter().map(|version| (version.clone(), describe(version))))
     }
 }
 
@@ -96,45 +85,38 @@ pub struct OptionsRequest {
     engine_version: Option<String>,
     #[serde(rename = "DBInstanceClass")]
     class: Option<String>,
-    max_records: Option<usize>,
-    marker: Option<String>,
+    license_model: Option<String>,
+    availability_zone_group: Option<String>,
+    vpc: Option<bool>,
+    #[serde(flatten)]
+    page: PageRequest,
 }
 
 pub struct DescribeOrderableDBInstanceOptions;
 
-impl Operation for DescribeOrderableDBInstanceOptions {
-    type Context = Context;
-    type Request = OptionsRequest;
-    type Response = Value;
-    const NAME: &'static str = "DescribeOrderableDBInstanceOptions";
-    const ACTION: &'static str = "rds:DescribeOrderableDBInstanceOptions";
-    const ACCESS: Access = Access::List;
-    const PLANE: Plane = Plane::Control;
-    const RESOURCE_TYPE: &'static str = "*";
+impl ResourceOperation for DescribeOrderableDBInstanceOptions {
+    operation!(DescribeOrderableDBInstanceOptions, OptionsRequest, Access::List);
 
-    fn resources(_ctx: &Context, _call: &Call, _request: &OptionsRequest) -> Vec<Arn> {
-        vec![Arn::any()]
-    }
-
-    async fn handle(ctx: &Arc<Context>, _call: &Call, request: OptionsRequest) -> Result<Value, AwsError> {
-        if request.engine != "postgres" {
-            return Err(invalid_parameter(format!("Invalid DB engine: {}", request.engine)));
-        }
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: OptionsRequest) -> Result<Value, AwsError> {
+        validation::engine(&request.engine)?;
         let zones: Vec<Value> = ctx.hosts.zones().iter().map(|zone| json!({"Name": zone.to_string()})).collect();
-        let versions = ctx.versions().await;
-        let mut named = Vec::new();
-        for version in versions.iter().filter(|version| begins(version, request.engine_version.as_ref())) {
+        let is_offered = request.vpc != Some(false)
+            && request.license_model.as_deref().is_none_or(|model| model == LICENSE)
+            && request.availability_zone_group.as_deref().is_none_or(|group| group == call.scope.region.as_str());
+        let versions = if is_offered { ctx.hosts.versions().await } else { BTreeSet::new() };
+        let mut options = Vec::new();
+        for version in versions.iter().filter(|version| matches_version(version, request.engine_version.as_deref())) {
             for class in
                 CLASSES.iter().flat_map(|(family, sizes)| sizes.iter().map(move |size| format!("{family}.{size}")))
             {
-                if request.class.as_ref().is_some_and(|wished| *wished != class) {
+                if request.class.as_ref().is_some_and(|requested| *requested != class) {
                     continue;
                 }
-                let shown = json!({
+                let option = json!({
                     "Engine": "postgres",
                     "EngineVersion": version,
                     "DBInstanceClass": class,
-                    "LicenseModel": "postgresql-license",
+                    "LicenseModel": LICENSE,
                     "AvailabilityZones": zones,
                     "MultiAZCapable": zones.len() > 1,
                     "ReadReplicaCapable": true,
@@ -143,10 +125,9 @@ impl Operation for DescribeOrderableDBInstanceOptions {
                     "StorageType": "gp2",
                     "SupportsIAMDatabaseAuthentication": true,
                 });
-                named.push((format!("{version} {class}"), shown));
+                options.push((format!("{version} {class}"), option));
             }
         }
-        let page = page(named, request.max_records, request.marker.as_deref())?;
-        Ok(paged("OrderableDBInstanceOptions", page.items, page.next))
+        request.page.response("OrderableDBInstanceOptions", options)
     }
 }

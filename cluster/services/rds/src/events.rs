@@ -1,80 +1,96 @@
-//! What has happened to instances, for DescribeEvents. The control node that leads sees it in their databases' records.
+//! The events of instances, and DescribeEvents. The leading control node derives events from changes to databases.
+//!
+//! Where RDS has the same event, the first sentence is RDS's.
 
 use crate::health;
 use crate::prelude::*;
-use breakwater_resources::{EventRecord, Period, seconds};
-use breakwater_types::Scope;
+use crate::subscriptions::{INSTANCES, notification_ops};
+use breakwater_resources::{EventRecord, Period, TaskError, event};
 
-/// The account, region and name of an instance, from its record's key.
-pub fn owner_of(key: &[u8]) -> Option<(Scope, &str)> {
-    let mut parts = std::str::from_utf8(key).ok()?.splitn(6, '/').skip(1);
-    let scope = Scope::new(parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
-    Some((scope, parts.nth(2)?))
+const REPLICA_PROMOTED: &str = "Promoted Read Replica to a stand-alone database instance.";
+
+/// A category and a message.
+pub type Event = (&'static str, String);
+
+/// Returns the writes that record an event and publish it to its subscriptions.
+pub async fn event_ops(
+    ctx: &Context,
+    scope: &Scope,
+    instance: &str,
+    (category, message): Event,
+    deadline: Instant,
+) -> Result<Vec<Op>, TaskError> {
+    let now = ctx.clock.unix_ms();
+    let mut ops = notification_ops(ctx, scope, instance, (category, &message), now, deadline).await?;
+    ops.push(event(API.name, scope, now, instance, (category, message))?);
+    Ok(ops)
 }
 
-/// What has happened to a database between two looks. `after_ms`: since it began to move to another primary.
-pub fn between(before: &DatabaseRecord, now: &DatabaseRecord, after_ms: Option<u128>) -> Vec<(&'static str, String)> {
-    let mut all = Vec::new();
-    let (was, is) = (&before.group, &now.group);
-    let moved = is.generation > was.generation;
-    if moved && now.source.is_none() && before.source.is_none() {
-        all.push((
-            "failover",
-            format!("Multi-AZ instance failover started: {} takes over from {}.", is.primary, was.primary),
-        ));
+/// Returns the events between two polls of a database. `promoting_ms` is the time since its promotion began.
+pub fn between(before: &DatabaseRecord, now: &DatabaseRecord, promoting_ms: Option<u128>) -> Vec<Event> {
+    let mut events = Vec::new();
+    let (was, is, primary) = (&before.group, &now.group, &now.group.primary);
+    let is_new_generation = is.generation > was.generation;
+    if is_new_generation && now.source.is_none() && before.source.is_none() {
+        let message = format!("Multi-AZ instance failover started. {primary} replaces {} as the primary.", was.primary);
+        events.push(("failover", message));
     }
-    // It may have begun and ended since the last look.
-    if (was.is_promoting || moved) && !is.is_promoting {
-        let took = after_ms.map(|ms| format!(" It took {ms} ms.")).unwrap_or_default();
-        all.push(match (is.generation, now.restore.is_some()) {
-            (1, true) => ("restoration", "Restored from a backup.".to_owned()),
-            (1, false) => ("creation", "DB instance created.".to_owned()),
-            // With one copy there is nothing to fail over to.
-            _ if now.nodes.len() == 1 => ("read replica", "The read replica was promoted.".to_owned()),
-            _ => ("failover", format!("Multi-AZ instance failover completed: {} takes writes.{took}", is.primary)),
+    // A promotion may have begun and finished since the previous poll.
+    if (was.is_promoting || is_new_generation) && !is.is_promoting {
+        let took = promoting_ms.map(|ms| format!(" It took {ms} ms.")).unwrap_or_default();
+        events.push(match (is.generation, &now.restore) {
+            (1, Some(restore)) if restore.log.is_some() => ("restoration", "Restored to a point in time.".to_owned()),
+            (1, Some(_)) => ("restoration", "Restored from snapshot.".to_owned()),
+            (1, None) => ("creation", "DB instance created.".to_owned()),
+            // A database with one copy can't fail over, so it was a read replica.
+            _ if now.nodes.len() == 1 => ("read replica", REPLICA_PROMOTED.to_owned()),
+            _ => ("failover", format!("Multi-AZ instance failover completed. The primary is {primary}.{took}")),
         });
     }
     match (&was.standby, &is.standby) {
         (Some(standby), None) if is.generation == was.generation && now.nodes == before.nodes => {
-            all.push(("availability", format!("The standby on {standby} is away: the instance goes on without it.")));
+            let message = format!("The standby on {standby} is unavailable. The DB instance continues without it.");
+            events.push(("availability", message));
         }
-        (None, Some(standby)) => all.push(("availability", format!("The standby on {standby} has everything."))),
+        (None, Some(standby)) => events.push(("availability", format!("The standby on {standby} is in sync."))),
         _ => {}
     }
-    match (before.is_full, now.is_full) {
-        (false, true) => {
-            all.push((
-                "low storage",
-                format!("The disk of {} is full: the instance takes no writes there.", is.primary),
-            ));
-        }
-        (true, false) => all.push(("low storage", format!("The disk of {} has room.", is.primary))),
-        _ => {}
+    if before.is_full != now.is_full {
+        let message = match now.is_full {
+            true => {
+                format!("Allocated storage has been exhausted. The disk of {primary} is full, so writes are rejected.")
+            }
+            false => format!("The disk of {primary} has free space, so writes are accepted."),
+        };
+        events.push(("low storage", message));
     }
     let kind = |record: &DatabaseRecord| record.fault.as_ref().map(|fault| fault.kind);
     if kind(before) != kind(now) && !now.is_stopped {
-        all.extend(now.fault.as_ref().map(health::event).or_else(|| health::recovery_event(kind(before)?)));
+        events.extend(now.fault.as_ref().map(health::event).or_else(|| health::recovery_event(kind(before)?)));
     }
-    if before.failover_requested && !now.failover_requested && !moved && now.restarts > before.restarts {
-        all.push(("failover", "There is no standby to fail over to: the DB instance is rebooted in place.".to_owned()));
+    if before.failover_requested && !now.failover_requested && !is_new_generation && now.restarts > before.restarts {
+        events.push((
+            "failover",
+            "There is no standby to fail over to: the DB instance is rebooted in place.".to_owned(),
+        ));
     }
-    // It may have been asked for and done since the last look.
+    // A reboot may have been requested and finished since the previous poll.
     if before.restarted != now.restarted && now.restarted == now.restarts {
-        all.push(("availability", "DB instance restarted.".to_owned()));
+        events.push(("availability", "DB instance restarted.".to_owned()));
     }
     if !before.is_stopped && now.is_stopped {
-        all.push(("notification", "DB instance stopped.".to_owned()));
+        events.push(("notification", "DB instance stopped.".to_owned()));
     }
     if !before.restore_failed && now.restore_failed {
-        all.push((
+        events.push((
             "failure",
             "The instance can't be restored. Delete it, and restore another snapshot or time.".to_owned(),
         ));
     }
     if !before.is_deleted && now.is_deleted {
-        all.push(("deletion", "DB instance deleted.".to_owned()));
+        events.push(("deletion", "DB instance deleted.".to_owned()));
     }
-    all
+    events
 }
 
 #[derive(Deserialize)]
@@ -86,21 +102,16 @@ pub struct DescribeRequest {
     period: Period,
     #[serde(default)]
     event_categories: Vec<String>,
-    max_records: Option<usize>,
-    marker: Option<String>,
+    #[serde(flatten)]
+    page: PageRequest,
 }
 
 pub struct DescribeEvents;
 
-impl OnResource for DescribeEvents {
-    type Context = Context;
-    type Request = DescribeRequest;
-    const NAME: &'static str = "DescribeEvents";
-    const ACTION: &'static str = "rds:DescribeEvents";
-    const ACCESS: Access = Access::List;
-    const KIND: Kind = INSTANCE;
+impl ResourceOperation for DescribeEvents {
+    operation!(DescribeEvents, DescribeRequest, Access::List, INSTANCE);
 
-    fn named(request: &DescribeRequest) -> &str {
+    fn name(request: &DescribeRequest) -> &str {
         request.source_identifier.as_deref().unwrap_or("*")
     }
 
@@ -108,91 +119,63 @@ impl OnResource for DescribeEvents {
         if request.source_identifier.is_some() && request.source_type.is_none() {
             return Err(invalid_combination("SourceType must be specified when SourceIdentifier is."));
         }
-        let is_wished = |event: &EventRecord| {
-            request.source_type.as_deref().is_none_or(|source| source == "db-instance")
-                && request.source_identifier.as_ref().is_none_or(|named| name_of(named) == event.source)
+        let is_requested = |event: &EventRecord| {
+            request.source_type.as_deref().is_none_or(|source| source == INSTANCES)
+                && request.source_identifier.as_ref().is_none_or(|name| canonical_name(name) == event.source)
                 && (request.event_categories.is_empty() || request.event_categories.contains(&event.category))
         };
-        let mut wished = ctx.store().events(call, "rds", &request.period, ctx.clock.unix_ms()).await?;
-        wished.retain(|(_, event)| is_wished(event));
-        let page = page(wished, request.max_records, request.marker.as_deref())?;
-        let shown = page.items.iter().map(|event| {
+        let mut events = ctx.store().events(call, API.name, &request.period, ctx.clock.unix_ms()).await?;
+        events.retain(|(_, event)| is_requested(event));
+        let describe = |event: EventRecord| {
             json!({
                 "SourceIdentifier": event.source,
-                "SourceType": "db-instance",
+                "SourceType": INSTANCES,
                 "Message": event.message,
                 "EventCategories": [event.category],
                 "Date": seconds(event.at_unix_ms),
                 "SourceArn": INSTANCE.arn(&call.scope, &event.source).to_string(),
             })
-        });
-        Ok(paged("Events", shown.collect(), page.next))
+        };
+        request.page.response("Events", events.into_iter().map(|(key, event)| (key, describe(event))))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use breakwater_failover::Group;
-    use breakwater_sql_contract::Master;
-    use breakwater_types::NodeName;
+    use crate::instances::{owner_of, test_database};
 
     #[test]
-    fn a_failover_is_told_from_its_beginning_to_its_end() {
-        let node = |name: &str| name.parse::<NodeName>().unwrap();
-        let (a, b) = (node("sql-node-a1"), node("sql-node-b1"));
-        let new = DatabaseRecord {
-            id: "db-A".to_owned(),
-            number: 0,
-            version: "15.18".to_owned(),
-            group: Group::new(a.clone()),
-            nodes: vec![a, b.clone()],
-            source: None,
-            master: Master { name: "app".to_owned(), verifier: String::new() },
-            database: None,
-            settings: vec![],
-            is_stopped: false,
-            is_deleted: false,
-            restarts: 0,
-            restarted: 0,
-            failover_requested: false,
-            owner: vec![],
-            is_archived: false,
-            restore: None,
-            restore_failed: false,
-            final_backup: None,
-            iam_auth_enabled: false,
-            secret: None,
-            is_full: false,
-            fault: None,
-        };
+    fn a_failover_has_events_for_its_start_and_its_completion() {
+        let new = test_database();
         let with = |group| DatabaseRecord { group, ..new.clone() };
         let created = with(new.group.finish_promotion());
-        let paired = with(created.group.with_standby(b));
-        let moving = with(paired.group.promote_standby().unwrap());
-        let moved = with(moving.group.finish_promotion());
-        let story = [&new, &created, &paired, &moving, &moved, &moved];
-        let told = story.windows(2).flat_map(|two| between(two[0], two[1], Some(270)));
-        let told: Vec<String> = told.map(|(category, message)| format!("{category}: {message}")).collect();
+        let paired = with(created.group.with_standby(new.nodes[1].clone()));
+        let promoting = with(paired.group.promote_standby().unwrap());
+        let promoted = with(promoting.group.finish_promotion());
+        let states = [&new, &created, &paired, &promoting, &promoted, &promoted];
+        let events = states.windows(2).flat_map(|two| between(two[0], two[1], Some(270)));
+        let events: Vec<String> = events.map(|(category, message)| format!("{category}: {message}")).collect();
         assert_eq!(
-            told,
+            events,
             [
                 "creation: DB instance created.",
-                "availability: The standby on sql-node-b1 has everything.",
-                "failover: Multi-AZ instance failover started: sql-node-b1 takes over from sql-node-a1.",
-                "failover: Multi-AZ instance failover completed: sql-node-b1 takes writes. It took 270 ms.",
+                "availability: The standby on sql-node-b1 is in sync.",
+                "failover: Multi-AZ instance failover started. sql-node-b1 replaces sql-node-a1 as the primary.",
+                "failover: Multi-AZ instance failover completed. The primary is sql-node-b1. It took 270 ms.",
             ]
         );
-        assert_eq!(between(&paired, &moved, None).len(), 2);
+        assert_eq!(between(&paired, &promoted, None).len(), 2);
         let full = DatabaseRecord { is_full: true, ..paired.clone() };
         assert_eq!(
-            [between(&paired, &full, None), between(&full, &paired, None)].map(|told| told[0].0),
+            [between(&paired, &full, None), between(&full, &paired, None)].map(|events| events[0].0),
             ["low storage"; 2]
         );
         let restarted = DatabaseRecord { restarts: 1, restarted: 1, ..paired.clone() };
-        assert_eq!(between(&paired, &restarted, None)[0].1, "DB instance restarted.", "between two looks");
+        assert_eq!(between(&paired, &restarted, None)[0].1, "DB instance restarted.", "a reboot between two polls");
         let alone = |record: &DatabaseRecord| DatabaseRecord { nodes: record.nodes[1..].to_vec(), ..record.clone() };
-        assert_eq!(between(&alone(&moving), &alone(&moved), None)[0].1, "The read replica was promoted.");
-        assert_eq!(owner_of(b"aws/111122223333/us-east-1/rds/db/orders").unwrap().1, "orders");
+        assert_eq!(between(&alone(&promoting), &alone(&promoted), None)[0].1, REPLICA_PROMOTED);
+        let owned = DatabaseRecord { owner: b"aws/111122223333/us-east-1/rds/db/orders".to_vec(), ..new.clone() };
+        assert_eq!(owner_of(&owned).unwrap().1, "orders");
     }
 }

@@ -1,7 +1,8 @@
-//! Derives each database's [`Fault`] from its hosts' reports, and words it for events, descriptions and the region's status.
+//! Derives each database's [`Fault`] from its hosts' reports, and describes it for events, the API and `/status`.
 
 use crate::context::Context;
-use crate::events::owner_of;
+use crate::events::Event;
+use crate::instances::{is_creating, owner_of};
 use breakwater_meta::records::from_stored;
 use breakwater_sql_contract::{DatabaseRecord, Fault, FaultKind, INCOMPATIBLE_PARAMETERS, PREFIX, Report};
 use breakwater_types::NodeName;
@@ -44,15 +45,11 @@ impl<'r> Server<'r> {
     }
 }
 
-fn is_creating(record: &DatabaseRecord) -> bool {
-    record.group.is_promoting && record.group.generation == 1
-}
-
 fn lacks_standby(record: &DatabaseRecord) -> bool {
     record.nodes.len() > 1 && record.group.standby.is_none() && !record.group.is_promoting
 }
 
-/// The fault that one poll shows. `Failed` here means that it becomes so if it lasts.
+/// The fault that one poll shows. `Failed` is stored only if it lasts; until then it counts as `Down`.
 pub fn observe<'r>(record: &DatabaseRecord, server: impl Fn(&NodeName) -> Server<'r>) -> Option<Fault> {
     let node = &record.group.primary;
     let primary = server(node);
@@ -65,7 +62,7 @@ pub fn observe<'r>(record: &DatabaseRecord, server: impl Fn(&NodeName) -> Server
             (Some(problem), false) => fault(FaultKind::Failed, problem),
             (Some(problem), true) => fault(FaultKind::Down, problem),
             (None, false) => fault(FaultKind::Down, format!("the server on {node} is recovering")),
-            // The next attempt is running; whether it fares better isn't known yet.
+            // The next attempt is running; its outcome isn't known yet.
             (None, true) => record.fault.clone().filter(|fault| fault.kind == FaultKind::Down),
         };
     };
@@ -80,13 +77,13 @@ pub fn observe<'r>(record: &DatabaseRecord, server: impl Fn(&NodeName) -> Server
 
 /// Turns observations into the fault to store, so that short outages cause neither writes nor events.
 #[derive(Default)]
-pub struct Debounce {
+pub struct FaultDebouncer {
     /// The kind that is being observed, and since when.
     observed: Option<(FaultKind, Instant)>,
     changed: Option<Instant>,
 }
 
-impl Debounce {
+impl FaultDebouncer {
     pub fn next(&mut self, now: Instant, stored: Option<&Fault>, observed: Option<Fault>) -> Option<Fault> {
         let Some(mut fault) = observed else {
             self.observed = None;
@@ -118,50 +115,51 @@ impl Debounce {
 }
 
 /// The category and text of a fault's event: what is wrong, and what the user can do.
-pub fn event(fault: &Fault) -> (&'static str, String) {
+pub fn event(fault: &Fault) -> Event {
     let reason = &fault.reason;
     match fault.kind {
         FaultKind::Down => (
             "recovery",
-            format!("The DB instance is down: {reason}. It starts by itself as soon as its host can run it."),
+            format!("The DB instance is down: {reason}. It restarts automatically as soon as its host can run it."),
         ),
         FaultKind::Failed => (
             "failure",
             format!(
-                "The DB instance has failed: {reason}. Repair or start its host, or restore the instance to a point in time \
-                 or from a snapshot. A read replica can be deleted and created again."
+                "The DB instance has failed: {reason}. Repair or start its host, or restore the instance to a \
+                 point in time or from a snapshot. A read replica can be deleted and created again."
             ),
         ),
         FaultKind::IncompatibleParameters => (
             "failure",
             format!(
-                "The DB instance doesn't start with its parameters: {reason}. Correct its parameter group, or assign \
-                 another one."
+                "The DB instance doesn't start with its parameters: {reason}. Correct its parameter group, or \
+                 assign another one."
             ),
         ),
         FaultKind::NoStandby => (
             "availability",
             format!(
-                "The DB instance has no standby and can't fail over: {reason}. The standby returns by itself. If its host \
-                 is lost for good, turn MultiAZ off and on to get a standby in another zone."
+                "The DB instance has no standby and can't fail over: {reason}. The standby rejoins automatically. \
+                 If its host is permanently lost, turn MultiAZ off and on to get a standby in another zone."
             ),
         ),
         FaultKind::NotReplicating => (
             "read replica",
             format!(
-                "Replication has stopped: {reason}. It resumes by itself when the source and the replica's host are well."
+                "Replication has stopped: {reason}. It resumes automatically when the source and the replica's host \
+                 are healthy."
             ),
         ),
     }
 }
 
 /// The event for a fault that has ended. A new standby has an event of its own.
-pub fn recovery_event(kind: FaultKind) -> Option<(&'static str, String)> {
+pub fn recovery_event(kind: FaultKind) -> Option<Event> {
     match kind {
         FaultKind::Down | FaultKind::Failed | FaultKind::IncompatibleParameters => {
             Some(("recovery", "Recovery of the DB instance is complete.".to_owned()))
         }
-        FaultKind::NotReplicating => Some(("read replica", "Replication for the read replica resumed.".to_owned())),
+        FaultKind::NotReplicating => Some(("read replica", "Replication for the Read Replica resumed.".to_owned())),
         FaultKind::NoStandby => None,
     }
 }
@@ -190,7 +188,7 @@ fn degradation(record: &DatabaseRecord) -> Option<String> {
     }
     let Some(Fault { kind, reason }) = &record.fault else {
         return match record {
-            _ if record.is_full => Some(format!("takes no writes: the disk of {} is full", record.group.primary)),
+            _ if record.is_full => Some(format!("rejects writes: the disk of {} is full", record.group.primary)),
             _ if record.group.is_promoting && record.nodes.len() > 1 => Some("is failing over".to_owned()),
             _ => lacks_standby(record).then(|| "has no standby".to_owned()),
         };
@@ -203,12 +201,12 @@ fn degradation(record: &DatabaseRecord) -> Option<String> {
     })
 }
 
-/// One sentence for each database that is down, lacks its standby, or doesn't replicate. Reads only this node's mirror.
+/// Returns a sentence for each database that is down, lacks its standby, or doesn't replicate. It reads only the mirror.
 pub fn degraded(ctx: &Context) -> Vec<String> {
     let entries = ctx.hosts.databases.scan_prefix(PREFIX);
     let sentences = entries.iter().filter_map(|entry| {
         let record: DatabaseRecord = from_stored(&entry.value).ok()?;
-        let (scope, name) = owner_of(&record.owner)?;
+        let (scope, name) = owner_of(&record)?;
         Some(format!("Database {name} of account {} {}.", scope.account, degradation(&record)?))
     });
     sentences.collect()
@@ -217,8 +215,7 @@ pub fn degraded(ctx: &Context) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use breakwater_failover::Group;
-    use breakwater_sql_contract::Master;
+    use crate::instances::test_database;
 
     fn fault(kind: FaultKind) -> Fault {
         Fault { kind, reason: "a reason".to_owned() }
@@ -226,7 +223,7 @@ mod tests {
 
     /// The stored kind after each observation, which is made at the given second.
     fn stored_kinds(stored: Option<FaultKind>, observations: &[(u64, Option<FaultKind>)]) -> Vec<Option<FaultKind>> {
-        let (start, mut debounce, mut stored) = (Instant::now(), Debounce::default(), stored.map(fault));
+        let (start, mut debounce, mut stored) = (Instant::now(), FaultDebouncer::default(), stored.map(fault));
         let kinds = observations.iter().map(|(second, kind)| {
             stored = debounce.next(start + Duration::from_secs(*second), stored.as_ref(), kind.map(fault));
             stored.as_ref().map(|fault| fault.kind)
@@ -245,34 +242,9 @@ mod tests {
 
     #[test]
     fn only_databases_that_should_run_and_lack_a_copy_are_degraded() {
-        let [a, b] = ["sql-node-a1", "sql-node-b1"].map(|name| name.parse::<NodeName>().unwrap());
-        let creating = DatabaseRecord {
-            id: "db-A".to_owned(),
-            number: 0,
-            version: "15.18".to_owned(),
-            group: Group::new(a.clone()),
-            nodes: vec![a, b.clone()],
-            source: None,
-            master: Master { name: "app".to_owned(), verifier: String::new() },
-            database: None,
-            settings: vec![],
-            is_stopped: false,
-            is_deleted: false,
-            restarts: 0,
-            restarted: 0,
-            failover_requested: false,
-            owner: vec![],
-            is_archived: false,
-            restore: None,
-            restore_failed: false,
-            final_backup: None,
-            iam_auth_enabled: false,
-            secret: None,
-            is_full: false,
-            fault: None,
-        };
+        let creating = test_database();
         let alone = DatabaseRecord { group: creating.group.finish_promotion(), ..creating.clone() };
-        let paired = DatabaseRecord { group: alone.group.with_standby(b), ..creating.clone() };
+        let paired = DatabaseRecord { group: alone.group.with_standby(creating.nodes[1].clone()), ..creating.clone() };
         let stopped = DatabaseRecord { is_stopped: true, ..alone.clone() };
         assert_eq!([&creating, &paired, &stopped].map(degradation), [None, None, None]);
         assert_eq!(degradation(&alone).unwrap(), "has no standby");

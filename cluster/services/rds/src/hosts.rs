@@ -1,6 +1,6 @@
-//! The hosts of databases, as a control node hears of them.
+//! The sql-nodes: calling them, choosing hosts for a database, and routing connections to primaries.
 
-use crate::shapes::{invalid_combination, invalid_parameter};
+use crate::api::{invalid_combination, invalid_parameter};
 use breakwater_aws::AwsError;
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{NODES, NodeRecord, from_message, from_stored, to_stored};
@@ -15,37 +15,50 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-const PATIENCE: Duration = Duration::from_secs(1);
-const CHECK_MAX: Duration = Duration::from_secs(10);
+const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub struct Hosts {
     pub transport: Arc<Transport>,
-    /// Of the region's nodes, whose addresses the transport is told elsewhere.
+    /// A mirror of the region's nodes.
     pub nodes: Arc<Mirror>,
-    /// Of [`PREFIX`].
+    /// A mirror of [`PREFIX`].
     pub databases: Arc<Mirror>,
 }
 
-/// A host that answers.
+/// A host's response to a poll.
 pub struct Host {
     pub node: NodeName,
     pub zone: Option<Zone>,
     pub reports: Vec<Report>,
-    /// Of PostgreSQL.
+    /// The installed versions of PostgreSQL.
     pub versions: Vec<String>,
 }
 
-/// The newest version that hosts have, of those that begin with what is wished: `15` is each of `15.18`.
-fn newest(hosts: &[Host], wished: Option<&str>) -> Option<String> {
-    let suits = |version: &&String| {
-        let rest = wished.map_or(Some(""), |wished| version.strip_prefix(wished));
-        wished.is_none() || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
-    };
-    let number = |version: &&String| -> Vec<u32> { version.split('.').filter_map(|part| part.parse().ok()).collect() };
-    hosts.iter().flat_map(|host| &host.versions).filter(suits).max_by_key(number).cloned()
+pub fn major_version(version: &str) -> &str {
+    version.split('.').next().unwrap_or_default()
 }
 
-fn lacking(hosts: &[Host], version: Option<&str>, count: usize) -> AwsError {
+/// Returns a key for sorting versions: `15.10` is newer than `15.9`.
+pub fn version_numbers(version: &str) -> Vec<u32> {
+    version.split('.').filter_map(|part| part.parse().ok()).collect()
+}
+
+/// `15` matches `15.18`, but `15.1` doesn't. Without a requested version, all match.
+pub fn matches_version(version: &str, requested: Option<&str>) -> bool {
+    let is_boundary = |rest: &str| rest.is_empty() || rest.starts_with('.');
+    requested.is_none_or(|requested| version.strip_prefix(requested).is_some_and(is_boundary))
+}
+
+/// Returns the newest installed version that matches.
+fn newest(hosts: &[Host], requested: Option<&str>) -> Option<String> {
+    let installed = hosts.iter().flat_map(|host| &host.versions);
+    installed
+        .filter(|version| matches_version(version, requested))
+        .max_by_key(|version| version_numbers(version))
+        .cloned()
+}
+
+fn no_capacity(hosts: &[Host], version: Option<&str>, count: usize) -> AwsError {
     if let Some(version) = version
         && newest(hosts, None).is_some()
         && newest(hosts, Some(version)).is_none()
@@ -54,84 +67,86 @@ fn lacking(hosts: &[Host], version: Option<&str>, count: usize) -> AwsError {
     }
     let zones: BTreeSet<_> = hosts.iter().filter(|host| !host.versions.is_empty()).map(|host| &host.zone).collect();
     let message = format!(
-        "{count} Availability Zones with hosts that have PostgreSQL are needed, and there are {}. On Debian `apt-get install \
-         postgresql` brings it.",
+        "The request needs {count} Availability Zones with PostgreSQL installed, but there are {}. On Debian, install it \
+         with `apt-get install postgresql`.",
         zones.len()
     );
     AwsError::client("InsufficientDBInstanceCapacity", message)
 }
 
 impl Hosts {
-    fn known(&self) -> Vec<NodeRecord> {
+    fn sql_nodes(&self) -> Vec<NodeRecord> {
         let all = self.nodes.scan_prefix(NODES);
         let nodes = all.iter().filter_map(|entry| from_stored::<NodeRecord>(&entry.value).ok());
         nodes.filter(|node| node.kind == NodeKind::Sql).collect()
     }
 
     pub fn zone_of(&self, node: &NodeName) -> Option<Zone> {
-        self.known().into_iter().find(|known| known.name == *node).and_then(|node| node.zone)
+        self.sql_nodes().into_iter().find(|record| record.name == *node).and_then(|node| node.zone)
     }
 
-    pub async fn ask(&self, node: &NodeName, question: &NodeRequest, limit: Duration) -> Result<NodeResponse, String> {
-        let question = Bytes::from(to_stored(question)?);
-        let answer = self.transport.call(node, Kind::Engines, 0, question, Instant::now() + limit).await;
-        match from_message(&answer.map_err(|e| format!("{node}: {e}"))?)? {
-            NodeResponse::Failed(why) => Err(why),
-            answer => Ok(answer),
-        }
-    }
-
-    async fn look(&self, node: NodeRecord) -> Option<Host> {
-        match self.ask(&node.name, &NodeRequest::Reports, PATIENCE).await {
-            Ok(NodeResponse::Reports { reports, versions }) => {
-                Some(Host { node: node.name, zone: node.zone, reports, versions })
-            }
-            _ => None,
-        }
-    }
-
-    /// Of the hosts, in order.
-    pub fn zones(&self) -> BTreeSet<Zone> {
-        self.known().into_iter().filter_map(|node| node.zone).collect()
-    }
-
-    /// Asks a host that has the newest of these versions of PostgreSQL.
-    pub async fn ask_one(
+    pub async fn call(
         &self,
-        version: &str,
-        question: impl Fn(String) -> NodeRequest,
-    ) -> Result<NodeResponse, Result<AwsError, String>> {
-        let hosts = self.all().await;
-        let Some(version) = newest(&hosts, Some(version)) else { return Err(Ok(lacking(&hosts, Some(version), 1))) };
-        let host = hosts.iter().find(|host| host.versions.contains(&version));
-        let Some(host) = host else { return Err(Ok(lacking(&hosts, Some(&version), 1))) };
-        self.ask(&host.node, &question(version), CHECK_MAX).await.map_err(Err)
+        node: &NodeName,
+        request: &NodeRequest,
+        timeout: Duration,
+    ) -> Result<NodeResponse, String> {
+        let payload = Bytes::from(to_stored(request)?);
+        let response = self.transport.call(node, Kind::Engines, 0, payload, Instant::now() + timeout).await;
+        match from_message(&response.map_err(|e| format!("{node}: {e}"))?)? {
+            NodeResponse::Failed(error) => Err(error),
+            response => Ok(response),
+        }
     }
 
-    /// Those that answer now.
-    pub async fn all(&self) -> Vec<Host> {
-        join_all(self.known().into_iter().map(|node| self.look(node))).await.into_iter().flatten().collect()
+    async fn poll(&self, node: NodeRecord) -> Option<Host> {
+        let response = self.call(&node.name, &NodeRequest::Reports, POLL_TIMEOUT).await;
+        let Ok(NodeResponse::Reports { reports, versions }) = response else { return None };
+        Some(Host { node: node.name, zone: node.zone, reports, versions })
     }
 
-    /// Hosts for copies of a database, the one with the fewest first and each in another zone, with the version that they have.
-    /// `first` is the zone where one is wished, `but` are hosts that have a copy.
+    /// Polls all hosts, and returns those that respond.
+    pub async fn reachable(&self) -> Vec<Host> {
+        join_all(self.sql_nodes().into_iter().map(|node| self.poll(node))).await.into_iter().flatten().collect()
+    }
+
+    /// Returns the zones that have a sql-node.
+    pub fn zones(&self) -> BTreeSet<Zone> {
+        self.sql_nodes().into_iter().filter_map(|node| node.zone).collect()
+    }
+
+    /// Returns the versions of PostgreSQL that reachable hosts have installed.
+    pub async fn versions(&self) -> BTreeSet<String> {
+        self.reachable().await.into_iter().flat_map(|host| host.versions).collect()
+    }
+
+    /// Returns a host with the newest version that matches, and that version.
+    pub async fn any_with(&self, requested: &str) -> Result<(NodeName, String), AwsError> {
+        let hosts = self.reachable().await;
+        let host_with =
+            |version| Some((hosts.iter().find(|host| host.versions.contains(&version))?.node.clone(), version));
+        newest(&hosts, Some(requested)).and_then(host_with).ok_or_else(|| no_capacity(&hosts, Some(requested), 1))
+    }
+
+    /// Chooses hosts in different zones for the copies of a database, and the version that they all have. The first host
+    /// is in `first_zone` if that is given; otherwise hosts with fewer databases come first. The zones of `existing`
+    /// copies are avoided.
     pub async fn choose(
         &self,
         version: Option<&str>,
         count: usize,
-        first: Option<&str>,
-        but: &[NodeName],
+        first_zone: Option<&str>,
+        existing: &[NodeName],
     ) -> Result<(Vec<NodeName>, String), AwsError> {
-        let mut hosts = self.all().await;
-        let version = match newest(&hosts, version) {
-            Some(version) => version,
-            None => return Err(lacking(&hosts, version, count)),
-        };
-        let taken: Vec<Option<Zone>> = but.iter().map(|node| self.zone_of(node)).collect();
+        let mut hosts = self.reachable().await;
+        let version = newest(&hosts, version).ok_or_else(|| no_capacity(&hosts, version, count))?;
+        let taken: Vec<Option<Zone>> = existing.iter().map(|node| self.zone_of(node)).collect();
         hosts.retain(|host| host.versions.contains(&version) && !taken.contains(&host.zone));
-        let is_first = |host: &Host| host.zone.as_ref().is_some_and(|zone| Some(zone.as_str()) == first);
-        if let Some(zone) = first.filter(|_| !hosts.iter().any(is_first)) {
-            return Err(invalid_parameter(format!("Invalid availability zone: {zone} has no host that runs it now.")));
+        let is_first = |host: &Host| host.zone.as_ref().is_some_and(|zone| Some(zone.as_str()) == first_zone);
+        if let Some(zone) = first_zone.filter(|_| !hosts.iter().any(is_first)) {
+            return Err(invalid_parameter(format!(
+                "Invalid availability zone: {zone} has no reachable host with this engine version."
+            )));
         }
         hosts.sort_by_key(|host| (!is_first(host), host.reports.len(), host.node.clone()));
         let mut chosen: Vec<&Host> = Vec::new();
@@ -142,26 +157,27 @@ impl Hosts {
         }
         match chosen.len() == count {
             true => Ok((chosen.into_iter().map(|host| host.node.clone()).collect(), version)),
-            false => Err(lacking(&hosts, Some(&version), count)),
+            false => Err(no_capacity(&hosts, Some(&version), count)),
         }
     }
 
-    /// Where the edge is to lead connections: each endpoint's port with its primary, if that takes writes.
+    /// Returns the edge's routes: each endpoint's port with the address of its primary, unless that is being promoted.
     pub fn routes(&self, first_port: u16) -> Vec<Value> {
         let addresses: BTreeMap<NodeName, std::net::IpAddr> =
-            self.known().into_iter().map(|node| (node.name, node.rpc.ip())).collect();
+            self.sql_nodes().into_iter().map(|node| (node.name, node.rpc.ip())).collect();
         let all = self.databases.scan_prefix(PREFIX);
         let records = all.iter().filter_map(|entry| from_stored::<DatabaseRecord>(&entry.value).ok());
         let route = |record: DatabaseRecord| {
             let group = &record.group;
-            // Nothing is written any more to one that is to end with its last backup.
-            let ends = record.final_backup.is_some();
-            let address = addresses.get(&group.primary).filter(|_| !group.is_promoting && !ends);
+            // A database that waits for its final backup must not receive any more writes.
+            let is_deleting = record.final_backup.is_some();
+            let address = addresses.get(&group.primary).filter(|_| !group.is_promoting && !is_deleting);
             let to = address.map(|address| std::net::SocketAddr::new(*address, record.port()));
-            // The instance's name ends its key.
+            // The instance's name is the last part of its key.
             let owner = String::from_utf8_lossy(&record.owner);
             let instance = owner.rsplit('/').next();
-            json!({"port": first_port + record.number, "to": to, "generation": group.generation + u64::from(ends) * (1 << 32),
+            let generation = group.generation + u64::from(is_deleting) * (1 << 32);
+            json!({"port": first_port + record.number, "to": to, "generation": generation,
                    "instance": instance, "primary": group.primary, "standby": group.standby})
         };
         records.filter(|record| !record.is_deleted).map(route).collect()
@@ -173,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_version_is_found_by_what_it_begins_with() {
+    fn the_newest_version_with_the_requested_prefix_is_chosen() {
         let host = |versions: &[&str]| Host {
             node: "sql-node-a1".parse().unwrap(),
             zone: None,
@@ -181,10 +197,10 @@ mod tests {
             versions: versions.iter().map(|v| (*v).to_owned()).collect(),
         };
         let hosts = [host(&["9.6.24", "15.9"]), host(&["15.18", "15.9"])];
-        let found = |wished| newest(&hosts, wished);
+        let found = |requested| newest(&hosts, requested);
         assert_eq!((found(None), found(Some("15.9"))), (Some("15.18".to_owned()), Some("15.9".to_owned())));
         assert_eq!((found(Some("15")), found(Some("1")), found(Some("15.1"))), (Some("15.18".to_owned()), None, None));
-        assert_eq!(lacking(&hosts, Some("17"), 1).code, "InvalidParameterCombination");
-        assert_eq!(lacking(&[host(&[])], Some("17"), 1).code, "InsufficientDBInstanceCapacity");
+        assert_eq!(no_capacity(&hosts, Some("17"), 1).code, "InvalidParameterCombination");
+        assert_eq!(no_capacity(&[host(&[])], Some("17"), 1).code, "InsufficientDBInstanceCapacity");
     }
 }

@@ -1,10 +1,12 @@
-//! RDS: instances of PostgreSQL. Their servers are run by sql-nodes; here is what they are to be, and who leads.
+//! RDS for PostgreSQL. This crate stores the desired state of each database and chooses its primary. The sql-nodes run
+//! the servers.
 //!
 //! This crate must not: know how a PostgreSQL server is run.
 //!
-//! Start reading at [`record`]; [`keeper`] lets standbys take over.
+//! Start reading at [`instances`]. [`tasks::failover`] promotes standbys.
 
-mod backups;
+mod api;
+mod archive;
 mod context;
 mod credentials;
 mod engines;
@@ -12,37 +14,28 @@ mod events;
 mod health;
 mod hosts;
 mod instances;
-mod keeper;
-mod kept;
+mod listing;
 mod logs;
-mod modify;
 mod parameter_groups;
-mod parameters;
 mod passwords;
-mod power;
 mod prelude;
-mod record;
-mod replicas;
-mod resource;
-mod restore;
-mod shapes;
-mod snapshot_time;
 mod snapshots;
 mod start;
 mod subnet_groups;
 mod subscriptions;
-mod tags;
+mod tasks;
 mod tokens;
+mod validation;
 
 pub use context::Context;
-pub use credentials::Credentials;
 pub use health::degraded;
-pub use hosts::Hosts;
 pub use start::start;
-pub use tokens::Tokens;
 
-use breakwater_aws::{OperationEntry, Protocol, Service, entry};
-use breakwater_resources::On;
+use api::invalid_combination;
+use breakwater_aws::{OperationEntry, Protocol, Service};
+use breakwater_resources::{AddTags, ListTags, RemoveTags, resource_entry};
+use instances::{create, delete, describe, modify, power, replicas, restore};
+use parameter_groups::parameters;
 
 pub static SERVICE: Service<Context> = Service {
     name: "rds",
@@ -54,47 +47,58 @@ pub static SERVICE: Service<Context> = Service {
     missing: &[],
 };
 
+/// AWS documents this member as unsupported in the operations that ignore it.
+const FILTERS: &[&str] = &["Filters"];
+
 static OPERATIONS: &[OperationEntry<Context>] = &[
-    entry::<On<subscriptions::AddSourceIdentifierToSubscription>>(),
-    entry::<On<tags::AddTagsToResource>>(),
-    entry::<On<snapshots::CopyDBSnapshot>>(),
-    entry::<instances::CreateDBInstance>(),
-    entry::<On<replicas::CreateDBInstanceReadReplica>>(),
-    entry::<On<parameter_groups::CreateDBParameterGroup>>(),
-    entry::<On<snapshots::CreateDBSnapshot>>(),
-    entry::<On<subnet_groups::CreateDBSubnetGroup>>(),
-    entry::<On<subscriptions::CreateEventSubscription>>(),
-    entry::<On<instances::DeleteDBInstance>>(),
-    entry::<On<parameter_groups::DeleteDBParameterGroup>>(),
-    entry::<On<snapshots::DeleteDBSnapshot>>(),
-    entry::<On<subnet_groups::DeleteDBSubnetGroup>>(),
-    entry::<On<subscriptions::DeleteEventSubscription>>(),
-    entry::<engines::DescribeDBEngineVersions>(),
-    entry::<On<instances::DescribeDBInstances>>(),
-    entry::<On<logs::DescribeDBLogFiles>>(),
-    entry::<On<parameter_groups::DescribeDBParameterGroups>>(),
-    entry::<On<parameter_groups::DescribeDBParameters>>(),
-    entry::<On<snapshots::DescribeDBSnapshotAttributes>>(),
-    entry::<On<snapshots::DescribeDBSnapshots>>(),
-    entry::<On<subnet_groups::DescribeDBSubnetGroups>>(),
-    entry::<On<parameter_groups::DescribeEngineDefaultParameters>>(),
-    entry::<On<subscriptions::DescribeEventCategories>>(),
-    entry::<On<subscriptions::DescribeEventSubscriptions>>(),
-    entry::<On<events::DescribeEvents>>(),
-    entry::<engines::DescribeOrderableDBInstanceOptions>(),
-    entry::<On<logs::DownloadDBLogFilePortion>>(),
-    entry::<On<tags::ListTagsForResource>>(),
-    entry::<On<modify::ModifyDBInstance>>(),
-    entry::<On<parameter_groups::ModifyDBParameterGroup>>(),
-    entry::<On<subnet_groups::ModifyDBSubnetGroup>>(),
-    entry::<On<subscriptions::ModifyEventSubscription>>(),
-    entry::<On<replicas::PromoteReadReplica>>(),
-    entry::<On<modify::RebootDBInstance>>(),
-    entry::<On<subscriptions::RemoveSourceIdentifierFromSubscription>>(),
-    entry::<On<tags::RemoveTagsFromResource>>(),
-    entry::<On<parameter_groups::ResetDBParameterGroup>>(),
-    entry::<On<restore::RestoreDBInstanceFromDBSnapshot>>(),
-    entry::<On<restore::RestoreDBInstanceToPointInTime>>(),
-    entry::<On<power::StartDBInstance>>(),
-    entry::<On<power::StopDBInstance>>(),
+    resource_entry::<subscriptions::AddSourceIdentifierToSubscription>(),
+    resource_entry::<AddTags<Context>>(),
+    resource_entry::<snapshots::CopyDBSnapshot>()
+        .refuses(&["KmsKeyId"], invalid_combination)
+        .ignores(snapshots::COPY_IGNORED),
+    resource_entry::<create::CreateDBInstance>().refuses(create::REFUSED, invalid_combination).ignores(create::IGNORED),
+    resource_entry::<replicas::CreateDBInstanceReadReplica>()
+        .refuses(replicas::REFUSED, invalid_combination)
+        .ignores(replicas::IGNORED),
+    resource_entry::<parameter_groups::CreateDBParameterGroup>(),
+    resource_entry::<snapshots::CreateDBSnapshot>(),
+    resource_entry::<subnet_groups::CreateDBSubnetGroup>(),
+    resource_entry::<subscriptions::CreateEventSubscription>(),
+    resource_entry::<delete::DeleteDBInstance>(),
+    resource_entry::<parameter_groups::DeleteDBParameterGroup>(),
+    resource_entry::<snapshots::DeleteDBSnapshot>(),
+    resource_entry::<subnet_groups::DeleteDBSubnetGroup>(),
+    resource_entry::<subscriptions::DeleteEventSubscription>(),
+    resource_entry::<engines::DescribeDBEngineVersions>().ignores(engines::VERSIONS_IGNORED),
+    resource_entry::<describe::DescribeDBInstances>(),
+    resource_entry::<logs::DescribeDBLogFiles>(),
+    resource_entry::<parameter_groups::DescribeDBParameterGroups>().ignores(FILTERS),
+    resource_entry::<parameters::DescribeDBParameters>(),
+    resource_entry::<snapshots::DescribeDBSnapshotAttributes>(),
+    resource_entry::<snapshots::DescribeDBSnapshots>().ignores(&["IncludePublic", "IncludeShared"]),
+    resource_entry::<subnet_groups::DescribeDBSubnetGroups>().ignores(FILTERS),
+    resource_entry::<parameters::DescribeEngineDefaultParameters>(),
+    resource_entry::<subscriptions::DescribeEventCategories>().ignores(FILTERS),
+    resource_entry::<subscriptions::DescribeEventSubscriptions>(),
+    resource_entry::<events::DescribeEvents>().ignores(FILTERS),
+    resource_entry::<engines::DescribeOrderableDBInstanceOptions>().ignores(FILTERS),
+    resource_entry::<logs::DownloadDBLogFilePortion>(),
+    resource_entry::<ListTags<Context>>().ignores(FILTERS),
+    resource_entry::<modify::ModifyDBInstance>().refuses(modify::REFUSED, invalid_combination).ignores(modify::IGNORED),
+    resource_entry::<parameters::ModifyDBParameterGroup>(),
+    resource_entry::<subnet_groups::ModifyDBSubnetGroup>(),
+    resource_entry::<subscriptions::ModifyEventSubscription>(),
+    resource_entry::<replicas::PromoteReadReplica>().ignores(&["TagSpecifications"]),
+    resource_entry::<power::RebootDBInstance>(),
+    resource_entry::<subscriptions::RemoveSourceIdentifierFromSubscription>(),
+    resource_entry::<RemoveTags<Context>>(),
+    resource_entry::<parameters::ResetDBParameterGroup>(),
+    resource_entry::<restore::RestoreDBInstanceFromDBSnapshot>()
+        .refuses(restore::FROM_SNAPSHOT_REFUSED, invalid_combination)
+        .ignores(restore::IGNORED),
+    resource_entry::<restore::RestoreDBInstanceToPointInTime>()
+        .refuses(restore::TO_TIME_REFUSED, invalid_combination)
+        .ignores(restore::IGNORED),
+    resource_entry::<power::StartDBInstance>(),
+    resource_entry::<power::StopDBInstance>(),
 ];

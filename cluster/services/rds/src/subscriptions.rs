@@ -1,19 +1,14 @@
-//! CreateEventSubscription and the like: events of instances that topics of SNS are told of.
+//! Event subscriptions, which publish the events of instances to SNS topics.
 
-use crate::parameters::Filter;
 use crate::prelude::*;
 use breakwater_meta::records::from_stored;
-use breakwater_meta::{Compare, MetaClient, MetaError, Op, RangeRequest};
-use breakwater_resources::Tags;
-use breakwater_resources::Versioned;
-use breakwater_types::{Scope, rfc3339};
-use serde::Serialize;
-use std::collections::BTreeSet;
-use tokio::time::Instant;
+use breakwater_meta::{MetaError, RangeRequest};
+use breakwater_types::rfc3339;
 
-/// The only source whose events there are.
-const INSTANCES: &str = "db-instance";
-/// Those of [`crate::events::between`], and AWS's others.
+/// The only source type that has events.
+pub const INSTANCES: &str = "db-instance";
+const SERVICE_PRINCIPAL: &str = "events.rds.amazonaws.com";
+/// AWS's categories for instances. Not all of them have events here.
 const CATEGORIES: [&str; 14] = [
     "availability",
     "backup",
@@ -30,9 +25,10 @@ const CATEGORIES: [&str; 14] = [
     "restoration",
     "security",
 ];
-const PAGE: usize = 500;
+/// An event is published to at most this many subscriptions of an account.
+const SUBSCRIPTIONS_MAX: usize = 500;
 
-/// It may get fields at its end.
+/// New fields go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SubscriptionRecord {
     /// In lower case.
@@ -40,42 +36,48 @@ pub struct SubscriptionRecord {
     pub topic: String,
     pub created_unix_ms: i64,
     pub source_type: Option<String>,
-    /// Names of instances. Without any it is all of them.
+    /// Names of instances. Empty means all.
     pub sources: BTreeSet<String>,
-    /// Without any it is all of them.
+    /// Empty means all.
     pub categories: BTreeSet<String>,
     pub is_enabled: bool,
     pub tags: Tags,
 }
 
-impl Resource for SubscriptionRecord {
-    const KIND: Kind = SUBSCRIPTION;
+impl Record for SubscriptionRecord {
+    const KIND: ResourceKind = SUBSCRIPTION;
 
+    fn name(&self) -> &str {
+        &self.name
+    }
+}
+
+impl Tagged for SubscriptionRecord {
     fn tags(&mut self) -> &mut Tags {
         &mut self.tags
     }
 }
 
-/// As RDS writes it here: `2026-12-23 18:55:30`.
-fn shown_time(unix_ms: i64) -> String {
+/// Formats a time as RDS does in subscriptions: `2026-12-23 18:55:30`.
+fn format_time(unix_ms: i64) -> String {
     rfc3339(unix_ms / 1_000).replace('T', " ").replace('Z', "")
 }
 
 impl SubscriptionRecord {
-    fn wants(&self, instance: &str, category: &str) -> bool {
+    fn matches(&self, instance: &str, category: &str) -> bool {
         self.is_enabled
             && self.source_type.as_deref().is_none_or(|source| source == INSTANCES)
             && (self.sources.is_empty() || self.sources.contains(instance))
             && (self.categories.is_empty() || self.categories.contains(category))
     }
 
-    fn shown(&self, scope: &Scope) -> Value {
+    fn describe(&self, scope: &Scope) -> Value {
         json!({
             "CustomerAwsId": scope.account,
             "CustSubscriptionId": self.name,
             "SnsTopicArn": self.topic,
             "Status": "active",
-            "SubscriptionCreationTime": shown_time(self.created_unix_ms),
+            "SubscriptionCreationTime": format_time(self.created_unix_ms),
             "SourceType": self.source_type,
             "SourceIdsList": self.sources,
             "EventCategoriesList": self.categories,
@@ -86,10 +88,10 @@ impl SubscriptionRecord {
 
     fn check(&self) -> Result<(), AwsError> {
         if let Some(other) = self.source_type.as_deref().filter(|source| *source != INSTANCES) {
-            return Err(invalid_parameter(format!("Events of {other} aren't available in this region yet.")));
+            return Err(invalid_parameter(format!("Events of {other} are not supported in this Region.")));
         }
         if self.source_type.is_none() && !self.sources.is_empty() {
-            return Err(invalid_combination("SourceIds needs SourceType."));
+            return Err(invalid_combination("SourceIds requires SourceType."));
         }
         match self.categories.iter().find(|category| !CATEGORIES.contains(&category.as_str())) {
             Some(category) => {
@@ -101,80 +103,74 @@ impl SubscriptionRecord {
     }
 }
 
-/// An event of an instance, as topics get it.
-pub struct Told<'t> {
-    pub scope: &'t Scope,
-    pub instance: &'t str,
-    pub category: &'t str,
-    pub message: &'t str,
-    pub at_unix_ms: i64,
-}
-
-/// What tells those who want to hear of it; written with the event.
-pub async fn notices(
-    meta: &MetaClient,
-    sns: &breakwater_sns::Context,
-    told: &Told<'_>,
+/// Returns the writes that publish an event to its subscribers. They are committed together with the event.
+pub async fn notification_ops(
+    ctx: &Context,
+    scope: &Scope,
+    instance: &str,
+    (category, message): (&str, &str),
+    at_unix_ms: i64,
     deadline: Instant,
 ) -> Result<Vec<Op>, MetaError> {
-    let all = meta.range(RangeRequest::prefix(&SUBSCRIPTION.prefix(told.scope), PAGE), deadline).await?;
-    let mut ops = Vec::new();
-    for entry in all.entries {
-        let subscription: SubscriptionRecord = from_stored(&entry.value).map_err(MetaError::Invalid)?;
-        if !subscription.wants(told.instance, told.category) {
+    let range = RangeRequest::prefix(&SUBSCRIPTION.prefix(scope), SUBSCRIPTIONS_MAX);
+    let (arn, mut ops) = (INSTANCE.arn(scope, instance).to_string(), Vec::new());
+    for entry in ctx.meta.range(range, deadline).await?.entries {
+        // An error here would block the failover that the event reports.
+        let Ok(subscription) = from_stored::<SubscriptionRecord>(&entry.value) else {
+            tracing::warn!(record = %String::from_utf8_lossy(&entry.key), "failed to decode subscription, skipping it");
+            continue;
+        };
+        if !subscription.matches(instance, category) {
             continue;
         }
-        let arn = arn_of(told.scope, told.instance).to_string();
         let text = json!({
             "Event Source": INSTANCES,
-            "Event Time": shown_time(told.at_unix_ms),
-            "Source ID": told.instance,
+            "Event Time": format_time(at_unix_ms),
+            "Source ID": instance,
             "Source ARN": arn,
-            "Event Categories": [told.category],
-            "Event Message": told.message,
+            "Event Categories": [category],
+            "Event Message": message,
         });
         let notice = breakwater_sns::ServiceMessage {
-            service: "events.rds.amazonaws.com",
+            service: SERVICE_PRINCIPAL,
             source_arn: &arn,
-            scope: told.scope,
+            scope,
             topic_arn: &subscription.topic,
             subject: "RDS Notification Message".to_owned(),
             text: text.to_string(),
         };
-        match notice.ops(sns, deadline).await? {
-            Ok(more) => ops.extend(more),
-            Err(why) => tracing::warn!(subscription = subscription.name, why, "a topic isn't told of an event"),
+        match notice.ops(&ctx.sns, deadline).await? {
+            Ok(publish) => ops.extend(publish),
+            Err(error) => {
+                tracing::warn!(subscription = subscription.name, error, "failed to publish event, dropping it")
+            }
         }
     }
     Ok(ops)
 }
 
-fn names(ids: &[String]) -> BTreeSet<String> {
-    ids.iter().map(|id| name_of(id)).collect()
-}
-
 impl Context {
     async fn check_sources(&self, call: &Call, sources: &BTreeSet<String>) -> Result<(), AwsError> {
         for source in sources {
-            if self.instance(call, source).await?.is_none() {
+            if self.find::<InstanceRecord>(call, source).await?.is_none() {
                 return Err(AwsError::new("SourceNotFound", 404, format!("DB instance {source} does not exist.")));
             }
         }
         Ok(())
     }
 
-    /// Whether the topic is there and takes messages of this service.
+    /// Fails unless the topic exists and allows RDS to publish.
     async fn check_topic(&self, call: &Call, topic: &str) -> Result<(), AwsError> {
         let notice = breakwater_sns::ServiceMessage {
-            service: "events.rds.amazonaws.com",
+            service: SERVICE_PRINCIPAL,
             source_arn: topic,
             scope: &call.scope,
             topic_arn: topic,
             subject: String::new(),
             text: String::new(),
         };
-        let told = notice.ops(&self.sns, call.deadline).await.map_err(AwsError::unavailable)?;
-        told.map(|_| ()).map_err(|why| AwsError::new("SNSTopicArnNotFound", 404, format!("{topic}: {why}")))
+        let ops = notice.ops(&self.sns, call.deadline).await.map_err(AwsError::unavailable)?;
+        ops.map(drop).map_err(|error| not_found("SNSTopicArnNotFound", format!("{topic}: {error}")))
     }
 }
 
@@ -195,42 +191,29 @@ pub struct CreateRequest {
 
 pub struct CreateEventSubscription;
 
-impl OnResource for CreateEventSubscription {
-    on_resource!(CreateEventSubscription, CreateRequest, Access::Write, SUBSCRIPTION);
+impl ResourceOperation for CreateEventSubscription {
+    operation!(CreateEventSubscription, CreateRequest, Access::Write, SUBSCRIPTION);
+    const TAGS: RequestTags<CreateRequest> = RequestTags::Adds(|request| &request.tags);
 
-    fn named(request: &CreateRequest) -> &str {
+    fn name(request: &CreateRequest) -> &str {
         &request.subscription_name
     }
 
-    fn tags(request: &CreateRequest) -> Option<&[Tag]> {
-        Some(&request.tags)
-    }
-
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
-        let mut new = SubscriptionRecord {
-            name: crate::parameters::name("SubscriptionName", &request.subscription_name)?,
+        let subscription = SubscriptionRecord {
+            name: validation::name("SubscriptionName", &request.subscription_name)?,
             topic: request.sns_topic_arn,
             created_unix_ms: ctx.clock.unix_ms(),
             source_type: request.source_type,
-            sources: names(&request.source_ids),
+            sources: request.source_ids.iter().map(|name| canonical_name(name)).collect(),
             categories: request.event_categories.into_iter().collect(),
             is_enabled: request.enabled.unwrap_or(true),
-            tags: Tags::new(),
+            tags: API.new_tags(&request.tags)?,
         };
-        add_tags(&mut new.tags, &request.tags)?;
-        new.check()?;
-        ctx.check_topic(call, &new.topic).await?;
-        ctx.commit(call, || async {
-            if ctx.resource::<SubscriptionRecord>(call, &new.name).await?.is_some() {
-                let message = format!("Subscription {} already exists.", new.name);
-                return Err(AwsError::client("SubscriptionAlreadyExist", message));
-            }
-            ctx.check_sources(call, &new.sources).await?;
-            let at = SUBSCRIPTION.key(&call.scope, &new.name);
-            let response = json!({"EventSubscription": new.shown(&call.scope)});
-            Ok(Change { compares: vec![Compare::Absent(at.clone())], ops: vec![put(at, &new)?], response })
-        })
-        .await
+        subscription.check()?;
+        ctx.check_topic(call, &subscription.topic).await?;
+        ctx.check_sources(call, &subscription.sources).await?;
+        ctx.create(call, &subscription, json!({"EventSubscription": subscription.describe(&call.scope)})).await
     }
 }
 
@@ -246,10 +229,10 @@ pub struct ModifyRequest {
 
 pub struct ModifyEventSubscription;
 
-impl OnResource for ModifyEventSubscription {
-    on_resource!(ModifyEventSubscription, ModifyRequest, Access::Write, SUBSCRIPTION);
+impl ResourceOperation for ModifyEventSubscription {
+    operation!(ModifyEventSubscription, ModifyRequest, Access::Write, SUBSCRIPTION);
 
-    fn named(request: &ModifyRequest) -> &str {
+    fn name(request: &ModifyRequest) -> &str {
         &request.subscription_name
     }
 
@@ -257,7 +240,7 @@ impl OnResource for ModifyEventSubscription {
         if let Some(topic) = &request.sns_topic_arn {
             ctx.check_topic(call, topic).await?;
         }
-        change(ctx, call, &request.subscription_name, |subscription| {
+        update(ctx, call, &request.subscription_name, |subscription| {
             if let Some(topic) = &request.sns_topic_arn {
                 subscription.topic.clone_from(topic);
             }
@@ -274,18 +257,16 @@ impl OnResource for ModifyEventSubscription {
     }
 }
 
-async fn change(
+async fn update(
     ctx: &Context,
     call: &Call,
-    named: &str,
+    name: &str,
     edit: impl Fn(&mut SubscriptionRecord) -> Result<(), AwsError> + Sync,
 ) -> Result<Value, AwsError> {
-    ctx.commit(call, || async {
-        let mut found: Versioned<SubscriptionRecord> = ctx.existing(call, named).await?;
-        edit(&mut found.record)?;
-        found.record.check()?;
-        let response = json!({"EventSubscription": found.record.shown(&call.scope)});
-        Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response })
+    ctx.update(call, name, |subscription: &mut SubscriptionRecord| {
+        edit(subscription)?;
+        subscription.check()?;
+        Ok(json!({"EventSubscription": subscription.describe(&call.scope)}))
     })
     .await
 }
@@ -299,17 +280,17 @@ pub struct SourceRequest {
 
 pub struct AddSourceIdentifierToSubscription;
 
-impl OnResource for AddSourceIdentifierToSubscription {
-    on_resource!(AddSourceIdentifierToSubscription, SourceRequest, Access::Write, SUBSCRIPTION);
+impl ResourceOperation for AddSourceIdentifierToSubscription {
+    operation!(AddSourceIdentifierToSubscription, SourceRequest, Access::Write, SUBSCRIPTION);
 
-    fn named(request: &SourceRequest) -> &str {
+    fn name(request: &SourceRequest) -> &str {
         &request.subscription_name
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: SourceRequest) -> Result<Value, AwsError> {
-        let source = name_of(&request.source_identifier);
+        let source = canonical_name(&request.source_identifier);
         ctx.check_sources(call, &BTreeSet::from([source.clone()])).await?;
-        change(ctx, call, &request.subscription_name, |subscription| {
+        update(ctx, call, &request.subscription_name, |subscription| {
             subscription.sources.insert(source.clone());
             Ok(())
         })
@@ -319,16 +300,16 @@ impl OnResource for AddSourceIdentifierToSubscription {
 
 pub struct RemoveSourceIdentifierFromSubscription;
 
-impl OnResource for RemoveSourceIdentifierFromSubscription {
-    on_resource!(RemoveSourceIdentifierFromSubscription, SourceRequest, Access::Write, SUBSCRIPTION);
+impl ResourceOperation for RemoveSourceIdentifierFromSubscription {
+    operation!(RemoveSourceIdentifierFromSubscription, SourceRequest, Access::Write, SUBSCRIPTION);
 
-    fn named(request: &SourceRequest) -> &str {
+    fn name(request: &SourceRequest) -> &str {
         &request.subscription_name
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: SourceRequest) -> Result<Value, AwsError> {
-        let source = name_of(&request.source_identifier);
-        change(ctx, call, &request.subscription_name, |subscription| match subscription.sources.remove(&source) {
+        let source = canonical_name(&request.source_identifier);
+        update(ctx, call, &request.subscription_name, |subscription| match subscription.sources.remove(&source) {
             true => Ok(()),
             false => Err(AwsError::new("SourceNotFound", 404, format!("{source} isn't in the subscription."))),
         })
@@ -342,28 +323,24 @@ pub struct DescribeRequest {
     subscription_name: Option<String>,
     #[serde(default)]
     filters: Vec<Filter>,
-    max_records: Option<usize>,
-    marker: Option<String>,
+    #[serde(flatten)]
+    page: PageRequest,
 }
 
 pub struct DescribeEventSubscriptions;
 
-impl OnResource for DescribeEventSubscriptions {
-    on_resource!(DescribeEventSubscriptions, DescribeRequest, Access::List, SUBSCRIPTION);
+impl ResourceOperation for DescribeEventSubscriptions {
+    operation!(DescribeEventSubscriptions, DescribeRequest, Access::List, SUBSCRIPTION);
 
-    fn named(request: &DescribeRequest) -> &str {
+    fn name(request: &DescribeRequest) -> &str {
         request.subscription_name.as_deref().unwrap_or("*")
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DescribeRequest) -> Result<Value, AwsError> {
-        crate::parameters::known_filters(&request.filters, &[])?;
-        let all = match &request.subscription_name {
-            Some(named) => vec![ctx.existing::<SubscriptionRecord>(call, named).await?.record],
-            None => ctx.list(call).await?,
-        };
-        let shown = all.iter().map(|one| (one.name.clone(), one.shown(&call.scope))).collect();
-        let page = page(shown, request.max_records, request.marker.as_deref())?;
-        Ok(paged("EventSubscriptionsList", page.items, page.next))
+        check_filters(&request.filters, &[])?;
+        let name = request.subscription_name.as_deref();
+        let page = request.page.read(ctx, call, name, |_: &SubscriptionRecord| true).await?;
+        Ok(API.page_response("EventSubscriptionsList", page, |subscription| subscription.describe(&call.scope)))
     }
 }
 
@@ -375,20 +352,18 @@ pub struct DeleteRequest {
 
 pub struct DeleteEventSubscription;
 
-impl OnResource for DeleteEventSubscription {
-    on_resource!(DeleteEventSubscription, DeleteRequest, Access::Write, SUBSCRIPTION);
+impl ResourceOperation for DeleteEventSubscription {
+    operation!(DeleteEventSubscription, DeleteRequest, Access::Write, SUBSCRIPTION);
 
-    fn named(request: &DeleteRequest) -> &str {
+    fn name(request: &DeleteRequest) -> &str {
         &request.subscription_name
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DeleteRequest) -> Result<Value, AwsError> {
-        ctx.commit(call, || async {
-            let found: Versioned<SubscriptionRecord> = ctx.existing(call, &request.subscription_name).await?;
-            let mut gone = found.record.shown(&call.scope);
-            gone["Status"] = "deleting".into();
-            let response = json!({"EventSubscription": gone});
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], response })
+        ctx.delete(call, &request.subscription_name, |subscription: &SubscriptionRecord| {
+            let mut description = subscription.describe(&call.scope);
+            description["Status"] = "deleting".into();
+            Ok(json!({"EventSubscription": description}))
         })
         .await
     }
@@ -402,16 +377,12 @@ pub struct CategoriesRequest {
 
 pub struct DescribeEventCategories;
 
-impl OnResource for DescribeEventCategories {
-    on_resource!(DescribeEventCategories, CategoriesRequest, Access::List, SUBSCRIPTION);
-
-    fn named(_request: &CategoriesRequest) -> &str {
-        "*"
-    }
+impl ResourceOperation for DescribeEventCategories {
+    operation!(DescribeEventCategories, CategoriesRequest, Access::List);
 
     async fn handle(_ctx: &Arc<Context>, _call: &Call, request: CategoriesRequest) -> Result<Value, AwsError> {
-        let is_wished = request.source_type.as_deref().is_none_or(|source| source == INSTANCES);
-        let all = is_wished.then(|| json!({"SourceType": INSTANCES, "EventCategories": CATEGORIES}));
+        let is_requested = request.source_type.as_deref().is_none_or(|source| source == INSTANCES);
+        let all = is_requested.then(|| json!({"SourceType": INSTANCES, "EventCategories": CATEGORIES}));
         Ok(json!({"EventCategoriesMapList": all.into_iter().collect::<Vec<_>>()}))
     }
 }
@@ -421,7 +392,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_subscription_hears_of_what_it_names() {
+    fn a_subscription_matches_its_sources_and_categories() {
         let all = SubscriptionRecord {
             name: "pager".to_owned(),
             topic: String::new(),
@@ -439,10 +410,10 @@ mod tests {
             ..all.clone()
         };
         assert!(all.check().is_ok() && some.check().is_ok());
-        assert!(all.wants("reports", "deletion") && some.wants("orders", "failover"));
-        assert!(!some.wants("reports", "failover") && !some.wants("orders", "deletion"));
-        assert!(!SubscriptionRecord { is_enabled: false, ..all.clone() }.wants("orders", "failover"));
-        let wrong = SubscriptionRecord { categories: BTreeSet::from(["weather".to_owned()]), ..all };
-        assert_eq!(wrong.check().unwrap_err().code, "SubscriptionCategoryNotFound");
+        assert!(all.matches("reports", "deletion") && some.matches("orders", "failover"));
+        assert!(!some.matches("reports", "failover") && !some.matches("orders", "deletion"));
+        assert!(!SubscriptionRecord { is_enabled: false, ..all.clone() }.matches("orders", "failover"));
+        let invalid = SubscriptionRecord { categories: BTreeSet::from(["weather".to_owned()]), ..all };
+        assert_eq!(invalid.check().unwrap_err().code, "SubscriptionCategoryNotFound");
     }
 }

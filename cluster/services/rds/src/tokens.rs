@@ -1,12 +1,13 @@
-//! IAM tokens as passwords of databases: each is a presigned request to `rds-db` at the endpoint.
+//! IAM database authentication. A token is a presigned `rds-db` request to the database's endpoint.
 
 use crate::hosts::Hosts;
+use crate::instances::owner_of;
 use breakwater_aws::query::Form;
 use breakwater_aws::{About, Arn, Authorizer, Call, RequestId};
 use breakwater_meta::records::from_stored;
 use breakwater_signatures::{SignedRequest, Verifier};
 use breakwater_sql_contract::{DatabaseRecord, key};
-use breakwater_types::{Scope, SharedClock};
+use breakwater_types::SharedClock;
 use http::{HeaderMap, HeaderValue};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -15,18 +16,18 @@ use tokio::time::Instant;
 
 const SERVICE: &str = "rds-db";
 const ACTION: &str = "rds-db:connect";
-const PATIENCE: Duration = Duration::from_secs(5);
+const AUTHORIZE_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub struct Tokens {
+pub struct TokenVerifier {
     pub verifier: Verifier,
     pub authorizer: Arc<dyn Authorizer>,
     pub hosts: Arc<Hosts>,
-    /// Of the first endpoint.
+    /// The port of the first database's endpoint.
     pub first_port: u16,
     pub clock: SharedClock,
 }
 
-/// `HOST:PORT/?QUERY`.
+/// Splits `HOST:PORT/?QUERY` into the host with its port, the port, and the query.
 fn parts(token: &str) -> Option<(&str, u16, &str)> {
     let (host, query) = token.split_once("/?")?;
     Some((host, host.rsplit_once(':')?.1.parse().ok()?, query))
@@ -37,32 +38,26 @@ fn is_for(query: &str, user: &str) -> bool {
     form.is_ok_and(|form| form.get("Action") == Some("connect") && form.get("DBUser") == Some(user))
 }
 
-/// The account and region of what a database belongs to: `aws/ACCOUNT/REGION/…`.
-fn scope_of(owner: &[u8]) -> Option<Scope> {
-    let mut parts = std::str::from_utf8(owner).ok()?.split('/').skip(1);
-    Some(Scope::new(parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
-}
-
-impl Tokens {
-    /// Whether a token lets somebody in as this user of a database. An error says why not, for the log.
+impl TokenVerifier {
+    /// Checks that a token authorizes a login as this database user. The error is for the sql-node's log.
     pub fn check(&self, database: &str, user: &str, token: &str) -> Result<(), String> {
-        let record = self.hosts.databases.get(&key(database)).ok_or("there is no such database")?;
+        let record = self.hosts.databases.get(&key(database)).ok_or("the database does not exist")?;
         let record: DatabaseRecord = from_stored(&record.value)?;
-        let (host, port, query) = parts(token).ok_or("it isn't a token")?;
+        let (host, port, query) = parts(token).ok_or("the password is not a token")?;
         if port != self.first_port + record.number || !is_for(query, user) {
-            return Err("it is for another endpoint or user".to_owned());
+            return Err("the token is for another endpoint or user".to_owned());
         }
         let mut headers = HeaderMap::new();
         headers.insert(http::header::HOST, HeaderValue::from_str(host).map_err(|e| e.to_string())?);
         let request = SignedRequest { method: "GET", path: "/", query: Some(query), headers: &headers, body: b"" };
         let principal = self.verifier.verify(SERVICE, false, &request).map_err(|e| e.code.into_owned())?;
-        let scope = scope_of(&record.owner).ok_or("its instance has no account")?;
+        let (scope, _) = owner_of(&record).ok_or("the database has no owner")?;
         let resource = Arn::new(&scope, SERVICE, &format!("dbuser:{database}/{user}"));
         let call = Call {
             request_id: RequestId::random(),
             scope: Arc::new(scope),
             principal,
-            deadline: Instant::now() + PATIENCE,
+            deadline: Instant::now() + AUTHORIZE_TIMEOUT,
             source: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
             secure: true,
             user_agent: None,

@@ -1,26 +1,22 @@
 //! Gives a manual snapshot the state that its database had during the call.
 //!
-//! A copy of a running server has the state at the copy's end, which may be minutes later. So the call only marks a time, and the
-//! primary's host builds the snapshot from an automated backup and the archived log. Without such a backup the running server is
-//! copied, and the call waits for that as long as its deadline allows.
+//! A copy of a running server has the state at the copy's end, which may be minutes later. So the call only marks a
+//! time, and the primary's host builds the snapshot from an automated backup and the archived WAL. Without such a backup
+//! the running server is copied, and the call waits for that as long as its deadline allows.
 
+use super::{SnapshotRecord, base_snapshot};
+use crate::listing::POLL_INTERVAL;
 use crate::prelude::*;
-use crate::restore::base;
-use crate::snapshots::SnapshotRecord;
 use breakwater_build::boxed;
-use breakwater_sql_contract::{BACKUPS, BackupRecord, BackupState, NodeRequest, NodeResponse, Restore, RestoreLog};
+use breakwater_sql_contract::{BackupRecord, BackupState, NodeRequest, NodeResponse, Restore, RestoreLog};
 use breakwater_types::formats::RECOVERY;
-use std::collections::BTreeMap;
-use std::time::Duration;
-use tokio::time::Instant;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const MARK_TIMEOUT: Duration = Duration::from_secs(3);
 /// The part of a call's deadline that is left for its writes and its response.
 const RESERVE: Duration = Duration::from_secs(2);
 
 impl Context {
-    /// The restore that yields the database's present state. None if the running server has to be copied.
+    /// Returns the restore that yields the database's present state. None if the running server has to be copied.
     #[boxed]
     pub async fn mark_snapshot_time(
         &self,
@@ -31,10 +27,10 @@ impl Context {
             return Ok(None);
         }
         let backups = loop {
-            let mut backups: Vec<BackupRecord> = self.store().all(call, BACKUPS).await?;
-            backups.retain(|backup| backup.database == database.id && backup.is_current_base());
-            if backups.iter().any(|backup| backup.completed().is_some()) {
-                break backups.into_iter().map(|backup| (backup.id.clone(), backup)).collect::<BTreeMap<_, _>>();
+            let mut backups = self.backups(call).await?;
+            backups.retain(|_, backup| backup.database == database.id && backup.is_current_base());
+            if backups.values().any(|backup| backup.completed().is_some()) {
+                break backups;
             }
             // A new instance's first backup is about to finish.
             if backups.is_empty() || Instant::now() + MARK_TIMEOUT + RESERVE > call.deadline {
@@ -42,35 +38,36 @@ impl Context {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         };
-        let snapshots: Vec<SnapshotRecord> = self.list(call).await?;
-        let Some(base) = base(&snapshots, &backups, &database.id, i64::MAX) else { return Ok(None) };
+        let snapshots: Vec<SnapshotRecord> = self.all(call).await?;
+        let Some(base) = base_snapshot(&snapshots, &backups, &database.id, i64::MAX) else { return Ok(None) };
         // Commits carry the time of the primary's host, whose clock may differ from this one's.
         let request = NodeRequest::MarkTime { id: database.id.clone() };
-        match self.hosts.ask(&database.group.primary, &request, MARK_TIMEOUT).await {
+        match self.hosts.call(&database.group.primary, &request, MARK_TIMEOUT).await {
             Ok(NodeResponse::Time(until_unix_ms)) => {
                 let log = RestoreLog { database: database.id.clone(), until_unix_ms, end: 0 };
-                Ok(Some(Restore { backup: base.backup, log: Some(log) }))
+                Ok(Some(Restore { backup: base.backup.clone(), log: Some(log) }))
             }
             Ok(NodeResponse::Done) => Ok(None),
-            Ok(_) => Err(AwsError::internal("unexpected response to MarkTime")),
+            Ok(_) => Err(unexpected_response()),
             Err(error) => Err(AwsError::unavailable(error)),
         }
     }
 
-    /// The backup of the last manual snapshot that is still being created.
+    /// Returns the backup of the last manual snapshot that is still being created.
     #[boxed]
     pub async fn pending_backup(&self, call: &Call, database: &str) -> Result<Option<String>, AwsError> {
-        let mut backups: Vec<BackupRecord> = self.store().all(call, BACKUPS).await?;
-        backups.retain(|one| one.database == database && one.state == BackupState::Requested && !one.is_automated());
-        backups.sort_by_key(|one| one.as_of.as_ref().and_then(|from| from.log.as_ref()).map(|log| log.until_unix_ms));
-        Ok(backups.pop().map(|one| one.id))
+        let is_pending = |backup: &BackupRecord| {
+            backup.database == database && backup.state == BackupState::Requested && !backup.is_automated()
+        };
+        let time = |backup: &BackupRecord| Some(backup.as_of.as_ref()?.log.as_ref()?.until_unix_ms);
+        Ok(self.backups(call).await?.into_values().filter(is_pending).max_by_key(time).map(|backup| backup.id))
     }
 
     /// Returns when a snapshot is no longer being created, or shortly before the call's deadline.
     #[boxed]
     pub async fn wait_for_copy(&self, call: &Call, name: &str) {
         let wait = async {
-            let snapshot = self.resource::<SnapshotRecord>(call, name).await.ok()??.record;
+            let snapshot = self.find::<SnapshotRecord>(call, name).await.ok()??.record;
             while self.backup(call, &snapshot.backup).await.ok()??.record.state == BackupState::Requested {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }

@@ -1,0 +1,191 @@
+//! CreateDBInstance, and the steps that it shares with replicas and restores.
+
+use super::conditions::{BACKUP_TARGET, DATABASE_NAME, ENGINE, MANAGES_PASSWORD, PUBLIC};
+use super::new_database;
+use super::options::{CREATE_SECRET, InstanceOptions, set_key};
+use crate::passwords::verifier;
+use crate::prelude::*;
+use crate::snapshots::first_backup;
+use breakwater_build::boxed;
+use breakwater_resources::zones;
+use breakwater_sql_contract::{DATABASES_MAX, Master, key, number_key};
+use breakwater_types::formats::RECOVERY;
+
+const USER_CHARS_MAX: usize = 16;
+const DATABASE_CHARS_MAX: usize = 63;
+
+#[rustfmt::skip]
+pub const REFUSED: &[&str] = &[
+    "CustomIamInstanceProfile", "DBClusterIdentifier", "DBSecurityGroups", "Domain", "DomainAuthSecretArn",
+    "DomainDnsIps", "DomainFqdn", "DomainIAMRoleName", "DomainOu", "EnablePerformanceInsights", "KmsKeyId",
+    "MasterUserSecretKmsKeyId", "TdeCredentialArn", "TdeCredentialPassword",
+];
+/// These apply only to other engines, to Performance Insights, or to retained backups.
+#[rustfmt::skip]
+pub const IGNORED: &[&str] = &[
+    "AdditionalStorageVolumes", "CharacterSetName", "DBSystemId", "MultiTenant", "NcharCharacterSetName",
+    "PerformanceInsightsKMSKeyId", "TagSpecifications", "Timezone",
+];
+
+/// The members of every request that creates an instance.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct NewInstance {
+    availability_zone: Option<String>,
+    #[serde(default)]
+    pub tags: Vec<Tag>,
+    #[serde(flatten)]
+    pub options: InstanceOptions,
+}
+
+impl NewInstance {
+    /// Applies the request to the instance, chooses hosts that have the version, and returns an empty database on them.
+    #[boxed]
+    pub async fn plan(
+        &self,
+        ctx: &Context,
+        call: &Call,
+        instance: &mut InstanceRecord,
+        version: Option<&str>,
+        master: Master,
+    ) -> Result<DatabaseRecord, AwsError> {
+        instance.tags = API.new_tags(&self.tags)?;
+        ctx.check_absent::<InstanceRecord>(call, &instance.name).await?;
+        let (region, zone) = (&call.scope.region, self.availability_zone.as_deref());
+        instance.uses_aws_zone_names =
+            ctx.formats.active() >= RECOVERY && zone.is_some_and(|zone| zones::is_aws_name(region, zone));
+        let zone = zone.map(|zone| zones::own_name(region, zone));
+        let copies = if self.options.multi_az == Some(true) { 2 } else { 1 };
+        let (nodes, version) = ctx.hosts.choose(version, copies, zone.as_deref(), &[]).await?;
+        let primary = nodes.first().cloned().ok_or_else(|| AwsError::internal("no host was chosen"))?;
+        self.options.apply(ctx, call, instance, &version).await?;
+        Ok(DatabaseRecord {
+            nodes,
+            settings: ctx.settings_of(call, instance).await?,
+            owner: INSTANCE.key(&call.scope, &instance.name),
+            is_archived: instance.backup_days > 0 && instance.source.is_none(),
+            iam_auth_enabled: self.options.iam_auth == Some(true),
+            ..new_database(&instance.id, primary, version, master)
+        })
+    }
+}
+
+impl Context {
+    /// Fails if the name is taken.
+    pub async fn check_absent<R: Record>(&self, call: &Call, name: &str) -> Result<(), AwsError> {
+        self.find::<R>(call, name).await?.map_or(Ok(()), |_| Err((R::KIND.already_exists)(name)))
+    }
+
+    /// Returns the lowest number that no database has. The number determines the endpoint's port.
+    async fn free_number(&self, call: &Call) -> Result<u16, AwsError> {
+        let taken: Vec<u16> = self.store().all(call, b"engines/sql-numbers/").await?;
+        (0..DATABASES_MAX).find(|number| !taken.contains(number)).ok_or_else(|| {
+            let message = format!("Cannot create more than {DATABASES_MAX} DB instances in this region.");
+            AwsError::client("InstanceQuotaExceeded", message)
+        })
+    }
+
+    /// Assigns a port and stores both records, in one transaction with `extra_ops`.
+    #[boxed]
+    pub async fn create_instance(
+        &self,
+        call: &Call,
+        instance: &InstanceRecord,
+        database: &DatabaseRecord,
+        extra_ops: &[Op],
+    ) -> Result<Value, AwsError> {
+        self.commit(call, || async {
+            self.check_absent::<InstanceRecord>(call, &instance.name).await?;
+            let number = self.free_number(call).await?;
+            let database = DatabaseRecord { number, ..database.clone() };
+            let response = self.instance_response(call, instance, &database).await?;
+            let compares = vec![Compare::Absent(database.owner.clone()), Compare::Absent(number_key(number))];
+            let mut ops = vec![put(database.owner.clone(), instance)?, put(key(&database.id), &database)?];
+            ops.push(put(number_key(number), &number)?);
+            ops.extend_from_slice(extra_ops);
+            if database.is_archived {
+                ops.extend(first_backup(&call.scope, self.clock.unix_ms(), instance, &database)?);
+            }
+            Ok(Change { compares, ops, response })
+        })
+        .await
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct CreateRequest {
+    #[serde(rename = "DBInstanceIdentifier")]
+    name: String,
+    engine: String,
+    engine_version: Option<String>,
+    #[serde(rename = "DBName")]
+    database: Option<String>,
+    master_username: Option<String>,
+    #[serde(flatten)]
+    new: NewInstance,
+}
+
+impl CreateRequest {
+    /// Returns the name of the master user.
+    fn check(&self) -> Result<&str, AwsError> {
+        let options = &self.new.options;
+        validation::name("DBInstanceIdentifier", &self.name)?;
+        validation::engine(&self.engine)?;
+        options.check()?;
+        let missing =
+            |name: &str| invalid_parameter(format!("The parameter {name} must be provided and must not be blank."));
+        options.class.as_ref().ok_or_else(|| missing("DBInstanceClass"))?;
+        options.allocated_storage.ok_or_else(|| missing("AllocatedStorage"))?;
+        let user = self.master_username.as_deref().ok_or_else(|| missing("MasterUsername"))?;
+        validation::sql_name("MasterUsername", user, USER_CHARS_MAX)?;
+        if options.master_user_password.is_none() && options.manages_password != Some(true) {
+            return Err(missing("MasterUserPassword"));
+        }
+        self.database.as_deref().map_or(Ok(()), |name| validation::sql_name("DBName", name, DATABASE_CHARS_MAX))?;
+        if options.multi_az == Some(true) && self.new.availability_zone.is_some() {
+            let message = "Requesting a specific availability zone is not valid for Multi-AZ instances.";
+            return Err(invalid_combination(message));
+        }
+        Ok(user)
+    }
+}
+
+pub struct CreateDBInstance;
+
+impl ResourceOperation for CreateDBInstance {
+    operation!(CreateDBInstance, CreateRequest, Access::Write, INSTANCE);
+    const OTHER_KINDS: &'static [ResourceKind] = &[PARAMETER_GROUP, SUBNET_GROUP];
+    const TAGS: RequestTags<CreateRequest> = RequestTags::Adds(|request| &request.new.tags);
+    const CONDITION_KEYS: &'static [&'static str] = &[BACKUP_TARGET, DATABASE_NAME, MANAGES_PASSWORD, PUBLIC];
+    const FURTHER_ACTIONS: &'static [&'static str] = &[CREATE_SECRET];
+
+    fn resources(request: &CreateRequest) -> Targets<'_> {
+        Ok(request.new.options.with_groups(&[(INSTANCE, &request.name)]))
+    }
+
+    fn conditions(request: &CreateRequest, keys: &mut ConditionKeys) {
+        request.new.options.creation_conditions(keys);
+        keys.set(ENGINE, request.engine.as_str());
+        keys.set(MANAGES_PASSWORD, request.new.options.manages_password.unwrap_or(false).to_string());
+        set_key(keys, DATABASE_NAME, request.database.as_ref());
+    }
+
+    fn further_grants(call: &Call, request: &CreateRequest) -> Vec<(&'static str, Arn)> {
+        request.new.options.secret_grant(call)
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
+        let master = Master { name: request.check()?.to_owned(), verifier: String::new() };
+        let mut instance = InstanceRecord::new(&request.name, ctx.clock.unix_ms());
+        let mut database =
+            request.new.plan(ctx, call, &mut instance, request.engine_version.as_deref(), master).await?;
+        database.database = request.database;
+        let mut secret_ops = Vec::new();
+        match &request.new.options.master_user_password {
+            Some(password) => database.master.verifier = verifier(password),
+            None => secret_ops = ctx.create_master_secret(call, &instance, &mut database).await?,
+        }
+        ctx.create_instance(call, &instance, &database, &secret_ops).await
+    }
+}

@@ -1,0 +1,106 @@
+//! DeleteDBInstance.
+
+use super::Instance;
+use super::replicas::promote;
+use crate::prelude::*;
+use crate::snapshots::snapshot_ops;
+
+const CREATE_SNAPSHOT: &str = "rds:CreateDBSnapshot";
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct DeleteRequest {
+    #[serde(rename = "DBInstanceIdentifier")]
+    name: String,
+    #[serde(default)]
+    skip_final_snapshot: bool,
+    #[serde(rename = "FinalDBSnapshotIdentifier")]
+    final_snapshot: Option<String>,
+    delete_automated_backups: Option<bool>,
+}
+
+impl DeleteRequest {
+    fn check(&self, instance: &InstanceRecord) -> Result<(), AwsError> {
+        let has_backups = instance.backup_days > 0 && instance.source.is_none();
+        let message = match (&self.final_snapshot, self.skip_final_snapshot || instance.source.is_some()) {
+            _ if instance.deletion_protection => {
+                "Cannot delete protected DB Instance, please disable deletion protection and try again."
+            }
+            _ if has_backups && self.delete_automated_backups == Some(false) => {
+                "Retaining automated backups (DeleteAutomatedBackups=false) is not supported in this Region. Take a \
+                 final snapshot instead."
+            }
+            (None, false) => "FinalDBSnapshotIdentifier is required unless SkipFinalSnapshot is specified.",
+            (Some(_), true) => {
+                "FinalDBSnapshotIdentifier can not be specified when deleting a replica instance, nor together with \
+                 SkipFinalSnapshot."
+            }
+            (Some(name), false) => return validation::name("FinalDBSnapshotIdentifier", name).map(drop),
+            (None, true) => return Ok(()),
+        };
+        Err(invalid_combination(message))
+    }
+}
+
+pub struct DeleteDBInstance;
+
+impl ResourceOperation for DeleteDBInstance {
+    operation!(DeleteDBInstance, DeleteRequest, Access::Write, INSTANCE);
+    const FURTHER_ACTIONS: &'static [&'static str] = &[CREATE_SNAPSHOT];
+
+    fn name(request: &DeleteRequest) -> &str {
+        &request.name
+    }
+
+    fn further_grants(call: &Call, request: &DeleteRequest) -> Vec<(&'static str, Arn)> {
+        request.final_snapshot.iter().map(|name| (CREATE_SNAPSHOT, SNAPSHOT.arn(&call.scope, name))).collect()
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: DeleteRequest) -> Result<Value, AwsError> {
+        ctx.commit(call, || async {
+            let stored = ctx.instance(call, &request.name).await?;
+            let (status, Instance { mut instance, database }) = (stored.status(), stored);
+            request.check(&instance.record)?;
+            let name = instance.record.name.clone();
+            // A second request may abandon a final snapshot that waits for a server which is down.
+            let may_delete = |database: &DatabaseRecord| {
+                let abandons_snapshot = request.skip_final_snapshot && database.fault.is_some();
+                !database.is_deleted && (!instance.record.is_deleted || abandons_snapshot)
+            };
+            let Some(mut database) = database.filter(|stored| may_delete(&stored.record)) else {
+                return Err(invalid_state(format!("Instance {name} is already being deleted.")));
+            };
+            let (mut compares, mut ops) = (vec![], vec![]);
+            // Its read replicas are promoted.
+            for replica in ctx.instances(call).await?.iter().filter(|other| other.is_replica_of(&name)) {
+                let Instance { mut instance, database } = ctx.instance(call, &replica.name).await?;
+                let Some(mut database) = database else { continue };
+                promote(&mut instance.record, &mut database.record);
+                compares.extend([instance.unchanged(), database.unchanged()]);
+                ops.extend([instance.put()?, database.put()?]);
+            }
+            // The database is deleted only when `final_backup` is complete.
+            database.record.final_backup = match (&request.final_snapshot, status) {
+                (Some(name), "available") => {
+                    let (snapshot, backup) = ctx.plan_snapshot(call, name, &instance.record, &database.record).await?;
+                    compares.push(Compare::Absent(SNAPSHOT.key(&call.scope, name)));
+                    ops.extend(snapshot_ops(&call.scope, &snapshot, &backup)?);
+                    Some(backup.id)
+                }
+                (Some(_), _) => {
+                    return Err(invalid_state(format!("Cannot create a final snapshot of {name}: it is {status}.")));
+                }
+                // A snapshot that is being created still needs the server.
+                (None, "available") => ctx.pending_backup(call, &database.record.id).await?,
+                (None, _) => None,
+            };
+            instance.record.is_deleted = true;
+            database.record.is_deleted = database.record.final_backup.is_none();
+            let mut change = ctx.instance_change(call, &instance, &database).await?;
+            change.compares.extend(compares);
+            change.ops.extend(ops);
+            Ok(change)
+        })
+        .await
+    }
+}

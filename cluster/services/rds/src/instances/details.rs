@@ -1,0 +1,84 @@
+//! Request members that only describe an instance. They are stored and returned, so that tools such as Terraform find
+//! what they have set.
+
+use crate::prelude::*;
+
+const LOG_EXPORTS: &str = "EnabledCloudwatchLogsExports";
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct LogExportChanges {
+    enable_log_types: Vec<String>,
+    disable_log_types: Vec<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Details {
+    #[serde(rename = "CACertificateIdentifier")]
+    ca_certificate: Option<String>,
+    cloudwatch_logs_export_configuration: Option<LogExportChanges>,
+    database_insights_mode: Option<String>,
+    dedicated_log_volume: Option<bool>,
+    enable_cloudwatch_logs_exports: Option<Vec<String>>,
+    enable_customer_owned_ip: Option<bool>,
+    engine_lifecycle_support: Option<String>,
+    pub iops: Option<i64>,
+    license_model: Option<String>,
+    max_allocated_storage: Option<i64>,
+    monitoring_interval: Option<i64>,
+    monitoring_role_arn: Option<String>,
+    network_type: Option<String>,
+    performance_insights_retention_period: Option<i64>,
+    processor_features: Option<Vec<BTreeMap<String, String>>>,
+    promotion_tier: Option<i64>,
+    storage_throughput: Option<i64>,
+    use_default_processor_features: bool,
+}
+
+impl Details {
+    fn log_exports(&self, instance: &InstanceRecord) -> Option<Vec<String>> {
+        let Some(changes) = &self.cloudwatch_logs_export_configuration else {
+            return self.enable_cloudwatch_logs_exports.clone();
+        };
+        let stored = instance.details.get(LOG_EXPORTS).and_then(|stored| serde_json::from_str(stored).ok());
+        let mut types: BTreeSet<String> = stored.unwrap_or_default();
+        types.extend(changes.enable_log_types.iter().cloned());
+        Some(types.into_iter().filter(|name| !changes.disable_log_types.contains(name)).collect())
+    }
+
+    /// Stores the members that the request has. An empty value removes a member.
+    pub fn apply(&self, instance: &mut InstanceRecord) {
+        // As on RDS, a limit equal to the allocated storage turns storage autoscaling off.
+        let is_off = |gb: i64| gb == i64::from(instance.storage_gb);
+        let storage_max = self.max_allocated_storage.map(|gb| if is_off(gb) { json!("") } else { json!(gb) });
+        let features = if self.use_default_processor_features { json!([]) } else { json!(self.processor_features) };
+        let members = [
+            ("CACertificateIdentifier", json!(self.ca_certificate)),
+            ("CustomerOwnedIpEnabled", json!(self.enable_customer_owned_ip)),
+            ("DatabaseInsightsMode", json!(self.database_insights_mode)),
+            ("DedicatedLogVolume", json!(self.dedicated_log_volume)),
+            (LOG_EXPORTS, json!(self.log_exports(instance))),
+            ("EngineLifecycleSupport", json!(self.engine_lifecycle_support)),
+            ("Iops", json!(self.iops)),
+            ("LicenseModel", json!(self.license_model)),
+            ("MaxAllocatedStorage", json!(storage_max)),
+            ("MonitoringInterval", json!(self.monitoring_interval)),
+            ("MonitoringRoleArn", json!(self.monitoring_role_arn)),
+            ("NetworkType", json!(self.network_type)),
+            ("PerformanceInsightsRetentionPeriod", json!(self.performance_insights_retention_period)),
+            ("ProcessorFeatures", features),
+            ("PromotionTier", json!(self.promotion_tier)),
+            ("StorageThroughput", json!(self.storage_throughput)),
+        ];
+        for (name, value) in members.into_iter().filter(|(_, value)| !value.is_null()) {
+            match value == "" || value == json!([]) {
+                true => instance.details.remove(name),
+                false => instance.details.insert(name.to_owned(), value.to_string()),
+            };
+        }
+        if self.monitoring_interval == Some(0) && self.monitoring_role_arn.is_none() {
+            instance.details.remove("MonitoringRoleArn");
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! ModifyDBInstance. Changes take effect immediately, regardless of ApplyImmediately.
+
+use super::conditions::{MANAGES_PASSWORD, PUBLIC};
+use super::options::{CREATE_SECRET, InstanceOptions, port_unsupported, set_key};
+use super::replicas::multi_az_unsupported;
+use super::status;
+use crate::hosts::major_version;
+use crate::passwords::verifier;
+use crate::prelude::*;
+use crate::snapshots::first_backup;
+use breakwater_sql_contract::FaultKind;
+
+#[rustfmt::skip]
+pub const REFUSED: &[&str] = &[
+    "DBSecurityGroups", "Domain", "DomainAuthSecretArn", "DomainDnsIps", "DomainFqdn", "DomainIAMRoleName", "DomainOu",
+    "EnablePerformanceInsights", "MasterUserSecretKmsKeyId", "TdeCredentialArn", "TdeCredentialPassword",
+];
+#[rustfmt::skip]
+pub const IGNORED: &[&str] = &[
+    "AdditionalStorageVolumes", "AllowMajorVersionUpgrade", "ApplyImmediately", "AutomationMode",
+    "AwsBackupRecoveryPointArn", "CertificateRotationRestart", "DisableDomain", "Engine", "MultiTenant",
+    "PerformanceInsightsKMSKeyId", "ReplicaMode", "ResumeFullAutomationModeMinutes", "TagSpecifications",
+];
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ModifyRequest {
+    #[serde(rename = "DBInstanceIdentifier")]
+    name: String,
+    #[serde(rename = "NewDBInstanceIdentifier")]
+    new_name: Option<String>,
+    #[serde(rename = "DBPortNumber")]
+    port: Option<u16>,
+    engine_version: Option<String>,
+    #[serde(default)]
+    rotate_master_user_password: bool,
+    #[serde(flatten)]
+    options: InstanceOptions,
+}
+
+impl ModifyRequest {
+    /// The name, the port and the version can't change, but a request may repeat their current values.
+    fn check(&self, ctx: &Context, instance: &InstanceRecord, database: &DatabaseRecord) -> Result<(), AwsError> {
+        let options = &self.options;
+        if self.new_name.as_ref().is_some_and(|name| canonical_name(name) != instance.name) {
+            return Err(unsupported("Renaming an instance (NewDBInstanceIdentifier)"));
+        }
+        if self.port.is_some_and(|port| port != ctx.endpoint.1 + database.number) {
+            return Err(port_unsupported());
+        }
+        // While the primary is down, the other host may have the only good copy. A new copy has no password yet.
+        let is_up = |kind: FaultKind| matches!(kind, FaultKind::NoStandby | FaultKind::NotReplicating);
+        let has_primary = !database.group.is_promoting && database.fault.as_ref().is_none_or(|fault| is_up(fault.kind));
+        let changes_hosts = options.multi_az.is_some_and(|multi_az| multi_az != instance.multi_az);
+        let changes_password = options.master_user_password.is_some() || options.manages_password == Some(true);
+        if changes_hosts && !has_primary || changes_password && database.group.is_promoting {
+            let (name, status) = (&instance.name, status(instance, Some(database)));
+            let message = format!("MultiAZ and the master password of {name} can't be changed: it is {status}.");
+            return Err(invalid_state(message));
+        }
+        if let Some(version) = self.engine_version.as_deref().filter(|version| !database.version.starts_with(version)) {
+            return Err(invalid_combination(format!("Cannot upgrade postgres from {} to {version}", database.version)));
+        }
+        match options.allocated_storage.filter(|requested| *requested < instance.storage_gb) {
+            Some(requested) => Err(invalid_combination(format!(
+                "Requested storage size ({requested}) cannot be less than the current storage size ({})",
+                instance.storage_gb
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Sets the master password, moves it into or out of a secret, or rotates it. Returns the writes to the secret.
+    async fn update_password(
+        &self,
+        ctx: &Context,
+        call: &Call,
+        instance: &InstanceRecord,
+        database: &mut DatabaseRecord,
+    ) -> Result<Vec<Op>, AwsError> {
+        let (password, manages) = (self.options.master_user_password.as_deref(), self.options.manages_password);
+        if instance.source.is_some() && (password.is_some() || manages == Some(true)) {
+            return Err(invalid_combination("A read replica has the master password of its source."));
+        }
+        if let Some(password) = password {
+            if database.secret.is_some() && manages != Some(false) {
+                return Err(invalid_combination("The master password is managed in Secrets Manager."));
+            }
+            database.master.verifier = verifier(password);
+        }
+        match (manages, database.secret.clone()) {
+            (Some(true), None) => ctx.create_master_secret(call, instance, database).await,
+            (Some(false), Some(_)) if password.is_none() => {
+                Err(invalid_combination("Turning off ManageMasterUserPassword requires a MasterUserPassword."))
+            }
+            (Some(false), Some(secret)) => {
+                database.secret = None;
+                ctx.secrets.delete_managed(&call.scope, &secret, call.deadline).await.map_err(AwsError::unavailable)
+            }
+            (_, Some(secret)) if self.rotate_master_user_password => ctx.secrets.rotate_now(call, &secret).await,
+            (_, None) if self.rotate_master_user_password => Err(invalid_combination(
+                "RotateMasterUserPassword requires a password that is managed in Secrets Manager.",
+            )),
+            _ => Ok(Vec::new()),
+        }
+    }
+}
+
+impl Context {
+    /// Gives the database a random master password. Returns the writes that store it in a new secret.
+    pub async fn create_master_secret(
+        &self,
+        call: &Call,
+        instance: &InstanceRecord,
+        database: &mut DatabaseRecord,
+    ) -> Result<Vec<Op>, AwsError> {
+        let arn = INSTANCE.arn(&call.scope, &instance.name).to_string();
+        let secret = self.secrets.create_managed(call, &database.master.name, &arn).await?;
+        (database.master.verifier, database.secret) = (verifier(&secret.password), Some(secret.arn));
+        Ok(secret.ops)
+    }
+}
+
+pub struct ModifyDBInstance;
+
+impl ResourceOperation for ModifyDBInstance {
+    operation!(ModifyDBInstance, ModifyRequest, Access::Write, INSTANCE);
+    const OTHER_KINDS: &'static [ResourceKind] = &[PARAMETER_GROUP, SUBNET_GROUP];
+    const CONDITION_KEYS: &'static [&'static str] = &[MANAGES_PASSWORD, PUBLIC];
+    const FURTHER_ACTIONS: &'static [&'static str] = &[CREATE_SECRET];
+
+    fn resources(request: &ModifyRequest) -> Targets<'_> {
+        Ok(request.options.with_groups(&[(INSTANCE, &request.name)]))
+    }
+
+    fn conditions(request: &ModifyRequest, keys: &mut ConditionKeys) {
+        request.options.conditions(keys);
+        set_key(keys, MANAGES_PASSWORD, request.options.manages_password);
+    }
+
+    fn further_grants(call: &Call, request: &ModifyRequest) -> Vec<(&'static str, Arn)> {
+        request.options.secret_grant(call)
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: ModifyRequest) -> Result<Value, AwsError> {
+        let options = &request.options;
+        options.check()?;
+        ctx.commit(call, || async {
+            let (mut stored_instance, mut stored_database) = ctx.instance(call, &request.name).await?.repairable()?;
+            let (instance, database) = (&mut stored_instance.record, &mut stored_database.record);
+            request.check(ctx, instance, database)?;
+            let mut ops = request.update_password(ctx, call, instance, database).await?;
+            match options.multi_az {
+                Some(true) if instance.source.is_some() => return Err(multi_az_unsupported()),
+                Some(true) if database.nodes.len() == 1 => {
+                    let major = Some(major_version(&database.version));
+                    let (standby, _) = ctx.hosts.choose(major, 1, None, &database.nodes).await?;
+                    database.nodes.extend(standby);
+                }
+                Some(false) => {
+                    database.group = database.group.without_standby();
+                    database.nodes = vec![database.group.primary.clone()];
+                }
+                _ => {}
+            }
+            options.apply(ctx, call, instance, &database.version).await?;
+            database.iam_auth_enabled = options.iam_auth.unwrap_or(database.iam_auth_enabled);
+            if options.parameter_group.is_some() || options.subnet_group.is_some() {
+                database.settings = ctx.settings_of(call, instance).await?;
+            }
+            let is_archived = instance.backup_days > 0 && instance.source.is_none();
+            if is_archived && !database.is_archived {
+                ops.extend(first_backup(&call.scope, ctx.clock.unix_ms(), instance, database)?);
+            }
+            database.is_archived = is_archived;
+            let mut change = ctx.instance_change(call, &stored_instance, &stored_database).await?;
+            change.ops.extend(ops);
+            Ok(change)
+        })
+        .await
+    }
+}

@@ -1,0 +1,176 @@
+//! CreateDBInstanceReadReplica and PromoteReadReplica.
+
+use super::conditions::{BACKUP_TARGET, PUBLIC};
+use super::create::NewInstance;
+use crate::hosts::major_version;
+use crate::prelude::*;
+use crate::snapshots::first_backup;
+
+const REPLICAS_MAX: usize = 15;
+/// The limit for a source that is itself a read replica.
+const CASCADED_REPLICAS_MAX: usize = 5;
+const CASCADE_DEPTH_MAX: usize = 3;
+
+#[rustfmt::skip]
+pub const REFUSED: &[&str] = &[
+    "CustomIamInstanceProfile", "Domain", "DomainAuthSecretArn", "DomainDnsIps", "DomainFqdn", "DomainIAMRoleName",
+    "DomainOu", "EnablePerformanceInsights", "KmsKeyId", "SourceDBClusterIdentifier",
+];
+#[rustfmt::skip]
+pub const IGNORED: &[&str] = &[
+    "AdditionalStorageVolumes", "PerformanceInsightsKMSKeyId", "PreSignedUrl", "ReplicaMode", "SourceRegion",
+    "TagSpecifications", "UpgradeStorageConfig",
+];
+
+/// Returns the number of replication steps between an instance and the writable instance at the top of its cascade.
+fn depth(all: &[InstanceRecord], instance: &InstanceRecord) -> usize {
+    let source = |replica: &&InstanceRecord| all.iter().find(|other| replica.is_replica_of(&other.name));
+    std::iter::successors(Some(instance), source).take(CASCADE_DEPTH_MAX + 1).count() - 1
+}
+
+/// Stops replication and makes the replica writable.
+pub fn promote(instance: &mut InstanceRecord, database: &mut DatabaseRecord) {
+    instance.source = None;
+    database.source = None;
+    database.group.generation += 1;
+    database.group.is_promoting = true;
+    database.is_archived = instance.backup_days > 0;
+}
+
+pub fn multi_az_unsupported() -> AwsError {
+    unsupported("MultiAZ for a read replica")
+}
+
+fn check_source(all: &[InstanceRecord], source: &InstanceRecord) -> Result<(), AwsError> {
+    let (name, is_replica) = (&source.name, source.source.is_some());
+    let replicas_max = if is_replica { CASCADED_REPLICAS_MAX } else { REPLICAS_MAX };
+    Err(invalid_state(if source.backup_days == 0 && !is_replica {
+        format!(
+            "Automated backups are not enabled for this database instance. To enable automated backups, use \
+             ModifyDBInstance to set the backup retention period of {name} to a non-zero value."
+        )
+    } else if all.iter().filter(|other| other.is_replica_of(name)).count() >= replicas_max {
+        format!("The DB instance {name} already has {replicas_max} read replicas.")
+    } else if depth(all, source) >= CASCADE_DEPTH_MAX {
+        format!("The DB instance {name} can't have read replicas: cascades are limited to {CASCADE_DEPTH_MAX} levels.")
+    } else {
+        return Ok(());
+    }))
+}
+
+#[derive(Deserialize)]
+pub struct CreateRequest {
+    #[serde(rename = "DBInstanceIdentifier")]
+    name: String,
+    #[serde(rename = "SourceDBInstanceIdentifier")]
+    source: String,
+    #[serde(flatten)]
+    new: NewInstance,
+}
+
+pub struct CreateDBInstanceReadReplica;
+
+impl ResourceOperation for CreateDBInstanceReadReplica {
+    operation!(CreateDBInstanceReadReplica, CreateRequest, Access::Write, INSTANCE);
+    const OTHER_KINDS: &'static [ResourceKind] = &[PARAMETER_GROUP, SUBNET_GROUP];
+    const TAGS: RequestTags<CreateRequest> = RequestTags::Adds(|request| &request.new.tags);
+    const CONDITION_KEYS: &'static [&'static str] = &[BACKUP_TARGET, PUBLIC];
+
+    fn resources(request: &CreateRequest) -> Targets<'_> {
+        Ok(request.new.options.with_groups(&[(INSTANCE, &request.name), (INSTANCE, &request.source)]))
+    }
+
+    fn conditions(request: &CreateRequest, keys: &mut ConditionKeys) {
+        request.new.options.creation_conditions(keys);
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
+        let options = &request.new.options;
+        let name = validation::name("DBInstanceIdentifier", &request.name)?;
+        options.check_copy()?;
+        if options.multi_az == Some(true) {
+            return Err(multi_az_unsupported());
+        }
+        ctx.check_absent::<InstanceRecord>(call, &name).await?;
+        let (source, source_database) = ctx.instance(call, &request.source).await?.available()?;
+        let (source, source_database) = (source.record, source_database.record);
+        check_source(&ctx.instances(call).await?, &source)?;
+        let mut instance = InstanceRecord {
+            class: source.class,
+            storage_gb: source.storage_gb,
+            storage_type: source.storage_type,
+            auto_minor_upgrade: source.auto_minor_upgrade,
+            backup_days: 0,
+            parameter_group: source.parameter_group,
+            subnet_group: source.subnet_group,
+            source: Some(source.name),
+            ..InstanceRecord::new(&name, ctx.clock.unix_ms())
+        };
+        // The replica starts from a copy of its source's files, so it needs the same major version.
+        let major = Some(major_version(&source_database.version));
+        let empty = request.new.plan(ctx, call, &mut instance, major, source_database.master).await?;
+        let database = DatabaseRecord {
+            version: source_database.version,
+            source: Some(source_database.id),
+            database: source_database.database,
+            iam_auth_enabled: options.iam_auth.unwrap_or(source_database.iam_auth_enabled),
+            ..empty
+        };
+        ctx.create_instance(call, &instance, &database, &[]).await
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct PromoteRequest {
+    #[serde(rename = "DBInstanceIdentifier")]
+    name: String,
+    backup_retention_period: Option<u32>,
+    preferred_backup_window: Option<String>,
+}
+
+pub struct PromoteReadReplica;
+
+impl ResourceOperation for PromoteReadReplica {
+    operation!(PromoteReadReplica, PromoteRequest, Access::Write, INSTANCE);
+
+    fn name(request: &PromoteRequest) -> &str {
+        &request.name
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: PromoteRequest) -> Result<Value, AwsError> {
+        request.backup_retention_period.map_or(Ok(()), validation::backup_days)?;
+        ctx.commit(call, || async {
+            let (mut instance, mut database) = ctx.instance(call, &request.name).await?.available()?;
+            if instance.record.source.is_none() {
+                return Err(invalid_state(format!("DB Instance {} is not a read replica.", instance.record.name)));
+            }
+            instance.record.backup_days = request.backup_retention_period.unwrap_or(1);
+            promote(&mut instance.record, &mut database.record);
+            if let Some(window) = &request.preferred_backup_window {
+                instance.record.backup_window.clone_from(window);
+            }
+            let mut change = ctx.instance_change(call, &instance, &database).await?;
+            if database.record.is_archived {
+                change.ops.extend(first_backup(&call.scope, ctx.clock.unix_ms(), &instance.record, &database.record)?);
+            }
+            Ok(change)
+        })
+        .await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn depth_counts_the_levels_of_a_cascade() {
+        let instance = |name: &str, source: Option<&str>| InstanceRecord {
+            source: source.map(str::to_owned),
+            ..InstanceRecord::new(name, 0)
+        };
+        let all = [instance("a", None), instance("b", Some("a")), instance("c", Some("b")), instance("d", Some("c"))];
+        assert_eq!(all.iter().map(|instance| depth(&all, instance)).collect::<Vec<_>>(), [0, 1, 2, 3]);
+    }
+}

@@ -1,0 +1,181 @@
+//! RestoreDBInstanceFromDBSnapshot and RestoreDBInstanceToPointInTime. Both create an instance from a backup.
+
+use super::conditions::{BACKUP_TARGET, PUBLIC};
+use super::create::NewInstance;
+use crate::hosts::major_version;
+use crate::prelude::*;
+use crate::snapshots::{SnapshotRecord, base_snapshot};
+use breakwater_sql_contract::{ArchiveRecord, NodeRequest, NodeResponse, Restore, RestoreLog, archive_key};
+use breakwater_types::rfc3339;
+
+/// How long the primary may take to archive its latest WAL before a restore.
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(20);
+
+#[rustfmt::skip]
+pub const FROM_SNAPSHOT_REFUSED: &[&str] = &[
+    "CustomIamInstanceProfile", "DBClusterSnapshotIdentifier", "Domain", "DomainAuthSecretArn", "DomainDnsIps",
+    "DomainFqdn", "DomainIAMRoleName", "DomainOu", "MasterUserSecretKmsKeyId", "TdeCredentialArn",
+    "TdeCredentialPassword",
+];
+#[rustfmt::skip]
+pub const TO_TIME_REFUSED: &[&str] = &[
+    "CustomIamInstanceProfile", "Domain", "DomainAuthSecretArn", "DomainDnsIps", "DomainFqdn", "DomainIAMRoleName",
+    "DomainOu", "MasterUserSecretKmsKeyId", "SourceDBInstanceAutomatedBackupsArn", "SourceDbiResourceId",
+    "TdeCredentialArn", "TdeCredentialPassword",
+];
+pub const IGNORED: &[&str] = &["AdditionalStorageVolumes", "DBName", "Engine", "TagSpecifications"];
+
+async fn create(
+    ctx: &Context,
+    call: &Call,
+    (name, new): (&str, &NewInstance),
+    snapshot: SnapshotRecord,
+    log: Option<RestoreLog>,
+) -> Result<Value, AwsError> {
+    let mut instance = InstanceRecord {
+        class: snapshot.class,
+        storage_gb: snapshot.storage_gb,
+        storage_type: snapshot.storage_type,
+        parameter_group: snapshot.parameter_group,
+        ..InstanceRecord::new(name, ctx.clock.unix_ms())
+    };
+    // Every minor version can read the backup's files.
+    let empty = new.plan(ctx, call, &mut instance, Some(major_version(&snapshot.version)), snapshot.master).await?;
+    let restore = Some(Restore { backup: snapshot.backup, log });
+    ctx.create_instance(call, &instance, &DatabaseRecord { database: snapshot.database, restore, ..empty }, &[]).await
+}
+
+#[derive(Deserialize)]
+pub struct FromSnapshotRequest {
+    #[serde(rename = "DBInstanceIdentifier")]
+    name: String,
+    #[serde(rename = "DBSnapshotIdentifier")]
+    snapshot: String,
+    #[serde(flatten)]
+    new: NewInstance,
+}
+
+pub struct RestoreDBInstanceFromDBSnapshot;
+
+impl ResourceOperation for RestoreDBInstanceFromDBSnapshot {
+    operation!(RestoreDBInstanceFromDBSnapshot, FromSnapshotRequest, Access::Write, SNAPSHOT);
+    const OTHER_KINDS: &'static [ResourceKind] = &[INSTANCE, PARAMETER_GROUP, SUBNET_GROUP];
+    const TAGS: RequestTags<FromSnapshotRequest> = RequestTags::Adds(|request| &request.new.tags);
+    const TAGGED_RESOURCE: usize = 1;
+    const CONDITION_KEYS: &'static [&'static str] = &[BACKUP_TARGET, PUBLIC];
+
+    fn resources(request: &FromSnapshotRequest) -> Targets<'_> {
+        Ok(request.new.options.with_groups(&[(SNAPSHOT, &request.snapshot), (INSTANCE, &request.name)]))
+    }
+
+    fn conditions(request: &FromSnapshotRequest, keys: &mut ConditionKeys) {
+        request.new.options.creation_conditions(keys);
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: FromSnapshotRequest) -> Result<Value, AwsError> {
+        validation::name("DBInstanceIdentifier", &request.name)?;
+        request.new.options.check_copy()?;
+        let (snapshot, _) = ctx.available_snapshot(call, &request.snapshot).await?;
+        create(ctx, call, (&request.name, &request.new), snapshot, None).await
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ToTimeRequest {
+    #[serde(rename = "SourceDBInstanceIdentifier")]
+    source: String,
+    #[serde(rename = "TargetDBInstanceIdentifier")]
+    name: String,
+    /// In seconds.
+    restore_time: Option<f64>,
+    #[serde(default)]
+    use_latest_restorable_time: bool,
+    #[serde(flatten)]
+    new: NewInstance,
+}
+
+/// Has the primary archive its latest WAL, and returns how far the archive reaches.
+async fn flush_archive(ctx: &Context, call: &Call, database: &DatabaseRecord) -> Result<ArchiveRecord, AwsError> {
+    let request = NodeRequest::Archive { id: database.id.clone() };
+    let archive = match ctx.hosts.call(&database.group.primary, &request, ARCHIVE_TIMEOUT).await {
+        Ok(NodeResponse::Archived(archive)) => Some(archive),
+        Ok(_) => None,
+        Err(error) => {
+            tracing::warn!(
+                database = database.id,
+                error,
+                "failed to archive latest WAL, restoring from the archive as is"
+            );
+            ctx.store().find(call, archive_key(&database.id)).await?.map(|stored| stored.record)
+        }
+    };
+    archive.ok_or_else(|| invalid_state("No transaction log of the instance has been archived yet."))
+}
+
+pub struct RestoreDBInstanceToPointInTime;
+
+impl ResourceOperation for RestoreDBInstanceToPointInTime {
+    operation!(RestoreDBInstanceToPointInTime, ToTimeRequest, Access::Write, INSTANCE);
+    const OTHER_KINDS: &'static [ResourceKind] = &[PARAMETER_GROUP, SUBNET_GROUP];
+    const TAGS: RequestTags<ToTimeRequest> = RequestTags::Adds(|request| &request.new.tags);
+    const TAGGED_RESOURCE: usize = 1;
+    const CONDITION_KEYS: &'static [&'static str] = &[BACKUP_TARGET, PUBLIC];
+
+    fn resources(request: &ToTimeRequest) -> Targets<'_> {
+        Ok(request.new.options.with_groups(&[(INSTANCE, &request.source), (INSTANCE, &request.name)]))
+    }
+
+    fn conditions(request: &ToTimeRequest, keys: &mut ConditionKeys) {
+        request.new.options.creation_conditions(keys);
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: ToTimeRequest) -> Result<Value, AwsError> {
+        validation::name("TargetDBInstanceIdentifier", &request.name)?;
+        request.new.options.check_copy()?;
+        let requested_unix_ms = request.restore_time.map(|seconds| (seconds * 1_000.0) as i64);
+        if requested_unix_ms.is_some() == request.use_latest_restorable_time {
+            return Err(invalid_combination("Either RestoreTime or UseLatestRestorableTime must be specified."));
+        }
+        let source = ctx.instance(call, &request.source).await?;
+        let (instance, Some(Versioned { record: database, .. })) = (source.instance.record, source.database) else {
+            return Err(invalid_state("The source is being deleted."));
+        };
+        if instance.backup_days == 0 {
+            let message = format!("Automated backups are not enabled for the DB instance {}.", instance.name);
+            return Err(AwsError::client("PointInTimeRestoreNotEnabled", message));
+        }
+        let archive = flush_archive(ctx, call, &database).await?;
+        let backups = ctx.backups(call).await?;
+        let snapshots: Vec<SnapshotRecord> = ctx.all(call).await?;
+        let base_at = |unix_ms| base_snapshot(&snapshots, &backups, &database.id, unix_ms);
+        // A gap in the archived WAL limits how far a backup can be rolled forward.
+        let reach = |base: Option<&SnapshotRecord>| {
+            base.and_then(|base| backups.get(&base.backup)?.wal_end.as_ref()).unwrap_or(&archive)
+        };
+        let latest_unix_ms = reach(base_at(archive.until_unix_ms)).until_unix_ms;
+        let until_unix_ms = requested_unix_ms.unwrap_or(latest_unix_ms);
+        let refusal =
+            |reason: &str| invalid_parameter(format!("The specified instance cannot be restored to {reason}."));
+        if until_unix_ms > latest_unix_ms {
+            return Err(refusal(&format!("a time later than {}", rfc3339(latest_unix_ms.div_euclid(1_000)))));
+        }
+        let base = base_at(until_unix_ms).ok_or_else(|| refusal("a time before its first backup completed"))?;
+        let end = reach(Some(base));
+        if until_unix_ms > end.until_unix_ms {
+            let gap = rfc3339(end.until_unix_ms.div_euclid(1_000));
+            return Err(refusal(&format!("that time: its log is missing from {gap} until its next backup")));
+        }
+        let log = RestoreLog { database: database.id.clone(), until_unix_ms, end: end.position };
+        // Only the data is restored. The configuration is the source's current one.
+        let snapshot = SnapshotRecord {
+            class: instance.class,
+            storage_gb: instance.storage_gb,
+            storage_type: instance.storage_type,
+            parameter_group: instance.parameter_group,
+            master: database.master.clone(),
+            ..base.clone()
+        };
+        create(ctx, call, (&request.name, &request.new), snapshot, Some(log)).await
+    }
+}

@@ -1,0 +1,297 @@
+//! The parameters in a group. A host with the family's version of PostgreSQL lists them and validates their values.
+
+use super::{FAMILY_PREFIX, ParameterGroupRecord, Setting, check_not_default, unknown_family};
+use crate::instances::Instance;
+use crate::prelude::*;
+use breakwater_sql_contract::{FaultKind, NodeRequest, NodeResponse, Parameter};
+
+const CHANGES_MAX: usize = 20;
+const NODE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// New settings by parameter name. None resets a parameter.
+type Changes = Vec<(String, Option<Setting>)>;
+
+/// Returns a running server's settings after the changes. Those that need a reboot are left out.
+fn apply_immediate(current: &[(String, String)], changes: &Changes) -> Vec<(String, String)> {
+    let mut settings: BTreeMap<String, String> = current.iter().cloned().collect();
+    for (name, setting) in changes {
+        match setting {
+            Some((_, true)) => {}
+            Some((value, false)) => drop(settings.insert(name.clone(), value.clone())),
+            None => drop(settings.remove(name)),
+        }
+    }
+    settings.into_iter().collect()
+}
+
+async fn definitions(ctx: &Context, family: &str) -> Result<Vec<Parameter>, AwsError> {
+    let major = family.strip_prefix(FAMILY_PREFIX).ok_or_else(|| unknown_family(family))?;
+    let (node, version) = ctx.hosts.any_with(major).await.map_err(|_| unknown_family(family))?;
+    match ctx.hosts.call(&node, &NodeRequest::Parameters { version }, NODE_TIMEOUT).await {
+        Ok(NodeResponse::Parameters(parameters)) => Ok(parameters),
+        Ok(_) => Err(unexpected_response()),
+        Err(error) => Err(AwsError::unavailable(error)),
+    }
+}
+
+/// Changes a group and all of its instances in one transaction.
+async fn update(
+    ctx: &Context,
+    call: &Call,
+    name: &str,
+    changes: impl Fn(&ParameterGroupRecord) -> Changes + Sync,
+) -> Result<Value, AwsError> {
+    ctx.commit(call, || async {
+        let mut stored = ctx.get::<ParameterGroupRecord>(call, name).await?;
+        let changes = changes(&stored.record);
+        for (name, setting) in &changes {
+            match setting {
+                Some(setting) => stored.record.parameters.insert(name.clone(), setting.clone()),
+                None => stored.record.parameters.remove(name),
+            };
+        }
+        let (group, mut compares, mut ops) = (&stored.record, vec![stored.unchanged()], vec![stored.put()?]);
+        for member in ctx.instances(call).await?.iter().filter(|instance| instance.parameter_group == group.name) {
+            let Instance { mut instance, database } = ctx.instance(call, &member.name).await?;
+            let Some(mut database) = database else { continue };
+            if database.record.fault.as_ref().is_some_and(|fault| fault.kind == FaultKind::IncompatibleParameters) {
+                // The server is down, so its next start is the reboot that static parameters wait for.
+                (database.record.settings, instance.record.has_pending_parameters) = (group.settings(), false);
+            } else {
+                database.record.settings = apply_immediate(&database.record.settings, &changes);
+                instance.record.has_pending_parameters |=
+                    changes.iter().any(|change| matches!(change, (_, Some((_, true)))));
+            }
+            compares.extend([instance.unchanged(), database.unchanged()]);
+            ops.extend([instance.put()?, database.put()?]);
+        }
+        Ok(Change { compares, ops, response: json!({"DBParameterGroupName": group.name}) })
+    })
+    .await
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct RequestedParameter {
+    parameter_name: Option<String>,
+    parameter_value: Option<String>,
+    apply_method: Option<String>,
+}
+
+impl RequestedParameter {
+    /// Returns the parameter's name as PostgreSQL spells it, and whether the change waits for a reboot.
+    fn resolve(&self, definitions: &[Parameter]) -> Result<(String, bool), AwsError> {
+        let name = self.parameter_name.as_deref().unwrap_or_default();
+        let parameter = definitions.iter().find(|parameter| parameter.name.eq_ignore_ascii_case(name));
+        let parameter =
+            parameter.ok_or_else(|| invalid_parameter(format!("Could not find parameter with name: {name}")))?;
+        let is_pending = match self.apply_method.as_deref().unwrap_or_default() {
+            "immediate" => false,
+            "pending-reboot" => true,
+            method => return Err(invalid_parameter(format!("Invalid apply method: {method}"))),
+        };
+        if parameter.is_static && !is_pending {
+            return Err(invalid_combination("cannot use immediate apply method for static parameter"));
+        }
+        match parameter.is_modifiable {
+            true => Ok((parameter.name.clone(), is_pending)),
+            false => Err(invalid_parameter(format!("The parameter {name} cannot be modified."))),
+        }
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ModifyRequest {
+    #[serde(rename = "DBParameterGroupName")]
+    name: String,
+    #[serde(default)]
+    parameters: Vec<RequestedParameter>,
+    #[serde(default)]
+    reset_all_parameters: bool,
+}
+
+impl ModifyRequest {
+    /// Returns the group's family, and the result of [`RequestedParameter::resolve`] for each parameter.
+    async fn resolve(&self, ctx: &Context, call: &Call) -> Result<(String, Vec<(String, bool)>), AwsError> {
+        check_not_default(&self.name)?;
+        if self.parameters.len() > CHANGES_MAX {
+            return Err(invalid_parameter(format!("At most {CHANGES_MAX} parameters can be changed in one request.")));
+        }
+        let family = ctx.get::<ParameterGroupRecord>(call, &self.name).await?.record.family;
+        let definitions = definitions(ctx, &family).await?;
+        Ok((family, self.parameters.iter().map(|requested| requested.resolve(&definitions)).collect::<Result<_, _>>()?))
+    }
+}
+
+pub struct ModifyDBParameterGroup;
+
+impl ResourceOperation for ModifyDBParameterGroup {
+    operation!(ModifyDBParameterGroup, ModifyRequest, Access::Write, PARAMETER_GROUP);
+
+    fn name(request: &ModifyRequest) -> &str {
+        &request.name
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: ModifyRequest) -> Result<Value, AwsError> {
+        let (family, resolved) = request.resolve(ctx, call).await?;
+        let (mut changes, mut settings) = (Changes::new(), Vec::new());
+        for (requested, (name, is_pending)) in request.parameters.into_iter().zip(resolved) {
+            let value = requested.parameter_value;
+            let value = value.ok_or_else(|| invalid_parameter(format!("The parameter {name} needs a value.")))?;
+            settings.push((name.clone(), value.clone()));
+            changes.push((name, Some((value, is_pending))));
+        }
+        let (node, version) = ctx.hosts.any_with(family.trim_start_matches(FAMILY_PREFIX)).await?;
+        let checked = ctx.hosts.call(&node, &NodeRequest::Check { version, settings }, NODE_TIMEOUT).await;
+        checked.map_err(|error| invalid_parameter(format!("Invalid parameter value: {error}")))?;
+        update(ctx, call, &request.name, |_| changes.clone()).await
+    }
+}
+
+pub struct ResetDBParameterGroup;
+
+impl ResourceOperation for ResetDBParameterGroup {
+    operation!(ResetDBParameterGroup, ModifyRequest, Access::Write, PARAMETER_GROUP);
+
+    fn name(request: &ModifyRequest) -> &str {
+        &request.name
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: ModifyRequest) -> Result<Value, AwsError> {
+        if request.reset_all_parameters != request.parameters.is_empty() {
+            return Err(invalid_combination("Either ResetAllParameters or Parameters must be specified."));
+        }
+        let (_, resolved) = request.resolve(ctx, call).await?;
+        let is_reset =
+            |name: &&String| request.reset_all_parameters || resolved.iter().any(|(other, _)| other == *name);
+        let resets = |group: &ParameterGroupRecord| {
+            group.parameters.keys().filter(is_reset).map(|name| (name.clone(), None)).collect()
+        };
+        update(ctx, call, &request.name, resets).await
+    }
+}
+
+fn describe(parameter: &Parameter, setting: Option<&Setting>) -> Value {
+    let is_pending = setting.map_or(parameter.is_static, |(_, is_pending)| *is_pending);
+    let mut description = json!({
+        "ParameterName": parameter.name,
+        "Description": parameter.description,
+        "Source": if setting.is_some() { "user" } else { "engine-default" },
+        "ApplyType": if parameter.is_static { "static" } else { "dynamic" },
+        "DataType": parameter.kind,
+        "IsModifiable": parameter.is_modifiable,
+        "ApplyMethod": if is_pending { "pending-reboot" } else { "immediate" },
+    });
+    if let Some(range) = &parameter.range {
+        description["AllowedValues"] = range.as_str().into();
+    }
+    if let Some((value, _)) = setting {
+        description["ParameterValue"] = value.as_str().into();
+    }
+    description
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Selection {
+    source: Option<String>,
+    #[serde(default)]
+    filters: Vec<Filter>,
+    #[serde(flatten)]
+    page: PageRequest,
+}
+
+impl Selection {
+    async fn response(&self, ctx: &Context, group: &ParameterGroupRecord) -> Result<Value, AwsError> {
+        check_filters(&self.filters, &["parameter-name"])?;
+        let items = (definitions(ctx, &group.family).await?.into_iter())
+            .filter(|parameter| self.filters.iter().all(|filter| filter.has(&parameter.name)))
+            .map(|parameter| (parameter.name.clone(), describe(&parameter, group.parameters.get(&parameter.name))))
+            .filter(|(_, description)| self.source.as_deref().is_none_or(|source| description["Source"] == source));
+        self.page.response("Parameters", items)
+    }
+}
+
+#[derive(Deserialize)]
+pub struct DescribeRequest {
+    #[serde(rename = "DBParameterGroupName")]
+    name: String,
+    #[serde(flatten)]
+    selection: Selection,
+}
+
+pub struct DescribeDBParameters;
+
+impl ResourceOperation for DescribeDBParameters {
+    operation!(DescribeDBParameters, DescribeRequest, Access::List, PARAMETER_GROUP);
+
+    fn name(request: &DescribeRequest) -> &str {
+        &request.name
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: DescribeRequest) -> Result<Value, AwsError> {
+        request.selection.response(ctx, &ctx.parameter_group(call, &request.name).await?).await
+    }
+}
+
+#[derive(Deserialize)]
+pub struct DefaultsRequest {
+    #[serde(rename = "DBParameterGroupFamily")]
+    family: String,
+    #[serde(flatten)]
+    selection: Selection,
+}
+
+pub struct DescribeEngineDefaultParameters;
+
+impl ResourceOperation for DescribeEngineDefaultParameters {
+    operation!(DescribeEngineDefaultParameters, DefaultsRequest, Access::List);
+
+    async fn handle(ctx: &Arc<Context>, _call: &Call, request: DefaultsRequest) -> Result<Value, AwsError> {
+        let group = ParameterGroupRecord { family: request.family, ..ParameterGroupRecord::default() };
+        let mut defaults = request.selection.response(ctx, &group).await?;
+        defaults["DBParameterGroupFamily"] = group.family.into();
+        Ok(json!({"EngineDefaults": defaults}))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_running_server_gets_only_immediate_changes() {
+        let text = |pairs: &[(&str, &str)]| -> Vec<(String, String)> {
+            pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+        };
+        let set = |value: &str, is_pending| Some((value.to_owned(), is_pending));
+        let changes = vec![
+            ("work_mem".to_owned(), set("64", false)),
+            ("max_connections".to_owned(), set("20", true)),
+            ("jit".to_owned(), None),
+        ];
+        let before = text(&[("jit", "1"), ("max_connections", "10")]);
+        assert_eq!(apply_immediate(&before, &changes), text(&[("max_connections", "10"), ("work_mem", "64")]));
+    }
+
+    #[test]
+    fn a_static_parameter_waits_for_a_reboot() {
+        let definitions = [Parameter {
+            name: "max_connections".to_owned(),
+            description: String::new(),
+            kind: "integer".to_owned(),
+            range: None,
+            is_static: true,
+            is_modifiable: true,
+        }];
+        let code = |name: &str, method: &str| {
+            let (parameter_name, apply_method) = (Some(name.to_owned()), Some(method.to_owned()));
+            let requested = RequestedParameter { parameter_name, parameter_value: None, apply_method };
+            requested.resolve(&definitions).err().map(|e| e.code.into_owned())
+        };
+        assert_eq!(code("max_connections", "pending-reboot"), None);
+        assert_eq!(code("max_connections", "immediate").as_deref(), Some("InvalidParameterCombination"));
+        assert_eq!(code("none", "immediate").as_deref(), Some("InvalidParameterValue"));
+    }
+}

@@ -1,0 +1,440 @@
+//! DB snapshots. A snapshot's data is a [`BackupRecord`], which the primary's host creates. Copies share the backup.
+
+mod consistency;
+
+use crate::hosts::major_version;
+use crate::listing::POLL_INTERVAL;
+use crate::prelude::*;
+use breakwater_build::boxed;
+use breakwater_resources::name_with_time;
+use breakwater_sql_contract::{AUTOMATED, BACKUPS, BackupRecord, BackupState, Master, Restore, backup_key};
+
+/// These concern other Regions, Outposts, or option groups.
+#[rustfmt::skip]
+pub const COPY_IGNORED: &[&str] = &[
+    "CopyOptionGroup", "OptionGroupName", "PreSignedUrl", "SnapshotAvailabilityZone", "SnapshotTarget", "SourceRegion",
+    "TargetCustomAvailabilityZone",
+];
+
+/// It includes the configuration that the instance had. New fields go at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SnapshotRecord {
+    pub name: String,
+    /// The backup's id.
+    pub backup: String,
+    pub created_unix_ms: i64,
+    pub is_automated: bool,
+    pub instance: String,
+    pub database_id: String,
+    pub instance_created_unix_ms: i64,
+    pub class: String,
+    pub storage_gb: u32,
+    pub storage_type: String,
+    pub version: String,
+    pub master: Master,
+    pub database: Option<String>,
+    pub parameter_group: String,
+    pub tags: Tags,
+    /// The name of the snapshot that it is a copy of.
+    pub source: Option<String>,
+}
+
+impl Record for SnapshotRecord {
+    const KIND: ResourceKind = SNAPSHOT;
+
+    fn name(&self) -> &str {
+        &self.name
+    }
+}
+
+impl Tagged for SnapshotRecord {
+    fn tags(&mut self) -> &mut Tags {
+        &mut self.tags
+    }
+}
+
+/// Returns a snapshot of the instance, and the request for its backup.
+pub fn new_snapshot(
+    scope: &Scope,
+    name: String,
+    now_unix_ms: i64,
+    instance: &InstanceRecord,
+    database: &DatabaseRecord,
+) -> (SnapshotRecord, BackupRecord) {
+    let backup = BackupRecord {
+        id: format!("{:032x}", rand::random::<u128>()),
+        database: database.id.clone(),
+        state: BackupState::Requested,
+        owners: vec![SNAPSHOT.key(scope, &name)],
+        as_of: None,
+        wal_end: None,
+    };
+    let snapshot = SnapshotRecord {
+        is_automated: name.starts_with(AUTOMATED),
+        name,
+        backup: backup.id.clone(),
+        created_unix_ms: now_unix_ms,
+        instance: instance.name.clone(),
+        database_id: database.id.clone(),
+        instance_created_unix_ms: instance.created_unix_ms,
+        class: instance.class.clone(),
+        storage_gb: instance.storage_gb,
+        storage_type: instance.storage_type.clone(),
+        version: database.version.clone(),
+        master: database.master.clone(),
+        database: database.database.clone(),
+        parameter_group: instance.parameter_group.clone(),
+        tags: if instance.copies_tags { instance.tags.clone() } else { Tags::new() },
+        source: None,
+    };
+    (snapshot, backup)
+}
+
+/// Returns a name such as `rds:orders-2026-12-21-03-00`.
+pub fn automated_name(instance: &str, now_unix_ms: i64) -> String {
+    name_with_time(&format!("{AUTOMATED}{instance}"), now_unix_ms)
+}
+
+pub fn snapshot_ops(scope: &Scope, snapshot: &SnapshotRecord, backup: &BackupRecord) -> Result<Vec<Op>, AwsError> {
+    Ok(vec![put(SNAPSHOT.key(scope, &snapshot.name), snapshot)?, put(backup_key(&backup.id), backup)?])
+}
+
+/// Returns the writes that request an automated backup, for an instance whose backups have just been turned on.
+pub fn first_backup(
+    scope: &Scope,
+    now_unix_ms: i64,
+    instance: &InstanceRecord,
+    database: &DatabaseRecord,
+) -> Result<Vec<Op>, AwsError> {
+    let name = automated_name(&instance.name, now_unix_ms);
+    let (snapshot, backup) = new_snapshot(scope, name, now_unix_ms, instance, database);
+    snapshot_ops(scope, &snapshot, &backup)
+}
+
+/// Returns the database's last automated snapshot that was complete at that time.
+pub fn base_snapshot<'s>(
+    snapshots: &'s [SnapshotRecord],
+    backups: &BTreeMap<String, BackupRecord>,
+    database: &str,
+    at_unix_ms: i64,
+) -> Option<&'s SnapshotRecord> {
+    let completed = |snapshot: &&SnapshotRecord| Some(backups.get(&snapshot.backup)?.completed()?.completed_unix_ms);
+    let automated = snapshots.iter().filter(|snapshot| snapshot.is_automated && snapshot.database_id == database);
+    automated.filter(|snapshot| completed(snapshot).is_some_and(|unix_ms| unix_ms <= at_unix_ms)).max_by_key(completed)
+}
+
+fn status(backup: Option<&BackupRecord>) -> &'static str {
+    match backup.map(|backup| &backup.state) {
+        Some(BackupState::Requested) => "creating",
+        Some(BackupState::Complete(_)) => "available",
+        Some(BackupState::Failed(_)) | None => "failed",
+    }
+}
+
+fn invalid_snapshot_state(message: impl Into<String>) -> AwsError {
+    AwsError::client("InvalidDBSnapshotState", message.into())
+}
+
+impl SnapshotRecord {
+    fn snapshot_type(&self) -> &'static str {
+        if self.is_automated { "automated" } else { "manual" }
+    }
+
+    fn describe(&self, scope: &Scope, backup: Option<&BackupRecord>) -> Value {
+        let completed = backup.and_then(BackupRecord::completed);
+        let mut description = json!({
+            "DBSnapshotIdentifier": self.name,
+            "DBInstanceIdentifier": self.instance,
+            "Engine": "postgres",
+            "EngineVersion": self.version,
+            "AllocatedStorage": self.storage_gb,
+            "StorageType": self.storage_type,
+            "Status": status(backup),
+            "Port": 0,
+            "PercentProgress": if completed.is_some() { 100 } else { 0 },
+            "InstanceCreateTime": seconds(self.instance_created_unix_ms),
+            "MasterUsername": self.master.name,
+            "LicenseModel": "postgresql-license",
+            "SnapshotType": self.snapshot_type(),
+            "OptionGroupName": format!("default:postgres-{}", major_version(&self.version)),
+            "Encrypted": false,
+            "DBSnapshotArn": SNAPSHOT.arn(scope, &self.name).to_string(),
+            "IAMDatabaseAuthenticationEnabled": false,
+            "DbiResourceId": self.database_id,
+            "SnapshotTarget": "region",
+            "TagList": API.describe_tags(&self.tags),
+        });
+        if let Some(backup) = completed {
+            description["SnapshotCreateTime"] = seconds(self.created_unix_ms.max(backup.completed_unix_ms));
+            description["OriginalSnapshotCreateTime"] = seconds(backup.completed_unix_ms);
+        }
+        if let Some(source) = &self.source {
+            description["SourceDBSnapshotIdentifier"] = SNAPSHOT.arn(scope, source).to_string().into();
+        }
+        description
+    }
+}
+
+impl Context {
+    async fn backup(&self, call: &Call, id: &str) -> Result<Option<Versioned<BackupRecord>>, AwsError> {
+        self.store().find(call, backup_key(id)).await
+    }
+
+    /// Returns the backups of all accounts, by id.
+    pub async fn backups(&self, call: &Call) -> Result<BTreeMap<String, BackupRecord>, AwsError> {
+        Ok(self.store().all_with_names(call, BACKUPS).await?.into_iter().collect())
+    }
+
+    /// Returns a snapshot with its backup, or fails if it can't be restored.
+    pub async fn available_snapshot(
+        &self,
+        call: &Call,
+        name: &str,
+    ) -> Result<(SnapshotRecord, Versioned<BackupRecord>), AwsError> {
+        let snapshot = self.get::<SnapshotRecord>(call, name).await?.record;
+        match self.backup(call, &snapshot.backup).await? {
+            Some(backup) if backup.record.completed().is_some() => Ok((snapshot, backup)),
+            backup => {
+                let (name, status) = (snapshot.name, status(backup.as_ref().map(|stored| &stored.record)));
+                Err(invalid_snapshot_state(format!("Snapshot {name} is not in available state: it is {status}.")))
+            }
+        }
+    }
+
+    /// Returns the records of a manual snapshot, or fails if its name is taken.
+    #[boxed]
+    pub async fn plan_snapshot(
+        &self,
+        call: &Call,
+        name: &str,
+        instance: &InstanceRecord,
+        database: &DatabaseRecord,
+    ) -> Result<(SnapshotRecord, BackupRecord), AwsError> {
+        self.check_absent::<SnapshotRecord>(call, name).await?;
+        Ok(new_snapshot(&call.scope, canonical_name(name), self.clock.unix_ms(), instance, database))
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct CreateRequest {
+    #[serde(rename = "DBSnapshotIdentifier")]
+    name: String,
+    #[serde(rename = "DBInstanceIdentifier")]
+    instance: String,
+    #[serde(default)]
+    tags: Vec<Tag>,
+}
+
+pub struct CreateDBSnapshot;
+
+impl ResourceOperation for CreateDBSnapshot {
+    operation!(CreateDBSnapshot, CreateRequest, Access::Write, INSTANCE);
+    const OTHER_KINDS: &'static [ResourceKind] = &[SNAPSHOT];
+    const TAGS: RequestTags<CreateRequest> = RequestTags::Adds(|request| &request.tags);
+    const TAGGED_RESOURCE: usize = 1;
+
+    fn resources(request: &CreateRequest) -> Targets<'_> {
+        Ok(vec![(INSTANCE, &request.instance), (SNAPSHOT, &request.name)])
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
+        let name = validation::name("DBSnapshotIdentifier", &request.name)?;
+        let tags = API.new_tags(&request.tags)?;
+        let (_, database) = ctx.instance(call, &request.instance).await?.available()?;
+        let as_of = ctx.mark_snapshot_time(call, &database.record).await?;
+        let plan = || async {
+            let (instance, database) = ctx.instance(call, &request.instance).await?.available()?;
+            if instance.record.source.is_some() {
+                return Err(invalid_state("Snapshots of read replicas are not supported in this Region."));
+            }
+            let (mut snapshot, mut backup) = ctx.plan_snapshot(call, &name, &instance.record, &database.record).await?;
+            snapshot.tags.extend(tags.clone());
+            // The instance may have been replaced by one of the same name.
+            let is_same = |restore: &Restore| restore.log.as_ref().is_some_and(|log| log.database == backup.database);
+            backup.as_of = as_of.clone().filter(is_same);
+            let response = json!({"DBSnapshot": snapshot.describe(&call.scope, Some(&backup))});
+            let compares = vec![instance.unchanged(), Compare::Absent(SNAPSHOT.key(&call.scope, &name))];
+            Ok(Change { compares, ops: snapshot_ops(&call.scope, &snapshot, &backup)?, response })
+        };
+        let response = ctx.commit(call, plan).await?;
+        if as_of.is_none() {
+            ctx.wait_for_copy(call, &name).await;
+        }
+        Ok(response)
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct CopyRequest {
+    #[serde(rename = "SourceDBSnapshotIdentifier")]
+    source: String,
+    #[serde(rename = "TargetDBSnapshotIdentifier")]
+    target: String,
+    #[serde(default)]
+    copy_tags: bool,
+    #[serde(default)]
+    tags: Vec<Tag>,
+}
+
+pub struct CopyDBSnapshot;
+
+impl ResourceOperation for CopyDBSnapshot {
+    operation!(CopyDBSnapshot, CopyRequest, Access::Write, SNAPSHOT);
+    const TAGS: RequestTags<CopyRequest> = RequestTags::Adds(|request| &request.tags);
+    const TAGGED_RESOURCE: usize = 1;
+
+    fn resources(request: &CopyRequest) -> Targets<'_> {
+        Ok(vec![(SNAPSHOT, &request.source), (SNAPSHOT, &request.target)])
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: CopyRequest) -> Result<Value, AwsError> {
+        let name = validation::name("TargetDBSnapshotIdentifier", &request.target)?;
+        ctx.commit(call, || async {
+            let (source, mut backup) = ctx.available_snapshot(call, &request.source).await?;
+            ctx.check_absent::<SnapshotRecord>(call, &name).await?;
+            let key = SNAPSHOT.key(&call.scope, &name);
+            let mut copy = SnapshotRecord {
+                name: name.clone(),
+                created_unix_ms: ctx.clock.unix_ms(),
+                is_automated: false,
+                source: Some(source.name.clone()),
+                ..source
+            };
+            if !request.copy_tags {
+                copy.tags.clear();
+            }
+            API.add_tags(&mut copy.tags, &request.tags)?;
+            backup.record.owners.push(key.clone());
+            let response = json!({"DBSnapshot": copy.describe(&call.scope, Some(&backup.record))});
+            let compares = vec![backup.unchanged(), Compare::Absent(key.clone())];
+            Ok(Change { compares, ops: vec![put(key, &copy)?, backup.put()?], response })
+        })
+        .await
+    }
+}
+
+#[derive(Deserialize)]
+pub struct NameRequest {
+    #[serde(rename = "DBSnapshotIdentifier")]
+    name: String,
+}
+
+/// The backup is garbage collected once no snapshot refers to it.
+pub struct DeleteDBSnapshot;
+
+impl ResourceOperation for DeleteDBSnapshot {
+    operation!(DeleteDBSnapshot, NameRequest, Access::Write, SNAPSHOT);
+
+    fn name(request: &NameRequest) -> &str {
+        &request.name
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: NameRequest) -> Result<Value, AwsError> {
+        ctx.commit(call, || async {
+            let snapshot = ctx.get::<SnapshotRecord>(call, &request.name).await?;
+            if snapshot.record.is_automated {
+                return Err(invalid_snapshot_state("Only manual snapshots may be deleted."));
+            }
+            let backup = ctx.backup(call, &snapshot.record.backup).await?.map(|stored| stored.record);
+            if status(backup.as_ref()) == "creating" {
+                return Err(invalid_snapshot_state("The snapshot is being created."));
+            }
+            let mut response = json!({"DBSnapshot": snapshot.record.describe(&call.scope, backup.as_ref())});
+            response["DBSnapshot"]["Status"] = "deleted".into();
+            Ok(Change { compares: vec![snapshot.unchanged()], ops: vec![snapshot.delete()], response })
+        })
+        .await
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct DescribeRequest {
+    #[serde(rename = "DBSnapshotIdentifier")]
+    name: Option<String>,
+    #[serde(rename = "DBInstanceIdentifier")]
+    instance: Option<String>,
+    dbi_resource_id: Option<String>,
+    snapshot_type: Option<String>,
+    #[serde(default)]
+    filters: Vec<Filter>,
+    #[serde(flatten)]
+    page: PageRequest,
+}
+
+impl DescribeRequest {
+    fn matches(&self, snapshot: &SnapshotRecord) -> bool {
+        let passes = |filter: &Filter| match filter.name.as_str() {
+            "db-instance-id" => filter.has_name(&snapshot.instance),
+            "db-snapshot-id" => filter.has_name(&snapshot.name),
+            "dbi-resource-id" => filter.has(&snapshot.database_id),
+            "engine" => filter.has("postgres"),
+            "snapshot-type" => filter.has(snapshot.snapshot_type()),
+            _ => false,
+        };
+        self.filters.iter().all(passes)
+            && self.snapshot_type.as_deref().is_none_or(|requested| requested == snapshot.snapshot_type())
+            && self.instance.as_ref().is_none_or(|name| canonical_name(name) == snapshot.instance)
+            && self.dbi_resource_id.as_ref().is_none_or(|id| *id == snapshot.database_id)
+    }
+}
+
+pub struct DescribeDBSnapshots;
+
+impl ResourceOperation for DescribeDBSnapshots {
+    operation!(DescribeDBSnapshots, DescribeRequest, Access::List, SNAPSHOT);
+    const OTHER_KINDS: &'static [ResourceKind] = &[INSTANCE];
+
+    fn resources(request: &DescribeRequest) -> Targets<'_> {
+        let mut resources = vec![(SNAPSHOT, request.name.as_deref().unwrap_or("*"))];
+        resources.extend(request.instance.as_deref().map(|name| (INSTANCE, name)));
+        Ok(resources)
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: DescribeRequest) -> Result<Value, AwsError> {
+        let supported = ["db-instance-id", "db-snapshot-id", "dbi-resource-id", "engine", "snapshot-type"];
+        check_filters(&request.filters, &supported)?;
+        let started = Instant::now();
+        loop {
+            let matches = |snapshot: &SnapshotRecord| request.matches(snapshot);
+            let page = request.page.read(ctx, call, request.name.as_deref(), matches).await?;
+            let backups = ctx.backups(call).await?;
+            if !request.page.should_wait(started, &page, |snapshot| status(backups.get(&snapshot.backup)) == "creating")
+            {
+                let describe = |snapshot: SnapshotRecord| snapshot.describe(&call.scope, backups.get(&snapshot.backup));
+                return Ok(API.page_response("DBSnapshots", page, describe));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// Returns the accounts that a snapshot is shared with: none, since sharing isn't supported.
+pub struct DescribeDBSnapshotAttributes;
+
+impl ResourceOperation for DescribeDBSnapshotAttributes {
+    operation!(DescribeDBSnapshotAttributes, NameRequest, Access::List, SNAPSHOT);
+
+    fn name(request: &NameRequest) -> &str {
+        &request.name
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: NameRequest) -> Result<Value, AwsError> {
+        Ok(json!({"DBSnapshotAttributesResult": {
+            "DBSnapshotIdentifier": ctx.get::<SnapshotRecord>(call, &request.name).await?.record.name,
+            "DBSnapshotAttributes": [{"AttributeName": "restore", "AttributeValues": []}],
+        }}))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn automated_snapshots_are_named_after_instance_and_time() {
+        assert_eq!(automated_name("orders", 1_765_000_000_007), "rds:orders-2025-12-06-05-46");
+    }
+}
