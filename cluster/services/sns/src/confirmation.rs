@@ -1,14 +1,12 @@
-//! ConfirmSubscription, and the pages that subscribers open without a signature: to confirm, to end a subscription, and the certificate
-//! that messages are signed with.
+//! ConfirmSubscription, and the pages that subscribers fetch without a signature: to confirm, to unsubscribe, and the
+//! signing certificate.
 
-use crate::context::parts;
+use crate::context::{SnsArn, check_own_account};
 use crate::prelude::*;
-use crate::record::Place;
-use crate::signing::Signer;
 use breakwater_front::{Route, RouteBody};
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Entry, RangeRequest, Txn};
-use breakwater_types::{AccountId, Region, Scope};
+use breakwater_types::Region;
 use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::{Bytes, Incoming};
@@ -18,10 +16,10 @@ use std::pin::Pin;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Where the pages are at the region's front doors.
+/// The path of the pages at the front door.
 pub const PATH: &str = "/_sns/";
-const TOKEN_LIFE_MS: i64 = 2 * 86_400_000;
-const PATIENCE: Duration = Duration::from_secs(5);
+pub const TOKEN_LIFETIME_MS: i64 = 2 * 86_400_000;
+const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 const SUBSCRIPTIONS_MAX: usize = 1_000;
 
 #[derive(Deserialize)]
@@ -34,51 +32,48 @@ pub struct ConfirmRequest {
 
 pub struct ConfirmSubscription;
 
-/// The subscription that a token confirms.
+/// Finds the subscription that a token belongs to, and returns it confirmed.
 fn confirmed(all: Vec<Subscription>, token: &str, now_ms: i64) -> Result<Subscription, AwsError> {
     let is_token = token.len() == 128 && token.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let found = all.into_iter().find(|one| is_token && one.token == token).ok_or_else(|| invalid("Token"))?;
-    match now_ms - found.token_unix_ms > TOKEN_LIFE_MS {
+    let subscription =
+        all.into_iter().find(|candidate| is_token && candidate.token == token).ok_or_else(|| invalid("Token"))?;
+    match now_ms - subscription.token_unix_ms > TOKEN_LIFETIME_MS {
         true => Err(invalid("Token")),
-        false => Ok(Subscription { is_confirmed: true, ..found }),
+        false => Ok(Subscription { is_confirmed: true, ..subscription }),
     }
 }
 
-impl OnTopic for ConfirmSubscription {
-    on_topic!(ConfirmSubscription, ConfirmRequest, Access::Write);
+impl ResourceOperation for ConfirmSubscription {
+    operation!(ConfirmSubscription, ConfirmRequest, Access::Write, TOPIC);
 
-    fn arn(_call: &Call, request: &ConfirmRequest) -> String {
-        request.topic_arn.clone()
+    fn name(request: &ConfirmRequest) -> &str {
+        &request.topic_arn
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ConfirmRequest) -> Result<Value, AwsError> {
-        let place = Place(&call.scope);
+        let namespace = Namespace(&call.scope);
         ctx.commit(call, || async {
-            let topic = ctx.topic(call, &request.topic_arn).await?;
-            let all = ctx.subscriptions(call, &topic.record.name).await?;
-            let mut found = confirmed(all, &request.token, ctx.clock.unix_ms())?;
-            found.ends_signed |= request.authenticate_on_unsubscribe.as_deref() == Some("true");
-            let arn = place.subscription_arn(&found.topic, &found.id);
-            let ops = vec![put(place.subscription(&found.topic, &found.id), &found)?];
+            let (scope, topic) = ctx.topic(call, &request.topic_arn).await?;
+            check_own_account(call, &scope)?;
+            let all = ctx.subscriptions(call, &scope, &topic.record.name).await?;
+            let mut subscription = confirmed(all, &request.token, ctx.clock.unix_ms())?;
+            subscription.is_authenticated |=
+                request.authenticate_on_unsubscribe.as_ref().is_some_and(|value| value.eq_ignore_ascii_case("true"));
+            let arn = namespace.subscription_arn(&subscription.topic, &subscription.id);
+            let ops = vec![put(namespace.subscription(&subscription.topic, &subscription.id), &subscription)?];
             Ok(Change { compares: vec![topic.unchanged()], ops, response: json!({"SubscriptionArn": arn}) })
         })
         .await
     }
 }
 
+#[derive(Clone)]
 pub struct Pages {
     pub ctx: Arc<Context>,
     pub region: Region,
-    pub signer: tokio::sync::watch::Receiver<Option<Arc<Signer>>>,
 }
 
-/// Of an unsigned request: the account is that of the ARN in it.
-fn scope_of(region: &Region, arn: &str) -> Option<Scope> {
-    let account: AccountId = arn.split(':').nth(4)?.parse().ok()?;
-    Some(Scope::new(account, region.clone()))
-}
-
-fn answered(action: &str, result: Option<(&str, &str)>) -> String {
+fn xml_response(action: &str, result: Option<(&str, &str)>) -> String {
     let result = result.map(|(name, value)| format!("<{action}Result><{name}>{value}</{name}></{action}Result>"));
     format!(
         "<{action}Response xmlns=\"http://sns.amazonaws.com/doc/2010-03-31/\">{}</{action}Response>",
@@ -89,53 +84,60 @@ fn answered(action: &str, result: Option<(&str, &str)>) -> String {
 impl Pages {
     async fn entries(&self, prefix: &[u8]) -> Result<Vec<Entry>, AwsError> {
         let range = RangeRequest::prefix(prefix, SUBSCRIPTIONS_MAX);
-        let page = self.ctx.meta.range(range, Instant::now() + PATIENCE).await;
+        let page = self.ctx.meta.range(range, Instant::now() + STORE_TIMEOUT).await;
         page.map(|page| page.entries).map_err(AwsError::unavailable)
     }
 
     async fn write(&self, entry: &Entry, op: Op) -> Result<(), AwsError> {
         let compares = vec![Compare::ModRevision(entry.key.to_vec(), entry.mod_revision)];
         let txn = Txn { compares, success: vec![op], failure: vec![] };
-        let done = self.ctx.meta.txn(txn, Instant::now() + PATIENCE).await.map_err(AwsError::unavailable)?;
-        if done.succeeded { Ok(()) } else { Err(AwsError::unavailable("somebody else changes it")) }
+        let outcome = self.ctx.meta.txn(txn, Instant::now() + STORE_TIMEOUT).await.map_err(AwsError::unavailable)?;
+        if outcome.succeeded {
+            Ok(())
+        } else {
+            Err(AwsError::unavailable("the subscription was modified concurrently"))
+        }
     }
 
     async fn confirm(&self, topic_arn: &str, token: &str) -> Result<String, AwsError> {
-        let scope = scope_of(&self.region, topic_arn).ok_or_else(|| invalid("Topic"))?;
-        let (topic, _) = parts(&scope, "Topic", topic_arn).map_err(|_| invalid("Topic"))?;
-        let entries = self.entries(&Place(&scope).subscriptions(topic)).await?;
+        let SnsArn { scope, topic, .. } =
+            SnsArn::parse(&self.region, "Topic", topic_arn).map_err(|_| invalid("Topic"))?;
+        let entries = self.entries(&Namespace(&scope).subscriptions(topic)).await?;
         let all = entries.iter().filter_map(|entry| from_stored(&entry.value).ok()).collect();
-        let found = confirmed(all, token, self.ctx.clock.unix_ms())?;
-        let at = Place(&scope).subscription(&found.topic, &found.id);
-        let entry = entries.iter().find(|entry| entry.key == at).ok_or_else(|| invalid("Token"))?;
-        self.write(entry, Op::put(at, to_stored(&found).map_err(AwsError::internal)?)).await?;
-        let arn = Place(&scope).subscription_arn(&found.topic, &found.id);
-        Ok(answered("ConfirmSubscription", Some(("SubscriptionArn", &arn))))
+        let subscription = confirmed(all, token, self.ctx.clock.unix_ms())?;
+        let key = Namespace(&scope).subscription(&subscription.topic, &subscription.id);
+        let entry = entries.iter().find(|entry| entry.key == key).ok_or_else(|| invalid("Token"))?;
+        self.write(entry, Op::put(key, to_stored(&subscription).map_err(AwsError::internal)?)).await?;
+        let arn = Namespace(&scope).subscription_arn(&subscription.topic, &subscription.id);
+        Ok(xml_response("ConfirmSubscription", Some(("SubscriptionArn", &arn))))
     }
 
     async fn unsubscribe(&self, arn: &str) -> Result<String, AwsError> {
-        let scope = scope_of(&self.region, arn).ok_or_else(|| invalid("SubscriptionArn"))?;
-        let (topic, id) = parts(&scope, "SubscriptionArn", arn)?;
-        let at = Place(&scope).subscription(topic, id.ok_or_else(|| invalid("SubscriptionId"))?);
-        let Some(entry) = self.entries(&at).await?.into_iter().find(|entry| entry.key == at) else {
-            return Ok(answered("Unsubscribe", None));
+        let key = SnsArn::parse(&self.region, "SubscriptionArn", arn)?.subscription_key()?;
+        let Some(entry) = self.entries(&key).await?.into_iter().find(|entry| entry.key == key) else {
+            return Ok(xml_response("Unsubscribe", None));
         };
-        let found: Subscription = from_stored(&entry.value).map_err(AwsError::internal)?;
-        if found.ends_signed {
-            return Err(AwsError::new("AuthorizationError", 403, "Ending this subscription needs a signed request."));
+        let subscription: Subscription = from_stored(&entry.value).map_err(AwsError::internal)?;
+        if subscription.requires_signature() {
+            return Err(AwsError::new(
+                "AuthorizationError",
+                403,
+                "This subscription can only be deleted by a signed request.",
+            ));
         }
-        self.write(&entry, Op::Delete { key: at }).await?;
-        Ok(answered("Unsubscribe", None))
+        self.write(&entry, Op::Delete { key }).await?;
+        Ok(xml_response("Unsubscribe", None))
     }
 
-    async fn answer(&self, path: &str, query: &str) -> Result<(&'static str, String), AwsError> {
+    async fn respond(&self, path: &str, query: &str) -> Result<(&'static str, String), AwsError> {
         if path.ends_with(".pem") {
-            let signer = self.signer.borrow().clone().ok_or_else(|| AwsError::unavailable("no key yet"))?;
+            let signer =
+                self.ctx.signer.get().ok_or_else(|| AwsError::unavailable("the signing key is not loaded yet"))?;
             return Ok(("application/x-pem-file", signer.certificate_pem.clone()));
         }
         let value = |name: &str| {
             let pair = query.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
-            decoded(pair.unwrap_or_default())
+            percent_decode(pair.unwrap_or_default())
         };
         let text = match value("Action").as_str() {
             "ConfirmSubscription" => self.confirm(&value("TopicArn"), &value("Token")).await?,
@@ -146,23 +148,23 @@ impl Pages {
     }
 }
 
-/// `%3A` is a colon.
-fn decoded(text: &str) -> String {
+/// Invalid escapes are left as they are.
+fn percent_decode(text: &str) -> String {
     let mut bytes = text.bytes();
-    let mut decoded = Vec::new();
+    let mut output = Vec::new();
     while let Some(byte) = bytes.next() {
-        let escaped = (byte == b'%').then(|| bytes.clone().take(2).collect::<Vec<u8>>());
-        let escaped = escaped.filter(|digits| digits.len() == 2 && digits.iter().all(u8::is_ascii_hexdigit));
-        let value = escaped.and_then(|digits| u8::from_str_radix(std::str::from_utf8(&digits).ok()?, 16).ok());
+        let digits = (byte == b'%').then(|| bytes.clone().take(2).collect::<Vec<u8>>());
+        let digits = digits.filter(|digits| digits.len() == 2 && digits.iter().all(u8::is_ascii_hexdigit));
+        let value = digits.and_then(|digits| u8::from_str_radix(std::str::from_utf8(&digits).ok()?, 16).ok());
         if value.is_some() {
             bytes.nth(1);
         }
-        decoded.push(value.unwrap_or(byte));
+        output.push(value.unwrap_or(byte));
     }
-    String::from_utf8_lossy(&decoded).into_owned()
+    String::from_utf8_lossy(&output).into_owned()
 }
 
-fn escaped(text: &str) -> String {
+fn escape_xml(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
@@ -172,17 +174,17 @@ impl Route for Pages {
         request: Request<Incoming>,
         _source: SocketAddr,
     ) -> Pin<Box<dyn Future<Output = Response<RouteBody>> + Send>> {
-        let pages = Pages { ctx: self.ctx.clone(), region: self.region.clone(), signer: self.signer.clone() };
+        let pages = self.clone();
         Box::pin(async move {
             let response = match *request.method() {
-                Method::GET => pages.answer(request.uri().path(), request.uri().query().unwrap_or_default()).await,
-                _ => Err(AwsError::new("InvalidAction", 405, "Only GET.")),
+                Method::GET => pages.respond(request.uri().path(), request.uri().query().unwrap_or_default()).await,
+                _ => Err(AwsError::new("InvalidAction", 405, "Only GET is supported.")),
             };
             let (status, kind, text) = match response {
                 Ok((kind, text)) => (StatusCode::OK, kind, text),
                 Err(e) => {
                     let status = StatusCode::from_u16(e.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-                    let (code, message) = (escaped(&e.code), escaped(&e.message));
+                    let (code, message) = (escape_xml(&e.code), escape_xml(&e.message));
                     let text = format!(
                         "<ErrorResponse><Error><Code>{code}</Code><Message>{message}</Message></Error></ErrorResponse>"
                     );
@@ -203,13 +205,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_of_addresses_are_decoded() {
-        assert_eq!((decoded("a%3Ab%2").as_str(), decoded("%zz").as_str(), decoded("").as_str()), ("a:b%2", "%zz", ""));
+    fn query_values_are_decoded() {
+        assert_eq!(
+            (percent_decode("a%3Ab%2").as_str(), percent_decode("%zz").as_str(), percent_decode("").as_str()),
+            ("a:b%2", "%zz", "")
+        );
     }
 
     #[test]
-    fn only_a_whole_and_fresh_token_confirms() {
-        let one = Subscription {
+    fn only_a_complete_and_unexpired_token_confirms() {
+        let candidate = Subscription {
             id: "i".to_owned(),
             topic: "t".to_owned(),
             protocol: "http".to_owned(),
@@ -217,12 +222,14 @@ mod tests {
             principal: String::new(),
             attributes: BTreeMap::new(),
             is_confirmed: false,
-            ends_signed: false,
+            is_authenticated: false,
             token: "a".repeat(128),
             token_unix_ms: 0,
         };
-        let confirm = |token: &str, at| confirmed(vec![one.clone()], token, at).is_ok_and(|one| one.is_confirmed);
-        assert!(confirm(&one.token, TOKEN_LIFE_MS));
-        assert!(!confirm(&one.token, TOKEN_LIFE_MS + 1) && !confirm("", 0) && !confirm(&"b".repeat(128), 0));
+        let confirm = |token: &str, now_ms| {
+            confirmed(vec![candidate.clone()], token, now_ms).is_ok_and(|candidate| candidate.is_confirmed)
+        };
+        assert!(confirm(&candidate.token, TOKEN_LIFETIME_MS));
+        assert!(!confirm(&candidate.token, TOKEN_LIFETIME_MS + 1) && !confirm("", 0) && !confirm(&"b".repeat(128), 0));
     }
 }

@@ -1,30 +1,41 @@
-//! What the operations share, and SNS's errors.
+//! The state and the errors that the operations share.
 
-use crate::limits::KeyedLimit;
-use crate::load::Load;
+use crate::backlog::Backlog;
+use crate::keyed_limit::KeyedLimit;
 use crate::mail::Mailer;
 use crate::prelude::*;
 use crate::queues::Queues;
+use crate::signing::Signer;
+use breakwater_aws::Arn;
 use breakwater_meta::{MetaClient, Mirror};
-use breakwater_resources::Store;
+use breakwater_resources::{Api, Location, ResourceKind};
 use breakwater_types::formats::{Formats, METRICS};
-use breakwater_types::{AccountId, Scope, SharedClock};
-use std::future::Future;
+use breakwater_types::{AccountId, Region, SharedClock};
+use futures::future::BoxFuture;
+use std::sync::OnceLock;
+
+pub const API: Api = Api {
+    invalid: |message| AwsError::client("InvalidParameterValue", message),
+    conflict: || AwsError::new("InternalError", 500, "The topic was modified concurrently. Retry the request."),
+    ..Api::new("sns")
+};
 
 pub struct Context {
     pub meta: MetaClient,
     pub clock: SharedClock,
-    /// Of what is under way: `sns/`.
-    pub under_way: Arc<Mirror>,
-    /// Where clients reach the region, as `http://127.0.0.1:4566`.
+    /// A mirror of `sns/`: messages, their deliveries, and deduplication records.
+    pub pending: Arc<Mirror>,
+    /// The region's address for clients, as `http://127.0.0.1:4566`.
     pub url: String,
-    /// None where the region has no mail server.
+    /// None if no mail server is configured.
     pub mailer: Option<Mailer>,
     pub queues: Queues,
     pub formats: Arc<Formats>,
-    /// One publisher of a FIFO topic at a time on this node: their transactions would conflict.
+    /// Admits one publisher for each FIFO topic at a time on this node, because their transactions would conflict.
     pub fifo_publishers: KeyedLimit,
-    pub load: Load,
+    pub backlog: Backlog,
+    /// It is set shortly after the node has started.
+    pub signer: OnceLock<Signer>,
 }
 
 pub fn invalid(what: impl std::fmt::Display) -> AwsError {
@@ -39,67 +50,103 @@ pub fn no_subscription() -> AwsError {
     AwsError::new("NotFound", 404, "Subscription does not exist")
 }
 
-fn conflict() -> AwsError {
-    AwsError::new("InternalError", 500, "Others change the same topic all the time. Please retry.")
+/// The ARN of a topic or of a subscription, in any account of the Region.
+#[derive(Debug)]
+pub struct SnsArn<'a> {
+    pub scope: Scope,
+    pub topic: &'a str,
+    pub subscription: Option<&'a str>,
 }
 
-/// The parts of an ARN after the account: a topic, and a subscription's id.
-pub fn parts<'a>(scope: &Scope, parameter: &str, arn: &'a str) -> Result<(&'a str, Option<&'a str>), AwsError> {
-    let all: Vec<&str> = arn.split(':').collect();
-    if all.len() < 6 {
-        return Err(invalid(format!("{parameter} Reason: An ARN must have at least 6 elements, not {}", all.len())));
-    }
-    if all[..3] != ["arn", "aws", "sns"] || all[3] != scope.region.as_str() || all.len() > 7 {
-        return Err(invalid(parameter));
-    }
-    match all[4] == scope.account.as_str() {
-        true => Ok((all[5], all.get(6).copied())),
-        false => {
-            Err(AwsError::new("AuthorizationError", 403, format!("The topics of account {} are its own.", all[4])))
+impl<'a> SnsArn<'a> {
+    /// `parameter` is the request member that errors name.
+    pub fn parse(region: &Region, parameter: &str, arn: &'a str) -> Result<SnsArn<'a>, AwsError> {
+        let parts: Vec<&str> = arn.split(':').collect();
+        check_length(parameter, parts.len())?;
+        if parts[..3] != ["arn", "aws", "sns"] || parts[3] != region.as_str() || parts.len() > 7 {
+            return Err(invalid(parameter));
         }
+        let scope = Scope::new(parts[4].parse().map_err(|_| invalid(parameter))?, region.clone());
+        Ok(SnsArn { scope, topic: parts[5], subscription: parts.get(6).copied() })
+    }
+
+    pub fn subscription_key(&self) -> Result<Vec<u8>, AwsError> {
+        let id = self.subscription.ok_or_else(|| invalid("SubscriptionId"))?;
+        Ok(Namespace(&self.scope).subscription(self.topic, id))
+    }
+}
+
+fn check_length(parameter: &str, parts: usize) -> Result<(), AwsError> {
+    match parts < 6 {
+        true => Err(invalid(format!("{parameter} Reason: An ARN must have at least 6 elements, not {parts}"))),
+        false => Ok(()),
+    }
+}
+
+/// A subscription always belongs to the account of its topic.
+pub fn check_own_account(call: &Call, scope: &Scope) -> Result<(), AwsError> {
+    let message = "Subscriptions to the topics of another account are not supported in this Region.";
+    if scope.account == call.scope.account { Ok(()) } else { Err(AwsError::new("AuthorizationError", 403, message)) }
+}
+
+impl ServiceContext for Context {
+    const API: &'static Api = &API;
+    const TAGGED_KINDS: &'static [ResourceKind] = &[TOPIC];
+
+    fn meta(&self) -> &MetaClient {
+        &self.meta
+    }
+
+    fn kind_of(arn: &str) -> Result<ResourceKind, AwsError> {
+        check_length("TopicArn", arn.split(':').count()).map(|()| TOPIC)
+    }
+
+    /// Policies name the topic of a subscription. Text that isn't a valid ARN is a topic's name, as in CreateTopic; the
+    /// other handlers reject it.
+    fn locate<'c>(
+        &'c self,
+        call: &'c Call,
+        _: ResourceKind,
+        name: &'c str,
+    ) -> BoxFuture<'c, Result<Location, AwsError>> {
+        let arn = SnsArn::parse(&call.scope.region, "TopicArn", name);
+        let (scope, topic) = arn.as_ref().map_or((&*call.scope, name), |arn| (&arn.scope, arn.topic));
+        let location =
+            Location { key: Namespace(scope).topic(topic), arn: Arn::raw(Namespace(scope).topic_arn(topic)) };
+        Box::pin(std::future::ready(Ok(location)))
     }
 }
 
 impl Context {
-    pub fn store(&self) -> Store<'_> {
-        Store { meta: &self.meta, conflict }
-    }
-
-    pub async fn commit<'p, F>(&self, call: &Call, plan: impl FnMut() -> F + Send) -> Result<Value, AwsError>
-    where
-        F: Future<Output = Result<Change<Value>, AwsError>> + Send + 'p,
-    {
-        self.store().commit(call, plan).await.map(|(response, _)| response)
-    }
-
-    pub async fn topic(&self, call: &Call, arn: &str) -> Result<Versioned<Topic>, AwsError> {
-        let (name, _) = parts(&call.scope, "TopicArn", arn)?;
-        self.store().find(call, Place(&call.scope).topic(name)).await?.ok_or_else(no_topic)
+    /// Returns a topic with its owner's scope. If that is another account, the topic's policy has allowed the call.
+    pub async fn topic(&self, call: &Call, arn: &str) -> Result<(Scope, Versioned<Topic>), AwsError> {
+        let scope = SnsArn::parse(&call.scope.region, "TopicArn", arn)?.scope;
+        Ok((scope, self.get(call, arn).await?))
     }
 
     pub async fn subscription(&self, call: &Call, arn: &str) -> Result<Versioned<Subscription>, AwsError> {
-        let (topic, id) = parts(&call.scope, "SubscriptionArn", arn)?;
-        let id = id.ok_or_else(|| invalid("SubscriptionId"))?;
-        self.store().find(call, Place(&call.scope).subscription(topic, id)).await?.ok_or_else(no_subscription)
+        let arn = SnsArn::parse(&call.scope.region, "SubscriptionArn", arn)?;
+        check_own_account(call, &arn.scope)?;
+        self.store().find(call, arn.subscription_key()?).await?.ok_or_else(no_subscription)
     }
 
-    pub async fn subscriptions(&self, call: &Call, topic: &str) -> Result<Vec<Subscription>, AwsError> {
-        self.store().all(call, &Place(&call.scope).subscriptions(topic)).await
+    pub async fn subscriptions(&self, call: &Call, scope: &Scope, topic: &str) -> Result<Vec<Subscription>, AwsError> {
+        self.store().all(call, &Namespace(scope).subscriptions(topic)).await
     }
 
-    /// Refuses queues during an upgrade: nodes of an older build would give up their messages.
-    pub fn needs_queues(&self) -> Result<(), AwsError> {
+    /// Rejects queues and FIFO topics during an upgrade, because nodes of an older release would drop their messages.
+    pub fn check_format(&self) -> Result<(), AwsError> {
         match self.formats.active() >= METRICS {
             true => Ok(()),
             false => Err(AwsError::unavailable("the region still has nodes of an older build")),
         }
     }
 
-    /// Whether more can be taken: what subscribers don't take must not fill the control store.
-    pub fn has_room(&self, account: &AccountId) -> Result<(), AwsError> {
-        match self.load.has_room(&self.under_way, account) {
+    /// Throttles publishers, so that unresponsive subscribers can't fill the control store.
+    pub fn check_backlog(&self, account: &AccountId) -> Result<(), AwsError> {
+        match self.backlog.has_capacity(&self.pending, account) {
             true => Ok(()),
-            false => Err(AwsError::new("Throttled", 429, "Too many messages wait for their subscribers.")),
+            false => Err(AwsError::new("Throttled", 429, "Too many deliveries are pending.")),
         }
     }
 }
@@ -110,14 +157,15 @@ mod tests {
 
     #[test]
     fn arns_are_checked_as_aws_does() {
-        let scope = Scope::new("111122223333".parse().unwrap(), "us-east-1".parse().unwrap());
-        let message = |arn: &str| parts(&scope, "TopicArn", arn).err().map(|e| e.message.into_owned());
-        assert_eq!(parts(&scope, "TopicArn", "arn:aws:sns:us-east-1:111122223333:a:b").unwrap(), ("a", Some("b")));
+        let region: Region = "us-east-1".parse().unwrap();
+        let message = |arn: &str| SnsArn::parse(&region, "TopicArn", arn).err().map(|e| e.message.into_owned());
+        let arn = SnsArn::parse(&region, "TopicArn", "arn:aws:sns:us-east-1:111122223333:a:b").unwrap();
+        assert_eq!((arn.scope.account.as_str(), arn.topic, arn.subscription), ("111122223333", "a", Some("b")));
         assert_eq!(
             message("arn:aws").as_deref(),
             Some("Invalid parameter: TopicArn Reason: An ARN must have at least 6 elements, not 2")
         );
         assert_eq!(message("arn:aws:sns:eu-west-1:111122223333:a").as_deref(), Some("Invalid parameter: TopicArn"));
-        assert!(message("arn:aws:sns:us-east-1:999999999999:a").is_some());
+        assert!(message("arn:aws:sns:us-east-1:9/9:a").is_some());
     }
 }

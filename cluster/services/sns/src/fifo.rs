@@ -1,28 +1,28 @@
-//! FIFO topics: messages of a group reach each subscriber in their order, and one that is published twice within five minutes comes once.
+//! FIFO topics. The messages of a group reach each subscriber in order, and a duplicate within five minutes is dropped.
 
 use crate::prelude::*;
-use crate::record::{Order, deduplication};
+use crate::record::{Message, Order, deduplication};
 use aws_lc_rs::digest;
 use breakwater_resources::Store;
 
 pub const SUFFIX: &str = ".fifo";
-/// How long a message is remembered.
+/// The deduplication interval.
 pub const DEDUPLICATION_MS: i64 = 300_000;
 const ID_CHARS_MAX: usize = 128;
 /// Sequence numbers have twenty digits.
-const FIRST: u128 = 10_000_000_000_000_000_000;
+const SEQUENCE_BASE: u128 = 10_000_000_000_000_000_000;
 
 pub fn is_fifo(topic: &str) -> bool {
     topic.ends_with(SUFFIX)
 }
 
-pub fn shown(sequence: u64) -> String {
-    (FIRST + u128::from(sequence)).to_string()
+pub fn sequence_number(sequence: u64) -> String {
+    (SEQUENCE_BASE + u128::from(sequence)).to_string()
 }
 
-/// A message that was published not long ago.
+/// The deduplication record of a message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Known {
+pub struct RecentMessage {
     pub id: String,
     pub sequence: u64,
     pub unix_ms: i64,
@@ -36,7 +36,7 @@ fn sha256(text: &str) -> String {
     hex::encode(digest::digest(&digest::SHA256, text.as_bytes()))
 }
 
-/// The group and the deduplication id that a message has in its topic; none in a standard one.
+/// Returns the group id and the deduplication id of a message, or None in a standard topic.
 pub fn ids(
     topic: &Topic,
     group: Option<&str>,
@@ -73,10 +73,10 @@ pub fn ids(
     Ok(Some((group.to_owned(), id)))
 }
 
-/// The outcome for a message that is published: a duplicate of an earlier one, or new, with its place in the topic and what the transaction
-/// has to compare and write.
+/// Whether a published message is a duplicate. A new one comes with its position, and with the comparisons and writes
+/// of its transaction.
 pub enum Next {
-    Duplicate(Known),
+    Duplicate(RecentMessage),
     New(Order, Vec<Compare>, Vec<Op>),
 }
 
@@ -85,28 +85,28 @@ pub async fn next(
     call: &Call,
     topic: &Topic,
     (group, id): &(String, String),
-    message: &str,
-    unix_ms: i64,
+    message: &Message,
 ) -> Result<Next, AwsError> {
+    let Message { scope, unix_ms, .. } = message;
     let by_group = topic.attributes.get("FifoThroughputScope").is_some_and(|scope| scope == "MessageGroup");
     // Neither can contain a space.
     let unique = if by_group { format!("{group} {id}") } else { id.clone() };
-    let at = [deduplication(&call.scope, &topic.name), sha256(&unique).into_bytes()].concat();
-    let known = store.find::<Known>(call, at.clone()).await?;
-    if let Some(known) = known.as_ref().filter(|known| unix_ms - known.record.unix_ms < DEDUPLICATION_MS) {
-        return Ok(Next::Duplicate(known.record.clone()));
+    let recent_key = [deduplication(scope, &topic.name), sha256(&unique).into_bytes()].concat();
+    let recent = store.find::<RecentMessage>(call, recent_key.clone()).await?;
+    if let Some(recent) = recent.as_ref().filter(|recent| unix_ms - recent.record.unix_ms < DEDUPLICATION_MS) {
+        return Ok(Next::Duplicate(recent.record.clone()));
     }
-    let counter_at = Place(&call.scope).sequence(&topic.name);
-    let counter = store.find::<u64>(call, counter_at.clone()).await?;
+    let counter_key = Namespace(scope).sequence(&topic.name);
+    let counter = store.find::<u64>(call, counter_key.clone()).await?;
     let sequence = counter.as_ref().map_or(0, |counter| counter.record) + 1;
     let unchanged = |found: Option<Compare>, key: &[u8]| found.unwrap_or_else(|| Compare::Absent(key.to_vec()));
     let compares = vec![
-        unchanged(known.map(|one| one.unchanged()), &at),
-        unchanged(counter.map(|one| one.unchanged()), &counter_at),
+        unchanged(recent.map(|stored| stored.unchanged()), &recent_key),
+        unchanged(counter.map(|stored| stored.unchanged()), &counter_key),
     ];
-    let known = Known { id: message.to_owned(), sequence, unix_ms };
+    let recent = RecentMessage { id: message.id.clone(), sequence, unix_ms: *unix_ms };
     let order = Order { group: group.clone(), deduplication: id.clone(), sequence };
-    Ok(Next::New(order, compares, vec![put(at, &known)?, put(counter_at, &sequence)?]))
+    Ok(Next::New(order, compares, vec![put(recent_key, &recent)?, put(counter_key, &sequence)?]))
 }
 
 #[cfg(test)]
@@ -114,26 +114,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_have_ids_where_their_topic_is_fifo() {
+    fn only_messages_of_fifo_topics_have_ids() {
         let topic = |name: &str, by_content: bool| Topic {
             name: name.to_owned(),
             attributes: BTreeMap::from([("ContentBasedDeduplication".to_owned(), by_content.to_string())]),
             tags: BTreeMap::new(),
             created_unix_ms: 0,
+            principal_ids: Default::default(),
         };
-        let of = |name, by_content, group, id| {
+        let ids_of = |name, by_content, group, id| {
             ids(&topic(name, by_content), group, id, "hi").map_err(|e| e.message.into_owned())
         };
-        assert_eq!(of("a", false, Some("g"), None), Ok(None));
-        assert!(of("a", false, None, Some("i")).is_err());
-        assert_eq!(of("a.fifo", false, Some("g"), Some("i")), Ok(Some(("g".to_owned(), "i".to_owned()))));
-        let by_content = of("a.fifo", true, Some("g"), None).unwrap().unwrap();
+        assert_eq!(ids_of("a", false, Some("g"), None), Ok(None));
+        assert!(ids_of("a", false, None, Some("i")).is_err());
+        assert_eq!(ids_of("a.fifo", false, Some("g"), Some("i")), Ok(Some(("g".to_owned(), "i".to_owned()))));
+        let by_content = ids_of("a.fifo", true, Some("g"), None).unwrap().unwrap();
         assert_eq!(by_content.1, "8f434346648f6b96df89dda901c5176b10a6d83961dd3c1ac88b59b2dc327aa4");
         for (by_content, group, id) in
             [(true, None, None), (false, Some("g"), None), (true, Some(""), None), (true, Some("a b"), None)]
         {
-            assert!(of("a.fifo", by_content, group, id).is_err());
+            assert!(ids_of("a.fifo", by_content, group, id).is_err());
         }
-        assert_eq!(shown(1), "10000000000000000001");
+        assert_eq!(sequence_number(1), "10000000000000000001");
     }
 }

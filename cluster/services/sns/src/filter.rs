@@ -1,4 +1,4 @@
-//! Filter policies: which messages a subscription gets. A decision about JSON, without anything around it.
+//! Filter policies, which select the messages that a subscription receives. This module does no I/O.
 
 use serde_json::{Map, Number, Value};
 use std::collections::{BTreeMap, HashSet};
@@ -7,19 +7,20 @@ use std::net::IpAddr;
 const KEYS_MAX: usize = 5;
 const COMBINATIONS_MAX: usize = 150;
 const WILDCARDS_MAX: usize = 3;
-/// Of matching one message against all filter policies of its topic. A step is one short value tested against one rule.
+/// The budget for matching one message against all filter policies of its topic. A step is one short value tested
+/// against one rule.
 const STEPS_MAX: usize = 50_000_000;
 const BYTES_PER_STEP: usize = 16;
 const OR: &str = "$or";
 const TOO_COMPLEX: &str = "Filter policy is too complex";
 
-/// All keys must match, and of each key one value.
+/// All keys must match, each with at least one of its rules.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Filter(Vec<Clause>);
 
 #[derive(Clone, Debug, PartialEq)]
 enum Clause {
-    /// The path of a key, and what its value may be.
+    /// The path of a key, and the rules for its value.
     Key(Vec<String>, Vec<Rule>),
     Any(Vec<Filter>),
 }
@@ -54,7 +55,7 @@ struct ValueSet {
     others: HashSet<Value>,
 }
 
-/// The same for all spellings of a number, such as `100` and `1e2`, or `0` and `-0`.
+/// Returns the same bits for all spellings of a number, such as `100` and `1e2`, or `0` and `-0`.
 fn number_bits(value: &Value) -> Option<u64> {
     value.as_f64().map(|number| (number + 0.0).to_bits())
 }
@@ -96,13 +97,13 @@ impl Budget {
     }
 }
 
-type Read<T> = Result<T, String>;
+type Parsed<T> = Result<T, String>;
 
-fn text(operator: &str, value: &Value) -> Read<String> {
+fn text(operator: &str, value: &Value) -> Parsed<String> {
     value.as_str().map(str::to_owned).ok_or_else(|| format!("{operator} match pattern must be a string"))
 }
 
-fn numeric(value: &Value) -> Read<Vec<(Comparison, f64)>> {
+fn numeric(value: &Value) -> Parsed<Vec<(Comparison, f64)>> {
     let parts = value.as_array().filter(|parts| !parts.is_empty() && parts.len() % 2 == 0 && parts.len() <= 4);
     let parts = parts.ok_or("Value of numeric must be an array of one or two comparisons")?;
     let pair = |pair: &[Value]| {
@@ -120,7 +121,7 @@ fn numeric(value: &Value) -> Read<Vec<(Comparison, f64)>> {
     parts.chunks(2).map(pair).collect()
 }
 
-fn cidr(value: &Value) -> Read<Rule> {
+fn cidr(value: &Value) -> Parsed<Rule> {
     let (address, bits) = text("prefix", value)?
         .split_once('/')
         .map(|(a, b)| (a.to_owned(), b.to_owned()))
@@ -133,7 +134,7 @@ fn cidr(value: &Value) -> Read<Rule> {
     }
 }
 
-fn operator(name: &str, value: &Value) -> Read<Rule> {
+fn operator(name: &str, value: &Value) -> Parsed<Rule> {
     Ok(match name {
         "prefix" => Rule::Prefix(text(name, value)?),
         "suffix" => Rule::Suffix(text(name, value)?),
@@ -165,7 +166,7 @@ fn operator(name: &str, value: &Value) -> Read<Rule> {
     })
 }
 
-fn rule(value: &Value) -> Read<Rule> {
+fn rule(value: &Value) -> Parsed<Rule> {
     match value {
         Value::Object(object) => match object.iter().next() {
             Some((name, value)) if object.len() == 1 => operator(name, value),
@@ -176,24 +177,24 @@ fn rule(value: &Value) -> Read<Rule> {
     }
 }
 
-/// Checks the limits while it reads, so that nothing is built for a policy that exceeds them.
-struct Reader<'p> {
-    nests: bool,
+/// Checks the limits while it parses, so that nothing is built for a policy that exceeds them.
+struct Parser<'p> {
+    is_nested: bool,
     /// The levels above the object that is being read.
     path: Vec<&'p str>,
     keys: usize,
 }
 
-impl<'p> Reader<'p> {
+impl<'p> Parser<'p> {
     /// Recurses as deep as the JSON, which its parser limits to 128 levels.
-    fn clauses(&mut self, object: &'p Map<String, Value>) -> Read<Vec<Clause>> {
+    fn clauses(&mut self, object: &'p Map<String, Value>) -> Parsed<Vec<Clause>> {
         let (mut all, depth) = (Vec::new(), self.path.len());
         for (key, value) in object {
             match value {
                 Value::Array(values) if key == OR && values.len() > 1 && values.iter().all(Value::is_object) => {
                     let branches = values.iter().filter_map(Value::as_object);
                     all.push(Clause::Any(
-                        branches.map(|branch| self.clauses(branch).map(Filter)).collect::<Read<_>>()?,
+                        branches.map(|branch| self.clauses(branch).map(Filter)).collect::<Parsed<_>>()?,
                     ));
                 }
                 Value::Array(values) if values.is_empty() => return Err("Empty arrays are not allowed".to_owned()),
@@ -201,7 +202,7 @@ impl<'p> Reader<'p> {
                     self.descend(key)?;
                     all.push(self.key(values)?);
                 }
-                Value::Object(inner) if self.nests => {
+                Value::Object(inner) if self.is_nested => {
                     self.descend(key)?;
                     all.extend(self.clauses(inner)?);
                 }
@@ -218,13 +219,13 @@ impl<'p> Reader<'p> {
     }
 
     /// In a policy for message bodies, a dot separates two levels. Each level counts as a combination.
-    fn descend(&mut self, key: &'p str) -> Read<()> {
-        let nests = self.nests;
-        self.path.extend(key.split(|c| nests && c == '.').take(COMBINATIONS_MAX + 1));
+    fn descend(&mut self, key: &'p str) -> Parsed<()> {
+        let is_nested = self.is_nested;
+        self.path.extend(key.split(|c| is_nested && c == '.').take(COMBINATIONS_MAX + 1));
         if self.path.len() > COMBINATIONS_MAX { Err(TOO_COMPLEX.to_owned()) } else { Ok(()) }
     }
 
-    fn key(&mut self, values: &[Value]) -> Read<Clause> {
+    fn key(&mut self, values: &[Value]) -> Parsed<Clause> {
         self.keys += 1;
         if self.keys > KEYS_MAX {
             return Err(format!("Filter policy can not have more than {KEYS_MAX} keys"));
@@ -232,12 +233,12 @@ impl<'p> Reader<'p> {
         if values.len() > COMBINATIONS_MAX {
             return Err(TOO_COMPLEX.to_owned());
         }
-        let rules = values.iter().map(rule).collect::<Read<_>>()?;
+        let rules = values.iter().map(rule).collect::<Parsed<_>>()?;
         Ok(Clause::Key(self.path.iter().map(|level| (*level).to_owned()).collect(), rules))
     }
 }
 
-/// The values of each key times its depth, multiplied; branches add up.
+/// Counts as AWS does: the product over all keys of values times depth. The branches of `$or` are added.
 fn combinations(filter: &Filter) -> usize {
     let of = |clause: &Clause| match clause {
         Clause::Key(path, rules) => rules.len() * path.len(),
@@ -255,8 +256,8 @@ fn matches_wildcard(parts: &[String], text: &str) -> bool {
         if part.len() > rest.len() {
             return false;
         }
-        let Some(at) = rest.find(part.as_str()) else { return false };
-        rest = &rest[at + part.len()..];
+        let Some(index) = rest.find(part.as_str()) else { return false };
+        rest = &rest[index + part.len()..];
     }
     rest.ends_with(last.as_str())
 }
@@ -277,7 +278,7 @@ impl Rule {
             Rule::OneOf(set) => set.contains(value),
             Rule::Prefix(prefix) => text.is_some_and(|text| text.starts_with(prefix)),
             Rule::Suffix(suffix) => text.is_some_and(|text| text.ends_with(suffix)),
-            Rule::IgnoreCase(wanted) => text.is_some_and(|text| text.to_lowercase() == *wanted),
+            Rule::IgnoreCase(expected) => text.is_some_and(|text| text.to_lowercase() == *expected),
             Rule::Wildcard(pattern) => text.is_some_and(|text| matches_wildcard(pattern, text)),
             Rule::Not(rule) => !rule.matches(value),
             Rule::Numeric(all) => value.as_f64().is_some_and(|value| {
@@ -289,7 +290,7 @@ impl Rule {
                     Comparison::GreaterOrEqual => value >= *bound,
                 })
             }),
-            Rule::Exists(wanted) => *wanted,
+            Rule::Exists(expected) => *expected,
             Rule::Cidr(network, bits) => text.is_some_and(|text| in_network(text, *network, *bits)),
         }
     }
@@ -306,7 +307,8 @@ fn steps(value: &Value) -> usize {
     }
 }
 
-/// The values at a path, through lists too. Recurses as deep as the message's JSON, which its parser limits to 128 levels.
+/// Collects the values at a path, also inside arrays. It recurses as deep as the message's JSON, which its parser
+/// limits to 128 levels.
 fn values<'v>(
     value: &'v Value,
     path: &[String],
@@ -353,11 +355,11 @@ impl Clause {
 }
 
 impl Filter {
-    /// `nests`: for message bodies, whose keys have keys.
-    pub fn parse(document: &str, nests: bool) -> Read<Filter> {
+    /// `is_nested` allows nested keys, which only policies for message bodies have.
+    pub fn parse(document: &str, is_nested: bool) -> Parsed<Filter> {
         let value: Value = serde_json::from_str(document).map_err(|_| "failed to parse JSON.".to_owned())?;
         let object = value.as_object().ok_or("Filter policy must be a JSON object")?;
-        let filter = Filter(Reader { nests, path: Vec::new(), keys: 0 }.clauses(object)?);
+        let filter = Filter(Parser { is_nested, path: Vec::new(), keys: 0 }.clauses(object)?);
         match combinations(&filter) > COMBINATIONS_MAX {
             true => Err(TOO_COMPLEX.to_owned()),
             false => Ok(filter),
@@ -374,8 +376,8 @@ impl Filter {
     }
 }
 
-/// Attributes as filters see them: only texts, numbers and lists of them.
-pub fn of_attributes(attributes: &BTreeMap<String, (String, String)>) -> Value {
+/// Converts message attributes to JSON for matching. Binary attributes are left out.
+pub fn attribute_values(attributes: &BTreeMap<String, (String, String)>) -> Value {
     let value = |(kind, text): &(String, String)| match kind.split('.').next()? {
         "Number" => text.parse::<Number>().ok().map(Value::Number),
         "String" if kind == "String.Array" => serde_json::from_str(text).ok().filter(Value::is_array),

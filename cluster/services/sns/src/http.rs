@@ -17,11 +17,11 @@ use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tokio_rustls::TlsConnector;
 
-/// Of a subscriber, for all of it.
-pub const PATIENCE: Duration = Duration::from_secs(15);
+/// The time for one attempt, from connecting to the response.
+pub const SEND_TIMEOUT: Duration = Duration::from_secs(15);
 const AGENT: &str = "Amazon Simple Notification Service Agent";
 
-/// Says whose host of the region an address is, if it is one.
+/// Returns the region's host that has an address, if there is one.
 pub type HostOf = Arc<dyn Fn(IpAddr) -> Option<NodeName> + Send + Sync>;
 
 pub struct Sender {
@@ -29,40 +29,40 @@ pub struct Sender {
     host_of: HostOf,
 }
 
-/// Why a message isn't taken.
+/// The reason why an attempt to deliver failed.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Failed {
-    /// It may be another time.
-    Now(String),
-    Ever(String),
+pub enum SendError {
+    /// A retry may succeed.
+    Transient(String),
+    Permanent(String),
 }
 
-fn now(e: impl std::fmt::Display) -> Failed {
-    Failed::Now(e.to_string())
+fn transient(e: impl std::fmt::Display) -> SendError {
+    SendError::Transient(e.to_string())
 }
 
-fn ever(e: impl std::fmt::Display) -> Failed {
-    Failed::Ever(e.to_string())
+fn permanent(e: impl std::fmt::Display) -> SendError {
+    SendError::Permanent(e.to_string())
 }
 
-/// As subscriptions may name one.
-pub fn read(endpoint: &str, scheme: &str) -> Option<Uri> {
+/// Parses an endpoint. It must have the given scheme, a host, and no user name.
+pub fn parse_url(endpoint: &str, scheme: &str) -> Option<Uri> {
     let uri: Uri = endpoint.parse().ok()?;
     let is_plain = uri.authority().is_some_and(|authority| !authority.as_str().contains('@'));
     (uri.scheme_str() == Some(scheme) && is_plain && uri.host().is_some_and(|host| !host.is_empty())).then_some(uri)
 }
 
 /// Closes the connection when the request is dropped.
-struct Driven(JoinHandle<()>);
+struct ConnectionTask(JoinHandle<()>);
 
-impl Drop for Driven {
+impl Drop for ConnectionTask {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
 impl Sender {
-    /// `ca_pem`: the region's authority, which vouches for subscribers beside those that this machine trusts.
+    /// `ca_pem` is the region's certificate authority. It is trusted in addition to the system's roots.
     pub fn new(ca_pem: &[u8], host_of: HostOf) -> Result<Self, String> {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
@@ -73,78 +73,78 @@ impl Sender {
         Ok(Sender { tls: Arc::new(config), host_of })
     }
 
-    /// Not metadata services and the region's own hosts: users could reach them through SNS.
-    fn may_be_asked(&self, address: IpAddr) -> bool {
+    /// Excludes metadata services and the region's own hosts, which users could otherwise reach through SNS.
+    fn is_allowed(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
-        let is_open = match address {
+        let is_routable = match address {
             IpAddr::V4(ip) => !ip.is_link_local() && !ip.is_multicast() && !ip.is_unspecified() && !ip.is_broadcast(),
             IpAddr::V6(ip) => !ip.is_unicast_link_local() && !ip.is_multicast() && !ip.is_unspecified(),
         };
-        is_open && (self.host_of)(address).is_none()
+        is_routable && (self.host_of)(address).is_none()
     }
 
-    async fn connect(&self, uri: &Uri) -> Result<TcpStream, Failed> {
+    async fn connect(&self, uri: &Uri) -> Result<TcpStream, SendError> {
         let host = uri.host().unwrap_or_default();
         let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
         let port = uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 });
-        let mut last = now("no address that may be asked");
-        for address in tokio::net::lookup_host((host, port)).await.map_err(now)? {
-            if !self.may_be_asked(address.ip()) {
+        let mut last_error = transient("the host has no allowed address");
+        for address in tokio::net::lookup_host((host, port)).await.map_err(transient)? {
+            if !self.is_allowed(address.ip()) {
                 continue;
             }
             match TcpStream::connect(address).await {
                 Ok(stream) => return Ok(stream),
-                Err(e) => last = now(e),
+                Err(e) => last_error = transient(e),
             }
         }
-        Err(last)
+        Err(last_error)
     }
 
-    async fn send<S>(&self, stream: S, request: Request<Full<Bytes>>) -> Result<(), Failed>
+    async fn send<S>(&self, stream: S, request: Request<Full<Bytes>>) -> Result<(), SendError>
     where
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
         let (mut sender, connection) =
-            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(now)?;
-        let _driven = Driven(tokio::spawn(async move {
-            // What goes wrong there is told to who waits for the answer.
+            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(transient)?;
+        let _connection_task = ConnectionTask(tokio::spawn(async move {
+            // `send_request` reports the errors of the connection.
             let _ = connection.await;
         }));
-        let status = sender.send_request(request).await.map_err(now)?.status();
+        let status = sender.send_request(request).await.map_err(transient)?.status();
         match status.as_u16() {
             200..=299 => Ok(()),
-            // What it says may hold secrets.
-            429 | 500.. => Err(now(format_args!("status {status}"))),
-            _ => Err(ever(format_args!("status {status}"))),
+            // The body is left out of the error, because it may contain secrets.
+            429 | 500.. => Err(transient(format_args!("status {status}"))),
+            _ => Err(permanent(format_args!("status {status}"))),
         }
     }
 
-    /// `headers`: without those that all messages have.
+    /// `headers` are sent in addition to those that every request has.
     pub async fn post(
         &self,
         uri: &Uri,
         headers: &[(&'static str, String)],
-        kind: &str,
+        content_type: &str,
         body: String,
-    ) -> Result<(), Failed> {
+    ) -> Result<(), SendError> {
         let authority = uri.authority().map_or("", http::uri::Authority::as_str);
         let path = uri.path_and_query().map_or("/", http::uri::PathAndQuery::as_str);
         let mut request = Request::post(path).header(HOST, authority).header(USER_AGENT, AGENT);
-        request = request.header(ACCEPT_ENCODING, "gzip,deflate").header(CONTENT_TYPE, kind);
+        request = request.header(ACCEPT_ENCODING, "gzip,deflate").header(CONTENT_TYPE, content_type);
         for (name, value) in headers {
             request = request.header(*name, value);
         }
-        let request = request.body(Full::from(body)).map_err(ever)?;
-        let sent = async {
+        let request = request.body(Full::from(body)).map_err(permanent)?;
+        let exchange = async {
             let stream = self.connect(uri).await?;
             if uri.scheme_str() != Some("https") {
                 return self.send(stream, request).await;
             }
-            let name = ServerName::try_from(uri.host().unwrap_or_default().to_owned()).map_err(ever)?;
-            let stream = TlsConnector::from(self.tls.clone()).connect(name, stream).await.map_err(now)?;
+            let name = ServerName::try_from(uri.host().unwrap_or_default().to_owned()).map_err(permanent)?;
+            let stream = TlsConnector::from(self.tls.clone()).connect(name, stream).await.map_err(transient)?;
             self.send(stream, request).await
         };
-        tokio::time::timeout(PATIENCE, sent).await.map_err(|_| now("no answer in time"))?
+        tokio::time::timeout(SEND_TIMEOUT, exchange).await.map_err(|_| transient("timed out"))?
     }
 }
 
@@ -154,21 +154,24 @@ mod tests {
 
     #[test]
     fn endpoints_are_urls_of_their_protocol() {
-        assert!(read("http://127.0.0.1:9000/x?y", "http").is_some() && read("https://a.example", "https").is_some());
+        assert!(
+            parse_url("http://127.0.0.1:9000/x?y", "http").is_some()
+                && parse_url("https://a.example", "https").is_some()
+        );
         for bad in ["https://a", "http://", "a", "", "http://user@a/", "ftp://a"] {
-            assert!(read(bad, "http").is_none(), "{bad}");
+            assert!(parse_url(bad, "http").is_none(), "{bad}");
         }
     }
 
     #[test]
-    fn hosts_of_the_region_and_metadata_services_are_not_asked() {
+    fn hosts_of_the_region_and_metadata_services_are_not_allowed() {
         let ours: IpAddr = [127, 77, 1, 11].into();
         let host_of = move |ip| (ip == ours).then(|| "control-node-a1".parse().unwrap());
         let sender = Sender::new(b"", Arc::new(host_of)).unwrap();
-        let asks = |address: &str| sender.may_be_asked(address.parse().unwrap());
-        assert!(asks("127.0.0.1") && asks("203.0.113.7"));
+        let is_allowed = |address: &str| sender.is_allowed(address.parse().unwrap());
+        assert!(is_allowed("127.0.0.1") && is_allowed("203.0.113.7"));
         for address in ["127.77.1.11", "::ffff:127.77.1.11", "169.254.169.254", "0.0.0.0", "fe80::1"] {
-            assert!(!asks(address), "{address}");
+            assert!(!is_allowed(address), "{address}");
         }
     }
 }

@@ -1,51 +1,45 @@
-//! SNS: topics, and what is published to them on its way to their subscribers.
+//! SNS: topics, subscriptions, and the delivery of published messages.
 //!
-//! A message is in the control store before its publisher hears that it is taken, with a record for each subscriber that gets it. The
-//! control node that leads delivers it and removes those records one by one; the next leader makes the deliveries that are left.
+//! Publish returns once the message is in the control store, with one delivery record for each matching subscription.
+//! The leader of the control store sends the message and deletes those records one by one. After a failover, the next
+//! leader continues with those that remain.
 //!
-//! Start reading at [`record`], then [`delivery`].
+//! Start reading at [`record`], then [`tasks`].
 
 mod attributes;
+mod backlog;
 mod confirmation;
 mod context;
-mod delivery;
 mod envelope;
 mod fifo;
 pub mod filter;
 mod http;
-mod limits;
-mod load;
+mod keyed_limit;
 mod mail;
-mod notify;
-mod on_topic;
 mod permissions;
 mod prelude;
+mod protocols;
 mod publish;
 mod queues;
 mod record;
-mod retries;
-mod sending;
+mod retry_policy;
+mod service_message;
 mod signing;
 mod start;
 mod subscriptions;
-mod tags;
+mod tasks;
+mod topic_permissions;
 mod topics;
 mod undelivered;
 
-pub use confirmation::{PATH, Pages};
 pub use context::Context;
-pub use http::Sender;
-pub use limits::KeyedLimit;
-pub use load::Load;
-pub use mail::Mailer;
-pub use notify::ServiceMessage;
-pub use on_topic::TopicPermissions;
-pub use queues::Queues;
+pub use service_message::ServiceMessage;
 pub use start::{Settings, start};
+pub use topic_permissions::TopicPermissions;
 pub use undelivered::{Undelivered, undelivered};
 
-use breakwater_aws::{OperationEntry, Protocol, Service, entry};
-use on_topic::On;
+use breakwater_aws::{OperationEntry, Protocol, Service};
+use breakwater_resources::{AddTags, ListTags, RemoveTags, resource_entry};
 
 pub static SERVICE: Service<Context> = Service {
     name: "sns",
@@ -58,23 +52,23 @@ pub static SERVICE: Service<Context> = Service {
 };
 
 static OPERATIONS: &[OperationEntry<Context>] = &[
-    entry::<On<permissions::AddPermission>>(),
-    entry::<On<confirmation::ConfirmSubscription>>(),
-    entry::<On<topics::CreateTopic>>(),
-    entry::<On<topics::DeleteTopic>>(),
-    entry::<On<subscriptions::GetSubscriptionAttributes>>(),
-    entry::<On<topics::GetTopicAttributes>>(),
-    entry::<subscriptions::ListSubscriptions>(),
-    entry::<On<subscriptions::ListSubscriptionsByTopic>>(),
-    entry::<On<tags::ListTagsForResource>>(),
-    entry::<topics::ListTopics>(),
-    entry::<On<publish::Publish>>(),
-    entry::<On<publish::PublishBatch>>(),
-    entry::<On<permissions::RemovePermission>>(),
-    entry::<On<subscriptions::SetSubscriptionAttributes>>(),
-    entry::<On<topics::SetTopicAttributes>>(),
-    entry::<On<subscriptions::Subscribe>>(),
-    entry::<On<tags::TagResource>>(),
-    entry::<On<subscriptions::Unsubscribe>>(),
-    entry::<On<tags::UntagResource>>(),
+    resource_entry::<permissions::AddPermission>(),
+    resource_entry::<confirmation::ConfirmSubscription>(),
+    resource_entry::<topics::CreateTopic>().refuses(&["DataProtectionPolicy"], context::invalid),
+    resource_entry::<topics::DeleteTopic>(),
+    resource_entry::<subscriptions::GetSubscriptionAttributes>(),
+    resource_entry::<topics::GetTopicAttributes>(),
+    resource_entry::<subscriptions::ListSubscriptions>(),
+    resource_entry::<subscriptions::ListSubscriptionsByTopic>(),
+    resource_entry::<ListTags<Context>>(),
+    resource_entry::<topics::ListTopics>(),
+    resource_entry::<publish::Publish>(),
+    resource_entry::<publish::PublishBatch>(),
+    resource_entry::<permissions::RemovePermission>(),
+    resource_entry::<subscriptions::SetSubscriptionAttributes>(),
+    resource_entry::<topics::SetTopicAttributes>(),
+    resource_entry::<subscriptions::Subscribe>(),
+    resource_entry::<AddTags<Context>>(),
+    resource_entry::<subscriptions::Unsubscribe>(),
+    resource_entry::<RemoveTags<Context>>(),
 ];

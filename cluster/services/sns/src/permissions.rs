@@ -1,6 +1,7 @@
 //! AddPermission and RemovePermission: statements of a topic's policy.
 
 use crate::attributes::default_policy;
+use crate::context::SnsArn;
 use crate::prelude::*;
 
 #[derive(Deserialize)]
@@ -13,23 +14,43 @@ pub struct AddRequest {
     action_name: Vec<String>,
 }
 
-fn policy(call: &Call, topic: &Topic) -> Result<Value, AwsError> {
-    let Some(text) = topic.attributes.get("Policy") else { return Ok(default_policy(&call.scope, &topic.name)) };
-    let mut policy: Value = serde_json::from_str(text).map_err(AwsError::internal)?;
-    // A single one may stand without a list.
-    if policy["Statement"].is_object() {
-        policy["Statement"] = json!([policy["Statement"].take()]);
-    }
-    Ok(policy)
+/// Changes the statements of a topic's policy. The ids of its principals stay valid, because only accounts are added.
+async fn edit_statements(
+    ctx: &Context,
+    call: &Call,
+    arn: &str,
+    edit: impl Fn(&mut Vec<Value>, String) -> Result<(), AwsError> + Send + Sync,
+) -> Result<Value, AwsError> {
+    let scope = SnsArn::parse(&call.scope.region, "TopicArn", arn)?.scope;
+    ctx.update(call, arn, |topic: &mut Topic| {
+        let mut policy = match topic.attributes.remove("Policy") {
+            Some(text) => serde_json::from_str(&text).map_err(AwsError::internal)?,
+            None => default_policy(&scope, &topic.name),
+        };
+        let mut statements = match policy["Statement"].take() {
+            Value::Array(statements) => statements,
+            single => vec![single],
+        };
+        edit(&mut statements, Namespace(&scope).topic_arn(&topic.name))?;
+        // A policy without statements is invalid and would deny everything, so the default policy applies again.
+        if statements.is_empty() {
+            topic.principal_ids.clear();
+        } else {
+            policy["Statement"] = statements.into();
+            topic.attributes.insert("Policy".to_owned(), policy.to_string());
+        }
+        Ok(json!({}))
+    })
+    .await
 }
 
 pub struct AddPermission;
 
-impl OnTopic for AddPermission {
-    on_topic!(AddPermission, AddRequest, Access::PermissionsManagement);
+impl ResourceOperation for AddPermission {
+    operation!(AddPermission, AddRequest, Access::PermissionsManagement, TOPIC);
 
-    fn arn(_call: &Call, request: &AddRequest) -> String {
-        request.topic_arn.clone()
+    fn name(request: &AddRequest) -> &str {
+        &request.topic_arn
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: AddRequest) -> Result<Value, AwsError> {
@@ -41,10 +62,7 @@ impl OnTopic for AddPermission {
         if request.action_name.is_empty() || !request.action_name.iter().all(is_action) {
             return Err(invalid("Policy statement action out of service scope!"));
         }
-        ctx.commit(call, || async {
-            let mut found = ctx.topic(call, &request.topic_arn).await?;
-            let mut policy = policy(call, &found.record)?;
-            let statements = policy["Statement"].as_array_mut().ok_or_else(|| AwsError::internal("a policy without statements"))?;
+        edit_statements(ctx, call, &request.topic_arn, |statements, topic_arn| {
             if statements.iter().any(|statement| statement["Sid"] == request.label) {
                 return Err(invalid("Statement already exists"));
             }
@@ -53,10 +71,9 @@ impl OnTopic for AddPermission {
                 "Effect": "Allow",
                 "Principal": {"AWS": request.accounts.iter().map(|id| format!("arn:aws:iam::{id}:root")).collect::<Vec<_>>()},
                 "Action": request.action_name.iter().map(|name| format!("SNS:{name}")).collect::<Vec<_>>(),
-                "Resource": Place(&call.scope).topic_arn(&found.record.name),
+                "Resource": topic_arn,
             }));
-            found.record.attributes.insert("Policy".to_owned(), policy.to_string());
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: json!({}) })
+            Ok(())
         })
         .await
     }
@@ -71,22 +88,17 @@ pub struct RemoveRequest {
 
 pub struct RemovePermission;
 
-impl OnTopic for RemovePermission {
-    on_topic!(RemovePermission, RemoveRequest, Access::PermissionsManagement);
+impl ResourceOperation for RemovePermission {
+    operation!(RemovePermission, RemoveRequest, Access::PermissionsManagement, TOPIC);
 
-    fn arn(_call: &Call, request: &RemoveRequest) -> String {
-        request.topic_arn.clone()
+    fn name(request: &RemoveRequest) -> &str {
+        &request.topic_arn
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: RemoveRequest) -> Result<Value, AwsError> {
-        ctx.commit(call, || async {
-            let mut found = ctx.topic(call, &request.topic_arn).await?;
-            let mut policy = policy(call, &found.record)?;
-            if let Some(statements) = policy["Statement"].as_array_mut() {
-                statements.retain(|statement| statement["Sid"] != request.label);
-            }
-            found.record.attributes.insert("Policy".to_owned(), policy.to_string());
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: json!({}) })
+        edit_statements(ctx, call, &request.topic_arn, |statements, _| {
+            statements.retain(|statement| statement["Sid"] != request.label);
+            Ok(())
         })
         .await
     }

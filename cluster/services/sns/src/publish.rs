@@ -2,14 +2,14 @@
 
 use crate::attributes::filter;
 use crate::fifo::{self, Next};
-use crate::filter::{Budget, BudgetExceeded, of_attributes};
+use crate::filter::{Budget, BudgetExceeded, attribute_values};
 use crate::prelude::*;
-use crate::record::{Delivery, Kind, Message, delivery_key, message_key};
+use crate::record::{Delivery, Message, MessageKind, delivery_key, message_key};
 use std::cell::LazyCell;
 use uuid::Uuid;
 
 const BYTES_MAX: usize = 256 << 10;
-/// Publishers' subjects are shorter.
+/// Only a service's subject can have this length. Those of Publish must be shorter.
 pub const SUBJECT_CHARS_MAX: usize = 100;
 const BATCH_MAX: usize = 10;
 
@@ -22,10 +22,10 @@ struct Attribute {
     binary_value: Option<String>,
 }
 
-/// What one message has, alone or in a batch.
+/// The members of one message, in Publish or in an entry of PublishBatch.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct Published {
+pub struct MessageInput {
     message: String,
     subject: Option<String>,
     message_structure: Option<String>,
@@ -36,31 +36,35 @@ pub struct Published {
 }
 
 fn attribute(name: &str, attribute: &Attribute) -> Result<(String, String), AwsError> {
-    let refused = |why: String| AwsError::client("ParameterValueInvalid", why);
-    let is_good = |c: char| c.is_ascii_alphanumeric() || "_-.".contains(c);
-    if name.is_empty() || name.len() > 256 || !name.chars().all(is_good) || name.starts_with('.') || name.ends_with('.')
+    let error = |reason: String| AwsError::client("ParameterValueInvalid", reason);
+    let is_valid = |c: char| c.is_ascii_alphanumeric() || "_-.".contains(c);
+    if name.is_empty()
+        || name.len() > 256
+        || !name.chars().all(is_valid)
+        || name.starts_with('.')
+        || name.ends_with('.')
     {
-        return Err(refused(format!("Invalid message attribute name: {name}")));
+        return Err(error(format!("Invalid message attribute name: {name}")));
     }
     let kind = attribute.data_type.as_str();
     let value = match kind.split('.').next() {
         Some("String" | "Number") => &attribute.string_value,
         Some("Binary") => &attribute.binary_value,
         _ => {
-            return Err(refused(format!(
+            return Err(error(format!(
                 "The message attribute '{name}' has an invalid message attribute type, the set of supported type prefixes is Binary, Number, and String."
             )));
         }
     };
     let value = value.as_ref().filter(|value| !value.is_empty());
-    let value = value.ok_or_else(|| refused(format!("The message attribute '{name}' must contain non-empty message attribute value for message attribute type '{kind}'.")))?;
+    let value = value.ok_or_else(|| error(format!("The message attribute '{name}' must contain non-empty message attribute value for message attribute type '{kind}'.")))?;
     if kind.starts_with("Number") && value.parse::<f64>().is_err() {
-        return Err(refused(format!("Could not cast message attribute '{name}' value to number.")));
+        return Err(error(format!("Could not cast message attribute '{name}' value to number.")));
     }
     Ok((kind.to_owned(), value.clone()))
 }
 
-impl Published {
+impl MessageInput {
     fn bytes(&self) -> usize {
         let attribute = |(name, value): (&String, &Attribute)| {
             let text = |value: &Option<String>| value.as_ref().map_or(0, String::len);
@@ -87,21 +91,21 @@ impl Published {
         }
     }
 
-    fn message(&self, call: &Call, topic: &Topic, unix_ms: i64) -> Result<Message, AwsError> {
+    fn message(&self, scope: &Scope, topic: &Topic, unix_ms: i64) -> Result<Message, AwsError> {
         if self.bytes() > BYTES_MAX {
             return Err(invalid("Message too long"));
         }
-        let is_good = |subject: &String| {
+        let is_valid = |subject: &String| {
             let length = subject.chars().count();
             length > 0 && length < SUBJECT_CHARS_MAX && !subject.chars().any(char::is_control)
         };
-        if self.subject.as_ref().is_some_and(|subject| !is_good(subject)) {
+        if self.subject.as_ref().is_some_and(|subject| !is_valid(subject)) {
             return Err(invalid("Subject"));
         }
         let attributes = self.message_attributes.iter();
         Ok(Message {
             id: Uuid::new_v4().to_string(),
-            scope: (*call.scope).clone(),
+            scope: scope.clone(),
             topic: topic.name.clone(),
             unix_ms,
             subject: self.subject.clone(),
@@ -109,23 +113,24 @@ impl Published {
             attributes: attributes
                 .map(|(name, value)| Ok((name.clone(), attribute(name, value)?)))
                 .collect::<Result<_, AwsError>>()?,
-            kind: Kind::Notification,
+            kind: MessageKind::Notification,
             order: None,
         })
     }
 }
 
-/// The writes that store a message and its deliveries. None if no subscriber gets the message.
+/// Returns the writes that store a message and its deliveries. There are none if no subscription matches.
 pub fn deliveries(subscriptions: &[Subscription], message: &Message) -> Result<Vec<Op>, AwsError> {
-    // Each is parsed once for all filter policies. A body that isn't a JSON object matches nothing; so does a message without attributes.
+    // Each is parsed once for all filter policies. A body that isn't a JSON object matches nothing; so does a message
+    // without attributes.
     let body = LazyCell::new(|| serde_json::from_str(message.texts.get("default")?).ok().filter(Value::is_object));
-    let attributes = LazyCell::new(|| (!message.attributes.is_empty()).then(|| of_attributes(&message.attributes)));
+    let attributes = LazyCell::new(|| (!message.attributes.is_empty()).then(|| attribute_values(&message.attributes)));
     let (mut ops, mut budget) = (Vec::new(), Budget::default());
     for subscription in subscriptions.iter().filter(|subscription| subscription.is_confirmed) {
         let matches = match filter(subscription) {
             Ok(None) => Ok(true),
-            Ok(Some((filter, of_body))) => {
-                let value = if of_body { &*body } else { &*attributes };
+            Ok(Some((filter, matches_body))) => {
+                let value = if matches_body { &*body } else { &*attributes };
                 value.as_ref().map_or(Ok(false), |value| filter.matches(value, &mut budget))
             }
             Err(_) => Ok(false),
@@ -142,27 +147,30 @@ pub fn deliveries(subscriptions: &[Subscription], message: &Message) -> Result<V
     Ok(ops)
 }
 
+/// The topic that a request publishes to.
+struct Destination {
+    /// The owner's, which may differ from the caller's.
+    scope: Scope,
+    topic: Topic,
+    subscriptions: Vec<Subscription>,
+}
+
 impl Context {
-    /// The topic that is published to, and its subscriptions.
-    async fn audience(&self, call: &Call, arn: &str) -> Result<(Topic, Vec<Subscription>), AwsError> {
-        let topic = self.topic(call, arn).await?.record;
-        let subscriptions = self.subscriptions(call, &topic.name).await?;
-        self.has_room(&call.scope.account)?;
-        Ok((topic, subscriptions))
+    async fn destination(&self, call: &Call, arn: &str) -> Result<Destination, AwsError> {
+        let (scope, Versioned { record: topic, .. }) = self.topic(call, arn).await?;
+        let subscriptions = self.subscriptions(call, &scope, &topic.name).await?;
+        self.check_backlog(&scope.account)?;
+        Ok(Destination { scope, topic, subscriptions })
     }
 
-    /// Answers with the message's id once the message and its deliveries are stored. Each message has a transaction of its own: a topic
-    /// may have as many subscriptions as one can hold.
-    async fn publish(
-        &self,
-        call: &Call,
-        (topic, subscriptions): &(Topic, Vec<Subscription>),
-        published: &Published,
-    ) -> Result<Value, AwsError> {
-        let message = published.message(call, topic, self.clock.unix_ms())?;
-        let (group, id) = (published.message_group_id.as_deref(), published.message_deduplication_id.as_deref());
-        if let Some(ids) = fifo::ids(topic, group, id, &published.message)? {
-            return self.publish_in_order(call, topic, subscriptions, message, &ids).await;
+    /// Returns the message's id once the message and its deliveries are stored. Each message has its own transaction,
+    /// because the deliveries of one message can fill it.
+    async fn publish(&self, call: &Call, destination: &Destination, input: &MessageInput) -> Result<Value, AwsError> {
+        let Destination { scope, topic, subscriptions } = destination;
+        let message = input.message(scope, topic, self.clock.unix_ms())?;
+        let (group, id) = (input.message_group_id.as_deref(), input.message_deduplication_id.as_deref());
+        if let Some(ids) = fifo::ids(topic, group, id, &input.message)? {
+            return self.publish_in_order(call, destination, message, &ids).await;
         }
         let ops = deliveries(subscriptions, &message)?;
         if !ops.is_empty() {
@@ -175,20 +183,23 @@ impl Context {
     async fn publish_in_order(
         &self,
         call: &Call,
-        topic: &Topic,
-        subscriptions: &[Subscription],
+        Destination { scope, topic, subscriptions }: &Destination,
         message: Message,
         ids: &(String, String),
     ) -> Result<Value, AwsError> {
-        let publishers = self.fifo_publishers.of(&Place(&call.scope).topic_arn(&topic.name));
+        let publishers = self.fifo_publishers.of(&Namespace(scope).topic_arn(&topic.name));
         let _permit = publishers.acquire().await;
-        let describe = |id: &str, sequence| json!({"MessageId": id, "SequenceNumber": fifo::shown(sequence)});
+        let describe = |id: &str, sequence| json!({"MessageId": id, "SequenceNumber": fifo::sequence_number(sequence)});
         let plan = || async {
             let mut message = message.clone();
-            let next = fifo::next(self.store(), call, topic, ids, &message.id, message.unix_ms).await?;
+            let next = fifo::next(self.store(), call, topic, ids, &message).await?;
             let (order, compares, mut ops) = match next {
-                Next::Duplicate(known) => {
-                    return Ok(Change { compares: vec![], ops: vec![], response: describe(&known.id, known.sequence) });
+                Next::Duplicate(original) => {
+                    return Ok(Change {
+                        compares: vec![],
+                        ops: vec![],
+                        response: describe(&original.id, original.sequence),
+                    });
                 }
                 Next::New(order, compares, ops) => (order, compares, ops),
             };
@@ -208,26 +219,25 @@ pub struct PublishRequest {
     target_arn: Option<String>,
     phone_number: Option<String>,
     #[serde(flatten)]
-    published: Published,
+    input: MessageInput,
 }
 
 pub struct Publish;
 
-impl OnTopic for Publish {
-    on_topic!(Publish, PublishRequest, Access::Write);
+impl ResourceOperation for Publish {
+    operation!(Publish, PublishRequest, Access::Write, TOPIC);
     const PLANE: Plane = Plane::Data;
 
-    fn arn(_call: &Call, request: &PublishRequest) -> String {
-        request.topic_arn.clone().or_else(|| request.target_arn.clone()).unwrap_or_default()
+    fn name(request: &PublishRequest) -> &str {
+        request.topic_arn.as_deref().or(request.target_arn.as_deref()).unwrap_or_default()
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: PublishRequest) -> Result<Value, AwsError> {
         if request.phone_number.is_some() {
-            return Err(invalid("PhoneNumber Reason: text messages aren't available in this region"));
+            return Err(invalid("PhoneNumber Reason: SMS is not supported in this Region"));
         }
-        let arn = Publish::arn(call, &request);
-        let audience = ctx.audience(call, &arn).await?;
-        ctx.publish(call, &audience, &request.published).await
+        let destination = ctx.destination(call, Publish::name(&request)).await?;
+        ctx.publish(call, &destination, &request.input).await
     }
 }
 
@@ -236,7 +246,7 @@ impl OnTopic for Publish {
 struct BatchEntry {
     id: String,
     #[serde(flatten)]
-    published: Published,
+    input: MessageInput,
 }
 
 #[derive(Deserialize)]
@@ -248,22 +258,23 @@ pub struct BatchRequest {
 
 pub struct PublishBatch;
 
-impl OnTopic for PublishBatch {
-    on_topic!(PublishBatch, BatchRequest, Access::Write, "PublishBatch", "sns:Publish");
+impl ResourceOperation for PublishBatch {
+    operation!(PublishBatch, BatchRequest, Access::Write, TOPIC);
+    const ACTION: &'static str = "Publish";
     const PLANE: Plane = Plane::Data;
 
-    fn arn(_call: &Call, request: &BatchRequest) -> String {
-        request.topic_arn.clone()
+    fn name(request: &BatchRequest) -> &str {
+        &request.topic_arn
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: BatchRequest) -> Result<Value, AwsError> {
         let entries = &request.publish_batch_request_entries;
-        let refused = |code: &'static str, message: &'static str| Err(AwsError::client(code, message));
+        let error = |code: &'static str, message: &'static str| Err(AwsError::client(code, message));
         match entries.len() {
-            0 => return refused("EmptyBatchRequest", "The batch request doesn't contain any entries."),
+            0 => return error("EmptyBatchRequest", "The batch request doesn't contain any entries."),
             1..=BATCH_MAX => {}
             _ => {
-                return refused(
+                return error(
                     "TooManyEntriesInBatchRequest",
                     "The batch request contains more entries than permissible.",
                 );
@@ -271,18 +282,15 @@ impl OnTopic for PublishBatch {
         }
         let ids: std::collections::BTreeSet<&str> = entries.iter().map(|entry| entry.id.as_str()).collect();
         if ids.len() < entries.len() {
-            return refused("BatchEntryIdsNotDistinct", "Two or more batch entries in the request have the same Id.");
+            return error("BatchEntryIdsNotDistinct", "Two or more batch entries in the request have the same Id.");
         }
-        if entries.iter().map(|entry| entry.published.bytes()).sum::<usize>() > BYTES_MAX {
-            return refused(
-                "BatchRequestTooLong",
-                "The length of all the messages put together is more than the limit.",
-            );
+        if entries.iter().map(|entry| entry.input.bytes()).sum::<usize>() > BYTES_MAX {
+            return error("BatchRequestTooLong", "The length of all the messages put together is more than the limit.");
         }
-        let audience = ctx.audience(call, &request.topic_arn).await?;
+        let destination = ctx.destination(call, &request.topic_arn).await?;
         let (mut successful, mut failed) = (Vec::new(), Vec::new());
         for entry in entries {
-            match ctx.publish(call, &audience, &entry.published).await {
+            match ctx.publish(call, &destination, &entry.input).await {
                 Ok(mut response) => {
                     response["Id"] = entry.id.as_str().into();
                     successful.push(response);

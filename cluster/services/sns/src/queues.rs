@@ -1,39 +1,39 @@
-//! Queues as subscribers: those of any server that speaks SQS's Query protocol. A subscription names one by its URL, or by its ARN where
-//! the region's settings say which server has them.
+//! Delivery to queues on any server that implements SQS's Query protocol. A subscription names a queue by its URL, or
+//! by its ARN if the `sqs` setting names the server.
 
-use crate::envelope::escaped;
+use crate::envelope::percent_encode;
 use crate::fifo::is_fifo;
-use crate::http::{Failed, Sender, read};
+use crate::http::{SendError, Sender, parse_url};
 use crate::record::Message;
 use http::Uri;
 
-/// Attributes that a queue takes with a message.
+/// SQS's limit for the attributes of one message.
 const ATTRIBUTES_MAX: usize = 10;
 /// Servers that emulate several services choose SQS by this header. Its signature isn't a valid one.
-const SIGNED: &str =
+const AUTHORIZATION: &str =
     "AWS4-HMAC-SHA256 Credential=sns/20260101/us-east-1/sqs/aws4_request, SignedHeaders=host, Signature=";
 
 #[derive(Clone, Debug, Default)]
 pub struct Queues {
-    /// As `http://127.0.0.1:9324`: has the queues that ARNs name.
+    /// The server of queues that are named by ARN, as `http://127.0.0.1:9324`.
     pub server: Option<String>,
 }
 
 impl Queues {
-    /// Where a queue is reached. None where the endpoint is neither a URL nor the ARN of a queue of a known server.
+    /// Returns a queue's URL, or None if the endpoint is neither a URL nor an ARN that can be resolved.
     pub fn find(&self, endpoint: &str) -> Option<Uri> {
         let Some(arn) = endpoint.strip_prefix("arn:aws:sqs:") else {
-            return read(endpoint, "http").or_else(|| read(endpoint, "https"));
+            return parse_url(endpoint, "http").or_else(|| parse_url(endpoint, "https"));
         };
         let [_region, account, name] = arn.split(':').collect::<Vec<_>>()[..] else { return None };
-        let is_good =
+        let is_valid =
             |part: &str| !part.is_empty() && part.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
         let server = self.server.as_ref()?.trim_end_matches('/');
-        (is_good(account) && is_good(name)).then(|| format!("{server}/{account}/{name}").parse().ok())?
+        (is_valid(account) && is_valid(name)).then(|| format!("{server}/{account}/{name}").parse().ok())?
     }
 }
 
-/// The form of a SendMessage request. `is_raw`: with the message's attributes.
+/// Builds the body of a SendMessage request. A raw delivery includes the message's attributes.
 fn form(queue: &Uri, message: &Message, body: &str, is_raw: bool) -> String {
     let mut fields = vec![
         ("Action".to_owned(), "SendMessage".to_owned()),
@@ -47,21 +47,21 @@ fn form(queue: &Uri, message: &Message, body: &str, is_raw: bool) -> String {
         fields.push(("MessageDeduplicationId".to_owned(), order.deduplication.clone()));
     }
     for (n, (name, (kind, value))) in message.attributes.iter().enumerate().filter(|_| is_raw) {
-        let at = format!("MessageAttribute.{}", n + 1);
+        let prefix = format!("MessageAttribute.{}", n + 1);
         let member = if kind.starts_with("Binary") { "BinaryValue" } else { "StringValue" };
-        fields.push((format!("{at}.Name"), name.clone()));
-        fields.push((format!("{at}.Value.DataType"), kind.clone()));
-        fields.push((format!("{at}.Value.{member}"), value.clone()));
+        fields.push((format!("{prefix}.Name"), name.clone()));
+        fields.push((format!("{prefix}.Value.DataType"), kind.clone()));
+        fields.push((format!("{prefix}.Value.{member}"), value.clone()));
     }
-    let fields = fields.iter().map(|(name, value)| format!("{name}={}", escaped(value)));
+    let fields = fields.iter().map(|(name, value)| format!("{name}={}", percent_encode(value)));
     fields.collect::<Vec<_>>().join("&")
 }
 
-pub async fn send(sender: &Sender, queue: &Uri, message: &Message, body: &str, is_raw: bool) -> Result<(), Failed> {
+pub async fn send(sender: &Sender, queue: &Uri, message: &Message, body: &str, is_raw: bool) -> Result<(), SendError> {
     if is_raw && message.attributes.len() > ATTRIBUTES_MAX {
-        return Err(Failed::Ever(format!("a queue takes at most {ATTRIBUTES_MAX} attributes")));
+        return Err(SendError::Permanent(format!("a queue accepts at most {ATTRIBUTES_MAX} attributes")));
     }
-    let headers = [("authorization", format!("{SIGNED}{:064}", 0))];
+    let headers = [("authorization", format!("{AUTHORIZATION}{:064}", 0))];
     let form = form(queue, message, body, is_raw);
     sender.post(queue, &headers, "application/x-www-form-urlencoded; charset=utf-8", form).await
 }
@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn queues_are_found_by_url_and_where_a_server_is_known_by_arn() {
+    fn queues_are_found_by_url_and_with_a_configured_server_by_arn() {
         let (none, one) = (Queues::default(), Queues { server: Some("http://127.0.0.1:9324/".to_owned()) });
         let found = |queues: &Queues, endpoint: &str| queues.find(endpoint).map(|uri| uri.to_string());
         let (url, arn) = ("http://127.0.0.1:9324/000000000000/a", "arn:aws:sqs:us-east-1:111122223333:a.fifo");
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn text_stays_text_in_a_form() {
-        assert_eq!(escaped("a&b=ä %+"), "a%26b%3D%C3%A4%20%25%2B");
+    fn form_values_are_escaped() {
+        assert_eq!(percent_encode("a&b=ä %+"), "a%26b%3D%C3%A4%20%25%2B");
     }
 }

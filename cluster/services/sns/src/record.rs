@@ -1,28 +1,58 @@
-//! What is stored: topics and their subscriptions under `aws/ACCOUNT/REGION/sns/`, messages on their way under `sns/`.
+//! The stored records. Topics and subscriptions are under `aws/ACCOUNT/REGION/sns/`, and pending messages under `sns/`.
+//! New fields go at the end of a record.
 
+use crate::context::{API, no_topic};
+use breakwater_resources::resource_policies::PrincipalIds;
+use breakwater_resources::{Record, ResourceKind, Tagged, Tags};
 use breakwater_types::Scope;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Of messages, by their ids.
+/// The message's id follows.
 pub const MESSAGES: &[u8] = b"sns/messages/";
-/// `sns/deliveries/MESSAGE/SUBSCRIPTION`: what is still to be done.
+/// The pending deliveries: `sns/deliveries/MESSAGE/SUBSCRIPTION`.
 pub const DELIVERIES: &[u8] = b"sns/deliveries/";
-/// `sns/deduplication/ACCOUNT/REGION/TOPIC/HASH`: messages of FIFO topics that were published not long ago.
+/// The recent messages of FIFO topics: `sns/deduplication/ACCOUNT/REGION/TOPIC/HASH`.
 pub const DEDUPLICATION: &[u8] = b"sns/deduplication/";
-/// Of the key that messages are signed with.
+/// The record of the signing key.
 pub const SIGNING: &[u8] = b"sns/signing";
 
-/// It may get fields at its end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Topic {
     pub name: String,
     pub attributes: BTreeMap<String, String>,
-    pub tags: BTreeMap<String, String>,
+    pub tags: Tags,
     pub created_unix_ms: i64,
+    /// The ids of the users and roles that the policy named when it was written.
+    pub principal_ids: PrincipalIds,
 }
 
-/// It may get fields at its end.
+/// The `locate` of [`crate::Context`] resolves the ARNs of topics, which may be in another account.
+pub const TOPIC: ResourceKind =
+    ResourceKind { not_found: |_| no_topic(), ..ResourceKind::tagged::<Topic>(&API, "topic") };
+
+impl Record for Topic {
+    const KIND: ResourceKind = TOPIC;
+
+    fn name(&self) -> &str {
+        &self.name
+    }
+}
+
+impl Tagged for Topic {
+    fn tags(&mut self) -> &mut Tags {
+        &mut self.tags
+    }
+
+    fn policy(&self) -> Option<&str> {
+        self.attributes.get("Policy").map(String::as_str)
+    }
+
+    fn principal_ids(&self) -> PrincipalIds {
+        self.principal_ids.clone()
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subscription {
     /// The last part of its ARN.
@@ -30,18 +60,25 @@ pub struct Subscription {
     pub topic: String,
     pub protocol: String,
     pub endpoint: String,
-    /// The ARN of who made it.
+    /// The ARN of the principal that subscribed.
     pub principal: String,
     pub attributes: BTreeMap<String, String>,
     pub is_confirmed: bool,
-    /// Unsubscribing needs a signed request (`AuthenticateOnUnsubscribe`).
-    pub ends_signed: bool,
-    /// What confirms it, and until when.
+    /// Whether it was confirmed with `AuthenticateOnUnsubscribe`.
+    pub is_authenticated: bool,
+    /// The confirmation token, and when it was issued.
     pub token: String,
     pub token_unix_ms: i64,
 }
 
-/// As it was published.
+impl Subscription {
+    /// Whether only a signed request can unsubscribe. A queue is subscribed without a confirmation, by a signed
+    /// request.
+    pub fn requires_signature(&self) -> bool {
+        self.is_authenticated || self.protocol == "sqs"
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Message {
     pub id: String,
@@ -49,40 +86,40 @@ pub struct Message {
     pub topic: String,
     pub unix_ms: i64,
     pub subject: Option<String>,
-    /// By protocol, where `MessageStructure` asks for that; else under `default` alone.
+    /// The text for each protocol if `MessageStructure` is `json`. There is always one for `default`.
     pub texts: BTreeMap<String, String>,
-    /// Type and value of each attribute.
+    /// The type and the value of each attribute.
     pub attributes: BTreeMap<String, (String, String)>,
-    pub kind: Kind,
-    /// In a FIFO topic.
+    pub kind: MessageKind,
+    /// Only messages of FIFO topics have one.
     pub order: Option<Order>,
 }
 
-/// The place of a message in its FIFO topic.
+/// The position of a message in its FIFO topic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Order {
     pub group: String,
     pub deduplication: String,
-    /// From 1, over all groups.
+    /// It starts at 1 and counts the messages of all groups.
     pub sequence: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Kind {
+pub enum MessageKind {
     Notification,
     SubscriptionConfirmation,
     UnsubscribeConfirmation,
 }
 
-/// A delivery that is still to be made.
+/// A pending delivery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delivery {
-    /// As it was then: a confirmation outlives what it is about.
+    /// A copy from the time of publishing: the confirmation of an Unsubscribe outlives its subscription.
     pub subscription: Subscription,
 }
 
 impl Delivery {
-    /// Without the filter policy, which has been applied and can be long.
+    /// Leaves out the filter policy, which has been applied and can be long.
     pub fn of(subscription: &Subscription) -> Delivery {
         let mut subscription = subscription.clone();
         subscription.attributes.remove("FilterPolicy");
@@ -90,23 +127,19 @@ impl Delivery {
     }
 }
 
-/// Where things of an account are.
-pub struct Place<'s>(pub &'s Scope);
+/// Builds the keys and ARNs of one account's resources.
+pub struct Namespace<'s>(pub &'s Scope);
 
-impl Place<'_> {
-    pub fn topics(&self) -> Vec<u8> {
-        format!("{}/sns/topic/", self.0.key_prefix()).into_bytes()
-    }
-
+impl Namespace<'_> {
     pub fn topic(&self, name: &str) -> Vec<u8> {
-        [self.topics(), name.as_bytes().to_vec()].concat()
+        [TOPIC.prefix(self.0), name.as_bytes().to_vec()].concat()
     }
 
     pub fn all_subscriptions(&self) -> Vec<u8> {
         format!("{}/sns/subscription/", self.0.key_prefix()).into_bytes()
     }
 
-    /// Names of topics have no `/`.
+    /// A topic's name has no `/`, so this prefix matches no other topic.
     pub fn subscriptions(&self, topic: &str) -> Vec<u8> {
         [self.all_subscriptions(), format!("{topic}/").into_bytes()].concat()
     }
@@ -115,12 +148,12 @@ impl Place<'_> {
         [self.subscriptions(topic), id.as_bytes().to_vec()].concat()
     }
 
-    /// Of a FIFO topic: the number of its last message.
+    /// The key of a FIFO topic's last sequence number.
     pub fn sequence(&self, topic: &str) -> Vec<u8> {
         format!("{}/sns/sequence/{topic}", self.0.key_prefix()).into_bytes()
     }
 
-    /// What was given up.
+    /// The prefix of a topic's undeliverable messages.
     pub fn undelivered(&self, topic: &str) -> Vec<u8> {
         format!("{}/sns/undelivered/{topic}/", self.0.key_prefix()).into_bytes()
     }

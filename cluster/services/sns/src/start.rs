@@ -1,17 +1,22 @@
 //! Starts SNS on a control node.
 
-use crate::{Context, KeyedLimit, Mailer, PATH, Pages, Queues, SERVICE, Sender};
+use crate::confirmation::{PATH, Pages};
+use crate::http::Sender;
+use crate::keyed_limit::KeyedLimit;
+use crate::mail::Mailer;
+use crate::queues::Queues;
+use crate::tasks::{CollectGarbage, Deliver, LoadSigningKey};
+use crate::{Context, SERVICE};
 use breakwater_meta::records::{NODES, NodeRecord, from_stored};
 use breakwater_resources::Platform;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use tokio::sync::watch;
 
 pub struct Settings {
-    /// Where clients reach the region, for the links in messages.
+    /// The region's address for clients, for the links in messages.
     pub url: String,
     pub smtp: Option<SocketAddr>,
-    /// The server that has the queues of subscriptions.
+    /// The SQS server of queues that are subscribed by ARN.
     pub sqs: Option<String>,
     /// The region's certificate authority, for subscribers on its own hosts.
     pub ca_pem: Vec<u8>,
@@ -19,7 +24,7 @@ pub struct Settings {
 
 pub fn start(platform: &Platform, settings: Settings) -> Result<Arc<Context>, String> {
     let context = Arc::new(Context {
-        under_way: platform.mirror(b"sns/"),
+        pending: platform.mirror(b"sns/"),
         meta: platform.meta.clone(),
         clock: platform.clock.clone(),
         url: settings.url,
@@ -27,7 +32,8 @@ pub fn start(platform: &Platform, settings: Settings) -> Result<Arc<Context>, St
         queues: Queues { server: settings.sqs },
         formats: platform.formats.clone(),
         fifo_publishers: KeyedLimit::new(1),
-        load: Default::default(),
+        backlog: Default::default(),
+        signer: Default::default(),
     });
     let nodes = platform.nodes.clone();
     let host_of = move |address| {
@@ -36,10 +42,11 @@ pub fn start(platform: &Platform, settings: Settings) -> Result<Arc<Context>, St
         records.find(|node| node.rpc.ip() == address).map(|node| node.name)
     };
     let sender = Sender::new(&settings.ca_pem, Arc::new(host_of))?;
-    let (signers, signer) = watch::channel(None);
-    tokio::spawn(crate::delivery::deliver(context.clone(), sender, platform.leads(), signers));
+    platform.tasks.spawn(LoadSigningKey(context.clone()));
+    platform.tasks.spawn(Deliver::new(context.clone(), sender, platform.tasks.leadership().clone()));
+    platform.tasks.spawn(CollectGarbage(context.clone()));
     platform.mount(&SERVICE, &context);
-    let pages = Pages { ctx: context.clone(), region: platform.region.clone(), signer };
+    let pages = Pages { ctx: context.clone(), region: platform.region.clone() };
     platform.route(PATH.trim_end_matches('/'), Arc::new(pages));
     Ok(context)
 }

@@ -1,19 +1,19 @@
-//! Subscribe, Unsubscribe, and what there is to know of subscriptions.
+//! Subscribe, Unsubscribe, and the operations that describe, change and list subscriptions.
 
-use crate::attributes::{of_one, of_subscription, set_subscription};
+use crate::attributes::{Attributes, are_set, describe_subscription, set_subscription, without_reason_prefix};
+use crate::confirmation::TOKEN_LIFETIME_MS;
+use crate::context::{API, check_own_account};
 use crate::fifo::is_fifo;
 use crate::http;
 use crate::mail::is_address;
 use crate::prelude::*;
-use crate::record::{Delivery, Kind, Message, delivery_key, message_key};
-use crate::topics::{ListRequest, PAGE, listed};
+use crate::record::{Delivery, Message, MessageKind, delivery_key, message_key};
+use crate::topics::{ListRequest, invalid_token};
 use crate::undelivered;
-use breakwater_resources::{Blob, Page};
-use breakwater_resources::{ListQuery, list};
-use breakwater_types::Scope;
+use breakwater_resources::{Blob, ListQuery, list};
 use uuid::Uuid;
 
-/// Of a topic.
+/// The limit for one topic.
 const SUBSCRIPTIONS_MAX: usize = 1_000;
 
 #[derive(Deserialize)]
@@ -24,46 +24,46 @@ pub struct SubscribeRequest {
     #[serde(default)]
     endpoint: String,
     #[serde(default)]
-    attributes: BTreeMap<String, String>,
+    attributes: Attributes,
     #[serde(default)]
     return_subscription_arn: bool,
 }
 
 pub struct Subscribe;
 
-fn check(ctx: &Context, topic: &str, protocol: &str, endpoint: &str) -> Result<(), AwsError> {
+fn check_endpoint(ctx: &Context, topic: &str, protocol: &str, endpoint: &str) -> Result<(), AwsError> {
     match protocol {
         "sqs" if ctx.queues.find(endpoint).is_none() => Err(invalid(
-            "SQS endpoint ARN Reason: name the queue by its URL, or have the operator name the server that has the queues with the setting `sqs`",
+            "SQS endpoint ARN Reason: use the queue's URL, or have the operator configure an SQS server with the `sqs` setting",
         )),
         "sqs" if is_fifo(endpoint) && !is_fifo(topic) => {
             Err(invalid("Endpoint Reason: FIFO SQS Queues can not be subscribed to standard SNS topics"))
         }
-        "sqs" => ctx.needs_queues(),
+        "sqs" => ctx.check_format(),
         _ if is_fifo(topic) => Err(invalid("Protocol Reason: only queues can subscribe to a FIFO topic")),
-        "http" | "https" => match http::read(endpoint, protocol) {
+        "http" | "https" => match http::parse_url(endpoint, protocol) {
             Some(_) => Ok(()),
             None => Err(invalid("Endpoint must match the specified protocol")),
         },
         "email" | "email-json" if !is_address(endpoint) => Err(invalid("Email address")),
         "email" | "email-json" if ctx.mailer.is_none() => Err(invalid(
-            "Protocol Reason: the region has no mail server. Its operator names one with the setting `smtp`",
+            "Protocol Reason: the region has no mail server. The operator can configure one with the `smtp` setting",
         )),
         "email" | "email-json" => Ok(()),
         "sms" | "lambda" | "application" | "firehose" => {
-            Err(invalid(format!("Protocol Reason: {protocol} isn't available in this region yet")))
+            Err(invalid(format!("Protocol Reason: {protocol} is not supported in this Region")))
         }
         _ => Err(invalid(format!("Amazon SNS does not support this protocol string: {protocol}"))),
     }
 }
 
-/// Checks that the queue for dead letters can be reached, and is a FIFO queue if the topic is a FIFO topic.
+/// Checks that the dead-letter queue can be resolved, and is a FIFO queue exactly if the topic is a FIFO topic.
 fn check_redrive(ctx: &Context, subscription: &Subscription) -> Result<(), AwsError> {
     let policy = subscription.attributes.get("RedrivePolicy");
     let Some(target) = policy.and_then(|policy| undelivered::target(policy)) else { return Ok(()) };
     if ctx.queues.find(&target).is_none() {
         return Err(invalid(
-            "RedrivePolicy: deadLetterTargetArn Reason: name the queue by its URL, or have the operator name the server that has the queues with the setting `sqs`",
+            "RedrivePolicy: deadLetterTargetArn Reason: use the queue's URL, or have the operator configure an SQS server with the `sqs` setting",
         ));
     }
     match is_fifo(&target) == is_fifo(&subscription.topic) {
@@ -74,23 +74,28 @@ fn check_redrive(ctx: &Context, subscription: &Subscription) -> Result<(), AwsEr
     }
 }
 
-pub fn token() -> String {
+fn new_token() -> String {
     format!("{:064x}{:064x}", rand::random::<u128>(), rand::random::<u128>())
 }
 
-/// A message about a subscription, for its subscriber alone.
-pub fn confirmation(scope: &Scope, subscription: &Subscription, kind: Kind, unix_ms: i64) -> Result<[Op; 2], AwsError> {
-    let place = Place(scope);
+/// Returns the writes that send a confirmation message to one subscriber.
+pub fn confirmation(
+    scope: &Scope,
+    subscription: &Subscription,
+    kind: MessageKind,
+    unix_ms: i64,
+) -> Result<[Op; 2], AwsError> {
+    let namespace = Namespace(scope);
     let text = match kind {
-        Kind::UnsubscribeConfirmation => format!(
+        MessageKind::UnsubscribeConfirmation => format!(
             "You have chosen to deactivate subscription {}.\nTo cancel this operation and restore the subscription, visit the \
              SubscribeURL included in this message.",
-            place.subscription_arn(&subscription.topic, &subscription.id)
+            namespace.subscription_arn(&subscription.topic, &subscription.id)
         ),
         _ => format!(
             "You have chosen to subscribe to the topic {}.\nTo confirm the subscription, visit the SubscribeURL included in this \
              message.",
-            place.topic_arn(&subscription.topic)
+            namespace.topic_arn(&subscription.topic)
         ),
     };
     let message = Message {
@@ -108,74 +113,92 @@ pub fn confirmation(scope: &Scope, subscription: &Subscription, kind: Kind, unix
     Ok([put(message_key(&message.id), &message)?, put(delivery_key(&message.id, &subscription.id), &delivery)?])
 }
 
-impl OnTopic for Subscribe {
-    on_topic!(Subscribe, SubscribeRequest, Access::Write);
+/// Applies the attributes of a request. The scope comes first, because it decides how a filter policy is parsed.
+fn set_attributes(subscription: &mut Subscription, attributes: &Attributes) -> Result<(), AwsError> {
+    let (scope, others): (Vec<_>, Vec<_>) = attributes.iter().partition(|(name, _)| *name == "FilterPolicyScope");
+    scope.into_iter().chain(others).try_for_each(|(name, value)| set_subscription(subscription, name, value))
+}
 
-    fn arn(_call: &Call, request: &SubscribeRequest) -> String {
-        request.topic_arn.clone()
+/// Subscribing again succeeds unless it would change an attribute.
+fn check_repeat(scope: &Scope, existing: &Subscription, attributes: &Attributes) -> Result<(), AwsError> {
+    let mut repeated = existing.clone();
+    set_attributes(&mut repeated, attributes)?;
+    let mut current = describe_subscription(scope, None, existing);
+    current.entry("FilterPolicyScope".to_owned()).or_insert_with(|| "MessageAttributes".to_owned());
+    match are_set(&repeated.attributes, &current) {
+        true => Ok(()),
+        false => Err(invalid("Attributes Reason: Subscription already exists with different attributes")),
+    }
+}
+
+impl ResourceOperation for Subscribe {
+    operation!(Subscribe, SubscribeRequest, Access::Write, TOPIC);
+    const CONDITION_KEYS: &'static [&'static str] = &["sns:Endpoint", "sns:Protocol"];
+
+    fn name(request: &SubscribeRequest) -> &str {
+        &request.topic_arn
     }
 
-    fn subscriber(request: &SubscribeRequest) -> Option<(&str, &str)> {
-        Some((&request.protocol, &request.endpoint))
+    fn conditions(request: &SubscribeRequest, keys: &mut ConditionKeys) {
+        keys.set("sns:Protocol", request.protocol.as_str());
+        keys.set("sns:Endpoint", request.endpoint.as_str());
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: SubscribeRequest) -> Result<Value, AwsError> {
-        let topic = ctx.topic(call, &request.topic_arn).await?.record;
-        check(ctx, &topic.name, &request.protocol, &request.endpoint)?;
-        ctx.has_room(&call.scope.account)?;
-        let mut new = Subscription {
-            id: Uuid::new_v4().to_string(),
-            topic: topic.name.clone(),
-            // Queues don't confirm subscriptions.
-            is_confirmed: request.protocol == "sqs",
-            protocol: request.protocol,
-            endpoint: request.endpoint,
-            principal: call.principal.arn.to_string(),
-            attributes: BTreeMap::new(),
-            ends_signed: false,
-            token: token(),
-            token_unix_ms: ctx.clock.unix_ms(),
-        };
-        // What a filter means depends on its scope.
-        let is_scope = |name: &String| name == "FilterPolicyScope";
-        for (name, value) in request.attributes.iter().filter(|(name, _)| is_scope(name)) {
-            set_subscription(&mut new, name, value)?;
-        }
-        for (name, value) in request.attributes.iter().filter(|(name, _)| !is_scope(name)) {
-            set_subscription(&mut new, name, value)?;
-        }
-        check_redrive(ctx, &new)?;
-        let place = Place(&call.scope);
         ctx.commit(call, || async {
-            let topic = ctx.topic(call, &request.topic_arn).await?;
-            let known = ctx.subscriptions(call, &new.topic).await?;
-            let same = known.iter().find(|one| one.protocol == new.protocol && one.endpoint == new.endpoint);
-            if same.is_none() && known.len() >= SUBSCRIPTIONS_MAX {
-                let message = format!("A topic has at most {SUBSCRIPTIONS_MAX} subscriptions.");
-                return Err(AwsError::new("SubscriptionLimitExceeded", 403, message));
+            let (scope, topic) = ctx.topic(call, &request.topic_arn).await?;
+            check_own_account(call, &scope)?;
+            check_endpoint(ctx, &topic.record.name, &request.protocol, &request.endpoint)?;
+            ctx.check_backlog(&scope.account)?;
+            let (all, now) = (ctx.subscriptions(call, &scope, &topic.record.name).await?, ctx.clock.unix_ms());
+            let existing =
+                all.iter().find(|other| other.protocol == request.protocol && other.endpoint == request.endpoint);
+            let mut subscription = match existing {
+                Some(existing) => check_repeat(&scope, existing, &request.attributes).map(|()| existing.clone())?,
+                None if all.len() >= SUBSCRIPTIONS_MAX => {
+                    let message = format!("A topic has at most {SUBSCRIPTIONS_MAX} subscriptions.");
+                    return Err(AwsError::new("SubscriptionLimitExceeded", 403, message));
+                }
+                None => request.new_subscription(ctx, call, &topic.record.name)?,
+            };
+            // An expired token can't confirm the subscription.
+            if !subscription.is_confirmed && now - subscription.token_unix_ms > TOKEN_LIFETIME_MS {
+                (subscription.token, subscription.token_unix_ms) = (new_token(), now);
             }
-            if same.is_some_and(|known| !new.attributes.is_empty() && known.attributes != new.attributes) {
-                return Err(invalid("Attributes Reason: Subscription already exists with different attributes"));
-            }
-            let subscription = same.unwrap_or(&new);
-            let arn = place.subscription_arn(&subscription.topic, &subscription.id);
-            let is_told = subscription.is_confirmed || request.return_subscription_arn;
-            let response = json!({"SubscriptionArn": if is_told { arn.as_str() } else { "pending confirmation" }});
-            let mut ops = Vec::new();
-            if same.is_none() {
-                ops.push(put(place.subscription(&new.topic, &new.id), &new)?);
+            let (namespace, mut ops) = (Namespace(&scope), Vec::new());
+            if existing != Some(&subscription) {
+                ops.push(put(namespace.subscription(&subscription.topic, &subscription.id), &subscription)?);
             }
             if !subscription.is_confirmed {
-                ops.extend(confirmation(
-                    &call.scope,
-                    subscription,
-                    Kind::SubscriptionConfirmation,
-                    ctx.clock.unix_ms(),
-                )?);
+                ops.extend(confirmation(&scope, &subscription, MessageKind::SubscriptionConfirmation, now)?);
             }
-            Ok(Change { compares: vec![topic.unchanged()], ops, response })
+            let arn = match subscription.is_confirmed || request.return_subscription_arn {
+                true => namespace.subscription_arn(&subscription.topic, &subscription.id),
+                false => "pending confirmation".to_owned(),
+            };
+            Ok(Change { compares: vec![topic.unchanged()], ops, response: json!({"SubscriptionArn": arn}) })
         })
         .await
+    }
+}
+
+impl SubscribeRequest {
+    fn new_subscription(&self, ctx: &Context, call: &Call, topic: &str) -> Result<Subscription, AwsError> {
+        let mut subscription = Subscription {
+            id: Uuid::new_v4().to_string(),
+            topic: topic.to_owned(),
+            protocol: self.protocol.clone(),
+            endpoint: self.endpoint.clone(),
+            principal: call.principal.arn.clone(),
+            attributes: Attributes::new(),
+            // Queues don't confirm subscriptions.
+            is_confirmed: self.protocol == "sqs",
+            is_authenticated: false,
+            token: new_token(),
+            token_unix_ms: ctx.clock.unix_ms(),
+        };
+        set_attributes(&mut subscription, &self.attributes)?;
+        check_redrive(ctx, &subscription).map(|()| subscription)
     }
 }
 
@@ -188,11 +211,11 @@ pub struct SubscriptionRequest {
 
 pub struct Unsubscribe;
 
-impl OnTopic for Unsubscribe {
-    on_topic!(Unsubscribe, SubscriptionRequest, Access::Write);
+impl ResourceOperation for Unsubscribe {
+    operation!(Unsubscribe, SubscriptionRequest, Access::Write, TOPIC);
 
-    fn arn(_call: &Call, request: &SubscriptionRequest) -> String {
-        request.subscription_arn.clone()
+    fn name(request: &SubscriptionRequest) -> &str {
+        &request.subscription_arn
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: SubscriptionRequest) -> Result<Value, AwsError> {
@@ -200,26 +223,26 @@ impl OnTopic for Unsubscribe {
             return Err(invalid("SubscriptionArn Reason: no value for required parameter"));
         }
         ctx.commit(call, || async {
-            let found = match ctx.subscription(call, &request.subscription_arn).await {
-                Ok(found) => found,
+            let stored = match ctx.subscription(call, &request.subscription_arn).await {
+                Ok(stored) => stored,
                 Err(e) if e.status == 404 => return Ok(Change { compares: vec![], ops: vec![], response: json!({}) }),
                 Err(e) => return Err(e),
             };
-            if !found.record.is_confirmed {
+            if !stored.record.is_confirmed {
                 return Err(invalid(
                     "SubscriptionArn Reason: Cannot unsubscribe a subscription that is pending confirmation",
                 ));
             }
-            let mut ops = vec![found.delete()];
-            if found.record.protocol.starts_with("http") {
+            let mut ops = vec![stored.delete()];
+            if stored.record.protocol.starts_with("http") {
                 ops.extend(confirmation(
                     &call.scope,
-                    &found.record,
-                    Kind::UnsubscribeConfirmation,
+                    &stored.record,
+                    MessageKind::UnsubscribeConfirmation,
                     ctx.clock.unix_ms(),
                 )?);
             }
-            Ok(Change { compares: vec![found.unchanged()], ops, response: json!({}) })
+            Ok(Change { compares: vec![stored.unchanged()], ops, response: json!({}) })
         })
         .await
     }
@@ -227,18 +250,17 @@ impl OnTopic for Unsubscribe {
 
 pub struct GetSubscriptionAttributes;
 
-impl OnTopic for GetSubscriptionAttributes {
-    on_topic!(GetSubscriptionAttributes, SubscriptionRequest, Access::Read);
+impl ResourceOperation for GetSubscriptionAttributes {
+    operation!(GetSubscriptionAttributes, SubscriptionRequest, Access::Read, TOPIC);
 
-    fn arn(_call: &Call, request: &SubscriptionRequest) -> String {
-        request.subscription_arn.clone()
+    fn name(request: &SubscriptionRequest) -> &str {
+        &request.subscription_arn
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: SubscriptionRequest) -> Result<Value, AwsError> {
         let subscription = ctx.subscription(call, &request.subscription_arn).await?.record;
-        let topic = ctx.store().find::<Topic>(call, Place(&call.scope).topic(&subscription.topic)).await?;
-        let topic = topic.map(|found| found.record);
-        Ok(json!({"Attributes": of_subscription(&call.scope, topic.as_ref(), &subscription)}))
+        let topic = ctx.find::<Topic>(call, &request.subscription_arn).await?.map(|stored| stored.record);
+        Ok(json!({"Attributes": describe_subscription(&call.scope, topic.as_ref(), &subscription)}))
     }
 }
 
@@ -253,61 +275,60 @@ pub struct SetRequest {
 
 pub struct SetSubscriptionAttributes;
 
-impl OnTopic for SetSubscriptionAttributes {
-    on_topic!(SetSubscriptionAttributes, SetRequest, Access::Write);
+impl ResourceOperation for SetSubscriptionAttributes {
+    operation!(SetSubscriptionAttributes, SetRequest, Access::Write, TOPIC);
 
-    fn arn(_call: &Call, request: &SetRequest) -> String {
-        request.subscription_arn.clone()
+    fn name(request: &SetRequest) -> &str {
+        &request.subscription_arn
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: SetRequest) -> Result<Value, AwsError> {
         ctx.commit(call, || async {
-            let mut found = ctx.subscription(call, &request.subscription_arn).await?;
-            set_subscription(&mut found.record, &request.attribute_name, &request.attribute_value).map_err(of_one)?;
+            let mut stored = ctx.subscription(call, &request.subscription_arn).await?;
+            set_subscription(&mut stored.record, &request.attribute_name, &request.attribute_value)
+                .map_err(without_reason_prefix)?;
             if request.attribute_name == "RedrivePolicy" {
-                check_redrive(ctx, &found.record)?;
+                check_redrive(ctx, &stored.record)?;
             }
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: json!({}) })
+            Ok(Change { compares: vec![stored.unchanged()], ops: vec![stored.put()?], response: json!({}) })
         })
         .await
     }
 }
 
 fn describe(scope: &Scope, subscription: &Subscription) -> Value {
-    let place = Place(scope);
-    let arn = place.subscription_arn(&subscription.topic, &subscription.id);
+    let namespace = Namespace(scope);
+    let arn = namespace.subscription_arn(&subscription.topic, &subscription.id);
     json!({
         "SubscriptionArn": if subscription.is_confirmed { arn.as_str() } else { "PendingConfirmation" },
         "Owner": scope.account.as_str(),
         "Protocol": subscription.protocol,
         "Endpoint": subscription.endpoint,
-        "TopicArn": place.topic_arn(&subscription.topic),
+        "TopicArn": namespace.topic_arn(&subscription.topic),
     })
 }
 
-/// A token holds the ARN of the page's last subscription, as in earlier releases: another node may get the next request.
+/// A token holds the ARN of the page's last subscription, as in earlier releases: another node may get the next
+/// request.
 async fn list_subscriptions(
     ctx: &Context,
     call: &Call,
+    scope: &Scope,
     name_prefix: &str,
     token: Option<&str>,
 ) -> Result<Value, AwsError> {
-    let place = Place(&call.scope);
+    let namespace = Namespace(scope);
     let name_token = |token: &str| {
         let arn = String::from_utf8(Blob::read(token)?.0).ok()?;
-        Some(Blob::text(arn.strip_prefix(&place.topic_arn(""))?.replace(':', "/").as_bytes()))
+        Some(Blob::text(arn.strip_prefix(&namespace.topic_arn(""))?.replace(':', "/").as_bytes()))
     };
-    let token = match token.map(name_token) {
-        Some(None) => return listed("Subscriptions", None),
-        token => token.flatten(),
-    };
-    let query = ListQuery { prefix: &place.all_subscriptions(), name_prefix, token: token.as_deref(), limit: PAGE };
-    let page = list(ctx.store(), call, query, |_: &Subscription| true).await?.map(|page| {
-        let last = page.next.and(page.items.last());
-        let next = last.map(|last| Blob::text(place.subscription_arn(&last.topic, &last.id).as_bytes()));
-        Page { items: page.items.iter().map(|one| describe(&call.scope, one)).collect(), next }
-    });
-    listed("Subscriptions", page)
+    let token = token.map(|token| name_token(token).ok_or_else(invalid_token)).transpose()?;
+    let (prefix, limit) = (&namespace.all_subscriptions(), API.paging.size_max);
+    let query = ListQuery { prefix, name_prefix, token: token.as_deref(), limit };
+    let mut page = list(ctx.store(), call, query, |_: &Subscription| true).await?.ok_or_else(invalid_token)?;
+    let last = page.next.and(page.items.last());
+    page.next = last.map(|last| Blob::text(namespace.subscription_arn(&last.topic, &last.id).as_bytes()));
+    Ok(API.page_response("Subscriptions", page, |subscription| describe(scope, &subscription)))
 }
 
 #[derive(Deserialize)]
@@ -319,36 +340,25 @@ pub struct ByTopicRequest {
 
 pub struct ListSubscriptionsByTopic;
 
-impl OnTopic for ListSubscriptionsByTopic {
-    on_topic!(ListSubscriptionsByTopic, ByTopicRequest, Access::List);
+impl ResourceOperation for ListSubscriptionsByTopic {
+    operation!(ListSubscriptionsByTopic, ByTopicRequest, Access::List, TOPIC);
 
-    fn arn(_call: &Call, request: &ByTopicRequest) -> String {
-        request.topic_arn.clone()
+    fn name(request: &ByTopicRequest) -> &str {
+        &request.topic_arn
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ByTopicRequest) -> Result<Value, AwsError> {
-        let topic = ctx.topic(call, &request.topic_arn).await?.record;
-        list_subscriptions(ctx, call, &format!("{}/", topic.name), request.next_token.as_deref()).await
+        let (scope, topic) = ctx.topic(call, &request.topic_arn).await?;
+        list_subscriptions(ctx, call, &scope, &format!("{}/", topic.record.name), request.next_token.as_deref()).await
     }
 }
 
 pub struct ListSubscriptions;
 
-impl Operation for ListSubscriptions {
-    type Context = Context;
-    type Request = ListRequest;
-    type Response = Value;
-    const NAME: &'static str = "ListSubscriptions";
-    const ACTION: &'static str = "sns:ListSubscriptions";
-    const ACCESS: Access = Access::List;
-    const PLANE: Plane = Plane::Control;
-    const RESOURCE_TYPE: &'static str = "*";
-
-    fn resources(_ctx: &Context, _call: &Call, _request: &ListRequest) -> Vec<Arn> {
-        vec![Arn::any()]
-    }
+impl ResourceOperation for ListSubscriptions {
+    operation!(ListSubscriptions, ListRequest, Access::List);
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ListRequest) -> Result<Value, AwsError> {
-        list_subscriptions(ctx, call, "", request.next_token.as_deref()).await
+        list_subscriptions(ctx, call, &call.scope, "", request.next_token.as_deref()).await
     }
 }

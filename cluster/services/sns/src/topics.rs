@@ -1,88 +1,94 @@
 //! CreateTopic, DeleteTopic, GetTopicAttributes, SetTopicAttributes, ListTopics.
 
-use crate::attributes::{of_one, of_topic, set_topic};
+use crate::attributes::{Attributes, are_set, describe_topic, normalize, set_topic, without_reason_prefix};
+use crate::context::API;
 use crate::fifo::{SUFFIX, is_fifo};
 use crate::prelude::*;
 use crate::record::deduplication;
 use breakwater_meta::prefix_end;
-use breakwater_resources::Page;
-use breakwater_resources::{ListQuery, add_tags, list};
+use breakwater_resources::resource_policies::{self, PrincipalIds};
+use breakwater_resources::{ListQuery, RequestTags, Tag, list};
 
 const NAME_CHARS_MAX: usize = 256;
-pub const PAGE: usize = 100;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct CreateRequest {
     name: String,
     #[serde(default)]
-    attributes: BTreeMap<String, String>,
+    attributes: Attributes,
     #[serde(default)]
     tags: Vec<Tag>,
 }
 
-/// Those of FIFO topics end with `.fifo`, and no others do.
-fn check_name(name: &str, of_fifo: bool) -> Result<(), AwsError> {
-    let is_good = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
-    let stem = if of_fifo { name.strip_suffix(SUFFIX) } else { Some(name) };
-    let fits = stem.is_some_and(|stem| !stem.is_empty() && stem.chars().all(is_good)) && name.len() <= NAME_CHARS_MAX;
-    match fits {
+/// The names of FIFO topics end with `.fifo`, and no others do.
+fn check_name(name: &str, is_fifo_topic: bool) -> Result<(), AwsError> {
+    let is_valid = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+    let stem = if is_fifo_topic { name.strip_suffix(SUFFIX) } else { Some(name) };
+    let is_valid_name =
+        stem.is_some_and(|stem| !stem.is_empty() && stem.chars().all(is_valid)) && name.len() <= NAME_CHARS_MAX;
+    match is_valid_name {
         true => Ok(()),
-        false if of_fifo => Err(invalid(
+        false if is_fifo_topic => Err(invalid(
             "Fifo Topic names must end with .fifo and must be made up of only uppercase and lowercase ASCII letters, numbers, underscores, and hyphens, and must be between 1 and 256 characters long.",
         )),
         false => Err(invalid("Topic Name")),
     }
 }
 
+async fn resolve_principals(ctx: &Context, call: &Call, policy: &str) -> Result<PrincipalIds, AwsError> {
+    resource_policies::resolve(&ctx.meta, &ctx.formats, call, policy, |_| invalid("Policy Error: PrincipalNotFound"))
+        .await
+}
+
 pub struct CreateTopic;
 
-impl OnTopic for CreateTopic {
-    on_topic!(CreateTopic, CreateRequest, Access::Write);
+impl ResourceOperation for CreateTopic {
+    operation!(CreateTopic, CreateRequest, Access::Write, TOPIC);
+    const TAGS: RequestTags<CreateRequest> = RequestTags::Adds(|request| &request.tags);
 
-    fn arn(call: &Call, request: &CreateRequest) -> String {
-        Place(&call.scope).topic_arn(&request.name)
-    }
-
-    fn tags(request: &CreateRequest) -> Option<&[Tag]> {
-        Some(&request.tags)
+    fn name(request: &CreateRequest) -> &str {
+        &request.name
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
-        check_name(&request.name, request.attributes.get("FifoTopic").is_some_and(|fifo| fifo == "true"))?;
+        let fifo = request.attributes.get("FifoTopic");
+        check_name(&request.name, fifo.is_some_and(|value| normalize("FifoTopic", value) == "true"))?;
         if is_fifo(&request.name) {
-            ctx.needs_queues()?;
+            ctx.check_format()?;
         }
         let mut topic = Topic {
             name: request.name,
             attributes: BTreeMap::new(),
-            tags: BTreeMap::new(),
+            tags: API.new_tags(&request.tags)?,
             created_unix_ms: ctx.clock.unix_ms(),
+            principal_ids: PrincipalIds::new(),
         };
         for (name, value) in &request.attributes {
             set_topic(&mut topic, name, value)?;
         }
-        add_tags(&mut topic.tags, &request.tags)?;
+        if let Some(policy) = topic.attributes.get("Policy") {
+            topic.principal_ids = resolve_principals(ctx, call, policy).await?;
+        }
         ctx.commit(call, || async {
-            let at = Place(&call.scope).topic(&topic.name);
-            let response = json!({"TopicArn": Place(&call.scope).topic_arn(&topic.name)});
-            let found = ctx.store().find::<Topic>(call, at.clone()).await?;
-            let Some(found) = found else {
+            let key = Namespace(&call.scope).topic(&topic.name);
+            let response = json!({"TopicArn": Namespace(&call.scope).topic_arn(&topic.name)});
+            let stored = ctx.store().find::<Topic>(call, key.clone()).await?;
+            let Some(stored) = stored else {
                 return Ok(Change {
-                    compares: vec![Compare::Absent(at.clone())],
-                    ops: vec![put(at, &topic)?],
+                    compares: vec![Compare::Absent(key.clone())],
+                    ops: vec![put(key, &topic)?],
                     response,
                 });
             };
-            let known = &found.record;
-            let differs = |(name, value): (&String, &String)| known.attributes.get(name) != Some(value);
-            if topic.attributes.iter().any(differs) {
+            let existing = &stored.record;
+            if !are_set(&topic.attributes, &describe_topic(&call.scope, existing, &[])) {
                 return Err(invalid("Attributes Reason: Topic already exists with different attributes"));
             }
-            if !topic.tags.is_empty() && topic.tags != known.tags {
+            if !topic.tags.is_empty() && topic.tags != existing.tags {
                 return Err(invalid("Tags Reason: Topic already exists with different tags"));
             }
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![], response })
+            Ok(Change { compares: vec![stored.unchanged()], ops: vec![], response })
         })
         .await
     }
@@ -96,26 +102,27 @@ pub struct TopicRequest {
 
 pub struct DeleteTopic;
 
-impl OnTopic for DeleteTopic {
-    on_topic!(DeleteTopic, TopicRequest, Access::Write);
+impl ResourceOperation for DeleteTopic {
+    operation!(DeleteTopic, TopicRequest, Access::Write, TOPIC);
 
-    fn arn(_call: &Call, request: &TopicRequest) -> String {
-        request.topic_arn.clone()
+    fn name(request: &TopicRequest) -> &str {
+        &request.topic_arn
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: TopicRequest) -> Result<Value, AwsError> {
         ctx.commit(call, || async {
-            let found = match ctx.topic(call, &request.topic_arn).await {
-                Ok(found) => found,
+            let (scope, stored) = match ctx.topic(call, &request.topic_arn).await {
+                Ok(stored) => stored,
                 Err(e) if e.status == 404 => return Ok(Change { compares: vec![], ops: vec![], response: json!({}) }),
                 Err(e) => return Err(e),
             };
-            let (place, name) = (Place(&call.scope), &found.record.name);
+            let (namespace, name) = (Namespace(&scope), &stored.record.name);
             let below = |start: Vec<u8>| Op::DeleteRange { end: prefix_end(&start), start };
-            let mut ops = vec![found.delete(), below(place.subscriptions(name)), below(place.undelivered(name))];
-            ops.push(below(deduplication(&call.scope, name)));
-            ops.push(Op::Delete { key: place.sequence(name) });
-            Ok(Change { compares: vec![found.unchanged()], ops, response: json!({}) })
+            let mut ops =
+                vec![stored.delete(), below(namespace.subscriptions(name)), below(namespace.undelivered(name))];
+            ops.push(below(deduplication(&scope, name)));
+            ops.push(Op::Delete { key: namespace.sequence(name) });
+            Ok(Change { compares: vec![stored.unchanged()], ops, response: json!({}) })
         })
         .await
     }
@@ -123,17 +130,20 @@ impl OnTopic for DeleteTopic {
 
 pub struct GetTopicAttributes;
 
-impl OnTopic for GetTopicAttributes {
-    on_topic!(GetTopicAttributes, TopicRequest, Access::Read);
+impl ResourceOperation for GetTopicAttributes {
+    operation!(GetTopicAttributes, TopicRequest, Access::Read, TOPIC);
 
-    fn arn(_call: &Call, request: &TopicRequest) -> String {
-        request.topic_arn.clone()
+    fn name(request: &TopicRequest) -> &str {
+        &request.topic_arn
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: TopicRequest) -> Result<Value, AwsError> {
-        let topic = ctx.topic(call, &request.topic_arn).await?.record;
-        let subscriptions = ctx.subscriptions(call, &topic.name).await?;
-        Ok(json!({"Attributes": of_topic(&call.scope, &topic, &subscriptions)}))
+        let (scope, Versioned { record: topic, .. }) = ctx.topic(call, &request.topic_arn).await?;
+        let mut attributes = describe_topic(&scope, &topic, &ctx.subscriptions(call, &scope, &topic.name).await?);
+        if let Some(policy) = attributes.get_mut("Policy") {
+            *policy = resource_policies::describe(&ctx.meta, call, policy, &topic.principal_ids).await?;
+        }
+        Ok(json!({"Attributes": attributes}))
     }
 }
 
@@ -148,11 +158,11 @@ pub struct SetRequest {
 
 pub struct SetTopicAttributes;
 
-impl OnTopic for SetTopicAttributes {
-    on_topic!(SetTopicAttributes, SetRequest, Access::Write);
+impl ResourceOperation for SetTopicAttributes {
+    operation!(SetTopicAttributes, SetRequest, Access::Write, TOPIC);
 
-    fn arn(_call: &Call, request: &SetRequest) -> String {
-        request.topic_arn.clone()
+    fn name(request: &SetRequest) -> &str {
+        &request.topic_arn
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: SetRequest) -> Result<Value, AwsError> {
@@ -160,9 +170,13 @@ impl OnTopic for SetTopicAttributes {
             return Err(invalid("AttributeName"));
         }
         ctx.commit(call, || async {
-            let mut found = ctx.topic(call, &request.topic_arn).await?;
-            set_topic(&mut found.record, &request.attribute_name, &request.attribute_value).map_err(of_one)?;
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: json!({}) })
+            let (_, mut stored) = ctx.topic(call, &request.topic_arn).await?;
+            let (name, value) = (&request.attribute_name, &request.attribute_value);
+            set_topic(&mut stored.record, name, value).map_err(without_reason_prefix)?;
+            if name == "Policy" {
+                stored.record.principal_ids = resolve_principals(ctx, call, value).await?;
+            }
+            Ok(Change { compares: vec![stored.unchanged()], ops: vec![stored.put()?], response: json!({}) })
         })
         .await
     }
@@ -174,39 +188,20 @@ pub struct ListRequest {
     pub next_token: Option<String>,
 }
 
-/// The response with a page of a list. There is no page for an invalid token.
-pub fn listed(member: &str, page: Option<Page<Value>>) -> Result<Value, AwsError> {
-    let page = page.ok_or_else(|| invalid("NextToken Reason: Invalid token"))?;
-    let mut response = json!({});
-    response[member] = page.items.into();
-    if let Some(next) = page.next {
-        response["NextToken"] = next.into();
-    }
-    Ok(response)
+pub fn invalid_token() -> AwsError {
+    invalid("NextToken Reason: Invalid token")
 }
 
 pub struct ListTopics;
 
-impl Operation for ListTopics {
-    type Context = Context;
-    type Request = ListRequest;
-    type Response = Value;
-    const NAME: &'static str = "ListTopics";
-    const ACTION: &'static str = "sns:ListTopics";
-    const ACCESS: Access = Access::List;
-    const PLANE: Plane = Plane::Control;
-    const RESOURCE_TYPE: &'static str = "*";
-
-    fn resources(_ctx: &Context, _call: &Call, _request: &ListRequest) -> Vec<Arn> {
-        vec![Arn::any()]
-    }
+impl ResourceOperation for ListTopics {
+    operation!(ListTopics, ListRequest, Access::List);
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ListRequest) -> Result<Value, AwsError> {
-        let place = Place(&call.scope);
-        let query =
-            ListQuery { prefix: &place.topics(), name_prefix: "", token: request.next_token.as_deref(), limit: PAGE };
-        let page = list(ctx.store(), call, query, |_: &Topic| true).await?;
-        let describe = |topic: &Topic| json!({"TopicArn": place.topic_arn(&topic.name)});
-        listed("Topics", page.map(|page| Page { items: page.items.iter().map(describe).collect(), next: page.next }))
+        let (prefix, token) = (&TOPIC.prefix(&call.scope), request.next_token.as_deref());
+        let query = ListQuery { prefix, name_prefix: "", token, limit: API.paging.size_max };
+        let page = list(ctx.store(), call, query, |_: &Topic| true).await?.ok_or_else(invalid_token)?;
+        let describe = |topic: Topic| json!({"TopicArn": Namespace(&call.scope).topic_arn(&topic.name)});
+        Ok(API.page_response("Topics", page, describe))
     }
 }

@@ -1,6 +1,6 @@
-//! Messages that were given up: they go to the queue that their subscription names for them, else they are kept and shown.
+//! Undeliverable messages. They go to the subscription's dead-letter queue, or else are retained for the console.
 
-use crate::record::{Message, Place, Subscription};
+use crate::record::{Message, Namespace, Subscription};
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{MetaClient, MetaError, Op, RangeRequest};
 use breakwater_types::Scope;
@@ -8,25 +8,25 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::time::Instant;
 
-/// Of a topic; the oldest go first.
-const KEPT_MAX: usize = 100;
-/// Of one message. All that are kept fit into one answer of the control store.
+/// The limit for one topic. The oldest messages are deleted first.
+const RETAINED_MAX: usize = 100;
+/// Longer texts are truncated, so that all retained messages fit into one response of the control store.
 const TEXT_BYTES_MAX: usize = 16 << 10;
 
-/// It may get fields at its end.
+/// New fields go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Undelivered {
     pub unix_ms: i64,
     pub message: String,
     pub subject: Option<String>,
-    /// Its beginning, where it is long.
+    /// It may be truncated.
     pub text: String,
     pub protocol: String,
     pub endpoint: String,
     pub reason: String,
 }
 
-/// The queue for what a subscription doesn't take: its ARN, or its URL.
+/// Returns the ARN or URL of the dead-letter queue in a redrive policy.
 pub fn target(policy: &str) -> Option<String> {
     let policy: Value = serde_json::from_str(policy).ok()?;
     let target = policy["deadLetterTargetArn"].as_str()?;
@@ -36,17 +36,17 @@ pub fn target(policy: &str) -> Option<String> {
 }
 
 /// The writes that store a message as undelivered, and delete the topic's oldest ones beyond the limit.
-pub async fn keep(
+pub async fn retain(
     meta: &MetaClient,
     message: &Message,
     subscription: &Subscription,
-    why: String,
+    reason: String,
     (now_ms, deadline): (i64, Instant),
 ) -> Result<Vec<Op>, MetaError> {
-    let all = Place(&message.scope).undelivered(&message.topic);
-    let known = meta.range(RangeRequest::prefix(&all, 2 * KEPT_MAX), deadline).await?.entries;
-    let over = (known.len() + 1).saturating_sub(KEPT_MAX);
-    let mut ops: Vec<Op> = known.iter().take(over).map(|entry| Op::Delete { key: entry.key.to_vec() }).collect();
+    let prefix = Namespace(&message.scope).undelivered(&message.topic);
+    let existing = meta.range(RangeRequest::prefix(&prefix, 2 * RETAINED_MAX), deadline).await?.entries;
+    let excess = (existing.len() + 1).saturating_sub(RETAINED_MAX);
+    let mut ops: Vec<Op> = existing.iter().take(excess).map(|entry| Op::Delete { key: entry.key.to_vec() }).collect();
     let texts = &message.texts;
     let text = texts.get(&subscription.protocol).or_else(|| texts.get("default")).map_or("", String::as_str);
     let text = text.get(..text.floor_char_boundary(TEXT_BYTES_MAX)).unwrap_or_default().to_owned();
@@ -57,23 +57,23 @@ pub async fn keep(
         text,
         protocol: subscription.protocol.clone(),
         endpoint: subscription.endpoint.clone(),
-        reason: why,
+        reason,
     };
-    // In the order in which they were given up.
-    let key = [all, format!("{now_ms:014}/{}/{}", message.id, subscription.id).into_bytes()].concat();
+    // Keys are in the order of the failures.
+    let key = [prefix, format!("{now_ms:014}/{}/{}", message.id, subscription.id).into_bytes()].concat();
     ops.push(Op::put(key, to_stored(&record).map_err(MetaError::Invalid)?));
     Ok(ops)
 }
 
-/// Those of a topic, the newest first. Whoever asks must have been authorized.
+/// Returns a topic's undeliverable messages, the newest first. The caller must have been authorized.
 pub async fn undelivered(
     meta: &MetaClient,
     scope: &Scope,
     topic: &str,
     deadline: Instant,
 ) -> Result<Vec<Undelivered>, MetaError> {
-    let all = Place(scope).undelivered(topic);
-    let page = meta.range(RangeRequest::prefix(&all, 2 * KEPT_MAX), deadline).await?;
+    let prefix = Namespace(scope).undelivered(topic);
+    let page = meta.range(RangeRequest::prefix(&prefix, 2 * RETAINED_MAX), deadline).await?;
     Ok(page.entries.iter().rev().filter_map(|entry| from_stored(&entry.value).ok()).collect())
 }
 

@@ -2,12 +2,12 @@ use super::*;
 use proptest::prelude::*;
 use serde_json::json;
 
-fn takes(policy: &Value, message: &Value) -> bool {
+fn matches(policy: &Value, message: &Value) -> bool {
     Filter::parse(&policy.to_string(), true).unwrap().matches(message, &mut Budget::default()).unwrap()
 }
 
 #[test]
-fn each_operator_matches_what_aws_says() {
+fn each_operator_matches_as_documented() {
     for (rule, yes, no) in [
         (json!("a"), json!("a"), json!("b")),
         (json!(100), json!(100.0), json!("100")),
@@ -24,22 +24,22 @@ fn each_operator_matches_what_aws_says() {
         (json!({"cidr": "10.1.0.0/16"}), json!("10.1.2.3"), json!("10.2.0.1")),
     ] {
         let policy = json!({"k": [rule]});
-        assert!(takes(&policy, &json!({"k": yes})), "{policy} {yes}");
-        assert!(!takes(&policy, &json!({"k": no})), "{policy} {no}");
+        assert!(matches(&policy, &json!({"k": yes})), "{policy} {yes}");
+        assert!(!matches(&policy, &json!({"k": no})), "{policy} {no}");
     }
 }
 
 #[test]
 fn keys_nest_and_branches_are_alternatives() {
     let policy = json!({"a.b": ["x"], "$or": [{"c": [1]}, {"d": [{"exists": false}]}]});
-    assert!(takes(&policy, &json!({"a": {"b": "x"}, "c": 1, "d": 1})));
-    assert!(takes(&policy, &json!({"a": [{"b": "y"}, {"b": "x"}], "c": 2})));
-    assert!(!takes(&policy, &json!({"a": {"b": "x"}, "c": 2, "d": 1})));
+    assert!(matches(&policy, &json!({"a": {"b": "x"}, "c": 1, "d": 1})));
+    assert!(matches(&policy, &json!({"a": [{"b": "y"}, {"b": "x"}], "c": 2})));
+    assert!(!matches(&policy, &json!({"a": {"b": "x"}, "c": 2, "d": 1})));
 }
 
 #[test]
-fn what_cannot_be_meant_is_refused() {
-    let refused = |policy: Value, nests| Filter::parse(&policy.to_string(), nests).unwrap_err();
+fn invalid_policies_are_rejected() {
+    let refused = |policy: Value, is_nested| Filter::parse(&policy.to_string(), is_nested).unwrap_err();
     for policy in [
         json!([]),
         json!({}),
@@ -75,11 +75,11 @@ fn a_long_list_of_exceptions_takes_one_step_for_each_value() {
     let message = json!({"k": numbers});
     assert_eq!(filter.matches(&message, &mut Budget(61_000)), Ok(false));
     assert_eq!(filter.matches(&message, &mut Budget(59_000)), Err(BudgetExceeded));
-    assert!(takes(&json!({"k": [0]}), &json!({"k": -0.0})));
+    assert!(matches(&json!({"k": [0]}), &json!({"k": -0.0})));
 }
 
 #[test]
-fn attributes_of_other_types_are_not_seen() {
+fn binary_attributes_are_ignored() {
     let attribute = |kind: &str, value: &str| (kind.to_owned(), value.to_owned());
     let all = BTreeMap::from([
         ("n".to_owned(), attribute("Number", "1")),
@@ -87,13 +87,13 @@ fn attributes_of_other_types_are_not_seen() {
         ("l".to_owned(), attribute("String.Array", "[\"a\", 2]")),
         ("b".to_owned(), attribute("Binary", "AA==")),
     ]);
-    assert_eq!(of_attributes(&all), json!({"l": ["a", 2], "n": 1, "s": "1"}));
+    assert_eq!(attribute_values(&all), json!({"l": ["a", 2], "n": 1, "s": "1"}));
 }
 
 proptest! {
     #[test]
-    fn any_text_is_read_or_refused(text in r#"(\{|\}|\[|\]|:|,|"\$or"|"a"|"prefix"|"numeric"|"=",|1|null| ){0,30}"#, nests: bool) {
-        if let Ok(filter) = Filter::parse(&text, nests) {
+    fn any_text_is_parsed_or_rejected(text in r#"(\{|\}|\[|\]|:|,|"\$or"|"a"|"prefix"|"numeric"|"=",|1|null| ){0,30}"#, is_nested: bool) {
+        if let Ok(filter) = Filter::parse(&text, is_nested) {
             filter.matches(&json!({"a": "b"}), &mut Budget::default()).unwrap();
         }
     }

@@ -1,9 +1,9 @@
-//! Messages of the region's own services, as CloudWatch's of alarms.
+//! Messages that the region's own services publish, such as CloudWatch's alarm notifications.
 
-use crate::context::Context;
+use crate::context::{Context, SnsArn};
 use crate::fifo::is_fifo;
 use crate::publish::{SUBJECT_CHARS_MAX, deliveries};
-use crate::record::{Kind, Message, Place, Subscription, Topic};
+use crate::record::{Message, MessageKind, Namespace, Subscription, Topic};
 use breakwater_build::boxed;
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{MetaError, Op, RangeRequest};
@@ -16,11 +16,11 @@ use uuid::Uuid;
 
 const PAGE: usize = 500;
 
-/// A message of a service to a topic.
+/// A message from a service to a topic.
 pub struct ServiceMessage<'n> {
-    /// As `cloudwatch.amazonaws.com`.
+    /// The service's principal, as `cloudwatch.amazonaws.com`.
     pub service: &'static str,
-    /// What it is about, and whose that is.
+    /// The resource that the message is about. `scope` is its owner's.
     pub source_arn: &'n str,
     pub scope: &'n Scope,
     pub topic_arn: &'n str,
@@ -29,12 +29,10 @@ pub struct ServiceMessage<'n> {
 }
 
 impl ServiceMessage<'_> {
-    /// The topic's account and name.
+    /// Returns the topic's scope and name.
     fn topic(&self) -> Option<(Scope, &str)> {
-        let mut parts = self.topic_arn.strip_prefix("arn:aws:sns:")?.split(':');
-        let (region, account, name) = (parts.next()?, parts.next()?, parts.next()?);
-        let scope = Scope::new(account.parse().ok()?, region.parse().ok()?);
-        (scope.region == self.scope.region && parts.next().is_none()).then_some((scope, name))
+        let arn = SnsArn::parse(&self.scope.region, "TopicArn", self.topic_arn).ok()?;
+        arn.subscription.is_none().then_some((arn.scope, arn.topic))
     }
 
     /// Whether the topic's policy lets the service publish for this account.
@@ -66,25 +64,25 @@ impl ServiceMessage<'_> {
         decide(&question, &sources).is_allowed()
     }
 
-    /// What a transaction has to write so that the topic's subscribers get it: the message is sent once if the transaction is done, and
-    /// not at all if it isn't. An error says why the topic takes no message.
+    /// Returns the writes that publish the message. The caller adds them to its own transaction, so the message is
+    /// published exactly if that commits. The inner error is the reason why the topic rejects the message.
     #[boxed]
     pub async fn ops(&self, ctx: &Context, deadline: Instant) -> Result<Result<Vec<Op>, String>, MetaError> {
         let Some((scope, name)) = self.topic() else { return Ok(Err("Topic ARN is invalid".to_owned())) };
-        let place = Place(&scope);
-        let found = ctx.meta.get(&place.topic(name), deadline).await?;
+        let namespace = Namespace(&scope);
+        let found = ctx.meta.get(&namespace.topic(name), deadline).await?;
         let Some(topic) = found.and_then(|entry| from_stored::<Topic>(&entry.value).ok()) else {
             return Ok(Err("Topic does not exist".to_owned()));
         };
         if is_fifo(&topic.name) {
-            return Ok(Err("FIFO topics take no messages of services in this region yet".to_owned()));
+            return Ok(Err("Publishing from services to FIFO topics is not supported in this Region".to_owned()));
         }
         if !self.is_allowed(&topic, &scope) {
-            let why =
+            let reason =
                 format!("{} is not authorized to perform: SNS:Publish on resource: {}", self.service, self.topic_arn);
-            return Ok(Err(why));
+            return Ok(Err(reason));
         }
-        if let Err(full) = ctx.has_room(&scope.account) {
+        if let Err(full) = ctx.check_backlog(&scope.account) {
             return Ok(Err(full.message.into_owned()));
         }
         let message = Message {
@@ -94,11 +92,11 @@ impl ServiceMessage<'_> {
             subject: Some(self.subject.chars().filter(|c| !c.is_control()).take(SUBJECT_CHARS_MAX).collect()),
             texts: BTreeMap::from([("default".to_owned(), self.text.clone())]),
             attributes: BTreeMap::new(),
-            kind: Kind::Notification,
+            kind: MessageKind::Notification,
             order: None,
             scope: scope.clone(),
         };
-        let subscriptions: Vec<Subscription> = all(ctx, &place.subscriptions(name), deadline).await?;
+        let subscriptions: Vec<Subscription> = all(ctx, &namespace.subscriptions(name), deadline).await?;
         Ok(deliveries(&subscriptions, &message).map_err(|e| e.message.into_owned()))
     }
 }
@@ -119,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_topics_policy_says_whose_alarms_it_takes() {
+    fn the_topic_policy_decides_which_alarms_may_publish() {
         let scope = |account: &str| Scope::new(account.parse().unwrap(), "us-east-1".parse().unwrap());
         let (owner, other) = (scope("111122223333"), scope("444455556666"));
         let arn = "arn:aws:sns:us-east-1:111122223333:alarms";
@@ -128,9 +126,10 @@ mod tests {
             attributes: policy.map(|policy| ("Policy".to_owned(), policy.to_owned())).into_iter().collect(),
             tags: BTreeMap::new(),
             created_unix_ms: 0,
+            principal_ids: Default::default(),
         };
-        let asked = |from: &Scope, policy: Option<&str>| {
-            let notice = ServiceMessage {
+        let is_allowed_from = |from: &Scope, policy: Option<&str>| {
+            let message = ServiceMessage {
                 service: "cloudwatch.amazonaws.com",
                 source_arn: "arn:aws:cloudwatch:us-east-1:111122223333:alarm:a",
                 scope: from,
@@ -138,18 +137,18 @@ mod tests {
                 subject: String::new(),
                 text: String::new(),
             };
-            let (found, name) = notice.topic().unwrap();
+            let (found, name) = message.topic().unwrap();
             assert_eq!((&found, name), (&owner, "alarms"));
-            notice.is_allowed(&topic(policy), &found)
+            message.is_allowed(&topic(policy), &found)
         };
-        assert!(asked(&owner, None) && !asked(&other, None));
+        assert!(is_allowed_from(&owner, None) && !is_allowed_from(&other, None));
         let statement = |principal: &str| {
             format!(
                 r#"{{"Statement":{{"Effect":"Allow","Principal":{principal},"Action":"sns:Publish","Resource":"{arn}"}}}}"#
             )
         };
-        assert!(asked(&other, Some(&statement(r#"{"Service":"cloudwatch.amazonaws.com"}"#))));
-        assert!(!asked(&owner, Some(&statement(r#"{"Service":"events.amazonaws.com"}"#))));
-        assert!(!asked(&owner, Some(&statement(r#"{"AWS":"arn:aws:iam::111122223333:root"}"#))));
+        assert!(is_allowed_from(&other, Some(&statement(r#"{"Service":"cloudwatch.amazonaws.com"}"#))));
+        assert!(!is_allowed_from(&owner, Some(&statement(r#"{"Service":"events.amazonaws.com"}"#))));
+        assert!(!is_allowed_from(&owner, Some(&statement(r#"{"AWS":"arn:aws:iam::111122223333:root"}"#))));
     }
 }

@@ -1,4 +1,4 @@
-//! Limits how many tasks work with the same thing at once, as an endpoint or a topic.
+//! Limits the concurrency for each key, such as an endpoint or a topic.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -6,21 +6,21 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 
 pub struct KeyedLimit {
-    at_once: usize,
-    /// Only of keys that are in use.
+    concurrency_max: usize,
+    /// Only keys that are in use have an entry.
     semaphores: Mutex<HashMap<String, Arc<Semaphore>>>,
 }
 
 impl KeyedLimit {
-    pub fn new(at_once: usize) -> Self {
-        KeyedLimit { at_once, semaphores: Mutex::default() }
+    pub fn new(concurrency_max: usize) -> Self {
+        KeyedLimit { concurrency_max, semaphores: Mutex::default() }
     }
 
-    /// The semaphore of a key. It has to be kept for as long as its permits are.
+    /// Returns the semaphore of a key. The caller must hold it as long as it holds a permit.
     pub fn of(&self, key: &str) -> Arc<Semaphore> {
         let mut all = self.semaphores.lock();
         all.retain(|_, semaphore| Arc::strong_count(semaphore) > 1);
-        all.entry(key.to_owned()).or_insert_with(|| Arc::new(Semaphore::new(self.at_once))).clone()
+        all.entry(key.to_owned()).or_insert_with(|| Arc::new(Semaphore::new(self.concurrency_max))).clone()
     }
 }
 
@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_dont_limit_each_other_and_are_forgotten() {
+    fn keys_are_independent_and_evicted_when_unused() {
         let limit = KeyedLimit::new(1);
         let a = limit.of("a");
         let _permit = a.try_acquire().unwrap();

@@ -1,35 +1,38 @@
-//! How one message goes to one subscriber, by its protocol.
+//! Sends one message to one subscriber, in the subscription's protocol.
 
 use crate::context::Context;
 use crate::envelope::Envelope;
-use crate::http::{self, Failed, Sender};
-use crate::mail::written;
+use crate::http::{self, SendError, Sender};
+use crate::mail::Mail;
 use crate::queues;
-use crate::record::{Kind, Message, Subscription, Topic};
-use crate::signing::Signer;
+use crate::record::{Message, MessageKind, Subscription, Topic};
 use std::sync::Arc;
 
-pub struct Post {
+pub struct Protocols {
     pub ctx: Arc<Context>,
     pub sender: Sender,
-    pub signer: Arc<Signer>,
 }
 
-impl Post {
-    /// `kind`: the content type that a notification over http has.
+impl Protocols {
+    /// `content_type` applies to notifications over HTTP and HTTPS.
     pub async fn send(
         &self,
         message: &Message,
         subscription: &Subscription,
         topic: Option<&Topic>,
-        kind: &str,
-    ) -> Result<(), Failed> {
+        content_type: &str,
+    ) -> Result<(), SendError> {
         let envelope = Envelope { message, subscription, url: &self.ctx.url };
-        let json = || envelope.json(&self.signer).map_err(Failed::Ever);
+        let signer =
+            self.ctx.signer.get().ok_or_else(|| SendError::Transient("the signing key is not loaded".to_owned()))?;
+        let json = || envelope.json(signer).map_err(SendError::Permanent);
         if subscription.protocol.starts_with("email") {
-            let mailer =
-                self.ctx.mailer.as_ref().ok_or_else(|| Failed::Now("the region has no mail server".to_owned()))?;
-            let is_notification = message.kind == Kind::Notification;
+            let mailer = self
+                .ctx
+                .mailer
+                .as_ref()
+                .ok_or_else(|| SendError::Transient("the region has no mail server".to_owned()))?;
+            let is_notification = message.kind == MessageKind::Notification;
             let subject = match (&message.subject, is_notification) {
                 (Some(subject), _) => subject,
                 (None, true) => "AWS Notification Message",
@@ -50,33 +53,38 @@ impl Post {
                 ),
             };
             let from = topic.and_then(|topic| topic.attributes.get("DisplayName")).filter(|name| !name.is_empty());
+            let from = from.map_or("AWS Notifications", String::as_str);
+            // A retry has the same Message-ID, so that mail clients can drop a duplicate.
+            let id = format!("{}.{}", message.id, subscription.id);
             let mail =
-                written(&subscription.endpoint, from.map_or("AWS Notifications", String::as_str), subject, &text);
-            return mailer.send(&subscription.endpoint, &mail).await;
+                Mail { id: &id, unix_ms: message.unix_ms, from, to: &subscription.endpoint, subject, text: &text };
+            return mailer.send(&mail).await;
         }
-        let is_raw = message.kind == Kind::Notification
+        let is_raw = message.kind == MessageKind::Notification
             && subscription.attributes.get("RawMessageDelivery").is_some_and(|raw| raw == "true");
         if subscription.protocol == "sqs" {
             let queue = self.ctx.queues.find(&subscription.endpoint);
-            let queue = queue.ok_or_else(|| Failed::Ever("no server is known that has its queue".to_owned()))?;
+            let queue =
+                queue.ok_or_else(|| SendError::Permanent("no SQS server is configured for the queue".to_owned()))?;
             let body = if is_raw { envelope.text().to_owned() } else { json()? };
             return queues::send(&self.sender, &queue, message, &body, is_raw).await;
         }
-        let uri = http::read(&subscription.endpoint, &subscription.protocol);
-        let uri = uri.ok_or_else(|| Failed::Ever("its endpoint is no URL".to_owned()))?;
+        let uri = http::parse_url(&subscription.endpoint, &subscription.protocol);
+        let uri = uri.ok_or_else(|| SendError::Permanent("the endpoint is not a valid URL".to_owned()))?;
         let mut headers = vec![
             ("x-amz-sns-message-type", envelope.kind().to_owned()),
             ("x-amz-sns-message-id", message.id.clone()),
             ("x-amz-sns-topic-arn", envelope.topic_arn()),
         ];
-        if message.kind != Kind::SubscriptionConfirmation {
+        if message.kind != MessageKind::SubscriptionConfirmation {
             headers.push(("x-amz-sns-subscription-arn", envelope.subscription_arn()));
         }
         if is_raw {
             headers.push(("x-amz-sns-rawdelivery", "true".to_owned()));
         }
         let body = if is_raw { envelope.text().to_owned() } else { json()? };
-        let kind = if message.kind == Kind::Notification { kind } else { "text/plain; charset=UTF-8" };
-        self.sender.post(&uri, &headers, kind, body).await
+        let content_type =
+            if message.kind == MessageKind::Notification { content_type } else { "text/plain; charset=UTF-8" };
+        self.sender.post(&uri, &headers, content_type, body).await
     }
 }

@@ -1,4 +1,4 @@
-//! How often a delivery is tried again, and when: a decision without a clock.
+//! Retry policies: how often a delivery is retried, and after which delays.
 
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -20,7 +20,7 @@ enum Backoff {
 /// AWS's `healthyRetryPolicy`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct Retries {
+pub struct RetryPolicy {
     num_retries: u32,
     num_no_delay_retries: u32,
     num_min_delay_retries: u32,
@@ -30,9 +30,9 @@ pub struct Retries {
     backoff_function: Backoff,
 }
 
-impl Default for Retries {
+impl Default for RetryPolicy {
     fn default() -> Self {
-        Retries {
+        RetryPolicy {
             num_retries: 3,
             num_no_delay_retries: 0,
             num_min_delay_retries: 0,
@@ -44,10 +44,10 @@ impl Default for Retries {
     }
 }
 
-impl Retries {
-    /// Those of mail, over six hours.
-    pub fn of_mail() -> Self {
-        Retries {
+impl RetryPolicy {
+    /// E-mail is retried for six hours.
+    pub fn for_mail() -> Self {
+        RetryPolicy {
             num_retries: 50,
             num_no_delay_retries: 0,
             num_min_delay_retries: 2,
@@ -58,9 +58,9 @@ impl Retries {
         }
     }
 
-    /// Those of queues, over 23 days.
-    pub fn of_queues() -> Self {
-        Retries {
+    /// Queues are retried for 23 days.
+    pub fn for_queues() -> Self {
+        RetryPolicy {
             num_retries: 100_015,
             num_no_delay_retries: 3,
             num_min_delay_retries: 2,
@@ -71,21 +71,21 @@ impl Retries {
         }
     }
 
-    pub fn read(policy: &Value) -> Result<Self, String> {
+    pub fn parse(policy: &Value) -> Result<Self, String> {
         if !policy.is_object() {
             return Err("healthyRetryPolicy must be an object".to_owned());
         }
-        let read: Retries = serde_json::from_value(policy.clone()).map_err(|e| e.to_string())?;
-        let fixed = [read.num_no_delay_retries, read.num_min_delay_retries, read.num_max_delay_retries];
-        let is_good = read.num_retries <= RETRIES_MAX
-            && fixed.iter().map(|n| u64::from(*n)).sum::<u64>() <= read.num_retries.into()
-            && (1..=DELAY_S_MAX).contains(&read.min_delay_target)
-            && (read.min_delay_target..=DELAY_S_MAX).contains(&read.max_delay_target);
-        if is_good { Ok(read) } else { Err("healthyRetryPolicy has values that don't fit".to_owned()) }
+        let parsed: RetryPolicy = serde_json::from_value(policy.clone()).map_err(|e| e.to_string())?;
+        let fixed = [parsed.num_no_delay_retries, parsed.num_min_delay_retries, parsed.num_max_delay_retries];
+        let is_valid = parsed.num_retries <= RETRIES_MAX
+            && fixed.iter().map(|n| u64::from(*n)).sum::<u64>() <= parsed.num_retries.into()
+            && (1..=DELAY_S_MAX).contains(&parsed.min_delay_target)
+            && (parsed.min_delay_target..=DELAY_S_MAX).contains(&parsed.max_delay_target);
+        if is_valid { Ok(parsed) } else { Err("healthyRetryPolicy has values that are out of range".to_owned()) }
     }
 
-    /// The pause before a retry, the first of which is 0. None after the last.
-    pub fn pause(&self, retry: u32) -> Option<Duration> {
+    /// Returns the delay before a retry, counted from 0, or None if no retries are left.
+    pub fn delay(&self, retry: u32) -> Option<Duration> {
         let (min, max) = (self.min_delay_target as f64, self.max_delay_target as f64);
         let backoff =
             self.num_retries - self.num_no_delay_retries - self.num_min_delay_retries - self.num_max_delay_retries;
@@ -105,7 +105,7 @@ impl Retries {
         (retry - backoff < self.num_max_delay_retries).then(|| Duration::from_secs_f64(max))
     }
 
-    pub fn shown(&self) -> Value {
+    pub fn describe(&self) -> Value {
         let function = match self.backoff_function {
             Backoff::Linear => "linear",
             Backoff::Arithmetic => "arithmetic",
@@ -128,22 +128,22 @@ impl Retries {
 mod tests {
     use super::*;
 
-    fn pauses(policy: &Retries) -> Vec<u64> {
-        (0..).map_while(|n| policy.pause(n)).map(|pause| pause.as_secs()).collect()
+    fn delays(policy: &RetryPolicy) -> Vec<u64> {
+        (0..).map_while(|n| policy.delay(n)).map(|delay| delay.as_secs()).collect()
     }
 
     #[test]
-    fn pauses_are_those_of_the_policy() {
-        assert_eq!(pauses(&Retries::default()), [20, 20, 20]);
+    fn delays_follow_the_policy() {
+        assert_eq!(delays(&RetryPolicy::default()), [20, 20, 20]);
         let policy = json!({"numRetries": 7, "numNoDelayRetries": 1, "numMinDelayRetries": 1, "numMaxDelayRetries": 2,
                             "minDelayTarget": 1, "maxDelayTarget": 9});
-        assert_eq!(pauses(&Retries::read(&policy).unwrap()), [0, 1, 1, 5, 9, 9, 9]);
-        assert_eq!(pauses(&Retries::of_mail()).len(), 50);
-        assert!(pauses(&Retries::read(&json!({"numRetries": 0})).unwrap()).is_empty());
+        assert_eq!(delays(&RetryPolicy::parse(&policy).unwrap()), [0, 1, 1, 5, 9, 9, 9]);
+        assert_eq!(delays(&RetryPolicy::for_mail()).len(), 50);
+        assert!(delays(&RetryPolicy::parse(&json!({"numRetries": 0})).unwrap()).is_empty());
     }
 
     #[test]
-    fn policies_that_do_not_fit_are_refused() {
+    fn invalid_policies_are_rejected() {
         for bad in [
             json!({"numRetries": 101}),
             json!({"numRetries": 1, "numNoDelayRetries": 2}),
@@ -152,7 +152,7 @@ mod tests {
             json!({"backoffFunction": "none"}),
             json!([]),
         ] {
-            assert!(Retries::read(&bad).is_err(), "{bad}");
+            assert!(RetryPolicy::parse(&bad).is_err(), "{bad}");
         }
     }
 }

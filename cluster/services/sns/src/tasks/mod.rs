@@ -1,0 +1,9 @@
+//! SNS's background tasks.
+
+mod collect_garbage;
+mod deliver;
+mod load_signing_key;
+
+pub use collect_garbage::CollectGarbage;
+pub use deliver::Deliver;
+pub use load_signing_key::LoadSigningKey;
