@@ -1,32 +1,45 @@
-//! What the operations share, and CloudWatch's errors.
+//! The state and the errors that the operations share.
 
+use crate::alarms::record::{ALARM, Alarm, State};
 use crate::prelude::*;
+use crate::tags::{self, ALARM_BY_ARN, DASHBOARD_BY_ARN};
+use breakwater_aws::Arn;
 use breakwater_build::boxed;
+use breakwater_meta::records::from_stored;
 use breakwater_meta::{MetaClient, Mirror};
 use breakwater_metrics::{Batcher, MetricName};
 use breakwater_metrics_store::{MetricsService, NamePage, Point, Range};
-use breakwater_resources::Store;
+use breakwater_resources::{Api, Location};
 use breakwater_storage::StorageError;
-use breakwater_types::{AccountId, SharedClock};
-use std::future::Future;
+use breakwater_types::{AccountId, Scope, SharedClock};
+use futures::future::BoxFuture;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-const PATIENCE: Duration = Duration::from_secs(2);
-const PAUSE: Duration = Duration::from_millis(20);
-/// Requests that compute metrics at the same time on one node. Each can hold the memory of a [`crate::math::Budget`].
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+const CATCH_UP_INTERVAL: Duration = Duration::from_millis(20);
+/// The limit on concurrent computations of one node. Each can hold the memory of a [`crate::math::Budget`].
 pub const COMPUTATIONS_MAX: usize = 8;
+
+pub const API: Api = Api {
+    invalid: |message| AwsError::client("InvalidParameterValue", message),
+    conflict: || {
+        let message = "The resource was modified concurrently. Retry the request.";
+        AwsError::new("ConcurrentModificationException", 429, message)
+    },
+    ..Api::new("cloudwatch")
+};
 
 pub struct Context {
     pub meta: MetaClient,
     pub clock: SharedClock,
     pub series: Arc<MetricsService>,
     pub batcher: Batcher,
-    /// Of alarms: [`crate::alarms::record::ALARMS`].
+    /// A mirror of the alarms of all accounts.
     pub alarms: Arc<Mirror>,
     pub sns: Arc<breakwater_sns::Context>,
-    /// With [`COMPUTATIONS_MAX`] permits.
+    /// It has [`COMPUTATIONS_MAX`] permits.
     pub computations: Arc<Semaphore>,
 }
 
@@ -42,11 +55,7 @@ pub fn missing(parameter: &str) -> AwsError {
     AwsError::client("MissingRequiredParameterException", format!("The parameter {parameter} is required."))
 }
 
-fn conflict() -> AwsError {
-    AwsError::new("ConcurrentModificationException", 429, "Others change the same all the time. Please retry.")
-}
-
-/// Reads metrics from this node's replica. Its questions block.
+/// Reads one account's metrics from this node's replica. Its methods block.
 #[derive(Clone)]
 pub struct Reader {
     series: Arc<MetricsService>,
@@ -55,8 +64,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// The same, of another account's metrics.
-    pub fn of(&self, account: &AccountId) -> Reader {
+    pub fn for_account(&self, account: &AccountId) -> Reader {
         Reader { account: account.clone(), ..self.clone() }
     }
 
@@ -76,46 +84,76 @@ impl Reader {
     }
 }
 
-impl Context {
-    pub fn store(&self) -> Store<'_> {
-        Store { meta: &self.meta, conflict }
+impl ServiceContext for Context {
+    const API: &'static Api = &API;
+    const TAGGED_KINDS: &'static [ResourceKind] = &[ALARM_BY_ARN, DASHBOARD_BY_ARN];
+
+    fn meta(&self) -> &MetaClient {
+        &self.meta
     }
 
-    pub async fn commit<'p, F>(&self, call: &Call, plan: impl FnMut() -> F + Send) -> Result<Value, AwsError>
-    where
-        F: Future<Output = Result<Change<Value>, AwsError>> + Send + 'p,
-    {
-        self.store().commit(call, plan).await.map(|(response, _)| response)
+    fn kind_of(arn: &str) -> Result<ResourceKind, AwsError> {
+        Self::TAGGED_KINDS.iter().copied().find(|kind| kind.matches(arn)).ok_or_else(|| tags::not_found(arn))
+    }
+
+    /// The ARN of another account or Region must not resolve to the caller's resource of the same name.
+    fn locate<'c>(
+        &'c self,
+        call: &'c Call,
+        kind: ResourceKind,
+        name: &'c str,
+    ) -> BoxFuture<'c, Result<Location, AwsError>> {
+        let (key, arn) = (kind.key(&call.scope, name), kind.arn(&call.scope, name));
+        let location = match (kind.canonical_name)(name) != name && arn.as_str() != name {
+            // No resource has an empty name.
+            true => Location { key: kind.prefix(&call.scope), arn: Arn::raw(name) },
+            false => Location { key, arn },
+        };
+        Box::pin(std::future::ready(Ok(location)))
+    }
+}
+
+/// Returns the resources of a request that names several. Without names, policies are evaluated for all of the kind.
+pub fn resources(kind: ResourceKind, names: &[String]) -> Vec<(ResourceKind, &str)> {
+    let all = names.is_empty().then_some("*");
+    names.iter().map(String::as_str).chain(all).map(|name| (kind, name)).collect()
+}
+
+impl Context {
+    /// Returns the revision of an alarm if this node's mirror has it in the state ALARM.
+    pub fn firing_revision(&self, scope: &Scope, name: &str) -> Option<u64> {
+        let entry = self.alarms.get(&ALARM.key(scope, name))?;
+        (from_stored::<Alarm>(&entry.value).ok()?.state == State::Alarm).then_some(entry.mod_revision)
     }
 
     pub fn now_s(&self) -> i64 {
         self.clock.unix_ms().div_euclid(1_000)
     }
 
-    /// Waits a little for this node's replica: it may be out of touch for a moment, as when a new one leads.
+    /// Waits briefly for this node's replica to catch up, which it may need after a change of leader.
     #[boxed]
     pub async fn reader(&self, account: &AccountId) -> Result<Reader, AwsError> {
-        let limit = Instant::now() + PATIENCE;
+        let limit = Instant::now() + CATCH_UP_TIMEOUT;
         while !self.series.is_current() {
             if Instant::now() > limit {
                 return Err(AwsError::unavailable("this node's replica of the metrics is behind"));
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(CATCH_UP_INTERVAL).await;
         }
         Ok(Reader { series: self.series.clone(), account: account.clone(), now_s: self.now_s() })
     }
 
-    /// Answers a question about metrics on a thread that may block.
-    pub async fn ask<T: Send + 'static>(
+    /// Runs a query of metrics on a thread that may block.
+    pub async fn query<T: Send + 'static>(
         &self,
         call: &Call,
-        question: impl FnOnce(&Reader) -> Result<T, AwsError> + Send + 'static,
+        work: impl FnOnce(&Reader) -> Result<T, AwsError> + Send + 'static,
     ) -> Result<T, AwsError> {
         let reader = self.reader(&call.scope.account).await?;
-        answered(tokio::task::spawn_blocking(move || question(&reader)).await)
+        tokio::task::spawn_blocking(move || work(&reader)).await.map_err(AwsError::internal)?
     }
 
-    /// Like [`Context::ask`], for work that may need much memory: it waits for its turn.
+    /// Like [`Context::query`], for work that may need much memory: it waits for its turn.
     pub async fn compute<T: Send + 'static>(
         &self,
         call: &Call,
@@ -123,7 +161,7 @@ impl Context {
     ) -> Result<T, AwsError> {
         let permit = self.computations.clone().acquire_owned().await.map_err(AwsError::internal)?;
         // The thread holds the permit, because it goes on after the call has timed out.
-        self.ask(call, move |reader| {
+        self.query(call, move |reader| {
             let _permit = permit;
             work(reader)
         })
@@ -131,17 +169,14 @@ impl Context {
     }
 
     #[boxed]
-    pub async fn take(&self, data: Vec<breakwater_metrics::Datum>) -> Result<(), AwsError> {
+    pub async fn submit(&self, data: Vec<breakwater_metrics::Datum>) -> Result<(), AwsError> {
         match self.batcher.submit(data).await {
             Ok(()) => Ok(()),
-            Err(breakwater_metrics::SubmitError::Full) => {
-                Err(AwsError::client("LimitExceededFault", "The region keeps as many metrics as it can."))
-            }
-            Err(breakwater_metrics::SubmitError::Unavailable(why)) => Err(AwsError::unavailable(why)),
+            Err(breakwater_metrics::SubmitError::Full) => Err(AwsError::client(
+                "LimitExceededFault",
+                "The region has reached its limit for the number of metrics.",
+            )),
+            Err(breakwater_metrics::SubmitError::Unavailable(reason)) => Err(AwsError::unavailable(reason)),
         }
     }
-}
-
-fn answered<T>(done: Result<Result<T, AwsError>, tokio::task::JoinError>) -> Result<T, AwsError> {
-    done.unwrap_or_else(|e| Err(AwsError::internal(e)))
 }

@@ -1,10 +1,10 @@
 //! PutDashboard, GetDashboard, ListDashboards, DeleteDashboards.
 
+use crate::context::resources;
 use crate::prelude::*;
+use breakwater_aws::Arn;
 use breakwater_meta::Compare;
-use breakwater_resources::{ListQuery, add_tags, list};
-use breakwater_resources::{seconds, tagging};
-use breakwater_types::Scope;
+use breakwater_resources::{ListQuery, list, seconds};
 
 const NAME_CHARS_MAX: usize = 255;
 const WIDGETS_MAX: usize = 500;
@@ -13,86 +13,90 @@ const BODY_BYTES_MAX: usize = breakwater_meta::VALUE_BYTES_MAX;
 const PAGE: usize = 100;
 const KINDS: [&str; 6] = ["metric", "text", "alarm", "log", "explorer", "custom"];
 
-/// It may get fields at its end.
+/// New fields go at the end.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Dashboard {
     pub name: String,
-    /// JSON, as it was sent.
+    /// The JSON text of the request, unchanged.
     pub body: String,
     pub changed_unix_ms: i64,
-    pub tags: BTreeMap<String, String>,
+    pub tags: Tags,
 }
 
-pub fn prefix(scope: &Scope) -> Vec<u8> {
-    format!("{}/monitoring/dashboard/", scope.key_prefix()).into_bytes()
+pub const DASHBOARD: ResourceKind = ResourceKind {
+    canonical_name: str::to_owned,
+    key_prefix: |_, scope| format!("{}/monitoring/dashboard/", scope.key_prefix()).into_bytes(),
+    // Dashboards belong to no Region.
+    format_arn: |_, scope, name| {
+        Arn::raw(format!("arn:{}:cloudwatch::{}:dashboard/{name}", scope.partition, scope.account))
+    },
+    not_found: |name| AwsError::new("DashboardNotFoundError", 404, format!("Dashboard {name} does not exist")),
+    ..ResourceKind::tagged::<Dashboard>(&API, "dashboard")
+};
+
+impl Record for Dashboard {
+    const KIND: ResourceKind = DASHBOARD;
+
+    fn name(&self) -> &str {
+        &self.name
+    }
 }
 
-pub fn key(scope: &Scope, name: &str) -> Vec<u8> {
-    [&prefix(scope)[..], name.as_bytes()].concat()
+impl Tagged for Dashboard {
+    fn tags(&mut self) -> &mut Tags {
+        &mut self.tags
+    }
 }
 
-/// Dashboards belong to no region.
-pub fn arn(scope: &Scope, name: &str) -> String {
-    format!("arn:{}:cloudwatch::{}:dashboard/{name}", scope.partition, scope.account)
-}
-
-pub fn name_of<'a>(scope: &Scope, named: &'a str) -> Option<&'a str> {
-    named.strip_prefix(arn(scope, "").as_str())
-}
-
-fn not_found(name: &str) -> AwsError {
-    AwsError::new("DashboardNotFoundError", 404, format!("Dashboard {name} does not exist"))
-}
-
-/// What is wrong with a body, by its places. What only the console would miss is a warning.
-struct Checked {
+/// The problems of a dashboard body, each with its path. A problem that only affects the console is a warning.
+struct ValidationMessages {
     errors: Vec<Value>,
     warnings: Vec<Value>,
 }
 
-fn check(body: &str) -> Checked {
-    let said = |path: String, message: &str| json!({"DataPath": path, "Message": message});
-    let mut found = Checked { errors: vec![], warnings: vec![] };
+fn validate(body: &str) -> ValidationMessages {
+    let message_at = |path: String, message: &str| json!({"DataPath": path, "Message": message});
+    let mut result = ValidationMessages { errors: vec![], warnings: vec![] };
     if body.len() > BODY_BYTES_MAX {
-        found.errors.push(said(String::new(), &format!("Should NOT be longer than {BODY_BYTES_MAX} bytes")));
-        return found;
+        result.errors.push(message_at(String::new(), &format!("Should NOT be longer than {BODY_BYTES_MAX} bytes")));
+        return result;
     }
     let Ok(body) = serde_json::from_str::<Value>(body) else {
-        found.errors.push(said(String::new(), "The field DashboardBody must be a valid JSON object"));
-        return found;
+        result.errors.push(message_at(String::new(), "The field DashboardBody must be a valid JSON object"));
+        return result;
     };
     let Some(widgets) = body.get("widgets") else {
-        found.errors.push(said(String::new(), "Should have property widgets"));
-        return found;
+        result.errors.push(message_at(String::new(), "Should have property widgets"));
+        return result;
     };
     let Some(widgets) = widgets.as_array() else {
-        found.errors.push(said("/widgets".to_owned(), "Should be array"));
-        return found;
+        result.errors.push(message_at("/widgets".to_owned(), "Should be array"));
+        return result;
     };
     if widgets.len() > WIDGETS_MAX {
-        found.errors.push(said("/widgets".to_owned(), "Should NOT have more than 500 items"));
+        result.errors.push(message_at("/widgets".to_owned(), "Should NOT have more than 500 items"));
     }
     for (n, widget) in widgets.iter().enumerate().take(WIDGETS_MAX) {
-        let at = |rest: &str| format!("/widgets/{n}{rest}");
+        let path = |rest: &str| format!("/widgets/{n}{rest}");
         match widget["type"].as_str() {
-            None => found.errors.push(said(at(""), "Should have property type")),
+            None => result.errors.push(message_at(path(""), "Should have property type")),
             Some(kind) if !KINDS.contains(&kind) => {
-                found.errors.push(said(at("/type"), "Should be equal to one of the allowed values"))
+                result.errors.push(message_at(path("/type"), "Should be equal to one of the allowed values"))
             }
             Some(_) => {}
         }
-        for (name, most) in [("width", 24), ("height", 1_000)] {
-            if widget.get(name).is_some_and(|size| !size.as_i64().is_some_and(|size| (1..=most).contains(&size))) {
-                found.errors.push(said(at(&format!("/{name}")), &format!("Should be between 1 and {most}")));
+        for (name, max) in [("width", 24), ("height", 1_000)] {
+            if widget.get(name).is_some_and(|size| !size.as_i64().is_some_and(|size| (1..=max).contains(&size))) {
+                result.errors.push(message_at(path(&format!("/{name}")), &format!("Should be between 1 and {max}")));
             }
         }
         if !widget["properties"].is_object() {
-            found.errors.push(said(at(""), "Should have property properties"));
+            result.errors.push(message_at(path(""), "Should have property properties"));
         } else if widget["type"] == "metric" && widget["properties"]["region"].is_null() {
-            found.warnings.push(said(at("/properties"), "Should have property region"));
+            result.warnings.push(message_at(path("/properties"), "Should have property region"));
         }
     }
-    found
+    result
 }
 
 #[derive(Deserialize)]
@@ -106,48 +110,43 @@ pub struct PutRequest {
 
 pub struct PutDashboard;
 
-impl Operation for PutDashboard {
-    about!(PutDashboard, PutRequest, Access::Write, "dashboard");
-    const PLANE: Plane = Plane::Control;
-    const FURTHER_ACTIONS: &'static [&'static str] = &["cloudwatch:TagResource"];
+impl ResourceOperation for PutDashboard {
+    operation!(PutDashboard, PutRequest, Access::Write, DASHBOARD);
+    const TAGS: RequestTags<PutRequest> = RequestTags::Adds(|request| &request.tags);
 
-    fn resources(_ctx: &Context, call: &Call, request: &PutRequest) -> Vec<Arn> {
-        vec![Arn::raw(arn(&call.scope, &request.dashboard_name))]
-    }
-
-    fn further_actions(request: &PutRequest) -> Vec<&'static str> {
-        tagging("cloudwatch:TagResource", Some(&request.tags))
+    fn name(request: &PutRequest) -> &str {
+        &request.dashboard_name
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: PutRequest) -> Result<Value, AwsError> {
         let name = &request.dashboard_name;
-        let is_good = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
-        if name.is_empty() || name.len() > NAME_CHARS_MAX || !name.chars().all(is_good) {
+        let is_valid = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+        if name.is_empty() || name.len() > NAME_CHARS_MAX || !name.chars().all(is_valid) {
             return Err(invalid(
                 "The value for field DashboardName contains invalid characters. It can only contain alphanumerics, dash (-) and underscore (_).\n",
             ));
         }
-        let checked = check(&request.dashboard_body);
-        if !checked.errors.is_empty() {
+        let messages = validate(&request.dashboard_body);
+        if !messages.errors.is_empty() {
             let message = "The dashboard body is invalid, there are validation errors";
             let mut error = AwsError::client("DashboardInvalidInputError", message);
             error.extra = Some(Box::new(
-                [("dashboardValidationMessages".to_owned(), checked.errors.into())].into_iter().collect(),
+                [("dashboardValidationMessages".to_owned(), messages.errors.into())].into_iter().collect(),
             ));
             return Err(error);
         }
         ctx.commit(call, || async {
-            let at = key(&call.scope, name);
-            let found = ctx.store().find::<Dashboard>(call, at.clone()).await?;
-            let (compare, mut tags) = match found {
-                Some(found) => (found.unchanged(), found.record.tags),
-                None => (Compare::Absent(at.clone()), BTreeMap::new()),
+            let key = DASHBOARD.key(&call.scope, name);
+            let stored = ctx.store().find::<Dashboard>(call, key.clone()).await?;
+            let (compare, mut tags) = match stored {
+                Some(stored) => (stored.unchanged(), stored.record.tags),
+                None => (Compare::Absent(key.clone()), Tags::new()),
             };
-            add_tags(&mut tags, &request.tags)?;
+            API.add_tags(&mut tags, &request.tags)?;
             let body = request.dashboard_body.clone();
             let dashboard = Dashboard { name: name.clone(), body, changed_unix_ms: ctx.clock.unix_ms(), tags };
-            let response = json!({"DashboardValidationMessages": checked.warnings});
-            Ok(Change { compares: vec![compare], ops: vec![put(at, &dashboard)?], response })
+            let response = json!({"DashboardValidationMessages": messages.warnings});
+            Ok(Change { compares: vec![compare], ops: vec![put(key, &dashboard)?], response })
         })
         .await
     }
@@ -161,19 +160,19 @@ pub struct GetRequest {
 
 pub struct GetDashboard;
 
-impl Operation for GetDashboard {
-    about!(GetDashboard, GetRequest, Access::Read, "dashboard");
-    const PLANE: Plane = Plane::Control;
+impl ResourceOperation for GetDashboard {
+    operation!(GetDashboard, GetRequest, Access::Read, DASHBOARD);
 
-    fn resources(_ctx: &Context, call: &Call, request: &GetRequest) -> Vec<Arn> {
-        vec![Arn::raw(arn(&call.scope, &request.dashboard_name))]
+    fn name(request: &GetRequest) -> &str {
+        &request.dashboard_name
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: GetRequest) -> Result<Value, AwsError> {
         let name = &request.dashboard_name;
-        let found = ctx.store().find::<Dashboard>(call, key(&call.scope, name)).await?;
-        let found = found.ok_or_else(|| not_found(name))?.record;
-        Ok(json!({"DashboardArn": arn(&call.scope, name), "DashboardBody": found.body, "DashboardName": name}))
+        let stored = ctx.get::<Dashboard>(call, name).await?.record;
+        Ok(
+            json!({"DashboardArn": DASHBOARD.arn(&call.scope, name).as_str(), "DashboardBody": stored.body, "DashboardName": name}),
+        )
     }
 }
 
@@ -186,22 +185,21 @@ pub struct ListRequest {
 
 pub struct ListDashboards;
 
-impl Operation for ListDashboards {
-    about!(ListDashboards, ListRequest, Access::List, "dashboard");
-    const PLANE: Plane = Plane::Control;
-
-    fn resources(_ctx: &Context, call: &Call, _request: &ListRequest) -> Vec<Arn> {
-        vec![Arn::raw(arn(&call.scope, "*"))]
-    }
+impl ResourceOperation for ListDashboards {
+    operation!(ListDashboards, ListRequest, Access::List, ResourceKind { tag_access: None, ..DASHBOARD });
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ListRequest) -> Result<Value, AwsError> {
         let name_prefix = request.dashboard_name_prefix.as_deref().unwrap_or_default();
-        let query =
-            ListQuery { prefix: &prefix(&call.scope), name_prefix, token: request.next_token.as_deref(), limit: PAGE };
+        let query = ListQuery {
+            prefix: &DASHBOARD.prefix(&call.scope),
+            name_prefix,
+            token: request.next_token.as_deref(),
+            limit: PAGE,
+        };
         let page = list(ctx.store(), call, query, |_: &Dashboard| true).await?;
         let page = page.ok_or_else(|| invalid("Invalid nextToken"))?;
         let describe = |dashboard: &Dashboard| {
-            json!({"DashboardName": dashboard.name, "DashboardArn": arn(&call.scope, &dashboard.name),
+            json!({"DashboardName": dashboard.name, "DashboardArn": DASHBOARD.arn(&call.scope, &dashboard.name).as_str(),
                 "LastModified": seconds(dashboard.changed_unix_ms), "Size": dashboard.body.len()})
         };
         Ok(json!({"DashboardEntries": page.items.iter().map(describe).collect::<Value>(), "NextToken": page.next}))
@@ -216,23 +214,21 @@ pub struct DeleteRequest {
 
 pub struct DeleteDashboards;
 
-impl Operation for DeleteDashboards {
-    about!(DeleteDashboards, DeleteRequest, Access::Write, "dashboard");
-    const PLANE: Plane = Plane::Control;
+impl ResourceOperation for DeleteDashboards {
+    operation!(DeleteDashboards, DeleteRequest, Access::Write, DASHBOARD);
 
-    fn resources(_ctx: &Context, call: &Call, request: &DeleteRequest) -> Vec<Arn> {
-        request.dashboard_names.iter().map(|name| Arn::raw(arn(&call.scope, name))).collect()
+    fn resources(request: &DeleteRequest) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        Ok(resources(DASHBOARD, &request.dashboard_names))
     }
 
-    /// All of them, or none.
+    /// Deletes all of the dashboards or none.
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DeleteRequest) -> Result<Value, AwsError> {
         ctx.commit(call, || async {
             let mut change = Change { compares: vec![], ops: vec![], response: json!({}) };
             for name in &request.dashboard_names {
-                let found = ctx.store().find::<Dashboard>(call, key(&call.scope, name)).await?;
-                let found = found.ok_or_else(|| not_found(name))?;
-                change.compares.push(found.unchanged());
-                change.ops.push(found.delete());
+                let stored = ctx.get::<Dashboard>(call, name).await?;
+                change.compares.push(stored.unchanged());
+                change.ops.push(stored.delete());
             }
             Ok(change)
         })
@@ -245,16 +241,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_body_is_checked_by_its_places() {
-        let errors = |body: &str| check(body).errors.iter().map(|e| e["DataPath"].to_string()).collect::<Vec<_>>();
+    fn errors_name_the_path_in_the_body() {
+        let errors = |body: &str| validate(body).errors.iter().map(|e| e["DataPath"].to_string()).collect::<Vec<_>>();
         assert!(errors(r#"{"widgets":[]}"#).is_empty());
         let text = r#"{"widgets":[{"type":"text","width":6,"height":3,"properties":{"markdown":"a"}}]}"#;
-        assert!(errors(text).is_empty() && check(text).warnings.is_empty());
+        assert!(errors(text).is_empty() && validate(text).warnings.is_empty());
         assert_eq!(errors("{"), [r#""""#]);
         assert_eq!(
             errors(r#"{"widgets":[{"type":"nope","width":25,"properties":{}}]}"#),
             [r#""/widgets/0/type""#, r#""/widgets/0/width""#]
         );
-        assert_eq!(check(r#"{"widgets":[{"type":"metric","properties":{"metrics":[]}}]}"#).warnings.len(), 1);
+        assert_eq!(validate(r#"{"widgets":[{"type":"metric","properties":{"metrics":[]}}]}"#).warnings.len(), 1);
     }
 }

@@ -1,4 +1,4 @@
-//! GetMetricData: metrics, and what is computed of them.
+//! GetMetricData, and the queries that alarms and widgets share with it.
 
 use crate::context::Reader;
 use crate::math::{self, Budget, Expression, Line, Scope, Value as Computed};
@@ -16,9 +16,8 @@ use std::ops::Range;
 const QUERIES_MAX: usize = 500;
 const ID_CHARS_MAX: usize = 255;
 const POINTS_MAX: usize = 100_800;
-/// Of one search.
-const FOUND_MAX: usize = 500;
-/// Each looks at all names.
+const SEARCH_RESULTS_MAX: usize = 500;
+/// Each search scans all metric names.
 const SEARCHES_MAX: usize = 100;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -31,7 +30,6 @@ pub struct MetricStat {
     pub unit: Option<String>,
 }
 
-/// Also of alarms.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Query {
@@ -55,39 +53,39 @@ impl Query {
         self.return_data.unwrap_or(true)
     }
 
-    pub fn period_s(&self) -> i64 {
-        self.metric_stat.as_ref().map(|stat| stat.period).or(self.period).unwrap_or(60)
+    /// An expression need not have a period of its own.
+    fn period_s(&self) -> Option<i64> {
+        self.metric_stat.as_ref().map(|stat| stat.period).or(self.period)
     }
 }
 
-/// A query that was understood.
-enum Asked {
+enum ParsedQuery {
     Stat { metric: MetricName, statistic: Statistic, unit: Option<Unit> },
     Math(Expression),
 }
 
-/// Some queries that can name each other.
+/// The validated queries of one request, which can refer to each other by id.
 pub struct Queries {
-    all: Vec<(Query, Asked)>,
+    all: Vec<(Query, ParsedQuery)>,
     start_s: i64,
     end_s: i64,
 }
 
-/// One series of the answer.
-pub struct Found {
-    /// Of its query.
+/// One series of the response.
+pub struct QueryResult {
+    /// The id of its query.
     pub id: String,
     pub line: Line,
     pub messages: Messages,
 }
 
-/// Codes and values.
+/// The code and the value of each message.
 type Messages = Vec<(&'static str, String)>;
 
-/// Of queries for one metric, by their ids.
+/// The results of the queries for single metrics, by id.
 type Lines<'q> = HashMap<&'q str, (Line, Messages)>;
 
-fn refused(message: String) -> AwsError {
+fn invalid_query(message: String) -> AwsError {
     AwsError::validation(message)
 }
 
@@ -98,105 +96,106 @@ fn is_id(id: &str) -> bool {
 }
 
 impl Queries {
-    pub fn read(
+    pub fn parse(
         call_account: &breakwater_types::AccountId,
         queries: Vec<Query>,
         start_s: i64,
         end_s: i64,
     ) -> Result<Self, AwsError> {
         if queries.len() > QUERIES_MAX {
-            return Err(refused(format!(
+            return Err(invalid_query(format!(
                 "The collection MetricDataQueries must not have a size greater than {QUERIES_MAX}."
             )));
         }
         let mut ids = std::collections::BTreeSet::new();
         for query in &queries {
             if !is_id(&query.id) {
-                return Err(refused(format!(
+                return Err(invalid_query(format!(
                     "The id '{}' must begin with a lower-case letter and have only letters, digits and underscores.",
                     query.id
                 )));
             }
             if !ids.insert(query.id.clone()) {
-                return Err(refused(format!(
+                return Err(invalid_query(format!(
                     "The values for parameter id in MetricDataQueries are not unique: {}",
                     query.id
                 )));
             }
         }
-        let understood = |query: Query| {
-            let asked = match (&query.metric_stat, &query.expression) {
+        let parse_query = |query: Query| {
+            let parsed = match (&query.metric_stat, &query.expression) {
                 (Some(stat), None) => {
                     check(stat.period)?;
-                    let statistic = Statistic::read(&stat.stat);
-                    Asked::Stat {
-                        metric: stat.metric.named(call_account),
+                    let statistic = Statistic::parse(&stat.stat);
+                    ParsedQuery::Stat {
+                        metric: stat.metric.qualified(call_account),
                         statistic: statistic.ok_or_else(|| {
-                            refused(format!("The value {} for parameter Stat is not supported.", stat.stat))
+                            invalid_query(format!("The value {} for parameter Stat is not supported.", stat.stat))
                         })?,
                         unit: unit(stat.unit.as_ref())?,
                     }
                 }
                 (None, Some(text)) => {
                     query.period.map(check).transpose()?;
-                    let wrong = |why: &str| refused(format!("Error in expression '{}': {why}", query.id));
-                    let expression = math::parse(text).ok_or_else(|| wrong("Invalid syntax"))?;
+                    let error = |reason: &str| invalid_query(format!("Error in expression '{}': {reason}", query.id));
+                    let expression = math::parse(text).ok_or_else(|| error("Invalid syntax"))?;
                     if let Some(id) = expression.ids().into_iter().find(|id| !ids.contains(*id)) {
-                        return Err(wrong(&format!("the metric or expression '{id}' doesn't exist")));
+                        return Err(error(&format!("the metric or expression '{id}' doesn't exist")));
                     }
-                    Asked::Math(expression)
+                    ParsedQuery::Math(expression)
                 }
                 _ => {
-                    return Err(refused(format!(
+                    return Err(invalid_query(format!(
                         "The query '{}' must have either MetricStat or Expression.",
                         query.id
                     )));
                 }
             };
-            Ok((query, asked))
+            Ok((query, parsed))
         };
-        let all = queries.into_iter().map(understood).collect::<Result<_, AwsError>>()?;
+        let all = queries.into_iter().map(parse_query).collect::<Result<_, AwsError>>()?;
         Ok(Queries { all, start_s, end_s })
     }
 
-    /// The series of all queries that are returned, in their order. Blocks.
-    pub fn run(&self, reader: &Reader, budget: &Budget) -> Result<Vec<Found>, AwsError> {
+    /// Returns the series of all queries with `ReturnData`, in their order. It blocks.
+    pub fn run(&self, reader: &Reader, budget: &Budget) -> Result<Vec<QueryResult>, AwsError> {
         let (mut lines, mut messages) = (self.read_metrics(reader, budget)?, HashMap::new());
-        let period_s = self.all.iter().map(|(query, _)| query.period_s()).min().unwrap_or(60).max(1);
+        let period_s = self.all.iter().filter_map(|(query, _)| query.period_s()).min().unwrap_or(60).max(1);
         let window = Window::new(self.start_s, self.end_s, period_s, reader.now_s);
         let source = StoredMetrics { queries: self, reader, window, searches: Cell::default() };
         let mut scope = Scope::new(&source, budget);
-        for (query, asked) in &self.all {
-            match asked {
-                Asked::Stat { .. } => {
-                    let (line, of_line) = lines.remove(query.id.as_str()).unwrap_or_default();
+        for (query, parsed) in &self.all {
+            match parsed {
+                ParsedQuery::Stat { .. } => {
+                    let (line, line_messages) = lines.remove(query.id.as_str()).unwrap_or_default();
                     scope.add_metric(&query.id, line);
-                    messages.insert(&query.id, of_line);
+                    messages.insert(&query.id, line_messages);
                 }
-                Asked::Math(expression) => scope.add_expression(&query.id, expression),
+                ParsedQuery::Math(expression) => scope.add_expression(&query.id, expression),
             }
         }
         let returned = || self.all.iter().map(|(query, _)| query).filter(|query| query.is_returned());
-        let wrong = |query: &Query, reason: &str| refused(format!("Error in expression '{}': {reason}", query.id));
+        let error =
+            |query: &Query, reason: &str| invalid_query(format!("Error in expression '{}': {reason}", query.id));
         for query in returned() {
-            scope.compute(&query.id).map_err(|reason| wrong(query, &reason))?;
+            scope.compute(&query.id).map_err(|reason| error(query, &reason))?;
         }
         let mut all = Vec::new();
         for query in returned() {
             let (lines, label) = match scope.take(&query.id) {
                 Some(Computed::Series(line)) => (vec![line], Some(self.label(query))),
                 Some(Computed::List(lines)) => (lines, query.label.clone()),
-                _ => return Err(wrong(query, "the result must be a time series")),
+                _ => return Err(error(query, "the result must be a time series")),
             };
             for mut line in lines {
                 if let Some(label) = &label {
                     budget
                         .reserve(Line::size_of(label, 0) - Line::size_of("", 0))
-                        .map_err(|reason| wrong(query, &reason))?;
+                        .map_err(|reason| error(query, &reason))?;
                     line.label.clone_from(label);
                 }
                 let messages = messages.remove(&query.id).unwrap_or_default();
-                all.push(Found { id: query.id.clone(), line, messages });
+                all.push(QueryResult { id: query.id.clone(), line, messages });
             }
         }
         Ok(all)
@@ -205,9 +204,9 @@ impl Queries {
     /// Reads each metric once for each period, however many queries name it.
     fn read_metrics(&self, reader: &Reader, budget: &Budget) -> Result<Lines<'_>, AwsError> {
         let mut by_period: BTreeMap<i64, BTreeMap<&MetricName, Vec<_>>> = BTreeMap::new();
-        for (query, asked) in &self.all {
-            if let Asked::Stat { metric, statistic, unit } = asked {
-                let of_period = by_period.entry(query.period_s()).or_default();
+        for (query, parsed) in &self.all {
+            if let ParsedQuery::Stat { metric, statistic, unit } = parsed {
+                let of_period = by_period.entry(query.period_s().unwrap_or(60)).or_default();
                 of_period.entry(metric).or_default().push((query.id.as_str(), *statistic, *unit));
             }
         }
@@ -234,7 +233,8 @@ impl Queries {
         Ok(lines)
     }
 
-    /// Of a query that returns one series. Metrics of the same name also have their statistic and period, where these differ.
+    /// Returns the label of a query with one series. Metrics of the same name are distinguished by statistic and
+    /// period.
     fn label(&self, query: &Query) -> String {
         let (None, Some(stat)) = (&query.label, &query.metric_stat) else {
             return query.label.as_ref().unwrap_or(&query.id).clone();
@@ -267,7 +267,7 @@ fn line(
 struct StoredMetrics<'q> {
     queries: &'q Queries,
     reader: &'q Reader,
-    /// With the shortest period of the queries.
+    /// It has the shortest period of the queries.
     window: Window,
     searches: Cell<usize>,
 }
@@ -285,18 +285,20 @@ impl math::Source for StoredMetrics<'_> {
             return Err(format!("a request has at most {SEARCHES_MAX} searches"));
         }
         let search = Search::parse(expression)?;
-        let statistic = Statistic::read(statistic).ok_or_else(|| format!("{statistic} is no statistic"))?;
+        let statistic = Statistic::parse(statistic).ok_or_else(|| format!("{statistic} is not a valid statistic"))?;
         let period_s = period_s.unwrap_or(300);
         check(period_s).map_err(|e| e.message.into_owned())?;
         let window = Window::new(self.queries.start_s, self.queries.end_s, period_s, self.reader.now_s);
         // Past the budget every name is accepted, which ends the scan at its limit.
         let accepts = |metric: &MetricName| budget.spend(search.steps(metric)).is_err() || search.accepts(metric);
-        let found =
-            self.reader.list(search.namespace.as_deref(), None, FOUND_MAX, &accepts).map_err(|e| e.to_string())?;
+        let series = self
+            .reader
+            .list(search.namespace.as_deref(), None, SEARCH_RESULTS_MAX, &accepts)
+            .map_err(|e| e.to_string())?;
         budget.spend(0)?;
-        let is_one_name = found.names.windows(2).all(|pair| pair[0].name == pair[1].name);
+        let is_one_name = series.names.windows(2).all(|pair| pair[0].name == pair[1].name);
         let mut lines = Vec::new();
-        let read = window.for_each(self.reader, &found.names, budget, &mut |metric, periods| {
+        let read = window.for_each(self.reader, &series.names, budget, &mut |metric, periods| {
             let mut words: Vec<&str> = metric.dimensions.iter().map(|(_, value)| value.as_str()).collect();
             if !is_one_name || words.is_empty() {
                 words.push(&metric.name);
@@ -326,8 +328,8 @@ pub struct Request {
     max_datapoints: Option<usize>,
 }
 
-/// How many points earlier pages had, in a token.
-fn passed(token: Option<&String>) -> Result<usize, AwsError> {
+/// A token holds the number of points in the previous pages.
+fn returned_points(token: Option<&String>) -> Result<usize, AwsError> {
     let Some(token) = token else { return Ok(0) };
     let read = |token: &String| String::from_utf8(Blob::read(token)?.0).ok()?.parse().ok();
     read(token).ok_or_else(|| invalid("Invalid nextToken"))
@@ -335,54 +337,51 @@ fn passed(token: Option<&String>) -> Result<usize, AwsError> {
 
 pub struct GetMetricData;
 
-impl Operation for GetMetricData {
-    about!(GetMetricData, Request, Access::Read, "*");
-    const PLANE: Plane = Plane::Control;
-
-    fn resources(_ctx: &Context, _call: &Call, _request: &Request) -> Vec<Arn> {
-        vec![Arn::any()]
-    }
+impl ResourceOperation for GetMetricData {
+    operation!(GetMetricData, Request, Access::Read);
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let (start_s, end_s) = (request.start_time.floor() as i64, request.end_time.floor() as i64);
         if start_s >= end_s {
-            return Err(refused("The parameter EndTime must be greater than StartTime".to_owned()));
+            return Err(invalid_query("The parameter EndTime must be greater than StartTime".to_owned()));
         }
-        let queries = Queries::read(&call.scope.account, request.metric_data_queries, start_s, end_s)?;
-        let (passed, most) =
-            (passed(request.next_token.as_ref())?, request.max_datapoints.unwrap_or(POINTS_MAX).clamp(1, POINTS_MAX));
+        let queries = Queries::parse(&call.scope.account, request.metric_data_queries, start_s, end_s)?;
+        let (returned_points, page_size) = (
+            returned_points(request.next_token.as_ref())?,
+            request.max_datapoints.unwrap_or(POINTS_MAX).clamp(1, POINTS_MAX),
+        );
         let is_ascending = request.scan_by.as_deref() == Some("TimestampAscending");
         ctx.compute(call, move |reader| {
-            let (mut skip, mut room, mut next) = (passed, most, None);
+            let (mut skip, mut remaining, mut next) = (returned_points, page_size, None);
             let mut results = Vec::new();
-            for found in queries.run(reader, &Budget::for_request())? {
-                let count = found.line.points.len();
+            for series in queries.run(reader, &Budget::for_request())? {
+                let count = series.line.points.len();
                 if skip > 0 && skip >= count {
                     skip -= count;
                     continue;
                 }
-                let mut points: Vec<(i64, f64)> = found.line.points.into_iter().collect();
+                let mut points: Vec<(i64, f64)> = series.line.points.into_iter().collect();
                 if !is_ascending {
                     points.reverse();
                 }
-                let shown = &points[skip..(skip + room).min(count)];
-                let is_whole = skip + shown.len() == count;
-                room -= shown.len();
+                let page = &points[skip..(skip + remaining).min(count)];
+                let is_complete = skip + page.len() == count;
+                remaining -= page.len();
                 skip = 0;
                 let mut result = json!({
-                    "Id": found.id,
-                    "Label": found.line.label,
-                    "Timestamps": shown.iter().map(|(at, _)| at).collect::<Vec<_>>(),
-                    "Values": shown.iter().map(|(_, value)| value).collect::<Vec<_>>(),
-                    "StatusCode": if is_whole { "Complete" } else { "PartialData" },
+                    "Id": series.id,
+                    "Label": series.line.label,
+                    "Timestamps": page.iter().map(|(at, _)| at).collect::<Vec<_>>(),
+                    "Values": page.iter().map(|(_, value)| value).collect::<Vec<_>>(),
+                    "StatusCode": if is_complete { "Complete" } else { "PartialData" },
                 });
-                if !found.messages.is_empty() {
-                    let messages = found.messages.iter().map(|(code, value)| json!({"Code": code, "Value": value}));
+                if !series.messages.is_empty() {
+                    let messages = series.messages.iter().map(|(code, value)| json!({"Code": code, "Value": value}));
                     result["Messages"] = messages.collect();
                 }
                 results.push(result);
-                if !is_whole {
-                    next = Some(Blob::text((passed + most).to_string().as_bytes()));
+                if !is_complete {
+                    next = Some(Blob::text((returned_points + page_size).to_string().as_bytes()));
                     break;
                 }
             }

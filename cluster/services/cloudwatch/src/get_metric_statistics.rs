@@ -1,7 +1,7 @@
 //! GetMetricStatistics.
 
 use crate::context::missing;
-use crate::metric::{Dimension, named, unit};
+use crate::metric::{Dimension, metric_name, unit};
 use crate::period::{Window, check};
 use crate::prelude::*;
 use crate::statistic::Statistic;
@@ -27,13 +27,8 @@ pub struct Request {
 
 pub struct GetMetricStatistics;
 
-impl Operation for GetMetricStatistics {
-    about!(GetMetricStatistics, Request, Access::Read, "*");
-    const PLANE: Plane = Plane::Control;
-
-    fn resources(_ctx: &Context, _call: &Call, _request: &Request) -> Vec<Arn> {
-        vec![Arn::any()]
-    }
+impl ResourceOperation for GetMetricStatistics {
+    operation!(GetMetricStatistics, Request, Access::Read);
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let (start_s, end_s) = (request.start_time.floor() as i64, request.end_time.floor() as i64);
@@ -49,7 +44,7 @@ impl Operation for GetMetricStatistics {
         }
         let names = request.statistics.iter().chain(&request.extended_statistics);
         let read = |name: &String| {
-            let statistic = Statistic::read(name);
+            let statistic = Statistic::parse(name);
             statistic
                 .map(|read| (name.clone(), read))
                 .ok_or_else(|| invalid(format!("The value {name} for parameter ExtendedStatistics is not supported.")))
@@ -59,9 +54,9 @@ impl Operation for GetMetricStatistics {
             return Err(missing("Statistics"));
         }
         let unit = unit(request.unit.as_ref())?;
-        let metric = named(&call.scope.account, &request.namespace, &request.metric_name, &request.dimensions);
+        let metric = metric_name(&call.scope.account, &request.namespace, &request.metric_name, &request.dimensions);
         let label = request.metric_name;
-        ctx.ask(call, move |reader| {
+        ctx.query(call, move |reader| {
             let window = Window::new(start_s, end_s, request.period, reader.now_s);
             let periods = window.read(reader, &[metric])?.pop().unwrap_or_default();
             let mut points = Vec::new();

@@ -1,7 +1,8 @@
 //! CloudWatch: metrics, alarms, dashboards.
 //!
-//! Values lie in the group of metrics (`breakwater-series`), alarms and dashboards in the control store. The control node that leads the
-//! control store evaluates alarms; a change of an alarm's state, its history and its messages to SNS are one transaction.
+//! Data points are stored in the Raft group for metrics (`breakwater-metrics-store`), and alarms and dashboards in the
+//! control store, whose leader evaluates the alarms. One transaction writes an alarm's new state, its history and its
+//! messages to SNS.
 //!
 //! Start reading at [`put_metric_data`], then [`period`], [`math`], [`alarms`].
 
@@ -19,15 +20,18 @@ mod put_metric_data;
 mod search;
 mod start;
 mod statistic;
+mod tags;
+mod tasks;
 mod widget_image;
 
-pub use alarms::record::{ALARMS, State};
+pub use alarms::record::State;
 pub use alarms::rule::Rule;
-pub use context::{COMPUTATIONS_MAX, Context};
+pub use context::Context;
 pub use search::Search;
 pub use start::start;
 
-use breakwater_aws::{OperationEntry, Protocol, Service, entry};
+use breakwater_aws::{AwsError, OperationEntry, Protocol, Service};
+use breakwater_resources::{AddTags, RemoveTags, resource_entry};
 
 pub static SERVICE: Service<Context> = Service {
     name: "monitoring",
@@ -40,25 +44,27 @@ pub static SERVICE: Service<Context> = Service {
 };
 
 static OPERATIONS: &[OperationEntry<Context>] = &[
-    entry::<alarms::change::DeleteAlarms>(),
-    entry::<dashboards::DeleteDashboards>(),
-    entry::<alarms::history::DescribeAlarmHistory>(),
-    entry::<alarms::describe::DescribeAlarms>(),
-    entry::<alarms::describe::DescribeAlarmsForMetric>(),
-    entry::<alarms::change::DisableAlarmActions>(),
-    entry::<alarms::change::EnableAlarmActions>(),
-    entry::<dashboards::GetDashboard>(),
-    entry::<get_metric_data::GetMetricData>(),
-    entry::<get_metric_statistics::GetMetricStatistics>(),
-    entry::<widget_image::GetMetricWidgetImage>(),
-    entry::<dashboards::ListDashboards>(),
-    entry::<list_metrics::ListMetrics>(),
-    entry::<alarms::tags::ListTagsForResource>(),
-    entry::<alarms::put::PutCompositeAlarm>(),
-    entry::<dashboards::PutDashboard>(),
-    entry::<alarms::put::PutMetricAlarm>(),
-    entry::<put_metric_data::PutMetricData>(),
-    entry::<alarms::change::SetAlarmState>(),
-    entry::<alarms::tags::TagResource>(),
-    entry::<alarms::tags::UntagResource>(),
+    resource_entry::<alarms::change::DeleteAlarms>(),
+    resource_entry::<dashboards::DeleteDashboards>(),
+    resource_entry::<alarms::history::DescribeAlarmHistory>(),
+    resource_entry::<alarms::describe::DescribeAlarms>(),
+    resource_entry::<alarms::describe::DescribeAlarmsForMetric>(),
+    resource_entry::<alarms::change::DisableAlarmActions>(),
+    resource_entry::<alarms::change::EnableAlarmActions>(),
+    resource_entry::<dashboards::GetDashboard>(),
+    // The time zone only applies to dynamic labels, which are returned as they are.
+    resource_entry::<get_metric_data::GetMetricData>().ignores(&["LabelOptions"]),
+    resource_entry::<get_metric_statistics::GetMetricStatistics>(),
+    resource_entry::<widget_image::GetMetricWidgetImage>(),
+    resource_entry::<dashboards::ListDashboards>(),
+    resource_entry::<list_metrics::ListMetrics>(),
+    resource_entry::<tags::ListTagsForResource>(),
+    resource_entry::<alarms::put::PutCompositeAlarm>(),
+    resource_entry::<dashboards::PutDashboard>(),
+    resource_entry::<alarms::put::PutMetricAlarm>()
+        .refuses(&["EvaluationCriteria", "EvaluationInterval", "ThresholdMetricId"], AwsError::validation),
+    resource_entry::<put_metric_data::PutMetricData>().ignores(&["StrictEntityValidation"]),
+    resource_entry::<alarms::change::SetAlarmState>(),
+    resource_entry::<AddTags<Context>>(),
+    resource_entry::<RemoveTags<Context>>(),
 ];

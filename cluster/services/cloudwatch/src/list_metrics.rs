@@ -1,6 +1,6 @@
 //! ListMetrics.
 
-use crate::metric::shown;
+use crate::metric::describe;
 use crate::prelude::*;
 use breakwater_metrics::MetricName;
 use breakwater_metrics_store::Range;
@@ -25,15 +25,18 @@ pub struct Request {
     dimensions: Vec<DimensionFilter>,
     next_token: Option<String>,
     recently_active: Option<String>,
+    /// No account is linked to another, so the caller's own is the only owner.
+    #[serde(default)]
+    include_linked_accounts: bool,
+    owning_account: Option<String>,
 }
 
 impl Request {
     fn accepts(&self, metric: &MetricName) -> bool {
         let has = |filter: &DimensionFilter| {
-            metric
-                .dimensions
-                .iter()
-                .any(|(name, value)| *name == filter.name && filter.value.as_ref().is_none_or(|wanted| wanted == value))
+            metric.dimensions.iter().any(|(name, value)| {
+                *name == filter.name && filter.value.as_ref().is_none_or(|expected| expected == value)
+            })
         };
         self.metric_name.as_ref().is_none_or(|name| *name == metric.name) && self.dimensions.iter().all(has)
     }
@@ -41,19 +44,17 @@ impl Request {
 
 pub struct ListMetrics;
 
-impl Operation for ListMetrics {
-    about!(ListMetrics, Request, Access::List, "*");
-    const PLANE: Plane = Plane::Control;
-
-    fn resources(_ctx: &Context, _call: &Call, _request: &Request) -> Vec<Arn> {
-        vec![Arn::any()]
-    }
+impl ResourceOperation for ListMetrics {
+    operation!(ListMetrics, Request, Access::List);
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let after =
             request.next_token.as_deref().map(|token| Blob::read(token).ok_or_else(|| invalid("Invalid nextToken")));
         let after = after.transpose()?.map(|after| after.0);
-        ctx.ask(call, move |reader| {
+        if request.owning_account.as_ref().is_some_and(|owner| owner != call.scope.account.as_str()) {
+            return Ok(json!({"Metrics": [], "OwningAccounts": []}));
+        }
+        ctx.query(call, move |reader| {
             let accepts = |metric: &MetricName| request.accepts(metric);
             let found = reader.list(request.namespace.as_deref(), after.as_deref(), PAGE, &accepts);
             let mut found = found.map_err(AwsError::internal)?;
@@ -63,8 +64,9 @@ impl Operation for ListMetrics {
                 let mut points = points.iter();
                 found.names.retain(|_| points.next().is_some_and(|points| !points.is_empty()));
             }
-            let metrics: Vec<Value> = found.names.iter().map(shown).collect();
-            Ok(json!({"Metrics": metrics, "NextToken": found.next.map(|next| Blob::text(&next))}))
+            let metrics: Vec<Value> = found.names.iter().map(describe).collect();
+            let owners = request.include_linked_accounts.then(|| vec![&reader.account; metrics.len()]);
+            Ok(json!({"Metrics": metrics, "OwningAccounts": owners, "NextToken": found.next.map(|next| Blob::text(&next))}))
         })
         .await
     }

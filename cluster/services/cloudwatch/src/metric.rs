@@ -23,24 +23,24 @@ pub struct Metric {
 }
 
 impl Metric {
-    pub fn named(&self, account: &AccountId) -> MetricName {
-        named(account, &self.namespace, &self.metric_name, &self.dimensions)
+    pub fn qualified(&self, account: &AccountId) -> MetricName {
+        metric_name(account, &self.namespace, &self.metric_name, &self.dimensions)
     }
 }
 
-pub fn named(account: &AccountId, namespace: &str, name: &str, dimensions: &[Dimension]) -> MetricName {
+pub fn metric_name(account: &AccountId, namespace: &str, name: &str, dimensions: &[Dimension]) -> MetricName {
     let dimensions: Vec<(&str, &str)> =
         dimensions.iter().map(|dimension| (dimension.name.as_str(), dimension.value.as_str())).collect();
     MetricName::new(account, namespace, name, &dimensions)
 }
 
-pub fn shown(metric: &MetricName) -> Value {
+pub fn describe(metric: &MetricName) -> Value {
     let dimensions: Vec<Value> =
         metric.dimensions.iter().map(|(name, value)| json!({"Name": name, "Value": value})).collect();
     json!({"Namespace": metric.namespace, "MetricName": metric.name, "Dimensions": dimensions})
 }
 
-/// The model knows the names.
+/// The API's model has validated the name already, except in calls from other services.
 pub fn unit(name: Option<&String>) -> Result<Option<Unit>, AwsError> {
     name.map(|name| Unit::of(name).ok_or_else(|| invalid(format!("The unit {name} is unknown.")))).transpose()
 }

@@ -1,4 +1,4 @@
-//! Points of a series, put together by period.
+//! Aggregates the points of a series by period.
 
 use crate::context::Reader;
 use crate::math::Budget;
@@ -9,10 +9,10 @@ use breakwater_metrics_store::{FIVE_MINUTES_DAYS, MINUTES_DAYS, Point, Range, SE
 const DAY_S: i64 = 86_400;
 /// Times are clamped to this distance from 1970, some 30,000 years, so that their differences can't overflow.
 const TIME_MAX_S: i64 = 1 << 40;
-/// Series that are read at once.
+/// The number of series in one read.
 const BATCH: usize = 100;
 
-/// What is read of some series: whole periods, counted from the start.
+/// A time range, divided into periods from its start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
     pub start_s: i64,
@@ -31,7 +31,7 @@ pub fn check(period_s: i64) -> Result<(), AwsError> {
 }
 
 impl Window {
-    /// From `start_s` rounded down to what is kept of that time.
+    /// Rounds the start down to the resolution at which data of that age is retained.
     pub fn new(start_s: i64, end_s: i64, period_s: i64, now_s: i64) -> Window {
         let [start_s, end_s] = [start_s, end_s].map(|at| at.clamp(-TIME_MAX_S, TIME_MAX_S));
         let age_s = now_s - start_s;
@@ -47,9 +47,9 @@ impl Window {
         Window { start_s: start_s - start_s.rem_euclid(step_s), end_s, period_s }
     }
 
-    /// What is too old for this period: values of that time are kept by longer ones.
+    /// Returns the oldest time whose data is retained at a resolution that this period can use.
     fn oldest_s(self, now_s: i64) -> i64 {
-        let kept_s = if self.period_s % 60 != 0 {
+        let retention_s = if self.period_s % 60 != 0 {
             SECONDS_S
         } else if self.period_s % 300 != 0 {
             MINUTES_DAYS * DAY_S
@@ -58,10 +58,10 @@ impl Window {
         } else {
             return i64::MIN;
         };
-        now_s - kept_s
+        now_s - retention_s
     }
 
-    /// For each series the values of its periods, by unit.
+    /// Returns the aggregated periods of each series.
     pub fn read(self, reader: &Reader, metrics: &[MetricName]) -> Result<Vec<Periods>, AwsError> {
         let oldest_s = self.oldest_s(reader.now_s);
         let found = reader.read(metrics, self.range(oldest_s, reader.now_s)).map_err(AwsError::internal)?;
@@ -104,7 +104,7 @@ impl Window {
     }
 }
 
-/// By unit, then by the start of the period.
+/// Statistics by unit, then by the start of the period.
 pub type Periods = BTreeMap<Unit, BTreeMap<i64, Stats>>;
 
 #[cfg(test)]

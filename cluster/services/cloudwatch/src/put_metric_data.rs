@@ -1,14 +1,13 @@
 //! PutMetricData.
 
 use crate::context::missing;
-use crate::metric::{Dimension, named, unit};
+use crate::metric::{Dimension, metric_name, unit};
 use crate::prelude::*;
-use breakwater_aws::ConditionKeys;
 use breakwater_metrics::{Datum, Stats, Unit};
 
 const DATA_MAX: usize = 1_000;
 const VALUES_MAX: usize = 150;
-/// Above 1,000 data with 150 values each; far below what one log entry holds.
+/// This is more than 1,000 data with 150 values each, and much less than one log entry can hold.
 const BYTES_MAX: usize = 4 << 20;
 const DIMENSIONS_MAX: usize = 30;
 const PAST_S: i64 = 14 * 86_400;
@@ -55,7 +54,7 @@ impl Double {
 }
 
 fn checked(value: f64, parameter: &str) -> Result<f64, AwsError> {
-    // 2 to the power of 360.
+    // This is AWS's limit.
     match value.is_finite() && value.abs() <= 2f64.powi(360) {
         true => Ok(value),
         false => Err(invalid(format!("The value {value} for parameter {parameter} is invalid."))),
@@ -80,21 +79,21 @@ pub struct Request {
 }
 
 impl MetricDatum {
-    /// `at` is its place in the request, as errors name it.
-    fn stats(&self, at: &str) -> Result<Stats, AwsError> {
+    /// `path` is the datum's position in the request, for errors.
+    fn stats(&self, path: &str) -> Result<Stats, AwsError> {
         let both = |one: &str, other: &str| {
             combination(format!(
-                "The parameters {at}.{one} and {at}.{other} are mutually exclusive and you have specified both."
+                "The parameters {path}.{one} and {path}.{other} are mutually exclusive and you have specified both."
             ))
         };
         match (&self.value, &self.statistic_values, self.values.is_empty()) {
             (Some(_), _, false) => Err(both("Value", "Values")),
             (Some(_), Some(_), true) => Err(both("Value", "StatisticValues")),
             (None, Some(_), false) => Err(both("StatisticValues", "Values")),
-            (None, None, true) => Err(missing(&format!("{at}.Value"))),
-            (Some(value), None, true) => value.read(&format!("{at}.Value")).map(Stats::of),
+            (None, None, true) => Err(missing(&format!("{path}.Value"))),
+            (Some(value), None, true) => value.read(&format!("{path}.Value")).map(Stats::of),
             (None, Some(set), true) => {
-                let part = |value, name: &str| checked(value, &format!("{at}.StatisticValues.{name}"));
+                let part = |value, name: &str| checked(value, &format!("{path}.StatisticValues.{name}"));
                 let stats = Stats {
                     count: part(set.sample_count, "SampleCount")?,
                     sum: part(set.sum, "Sum")?,
@@ -104,12 +103,12 @@ impl MetricDatum {
                 };
                 if stats.minimum > stats.maximum {
                     return Err(invalid(format!(
-                        "The parameter {at}.StatisticValues.Maximum must be greater than {at}.StatisticValues.Minimum."
+                        "The parameter {path}.StatisticValues.Maximum must be greater than {path}.StatisticValues.Minimum."
                     )));
                 }
                 if stats.count < 0.0 {
                     return Err(invalid(format!(
-                        "The parameter {at}.StatisticValues.SampleCount must be greater than 0."
+                        "The parameter {path}.StatisticValues.SampleCount must be greater than 0."
                     )));
                 }
                 Ok(stats)
@@ -117,34 +116,34 @@ impl MetricDatum {
             (None, None, false) => {
                 if self.values.len() > VALUES_MAX {
                     return Err(invalid(format!(
-                        "The collection {at}.Values must not have a size greater than {VALUES_MAX}."
+                        "The collection {path}.Values must not have a size greater than {VALUES_MAX}."
                     )));
                 }
                 if !self.counts.is_empty() && self.counts.len() != self.values.len() {
                     return Err(invalid(format!(
-                        "The parameters {at}.Values and {at}.Counts must be of the same size."
+                        "The parameters {path}.Values and {path}.Counts must be of the same size."
                     )));
                 }
                 let mut stats = Stats::default();
                 for (n, value) in self.values.iter().enumerate() {
-                    let count = self.counts.get(n).map(|count| count.read(&format!("{at}.Counts.member.{}", n + 1)));
+                    let count = self.counts.get(n).map(|count| count.read(&format!("{path}.Counts.member.{}", n + 1)));
                     let count = count.transpose()?.unwrap_or(1.0);
                     if count < 0.0 {
                         return Err(invalid(format!(
-                            "The parameter {at}.Counts.member.{} must be greater than 0.",
+                            "The parameter {path}.Counts.member.{} must be greater than 0.",
                             n + 1
                         )));
                     }
-                    stats.add(&Stats::counted(value.read(&format!("{at}.Values.member.{}", n + 1))?, count));
+                    stats.add(&Stats::counted(value.read(&format!("{path}.Values.member.{}", n + 1))?, count));
                 }
                 Ok(stats)
             }
         }
     }
 
-    fn time(&self, at: &str, now_s: i64) -> Result<i64, AwsError> {
+    fn time(&self, path: &str, now_s: i64) -> Result<i64, AwsError> {
         let Some(unix_s) = self.timestamp.map(|seconds| seconds.floor() as i64) else { return Ok(now_s) };
-        let refused = |what| Err(invalid(format!("The parameter {at}.Timestamp must specify a time {what}.")));
+        let refused = |what| Err(invalid(format!("The parameter {path}.Timestamp must specify a time {what}.")));
         if unix_s < now_s - PAST_S {
             return refused("within the past two weeks");
         }
@@ -155,52 +154,48 @@ impl MetricDatum {
     }
 }
 
-/// Names are parts of keys, and of pages that people read.
+/// Control characters are invalid, because names become parts of keys and of the console's pages.
 fn is_text(text: &str) -> bool {
     !text.chars().any(char::is_control)
 }
 
-fn datum(call: &Call, namespace: &str, datum: &MetricDatum, at: &str, now_s: i64) -> Result<Datum, AwsError> {
+fn datum(call: &Call, namespace: &str, datum: &MetricDatum, path: &str, now_s: i64) -> Result<Datum, AwsError> {
     let dimensions = &datum.dimensions;
     if dimensions.len() > DIMENSIONS_MAX {
         return Err(invalid(format!(
-            "The collection {at}.Dimensions must not have a size greater than {DIMENSIONS_MAX}."
+            "The collection {path}.Dimensions must not have a size greater than {DIMENSIONS_MAX}."
         )));
     }
     let names: std::collections::BTreeSet<&str> = dimensions.iter().map(|dimension| dimension.name.as_str()).collect();
     if names.len() < dimensions.len() {
-        return Err(invalid(format!("No two dimensions of {at}.Dimensions may have the same name.")));
+        return Err(invalid(format!("No two dimensions of {path}.Dimensions may have the same name.")));
     }
     let mut texts = dimensions.iter().flat_map(|dimension| [&dimension.name, &dimension.value]);
     if !is_text(&datum.metric_name) || texts.any(|text| !is_text(text) || text.trim().is_empty()) {
-        return Err(invalid(format!("Names and values of {at} must not be empty or contain control characters.")));
+        return Err(invalid(format!("Names and values of {path} must not be empty or contain control characters.")));
     }
     let by_second = match datum.storage_resolution {
         None | Some(60) => false,
         Some(1) => true,
-        Some(_) => return Err(invalid(format!("The parameter {at}.StorageResolution must be 1 or 60."))),
+        Some(_) => return Err(invalid(format!("The parameter {path}.StorageResolution must be 1 or 60."))),
     };
     Ok(Datum {
-        metric: named(&call.scope.account, namespace, &datum.metric_name, dimensions),
+        metric: metric_name(&call.scope.account, namespace, &datum.metric_name, dimensions),
         unit: unit(datum.unit.as_ref())?.unwrap_or(Unit::NONE),
-        unix_s: datum.time(at, now_s)?,
+        unix_s: datum.time(path, now_s)?,
         by_second,
-        stats: datum.stats(at)?,
+        stats: datum.stats(path)?,
     })
 }
 
 pub struct PutMetricData;
 
-impl Operation for PutMetricData {
-    about!(PutMetricData, Request, Access::Write, "*");
+impl ResourceOperation for PutMetricData {
+    operation!(PutMetricData, Request, Access::Write);
     const PLANE: Plane = Plane::Data;
     const CONDITION_KEYS: &'static [&'static str] = &["cloudwatch:namespace"];
 
-    fn resources(_ctx: &Context, _call: &Call, _request: &Request) -> Vec<Arn> {
-        vec![Arn::any()]
-    }
-
-    fn conditions(_ctx: &Context, _call: &Call, request: &Request, keys: &mut ConditionKeys) {
+    fn conditions(request: &Request, keys: &mut ConditionKeys) {
         keys.set("cloudwatch:namespace", request.namespace.as_str());
     }
 
@@ -220,7 +215,7 @@ impl Operation for PutMetricData {
             return Err(invalid(format!("The collection MetricData must not have a size greater than {DATA_MAX}.")));
         }
         let now_s = ctx.now_s();
-        // One that is refused refuses them all.
+        // One invalid datum fails the whole request.
         let data = all
             .iter()
             .enumerate()
@@ -232,7 +227,7 @@ impl Operation for PutMetricData {
             return Err(AwsError::new("RequestEntityTooLarge", 413, message));
         }
         if !data.is_empty() {
-            ctx.take(data).await?;
+            ctx.submit(data).await?;
         }
         Ok(json!({}))
     }

@@ -10,7 +10,7 @@ const DEPTH_MAX: usize = 30;
 #[derive(Debug, PartialEq)]
 pub struct Search {
     pub namespace: Option<String>,
-    /// Exactly these names of dimensions.
+    /// If set, a metric must have exactly these dimensions.
     dimensions: Option<BTreeSet<String>>,
     terms: Option<Term>,
     /// How many terms are in quotes, and how many aren't.
@@ -23,7 +23,8 @@ enum Term {
     Any(Vec<Term>),
     All(Vec<Term>),
     Not(Box<Term>),
-    /// `property=` before it, if any; whether it is in quotes. A text without quotes is in lower case.
+    /// A text, with the `property=` before it if there is one. It is exact if it is quoted, and otherwise in lower
+    /// case.
     Text {
         property: Option<String>,
         text: String,
@@ -31,7 +32,7 @@ enum Term {
     },
 }
 
-/// A name cut at capitals, digits and punctuation, in lower case, and the name as a whole.
+/// Splits a name at capitals, digits and punctuation. Returns the parts and the complete name, in lower case.
 fn tokens(name: &str) -> BTreeSet<String> {
     #[derive(PartialEq, Clone, Copy)]
     enum Class {
@@ -49,12 +50,12 @@ fn tokens(name: &str) -> BTreeSet<String> {
     let (mut all, mut word, mut before) = (BTreeSet::from([name.to_lowercase()]), String::new(), Class::Other);
     for c in name.chars() {
         let now = class(c);
-        let goes_on = now == before || (before == Class::Upper && now == Class::Lower);
-        if !goes_on && !word.is_empty() {
+        let continues = now == before || (before == Class::Upper && now == Class::Lower);
+        if !continues && !word.is_empty() {
             all.insert(std::mem::take(&mut word));
         }
         // Of several capitals, the last one begins the word that follows: `CPU`, `Utilization`.
-        if goes_on && now == Class::Lower && before == Class::Upper && word.chars().count() > 1 {
+        if continues && now == Class::Lower && before == Class::Upper && word.chars().count() > 1 {
             let first = word.pop();
             all.insert(std::mem::take(&mut word));
             word.extend(first);
@@ -82,20 +83,20 @@ impl Term {
             Term::All(all) => all.iter().all(|term| term.accepts(metric, cache)),
             Term::Not(term) => !term.accepts(metric, cache),
             Term::Text { property, text, is_exact } => {
-                let fits = |value: &'m str| match is_exact {
+                let matches = |value: &'m str| match is_exact {
                     true => value == text,
                     false => cache.borrow_mut().entry(value).or_insert_with(|| tokens(value)).contains(text),
                 };
                 let dimension =
-                    |wanted: &str| metric.dimensions.iter().any(|(name, value)| name == wanted && fits(value));
+                    |expected: &str| metric.dimensions.iter().any(|(name, value)| name == expected && matches(value));
                 match property.as_deref() {
-                    Some("MetricName") => fits(&metric.name),
-                    Some("Namespace") => fits(&metric.namespace),
+                    Some("MetricName") => matches(&metric.name),
+                    Some("Namespace") => matches(&metric.namespace),
                     Some(name) => dimension(name),
                     None => {
-                        fits(&metric.name)
-                            || fits(&metric.namespace)
-                            || metric.dimensions.iter().any(|(name, value)| fits(name) || fits(value))
+                        matches(&metric.name)
+                            || matches(&metric.namespace)
+                            || metric.dimensions.iter().any(|(name, value)| matches(name) || matches(value))
                     }
                 }
             }
@@ -105,7 +106,7 @@ impl Term {
 
 impl Search {
     pub fn parse(text: &str) -> Result<Search, String> {
-        let malformed = || "the search expression can't be read".to_owned();
+        let malformed = || "the search expression has a syntax error".to_owned();
         if text.chars().count() > CHARS_MAX {
             return Err(format!("a search expression has at most {CHARS_MAX} characters"));
         }
@@ -121,21 +122,21 @@ impl Search {
             let others: BTreeSet<String> = names.collect();
             dimensions = Some(others).filter(|others| !others.is_empty());
         }
-        let mut words = Words { rest, depth: 0, exact_terms: 0, partial_terms: 0 };
-        let terms = if rest.trim().is_empty() { None } else { Some(words.any().ok_or_else(malformed)?) };
-        match words.rest.trim().is_empty() || terms.is_none() {
+        let mut parser = Parser { rest, depth: 0, exact_terms: 0, partial_terms: 0 };
+        let terms = if rest.trim().is_empty() { None } else { Some(parser.any().ok_or_else(malformed)?) };
+        match parser.rest.trim().is_empty() || terms.is_none() {
             true => Ok(Search {
                 namespace,
                 dimensions,
                 terms,
-                exact_terms: words.exact_terms,
-                partial_terms: words.partial_terms,
+                exact_terms: parser.exact_terms,
+                partial_terms: parser.partial_terms,
             }),
             false => Err(malformed()),
         }
     }
 
-    /// What [`Search::accepts`] takes for this metric, in steps of a [`crate::math::Budget`].
+    /// The cost of [`Search::accepts`] for this metric, in steps of a [`crate::math::Budget`].
     pub fn steps(&self, metric: &MetricName) -> usize {
         let texts = 1 + metric.dimensions.len();
         // Each partial term hashes every text, after they have been cut into tokens once.
@@ -150,19 +151,19 @@ impl Search {
     pub fn accepts(&self, metric: &MetricName) -> bool {
         let names = || metric.dimensions.iter().map(|(name, _)| name.clone()).collect::<BTreeSet<String>>();
         self.namespace.as_ref().is_none_or(|namespace| *namespace == metric.namespace)
-            && self.dimensions.as_ref().is_none_or(|wanted| *wanted == names())
+            && self.dimensions.as_ref().is_none_or(|expected| *expected == names())
             && self.terms.as_ref().is_none_or(|terms| terms.accepts(metric, &TokenCache::default()))
     }
 }
 
-struct Words<'t> {
+struct Parser<'t> {
     rest: &'t str,
     depth: usize,
     exact_terms: usize,
     partial_terms: usize,
 }
 
-impl Words<'_> {
+impl Parser<'_> {
     fn peek(&self, word: &str) -> bool {
         let after = self.rest.trim_start().strip_prefix(word);
         after.is_some_and(|after| after.is_empty() || after.starts_with([' ', '(', ')']))
@@ -193,7 +194,7 @@ impl Words<'_> {
             if rest.is_empty() || rest.starts_with(')') || self.peek("OR") {
                 return Some(if all.len() == 1 { all.remove(0) } else { Term::All(all) });
             }
-            // Terms without a word between them must all fit.
+            // Adjacent terms are joined by AND.
             self.take("AND");
             all.push(self.one()?);
         }
@@ -255,7 +256,7 @@ mod tests {
     fn terms_match_parts_of_names() {
         let account = AccountId::new("111122223333").unwrap();
         let metric = MetricName::new(&account, "AWS/EC2", "CPUUtilization", &[("InstanceId", "i-0ab12")]);
-        for (text, fits) in [
+        for (text, matches) in [
             ("{AWS/EC2,InstanceId} MetricName=\"CPUUtilization\"", true),
             ("{AWS/EC2} utilization", true),
             ("{AWS/EC2,InstanceId,Other}", false),
@@ -269,12 +270,12 @@ mod tests {
             ("InstanceId=\"i-0ab12\"", true),
             ("ORDERS OR EC", true),
         ] {
-            assert_eq!(Search::parse(text).unwrap().accepts(&metric), fits, "{text}");
+            assert_eq!(Search::parse(text).unwrap().accepts(&metric), matches, "{text}");
         }
     }
 
     #[test]
-    fn what_is_no_search() {
+    fn invalid_searches_are_rejected() {
         for text in
             ["{AWS/EC2", "(a", "a )", "a OR", "=b", "NOT", &"NOT ".repeat(200), &"(".repeat(1_000), &"a".repeat(2_000)]
         {
@@ -286,7 +287,7 @@ mod tests {
         #![proptest_config(ProptestConfig { cases: 256, rng_seed: proptest::test_runner::RngSeed::Fixed(8), ..ProptestConfig::default() })]
 
         #[test]
-        fn any_text_is_read_without_harm(text in r#"([a-zé{}()="' ,]|AND|OR|NOT| ){0,40}"#) {
+        fn parsing_never_panics(text in r#"([a-zé{}()="' ,]|AND|OR|NOT| ){0,40}"#) {
             let _ = Search::parse(&text);
         }
     }

@@ -1,6 +1,9 @@
 //! Starts CloudWatch on a control node.
 
-use crate::{ALARMS, COMPUTATIONS_MAX, Context, SERVICE};
+use crate::alarms::record::ALARMS;
+use crate::context::COMPUTATIONS_MAX;
+use crate::tasks::{EvaluateAlarms, ExpireHistory};
+use crate::{Context, SERVICE};
 use breakwater_metrics::{Batcher, MetricSender};
 use breakwater_metrics_store::MetricsService;
 use breakwater_resources::Platform;
@@ -23,7 +26,8 @@ pub fn start(
         sns,
         computations: Arc::new(tokio::sync::Semaphore::new(COMPUTATIONS_MAX)),
     });
-    tokio::spawn(crate::alarms::watch::watch(context.clone(), platform.leads()));
+    platform.tasks.spawn(EvaluateAlarms(context.clone()));
+    platform.tasks.spawn(ExpireHistory(context.clone()));
     platform.mount(&SERVICE, &context);
     context
 }

@@ -2,7 +2,7 @@
 
 use breakwater_metrics::Stats;
 
-/// One end of a range: a share of the values, or a value.
+/// One end of a range: a percentage of the values, or an absolute value.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Bound {
     Percent(f64),
@@ -10,16 +10,16 @@ pub enum Bound {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Of {
-    /// `TM`: the mean of what is within the range.
+pub enum Aggregate {
+    /// `TM`: the mean of the values in the range.
     Mean,
     /// `TC`.
     Count,
     /// `TS`.
     Sum,
-    /// `WM`: what is outside counts as the range's end.
+    /// `WM`: values outside of the range count as its nearest end.
     Winsorized,
-    /// `PR`: which share is within the range.
+    /// `PR`: the percentage of values in the range.
     Rank,
 }
 
@@ -31,28 +31,28 @@ pub enum Statistic {
     Minimum,
     Maximum,
     Percentile(f64),
-    Trimmed(Of, Bound, Bound),
+    Trimmed(Aggregate, Bound, Bound),
 }
 
 impl Statistic {
-    pub fn read(text: &str) -> Option<Statistic> {
+    pub fn parse(text: &str) -> Option<Statistic> {
         Some(match text {
             "SampleCount" => Statistic::SampleCount,
             "Average" => Statistic::Average,
             "Sum" => Statistic::Sum,
             "Minimum" => Statistic::Minimum,
             "Maximum" => Statistic::Maximum,
-            "IQM" => Statistic::Trimmed(Of::Mean, Bound::Percent(25.0), Bound::Percent(75.0)),
+            "IQM" => Statistic::Trimmed(Aggregate::Mean, Bound::Percent(25.0), Bound::Percent(75.0)),
             _ => return short(text).or_else(|| ranged(text)),
         })
     }
 
-    /// Only what the distribution of values knows.
+    /// Whether it needs the distribution of the values.
     pub fn is_extended(self) -> bool {
         matches!(self, Statistic::Percentile(_) | Statistic::Trimmed(..))
     }
 
-    /// None where it isn't known.
+    /// Returns None if the stored data doesn't determine it.
     pub fn of(self, stats: &Stats) -> Option<f64> {
         match self {
             Statistic::SampleCount => Some(stats.count),
@@ -74,31 +74,31 @@ fn percent(text: &str) -> Option<f64> {
     text.parse().ok().filter(|percent| is_number && (0.0..=100.0).contains(percent))
 }
 
-/// `p90`, and `tm90` for the values up to the 90th percentile.
+/// Parses `p90`, or `tm90` for the values up to the 90th percentile.
 fn short(text: &str) -> Option<Statistic> {
     if let Some(rest) = text.strip_prefix('p') {
         return percent(rest).map(Statistic::Percentile);
     }
     let (kind, rest) = text.split_at_checked(2)?;
     let of = match kind {
-        "tm" => Of::Mean,
-        "tc" => Of::Count,
-        "ts" => Of::Sum,
-        "wm" => Of::Winsorized,
+        "tm" => Aggregate::Mean,
+        "tc" => Aggregate::Count,
+        "ts" => Aggregate::Sum,
+        "wm" => Aggregate::Winsorized,
         _ => return None,
     };
     Some(Statistic::Trimmed(of, Bound::Percent(0.0), Bound::Percent(percent(rest)?)))
 }
 
-/// `TM(10%:90%)`, `PR(:300)`.
+/// Parses `TM(10%:90%)` or `PR(:300)`.
 fn ranged(text: &str) -> Option<Statistic> {
     let (kind, range) = text.strip_suffix(')')?.split_once('(')?;
     let of = match kind {
-        "TM" => Of::Mean,
-        "TC" => Of::Count,
-        "TS" => Of::Sum,
-        "WM" => Of::Winsorized,
-        "PR" => Of::Rank,
+        "TM" => Aggregate::Mean,
+        "TC" => Aggregate::Count,
+        "TS" => Aggregate::Sum,
+        "WM" => Aggregate::Winsorized,
+        "PR" => Aggregate::Rank,
         _ => return None,
     };
     let bound = |text: &str| match text.strip_suffix('%') {
@@ -114,35 +114,35 @@ fn ranged(text: &str) -> Option<Statistic> {
     };
     let low = if low.is_empty() { ends[0] } else { bound(low)? };
     let high = if high.is_empty() { ends[1] } else { bound(high)? };
-    let fits = match (low, high) {
-        (Bound::Percent(low), Bound::Percent(high)) => low <= high && of != Of::Rank,
+    let is_valid = match (low, high) {
+        (Bound::Percent(low), Bound::Percent(high)) => low <= high && of != Aggregate::Rank,
         (Bound::Value(low), Bound::Value(high)) => low <= high,
         _ => false,
     };
-    fits.then_some(Statistic::Trimmed(of, low, high))
+    is_valid.then_some(Statistic::Trimmed(of, low, high))
 }
 
-/// The smallest value that at least this share of them doesn't exceed.
+/// Returns the smallest value that at least this percentage of the values doesn't exceed.
 fn percentile(values: &[(f64, f64)], percent: f64) -> Option<f64> {
     let all: f64 = values.iter().map(|(_, count)| count).sum();
-    let mut seen = 0.0;
+    let mut cumulative = 0.0;
     let found = values.iter().find(|(_, count)| {
-        seen += count;
-        seen >= all * percent / 100.0 * (1.0 - 1e-12)
+        cumulative += count;
+        cumulative >= all * percent / 100.0 * (1.0 - 1e-12)
     });
     found.or(values.last()).map(|(value, _)| *value)
 }
 
-/// Without what is at or below `low`, and above `high`.
-fn trimmed(values: &[(f64, f64)], of: Of, low: Bound, high: Bound) -> Option<f64> {
+/// Aggregates the values above `low` and up to `high`.
+fn trimmed(values: &[(f64, f64)], of: Aggregate, low: Bound, high: Bound) -> Option<f64> {
     let all: f64 = values.iter().map(|(_, count)| count).sum();
-    let (mut below, mut count, mut sum, mut seen) = (0.0, 0.0, 0.0, 0.0);
+    let (mut below, mut count, mut sum, mut cumulative) = (0.0, 0.0, 0.0, 0.0);
     let (mut first, mut last) = (None, None);
     for (value, times) in values {
         let within = match (low, high) {
             (Bound::Percent(low), Bound::Percent(high)) => {
                 let (start, end) = (all * low / 100.0, all * high / 100.0);
-                ((seen + times).min(end) - f64::max(seen, start)).max(0.0)
+                ((cumulative + times).min(end) - f64::max(cumulative, start)).max(0.0)
             }
             (Bound::Value(low), Bound::Value(high)) if *value > low && *value <= high => *times,
             _ => 0.0,
@@ -153,17 +153,17 @@ fn trimmed(values: &[(f64, f64)], of: Of, low: Bound, high: Bound) -> Option<f64
         } else if first.is_none() {
             below += times;
         }
-        seen += times;
+        cumulative += times;
         count += within;
         sum += within * value;
     }
     Some(match of {
-        Of::Count => count,
-        Of::Sum => sum,
-        Of::Rank => count / all * 100.0,
-        Of::Mean if count == 0.0 => return None,
-        Of::Mean => sum / count,
-        Of::Winsorized => {
+        Aggregate::Count => count,
+        Aggregate::Sum => sum,
+        Aggregate::Rank => count / all * 100.0,
+        Aggregate::Mean if count == 0.0 => return None,
+        Aggregate::Mean => sum / count,
+        Aggregate::Winsorized => {
             let above = (all - below - count).max(0.0);
             (sum + below * first? + above * last?) / all
         }
@@ -179,7 +179,7 @@ mod tests {
         for value in values {
             stats.add(&Stats::of(*value));
         }
-        Statistic::read(text).unwrap().of(&stats)
+        Statistic::parse(text).unwrap().of(&stats)
     }
 
     #[test]
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_statistic() {
+    fn invalid_statistics_are_rejected() {
         for text in [
             "",
             "p",
@@ -225,7 +225,7 @@ mod tests {
             "p1e1",
             "é1",
         ] {
-            assert_eq!(Statistic::read(text), None, "{text}");
+            assert_eq!(Statistic::parse(text), None, "{text}");
         }
     }
 }

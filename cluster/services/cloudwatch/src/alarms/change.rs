@@ -1,58 +1,53 @@
 //! DeleteAlarms, EnableAlarmActions, DisableAlarmActions, SetAlarmState.
 
 use super::composite;
-use super::history::configured;
-use super::record::{ALARMS, Alarm, State, arn, key, prefix};
-use super::transition::{New, Stored, transit};
+use super::history::configuration_item;
+use super::record::{ALARM, Alarm, State, name_of};
+use super::transition::{NewState, change_state};
+use crate::context::resources;
 use crate::prelude::*;
 use serde::de::IgnoredAny;
 use std::collections::BTreeSet;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct Names {
+pub struct NamesRequest {
     alarm_names: Vec<String>,
-}
-
-fn resources(call: &Call, request: &Names) -> Vec<Arn> {
-    request.alarm_names.iter().map(|name| Arn::raw(arn(&call.scope, name))).collect()
-}
-
-fn not_found(names: &[&str]) -> AwsError {
-    AwsError::new("ResourceNotFound", 404, format!("Alarms with the names [{}] don't exist.", names.join(", ")))
 }
 
 pub struct DeleteAlarms;
 
-impl Operation for DeleteAlarms {
-    about!(DeleteAlarms, Names, Access::Write, "alarm");
-    const PLANE: Plane = Plane::Control;
+impl ResourceOperation for DeleteAlarms {
+    operation!(DeleteAlarms, NamesRequest, Access::Write, ALARM);
 
-    fn resources(_ctx: &Context, call: &Call, request: &Names) -> Vec<Arn> {
-        resources(call, request)
+    fn resources(request: &NamesRequest) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        Ok(resources(ALARM, &request.alarm_names))
     }
 
-    async fn handle(ctx: &Arc<Context>, call: &Call, request: Names) -> Result<Value, AwsError> {
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: NamesRequest) -> Result<Value, AwsError> {
         let names = &request.alarm_names;
         ctx.commit(call, || async {
-            let all: Vec<Alarm> = ctx.store().all(call, &prefix(&call.scope)).await?;
-            let doomed: Vec<&Alarm> = all.iter().filter(|alarm| names.contains(&alarm.name)).collect();
-            if doomed.iter().filter(|alarm| alarm.is_composite).count() > 1 {
+            let all: Vec<Alarm> = ctx.all(call).await?;
+            let deleted: Vec<&Alarm> = all.iter().filter(|alarm| names.contains(&alarm.name)).collect();
+            if deleted.iter().filter(|alarm| alarm.is_composite).count() > 1 {
                 return Err(AwsError::validation("You can't delete more than one composite alarm at a time."));
             }
             let now = ctx.clock.unix_ms();
             let mut change = Change { compares: vec![], ops: vec![], response: json!({}) };
             let remaining = all.iter().filter(|alarm| !names.contains(&alarm.name));
             let in_use: BTreeSet<String> = remaining.flat_map(composite::children).collect();
-            for alarm in doomed {
+            for alarm in deleted {
                 if in_use.contains(&alarm.name) {
-                    let why = format!("Cannot delete {} as there are composite alarm(s) depending on it.", alarm.name);
-                    return Err(AwsError::validation(why));
+                    let reason =
+                        format!("Cannot delete {} as there are composite alarm(s) depending on it.", alarm.name);
+                    return Err(AwsError::validation(reason));
                 }
-                let Some(found) = ctx.store().find::<Alarm>(call, alarm.key()).await? else { continue };
-                change.compares.push(found.unchanged());
-                change.ops.push(found.delete());
-                change.ops.push(configured(&found.record, now, "deleted").op(&call.scope).map_err(AwsError::internal)?);
+                let Some(stored) = ctx.find::<Alarm>(call, &alarm.name).await? else { continue };
+                change.compares.push(stored.unchanged());
+                change.ops.push(stored.delete());
+                change.ops.push(
+                    configuration_item(&stored.record, now, "deleted").op(&call.scope).map_err(AwsError::internal)?,
+                );
             }
             Ok(change)
         })
@@ -60,48 +55,54 @@ impl Operation for DeleteAlarms {
     }
 }
 
-/// What isn't there is left out, as CloudWatch does it.
+/// Alarms that don't exist are skipped, as at AWS.
 async fn enable(ctx: &Arc<Context>, call: &Call, names: &[String], is_enabled: bool) -> Result<Value, AwsError> {
     ctx.commit(call, || async {
         let mut change = Change { compares: vec![], ops: vec![], response: json!({}) };
         for name in names {
-            let Some(mut found) = ctx.store().find::<Alarm>(call, key(&call.scope, name)).await? else { continue };
-            let mut definition = found.record.read().map_err(AwsError::internal)?;
+            let Some(mut stored) = ctx.find::<Alarm>(call, name).await? else { continue };
+            let mut definition = stored.record.definition().map_err(AwsError::internal)?;
             if definition.actions_enabled == is_enabled {
                 continue;
             }
             definition.actions_enabled = is_enabled;
-            found.record.definition = json!(definition).to_string();
-            found.record.configured_unix_ms = ctx.clock.unix_ms();
-            change.compares.push(found.unchanged());
-            change.ops.push(found.put()?);
+            stored.record.definition = json!(definition).to_string();
+            stored.record.configured_unix_ms = ctx.clock.unix_ms();
+            change.compares.push(stored.unchanged());
+            change.ops.push(stored.put()?);
         }
         Ok(change)
     })
     .await
 }
 
-macro_rules! enables {
-    ($name:ident, $is_enabled:literal) => {
-        pub struct $name;
+pub struct EnableAlarmActions;
 
-        impl Operation for $name {
-            about!($name, Names, Access::Write, "alarm");
-            const PLANE: Plane = Plane::Control;
+impl ResourceOperation for EnableAlarmActions {
+    operation!(EnableAlarmActions, NamesRequest, Access::Write, ALARM);
 
-            fn resources(_ctx: &Context, call: &Call, request: &Names) -> Vec<Arn> {
-                resources(call, request)
-            }
+    fn resources(request: &NamesRequest) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        Ok(resources(ALARM, &request.alarm_names))
+    }
 
-            async fn handle(ctx: &Arc<Context>, call: &Call, request: Names) -> Result<Value, AwsError> {
-                enable(ctx, call, &request.alarm_names, $is_enabled).await
-            }
-        }
-    };
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: NamesRequest) -> Result<Value, AwsError> {
+        enable(ctx, call, &request.alarm_names, true).await
+    }
 }
 
-enables!(EnableAlarmActions, true);
-enables!(DisableAlarmActions, false);
+pub struct DisableAlarmActions;
+
+impl ResourceOperation for DisableAlarmActions {
+    operation!(DisableAlarmActions, NamesRequest, Access::Write, ALARM);
+
+    fn resources(request: &NamesRequest) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        Ok(resources(ALARM, &request.alarm_names))
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: NamesRequest) -> Result<Value, AwsError> {
+        enable(ctx, call, &request.alarm_names, false).await
+    }
+}
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -114,12 +115,11 @@ pub struct SetRequest {
 
 pub struct SetAlarmState;
 
-impl Operation for SetAlarmState {
-    about!(SetAlarmState, SetRequest, Access::Write, "alarm");
-    const PLANE: Plane = Plane::Control;
+impl ResourceOperation for SetAlarmState {
+    operation!(SetAlarmState, SetRequest, Access::Write, ALARM);
 
-    fn resources(_ctx: &Context, call: &Call, request: &SetRequest) -> Vec<Arn> {
-        vec![Arn::raw(arn(&call.scope, &request.alarm_name))]
+    fn name(request: &SetRequest) -> &str {
+        &request.alarm_name
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: SetRequest) -> Result<Value, AwsError> {
@@ -128,23 +128,21 @@ impl Operation for SetAlarmState {
             return Err(AwsError::client("InvalidFormatFault", "StateReasonData was not valid JSON"));
         }
         loop {
-            let found = ctx.store().find::<Alarm>(call, key(&call.scope, &request.alarm_name)).await?;
-            let found = found.ok_or_else(|| not_found(&[&request.alarm_name]))?;
-            if found.record.state == request.state_value {
+            let stored = ctx.get::<Alarm>(call, &request.alarm_name).await?;
+            if stored.record.state == request.state_value {
                 return Ok(json!({}));
             }
-            let all = ctx.alarms.scan_prefix(ALARMS);
-            let all = all.iter().filter_map(|entry| Some((entry.key.to_vec(), Stored::read(entry)?))).collect();
-            let is_suppressed = composite::is_suppressed(&all, &found.record);
-            let stored = Stored { alarm: found.record, revision: found.revision };
-            let new = New {
+            let suppressor = stored.record.definition().ok().and_then(|definition| definition.actions_suppressor);
+            let suppressor = suppressor.as_deref().and_then(|named| name_of(&call.scope, named));
+            let is_suppressed = suppressor.is_some_and(|name| ctx.firing_revision(&call.scope, name).is_some());
+            let new = NewState {
                 state: request.state_value,
                 reason: request.state_reason.clone(),
                 reason_data: reason_data.clone(),
             };
-            match transit(ctx, &stored, new, is_suppressed).await {
+            match change_state(ctx, &stored, new, is_suppressed).await {
                 Ok(true) => return Ok(json!({})),
-                // Changed meanwhile: again, until the call's time is over.
+                // The alarm was modified concurrently. The loop retries until the call's deadline.
                 Ok(false) => {}
                 Err(e) => return Err(AwsError::unavailable(e)),
             }

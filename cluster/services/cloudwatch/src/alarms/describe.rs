@@ -1,10 +1,11 @@
 //! DescribeAlarms and DescribeAlarmsForMetric.
 
 use super::composite;
-use super::record::{Alarm, State, key, prefix};
-use crate::metric::{Dimension, named};
+use super::record::{ALARM, Alarm, State};
+use crate::context::resources;
+use crate::metric::{Dimension, metric_name};
 use crate::prelude::*;
-use breakwater_resources::{ListQuery, list};
+use breakwater_resources::{ListQuery, Page, list};
 
 const PAGE: usize = 50;
 
@@ -27,7 +28,7 @@ pub struct Request {
 impl Request {
     fn accepts(&self, alarm: &Alarm) -> bool {
         let has_action = |prefix: &String| {
-            let definition = alarm.read().unwrap_or_default();
+            let definition = alarm.definition().unwrap_or_default();
             let states = [State::Ok, State::Alarm, State::InsufficientData];
             states.iter().flat_map(|state| definition.actions(*state)).any(|action| action.starts_with(prefix.as_str()))
         };
@@ -38,7 +39,6 @@ impl Request {
             false => self.alarm_types.iter().any(|kind| kind == alarm.kind()),
         };
         is_type
-            && (self.alarm_names.is_empty() || self.alarm_names.contains(&alarm.name))
             && self.state_value.is_none_or(|state| state == alarm.state)
             && self.action_prefix.as_ref().is_none_or(has_action)
     }
@@ -46,18 +46,17 @@ impl Request {
 
 pub struct DescribeAlarms;
 
-impl Operation for DescribeAlarms {
-    about!(DescribeAlarms, Request, Access::Read, "alarm");
-    const PLANE: Plane = Plane::Control;
+impl ResourceOperation for DescribeAlarms {
+    operation!(DescribeAlarms, Request, Access::Read, ALARM);
 
-    fn resources(_ctx: &Context, call: &Call, _request: &Request) -> Vec<Arn> {
-        vec![Arn::new(&call.scope, "cloudwatch", "alarm:*")]
+    fn resources(request: &Request) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        Ok(resources(ALARM, &request.alarm_names))
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let children = match &request.children_of_alarm_name {
             Some(name) => {
-                let parent = ctx.store().find::<Alarm>(call, key(&call.scope, name)).await?;
+                let parent = ctx.find::<Alarm>(call, name).await?;
                 Some(parent.map(|parent| composite::children(&parent.record)).unwrap_or_default())
             }
             None => None,
@@ -67,24 +66,34 @@ impl Operation for DescribeAlarms {
                 && children.as_ref().is_none_or(|names| names.contains(&alarm.name))
                 && request.parents_of_alarm_name.as_ref().is_none_or(|name| composite::children(alarm).contains(name))
         };
-        let query = ListQuery {
-            prefix: &prefix(&call.scope),
-            name_prefix: request.alarm_name_prefix.as_deref().unwrap_or_default(),
-            token: request.next_token.as_deref(),
-            limit: request.max_records.unwrap_or(PAGE),
+        let name_prefix = request.alarm_name_prefix.as_deref().unwrap_or_default();
+        let (token, limit) = (request.next_token.as_deref(), request.max_records.unwrap_or(PAGE));
+        let page = if request.alarm_names.is_empty() {
+            let query = ListQuery { prefix: &ALARM.prefix(&call.scope), name_prefix, token, limit };
+            list(ctx.store(), call, query, accepts).await?
+        } else {
+            let mut alarms = BTreeMap::new();
+            for name in request.alarm_names.iter().filter(|name| name.starts_with(name_prefix)) {
+                let alarm = ctx.find::<Alarm>(call, name).await?.map(|stored| stored.record);
+                alarms.extend(alarm.filter(accepts).map(|alarm| (name.clone(), alarm)));
+            }
+            Page::of(alarms.into_iter().collect(), token, limit)
         };
-        let page = list(ctx.store(), call, query, accepts).await?;
         let page = page.ok_or_else(|| AwsError::client("InvalidNextToken", "The next token specified is invalid."))?;
-        let of = |is_composite: bool| {
-            page.items.iter().filter(|alarm| alarm.is_composite == is_composite).map(Alarm::shown).collect::<Vec<_>>()
+        let describe = |is_composite: bool| {
+            page.items
+                .iter()
+                .filter(|alarm| alarm.is_composite == is_composite)
+                .map(Alarm::describe)
+                .collect::<Vec<_>>()
         };
-        Ok(json!({"MetricAlarms": of(false), "CompositeAlarms": of(true), "NextToken": page.next}))
+        Ok(json!({"MetricAlarms": describe(false), "CompositeAlarms": describe(true), "NextToken": page.next}))
     }
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct ForMetric {
+pub struct ForMetricRequest {
     metric_name: String,
     namespace: String,
     statistic: Option<String>,
@@ -97,29 +106,24 @@ pub struct ForMetric {
 
 pub struct DescribeAlarmsForMetric;
 
-impl Operation for DescribeAlarmsForMetric {
-    about!(DescribeAlarmsForMetric, ForMetric, Access::Read, "alarm");
-    const PLANE: Plane = Plane::Control;
+impl ResourceOperation for DescribeAlarmsForMetric {
+    operation!(DescribeAlarmsForMetric, ForMetricRequest, Access::Read, ResourceKind { tag_access: None, ..ALARM });
 
-    fn resources(_ctx: &Context, call: &Call, _request: &ForMetric) -> Vec<Arn> {
-        vec![Arn::new(&call.scope, "cloudwatch", "alarm:*")]
-    }
-
-    async fn handle(ctx: &Arc<Context>, call: &Call, request: ForMetric) -> Result<Value, AwsError> {
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: ForMetricRequest) -> Result<Value, AwsError> {
         let account = &call.scope.account;
-        let wanted = named(account, &request.namespace, &request.metric_name, &request.dimensions);
-        let fits = |alarm: &Alarm| {
-            let Ok(definition) = alarm.read() else { return false };
+        let expected = metric_name(account, &request.namespace, &request.metric_name, &request.dimensions);
+        let matches = |alarm: &Alarm| {
+            let Ok(definition) = alarm.definition() else { return false };
             let (Some(namespace), Some(name)) = (&definition.namespace, &definition.metric_name) else { return false };
-            let same = |asked: &Option<String>, has: &Option<String>| asked.is_none() || asked == has;
-            named(account, namespace, name, &definition.dimensions) == wanted
+            let same = |requested: &Option<String>, actual: &Option<String>| requested.is_none() || requested == actual;
+            metric_name(account, namespace, name, &definition.dimensions) == expected
                 && same(&request.statistic, &definition.statistic)
                 && same(&request.extended_statistic, &definition.extended_statistic)
                 && same(&request.unit, &definition.unit)
                 && (request.period.is_none() || request.period == definition.period)
         };
-        let all: Vec<Alarm> = ctx.store().all(call, &prefix(&call.scope)).await?;
-        let found: Vec<Value> = all.iter().filter(|alarm| fits(alarm)).map(Alarm::shown).collect();
-        Ok(json!({"MetricAlarms": found}))
+        let all: Vec<Alarm> = ctx.all(call).await?;
+        let alarms: Vec<Value> = all.iter().filter(|alarm| matches(alarm)).map(Alarm::describe).collect();
+        Ok(json!({"MetricAlarms": alarms}))
     }
 }

@@ -6,7 +6,7 @@ use crate::prelude::*;
 
 const SUBJECT_CHARS_MAX: usize = 100;
 
-/// Where a region has a name for people, that; AWS's name of ours is unknown.
+/// Returns AWS's display name of a Region, or else its code.
 fn region_name(region: &str) -> &str {
     match region {
         "us-east-1" => "US East (N. Virginia)",
@@ -29,13 +29,14 @@ fn region_name(region: &str) -> &str {
 }
 
 pub fn subject(alarm: &Alarm) -> String {
-    let of = |name: &str| format!("{}: \"{name}\" in {}", alarm.state.name(), region_name(alarm.scope.region.as_str()));
-    let over = of(&alarm.name).chars().count().saturating_sub(SUBJECT_CHARS_MAX);
-    if over == 0 {
-        return of(&alarm.name);
+    let with_name =
+        |name: &str| format!("{}: \"{name}\" in {}", alarm.state.name(), region_name(alarm.scope.region.as_str()));
+    let excess = with_name(&alarm.name).chars().count().saturating_sub(SUBJECT_CHARS_MAX);
+    if excess == 0 {
+        return with_name(&alarm.name);
     }
-    let kept = alarm.name.chars().count().saturating_sub(over + 3);
-    of(&format!("{}...", alarm.name.chars().take(kept).collect::<String>()))
+    let length = alarm.name.chars().count().saturating_sub(excess + 3);
+    with_name(&format!("{}...", alarm.name.chars().take(length).collect::<String>()))
 }
 
 fn trigger(definition: &Definition) -> Value {
@@ -62,8 +63,7 @@ fn trigger(definition: &Definition) -> Value {
         trigger["Dimensions"] =
             dimensions.iter().map(|dimension| json!({"value": dimension.value, "name": dimension.name})).collect();
     }
-    trigger["Period"] =
-        json!(definition.period.or_else(|| definition.metrics.iter().map(|query| query.period_s()).max()));
+    trigger["Period"] = json!(definition.period_s());
     trigger["EvaluationPeriods"] = json!(definition.evaluation_periods);
     if let Some(count) = definition.datapoints_to_alarm {
         trigger["DatapointsToAlarm"] = count.into();
@@ -74,7 +74,7 @@ fn trigger(definition: &Definition) -> Value {
     let low = definition.evaluate_low_sample_count_percentile.as_deref();
     trigger["EvaluateLowSampleCountPercentile"] = low.unwrap_or_default().into();
     if !definition.metrics.is_empty() {
-        let of_query = |query: &crate::get_metric_data::Query| match &query.metric_stat {
+        let describe_query = |query: &crate::get_metric_data::Query| match &query.metric_stat {
             Some(stat) => json!({"Id": query.id, "MetricStat": {"Metric": {
                     "Dimensions": stat.metric.dimensions.iter()
                         .map(|dimension| json!({"value": dimension.value, "name": dimension.name})).collect::<Vec<_>>(),
@@ -84,12 +84,12 @@ fn trigger(definition: &Definition) -> Value {
                 json!({"Expression": query.expression, "Id": query.id, "Label": query.label, "ReturnData": query.is_returned()})
             }
         };
-        trigger["Metrics"] = definition.metrics.iter().map(of_query).collect();
+        trigger["Metrics"] = definition.metrics.iter().map(describe_query).collect();
     }
     trigger
 }
 
-/// Its members are in CloudWatch's order.
+/// Returns the message, with its members in AWS's order.
 pub fn text(alarm: &Alarm, definition: &Definition, old: State) -> String {
     let mut message = json!({
         "AlarmName": alarm.name,

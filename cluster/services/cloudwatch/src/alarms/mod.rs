@@ -1,17 +1,15 @@
-//! Alarms. [`evaluate`] says which state the values of a metric mean, [`watch`] asks it for all alarms, and [`transition`] writes what
-//! follows of a new state.
+//! Alarms. [`condition`] decides the state from the values of a metric, [`crate::tasks`] evaluates all alarms, and
+//! [`transition`] writes a new state with its effects.
 
 pub mod change;
-mod composite;
+pub mod composite;
+pub mod condition;
 pub mod describe;
-mod evaluate;
 pub mod history;
 mod message;
 mod order;
 pub mod put;
-mod reason;
+pub mod reason;
 pub mod record;
 pub mod rule;
-pub mod tags;
-mod transition;
-pub mod watch;
+pub mod transition;

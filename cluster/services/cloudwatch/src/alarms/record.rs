@@ -1,4 +1,4 @@
-//! What is stored of alarms, under `cloudwatch/`.
+//! The records of alarms, under `cloudwatch/`.
 
 use crate::get_metric_data::Query;
 use crate::metric::Dimension;
@@ -31,14 +31,15 @@ impl State {
     }
 }
 
-/// What its owner said of it: of a composite alarm `AlarmRule`, of others the rest. It is stored as JSON with these names.
+/// The configuration of an alarm. A composite alarm has `AlarmRule`, and a metric alarm the members from `MetricName`
+/// on. It is stored as JSON with these names.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Definition {
     pub alarm_name: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub alarm_description: Option<String>,
-    #[serde(default = "yes")]
+    #[serde(default = "enabled")]
     pub actions_enabled: bool,
     #[serde(default, rename = "OKActions")]
     pub ok_actions: Vec<String>,
@@ -84,11 +85,17 @@ pub struct Definition {
     pub metrics: Vec<Query>,
 }
 
-fn yes() -> bool {
+fn enabled() -> bool {
     true
 }
 
 impl Definition {
+    /// The period of a metric alarm. All metrics of one alarm have the same.
+    pub fn period_s(&self) -> Option<i64> {
+        let of_metrics = self.metrics.iter().find_map(|query| Some(query.metric_stat.as_ref()?.period));
+        self.period.or_else(|| self.metrics.iter().filter_map(|query| query.period).chain(of_metrics).max())
+    }
+
     pub fn actions(&self, state: State) -> &[String] {
         match state {
             State::InsufficientData => &self.insufficient_data_actions,
@@ -98,28 +105,49 @@ impl Definition {
     }
 }
 
-/// It may get fields at its end.
+/// New fields go at the end.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Alarm {
     pub scope: Scope,
     pub name: String,
     pub is_composite: bool,
-    /// A [`Definition`].
+    /// A [`Definition`] as JSON.
     pub definition: String,
-    pub tags: BTreeMap<String, String>,
+    pub tags: Tags,
     pub configured_unix_ms: i64,
     pub state: State,
     pub reason: String,
-    /// JSON.
+    /// `StateReasonData`, which is JSON or empty.
     pub reason_data: String,
     pub updated_unix_ms: i64,
     pub transitioned_unix_ms: i64,
-    /// Why actions of the present state wait, as `WaitPeriod`; empty where none do.
+    /// `ActionsSuppressedBy`, as `WaitPeriod`. It is empty if no actions are suppressed.
     pub suppressed_by: String,
-    /// Until when; 0 while the suppressor is in alarm.
+    /// The end of the suppression, or 0 while the suppressor is in the state ALARM.
     pub suppressed_until_unix_ms: i64,
-    /// The state before the present one, for actions that wait.
-    pub former: State,
+    /// Suppressed actions report this as the old state when they run.
+    pub previous_state: State,
+}
+
+pub const ALARM: ResourceKind = ResourceKind {
+    canonical_name: str::to_owned,
+    key_prefix: |_, scope| [ALARMS, scope.key_prefix().as_bytes(), b"/"].concat(),
+    not_found: |name| AwsError::new("ResourceNotFound", 404, format!("Alarms with the names [{name}] don't exist.")),
+    ..ResourceKind::tagged::<Alarm>(&API, "alarm")
+};
+
+impl Record for Alarm {
+    const KIND: ResourceKind = ALARM;
+
+    fn name(&self) -> &str {
+        &self.name
+    }
+}
+
+impl Tagged for Alarm {
+    fn tags(&mut self) -> &mut Tags {
+        &mut self.tags
+    }
 }
 
 impl Alarm {
@@ -129,7 +157,7 @@ impl Alarm {
             name: definition.alarm_name.clone(),
             is_composite: definition.alarm_rule.is_some(),
             definition: json!(definition).to_string(),
-            tags: BTreeMap::new(),
+            tags: Tags::new(),
             configured_unix_ms: unix_ms,
             state: State::InsufficientData,
             reason: "Unchecked: Initial alarm creation".to_owned(),
@@ -138,68 +166,55 @@ impl Alarm {
             transitioned_unix_ms: unix_ms,
             suppressed_by: String::new(),
             suppressed_until_unix_ms: 0,
-            former: State::InsufficientData,
+            previous_state: State::InsufficientData,
         }
     }
 
-    pub fn read(&self) -> Result<Definition, String> {
+    pub fn definition(&self) -> Result<Definition, String> {
         serde_json::from_str(&self.definition).map_err(|e| format!("alarm {}: {e}", self.name))
     }
 
     pub fn arn(&self) -> String {
-        arn(&self.scope, &self.name)
+        ALARM.arn(&self.scope, &self.name).to_string()
     }
 
     pub fn key(&self) -> Vec<u8> {
-        key(&self.scope, &self.name)
+        ALARM.key(&self.scope, &self.name)
     }
 
     pub fn kind(&self) -> &'static str {
         if self.is_composite { "CompositeAlarm" } else { "MetricAlarm" }
     }
 
-    /// As DescribeAlarms shows it.
-    pub fn shown(&self) -> Value {
-        let mut shown: Value = serde_json::from_str(&self.definition).unwrap_or_default();
+    pub fn describe(&self) -> Value {
+        let mut description: Value = serde_json::from_str(&self.definition).unwrap_or_default();
         if self.is_composite {
             // Only metric alarms have them.
-            if let Some(shown) = shown.as_object_mut() {
-                shown.remove("Dimensions");
+            if let Some(description) = description.as_object_mut() {
+                description.remove("Dimensions");
             }
         }
-        shown["AlarmArn"] = self.arn().into();
-        shown["AlarmConfigurationUpdatedTimestamp"] = seconds(self.configured_unix_ms);
-        shown["StateValue"] = self.state.name().into();
-        shown["StateReason"] = self.reason.as_str().into();
+        description["AlarmArn"] = self.arn().into();
+        description["AlarmConfigurationUpdatedTimestamp"] = seconds(self.configured_unix_ms);
+        description["StateValue"] = self.state.name().into();
+        description["StateReason"] = self.reason.as_str().into();
         if !self.reason_data.is_empty() {
-            shown["StateReasonData"] = self.reason_data.as_str().into();
+            description["StateReasonData"] = self.reason_data.as_str().into();
         }
-        shown["StateUpdatedTimestamp"] = seconds(self.updated_unix_ms);
-        shown["StateTransitionedTimestamp"] = seconds(self.transitioned_unix_ms);
+        description["StateUpdatedTimestamp"] = seconds(self.updated_unix_ms);
+        description["StateTransitionedTimestamp"] = seconds(self.transitioned_unix_ms);
         if !self.suppressed_by.is_empty() {
-            shown["ActionsSuppressedBy"] = self.suppressed_by.as_str().into();
-            shown["ActionsSuppressedReason"] = format!("Actions suppressed by {}", self.suppressed_by).into();
+            description["ActionsSuppressedBy"] = self.suppressed_by.as_str().into();
+            description["ActionsSuppressedReason"] = format!("Actions suppressed by {}", self.suppressed_by).into();
         }
-        shown
+        description
     }
 }
 
-pub fn arn(scope: &Scope, name: &str) -> String {
-    scope.arn("cloudwatch", &format!("alarm:{name}"))
-}
-
-pub fn prefix(scope: &Scope) -> Vec<u8> {
-    [ALARMS, scope.key_prefix().as_bytes(), b"/"].concat()
-}
-
-pub fn key(scope: &Scope, name: &str) -> Vec<u8> {
-    [&prefix(scope)[..], name.as_bytes()].concat()
-}
-
-/// The name that an ARN of this account has, or the name itself.
+/// Returns the name for a name or for an ARN of this account.
 pub fn name_of<'a>(scope: &Scope, named: &'a str) -> Option<&'a str> {
     match named.starts_with("arn:") {
-        true => named.strip_prefix(arn(scope, "").as_str()),
+        true => named.strip_prefix(ALARM.arn(scope, "").as_str()),
         false => Some(named),
     }
 }

@@ -13,20 +13,20 @@ pub enum Rule {
     /// A name or an ARN.
     Child(State, String),
     Not(Box<Rule>),
-    All(Vec<Rule>),
+    AlarmsByKey(Vec<Rule>),
     Any(Vec<Rule>),
 }
 
 impl Rule {
     pub fn parse(text: &str) -> Result<Rule, String> {
-        let mut reader = Reader { rest: text, depth: 0, elements: 0 };
-        let rule = reader.any()?;
-        match reader.rest.trim().is_empty() {
+        let mut parser = Parser { rest: text, depth: 0, elements: 0 };
+        let rule = parser.any()?;
+        match parser.rest.trim().is_empty() {
             true if rule.children().len() > CHILDREN_MAX => {
                 Err(format!("AlarmRule has more than {CHILDREN_MAX} children"))
             }
             true => Ok(rule),
-            false => Err(reader.wrong()),
+            false => Err(parser.syntax_error()),
         }
     }
 
@@ -35,7 +35,7 @@ impl Rule {
             Rule::Is(_) => BTreeSet::new(),
             Rule::Child(_, name) => BTreeSet::from([name.as_str()]),
             Rule::Not(rule) => rule.children(),
-            Rule::All(all) | Rule::Any(all) => all.iter().flat_map(Rule::children).collect(),
+            Rule::AlarmsByKey(all) | Rule::Any(all) => all.iter().flat_map(Rule::children).collect(),
         }
     }
 
@@ -44,21 +44,21 @@ impl Rule {
             Rule::Is(is) => *is,
             Rule::Child(state, name) => state_of(name) == Some(*state),
             Rule::Not(rule) => !rule.holds(state_of),
-            Rule::All(all) => all.iter().all(|rule| rule.holds(state_of)),
+            Rule::AlarmsByKey(all) => all.iter().all(|rule| rule.holds(state_of)),
             Rule::Any(all) => all.iter().any(|rule| rule.holds(state_of)),
         }
     }
 }
 
-struct Reader<'t> {
+struct Parser<'t> {
     rest: &'t str,
     depth: usize,
     elements: usize,
 }
 
-impl Reader<'_> {
-    fn wrong(&self) -> String {
-        format!("AlarmRule can't be read at '{}'", self.rest.trim_start().chars().take(40).collect::<String>())
+impl Parser<'_> {
+    fn syntax_error(&self) -> String {
+        format!("AlarmRule has a syntax error at '{}'", self.rest.trim_start().chars().take(40).collect::<String>())
     }
 
     fn take(&mut self, word: &str) -> bool {
@@ -76,7 +76,7 @@ impl Reader<'_> {
     fn any(&mut self) -> Result<Rule, String> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
-            return Err("AlarmRule has too many parentheses in each other".to_owned());
+            return Err("AlarmRule is nested too deeply".to_owned());
         }
         let mut all = vec![self.all()?];
         while self.take("OR") {
@@ -91,7 +91,7 @@ impl Reader<'_> {
         while self.take("AND") {
             all.push(self.one()?);
         }
-        Ok(if all.len() == 1 { all.remove(0) } else { Rule::All(all) })
+        Ok(if all.len() == 1 { all.remove(0) } else { Rule::AlarmsByKey(all) })
     }
 
     fn one(&mut self) -> Result<Rule, String> {
@@ -102,7 +102,7 @@ impl Reader<'_> {
         if self.take("NOT") {
             self.depth += 1;
             if self.depth > DEPTH_MAX {
-                return Err(self.wrong());
+                return Err(self.syntax_error());
             }
             let rule = self.one()?;
             self.depth -= 1;
@@ -110,7 +110,7 @@ impl Reader<'_> {
         }
         if self.take("(") {
             let rule = self.any()?;
-            return if self.take(")") { Ok(rule) } else { Err(self.wrong()) };
+            return if self.take(")") { Ok(rule) } else { Err(self.syntax_error()) };
         }
         for (word, is) in [("TRUE", true), ("FALSE", false)] {
             if self.take(word) {
@@ -122,21 +122,21 @@ impl Reader<'_> {
                 return self.child(state);
             }
         }
-        Err(self.wrong())
+        Err(self.syntax_error())
     }
 
     fn child(&mut self, state: State) -> Result<Rule, String> {
         if !self.take("(") {
-            return Err(self.wrong());
+            return Err(self.syntax_error());
         }
         let inner = self.rest.trim_start();
         let (name, rest) = match inner.strip_prefix('"') {
-            Some(quoted) => quoted.split_once('"').ok_or_else(|| self.wrong())?,
-            None => inner.split_at(inner.find(')').ok_or_else(|| self.wrong())?),
+            Some(quoted) => quoted.split_once('"').ok_or_else(|| self.syntax_error())?,
+            None => inner.split_at(inner.find(')').ok_or_else(|| self.syntax_error())?),
         };
         self.rest = rest;
         if name.trim().is_empty() || !self.take(")") {
-            return Err(self.wrong());
+            return Err(self.syntax_error());
         }
         Ok(Rule::Child(state, name.trim().to_owned()))
     }
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_rule() {
+    fn invalid_rules_are_rejected() {
         let many = |count: usize| (0..count).map(|n| format!("ALARM(a{n})")).collect::<Vec<_>>().join(" OR ");
         for text in [
             "",
@@ -194,7 +194,7 @@ mod tests {
         #![proptest_config(ProptestConfig { cases: 256, rng_seed: proptest::test_runner::RngSeed::Fixed(4), ..ProptestConfig::default() })]
 
         #[test]
-        fn any_text_is_read_without_harm(text in r#"(ALARM|OK|AND|OR|NOT|TRUE|[()"é a]){0,30}"#) {
+        fn parsing_never_panics(text in r#"(ALARM|OK|AND|OR|NOT|TRUE|[()"é a]){0,30}"#) {
             let _ = Rule::parse(&text);
         }
     }

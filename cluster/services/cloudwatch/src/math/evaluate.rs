@@ -1,4 +1,4 @@
-//! Computing an expression over series.
+//! Evaluates an expression over series.
 
 use super::functions;
 use super::parse::{Expression, Operator};
@@ -26,7 +26,7 @@ pub enum Value {
 }
 
 impl Line {
-    /// Its memory, in points.
+    /// Returns its memory, in points.
     pub fn size(&self) -> usize {
         Line::size_of(&self.label, self.points.len())
     }
@@ -37,7 +37,7 @@ impl Line {
 }
 
 impl Value {
-    /// Its memory, in points.
+    /// Returns its memory, in points.
     pub fn size(&self) -> usize {
         match self {
             Value::Number(_) => 1,
@@ -74,7 +74,7 @@ pub(super) fn evaluate(expression: &Expression, scope: &Scope<'_>) -> Result<Val
                 match evaluate(one, scope)? {
                     Value::Series(line) => lines.push(line),
                     Value::List(more) => lines.extend(more),
-                    Value::Number(_) | Value::Text(_) => return Err("an array has only metrics".to_owned()),
+                    Value::Number(_) | Value::Text(_) => return Err("an array can only contain metrics".to_owned()),
                 }
             }
             Value::List(lines)
@@ -118,11 +118,11 @@ fn compute(operator: Operator, a: f64, b: f64) -> Option<f64> {
         Operator::Divide => a / b,
         Operator::Power => a.powf(b),
     };
-    // As of a division by zero.
+    // A division by zero, for example, has no result.
     value.is_finite().then_some(value)
 }
 
-/// A point that one of them lacks counts as 0.
+/// A point that is missing from one series counts as 0.
 fn joined(operator: Operator, a: &Line, b: &Line) -> Line {
     let times: std::collections::BTreeSet<i64> = a.points.keys().chain(b.points.keys()).copied().collect();
     let at = |line: &Line, time| line.points.get(&time).copied().unwrap_or(0.0);
@@ -130,7 +130,7 @@ fn joined(operator: Operator, a: &Line, b: &Line) -> Line {
     Line { label: a.label.clone(), period_s: a.period_s.max(b.period_s), points: points.collect() }
 }
 
-/// The same line with other values; what has none goes.
+/// Maps the values of a series, and drops points that have no finite result.
 pub(super) fn each(line: &Line, value: impl Fn(f64) -> Option<f64>) -> Line {
     let points = line.points.iter().filter_map(|(at, old)| Some((*at, value(*old).filter(|new| new.is_finite())?)));
     Line { label: line.label.clone(), period_s: line.period_s, points: points.collect() }
@@ -138,9 +138,9 @@ pub(super) fn each(line: &Line, value: impl Fn(f64) -> Option<f64>) -> Line {
 
 pub(super) fn combine(operator: Operator, left: Value, right: Value) -> Result<Value, String> {
     Ok(match (left, right) {
-        (Value::Text(_), _) | (_, Value::Text(_)) => return Err("a text can't be computed with".to_owned()),
+        (Value::Text(_), _) | (_, Value::Text(_)) => return Err("a string is not a valid operand".to_owned()),
         (Value::Number(a), Value::Number(b)) => {
-            Value::Number(compute(operator, a, b).ok_or_else(|| "a division by zero".to_owned())?)
+            Value::Number(compute(operator, a, b).ok_or_else(|| "division by zero".to_owned())?)
         }
         (Value::Series(a), Value::Number(b)) => Value::Series(each(&a, |a| compute(operator, a, b))),
         (Value::Number(a), Value::Series(b)) => Value::Series(each(&b, |b| compute(operator, a, b))),

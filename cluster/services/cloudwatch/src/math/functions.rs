@@ -2,31 +2,31 @@
 
 use super::evaluate::{Line, Value, combine, each};
 use super::parse::Operator;
-use super::scope::Scope;
+use super::scope::{Scope, Times};
 use std::collections::BTreeMap;
 use time::OffsetDateTime;
 
-type Answer = Result<Value, String>;
+type Computed = Result<Value, String>;
 
-/// What a function is called with, taken one by one.
+/// The arguments of a call, which the function takes one by one.
 struct Arguments {
     function: String,
     rest: std::vec::IntoIter<Value>,
 }
 
 impl Arguments {
-    fn wrong(&self) -> String {
-        format!("{} isn't called with these arguments", self.function)
+    fn error(&self) -> String {
+        format!("{} has invalid arguments", self.function)
     }
 
     fn next(&mut self) -> Result<Value, String> {
-        self.rest.next().ok_or_else(|| self.wrong())
+        self.rest.next().ok_or_else(|| self.error())
     }
 
     fn series(&mut self) -> Result<Line, String> {
         match self.next()? {
             Value::Series(line) => Ok(line),
-            _ => Err(self.wrong()),
+            _ => Err(self.error()),
         }
     }
 
@@ -34,46 +34,46 @@ impl Arguments {
         match self.next()? {
             Value::Series(line) => Ok(vec![line]),
             Value::List(lines) => Ok(lines),
-            _ => Err(self.wrong()),
+            _ => Err(self.error()),
         }
     }
 
     fn number(&mut self) -> Result<f64, String> {
         match self.next()? {
             Value::Number(number) => Ok(number),
-            _ => Err(self.wrong()),
+            _ => Err(self.error()),
         }
     }
 
     fn text(&mut self) -> Result<String, String> {
         match self.next()? {
             Value::Text(text) => Ok(text),
-            _ => Err(self.wrong()),
+            _ => Err(self.error()),
         }
     }
 
-    /// The first argument, each of its values changed.
-    fn each(&mut self, value: fn(f64) -> f64) -> Answer {
+    /// Maps each value of the next argument.
+    fn each(&mut self, value: fn(f64) -> f64) -> Computed {
         Ok(match self.next()? {
             Value::Number(number) => Value::Number(value(number)),
             Value::Series(line) => Value::Series(each(&line, |old| Some(value(old)))),
             Value::List(lines) => Value::List(lines.iter().map(|line| each(line, |old| Some(value(old)))).collect()),
-            Value::Text(_) => return Err(self.wrong()),
+            Value::Text(_) => return Err(self.error()),
         })
     }
 
-    /// The first argument, each of its series changed.
-    fn lines_by(&mut self, change: impl Fn(&Line) -> BTreeMap<i64, f64>) -> Answer {
+    /// Maps each series of the next argument.
+    fn lines_by(&mut self, change: impl Fn(&Line) -> BTreeMap<i64, f64>) -> Computed {
         let changed = |line: &Line| Line { points: change(line), ..line.clone() };
         Ok(match self.next()? {
             Value::Series(line) => Value::Series(changed(&line)),
             Value::List(lines) => Value::List(lines.iter().map(changed).collect()),
-            _ => return Err(self.wrong()),
+            _ => return Err(self.error()),
         })
     }
 
-    /// A number of a series' values; of several series, a series of the values that they have at the same time.
-    fn reduced(&mut self, reduce: fn(&[f64]) -> f64) -> Answer {
+    /// Reduces a series to a number, or an array of series to one series, point by point.
+    fn reduced(&mut self, reduce: fn(&[f64]) -> f64) -> Computed {
         Ok(match self.next()? {
             Value::Series(line) => Value::Number(reduce(&line.points.into_values().collect::<Vec<_>>())),
             Value::List(lines) => {
@@ -85,7 +85,7 @@ impl Arguments {
                 let points = points.into_iter().map(|(at, values)| (at, reduce(&values))).collect();
                 Value::Series(Line { label: self.function.clone(), period_s, points })
             }
-            _ => return Err(self.wrong()),
+            _ => return Err(self.error()),
         })
     }
 }
@@ -107,20 +107,21 @@ fn smallest(values: &[f64]) -> f64 {
     values.iter().copied().reduce(f64::min).unwrap_or(0.0)
 }
 
-/// Of each value and the one before it.
+/// Maps the differences in value and in time between adjacent points.
 fn steps(line: &Line, value: fn(f64, f64) -> f64) -> BTreeMap<i64, f64> {
     let pairs = line.points.iter().zip(line.points.iter().skip(1));
     pairs.map(|((before_s, before), (at, now))| (*at, value(now - before, (at - before_s) as f64))).collect()
 }
 
 fn by_time(line: &Line, value: fn(OffsetDateTime) -> f64) -> BTreeMap<i64, f64> {
-    let of = |at: &i64| value(OffsetDateTime::from_unix_timestamp(*at).unwrap_or(OffsetDateTime::UNIX_EPOCH));
-    line.points.keys().map(|at| (*at, of(at))).collect()
+    let arguments = |at: &i64| value(OffsetDateTime::from_unix_timestamp(*at).unwrap_or(OffsetDateTime::UNIX_EPOCH));
+    line.points.keys().map(|at| (*at, arguments(at))).collect()
 }
 
-fn fill(line: &Line, with: &Value, times: &[i64]) -> Result<BTreeMap<i64, f64>, String> {
+fn fill(line: &Line, with: &Value, times: Times) -> Result<BTreeMap<i64, f64>, String> {
     let mut points = line.points.clone();
-    for at in times {
+    for time in times {
+        let at = &time;
         if points.contains_key(at) {
             continue;
         }
@@ -140,8 +141,8 @@ fn fill(line: &Line, with: &Value, times: &[i64]) -> Result<BTreeMap<i64, f64>, 
     Ok(points)
 }
 
-/// Where there is no `otherwise`, points without truth go.
-fn choose(condition: Value, then: Value, otherwise: Option<Value>) -> Answer {
+/// Without `otherwise`, points whose condition is false are dropped.
+fn choose(condition: Value, then: Value, otherwise: Option<Value>) -> Computed {
     let at = |value: &Value, time: i64| match value {
         Value::Number(number) => Some(*number),
         Value::Series(line) => line.points.get(&time).copied(),
@@ -150,10 +151,10 @@ fn choose(condition: Value, then: Value, otherwise: Option<Value>) -> Answer {
     let condition = match condition {
         Value::Number(number) => {
             let chosen = if number != 0.0 { Some(then) } else { otherwise };
-            return chosen.ok_or_else(|| "IF has nothing to choose".to_owned());
+            return chosen.ok_or_else(|| "IF has no value for a false condition".to_owned());
         }
         Value::Series(condition) => condition,
-        _ => return Err("the condition of IF is a metric or a number".to_owned()),
+        _ => return Err("the condition of IF must be a metric or a number".to_owned()),
     };
     let choice = |(time, truth): (&i64, &f64)| {
         let chosen = if *truth != 0.0 { Some(&then) } else { otherwise.as_ref() };
@@ -163,8 +164,8 @@ fn choose(condition: Value, then: Value, otherwise: Option<Value>) -> Answer {
 }
 
 /// `SORT(metrics, AVG | MIN | MAX | SUM, ASC | DESC, limit)`.
-fn sort(of: &mut Arguments) -> Answer {
-    let (lines, by, order) = (of.lines()?, of.text()?, of.text()?);
+fn sort(arguments: &mut Arguments) -> Computed {
+    let (lines, by, order) = (arguments.lines()?, arguments.text()?, arguments.text()?);
     let key = |line: &Line| {
         let values: Vec<f64> = line.points.values().copied().collect();
         match by.as_str() {
@@ -175,7 +176,7 @@ fn sort(of: &mut Arguments) -> Answer {
         }
     };
     if !["AVG", "MIN", "MAX", "SUM"].contains(&by.as_str()) || !["ASC", "DESC"].contains(&order.as_str()) {
-        return Err(of.wrong());
+        return Err(arguments.error());
     }
     let mut keyed: Vec<(f64, Line)> = lines.into_iter().map(|line| (key(&line), line)).collect();
     keyed.sort_by(|(a, _), (b, _)| a.total_cmp(b));
@@ -183,32 +184,32 @@ fn sort(of: &mut Arguments) -> Answer {
     if order == "DESC" {
         lines.reverse();
     }
-    if let Some(limit) = of.rest.next() {
-        let Value::Number(limit) = limit else { return Err(of.wrong()) };
+    if let Some(limit) = arguments.rest.next() {
+        let Value::Number(limit) = limit else { return Err(arguments.error()) };
         lines.truncate(limit.max(0.0) as usize);
     }
     Ok(Value::List(lines))
 }
 
-pub(super) fn call(name: &str, arguments: Vec<Value>, scope: &Scope<'_>) -> Answer {
-    let mut of = Arguments { function: name.to_owned(), rest: arguments.into_iter() };
-    let answer = match name {
-        "ABS" => of.each(f64::abs),
-        "CEIL" => of.each(f64::ceil),
-        "FLOOR" => of.each(f64::floor),
-        "LOG" => of.each(f64::ln),
-        "LOG10" => of.each(f64::log10),
-        "AVG" => of.reduced(mean),
-        "SUM" => of.reduced(|values| values.iter().sum()),
-        "MIN" => of.reduced(smallest),
-        "MAX" => of.reduced(largest),
-        "STDDEV" => of.reduced(deviation),
-        "DATAPOINT_COUNT" => of.reduced(|values| values.len() as f64),
-        "METRIC_COUNT" => of.lines().map(|lines| Value::Number(lines.len() as f64)),
-        "DIFF" => of.lines_by(|line| steps(line, |value, _| value)),
-        "DIFF_TIME" => of.lines_by(|line| steps(line, |_, seconds| seconds)),
-        "RATE" => of.lines_by(|line| steps(line, |value, seconds| value / seconds)),
-        "RUNNING_SUM" => of.lines_by(|line| {
+pub(super) fn call(name: &str, arguments: Vec<Value>, scope: &Scope<'_>) -> Computed {
+    let mut arguments = Arguments { function: name.to_owned(), rest: arguments.into_iter() };
+    let result = match name {
+        "ABS" => arguments.each(f64::abs),
+        "CEIL" => arguments.each(f64::ceil),
+        "FLOOR" => arguments.each(f64::floor),
+        "LOG" => arguments.each(f64::ln),
+        "LOG10" => arguments.each(f64::log10),
+        "AVG" => arguments.reduced(mean),
+        "SUM" => arguments.reduced(|values| values.iter().sum()),
+        "MIN" => arguments.reduced(smallest),
+        "MAX" => arguments.reduced(largest),
+        "STDDEV" => arguments.reduced(deviation),
+        "DATAPOINT_COUNT" => arguments.reduced(|values| values.len() as f64),
+        "METRIC_COUNT" => arguments.lines().map(|lines| Value::Number(lines.len() as f64)),
+        "DIFF" => arguments.lines_by(|line| steps(line, |value, _| value)),
+        "DIFF_TIME" => arguments.lines_by(|line| steps(line, |_, seconds| seconds)),
+        "RATE" => arguments.lines_by(|line| steps(line, |value, seconds| value / seconds)),
+        "RUNNING_SUM" => arguments.lines_by(|line| {
             let mut sum = 0.0;
             let add = |(at, value): (&i64, &f64)| {
                 sum += value;
@@ -216,73 +217,86 @@ pub(super) fn call(name: &str, arguments: Vec<Value>, scope: &Scope<'_>) -> Answ
             };
             line.points.iter().map(add).collect()
         }),
-        "MINUTE" => of.lines_by(|line| by_time(line, |at| f64::from(at.minute()))),
-        "HOUR" => of.lines_by(|line| by_time(line, |at| f64::from(at.hour()))),
-        "DAY" => of.lines_by(|line| by_time(line, |at| f64::from(at.weekday().number_from_monday()))),
-        "DATE" => of.lines_by(|line| by_time(line, |at| f64::from(at.day()))),
-        "MONTH" => of.lines_by(|line| by_time(line, |at| f64::from(u8::from(at.month())))),
-        "YEAR" => of.lines_by(|line| by_time(line, |at| f64::from(at.year()))),
-        "EPOCH" => of.lines_by(|line| by_time(line, |at| at.unix_timestamp() as f64)),
-        "PERIOD" => of.series().map(|line| Value::Number(line.period_s as f64)),
-        "FIRST" | "LAST" => of.lines().and_then(|lines| {
+        "MINUTE" => arguments.lines_by(|line| by_time(line, |at| f64::from(at.minute()))),
+        "HOUR" => arguments.lines_by(|line| by_time(line, |at| f64::from(at.hour()))),
+        "DAY" => arguments.lines_by(|line| by_time(line, |at| f64::from(at.weekday().number_from_monday()))),
+        "DATE" => arguments.lines_by(|line| by_time(line, |at| f64::from(at.day()))),
+        "MONTH" => arguments.lines_by(|line| by_time(line, |at| f64::from(u8::from(at.month())))),
+        "YEAR" => arguments.lines_by(|line| by_time(line, |at| f64::from(at.year()))),
+        "EPOCH" => arguments.lines_by(|line| by_time(line, |at| at.unix_timestamp() as f64)),
+        "PERIOD" => arguments.series().map(|line| Value::Number(line.period_s as f64)),
+        "FIRST" | "LAST" => arguments.lines().and_then(|lines| {
             let line = if name == "FIRST" { lines.into_iter().next() } else { lines.into_iter().next_back() };
             line.map(Value::Series).ok_or_else(|| "there is no metric".to_owned())
         }),
         "IF" => {
-            let (condition, then) = (of.next()?, of.next()?);
-            choose(condition, then, of.rest.next())
+            let (condition, then) = (arguments.next()?, arguments.next()?);
+            choose(condition, then, arguments.rest.next())
         }
         "FILL" => {
-            let (lines, with) = (of.next()?, of.next()?);
-            let (times, _) = scope.times(if let Value::List(lines) = &lines { lines.len() } else { 1 })?;
-            let filled = |line: Line| Ok::<_, String>(Line { points: fill(&line, &with, &times)?, ..line });
-            match lines {
-                Value::Series(line) => filled(line).map(Value::Series),
-                Value::List(lines) => lines.into_iter().map(filled).collect::<Result<_, _>>().map(Value::List),
-                _ => Err(of.wrong()),
+            let (series, with) = (arguments.next()?, arguments.next()?);
+            let filled = |line: Line, times| Ok::<_, String>(Line { points: fill(&line, &with, times)?, ..line });
+            match series {
+                Value::Series(line) => {
+                    scope.times(Some(&line)).and_then(|(times, _)| filled(line, times)).map(Value::Series)
+                }
+                Value::List(lines) => {
+                    // The points of all series are reserved before any is filled.
+                    let times = lines.iter().map(|line| scope.times(Some(line))).collect::<Result<Vec<_>, _>>()?;
+                    let lines = lines.into_iter().zip(times).map(|(line, (times, _))| filled(line, times));
+                    lines.collect::<Result<_, _>>().map(Value::List)
+                }
+                _ => Err(arguments.error()),
             }
         }
-        "REMOVE_EMPTY" => {
-            of.lines().map(|lines| Value::List(lines.into_iter().filter(|line| !line.points.is_empty()).collect()))
-        }
-        "TIME_SERIES" => of.number().and_then(|number| {
-            let (times, period_s) = scope.times(1)?;
-            let points = times.into_iter().map(|at| (at, number)).collect();
+        "REMOVE_EMPTY" => arguments
+            .lines()
+            .map(|lines| Value::List(lines.into_iter().filter(|line| !line.points.is_empty()).collect())),
+        "TIME_SERIES" => arguments.number().and_then(|number| {
+            let (times, period_s) = scope.times(None)?;
+            let points = times.map(|at| (at, number)).collect();
             Ok(Value::Series(Line { label: String::new(), period_s, points }))
         }),
         "SLICE" => {
-            let (lines, from) = (of.lines()?, of.number()?.max(0.0) as usize);
-            match of.rest.next() {
-                None => {
-                    lines.into_iter().nth(from).map(Value::Series).ok_or_else(|| "SLICE finds no metric".to_owned())
-                }
+            let (lines, from) = (arguments.lines()?, arguments.number()?.max(0.0) as usize);
+            match arguments.rest.next() {
+                None => lines
+                    .into_iter()
+                    .nth(from)
+                    .map(Value::Series)
+                    .ok_or_else(|| "the index of SLICE is out of range".to_owned()),
                 Some(Value::Number(to)) => {
                     let count = (to.max(0.0) as usize).saturating_sub(from);
                     Ok(Value::List(lines.into_iter().skip(from).take(count).collect()))
                 }
-                Some(_) => Err(of.wrong()),
+                Some(_) => Err(arguments.error()),
             }
         }
-        "SORT" => sort(&mut of),
+        "SORT" => sort(&mut arguments),
         "METRICS" => {
-            let part = of.rest.next().map(|part| if let Value::Text(part) = part { Ok(part) } else { Err(of.wrong()) });
+            let part = arguments
+                .rest
+                .next()
+                .map(|part| if let Value::Text(part) = part { Ok(part) } else { Err(arguments.error()) });
             scope.metrics(part.transpose()?.as_deref()).map(Value::List)
         }
         "SEARCH" => {
-            let (expression, statistic) = (of.text()?, of.text()?);
-            let period_s =
-                of.rest.next().map(|period| if let Value::Number(s) = period { Ok(s as i64) } else { Err(of.wrong()) });
+            let (expression, statistic) = (arguments.text()?, arguments.text()?);
+            let period_s = arguments
+                .rest
+                .next()
+                .map(|period| if let Value::Number(s) = period { Ok(s as i64) } else { Err(arguments.error()) });
             scope.source.search(&expression, &statistic, period_s.transpose()?, scope.budget).map(Value::List)
         }
         "NOT" => {
-            let value = of.next()?;
+            let value = arguments.next()?;
             combine(Operator::Equal, value, Value::Number(0.0))
         }
         _ => return Err(format!("the function {name} is unknown")),
     }?;
-    match of.rest.next() {
-        None => Ok(answer),
-        Some(_) => Err(of.wrong()),
+    match arguments.rest.next() {
+        None => Ok(result),
+        Some(_) => Err(arguments.error()),
     }
 }
 
@@ -297,7 +311,7 @@ mod tests {
         Line { label: label.to_owned(), period_s: 60, points: points.iter().copied().collect() }
     }
 
-    fn value(text: &str) -> Answer {
+    fn value(text: &str) -> Computed {
         let budget = Budget::for_request();
         let mut scope = Scope::new(&Minutes(3), &budget);
         scope.add_metric("a", line("a", &[(0, 1.0), (60, 2.0), (120, 3.0)]));
@@ -339,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_calls_say_so() {
+    fn invalid_calls_are_errors() {
         for text in [
             "c",
             "SUM(1)",

@@ -1,4 +1,4 @@
-//! Metric math: [`parse`] reads an expression, and a [`Scope`] computes expressions over series within a [`Budget`].
+//! Metric math: [`parse`] parses an expression, and a [`Scope`] computes expressions over series within a [`Budget`].
 
 mod budget;
 mod evaluate;

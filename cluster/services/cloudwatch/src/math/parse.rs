@@ -2,7 +2,7 @@
 
 /// AWS's limit. Widgets aren't checked against the API's model, which has it too.
 const CHARS_MAX: usize = 2_048;
-/// Parentheses and calls in each other. It bounds the depth of the tree, and so of every recursion over it.
+/// The limit on nested parentheses and calls. It bounds the depth of the tree, and so of every recursion over it.
 const DEPTH_MAX: usize = 50;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -36,7 +36,7 @@ pub enum Operator {
     Power,
 }
 
-/// In the order in which they bind; of the longest sign first.
+/// Each operator with its precedence. A sign comes before the shorter signs that it begins with.
 const OPERATORS: &[(&str, Operator, u8)] = &[
     ("||", Operator::Or, 1),
     ("OR", Operator::Or, 1),
@@ -70,7 +70,7 @@ impl Expression {
     }
 }
 
-/// None where it isn't an expression.
+/// Returns None if the text isn't a valid expression.
 pub fn parse(text: &str) -> Option<Expression> {
     if text.chars().count() > CHARS_MAX {
         return None;
@@ -109,28 +109,28 @@ impl<'t> Parser<'t> {
         word
     }
 
-    fn operator(&mut self, binds_at_least: u8) -> Option<(Operator, u8)> {
+    fn operator(&mut self, precedence_min: u8) -> Option<(Operator, u8)> {
         self.space();
-        let (sign, operator, binds) = OPERATORS.iter().find(|(sign, _, _)| {
+        let (sign, operator, precedence) = OPERATORS.iter().find(|(sign, _, _)| {
             let is_word = sign.starts_with(|c: char| c.is_ascii_alphabetic());
             let after = self.rest.strip_prefix(*sign);
             after.is_some_and(|after| !is_word || !after.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '_'))
         })?;
-        if *binds < binds_at_least {
+        if *precedence < precedence_min {
             return None;
         }
         self.rest = self.rest.get(sign.len()..)?;
-        Some((*operator, *binds))
+        Some((*operator, *precedence))
     }
 
-    fn binary(&mut self, binds_at_least: u8) -> Option<Expression> {
+    fn binary(&mut self, precedence_min: u8) -> Option<Expression> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
             return None;
         }
         let (first, mut rest) = (self.unary()?, Vec::new());
-        while let Some((operator, binds)) = self.operator(binds_at_least) {
-            rest.push((operator, self.binary(binds + 1)?));
+        while let Some((operator, precedence)) = self.operator(precedence_min) {
+            rest.push((operator, self.binary(precedence + 1)?));
         }
         self.depth -= 1;
         Some(if rest.is_empty() { first } else { Expression::Chain(Box::new(first), rest) })
@@ -174,7 +174,7 @@ impl<'t> Parser<'t> {
                 let name = self.word().to_owned();
                 match self.take("(") {
                     true => self.list(")").map(|arguments| Expression::Call(name, arguments)),
-                    // As `REPEAT`.
+                    // It is a keyword, such as `REPEAT`.
                     false => Some(Expression::Text(name)),
                 }
             }
@@ -219,19 +219,21 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// With parentheses around each operation.
-    fn shown(expression: &Expression) -> String {
+    /// Prints parentheses around each operation.
+    fn parenthesized(expression: &Expression) -> String {
         match expression {
             Expression::Number(number) => number.to_string(),
             Expression::Text(text) => format!("'{text}'"),
             Expression::Id(id) => id.clone(),
-            Expression::Negative(inner) => format!("-{}", shown(inner)),
-            Expression::Chain(first, rest) => rest.iter().fold(shown(first), |left, (operator, right)| {
-                let sign = OPERATORS.iter().find(|(_, known, _)| known == operator).unwrap().0;
-                format!("({left}{sign}{})", shown(right))
+            Expression::Negative(inner) => format!("-{}", parenthesized(inner)),
+            Expression::Chain(first, rest) => rest.iter().fold(parenthesized(first), |left, (operator, right)| {
+                let sign = OPERATORS.iter().find(|(_, other, _)| other == operator).unwrap().0;
+                format!("({left}{sign}{})", parenthesized(right))
             }),
-            Expression::Call(name, all) => format!("{name}({})", all.iter().map(shown).collect::<Vec<_>>().join(",")),
-            Expression::List(all) => format!("[{}]", all.iter().map(shown).collect::<Vec<_>>().join(",")),
+            Expression::Call(name, all) => {
+                format!("{name}({})", all.iter().map(parenthesized).collect::<Vec<_>>().join(","))
+            }
+            Expression::List(all) => format!("[{}]", all.iter().map(parenthesized).collect::<Vec<_>>().join(",")),
         }
     }
 
@@ -252,12 +254,12 @@ mod tests {
             ("FILL(m1, REPEAT)", "FILL(m1,'REPEAT')"),
             ("ORDERS1(orders)", "ORDERS1(orders)"),
         ] {
-            assert_eq!(parse(text).as_ref().map(shown).as_deref(), Some(expected), "{text}");
+            assert_eq!(parse(text).as_ref().map(parenthesized).as_deref(), Some(expected), "{text}");
         }
     }
 
     #[test]
-    fn what_is_no_expression() {
+    fn invalid_expressions_are_rejected() {
         let deep = format!("{}1{}", "(".repeat(1_000), ")".repeat(1_000));
         for text in ["", "m1 +", "(m1", "m1 m2", "SUM(", "'a", "1..2", "#", "m1 = 2", "é", &deep, &"-".repeat(2_000)] {
             assert_eq!(parse(text), None, "{text}");
@@ -268,9 +270,9 @@ mod tests {
         #![proptest_config(ProptestConfig { cases: 512, rng_seed: proptest::test_runner::RngSeed::Fixed(3), ..ProptestConfig::default() })]
 
         #[test]
-        fn any_text_is_read_without_harm(text in r#"([a-z0-9+*/^<>=!()\[\],.'" -]|SUM|AND|é){0,40}"#) {
+        fn parsing_never_panics(text in r#"([a-z0-9+*/^<>=!()\[\],.'" -]|SUM|AND|é){0,40}"#) {
             if let Some(expression) = parse(&text) {
-                prop_assert_eq!(parse(&shown(&expression)).map(|again| shown(&again)), Some(shown(&expression)));
+                prop_assert_eq!(parse(&parenthesized(&expression)).map(|again| parenthesized(&again)), Some(parenthesized(&expression)));
             }
         }
     }

@@ -16,7 +16,7 @@ pub trait Source {
         period_s: Option<i64>,
         budget: &Budget,
     ) -> Result<Vec<Line>, String>;
-    /// The time range and the period of the points that FILL and TIME_SERIES create.
+    /// The time range of the points that FILL and TIME_SERIES create, and the period of those of TIME_SERIES.
     fn times(&self) -> (Range<i64>, i64);
 }
 
@@ -26,7 +26,7 @@ const TIMES_MAX: usize = 100_800;
 pub struct Scope<'q> {
     pub(super) source: &'q dyn Source,
     pub(super) budget: &'q Budget,
-    /// In the order in which METRICS returns them.
+    /// They are in the order in which METRICS returns them.
     metric_ids: Vec<&'q str>,
     expressions: HashMap<&'q str, &'q Expression>,
     values: HashMap<&'q str, Value>,
@@ -47,7 +47,8 @@ impl<'q> Scope<'q> {
         self.expressions.insert(id, expression);
     }
 
-    /// Computes a query, after those that it refers to. It uses a stack of its own, because users choose how long that chain is.
+    /// Computes a query, after those that it refers to. It uses a stack of its own, because users choose how long that
+    /// chain is.
     pub fn compute(&mut self, id: &'q str) -> Result<(), String> {
         let (mut pending, mut started) = (vec![(id, false)], HashSet::new());
         while let Some((id, has_inputs)) = pending.pop() {
@@ -91,15 +92,21 @@ impl<'q> Scope<'q> {
         Ok(lines)
     }
 
-    /// The times and the period of new points, which it reserves for this many series.
-    pub(super) fn times(&self, series: usize) -> Result<(Vec<i64>, i64), String> {
-        let (range, period_s) = self.source.times();
-        let step_s = usize::try_from(period_s).unwrap_or(usize::MAX).max(1);
-        let times: Vec<i64> = range.step_by(step_s).take(TIMES_MAX).collect();
-        self.budget.reserve(times.len().saturating_mul(series.max(1)))?;
+    /// Returns the start of each period in the time range, and reserves a point for each. With a series, they are the
+    /// periods of that series.
+    pub(super) fn times(&self, series: Option<&Line>) -> Result<(Times, i64), String> {
+        let (mut range, default_s) = self.source.times();
+        let period_s = series.map_or(default_s, |line| line.period_s).max(1);
+        if let Some((first, _)) = series.and_then(|line| line.points.first_key_value()) {
+            range.start -= (range.start - first).rem_euclid(period_s);
+        }
+        let times = range.step_by(usize::try_from(period_s).unwrap_or(usize::MAX)).take(TIMES_MAX);
+        self.budget.reserve(times.size_hint().0)?;
         Ok((times, period_s))
     }
 }
+
+pub(super) type Times = std::iter::Take<std::iter::StepBy<Range<i64>>>;
 
 #[cfg(test)]
 pub(super) mod tests {

@@ -1,11 +1,11 @@
-//! From the values of a metric to an alarm's state.
+//! Decides an alarm's state from the values of its metric.
 
 use super::record::{Definition, State};
 
-/// What is done about periods without values.
+/// `TreatMissingData`: how periods without values count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Missing {
-    /// `missing`: without any value nothing is known.
+    /// `missing`: without any value, the state is INSUFFICIENT_DATA.
     Unknown,
     Ignore,
     Breaching,
@@ -13,7 +13,7 @@ pub enum Missing {
 }
 
 impl Missing {
-    pub fn read(word: Option<&str>) -> Option<Missing> {
+    pub fn parse(word: Option<&str>) -> Option<Missing> {
         Some(match word {
             None | Some("missing") => Missing::Unknown,
             Some("ignore") => Missing::Ignore,
@@ -33,7 +33,7 @@ pub enum Comparison {
 }
 
 impl Comparison {
-    pub fn read(word: &str) -> Option<Comparison> {
+    pub fn parse(word: &str) -> Option<Comparison> {
         Some(match word {
             "GreaterThanOrEqualToThreshold" => Comparison::GreaterOrEqual,
             "GreaterThanThreshold" => Comparison::Greater,
@@ -62,7 +62,7 @@ impl Comparison {
     }
 }
 
-/// When a metric means alarm.
+/// The condition of a metric alarm.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Condition {
     /// EvaluationPeriods, and how many of them must breach.
@@ -74,20 +74,20 @@ pub struct Condition {
 }
 
 impl Condition {
-    /// None for what isn't a metric alarm of today.
+    /// Returns None if the definition isn't that of a metric alarm with a threshold.
     pub fn of(definition: &Definition) -> Option<Condition> {
         let periods = usize::try_from(definition.evaluation_periods?).ok()?;
         let to_alarm = definition.datapoints_to_alarm.and_then(|count| usize::try_from(count).ok());
         Some(Condition {
             periods,
             to_alarm: to_alarm.unwrap_or(periods),
-            comparison: Comparison::read(definition.comparison_operator.as_deref()?)?,
+            comparison: Comparison::parse(definition.comparison_operator.as_deref()?)?,
             threshold: definition.threshold?,
-            missing: Missing::read(definition.treat_missing_data.as_deref())?,
+            missing: Missing::parse(definition.treat_missing_data.as_deref())?,
         })
     }
 
-    /// How many periods are looked at to find as many with values.
+    /// Returns the evaluation range: the number of periods that are read to find `periods` with values.
     pub fn range(&self, period_s: i64) -> usize {
         self.periods + if period_s == 60 { 5 } else { 2 }
     }
@@ -96,7 +96,7 @@ impl Condition {
         self.comparison.holds(value, self.threshold)
     }
 
-    /// The state that these values mean, the newest first. None: it stays as it is.
+    /// Returns the state for these values, which have the newest first. None leaves the state unchanged.
     pub fn state(&self, values: &[Option<f64>]) -> Option<State> {
         let real: Vec<(usize, f64)> =
             values.iter().enumerate().filter_map(|(at, value)| Some((at, (*value)?))).collect();
@@ -120,7 +120,7 @@ impl Condition {
                 if breaching < real.len() {
                     return Some(State::Ok);
                 }
-                // All that there are breach. The oldest of them decides whether they have done so for long enough.
+                // All existing values breach. The oldest decides whether they have done so for long enough.
                 let oldest = real.last().map_or(0, |(at, _)| at + 1);
                 match self.missing {
                     Missing::Unknown if oldest >= self.to_alarm => Some(State::Alarm),
@@ -135,28 +135,29 @@ impl Condition {
 mod tests {
     use super::*;
 
-    /// AWS's published cases, and some that were recorded: 0 is fine, X breaches, - is missing; the newest on the right.
+    /// AWS's published cases, and some that were recorded: 0 is fine, X breaches, - is missing; the newest on the
+    /// right.
     #[test]
     fn states_of_published_cases() {
         let words = |state: Option<State>| match state {
             Some(State::Ok) => "OK",
             Some(State::Alarm) => "ALARM",
             Some(State::InsufficientData) => "INSUFFICIENT",
-            None => "stays",
+            None => "unchanged",
         };
         for (data, to_alarm, expected) in [
             ("0 - X - X", 3, ["OK", "OK", "OK", "OK"]),
             ("0 - - - -", 3, ["OK", "OK", "OK", "OK"]),
-            ("- - - - -", 3, ["INSUFFICIENT", "stays", "ALARM", "OK"]),
+            ("- - - - -", 3, ["INSUFFICIENT", "unchanged", "ALARM", "OK"]),
             ("0 X X - X", 3, ["ALARM", "ALARM", "ALARM", "ALARM"]),
-            ("- - X - -", 3, ["ALARM", "stays", "ALARM", "OK"]),
+            ("- - X - -", 3, ["ALARM", "unchanged", "ALARM", "OK"]),
             ("0 - X - X", 2, ["ALARM", "ALARM", "ALARM", "ALARM"]),
             ("0 0 X 0 X", 2, ["ALARM", "ALARM", "ALARM", "ALARM"]),
             ("0 - X - -", 2, ["OK", "OK", "ALARM", "OK"]),
             ("- - - - 0", 2, ["OK", "OK", "ALARM", "OK"]),
-            ("- - - X -", 2, ["ALARM", "stays", "ALARM", "OK"]),
-            ("- - - - X", 3, ["stays", "stays", "ALARM", "OK"]),
-            ("X - - - -", 3, ["ALARM", "stays", "ALARM", "OK"]),
+            ("- - - X -", 2, ["ALARM", "unchanged", "ALARM", "OK"]),
+            ("- - - - X", 3, ["unchanged", "unchanged", "ALARM", "OK"]),
+            ("X - - - -", 3, ["ALARM", "unchanged", "ALARM", "OK"]),
         ] {
             let values: Vec<Option<f64>> = data
                 .split(' ')
