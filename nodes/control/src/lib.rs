@@ -14,7 +14,6 @@ mod members;
 mod node;
 mod objects;
 mod relayed;
-mod scaling;
 mod service_roles;
 mod services;
 mod session_keys;

@@ -72,11 +72,7 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts) -> 
     breakwater_config::start(platform, node.audit.clone(), s3.clone());
     let control = common.control.iter().map(|control| control.name.clone()).collect();
     let cloudwatch = breakwater_cloudwatch::start(platform, node.series, control, sns);
-    let (clock, recorder) = (platform.clock.clone(), platform.recorder.clone());
-    crate::scaling::start(
-        platform,
-        crate::scaling::Services { dynamodb: node.tables, rds: rds.clone(), cloudwatch, clock, recorder },
-    );
+    breakwater_autoscaling::start(platform, Box::new(move |scope, alarm| cloudwatch.firing_revision(scope, alarm)));
     breakwater_cloudformation::start(platform);
     start_cloudtrail(platform, settings, node.audit, s3);
 

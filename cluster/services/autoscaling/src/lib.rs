@@ -1,31 +1,32 @@
-//! Application Auto Scaling: the capacity of tables and their indexes, and the number of a database's read replicas, follow what is
-//! measured, or a schedule.
+//! Application Auto Scaling: adjusts the capacity of tables and their indexes, and the number of a database's read
+//! replicas, by metrics or on a schedule.
 //!
-//! A policy has alarms at CloudWatch. The control node that leads the control store looks at their states, and changes the capacity
-//! through the operations of the resource's own service.
+//! Each policy has CloudWatch alarms. The leader of the control store reads their states, and changes the capacity as
+//! the account's service-linked role. A caller who configures scaling needs the permissions that scaling uses.
 //!
-//! This crate must not: know other services but by their operations ([`Region`]).
+//! This crate must not: reach other services except through the kit's `Client`.
 //!
-//! Start reading at [`record`], then [`keeper`].
+//! Start reading at [`record`], then [`tasks`].
 
+mod activities;
 mod alarms;
 mod capacity;
 mod context;
-mod keeper;
 mod policies;
 mod prelude;
 mod record;
 mod schedule;
-mod scheduled;
-mod tags;
+mod scheduled_actions;
+mod start;
 mod targets;
+mod tasks;
 
-pub use context::{Context, Region};
-pub use keeper::keep;
-pub use record::PREFIX;
+pub use context::{Context, FiringAlarms};
 pub use schedule::Schedule;
+pub use start::start;
 
-use breakwater_aws::{OperationEntry, Protocol, Service, entry};
+use breakwater_aws::{AwsError, OperationEntry, Protocol, Service};
+use breakwater_resources::{AddTags, ListTags, RemoveTags, resource_entry};
 
 pub static SERVICE: Service<Context> = Service {
     name: "application-autoscaling",
@@ -38,17 +39,19 @@ pub static SERVICE: Service<Context> = Service {
 };
 
 static OPERATIONS: &[OperationEntry<Context>] = &[
-    entry::<policies::DeleteScalingPolicy>(),
-    entry::<scheduled::DeleteScheduledAction>(),
-    entry::<targets::DeregisterScalableTarget>(),
-    entry::<targets::DescribeScalableTargets>(),
-    entry::<targets::DescribeScalingActivities>(),
-    entry::<policies::DescribeScalingPolicies>(),
-    entry::<scheduled::DescribeScheduledActions>(),
-    entry::<tags::ListTagsForResource>(),
-    entry::<policies::PutScalingPolicy>(),
-    entry::<scheduled::PutScheduledAction>(),
-    entry::<targets::RegisterScalableTarget>(),
-    entry::<tags::TagResource>(),
-    entry::<tags::UntagResource>(),
+    resource_entry::<policies::DeleteScalingPolicy>(),
+    resource_entry::<scheduled_actions::DeleteScheduledAction>(),
+    resource_entry::<targets::DeregisterScalableTarget>(),
+    resource_entry::<targets::DescribeScalableTargets>(),
+    resource_entry::<activities::DescribeScalingActivities>().ignores(&["IncludeNotScaledActivities"]),
+    resource_entry::<policies::DescribeScalingPolicies>(),
+    resource_entry::<scheduled_actions::DescribeScheduledActions>(),
+    resource_entry::<ListTags<Context>>(),
+    resource_entry::<policies::PutScalingPolicy>()
+        .refuses(&["PredictiveScalingPolicyConfiguration", "StepScalingPolicyConfiguration"], AwsError::validation),
+    resource_entry::<scheduled_actions::PutScheduledAction>(),
+    // As at AWS, tables and databases are always scaled by the service-linked role.
+    resource_entry::<targets::RegisterScalableTarget>().ignores(&["RoleARN"]),
+    resource_entry::<AddTags<Context>>(),
+    resource_entry::<RemoveTags<Context>>(),
 ];

@@ -1,27 +1,50 @@
-//! What is stored, under `autoscaling/`.
+//! The records under `autoscaling/`. New fields go at the end of a record.
 
+use crate::context::API;
 use crate::prelude::*;
+use breakwater_resources::{ResourceKind, Tagged, Tags};
 use breakwater_types::Scope;
 
-pub const PREFIX: &[u8] = b"autoscaling/";
+pub const TARGET: ResourceKind = ResourceKind {
+    key_prefix: |_, scope| key_prefix("target", scope),
+    canonical_name: str::to_owned,
+    not_found: |arn| AwsError::client("ResourceNotFoundException", format!("The resource {arn} doesn't exist.")),
+    ..ResourceKind::tagged::<Target>(&API, "scalable-target")
+};
+pub const POLICY: ResourceKind = part_of_target("policy");
+pub const SCHEDULED_ACTION: ResourceKind = part_of_target("scheduled");
+pub const ACTIVITY: ResourceKind = part_of_target("activity");
 
-/// What is scaled: `dynamodb`, `table/orders`, `dynamodb:table:ReadCapacityUnits`.
+const fn part_of_target(word: &'static str) -> ResourceKind {
+    ResourceKind {
+        key_prefix: |kind, scope| key_prefix(kind.word, scope),
+        canonical_name: str::to_owned,
+        ..ResourceKind::untagged(&API, word)
+    }
+}
+
+fn key_prefix(word: &str, scope: &Scope) -> Vec<u8> {
+    format!("autoscaling/{word}/{}/", scope.key_prefix()).into_bytes()
+}
+
+/// Identifies what is scaled, as `dynamodb`, `table/orders` and `dynamodb:table:ReadCapacityUnits`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct Place {
+pub struct ScalableResource {
     pub service_namespace: String,
     pub resource_id: String,
     pub scalable_dimension: String,
 }
 
-impl Place {
-    /// As parts of keys and of names; ids have `/` themselves.
-    pub fn text(&self) -> String {
+impl ScalableResource {
+    /// Joins the three parts for keys and messages. The separator isn't `/`, because resource ids contain that.
+    pub fn name(&self) -> String {
         format!("{}|{}|{}", self.service_namespace, self.resource_id, self.scalable_dimension)
     }
 
-    pub fn shown(&self) -> Value {
-        json!(self)
+    /// The name under which one of its records is stored. The target's own `name` is empty.
+    pub fn record_name(&self, name: &str) -> String {
+        format!("{}|{name}", self.name())
     }
 }
 
@@ -33,42 +56,39 @@ pub struct Suspended {
     pub scheduled_scaling_suspended: bool,
 }
 
-/// It may get fields at its end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Target {
     pub scope: Scope,
-    pub place: Place,
+    pub resource: ScalableResource,
     /// The last part of its ARN.
     pub id: String,
     pub min: i64,
     pub max: i64,
     pub suspended: Suspended,
-    pub tags: BTreeMap<String, String>,
+    pub tags: Tags,
     pub created_unix_ms: i64,
 }
 
-/// It may get fields at its end.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Policy {
     pub scope: Scope,
-    pub place: Place,
+    pub resource: ScalableResource,
     pub name: String,
     pub id: String,
     /// `TargetTrackingScalingPolicyConfiguration`, as JSON.
     pub configuration: String,
     pub alarms: Vec<String>,
     pub created_unix_ms: i64,
-    /// The capacity that the alarms' thresholds have.
+    /// The capacity that the alarms' thresholds were computed for.
     pub capacity: i64,
     pub scaled_out_unix_ms: i64,
     pub scaled_in_unix_ms: i64,
 }
 
-/// It may get fields at its end.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Scheduled {
+pub struct ScheduledAction {
     pub scope: Scope,
-    pub place: Place,
+    pub resource: ScalableResource,
     pub name: String,
     pub id: String,
     pub schedule: String,
@@ -77,47 +97,54 @@ pub struct Scheduled {
     pub min: Option<i64>,
     pub max: Option<i64>,
     pub created_unix_ms: i64,
-    /// The minute up to which it was looked at.
-    pub seen_minute: i64,
+    /// The last minute, since 1970, for which the schedule has been checked.
+    pub checked_minute: i64,
 }
 
-/// It may get fields at its end.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Activity {
-    pub place: Place,
+    pub resource: ScalableResource,
     pub id: String,
     pub description: String,
     pub cause: String,
     pub unix_ms: i64,
-    /// Why it failed, if it did.
+    /// The error, if the activity failed.
     pub error: Option<String>,
 }
 
-pub enum Kind {
-    Target,
-    Policy,
-    Scheduled,
-    Activity,
+impl Record for Target {
+    const KIND: ResourceKind = TARGET;
+
+    fn name(&self) -> &str {
+        &self.id
+    }
 }
 
-/// `autoscaling/KIND/SCOPE/`.
-pub fn prefix(kind: &Kind, scope: &Scope) -> Vec<u8> {
-    let word = match kind {
-        Kind::Target => "target",
-        Kind::Policy => "policy",
-        Kind::Scheduled => "scheduled",
-        Kind::Activity => "activity",
-    };
-    format!("autoscaling/{word}/{}/", scope.key_prefix()).into_bytes()
+impl Record for Policy {
+    const KIND: ResourceKind = POLICY;
+
+    fn name(&self) -> &str {
+        &self.name
+    }
 }
 
-pub fn key(kind: &Kind, scope: &Scope, place: &Place, name: &str) -> Vec<u8> {
-    [&prefix(kind, scope)[..], place.text().as_bytes(), b"|", name.as_bytes()].concat()
+impl Record for ScheduledAction {
+    const KIND: ResourceKind = SCHEDULED_ACTION;
+
+    fn name(&self) -> &str {
+        &self.name
+    }
+}
+
+impl Tagged for Target {
+    fn tags(&mut self) -> &mut Tags {
+        &mut self.tags
+    }
 }
 
 impl Target {
     pub fn key(&self) -> Vec<u8> {
-        key(&Kind::Target, &self.scope, &self.place, "")
+        TARGET.key(&self.scope, &self.resource.record_name(""))
     }
 
     pub fn arn(&self) -> String {
@@ -126,12 +153,8 @@ impl Target {
 }
 
 impl Policy {
-    pub fn key(&self) -> Vec<u8> {
-        key(&Kind::Policy, &self.scope, &self.place, &self.name)
-    }
-
     pub fn arn(&self) -> String {
-        let Place { service_namespace, resource_id, .. } = &self.place;
+        let ScalableResource { service_namespace, resource_id, .. } = &self.resource;
         self.scope.arn(
             "autoscaling",
             &format!("scalingPolicy:{}:resource/{service_namespace}/{resource_id}:policyName/{}", self.id, self.name),

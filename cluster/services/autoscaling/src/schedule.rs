@@ -5,20 +5,21 @@ use time::{OffsetDateTime, PrimitiveDateTime};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Schedule {
-    /// In minutes since 1970, as everything here.
+    /// All times and intervals here are in minutes, and times count from 1970.
     At(i64),
     Rate(i64),
-    /// Minute, hour, day of the month, month, day of the week (1 is Sunday), year: the values of each that fit; none: any.
+    /// The matching values of minute, hour, day of the month, month, day of the week (1 is Sunday) and year. None
+    /// matches every value.
     Cron([Option<Vec<u16>>; 6]),
 }
 
 const MONTHS: [&str; 12] = ["JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC"];
 const DAYS: [&str; 7] = ["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"];
-/// First and last value of each field, and names of some.
+/// The first and last value of each field, and the names of its values if it has any.
 const FIELDS: [(u16, u16, &[&str]); 6] =
     [(0, 59, &[]), (0, 23, &[]), (1, 31, &[]), (1, 12, &MONTHS), (1, 7, &DAYS), (1_970, 2_199, &[])];
 
-/// As `*/5`, `9-17`, `MON-FRI` and `1,15`.
+/// Parses a field such as `*/5`, `9-17`, `MON-FRI` or `1,15`.
 fn field(text: &str, (first, last, names): (u16, u16, &[&str])) -> Option<Option<Vec<u16>>> {
     if text == "*" || text == "?" {
         return Some(None);
@@ -27,7 +28,7 @@ fn field(text: &str, (first, last, names): (u16, u16, &[&str])) -> Option<Option
         let named = names.iter().position(|name| name.eq_ignore_ascii_case(text)).and_then(|at| u16::try_from(at).ok());
         named.map(|at| at + first).or_else(|| text.parse().ok()).filter(|value| (first..=last).contains(value))
     };
-    let mut all = Vec::new();
+    let mut values = Vec::new();
     for part in text.split(',') {
         let (range, step) = match part.split_once('/') {
             Some((range, step)) => (range, step.parse::<usize>().ok().filter(|step| *step > 0)?),
@@ -42,12 +43,12 @@ fn field(text: &str, (first, last, names): (u16, u16, &[&str])) -> Option<Option
         if from > to {
             return None;
         }
-        all.extend((from..=to).step_by(step));
+        values.extend((from..=to).step_by(step));
     }
     // Ranges may overlap, and the list is searched for each minute.
-    all.sort_unstable();
-    all.dedup();
-    Some(Some(all))
+    values.sort_unstable();
+    values.dedup();
+    Some(Some(values))
 }
 
 impl Schedule {
@@ -56,8 +57,8 @@ impl Schedule {
         let inner = rest.strip_suffix(')')?.trim();
         match kind {
             "at" => {
-                let form = format_description!("[year]-[month]-[day]T[hour]:[minute]:[second]");
-                let at = PrimitiveDateTime::parse(inner, &form).ok()?.assume_utc();
+                let format = format_description!("[year]-[month]-[day]T[hour]:[minute]:[second]");
+                let at = PrimitiveDateTime::parse(inner, &format).ok()?.assume_utc();
                 Some(Schedule::At(at.unix_timestamp().div_euclid(60)))
             }
             "rate" => {
@@ -78,21 +79,21 @@ impl Schedule {
                 let parts: Vec<&str> = inner.split_whitespace().collect();
                 let [a, b, c, d, e, f] = parts[..] else { return None };
                 let fields = [a, b, c, d, e, f];
-                let mut all: [Option<Vec<u16>>; 6] = Default::default();
+                let mut values: [Option<Vec<u16>>; 6] = Default::default();
                 for (n, text) in fields.into_iter().enumerate() {
-                    all[n] = field(text, FIELDS[n])?;
+                    values[n] = field(text, FIELDS[n])?;
                 }
-                Some(Schedule::Cron(all))
+                Some(Schedule::Cron(values))
             }
             _ => None,
         }
     }
 
-    /// Whether it is due in this minute, of one that was made in another.
-    pub fn is_due(&self, minute: i64, made: i64) -> bool {
+    /// Whether the schedule is due in this minute. A rate counts from the minute in which its action was created.
+    pub fn is_due(&self, minute: i64, created_minute: i64) -> bool {
         match self {
             Schedule::At(at) => *at == minute,
-            Schedule::Rate(every) => minute > made && (minute - made) % every == 0,
+            Schedule::Rate(interval) => minute > created_minute && (minute - created_minute) % interval == 0,
             Schedule::Cron(fields) => {
                 let Ok(at) = OffsetDateTime::from_unix_timestamp(minute * 60) else { return false };
                 let now = [
@@ -103,7 +104,7 @@ impl Schedule {
                     u16::from(at.weekday().number_from_sunday()),
                     u16::try_from(at.year()).unwrap_or(0),
                 ];
-                fields.iter().zip(now).all(|(field, now)| field.as_ref().is_none_or(|all| all.contains(&now)))
+                fields.iter().zip(now).all(|(field, now)| field.as_ref().is_none_or(|values| values.contains(&now)))
             }
         }
     }
@@ -133,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_schedule() {
+    fn invalid_schedules_are_rejected() {
         for text in [
             "",
             "rate(0 days)",

@@ -1,66 +1,77 @@
-//! RegisterScalableTarget, DescribeScalableTargets, DeregisterScalableTarget, DescribeScalingActivities.
+//! RegisterScalableTarget, DescribeScalableTargets, DeregisterScalableTarget.
 
-use crate::capacity;
-use crate::context::listed;
+use crate::alarms;
+use crate::capacity::{LinkedRole, check_permissions};
+use crate::context::{API, ListFilter};
 use crate::prelude::*;
-use crate::record::{Activity, Kind, Policy, Scheduled, Suspended, key, prefix};
+use crate::record::{POLICY, Policy, SCHEDULED_ACTION, Suspended};
+use breakwater_meta::prefix_end;
+use breakwater_resources::{Blob, RequestTags, Tag, list_or_map};
 use uuid::Uuid;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct RegisterRequest {
-    service_namespace: String,
-    resource_id: String,
-    scalable_dimension: String,
+    #[serde(flatten)]
+    target: TargetName,
     min_capacity: Option<i64>,
     max_capacity: Option<i64>,
     suspended_state: Option<Suspended>,
-    #[serde(default)]
-    tags: BTreeMap<String, String>,
+    #[serde(default, deserialize_with = "list_or_map")]
+    tags: Vec<Tag>,
 }
 
-async fn register(ctx: &Arc<Context>, call: &Call, request: RegisterRequest) -> Result<Value, AwsError> {
-    let place = Place {
-        service_namespace: request.service_namespace,
-        resource_id: request.resource_id,
-        scalable_dimension: request.scalable_dimension,
-    };
-    capacity::of(ctx, &call.scope, &place).await?;
-    ctx.commit(call, || async {
-        let at = key(&Kind::Target, &call.scope, &place, "");
-        let found = ctx.store().find::<Target>(call, at.clone()).await?;
-        let (compare, mut target) = match found {
-            Some(found) => (found.unchanged(), found.record),
-            None => {
-                let (Some(min), Some(max)) = (request.min_capacity, request.max_capacity) else {
-                    return Err(invalid("MinCapacity and MaxCapacity are required for a new scalable target."));
-                };
-                let target = Target {
-                    scope: (*call.scope).clone(),
-                    place: place.clone(),
-                    id: Uuid::new_v4().simple().to_string(),
-                    min,
-                    max,
-                    suspended: Suspended::default(),
-                    tags: request.tags.clone(),
-                    created_unix_ms: ctx.clock.unix_ms(),
-                };
-                (Compare::Absent(at.clone()), target)
+pub struct RegisterScalableTarget;
+
+impl ResourceOperation for RegisterScalableTarget {
+    operation!(RegisterScalableTarget, RegisterRequest, Access::Write, TARGET);
+    const CONDITION_KEYS: &'static [&'static str] = CONDITION_KEYS;
+    const TAGS: RequestTags<RegisterRequest> = RequestTags::Adds(|request| &request.tags);
+
+    fn name(request: &RegisterRequest) -> &str {
+        &request.target.name
+    }
+
+    fn conditions(request: &RegisterRequest, keys: &mut ConditionKeys) {
+        request.target.set_conditions(keys);
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: RegisterRequest) -> Result<Value, AwsError> {
+        let resource = &request.target.resource;
+        check_permissions(&ctx.as_caller(call, resource), resource).await?;
+        ctx.commit(call, || async {
+            let key = TARGET.key(&call.scope, &request.target.name);
+            let (compare, mut target) = match ctx.store().find::<Target>(call, key.clone()).await? {
+                Some(stored) => (stored.unchanged(), stored.record),
+                None => {
+                    let (Some(min), Some(max)) = (request.min_capacity, request.max_capacity) else {
+                        return Err(invalid("MinCapacity and MaxCapacity are required for a new scalable target."));
+                    };
+                    let target = Target {
+                        scope: (*call.scope).clone(),
+                        resource: resource.clone(),
+                        id: Uuid::new_v4().simple().to_string(),
+                        min,
+                        max,
+                        suspended: Suspended::default(),
+                        tags: API.new_tags(&request.tags)?,
+                        created_unix_ms: ctx.clock.unix_ms(),
+                    };
+                    (Compare::Absent(key.clone()), target)
+                }
+            };
+            target.min = request.min_capacity.unwrap_or(target.min);
+            target.max = request.max_capacity.unwrap_or(target.max);
+            target.suspended = request.suspended_state.unwrap_or(target.suspended);
+            if target.min < 0 || target.min > target.max {
+                return Err(invalid("Maximum capacity cannot be less than minimum capacity"));
             }
-        };
-        target.min = request.min_capacity.unwrap_or(target.min);
-        target.max = request.max_capacity.unwrap_or(target.max);
-        target.suspended = request.suspended_state.unwrap_or(target.suspended);
-        if target.min < 0 || target.min > target.max {
-            return Err(invalid("Maximum capacity cannot be less than minimum capacity"));
-        }
-        let response = json!({"ScalableTargetARN": target.arn()});
-        Ok(Change { compares: vec![compare], ops: vec![put(at, &target)?], response })
-    })
-    .await
+            let response = json!({"ScalableTargetARN": target.arn()});
+            Ok(Change { compares: vec![compare], ops: vec![put(key, &target)?], response })
+        })
+        .await
+    }
 }
-
-operation!(RegisterScalableTarget, RegisterRequest, Access::Write, register);
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -68,87 +79,84 @@ pub struct DescribeRequest {
     service_namespace: String,
     #[serde(default)]
     resource_ids: Vec<String>,
-    resource_id: Option<String>,
     scalable_dimension: Option<String>,
     max_results: Option<usize>,
     next_token: Option<String>,
 }
 
-impl DescribeRequest {
-    fn accepts(&self, place: &Place) -> bool {
-        self.service_namespace == place.service_namespace
-            && (self.resource_ids.is_empty() || self.resource_ids.contains(&place.resource_id))
-            && self.resource_id.as_ref().is_none_or(|id| *id == place.resource_id)
-            && self.scalable_dimension.as_ref().is_none_or(|dimension| *dimension == place.scalable_dimension)
-    }
+fn describe(target: Target) -> Value {
+    let mut description = json!(target.resource);
+    description["MinCapacity"] = target.min.into();
+    description["MaxCapacity"] = target.max.into();
+    description["RoleARN"] = LinkedRole::of(&target.resource).arn(&target.scope).into();
+    description["CreationTime"] = seconds(target.created_unix_ms);
+    description["SuspendedState"] = json!(target.suspended);
+    description["ScalableTargetARN"] = target.arn().into();
+    description
 }
 
-async fn describe(ctx: &Arc<Context>, call: &Call, request: DescribeRequest) -> Result<Value, AwsError> {
-    let all: Vec<Target> = ctx.store().all(call, &prefix(&Kind::Target, &call.scope)).await?;
-    let shown = |target: Target| {
-        let mut shown = target.place.shown();
-        shown["MinCapacity"] = target.min.into();
-        shown["MaxCapacity"] = target.max.into();
-        shown["RoleARN"] = capacity::role(&target.scope, &target.place).into();
-        shown["CreationTime"] = seconds(target.created_unix_ms);
-        shown["SuspendedState"] = json!(target.suspended);
-        shown["ScalableTargetARN"] = target.arn().into();
-        (target.place.text(), shown)
-    };
-    let all = all.into_iter().filter(|target| request.accepts(&target.place)).map(shown).collect();
-    listed("ScalableTargets", all, request.next_token.as_deref(), request.max_results)
-}
+pub struct DescribeScalableTargets;
 
-operation!(DescribeScalableTargets, DescribeRequest, Access::Read, describe);
+impl ResourceOperation for DescribeScalableTargets {
+    operation!(DescribeScalableTargets, DescribeRequest, Access::Read);
 
-/// With its policies, their alarms, and its schedules.
-async fn deregister(ctx: &Arc<Context>, call: &Call, place: Place) -> Result<Value, AwsError> {
-    let mut alarms = Vec::new();
-    let policies: Vec<Policy> = ctx.store().all(call, &prefix(&Kind::Policy, &call.scope)).await?;
-    for policy in policies.iter().filter(|policy| policy.place == place) {
-        alarms.extend(policy.alarms.clone());
-    }
-    let response = ctx
-        .commit(call, || async {
-            let found = ctx.store().find::<Target>(call, key(&Kind::Target, &call.scope, &place, "")).await?;
-            let found = found.ok_or_else(|| no_object("scalable target", &place))?;
-            let mut change =
-                Change { compares: vec![found.unchanged()], ops: vec![found.delete()], response: json!({}) };
-            let policies: Vec<Policy> = ctx.store().all(call, &prefix(&Kind::Policy, &call.scope)).await?;
-            let scheduled: Vec<Scheduled> = ctx.store().all(call, &prefix(&Kind::Scheduled, &call.scope)).await?;
-            let of_policies = policies.iter().filter(|one| one.place == place).map(Policy::key);
-            let of_schedules = scheduled.iter().filter(|one| one.place == place);
-            let of_schedules = of_schedules.map(|one| key(&Kind::Scheduled, &one.scope, &one.place, &one.name));
-            change.ops.extend(of_policies.chain(of_schedules).map(|key| breakwater_meta::Op::Delete { key }));
-            Ok(change)
-        })
-        .await?;
-    crate::alarms::delete(ctx, &call.scope, &alarms).await;
-    Ok(response)
-}
-
-operation!(DeregisterScalableTarget, Place, Access::Write, deregister);
-
-async fn activities(ctx: &Arc<Context>, call: &Call, request: DescribeRequest) -> Result<Value, AwsError> {
-    let all: Vec<Activity> = ctx.store().all(call, &prefix(&Kind::Activity, &call.scope)).await?;
-    let shown = |activity: Activity| {
-        let mut shown = activity.place.shown();
-        shown["ActivityId"] = activity.id.as_str().into();
-        shown["Description"] = activity.description.into();
-        shown["Cause"] = activity.cause.into();
-        shown["StartTime"] = seconds(activity.unix_ms);
-        shown["EndTime"] = seconds(activity.unix_ms);
-        let (status, message) = match activity.error {
-            None => ("Successful", "Successfully changed the capacity.".to_owned()),
-            Some(why) => ("Failed", why),
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: DescribeRequest) -> Result<Value, AwsError> {
+        // A token has the name of the resource, without the separator that ends the key.
+        let token = request.next_token.as_deref().map(|token| Blob::read(token).ok_or_else(|| API.invalid_token()));
+        let token = token.transpose()?.map(|name| Blob::text(&[&name.0[..], b"|"].concat()));
+        let ids = &request.resource_ids;
+        let filter = ListFilter {
+            service_namespace: &request.service_namespace,
+            resource_id: ids.first().filter(|_| ids.len() == 1).map(String::as_str),
+            scalable_dimension: request.scalable_dimension.as_deref(),
+            max_results: request.max_results,
+            next_token: token.as_deref(),
         };
-        shown["StatusCode"] = status.into();
-        shown["StatusMessage"] = message.into();
-        // The newest first.
-        (format!("{:020}{}", i64::MAX - activity.unix_ms, activity.id), shown)
-    };
-    let all = all.into_iter().filter(|activity| request.accepts(&activity.place)).map(shown).collect();
-    listed("ScalingActivities", all, request.next_token.as_deref(), request.max_results)
+        let accepts = |target: &Target| {
+            filter.matches(&target.resource) && (ids.is_empty() || ids.contains(&target.resource.resource_id))
+        };
+        let mut page = ctx.list(call, &filter, accepts).await?;
+        page.next = page.next.and(page.items.last()).map(|last| Blob::text(last.resource.name().as_bytes()));
+        Ok(API.page_response("ScalableTargets", page, describe))
+    }
 }
 
-operation!(DescribeScalingActivities, DescribeRequest, Access::Read, activities);
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct DeregisterRequest {
+    #[serde(flatten)]
+    target: TargetName,
+}
+
+/// Also deletes the target's policies, their alarms, and its scheduled actions.
+pub struct DeregisterScalableTarget;
+
+impl ResourceOperation for DeregisterScalableTarget {
+    operation!(DeregisterScalableTarget, DeregisterRequest, Access::Write, TARGET);
+    const CONDITION_KEYS: &'static [&'static str] = CONDITION_KEYS;
+
+    fn name(request: &DeregisterRequest) -> &str {
+        &request.target.name
+    }
+
+    fn conditions(request: &DeregisterRequest, keys: &mut ConditionKeys) {
+        request.target.set_conditions(keys);
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: DeregisterRequest) -> Result<Value, AwsError> {
+        let target = ctx.target(call, &request.target).await?.record;
+        let prefixes = [POLICY, SCHEDULED_ACTION].map(|kind| kind.key(&call.scope, &request.target.name));
+        let policies: Vec<Policy> = ctx.store().all(call, &prefixes[0]).await?;
+        let plan = || async {
+            let stored = ctx.target(call, &request.target).await?;
+            let mut ops = vec![stored.delete()];
+            ops.extend(prefixes.clone().map(|start| Op::DeleteRange { end: prefix_end(&start), start }));
+            Ok(Change { compares: vec![stored.unchanged()], ops, response: json!({}) })
+        };
+        let response = ctx.commit(call, plan).await?;
+        for policy in &policies {
+            alarms::delete(ctx, &target, policy).await;
+        }
+        Ok(response)
+    }
+}
