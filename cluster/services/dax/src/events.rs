@@ -1,14 +1,12 @@
-//! What has happened to clusters, for DescribeEvents.
+//! DescribeEvents, and writing events.
 
 use crate::prelude::*;
 use breakwater_resources::{EventRecord, Period, event, seconds};
+use breakwater_types::Scope;
 
-/// All events are those of clusters.
-pub const SOURCE: &str = "CLUSTER";
-
-/// To write with a change of a cluster.
-pub fn told(ctx: &Context, call: &Call, cluster: &str, what: impl Into<String>) -> Result<Op, AwsError> {
-    event("dax", &call.scope, ctx.clock.unix_ms(), cluster, (SOURCE, what.into()))
+/// Returns the write of an event. All events are about clusters.
+pub fn cluster_event(ctx: &Context, scope: &Scope, cluster: &str, message: String) -> Result<Op, AwsError> {
+    event(API.name, scope, ctx.clock.unix_ms(), cluster, ("CLUSTER", message))
 }
 
 #[derive(Deserialize)]
@@ -24,17 +22,18 @@ pub struct DescribeRequest {
 
 pub struct DescribeEvents;
 
-impl Operation for DescribeEvents {
-    on_anything!(DescribeEvents, DescribeRequest, Access::List);
+impl ResourceOperation for DescribeEvents {
+    operation!(DescribeEvents, DescribeRequest, Access::List);
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DescribeRequest) -> Result<Value, AwsError> {
         let mut all = ctx.store().events(call, "dax", &request.period, ctx.clock.unix_ms()).await?;
         all.retain(|(_, event)| {
-            request.source_type.as_ref().is_none_or(|wished| *wished == event.category)
-                && request.source_name.as_ref().is_none_or(|wished| wished.to_lowercase() == event.source)
+            request.source_type.as_ref().is_none_or(|requested| *requested == event.category)
+                && request.source_name.as_ref().is_none_or(|requested| requested.to_lowercase() == event.source)
         });
-        let shown = |EventRecord { at_unix_ms, source, category, message }| json!({"SourceName": source, "SourceType": category, "Message": message, "Date": seconds(at_unix_ms)});
-        let shown = all.into_iter().map(|(at, event)| (at, shown(event))).collect();
-        page("Events", shown, request.max_results, request.next_token.as_deref())
+        let page = API.page(all, request.next_token.as_deref(), request.max_results)?;
+        Ok(API.page_response("Events", page, |EventRecord { at_unix_ms, source, category, message }| {
+            json!({"SourceName": source, "SourceType": category, "Message": message, "Date": seconds(at_unix_ms)})
+        }))
     }
 }

@@ -1,4 +1,4 @@
-//! DAX's control plane: clusters with their nodes, parameter groups and subnet groups. Their nodes are in the hosts' dax-nodes.
+//! DAX's control plane: clusters, parameter groups and subnet groups. Dax-nodes run the clusters' nodes.
 //!
 //! This crate must not: know the protocol that DAX's clients speak.
 //!
@@ -9,21 +9,22 @@ mod context;
 mod events;
 mod health;
 mod hosts;
-mod keeper;
-mod parameters;
+mod kinds;
+mod parameter_groups;
 mod prelude;
 mod record;
 mod scaling;
 mod start;
-mod subnets;
-mod tags;
+mod subnet_groups;
+mod tasks;
 
 pub use context::Context;
 pub use health::degraded;
 pub use hosts::Hosts;
 pub use start::start;
 
-use breakwater_aws::{OperationEntry, Protocol, Service, entry};
+use breakwater_aws::{OperationEntry, Protocol, Service};
+use breakwater_resources::{AddTags, ListTags, RemoveTags, resource_entry};
 
 pub static SERVICE: Service<Context> = Service {
     name: "dax",
@@ -36,25 +37,25 @@ pub static SERVICE: Service<Context> = Service {
 };
 
 static OPERATIONS: &[OperationEntry<Context>] = &[
-    entry::<clusters::CreateCluster>(),
-    entry::<parameters::CreateParameterGroup>(),
-    entry::<subnets::CreateSubnetGroup>(),
-    entry::<scaling::DecreaseReplicationFactor>(),
-    entry::<clusters::DeleteCluster>(),
-    entry::<parameters::DeleteParameterGroup>(),
-    entry::<subnets::DeleteSubnetGroup>(),
-    entry::<clusters::DescribeClusters>(),
-    entry::<parameters::DescribeDefaultParameters>(),
-    entry::<events::DescribeEvents>(),
-    entry::<parameters::DescribeParameterGroups>(),
-    entry::<parameters::DescribeParameters>(),
-    entry::<subnets::DescribeSubnetGroups>(),
-    entry::<scaling::IncreaseReplicationFactor>(),
-    entry::<tags::ListTags>(),
-    entry::<scaling::RebootNode>(),
-    entry::<tags::TagResource>(),
-    entry::<tags::UntagResource>(),
-    entry::<clusters::UpdateCluster>(),
-    entry::<parameters::UpdateParameterGroup>(),
-    entry::<subnets::UpdateSubnetGroup>(),
+    resource_entry::<clusters::CreateCluster>(),
+    resource_entry::<parameter_groups::CreateParameterGroup>(),
+    resource_entry::<subnet_groups::CreateSubnetGroup>(),
+    resource_entry::<scaling::DecreaseReplicationFactor>(),
+    resource_entry::<clusters::DeleteCluster>(),
+    resource_entry::<parameter_groups::DeleteParameterGroup>(),
+    resource_entry::<subnet_groups::DeleteSubnetGroup>(),
+    resource_entry::<clusters::DescribeClusters>(),
+    resource_entry::<parameter_groups::DescribeDefaultParameters>(),
+    resource_entry::<events::DescribeEvents>(),
+    resource_entry::<parameter_groups::DescribeParameterGroups>(),
+    resource_entry::<parameter_groups::DescribeParameters>(),
+    resource_entry::<subnet_groups::DescribeSubnetGroups>(),
+    resource_entry::<scaling::IncreaseReplicationFactor>(),
+    resource_entry::<ListTags<Context>>(),
+    resource_entry::<scaling::RebootNode>(),
+    resource_entry::<AddTags<Context>>(),
+    resource_entry::<RemoveTags<Context>>(),
+    resource_entry::<clusters::UpdateCluster>(),
+    resource_entry::<parameter_groups::UpdateParameterGroup>(),
+    resource_entry::<subnet_groups::UpdateSubnetGroup>(),
 ];

@@ -1,16 +1,17 @@
-//! What DAX's API has: `aws/ACCOUNT/REGION/dax/KIND/NAME`. What a cluster's nodes need of it is in a record of its own
-//! ([`breakwater_dax_contract::ClusterRecord`]).
+//! The records of DAX's API, stored at `aws/ACCOUNT/REGION/dax/KIND/NAME`. What a cluster's nodes need is in a separate
+//! record ([`breakwater_dax_contract::ClusterRecord`]).
 
-use breakwater_types::Scope;
+use crate::kinds::{CLUSTER, PARAMETER_GROUP, SUBNET_GROUP};
+use breakwater_resources::{Record, ResourceKind, Tagged, Tags};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// It may get fields at its end.
+/// New fields go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CacheRecord {
-    /// In lower case.
+pub struct ClusterConfig {
+    /// The name is in lower case.
     pub name: String,
-    /// Of its nodes' record.
+    /// The id of the nodes' record.
     pub id: String,
     pub description: String,
     pub node_type: String,
@@ -19,7 +20,13 @@ pub struct CacheRecord {
     pub parameter_group: String,
     pub subnet_group: String,
     pub is_encrypted: bool,
-    pub tags: BTreeMap<String, String>,
+    pub tags: Tags,
+    /// Responses name zones as the creating request did: `us-east-1a`, not `az-a`.
+    pub uses_aws_zone_names: bool,
+    /// An ARN, or empty. It is only stored and returned, as is the network type.
+    pub notification_topic: String,
+    pub is_topic_inactive: bool,
+    pub network_type: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,15 +43,32 @@ pub struct SubnetGroupRecord {
     pub subnets: Vec<String>,
 }
 
-pub fn prefix(scope: &Scope, kind: &str) -> Vec<u8> {
-    format!("{}/dax/{kind}/", scope.key_prefix()).into_bytes()
+impl Record for ParameterGroupRecord {
+    const KIND: ResourceKind = PARAMETER_GROUP;
+
+    fn name(&self) -> &str {
+        &self.name
+    }
 }
 
-/// Names are kept in lower case.
-pub fn key(scope: &Scope, kind: &str, name: &str) -> Vec<u8> {
-    [prefix(scope, kind), name.to_lowercase().into_bytes()].concat()
+impl Record for SubnetGroupRecord {
+    const KIND: ResourceKind = SUBNET_GROUP;
+
+    fn name(&self) -> &str {
+        &self.name
+    }
 }
 
-pub const CLUSTER: &str = "cluster";
-pub const PARAMETER_GROUP: &str = "parameter-group";
-pub const SUBNET_GROUP: &str = "subnet-group";
+impl Record for ClusterConfig {
+    const KIND: ResourceKind = CLUSTER;
+
+    fn name(&self) -> &str {
+        &self.name
+    }
+}
+
+impl Tagged for ClusterConfig {
+    fn tags(&mut self) -> &mut Tags {
+        &mut self.tags
+    }
+}

@@ -1,18 +1,18 @@
 //! IncreaseReplicationFactor, DecreaseReplicationFactor, RebootNode.
 
 use crate::context::node_id;
-use crate::events::told;
+use crate::events::cluster_event;
 use crate::prelude::*;
+use breakwater_resources::zones;
 
-/// With what is told of it.
-fn changed(
+fn change_with_event(
     ctx: &Context,
     call: &Call,
-    (cache, nodes): (&Versioned<CacheRecord>, &Versioned<ClusterRecord>),
-    what: String,
+    (config, nodes): (&Versioned<ClusterConfig>, &Versioned<ClusterRecord>),
+    message: String,
 ) -> Result<Change<Value>, AwsError> {
-    let mut change = ctx.changed(call, cache, nodes)?;
-    change.ops.push(told(ctx, call, &cache.record.name, what)?);
+    let mut change = ctx.cluster_change(call, config, nodes)?;
+    change.ops.push(cluster_event(ctx, &call.scope, &config.record.name, message)?);
     Ok(change)
 }
 
@@ -27,20 +27,33 @@ pub struct IncreaseRequest {
 
 pub struct IncreaseReplicationFactor;
 
-impl Operation for IncreaseReplicationFactor {
-    on_cluster!(IncreaseReplicationFactor, IncreaseRequest, Access::Write, cluster_name);
+impl ResourceOperation for IncreaseReplicationFactor {
+    operation!(IncreaseReplicationFactor, IncreaseRequest, Access::Write, CLUSTER);
+
+    fn name(request: &IncreaseRequest) -> &str {
+        &request.cluster_name
+    }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: IncreaseRequest) -> Result<Value, AwsError> {
         ctx.commit(call, || async {
-            let Cluster { cache, mut nodes } = ctx.cluster(call, &request.cluster_name).await?;
-            let has = nodes.record.nodes.len();
-            if request.new_replication_factor <= has {
-                return Err(invalid(format!("The cluster has {has} nodes already.")));
+            let StoredCluster { config, mut nodes } = ctx.cluster(call, &request.cluster_name).await?;
+            let current = nodes.record.nodes.len();
+            if request.new_replication_factor < current {
+                return Err(invalid(format!("The cluster already has {current} nodes.")));
             }
-            let count = request.new_replication_factor - has;
-            let more = ctx.hosts.choose(count, &nodes.record.nodes, &request.availability_zones).await?;
-            nodes.record.nodes.extend(more);
-            changed(ctx, call, (&cache, &nodes), format!("Cluster has {} nodes, and had {has}.", has + count))
+            // A repeated request changes nothing.
+            if request.new_replication_factor == current {
+                return ctx.cluster_change(call, &config, &nodes);
+            }
+            let count = request.new_replication_factor - current;
+            let added = ctx.hosts.choose_hosts(count, &nodes.record.nodes, &request.availability_zones).await?;
+            nodes.record.nodes.extend(added);
+            change_with_event(
+                ctx,
+                call,
+                (&config, &nodes),
+                format!("Number of nodes increased from {current} to {}.", current + count),
+            )
         })
         .await
     }
@@ -53,36 +66,53 @@ pub struct DecreaseRequest {
     new_replication_factor: usize,
     #[serde(default)]
     node_ids_to_remove: Vec<String>,
+    #[serde(default)]
+    availability_zones: Vec<String>,
 }
 
 pub struct DecreaseReplicationFactor;
 
-impl Operation for DecreaseReplicationFactor {
-    on_cluster!(DecreaseReplicationFactor, DecreaseRequest, Access::Write, cluster_name);
+impl ResourceOperation for DecreaseReplicationFactor {
+    operation!(DecreaseReplicationFactor, DecreaseRequest, Access::Write, CLUSTER);
+
+    fn name(request: &DecreaseRequest) -> &str {
+        &request.cluster_name
+    }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DecreaseRequest) -> Result<Value, AwsError> {
         ctx.commit(call, || async {
-            let Cluster { cache, mut nodes } = ctx.cluster(call, &request.cluster_name).await?;
-            let (has, wished) = (nodes.record.nodes.len(), request.new_replication_factor);
-            if !(1..has).contains(&wished) {
-                return Err(invalid(format!("The cluster has {has} nodes, and needs one at least.")));
+            let StoredCluster { config, mut nodes } = ctx.cluster(call, &request.cluster_name).await?;
+            let (current, requested) = (nodes.record.nodes.len(), request.new_replication_factor);
+            if !(1..=current).contains(&requested) {
+                return Err(invalid(format!("NewReplicationFactor must be between 1 and {current}.")));
             }
-            let ids: Vec<String> = (0..has).map(|n| node_id(&cache.record.name, n)).collect();
+            // A repeated request changes nothing.
+            if requested == current {
+                return ctx.cluster_change(call, &config, &nodes);
+            }
+            let ids: Vec<String> = (0..current).map(|n| node_id(&config.record.name, n)).collect();
             if let Some(id) = request.node_ids_to_remove.iter().find(|id| !ids.contains(id)) {
-                return Err(fault("NodeNotFoundFault", format!("Node {id} not found.")));
+                return Err(AwsError::client("NodeNotFoundFault", format!("Node {id} not found.")));
             }
-            if !request.node_ids_to_remove.is_empty() && request.node_ids_to_remove.len() != has - wished {
-                return Err(invalid("As many nodes must be named as are to be removed."));
+            if !request.node_ids_to_remove.is_empty() && request.node_ids_to_remove.len() != current - requested {
+                return Err(invalid("The number of NodeIdsToRemove must match NewReplicationFactor."));
             }
-            let mut n = 0;
-            nodes.record.nodes.retain(|_| {
-                n += 1;
-                match request.node_ids_to_remove.is_empty() {
-                    true => n <= wished,
-                    false => !request.node_ids_to_remove.contains(&ids[n - 1]),
-                }
+            let zones: Vec<String> =
+                request.availability_zones.iter().map(|zone| zones::own_name(&ctx.hosts.region, zone)).collect();
+            // Named nodes are removed first, then those in the named zones, then the newest.
+            let mut order: Vec<_> = nodes.record.nodes.iter().zip(&ids).collect();
+            order.sort_by_key(|(host, id)| {
+                let is_in_zones = ctx.hosts.zone_of(host).is_some_and(|zone| zones.contains(&zone.to_string()));
+                (request.node_ids_to_remove.contains(id), is_in_zones)
             });
-            changed(ctx, call, (&cache, &nodes), format!("Cluster has {wished} nodes, and had {has}."))
+            let removed: Vec<_> = order[requested..].iter().map(|(host, _)| (*host).clone()).collect();
+            nodes.record.nodes.retain(|host| !removed.contains(host));
+            change_with_event(
+                ctx,
+                call,
+                (&config, &nodes),
+                format!("Number of nodes decreased from {current} to {requested}."),
+            )
         })
         .await
     }
@@ -95,21 +125,25 @@ pub struct RebootRequest {
     node_id: String,
 }
 
-/// All nodes of the cluster begin with empty caches: each is a copy of what the table has.
+/// Restarts all nodes of the cluster with empty caches. No data is lost, because the tables have it all.
 pub struct RebootNode;
 
-impl Operation for RebootNode {
-    on_cluster!(RebootNode, RebootRequest, Access::Write, cluster_name);
+impl ResourceOperation for RebootNode {
+    operation!(RebootNode, RebootRequest, Access::Write, CLUSTER);
+
+    fn name(request: &RebootRequest) -> &str {
+        &request.cluster_name
+    }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: RebootRequest) -> Result<Value, AwsError> {
         ctx.commit(call, || async {
-            let Cluster { cache, mut nodes } = ctx.cluster(call, &request.cluster_name).await?;
-            let has = nodes.record.nodes.len();
-            if !(0..has).any(|n| node_id(&cache.record.name, n) == request.node_id) {
-                return Err(fault("NodeNotFoundFault", format!("Node {} not found.", request.node_id)));
+            let StoredCluster { config, mut nodes } = ctx.cluster(call, &request.cluster_name).await?;
+            let current = nodes.record.nodes.len();
+            if !(0..current).any(|n| node_id(&config.record.name, n) == request.node_id) {
+                return Err(AwsError::client("NodeNotFoundFault", format!("Node {} not found.", request.node_id)));
             }
             nodes.record.restarts += 1;
-            changed(ctx, call, (&cache, &nodes), format!("Node {} restarted.", request.node_id))
+            change_with_event(ctx, call, (&config, &nodes), format!("Node {} restarted.", request.node_id))
         })
         .await
     }

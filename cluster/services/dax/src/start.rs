@@ -1,5 +1,6 @@
 //! Starts DAX's control plane on a control node.
 
+use crate::tasks::{CollectOrphans, PollHosts, ReportFaults};
 use crate::{Context, Hosts, SERVICE};
 use breakwater_dax_contract::CLUSTERS;
 use breakwater_resources::Platform;
@@ -8,11 +9,23 @@ use std::sync::Arc;
 
 /// `first_endpoint` is where clients reach the first cluster.
 pub fn start(platform: &Platform, first_endpoint: SocketAddr) -> Arc<Context> {
-    let hosts = Arc::new(Hosts::new(platform.transport.clone(), platform.nodes.clone(), platform.mirror(CLUSTERS)));
-    tokio::spawn(hosts.clone().follow());
+    let hosts = Arc::new(Hosts::new(
+        platform.region.clone(),
+        platform.transport.clone(),
+        platform.nodes.clone(),
+        platform.mirror(CLUSTERS),
+    ));
     let endpoint = (first_endpoint.ip().to_string(), first_endpoint.port());
-    let context = Arc::new(Context { meta: platform.meta.clone(), clock: platform.clock.clone(), hosts, endpoint });
-    tokio::spawn(crate::keeper::keep(context.clone(), platform.leads()));
+    let context = Arc::new(Context {
+        meta: platform.meta.clone(),
+        clock: platform.clock.clone(),
+        formats: platform.formats.clone(),
+        hosts,
+        endpoint,
+    });
+    platform.tasks.spawn(PollHosts(context.clone()));
+    platform.tasks.spawn(ReportFaults(context.clone()));
+    platform.tasks.spawn(CollectOrphans(context.clone()));
     platform.mount(&SERVICE, &context);
     context
 }

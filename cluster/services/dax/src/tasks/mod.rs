@@ -1,0 +1,13 @@
+//! DAX's background tasks.
+
+mod collect_orphans;
+mod poll_hosts;
+mod report_faults;
+
+pub use collect_orphans::CollectOrphans;
+pub use poll_hosts::PollHosts;
+pub use report_faults::ReportFaults;
+
+use std::time::Duration;
+
+const STORE_TIMEOUT: Duration = Duration::from_secs(5);
