@@ -1,10 +1,13 @@
-//! CreateCacheCluster, DescribeCacheClusters, DeleteCacheCluster: clusters of memcached, single Redis servers, and members of groups.
+//! CreateCacheCluster, DescribeCacheClusters and DeleteCacheCluster. A cache cluster is a set of memcached nodes, a
+//! single Redis server, or a member of a replication group.
 
-use crate::deletion::Leaving;
-use crate::groups::{NEWS_EVERY, NEWS_MAX};
+use crate::conditions;
+use crate::creation::{CreateOptions, NewCache, create};
+use crate::describe::ShardView;
+use crate::groups::{SETTLE_INTERVAL, SETTLE_TIMEOUT};
+use crate::kinds::of_kind;
 use crate::prelude::*;
-use crate::request::{New, Wish, cache_name, create};
-use crate::shapes::{Shown, too_many};
+use crate::validation::cache_name;
 use breakwater_cache_contract::servers::MEMBERS_MAX;
 use tokio::time::Instant;
 
@@ -14,28 +17,42 @@ pub struct CreateRequest {
     cache_cluster_id: String,
     replication_group_id: Option<String>,
     num_cache_nodes: Option<usize>,
+    #[serde(rename = "AZMode")]
+    az_mode: Option<String>,
     preferred_availability_zone: Option<String>,
     #[serde(default)]
     preferred_availability_zones: Vec<String>,
     #[serde(flatten)]
-    wish: Wish,
+    options: CreateOptions,
 }
 
 pub struct CreateCacheCluster;
 
-impl OnResource for CreateCacheCluster {
-    on_resource!(CreateCacheCluster, CreateRequest, Access::Write, CLUSTER);
+impl ResourceOperation for CreateCacheCluster {
+    operation!(CreateCacheCluster, CreateRequest, Access::Write, CLUSTER);
+    const TAGS: RequestTags<CreateRequest> = RequestTags::Adds(|request| &request.options.tags);
+    const CONDITION_KEYS: &'static [&'static str] = &[
+        conditions::AUTH_TOKEN,
+        conditions::ENGINE_TYPE,
+        conditions::ENGINE_VERSION,
+        conditions::MULTI_AZ,
+        conditions::NODE_TYPE,
+        conditions::PARAMETER_GROUP_NAME,
+        conditions::SNAPSHOT_RETENTION,
+    ];
 
-    fn named(request: &CreateRequest) -> &str {
-        &request.cache_cluster_id
+    fn resources(request: &CreateRequest) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        Ok(request.options.resources((CLUSTER, &request.cache_cluster_id)))
     }
 
-    fn makes(request: &CreateRequest) -> Option<(Kind, &str)> {
-        request.wish.snapshot()
-    }
-
-    fn tags(request: &CreateRequest) -> Option<&[Tag]> {
-        Some(&request.wish.tags)
+    fn conditions(request: &CreateRequest, keys: &mut ConditionKeys) {
+        request.options.conditions(Engine::Memcached, keys);
+        let has_several_zones = request.preferred_availability_zones.windows(2).any(|pair| pair[0] != pair[1]);
+        conditions::set(
+            keys,
+            conditions::MULTI_AZ,
+            Some(has_several_zones || request.az_mode.as_deref() == Some("cross-az")),
+        );
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
@@ -43,7 +60,7 @@ impl OnResource for CreateCacheCluster {
             return Err(invalid_combination("Use IncreaseReplicaCount to add a replica to a replication group."));
         }
         let name = cache_name("CacheClusterId", &request.cache_cluster_id)?;
-        let engine = request.wish.engine(Engine::Memcached)?;
+        let engine = request.options.engine(Engine::Memcached)?;
         let count = request.num_cache_nodes.unwrap_or(1);
         if engine == Engine::Redis && count != 1 {
             return Err(invalid_parameter(
@@ -51,30 +68,28 @@ impl OnResource for CreateCacheCluster {
             ));
         }
         if !(1..=MEMBERS_MAX).contains(&count) {
-            return Err(too_many());
+            return Err(too_many_nodes());
         }
-        let zones = match request.preferred_availability_zone.filter(|zone| zone != "Multiple") {
-            Some(zone) => vec![zone; count],
-            None => request.preferred_availability_zones,
-        };
-        let new = New {
+        let zone = request.preferred_availability_zone.filter(|zone| zone != "Multiple");
+        let is_single_az = request.az_mode.map_or(zone.is_some(), |mode| mode == "single-az");
+        let zones = zone.map_or(request.preferred_availability_zones, |zone| vec![zone; count]);
+        let new = NewCache {
             name,
             description: String::new(),
-            is_replication_group: false,
+            is_single_az,
             automatic_failover: false,
             is_multi_az: false,
             count,
             zones,
             shards: vec![],
         };
-        let (set, servers) = request.wish.cache(ctx, call, (CLUSTER, engine), new).await?;
-        let exists =
-            || AwsError::client("CacheClusterAlreadyExists", format!("Cache cluster {} already exists.", set.name));
-        let shown = |servers: &[CacheRecord]| {
-            let one = |servers| Shown { ctx, scope: &call.scope, set: &set, servers }.cluster(None, false);
-            json!({"CacheCluster": servers.first().map(one)})
+        let (config, servers) = request.options.build(ctx, call, (CLUSTER, engine), new).await?;
+        let response = |servers: &[CacheRecord]| {
+            let describe =
+                |servers| ShardView { ctx, scope: &call.scope, config: &config, servers }.cluster(None, false);
+            json!({"CacheCluster": servers.first().map(describe)})
         };
-        create(ctx, call, (Cluster(set.clone()), &set), servers, exists, shown).await
+        create(ctx, call, (CLUSTER, &config), servers, response).await
     }
 }
 
@@ -90,46 +105,48 @@ pub struct DescribeRequest {
 
 pub struct DescribeCacheClusters;
 
-impl OnResource for DescribeCacheClusters {
-    on_resource!(DescribeCacheClusters, DescribeRequest, Access::List, CLUSTER);
+impl ResourceOperation for DescribeCacheClusters {
+    operation!(DescribeCacheClusters, DescribeRequest, Access::List, CLUSTER);
 
-    fn named(request: &DescribeRequest) -> &str {
+    fn name(request: &DescribeRequest) -> &str {
         request.cache_cluster_id.as_deref().unwrap_or("*")
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DescribeRequest) -> Result<Value, AwsError> {
-        let until = Instant::now() + NEWS_MAX;
+        let deadline = Instant::now() + SETTLE_TIMEOUT;
         let with_nodes = request.show_cache_node_info == Some(true);
         loop {
-            ctx.hosts.look().await;
-            let mut shown = Vec::new();
-            for (kind, set, servers) in ctx.all(call).await? {
-                let one = Shown { ctx, scope: &call.scope, set: &set, servers: &servers };
+            ctx.hosts.poll().await;
+            let mut clusters = Vec::new();
+            for (kind, config, servers) in ctx.all_shards(call).await? {
+                let view = ShardView { ctx, scope: &call.scope, config: &config, servers: &servers };
                 let describe = |member: Option<&Member>| {
-                    let cluster = one.cluster(member, with_nodes);
-                    (one.is_settling(&cluster["CacheClusterStatus"]), cluster)
+                    let cluster = view.cluster(member, with_nodes);
+                    (view.is_settling(&cluster["CacheClusterStatus"]), cluster)
                 };
                 if kind == CLUSTER {
-                    shown.push((set.name.clone(), describe(None)));
+                    clusters.push((config.name.clone(), describe(None)));
                 } else if request.show_cache_clusters_not_in_replication_groups != Some(true) {
                     let members = servers.members.iter();
-                    shown.extend(members.map(|m| (servers.member_name(m.n), describe(Some(m)))));
+                    clusters.extend(members.map(|m| (servers.member_name(m.n), describe(Some(m)))));
                 }
             }
-            if let Some(named) = &request.cache_cluster_id {
-                let name = name_of(named);
-                shown.retain(|(known, _)| *known == name);
-                if shown.is_empty() {
-                    return Err((CLUSTER.not_found)(named));
+            if let Some(identifier) = &request.cache_cluster_id {
+                let name = canonical_name(identifier);
+                clusters.retain(|(id, _)| *id == name);
+                // Clusters are listed after groups, and take precedence over a member of the same name.
+                clusters = Vec::from_iter(clusters.pop());
+                if clusters.is_empty() {
+                    return Err((CLUSTER.not_found)(identifier));
                 }
             }
-            let is_settling = matches!(&shown[..], [(_, (true, _))]);
-            if !is_settling || Instant::now() > until {
-                let shown = shown.into_iter().map(|(name, (_, cluster))| (name, cluster)).collect();
-                let page = page(shown, request.max_records, request.marker.as_deref())?;
-                return Ok(paged("CacheClusters", page.items, page.next));
+            let is_settling = matches!(&clusters[..], [(_, (true, _))]);
+            if !is_settling || Instant::now() > deadline {
+                let clusters = clusters.into_iter().map(|(name, (_, cluster))| (name, cluster)).collect();
+                let page = API.page(clusters, request.marker.as_deref(), request.max_records)?;
+                return Ok(API.page_response("CacheClusters", page, identity));
             }
-            tokio::time::sleep(NEWS_EVERY).await;
+            tokio::time::sleep(SETTLE_INTERVAL).await;
         }
     }
 }
@@ -143,32 +160,26 @@ pub struct DeleteRequest {
 
 pub struct DeleteCacheCluster;
 
-impl OnResource for DeleteCacheCluster {
-    on_resource!(DeleteCacheCluster, DeleteRequest, Access::Write, CLUSTER);
+impl ResourceOperation for DeleteCacheCluster {
+    operation!(DeleteCacheCluster, DeleteRequest, Access::Write, CLUSTER);
 
-    fn makes(request: &DeleteRequest) -> Option<(Kind, &str)> {
-        Some((SNAPSHOT, request.final_snapshot_identifier.as_deref()?))
-    }
-
-    fn named(request: &DeleteRequest) -> &str {
-        &request.cache_cluster_id
+    fn resources(request: &DeleteRequest) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        let snapshot = of_kind(SNAPSHOT, &request.final_snapshot_identifier);
+        Ok(of_kind(CLUSTER, [&request.cache_cluster_id]).chain(snapshot).collect())
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DeleteRequest) -> Result<Value, AwsError> {
-        let named = &request.cache_cluster_id;
-        if ctx.resource::<Cluster>(call, named).await?.is_none() && ctx.named_by_member(call, named).await?.is_some() {
-            return crate::scaling::remove(ctx, call, named).await;
-        }
+        let (id, snapshot) = (&request.cache_cluster_id, request.final_snapshot_identifier.as_deref());
         ctx.commit(call, || async {
-            let Set { set, servers } =
-                ctx.cluster_to_delete(call, named, request.final_snapshot_identifier.is_some()).await?;
-            let one = Shown { ctx, scope: &call.scope, set: &set.record.0, servers: &servers.record };
-            let mut gone = one.cluster(None, false);
-            gone["CacheClusterStatus"] = "deleting".into();
-            let leaving = Leaving { kind: CLUSTER, set: &set.record.0, shards: &[servers], delete: set.delete() };
-            let (mut compares, ops) = ctx.leaves(call, leaving, request.final_snapshot_identifier.as_deref()).await?;
-            compares.push(set.unchanged());
-            Ok(Change { compares, ops, response: json!({"CacheCluster": gone}) })
+            if let Some(member) = ctx.owning_group(call, id).await? {
+                return crate::scaling::remove_replica(ctx, call, member, snapshot).await;
+            }
+            let StoredCluster { config, servers } = ctx.cluster_in_any_state(call, id).await?;
+            let view = ShardView { ctx, scope: &call.scope, config: &config.record, servers: &servers.record };
+            let mut cluster = view.cluster(None, false);
+            cluster["CacheClusterStatus"] = "deleting".into();
+            let (compares, ops) = ctx.delete_cache(call, (CLUSTER, &config, &[servers]), snapshot).await?;
+            Ok(Change { compares, ops, response: json!({"CacheCluster": cluster}) })
         })
         .await
     }

@@ -1,18 +1,14 @@
-//! What the operations share: caches with their servers, and what else the service has.
+//! The state that operations and tasks share, and reading a cache together with its servers.
 
 use crate::hosts::Hosts;
-use crate::parameter_groups::ParameterGroupRecord;
 use crate::prelude::*;
-use crate::snapshots::SnapshotRecord;
-use crate::subnet_groups::SubnetGroupRecord;
-use crate::user_groups::UserGroupRecord;
-use crate::users::UserRecord;
 use breakwater_blobs::Blobs;
+use breakwater_build::boxed;
 use breakwater_cache_contract::servers::{self, CACHES_MAX, Published, number_key};
 use breakwater_meta::MetaClient;
-use breakwater_resources::Store;
+use breakwater_resources::{Api, Location, Page};
 use breakwater_types::SharedClock;
-use breakwater_types::formats::Formats;
+use breakwater_types::formats::{Formats, RECOVERY};
 use futures::future::BoxFuture;
 
 pub struct Context {
@@ -24,197 +20,225 @@ pub struct Context {
     pub formats: Arc<Formats>,
 }
 
-/// A replication group with its shards in order, each as it was read. Without cluster mode it has one.
-pub struct Group {
-    pub set: Versioned<ReplicationGroup>,
-    pub shards: Vec<Versioned<CacheRecord>>,
-}
+impl ServiceContext for Context {
+    const API: &'static Api = &API;
+    const TAGGED_KINDS: &'static [ResourceKind] =
+        &[CLUSTER, GROUP, PARAMETER_GROUP, SNAPSHOT, SUBNET_GROUP, USER, USER_GROUP];
 
-impl Group {
-    pub fn records(&self) -> Vec<CacheRecord> {
-        self.shards.iter().map(|shard| shard.record.clone()).collect()
+    fn meta(&self) -> &MetaClient {
+        &self.meta
     }
 
-    /// Where a member with this name is: its shard, and its number there.
-    pub fn place_of(&self, member: &str) -> Option<(usize, u8)> {
-        let name = name_of(member);
-        self.shards.iter().enumerate().find_map(|(place, shard)| {
-            let mut members = shard.record.members.iter();
-            members.find(|member| shard.record.member_name(member.n) == name).map(|member| (place, member.n))
+    fn kind_of(arn: &str) -> Result<ResourceKind, AwsError> {
+        let kind = Self::TAGGED_KINDS.iter().find(|kind| kind.matches(arn));
+        kind.copied().ok_or_else(|| AwsError::client("InvalidARN", format!("{arn} is not a valid ARN of a resource.")))
+    }
+
+    /// A member of a replication group has its own ARN, and the tags of the group.
+    fn locate<'c>(
+        &'c self,
+        call: &'c Call,
+        kind: ResourceKind,
+        name: &'c str,
+    ) -> BoxFuture<'c, Result<Location, AwsError>> {
+        Box::pin(async move {
+            let group = if kind == CLUSTER { self.owning_group(call, name).await? } else { None };
+            let key = group.map_or_else(|| kind.key(&call.scope, name), |(group, ..)| group.config.key);
+            Ok(Location { key, arn: kind.arn(&call.scope, name) })
         })
     }
 }
 
-/// A cache and its servers, each as it was read.
-pub struct Set<T> {
-    pub set: Versioned<T>,
+/// A replication group with its shards in order. Without cluster mode it has one shard.
+pub struct StoredGroup {
+    pub config: Versioned<CacheConfig>,
+    pub shards: Vec<Versioned<CacheRecord>>,
+}
+
+/// A group, the index of a member's shard in it, and the member's number.
+pub type GroupMember = (StoredGroup, usize, u8);
+
+impl StoredGroup {
+    pub fn records(&self) -> Vec<CacheRecord> {
+        self.shards.iter().map(|shard| shard.record.clone()).collect()
+    }
+
+    fn find_member(self, name: &str) -> Option<GroupMember> {
+        let (index, n) = self.shards.iter().enumerate().find_map(|(index, shard)| {
+            let mut members = shard.record.members.iter();
+            members.find(|member| shard.record.member_name(member.n) == name).map(|member| (index, member.n))
+        })?;
+        Some((self, index, n))
+    }
+}
+
+/// A cache cluster that isn't a member of a replication group.
+pub struct StoredCluster {
+    pub config: Versioned<CacheConfig>,
     pub servers: Versioned<CacheRecord>,
 }
 
-const fn kind(word: &'static str, not_found: fn(&str) -> AwsError) -> Kind {
-    Kind { service: "elasticache", word, not_found }
-}
-
-fn missing(code: &'static str, what: &str, named: &str) -> AwsError {
-    AwsError::new(code, 404, format!("{what} not found: {named}"))
-}
-
-pub const GROUP: Kind =
-    kind("replicationgroup", |named| missing("ReplicationGroupNotFoundFault", "ReplicationGroup", named));
-pub const CLUSTER: Kind = kind("cluster", |named| missing("CacheClusterNotFound", "CacheCluster", named));
-pub const PARAMETER_GROUP: Kind =
-    kind("parametergroup", |named| missing("CacheParameterGroupNotFound", "CacheParameterGroup", named));
-pub const SNAPSHOT: Kind = kind("snapshot", |named| missing("SnapshotNotFoundFault", "Snapshot", named));
-pub const USER: Kind = kind("user", |named| missing("UserNotFound", "User", named));
-pub const USER_GROUP: Kind = kind("usergroup", |named| missing("UserGroupNotFound", "User group", named));
-pub const SUBNET_GROUP: Kind = kind("subnetgroup", |named| {
-    AwsError::client("CacheSubnetGroupNotFoundFault", format!("Cache Subnet Group {named} does not exist."))
-});
-
-fn conflict() -> AwsError {
-    AwsError::new("InternalFailure", 500, "Others change the same cache all the time. Please retry.")
-}
-
-impl Resources for Context {
-    const KINDS: &'static [Kind] = &[GROUP, CLUSTER, PARAMETER_GROUP, SNAPSHOT, SUBNET_GROUP, USER, USER_GROUP];
-
-    fn store(&self) -> Store<'_> {
-        Store { meta: &self.meta, conflict }
-    }
-
-    fn tags<'c>(&'c self, call: &'c Call, kind: Kind, named: &'c str) -> BoxFuture<'c, Result<Option<Tags>, AwsError>> {
-        match kind.word {
-            "replicationgroup" => Box::pin(self.tags_as::<ReplicationGroup>(call, named)),
-            "parametergroup" => Box::pin(self.tags_as::<ParameterGroupRecord>(call, named)),
-            "snapshot" => Box::pin(self.tags_as::<SnapshotRecord>(call, named)),
-            "subnetgroup" => Box::pin(self.tags_as::<SubnetGroupRecord>(call, named)),
-            "user" => Box::pin(self.tags_as::<UserRecord>(call, named)),
-            "usergroup" => Box::pin(self.tags_as::<UserGroupRecord>(call, named)),
-            _ => Box::pin(async move {
-                // A member has the tags of its group.
-                let tags = self.tags_as::<Cluster>(call, named).await?;
-                if tags.is_none()
-                    && let Some(group) = self.named_by_member(call, named).await?
-                {
-                    return self.tags_as::<ReplicationGroup>(call, &group).await;
-                }
-                Ok(tags)
-            }),
-        }
-    }
-}
-
-/// The groups that a member with this name may belong to: `orders-002`, or `orders-0001-002` in cluster mode.
-pub fn groups_of(named: &str) -> Vec<String> {
-    let ends_with = |name: &str, digits: usize| {
+/// Returns the groups that a member with this name may belong to: `orders-002`, or `orders-0001-002` in cluster mode.
+fn candidate_groups(member: &str) -> Vec<&str> {
+    fn strip_number(name: &str, digits: usize) -> Option<&str> {
         let (group, n) = name.rsplit_once('-')?;
-        (n.len() == digits && n.bytes().all(|byte| byte.is_ascii_digit())).then(|| group.to_owned())
-    };
-    let group = ends_with(&name_of(named), 3);
-    let whole = group.as_deref().and_then(|group| ends_with(group, 4));
-    group.into_iter().chain(whole).collect()
+        (n.len() == digits && n.bytes().all(|byte| byte.is_ascii_digit())).then_some(group)
+    }
+    let group = strip_number(member, 3);
+    group.into_iter().chain(group.and_then(|group| strip_number(group, 4))).collect()
+}
+
+/// Fails if the cache is waiting for its final snapshot.
+pub fn check_not_deleting(servers: &CacheRecord) -> Result<(), AwsError> {
+    if servers.final_copy.is_none() {
+        return Ok(());
+    }
+    let code = if servers.is_replication_group { "InvalidReplicationGroupState" } else { "InvalidCacheClusterState" };
+    Err(AwsError::client(code, format!("{} is not in available state: it is deleting.", servers.name)))
 }
 
 impl Context {
-    /// `ends_too`: also of a cache that is deleted once its last snapshot is made.
-    async fn servers(
+    /// Whether every node preserves the fields that format 8 added to [`CacheConfig`].
+    pub fn can_store_new_fields(&self) -> bool {
+        self.formats.active() >= RECOVERY
+    }
+
+    /// Reads a group or a cluster. It doesn't resolve members to their group.
+    pub async fn find_cache(
         &self,
         call: &Call,
-        (kind, set): (Kind, &CacheSet),
-        id: &str,
-        ends_too: bool,
-    ) -> Result<Versioned<CacheRecord>, AwsError> {
-        let found: Option<Versioned<CacheRecord>> = self.store().find(call, servers::key(id)).await?;
-        let found = found.ok_or_else(|| AwsError::internal("a cache has no servers"))?;
-        if found.record.final_copy.is_some() && !ends_too {
-            let code = if kind == GROUP { "InvalidReplicationGroupState" } else { "InvalidCacheClusterState" };
-            return Err(AwsError::client(code, format!("{} is not in available state: it is deleting.", set.name)));
-        }
-        Ok(found)
+        kind: ResourceKind,
+        name: &str,
+    ) -> Result<Option<Versioned<CacheConfig>>, AwsError> {
+        self.store().find(call, kind.key(&call.scope, name)).await
     }
 
-    pub async fn group(&self, call: &Call, named: &str) -> Result<Group, AwsError> {
-        self.group_with(call, named, false).await
+    async fn servers(&self, call: &Call, id: &str) -> Result<Versioned<CacheRecord>, AwsError> {
+        let servers = self.store().find(call, servers::key(id)).await?;
+        servers.ok_or_else(|| AwsError::internal("a cache has no servers"))
     }
 
-    async fn group_with(&self, call: &Call, named: &str, ends_too: bool) -> Result<Group, AwsError> {
-        let set: Versioned<ReplicationGroup> = self.existing(call, named).await?;
+    async fn with_shards(&self, call: &Call, config: Versioned<CacheConfig>) -> Result<StoredGroup, AwsError> {
         let mut shards = Vec::new();
-        for id in set.record.0.server_ids() {
-            shards.push(self.servers(call, (GROUP, &set.record.0), &id, ends_too).await?);
+        for id in config.record.server_ids() {
+            shards.push(self.servers(call, &id).await?);
         }
-        Ok(Group { set, shards })
+        Ok(StoredGroup { config, shards })
     }
 
-    /// The name of the group that has this member, even if the group is being deleted.
-    pub async fn named_by_member(&self, call: &Call, member: &str) -> Result<Option<String>, AwsError> {
-        for name in groups_of(member) {
-            if self.resource::<ReplicationGroup>(call, &name).await?.is_some()
-                && self.group_with(call, &name, true).await?.place_of(member).is_some()
+    #[boxed]
+    pub async fn group_in_any_state(&self, call: &Call, name: &str) -> Result<StoredGroup, AwsError> {
+        self.with_shards(call, self.get(call, name).await?).await
+    }
+
+    /// Fails if the group is being deleted.
+    pub async fn group(&self, call: &Call, name: &str) -> Result<StoredGroup, AwsError> {
+        let group = self.group_in_any_state(call, name).await?;
+        group.shards.iter().try_for_each(|shard| check_not_deleting(&shard.record))?;
+        Ok(group)
+    }
+
+    #[boxed]
+    pub async fn cluster_in_any_state(&self, call: &Call, name: &str) -> Result<StoredCluster, AwsError> {
+        let config = self.find_cache(call, CLUSTER, name).await?.ok_or_else(|| (CLUSTER.not_found)(name))?;
+        Ok(StoredCluster { servers: self.servers(call, &config.record.id).await?, config })
+    }
+
+    /// Fails if the cluster is being deleted.
+    pub async fn cluster(&self, call: &Call, name: &str) -> Result<StoredCluster, AwsError> {
+        let cluster = self.cluster_in_any_state(call, name).await?;
+        check_not_deleting(&cluster.servers.record).map(|()| cluster)
+    }
+
+    /// Returns the group that a CacheClusterId is a member of, in any state. A standalone cluster of the same name
+    /// takes precedence, in authorization and in handlers alike.
+    #[boxed]
+    pub async fn owning_group(&self, call: &Call, cluster_id: &str) -> Result<Option<GroupMember>, AwsError> {
+        let name = canonical_name(cluster_id);
+        let candidates = candidate_groups(&name);
+        if candidates.is_empty() || self.find_cache(call, CLUSTER, cluster_id).await?.is_some() {
+            return Ok(None);
+        }
+        for group in candidates {
+            if let Some(config) = self.find_cache(call, GROUP, group).await?
+                && let Some(member) = self.with_shards(call, config).await?.find_member(&name)
             {
-                return Ok(Some(name));
+                return Ok(Some(member));
             }
         }
         Ok(None)
     }
 
-    /// The group that has a member with this name, with the place of its shard and its number there.
-    pub async fn group_with_member(&self, call: &Call, named: &str) -> Result<Option<(Group, usize, u8)>, AwsError> {
-        for name in groups_of(named) {
-            if self.resource::<ReplicationGroup>(call, &name).await?.is_some() {
-                let group = self.group(call, &name).await?;
-                if let Some((place, n)) = group.place_of(named) {
-                    return Ok(Some((group, place, n)));
-                }
-            }
+    /// Returns the caches of the caller's account, each once per shard.
+    pub async fn all_shards(&self, call: &Call) -> Result<Vec<(ResourceKind, CacheConfig, CacheRecord)>, AwsError> {
+        let mut all = Vec::new();
+        for (kind, config, shards) in self.all_caches(call).await? {
+            all.extend(shards.into_iter().map(|shard| (kind, config.clone(), shard)));
         }
-        Ok(None)
+        Ok(all)
     }
 
-    /// To delete it. Who doesn't want a last snapshot any more need not wait for it.
-    pub async fn group_to_delete(&self, call: &Call, named: &str, last: bool) -> Result<Group, AwsError> {
-        self.group_with(call, named, !last).await
-    }
-
-    pub async fn cluster_to_delete(&self, call: &Call, named: &str, last: bool) -> Result<Set<Cluster>, AwsError> {
-        let set: Versioned<Cluster> = self.existing(call, named).await?;
-        Ok(Set { servers: self.servers(call, (CLUSTER, &set.record.0), &set.record.0.id, !last).await?, set })
-    }
-
-    pub async fn cluster(&self, call: &Call, named: &str) -> Result<Set<Cluster>, AwsError> {
-        let set: Versioned<Cluster> = self.existing(call, named).await?;
-        Ok(Set { servers: self.servers(call, (CLUSTER, &set.record.0), &set.record.0.id, false).await?, set })
-    }
-
-    /// All of the caller's account, each as often as it has shards.
-    pub async fn all(&self, call: &Call) -> Result<Vec<(Kind, CacheSet, CacheRecord)>, AwsError> {
-        let all = self.all_sets(call).await?.into_iter();
-        Ok(all.flat_map(|(kind, set, shards)| shards.into_iter().map(move |its| (kind, set.clone(), its))).collect())
-    }
-
-    /// All of the caller's account, each with the servers of its shards.
-    pub async fn all_sets(&self, call: &Call) -> Result<Vec<(Kind, CacheSet, Vec<CacheRecord>)>, AwsError> {
-        let groups = self.list::<ReplicationGroup>(call).await?.into_iter().map(|group| (GROUP, group.0));
-        let clusters = self.list::<Cluster>(call).await?.into_iter().map(|cluster| (CLUSTER, cluster.0));
+    /// Returns the caches of the caller's account with their shards. The region has at most [`CACHES_MAX`].
+    #[boxed]
+    pub async fn all_caches(
+        &self,
+        call: &Call,
+    ) -> Result<Vec<(ResourceKind, CacheConfig, Vec<CacheRecord>)>, AwsError> {
+        let mut configs = Vec::new();
+        for kind in [GROUP, CLUSTER] {
+            let all: Vec<CacheConfig> = self.store().all(call, &kind.prefix(&call.scope)).await?;
+            configs.extend(all.into_iter().map(|config| (kind, config)));
+        }
         let servers: Vec<CacheRecord> = self.store().all(call, servers::CACHES).await?;
-        let servers: BTreeMap<String, CacheRecord> =
+        let mut servers: BTreeMap<String, CacheRecord> =
             servers.into_iter().map(|record| (record.id.clone(), record)).collect();
-        let with_servers = |(kind, set): (Kind, CacheSet)| {
-            let its: Vec<CacheRecord> = set.server_ids().iter().filter_map(|id| servers.get(id).cloned()).collect();
-            (!its.is_empty()).then_some((kind, set, its))
+        let with_shards = |(kind, config): (ResourceKind, CacheConfig)| {
+            let shards: Vec<CacheRecord> = config.server_ids().iter().filter_map(|id| servers.remove(id)).collect();
+            (!shards.is_empty()).then_some((kind, config, shards))
         };
-        Ok(groups.chain(clusters).filter_map(with_servers).collect())
+        Ok(configs.into_iter().filter_map(with_shards).collect())
     }
 
-    /// Gives each cache a number that no other has, and says what takes them.
-    pub async fn number(&self, call: &Call, caches: &mut [CacheRecord]) -> Result<(Vec<Compare>, Vec<Op>), AwsError> {
+    /// Returns the record that a describe request names, or a page of all records if it names none.
+    pub async fn page_or_one<R: Record>(
+        &self,
+        call: &Call,
+        name: Option<&str>,
+        token: Option<&str>,
+        size: Option<usize>,
+    ) -> Result<Page<R>, AwsError> {
+        match name {
+            Some(name) => API.page(vec![(canonical_name(name), self.get(call, name).await?.record)], token, size),
+            None => self.page(call, token, size, |_| true).await,
+        }
+    }
+
+    /// Returns a page of stored records, merged with built-in ones that aren't stored.
+    pub async fn page_with_builtin<R: Record>(
+        &self,
+        call: &Call,
+        (token, size): (Option<&str>, Option<usize>),
+        builtin: Vec<R>,
+        filter: impl Fn(&R) -> bool + Send + Sync,
+    ) -> Result<Page<R>, AwsError> {
+        let stored = self.page(call, token, size, &filter).await?;
+        let all = stored.items.into_iter().chain(builtin.into_iter().filter(&filter));
+        let merged = API.page(all.map(|record| (record.name().to_owned(), record)).collect(), token, size)?;
+        Ok(Page { items: merged.items, next: merged.next.or(stored.next) })
+    }
+
+    /// Assigns a free number to each cache, and returns the comparisons and writes that reserve the numbers.
+    pub async fn reserve_numbers(
+        &self,
+        call: &Call,
+        caches: &mut [CacheRecord],
+    ) -> Result<(Vec<Compare>, Vec<Op>), AwsError> {
         let taken: Vec<u16> = self.store().all(call, b"engines/cache/numbers/").await?;
         let mut free = (0..CACHES_MAX).filter(|number| !taken.contains(number));
         let (mut compares, mut ops) = (Vec::new(), Vec::new());
         for cache in caches {
             let Some(number) = free.next() else {
-                let message =
-                    format!("A region has at most {CACHES_MAX} caches, and as many as it has shards of them.");
+                let message = format!("A region has at most {CACHES_MAX} caches. Each shard counts as one.");
                 return Err(AwsError::client("ClusterQuotaForCustomerExceeded", message));
             };
             cache.number = number;
@@ -231,8 +255,8 @@ mod tests {
 
     #[test]
     fn a_member_is_named_after_its_group() {
-        assert_eq!(groups_of("Orders-a-002"), ["orders-a"]);
-        assert_eq!(groups_of("orders-0001-002"), ["orders-0001", "orders"]);
-        assert!(["orders", "orders-2", "orders-abc"].iter().all(|name| groups_of(name).is_empty()));
+        assert_eq!(candidate_groups("orders-a-002"), ["orders-a"]);
+        assert_eq!(candidate_groups("orders-0001-002"), ["orders-0001", "orders"]);
+        assert!(["orders", "orders-2", "orders-abc"].iter().all(|name| candidate_groups(name).is_empty()));
     }
 }

@@ -1,57 +1,37 @@
-//! How a cache goes: at once, or after a last snapshot.
+//! Deleting a cache, at once or after a final snapshot.
 
-use crate::events::source_type;
+use crate::context::check_not_deleting;
+use crate::events::cache_event;
 use crate::prelude::*;
-use crate::request::name;
-use crate::shapes::not_in_cluster_mode;
-use crate::snapshots::{SnapshotRecord, already_exists, snapshot, writes};
-use breakwater_cache_contract::servers::number_key;
-use breakwater_resources::event;
-
-const SNAPSHOT_CHARS_MAX: usize = 255;
-
-/// A cache as its API has it, and as it is stored.
-pub struct Leaving<'a> {
-    pub kind: Kind,
-    pub set: &'a CacheSet,
-    /// One, without cluster mode.
-    pub shards: &'a [Versioned<CacheRecord>],
-    /// Deletes its record.
-    pub delete: Op,
-}
+use crate::snapshots::snapshot_ops;
+use crate::tasks::delete_servers;
 
 impl Context {
-    /// What deletes it. With a last snapshot it goes when that is made ([`crate::keeper`]).
-    pub async fn leaves(
+    /// Returns the comparisons and writes that delete a cache. With a final snapshot they only mark it, and
+    /// [`crate::tasks::Reconcile`] deletes it when the snapshot is complete. A second request without a snapshot
+    /// deletes it without waiting.
+    pub async fn delete_cache(
         &self,
         call: &Call,
-        Leaving { kind, set, shards, delete }: Leaving<'_>,
-        last: Option<&str>,
+        (kind, config, shards): (ResourceKind, &Versioned<CacheConfig>, &[Versioned<CacheRecord>]),
+        final_snapshot: Option<&str>,
     ) -> Result<(Vec<Compare>, Vec<Op>), AwsError> {
-        let now = self.clock.unix_ms();
-        let Some(last) = last else {
-            let gone = (source_type(kind), "Deleted".to_owned());
-            let mut ops = vec![delete, event("elasticache", &call.scope, now, &set.name, gone)?];
-            for shard in shards {
-                ops.extend([shard.delete(), Op::Delete { key: number_key(shard.record.number) }]);
-            }
-            return Ok((shards.iter().map(Versioned::unchanged).collect(), ops));
+        let mut compares: Vec<Compare> = shards.iter().map(Versioned::unchanged).chain([config.unchanged()]).collect();
+        let Some(name) = final_snapshot else {
+            let mut ops =
+                vec![config.delete(), cache_event(self, (&call.scope, kind, &config.record.name), "Deleted")?];
+            ops.extend(shards.iter().flat_map(delete_servers));
+            return Ok((compares, ops));
         };
-        let [servers] = shards else { return Err(not_in_cluster_mode("A last snapshot")) };
-        if servers.record.engine != Engine::Redis {
-            let message = "Snapshots are not supported for the engine memcached.";
-            return Err(AwsError::client("SnapshotFeatureNotSupportedFault", message));
-        }
-        let last = name("FinalSnapshotIdentifier", last, SNAPSHOT_CHARS_MAX)?;
-        if self.resource::<SnapshotRecord>(call, &last).await?.is_some() {
-            return Err(already_exists(&last));
-        }
-        let absent = Compare::Absent(SNAPSHOT.key(&call.scope, &last));
-        let member = servers.record.member_name(servers.record.group.primary);
-        let (last, copy) = snapshot(&call.scope, last, now, (kind, set, &servers.record), member);
-        let mut ops = writes(&call.scope, &last, &copy)?;
-        let ending = CacheRecord { final_copy: Some(copy.id), ..servers.record.clone() };
-        ops.push(put(servers.key.clone(), &ending)?);
-        Ok((vec![servers.unchanged(), absent], ops))
+        let [servers] = shards else {
+            return Err(not_in_cluster_mode("A final snapshot"));
+        };
+        check_not_deleting(&servers.record)?;
+        let (source, primary) = ((kind, &config.record, &servers.record), servers.record.group.primary);
+        let (snapshot, copy) = self.manual_snapshot(call, ("FinalSnapshotIdentifier", name), source, primary).await?;
+        compares.push(Compare::Absent(SNAPSHOT.key(&call.scope, &snapshot.name)));
+        let mut ops = snapshot_ops(&call.scope, &snapshot, &copy)?;
+        ops.push(put(servers.key.clone(), &CacheRecord { final_copy: Some(copy.id), ..servers.record.clone() })?);
+        Ok((compares, ops))
     }
 }

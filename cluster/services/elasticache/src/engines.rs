@@ -1,7 +1,7 @@
-//! DescribeCacheEngineVersions: what the hosts have.
+//! DescribeCacheEngineVersions, which lists the versions that are installed on the hosts.
 
+use crate::describe::{engine_name, family};
 use crate::prelude::*;
-use crate::shapes::{family, word};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -9,44 +9,41 @@ pub struct Request {
     engine: Option<String>,
     engine_version: Option<String>,
     cache_parameter_group_family: Option<String>,
+    default_only: Option<bool>,
     max_records: Option<usize>,
     marker: Option<String>,
 }
 
 pub struct DescribeCacheEngineVersions;
 
-impl Operation for DescribeCacheEngineVersions {
-    type Context = Context;
-    type Request = Request;
-    type Response = Value;
-    const NAME: &'static str = "DescribeCacheEngineVersions";
-    const ACTION: &'static str = "elasticache:DescribeCacheEngineVersions";
-    const ACCESS: Access = Access::List;
-    const PLANE: Plane = Plane::Control;
-    const RESOURCE_TYPE: &'static str = "*";
-
-    fn resources(_ctx: &Context, _call: &Call, _request: &Request) -> Vec<Arn> {
-        vec![Arn::any()]
-    }
+impl ResourceOperation for DescribeCacheEngineVersions {
+    operation!(DescribeCacheEngineVersions, Request, Access::List);
 
     async fn handle(ctx: &Arc<Context>, _call: &Call, request: Request) -> Result<Value, AwsError> {
-        let mut found: BTreeMap<String, Value> = BTreeMap::new();
-        for (engine, version) in ctx.hosts.look().await.into_values().flat_map(|host| host.engines) {
-            let (word, family) = (word(engine), family(engine, &version));
-            let suits = |wished: &Option<String>, is: &str| wished.as_deref().is_none_or(|wished| wished == is);
-            let has_version = request.engine_version.as_deref().is_none_or(|wished| version.starts_with(wished));
-            if suits(&request.engine, word) && suits(&request.cache_parameter_group_family, &family) && has_version {
-                let shown = json!({
-                    "Engine": word,
+        let mut versions: BTreeMap<String, Value> = BTreeMap::new();
+        for (engine, version) in ctx.hosts.poll().await.into_values().flat_map(|host| host.engines) {
+            let (name, family) = (engine_name(engine), family(engine, &version));
+            let matches_filter = |requested: &Option<String>, actual: &str| {
+                requested.as_deref().is_none_or(|requested| requested == actual)
+            };
+            let has_version = request.engine_version.as_deref().is_none_or(|requested| version.starts_with(requested));
+            if matches_filter(&request.engine, name)
+                && matches_filter(&request.cache_parameter_group_family, &family)
+                && has_version
+            {
+                let description = json!({
+                    "Engine": name,
                     "EngineVersion": version,
                     "CacheParameterGroupFamily": family,
                     "CacheEngineDescription": if engine == Engine::Redis { "Redis" } else { "memcached" },
-                    "CacheEngineVersionDescription": format!("{word} version {version}"),
+                    "CacheEngineVersionDescription": format!("{name} version {version}"),
                 });
-                found.insert(format!("{word} {version}"), shown);
+                // The default is the version on the first host, which a new cache gets unless it requests another.
+                let key = if request.default_only == Some(true) { family } else { format!("{name} {version}") };
+                versions.entry(key).or_insert(description);
             }
         }
-        let page = page(found.into_iter().collect(), request.max_records, request.marker.as_deref())?;
-        Ok(paged("CacheEngineVersions", page.items, page.next))
+        let page = API.page(versions.into_iter().collect(), request.marker.as_deref(), request.max_records)?;
+        Ok(API.page_response("CacheEngineVersions", page, identity))
     }
 }

@@ -1,19 +1,21 @@
 //! CreateReplicationGroup, DescribeReplicationGroups, DeleteReplicationGroup.
 
-use crate::deletion::Leaving;
+use crate::conditions;
+use crate::creation::{CreateOptions, NewCache, create};
+use crate::describe::{CLUSTER_MODE_SUFFIX, ShardView, describe_group};
+use crate::kinds::of_kind;
 use crate::parameter_groups::is_for_cluster_mode;
 use crate::prelude::*;
-use crate::request::{New, Wish, cache_name, create};
-use crate::shapes::{Shown, group, too_many};
-use crate::shards::{NodeGroup, wished};
+use crate::shards::{NodeGroup, requested_shards};
+use crate::validation::cache_name;
 use breakwater_cache_contract::servers::MEMBERS_MAX;
 use breakwater_types::formats::SHARDS;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A question about one cache that is being made is answered when it serves, or after so long.
-pub const NEWS_MAX: Duration = Duration::from_secs(6);
-pub const NEWS_EVERY: Duration = Duration::from_millis(200);
+/// A describe call for a single cache that is changing waits this long for it to become available.
+pub const SETTLE_TIMEOUT: Duration = Duration::from_secs(6);
+pub const SETTLE_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -33,36 +35,64 @@ pub struct CreateRequest {
     #[serde(default)]
     node_group_configuration: Vec<NodeGroup>,
     #[serde(flatten)]
-    wish: Wish,
+    options: CreateOptions,
 }
 
 pub struct CreateReplicationGroup;
 
-impl OnResource for CreateReplicationGroup {
-    on_resource!(CreateReplicationGroup, CreateRequest, Access::Write, GROUP);
+impl ResourceOperation for CreateReplicationGroup {
+    operation!(CreateReplicationGroup, CreateRequest, Access::Write, GROUP);
+    const TAGS: RequestTags<CreateRequest> = RequestTags::Adds(|request| &request.options.tags);
+    const CONDITION_KEYS: &'static [&'static str] = &[
+        conditions::AT_REST_ENCRYPTION,
+        conditions::AUTH_TOKEN,
+        conditions::AUTOMATIC_FAILOVER,
+        conditions::CLUSTER_MODE,
+        conditions::ENGINE_TYPE,
+        conditions::ENGINE_VERSION,
+        conditions::KMS_KEY,
+        conditions::MULTI_AZ,
+        conditions::NODE_GROUPS,
+        conditions::NODE_TYPE,
+        conditions::PARAMETER_GROUP_NAME,
+        conditions::REPLICAS,
+        conditions::SNAPSHOT_RETENTION,
+        conditions::TRANSIT_ENCRYPTION,
+    ];
 
-    fn named(request: &CreateRequest) -> &str {
-        &request.replication_group_id
+    fn resources(request: &CreateRequest) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        Ok(request.options.resources((GROUP, &request.replication_group_id)))
     }
 
-    fn makes(request: &CreateRequest) -> Option<(Kind, &str)> {
-        request.wish.snapshot()
-    }
-
-    fn tags(request: &CreateRequest) -> Option<&[Tag]> {
-        Some(&request.wish.tags)
+    fn conditions(request: &CreateRequest, keys: &mut ConditionKeys) {
+        let options = &request.options;
+        options.conditions(Engine::Redis, keys);
+        options.encryption_conditions(keys);
+        // The keys come from the request alone, so cluster-enabled in a custom parameter group doesn't count.
+        let has_cluster_mode = request.shard_count() > 1
+            || matches!(options.cluster_mode(), Ok(Some(true)))
+            || options.parameter_group().is_some_and(|name| canonical_name(name).ends_with(CLUSTER_MODE_SUFFIX));
+        let per_shard = request.node_group_configuration.iter().filter_map(|group| group.replica_count);
+        let unsharded = request.num_cache_clusters.map(|count| count.saturating_sub(1));
+        let replicas = per_shard.chain(request.replicas_per_node_group).chain(unsharded).max();
+        conditions::set(
+            keys,
+            conditions::AUTOMATIC_FAILOVER,
+            request.automatic_failover_enabled.or(Some(has_cluster_mode)),
+        );
+        conditions::set(keys, conditions::CLUSTER_MODE, Some(has_cluster_mode));
+        conditions::set(keys, conditions::MULTI_AZ, request.multi_az_enabled.or(Some(false)));
+        conditions::set(keys, conditions::NODE_GROUPS, Some(request.shard_count()));
+        conditions::set(keys, conditions::REPLICAS, replicas.or(Some(0)));
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
         let name = cache_name("ReplicationGroupId", &request.replication_group_id)?;
         if request.global_replication_group_id.is_some() || request.primary_cluster_id.is_some() {
-            return Err(invalid_combination(
-                "A group from another one or from a cluster (GlobalReplicationGroupId, PrimaryClusterId) isn't available in \
-                 this region yet.",
-            ));
+            return Err(unsupported("Creating a group from GlobalReplicationGroupId or PrimaryClusterId"));
         }
-        if request.wish.engine(Engine::Redis)? != Engine::Redis {
-            return Err(invalid_combination("A replication group has the engine redis."));
+        if request.options.engine(Engine::Redis)? != Engine::Redis {
+            return Err(invalid_combination("Replication groups support only the engine redis."));
         }
         let has_cluster_mode = request.has_cluster_mode(ctx, call).await?;
         // An earlier build would drop the shards from the records that it changes.
@@ -71,7 +101,7 @@ impl OnResource for CreateReplicationGroup {
         }
         let (replicas, groups) = (request.replicas_per_node_group, request.node_group_configuration);
         let shards = match has_cluster_mode {
-            true => wished(request.num_node_groups, replicas, &groups)?,
+            true => requested_shards(request.num_node_groups, replicas, &groups)?,
             false => vec![],
         };
         let replicas = replicas.or(groups.first().and_then(|group| group.replica_count));
@@ -80,51 +110,42 @@ impl OnResource for CreateReplicationGroup {
             None => request.num_cache_clusters.or(replicas.map(|replicas| replicas + 1)).unwrap_or(1),
         };
         if !(1..=MEMBERS_MAX).contains(&count) {
-            return Err(too_many());
+            return Err(too_many_nodes());
         }
         let (automatic_failover, is_multi_az) =
             (request.automatic_failover_enabled.unwrap_or(has_cluster_mode), request.multi_az_enabled.unwrap_or(false));
         check_failover(has_cluster_mode, automatic_failover, is_multi_az, count)?;
         let zones = groups.first().and_then(NodeGroup::zones).unwrap_or(request.zones);
         let description = request.replication_group_description;
-        let new = New {
-            name,
-            description,
-            is_replication_group: true,
-            automatic_failover,
-            is_multi_az,
-            count,
-            zones,
-            shards,
-        };
-        let (set, servers) = request.wish.cache(ctx, call, (GROUP, Engine::Redis), new).await?;
-        let exists = || {
-            let message = format!("Replication group {} already exists.", set.name);
-            AwsError::client("ReplicationGroupAlreadyExists", message)
-        };
-        let shown = |shards: &[CacheRecord]| json!({"ReplicationGroup": group(ctx, &call.scope, &set, shards)});
-        create(ctx, call, (ReplicationGroup(set.clone()), &set), servers, exists, shown).await
+        let new =
+            NewCache { name, description, is_single_az: false, automatic_failover, is_multi_az, count, zones, shards };
+        let (config, servers) = request.options.build(ctx, call, (GROUP, Engine::Redis), new).await?;
+        let response =
+            |shards: &[CacheRecord]| json!({"ReplicationGroup": describe_group(ctx, &call.scope, &config, shards)});
+        create(ctx, call, (GROUP, &config), servers, response).await
     }
 }
 
 impl CreateRequest {
-    /// The parameter group says it, ClusterMode, or that there are several node groups.
+    fn shard_count(&self) -> usize {
+        self.num_node_groups.unwrap_or(1).max(self.node_group_configuration.len())
+    }
+
+    /// Cluster mode follows from the parameter group, else from ClusterMode, else from the number of shards.
     async fn has_cluster_mode(&self, ctx: &Context, call: &Call) -> Result<bool, AwsError> {
-        let has_several = self.num_node_groups.unwrap_or(1).max(self.node_group_configuration.len()) > 1;
-        let mode = self.wish.cluster_mode()?;
-        let parameters = match self.wish.parameter_group() {
-            Some(named) => Some(is_for_cluster_mode(ctx, call, named).await?),
+        let has_several = self.shard_count() > 1;
+        let mode = self.options.cluster_mode()?;
+        let parameters = match self.options.parameter_group() {
+            Some(identifier) => Some(is_for_cluster_mode(ctx, call, identifier).await?),
             None => None,
         };
         let is_on = parameters.or(mode).unwrap_or(has_several);
-        if mode.is_some_and(|wished| wished != is_on) {
-            return Err(invalid_combination(
-                "ClusterMode and the parameter group's cluster-enabled don't fit together.",
-            ));
+        if mode.is_some_and(|requested| requested != is_on) {
+            return Err(invalid_combination("ClusterMode contradicts the parameter group's value of cluster-enabled."));
         }
         match has_several && !is_on {
             true => Err(invalid_combination(
-                "Several node groups need cluster mode: a parameter group with cluster-enabled, as default.redis7.cluster.on.",
+                "Several node groups require a parameter group with cluster-enabled, such as default.redis7.cluster.on.",
             )),
             false => Ok(is_on),
         }
@@ -143,9 +164,9 @@ pub fn check_failover(
         ));
     }
     if is_multi_az && !automatic_failover {
-        return Err(invalid_combination("MultiAZEnabled needs AutomaticFailoverEnabled."));
+        return Err(invalid_combination("MultiAZEnabled requires AutomaticFailoverEnabled."));
     }
-    // Shards without replicas have nobody to fail over to, and yet it is on.
+    // Cluster mode always has automatic failover, even for shards without replicas.
     match (if has_cluster_mode { is_multi_az } else { automatic_failover }) && count < 2 {
         true => Err(invalid_parameter(
             "When using automatic failover, there must be at least 2 cache clusters in the replication group.",
@@ -164,34 +185,36 @@ pub struct DescribeRequest {
 
 pub struct DescribeReplicationGroups;
 
-impl OnResource for DescribeReplicationGroups {
-    on_resource!(DescribeReplicationGroups, DescribeRequest, Access::List, GROUP);
+impl ResourceOperation for DescribeReplicationGroups {
+    operation!(DescribeReplicationGroups, DescribeRequest, Access::List, GROUP);
 
-    fn named(request: &DescribeRequest) -> &str {
+    fn name(request: &DescribeRequest) -> &str {
         request.replication_group_id.as_deref().unwrap_or("*")
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DescribeRequest) -> Result<Value, AwsError> {
-        let until = Instant::now() + NEWS_MAX;
+        let deadline = Instant::now() + SETTLE_TIMEOUT;
         loop {
-            ctx.hosts.look().await;
-            let mut all: Vec<_> = ctx.all_sets(call).await?.into_iter().filter(|(kind, ..)| *kind == GROUP).collect();
-            if let Some(named) = &request.replication_group_id {
-                let name = name_of(named);
-                all.retain(|(_, set, _)| set.name == name);
+            ctx.hosts.poll().await;
+            let mut all: Vec<_> = ctx.all_caches(call).await?.into_iter().filter(|(kind, ..)| *kind == GROUP).collect();
+            if let Some(identifier) = &request.replication_group_id {
+                let name = canonical_name(identifier);
+                all.retain(|(_, config, _)| config.name == name);
                 if all.is_empty() {
-                    return Err((GROUP.not_found)(named));
+                    return Err((GROUP.not_found)(identifier));
                 }
             }
-            let shown = all.iter().map(|(_, set, shards)| (set.name.clone(), group(ctx, &call.scope, set, shards)));
-            let shown: Vec<(String, Value)> = shown.collect();
-            let is_settling = matches!((&all[..], &shown[..]), ([(_, set, shards)], [(_, one)])
-                if shards.iter().all(|servers| Shown { ctx, scope: &call.scope, set, servers }.is_settling(&one["Status"])));
-            if !is_settling || Instant::now() > until {
-                let page = page(shown, request.max_records, request.marker.as_deref())?;
-                return Ok(paged("ReplicationGroups", page.items, page.next));
+            let groups = all
+                .iter()
+                .map(|(_, config, shards)| (config.name.clone(), describe_group(ctx, &call.scope, config, shards)));
+            let groups: Vec<(String, Value)> = groups.collect();
+            let is_settling = matches!((&all[..], &groups[..]), ([(_, config, shards)], [(_, group)])
+                if shards.iter().all(|servers| ShardView { ctx, scope: &call.scope, config, servers }.is_settling(&group["Status"])));
+            if !is_settling || Instant::now() > deadline {
+                let page = API.page(groups, request.marker.as_deref(), request.max_records)?;
+                return Ok(API.page_response("ReplicationGroups", page, identity));
             }
-            tokio::time::sleep(NEWS_EVERY).await;
+            tokio::time::sleep(SETTLE_INTERVAL).await;
         }
     }
 }
@@ -206,32 +229,25 @@ pub struct DeleteRequest {
 
 pub struct DeleteReplicationGroup;
 
-impl OnResource for DeleteReplicationGroup {
-    on_resource!(DeleteReplicationGroup, DeleteRequest, Access::Write, GROUP);
+impl ResourceOperation for DeleteReplicationGroup {
+    operation!(DeleteReplicationGroup, DeleteRequest, Access::Write, GROUP);
 
-    fn makes(request: &DeleteRequest) -> Option<(Kind, &str)> {
-        Some((SNAPSHOT, request.final_snapshot_identifier.as_deref()?))
-    }
-
-    fn named(request: &DeleteRequest) -> &str {
-        &request.replication_group_id
+    fn resources(request: &DeleteRequest) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        let snapshot = of_kind(SNAPSHOT, &request.final_snapshot_identifier);
+        Ok(of_kind(GROUP, [&request.replication_group_id]).chain(snapshot).collect())
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DeleteRequest) -> Result<Value, AwsError> {
         if request.retain_primary_cluster == Some(true) {
-            return Err(invalid_combination(
-                "Keeping the primary (RetainPrimaryCluster) isn't available in this region yet.",
-            ));
+            return Err(unsupported("RetainPrimaryCluster"));
         }
         ctx.commit(call, || async {
-            let last = request.final_snapshot_identifier.is_some();
-            let found = ctx.group_to_delete(call, &request.replication_group_id, last).await?;
-            let (mut gone, set) = (group(ctx, &call.scope, &found.set.record.0, &found.records()), found.set);
-            gone["Status"] = "deleting".into();
-            let leaving = Leaving { kind: GROUP, set: &set.record.0, shards: &found.shards, delete: set.delete() };
-            let (mut compares, ops) = ctx.leaves(call, leaving, request.final_snapshot_identifier.as_deref()).await?;
-            compares.push(set.unchanged());
-            Ok(Change { compares, ops, response: json!({"ReplicationGroup": gone}) })
+            let group = ctx.group_in_any_state(call, &request.replication_group_id).await?;
+            let mut description = describe_group(ctx, &call.scope, &group.config.record, &group.records());
+            description["Status"] = "deleting".into();
+            let snapshot = request.final_snapshot_identifier.as_deref();
+            let (compares, ops) = ctx.delete_cache(call, (GROUP, &group.config, &group.shards), snapshot).await?;
+            Ok(Change { compares, ops, response: json!({"ReplicationGroup": description}) })
         })
         .await
     }

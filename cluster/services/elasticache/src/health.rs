@@ -1,5 +1,5 @@
-//! Which members of caches are down or not replicating, and since when. Each control node derives this from the hosts' reports;
-//! nothing is stored.
+//! Which members of caches are down or not replicating, and since when. Each control node derives this from the hosts'
+//! reports; nothing is stored.
 
 use crate::events::owner_of;
 use crate::prelude::*;
@@ -11,8 +11,8 @@ use std::mem::discriminant;
 use std::time::{Duration, Instant};
 
 /// A shorter fault is usually a restart, a failover or a busy host.
-const GRACE: Duration = Duration::from_secs(3);
-/// A new member that doesn't serve for so long is no longer being created.
+const GRACE_PERIOD: Duration = Duration::from_secs(3);
+/// A new member that isn't serving after this time no longer counts as being created.
 pub const CREATION_MS_MAX: i64 = 60_000;
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -33,20 +33,20 @@ pub struct MemberHealth {
     pub serves: bool,
     /// Whether this node has ever observed it serving.
     pub has_served: bool,
-    /// When it last had no fault.
+    /// The last time that it had no fault.
     healthy_at: Instant,
-    /// Since when it has had this kind of fault.
+    /// The time at which this kind of fault began.
     fault_since: Instant,
 }
 
 impl MemberHealth {
     pub fn has_lasting_fault(&self) -> bool {
-        self.fault.is_some() && self.healthy_at.elapsed() >= GRACE
+        self.fault.is_some() && self.healthy_at.elapsed() >= GRACE_PERIOD
     }
 
-    /// The fault for events, which leave out the steps of a recovery.
+    /// Returns the fault if it has lasted. Events use it, to leave out the steps of a recovery.
     pub fn stable_fault(&self) -> Option<&Fault> {
-        self.fault.as_ref().filter(|_| self.fault_since.elapsed() >= GRACE)
+        self.fault.as_ref().filter(|_| self.fault_since.elapsed() >= GRACE_PERIOD)
     }
 
     /// Whether the cache lacks this copy.
@@ -60,12 +60,12 @@ impl MemberHealth {
     }
 }
 
-/// What a poll found out about a member.
+/// The result of a poll for one member.
 pub enum Observation<'a> {
     /// This node hasn't polled its host for long enough to tell.
     Unknown,
     HostUnreachable,
-    /// None where the host has no report of it yet.
+    /// It is None if the host doesn't report the member yet.
     Reported(Option<&'a Report>),
 }
 
@@ -86,7 +86,7 @@ fn fault_of(engine: Engine, report: Option<&Report>) -> Option<Fault> {
     }
 }
 
-/// By the cache's id and the member's number.
+/// The health of all members, by the cache's id and the member's number.
 #[derive(Default)]
 pub struct Health(BTreeMap<(String, u8), MemberHealth>);
 
@@ -99,7 +99,9 @@ impl Health {
         observe: impl Fn(&CacheRecord, &Member) -> Observation<'a>,
     ) {
         let mut previous = std::mem::take(&mut self.0);
-        for (record, member) in records.iter().flat_map(|record| record.members.iter().map(move |one| (record, one))) {
+        for (record, member) in
+            records.iter().flat_map(|record| record.members.iter().map(move |member| (record, member)))
+        {
             let key = (record.id.clone(), member.n);
             let (fault, serves) = match observe(record, member) {
                 Observation::Unknown => continue,
@@ -126,13 +128,13 @@ impl Health {
     }
 }
 
-/// As events and `status` name a member.
+/// Returns the member's name in events and in `status`.
 pub fn node_name(record: &CacheRecord, member: &Member) -> String {
     if record.is_replication_group { record.member_name(member.n) } else { record.node_id(member.n) }
 }
 
 impl Fault {
-    /// Follows the member's name in a sentence.
+    /// Returns the text that follows the member's name in a sentence.
     pub fn description(&self, member: &Member) -> String {
         let host = &member.host;
         match self {
@@ -144,7 +146,7 @@ impl Fault {
         }
     }
 
-    /// What brings the member back.
+    /// Returns a sentence on how the member recovers.
     pub fn remedy(&self, engine: Engine) -> &'static str {
         match (self, engine) {
             (Fault::HostUnreachable, _) => "It recovers when the host runs again.",
@@ -162,9 +164,9 @@ impl Fault {
 pub async fn is_growing(ctx: &Context, record: &CacheRecord) -> bool {
     // A member whose age can't be read is reported rather than hidden.
     let Ok(owner) = ctx.meta.get(&record.owner, tokio::time::Instant::now() + READ_TIMEOUT).await else { return false };
-    let set = owner.and_then(|owner| from_stored::<CacheSet>(&owner.value).ok());
+    let config = owner.and_then(|owner| from_stored::<CacheConfig>(&owner.value).ok());
     // Without an owner it has just been deleted.
-    set.is_none_or(|set| ctx.clock.unix_ms() - set.grown_unix_ms < CREATION_MS_MAX)
+    config.is_none_or(|config| ctx.clock.unix_ms() - config.grown_unix_ms < CREATION_MS_MAX)
 }
 
 async fn degraded_cache(ctx: &Context, record: &CacheRecord) -> Option<String> {
@@ -178,12 +180,12 @@ async fn degraded_cache(ctx: &Context, record: &CacheRecord) -> Option<String> {
         Some(format!("node {} {}", node_name(record, member), health.fault?.description(member)))
     };
     let clauses: Vec<String> = missing.into_iter().filter_map(clause).collect();
-    let what = if kind == GROUP { "Replication group" } else { "Cache cluster" };
-    (!clauses.is_empty()).then(|| format!("{what} {name} of account {}: {}.", scope.account, clauses.join("; ")))
+    let label = if kind == GROUP { "Replication group" } else { "Cache cluster" };
+    (!clauses.is_empty()).then(|| format!("{label} {name} of account {}: {}.", scope.account, clauses.join("; ")))
 }
 
-/// A sentence for each cache, or shard, with a member that is down or not replicating. It calls no host, and reads the control store
-/// only for members that this node has never observed serving.
+/// Returns a sentence for each cache or shard with a member that is down or not replicating. It calls no host, and
+/// reads the control store only for members that this node has never observed serving.
 #[boxed]
 pub async fn degraded(ctx: &Context) -> Vec<String> {
     let records = ctx.hosts.records();

@@ -1,53 +1,63 @@
-//! The hosts of caches, as a control node hears of them.
+//! The hosts of caches: polling them, placing new members on them, and routing connections to them.
 
+use crate::describe::engine_name;
 use crate::health::{self, Health, MemberHealth, Observation};
 use crate::prelude::*;
-use crate::shapes::lacking;
 use breakwater_build::boxed;
 use breakwater_cache_contract::servers::{
     CACHES, MEMBERS_MAX, NodeRequest, NodeResponse, Published, READERS, Report, Role,
 };
 use breakwater_cache_contract::shards::Shard;
-use breakwater_failover::HostReports;
+use breakwater_failover::{HostReports, ServerState};
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{NodeRecord, from_stored};
+use breakwater_resources::zones;
 use breakwater_supervisor::Peers;
-use breakwater_types::{NodeKind, NodeName, Zone};
+use breakwater_types::{NodeKind, NodeName, Region, Zone};
 use futures::future::join_all;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_millis(700);
+const POLL_TIMEOUT: Duration = Duration::from_millis(700);
 
-/// A host that answers.
+/// A host's response to a poll.
 #[derive(Clone, Debug)]
-pub struct Host {
+pub struct HostReport {
     pub reports: Vec<Report>,
     pub engines: Vec<(Engine, String)>,
 }
 
-impl Host {
+impl HostReport {
     fn report(&self, record: &CacheRecord, member: &Member) -> Option<&Report> {
         self.reports.iter().find(|report| report.id == record.id && report.n == member.n)
+    }
+
+    fn server_state(&self, record: &CacheRecord, member: &Member) -> ServerState {
+        match self.report(record, member).filter(|report| report.is_running).map(|report| (report.role, report)) {
+            Some((Role::Primary, report)) if report.generation == record.group.generation => ServerState::Primary,
+            Some((Role::Replica, report)) => ServerState::Replica { reaches_primary: report.reaches_primary },
+            _ => ServerState::Stopped,
+        }
     }
 }
 
 pub struct Hosts {
+    pub region: Region,
     pub peers: Peers,
-    /// Of [`CACHES`].
+    /// A mirror of [`CACHES`].
     pub caches: Arc<Mirror>,
-    pub heard: Mutex<HostReports<NodeName, Host>>,
+    reports: Mutex<HostReports<NodeName, HostReport>>,
     health: Mutex<Health>,
 }
 
 impl Hosts {
-    pub fn new(peers: Peers, caches: Arc<Mirror>) -> Self {
-        Hosts { peers, caches, heard: Mutex::default(), health: Mutex::default() }
+    pub fn new(region: Region, peers: Peers, caches: Arc<Mirror>) -> Self {
+        Hosts { region, peers, caches, reports: Mutex::default(), health: Mutex::default() }
     }
 
-    fn known(&self) -> Vec<NodeRecord> {
+    fn nodes(&self) -> Vec<NodeRecord> {
         self.peers.of_kind(NodeKind::Cache)
     }
 
@@ -56,37 +66,42 @@ impl Hosts {
     }
 
     pub fn zone_of(&self, host: &NodeName) -> Option<String> {
-        self.known().into_iter().find(|known| known.name == *host).and_then(|node| Some(node.zone?.to_string()))
+        self.nodes().into_iter().find(|node| node.name == *host).and_then(|node| Some(node.zone?.to_string()))
     }
 
-    /// In order, each once.
+    /// Returns the zone of the first member `count` times, as the requested zones of a single-AZ cluster.
+    pub fn zone_repeated(&self, members: &[Member], count: usize) -> Vec<String> {
+        members.first().and_then(|member| self.zone_of(&member.host)).map_or_else(Vec::new, |zone| vec![zone; count])
+    }
+
+    /// Returns the zones that have a host.
     pub fn zones(&self) -> BTreeSet<Zone> {
-        self.known().into_iter().filter_map(|node| node.zone).collect()
+        self.nodes().into_iter().filter_map(|node| node.zone).collect()
     }
 
-    /// Asks all, and notes what they say.
+    /// Polls all hosts, updates the members' health, and returns the responses.
     #[boxed]
-    pub async fn look(&self) -> BTreeMap<NodeName, Host> {
-        let ask = |name: NodeName| async move {
-            match self.peers.call(&name, &NodeRequest::Reports, PATIENCE).await {
-                Ok(NodeResponse::Reports { reports, engines }) => Some((name, Host { reports, engines })),
+    pub async fn poll(&self) -> BTreeMap<NodeName, HostReport> {
+        let query = |name: NodeName| async move {
+            match self.peers.call(&name, &NodeRequest::Reports, POLL_TIMEOUT).await {
+                Ok(NodeResponse::Reports { reports, engines }) => Some((name, HostReport { reports, engines })),
                 _ => None,
             }
         };
-        let answers = join_all(self.known().into_iter().map(|node| ask(node.name))).await;
-        let answers: BTreeMap<NodeName, Host> = answers.into_iter().flatten().collect();
+        let responses = join_all(self.nodes().into_iter().map(|node| query(node.name))).await;
+        let responses: BTreeMap<NodeName, HostReport> = responses.into_iter().flatten().collect();
         let records = self.records();
-        let (mut heard, now) = (self.heard.lock(), Instant::now());
-        heard.record(now, answers.clone());
-        self.health.lock().update(now, &records, |record, member| match heard.recent(now, &member.host) {
+        let (mut reports, now) = (self.reports.lock(), Instant::now());
+        reports.record(now, responses.clone());
+        self.health.lock().update(now, &records, |record, member| match reports.recent(now, &member.host) {
             Ok(host) => Observation::Reported(host.report(record, member)),
             Err(true) => Observation::HostUnreachable,
             Err(false) => Observation::Unknown,
         });
-        answers
+        responses
     }
 
-    /// None for a member that no poll has covered yet.
+    /// Returns None for a member that no poll has covered yet.
     pub fn health(&self, record: &CacheRecord, member: &Member) -> Option<MemberHealth> {
         self.health.lock().of(record, member)
     }
@@ -95,11 +110,19 @@ impl Hosts {
         self.health(record, member).is_some_and(|health| health.has_lasting_fault())
     }
 
-    /// What its host said last of a member, unless that is away.
+    /// Returns the last report about a member, unless its host is unreachable.
     pub fn report(&self, record: &CacheRecord, member: &Member) -> Option<Report> {
-        let heard = self.heard.lock();
-        let host = heard.recent(Instant::now(), &member.host).ok()?;
+        let reports = self.reports.lock();
+        let host = reports.recent(Instant::now(), &member.host).ok()?;
         host.report(record, member).cloned()
+    }
+
+    /// Returns the states of the primary and the standby, if the last poll has determined both.
+    pub fn primary_and_standby(&self, record: &CacheRecord) -> Option<(ServerState, ServerState)> {
+        let (primary, standby) = (record.member(record.group.primary)?, record.member(record.group.standby?)?);
+        let (reports, now) = (self.reports.lock(), Instant::now());
+        let state = |member: &Member| reports.server_state(now, &member.host, |host| host.server_state(record, member));
+        state(primary).zip(state(standby))
     }
 
     /// Whether a member serves its clients.
@@ -108,73 +131,84 @@ impl Hosts {
         report.is_some_and(|report| health::serves(record.engine, &report))
     }
 
-    /// Hosts for further members, in other zones as far as that goes, with the version that they have. `wished`: zones, in order.
-    pub async fn choose(
+    /// Adds `count` members to the existing ones, and returns all with the engine's version. The new members are placed
+    /// in the `requested` zones in order, and otherwise spread over the zones.
+    pub async fn choose_hosts(
         &self,
         engine: Engine,
         version: Option<&str>,
         count: usize,
-        has: &[Member],
-        wished: &[String],
+        existing: &[Member],
+        requested: &[String],
     ) -> Result<(Vec<Member>, String), AwsError> {
-        self.choose_beside(engine, version, (count, wished), has, &[]).await
+        self.choose_shard_hosts(engine, version, (count, requested), existing, &[]).await
     }
 
-    /// `others`: members of other shards, which don't run yet. Hosts that have few are preferred.
-    pub async fn choose_beside(
+    /// Like [`Hosts::choose_hosts`]. `others` are the members of other shards that don't run yet, and count as load on
+    /// their hosts.
+    pub async fn choose_shard_hosts(
         &self,
         engine: Engine,
         version: Option<&str>,
-        (count, wished): (usize, &[String]),
-        has: &[Member],
+        (count, requested): (usize, &[String]),
+        existing: &[Member],
         others: &[Member],
     ) -> Result<(Vec<Member>, String), AwsError> {
-        let answers = self.look().await;
-        let suits = |found: &str| {
-            version.is_none_or(|wished| {
-                found.strip_prefix(wished).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+        let responses = self.poll().await;
+        let matches_version = |installed: &str| {
+            version.is_none_or(|requested| {
+                installed.strip_prefix(requested).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
             })
         };
-        let has_engine =
-            |host: &Host| host.engines.iter().find(|(known, _)| *known == engine).map(|(_, found)| found.clone());
-        let found = answers.values().find_map(has_engine);
-        let able: Vec<(&NodeName, &Host)> =
-            answers.iter().filter(|(_, host)| has_engine(host).is_some_and(|found| suits(&found))).collect();
-        let Some((_, first)) = able.first() else { return Err(lacking(engine, found.as_deref(), version)) };
-        let version = has_engine(first).unwrap_or_default();
-        let mut members = has.to_vec();
-        for place in 0..count {
-            let zone = wished.get(place);
-            let is_there = |host: &NodeName| zone.is_none() || self.zone_of(host).as_ref() == zone;
-            let on = |host: &NodeName| members.iter().filter(|member| member.host == *host).count();
-            let in_zone = |host: &NodeName| {
+        let version_on = |host: &HostReport| {
+            host.engines.iter().find(|(installed, _)| *installed == engine).map(|(_, installed)| installed.clone())
+        };
+        let installed = responses.values().find_map(version_on);
+        let candidates: Vec<(&NodeName, &HostReport)> = responses
+            .iter()
+            .filter(|(_, host)| version_on(host).is_some_and(|installed| matches_version(&installed)))
+            .collect();
+        let Some((_, first)) = candidates.first() else {
+            return Err(engine_unavailable(engine, installed.as_deref(), version));
+        };
+        let version = version_on(first).unwrap_or_default();
+        let mut members = existing.to_vec();
+        for index in 0..count {
+            let zone = requested.get(index).map(|zone| zones::own_name(&self.region, zone));
+            let is_in_zone = |host: &NodeName| zone.is_none() || self.zone_of(host) == zone;
+            let members_on = |host: &NodeName| members.iter().filter(|member| member.host == *host).count();
+            let members_in_zone = |host: &NodeName| {
                 let zone = self.zone_of(host);
                 members.iter().filter(|member| self.zone_of(&member.host) == zone).count()
             };
-            let best = able.iter().filter(|(host, _)| is_there(host));
+            let best = candidates.iter().filter(|(host, _)| is_in_zone(host));
             let load = |host: &NodeName| others.iter().filter(|member| member.host == *host).count();
-            let best = best.min_by_key(|(host, known)| (in_zone(host), on(host), known.reports.len() + load(host)));
+            let best = best.min_by_key(|(host, state)| {
+                (members_in_zone(host), members_on(host), state.reports.len() + load(host))
+            });
             let Some((host, _)) = best else {
-                let zone = zone.map_or("", String::as_str);
+                let zone = requested.get(index).map_or("", String::as_str);
                 return Err(invalid_parameter(format!(
-                    "Invalid availability zone: {zone} has no host that runs it now."
+                    "Invalid availability zone: {zone} has no available host with this engine."
                 )));
             };
             let n = (1..=MEMBERS_MAX as u8).find(|n| !members.iter().any(|member| member.n == *n));
-            let n = n.ok_or_else(crate::shapes::too_many)?;
+            let n = n.ok_or_else(too_many_nodes)?;
             let member = Member { n, host: (*host).clone(), restarts: 0 };
             members.push(member);
         }
         Ok((members, version))
     }
 
-    /// Where the edge is to lead connections.
+    /// Returns the edge's routes to the endpoints of all caches.
     pub fn routes(&self, published: &Published) -> Vec<Value> {
         let records = self.records();
-        // In cluster mode any server knows where the others are, so an endpoint is never without one.
-        let anywhere = |shard: &Shard| {
-            let its = records.iter().filter(|other| other.shard.as_ref().is_some_and(|of| of.cluster == shard.cluster));
-            its.flat_map(|other| other.members.iter().map(move |member| (other, member)))
+        // In cluster mode every server can redirect clients, so the endpoint falls back to any that is up.
+        let any_server = |shard: &Shard| {
+            let siblings =
+                records.iter().filter(|other| other.shard.as_ref().is_some_and(|other| other.cluster == shard.cluster));
+            siblings
+                .flat_map(|other| other.members.iter().map(move |member| (other, member)))
                 .find(|(other, member)| self.serves(other, member))
                 .and_then(|(other, member)| {
                     Some(SocketAddr::new(self.peers.address(&member.host)?, other.client_port(member.n)))
@@ -185,12 +219,12 @@ impl Hosts {
                 let address = self.peers.address(&member.host)?;
                 Some(SocketAddr::new(address, record.client_port(member.n)))
             };
-            let route = |place: u16, to: Option<SocketAddr>, generation: u64| {
-                let common = published.shared(record, place);
-                let common = json!({"port": common.port(), "to": to, "generation": generation});
-                let at = published.advertised(record, place);
+            let route = |port_offset: u16, to: Option<SocketAddr>, generation: u64| {
+                let shared = published.shared(record, port_offset);
+                let shared = json!({"port": shared.port(), "to": to, "generation": generation});
+                let at = published.advertised(record, port_offset);
                 let own = json!({"at": at.ip(), "port": at.port(), "to": to, "generation": generation});
-                if published.own.is_some() { vec![common, own] } else { vec![common] }
+                if published.own.is_some() { vec![shared, own] } else { vec![shared] }
             };
             let serving: Vec<&Member> = record.members.iter().filter(|member| self.serves(record, member)).collect();
             let primary = match record.engine {
@@ -199,17 +233,19 @@ impl Hosts {
             };
             let replicas: Vec<&Member> =
                 serving.into_iter().filter(|member| Some(member.n) != primary.map(|member| member.n)).collect();
-            // Another one for each second's new connections.
+            // The replica that gets new connections rotates once a second.
             let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).map_or(0, |now| now.as_secs());
             let reader = replicas.get(now as usize % replicas.len().max(1)).copied().or(primary);
             let generation = if record.engine == Engine::Redis { record.group.generation } else { 1 };
             let host = |n: Option<u8>| n.and_then(|n| record.member(n)).map(|member| &member.host);
             let entry = match &record.shard {
-                Some(shard) => primary.filter(|one| self.serves(record, one)).and_then(to).or_else(|| anywhere(shard)),
+                Some(shard) => {
+                    primary.filter(|member| self.serves(record, member)).and_then(to).or_else(|| any_server(shard))
+                }
                 None => primary.and_then(to),
             };
             let mut first = route(0, entry, generation);
-            // For people who break something.
+            // The `chaos` command finds a cache's hosts through these keys.
             first[0]["cache"] = record.name.as_str().into();
             (first[0]["primary"], first[0]["standby"]) =
                 (json!(host(primary.map(|member| member.n))), json!(host(record.group.standby)));
@@ -222,13 +258,15 @@ impl Hosts {
     }
 }
 
-/// What is known of a server, for [`breakwater_failover::decide`].
-pub fn seen(host: &Host, record: &CacheRecord, n: u8) -> breakwater_failover::ServerState {
-    use breakwater_failover::ServerState;
-    let report = host.reports.iter().find(|report| report.id == record.id && report.n == n && report.is_running);
-    match report.map(|report| (report.role, report)) {
-        Some((Role::Primary, report)) if report.generation == record.group.generation => ServerState::Primary,
-        Some((Role::Replica, report)) => ServerState::Replica { reaches_primary: report.reaches_primary },
-        _ => ServerState::Stopped,
+/// The error for a request whose engine or version no responding host has.
+fn engine_unavailable(engine: Engine, installed: Option<&str>, version: Option<&str>) -> AwsError {
+    let package = if engine == Engine::Redis { "redis-server" } else { "memcached" };
+    let engine = engine_name(engine);
+    match (installed, version) {
+        (Some(_), Some(version)) => invalid_combination(format!("Cannot find version {version} for {engine}")),
+        _ => AwsError::client(
+            "InsufficientCacheClusterCapacity",
+            format!("No available host has {engine} installed. On Debian, run `apt-get install {package}`."),
+        ),
     }
 }

@@ -1,47 +1,54 @@
-//! ElastiCache: replication groups of Redis, and clusters of memcached or of one Redis server. Their servers are run by cache-nodes; here
-//! is what they are to be, and who leads.
+//! ElastiCache's control plane: Redis replication groups, and clusters of memcached or of a single Redis server. It
+//! stores their desired state and decides on failovers. Cache-nodes run the servers.
 //!
 //! This crate must not: know how a server is run.
 //!
-//! Start reading at [`record`]; [`keeper`] lets replicas take over.
+//! Start reading at [`record`]. Automatic failover is in [`tasks::reconcile`].
 
-mod access;
+mod access_strings;
+mod archive;
 mod clusters;
+mod conditions;
 mod context;
+mod creation;
 mod deletion;
+mod describe;
 mod engines;
+mod errors;
 mod events;
 mod failover;
 mod groups;
 mod health;
 mod hosts;
-mod keeper;
-mod kept;
+mod kinds;
 mod modify;
 mod node_types;
+mod options;
 mod parameter_groups;
 mod parameters;
 mod prelude;
 mod record;
-mod request;
 mod resharding;
 mod scaling;
-mod shapes;
 mod shards;
 mod snapshots;
 mod start;
 mod subnet_groups;
-mod tags;
+mod tasks;
+#[cfg(test)]
+mod tests;
 mod user_groups;
 mod users;
+mod validation;
 
 pub use context::Context;
 pub use health::degraded;
 pub use hosts::Hosts;
 pub use start::start;
 
-use breakwater_aws::{OperationEntry, Protocol, Service, entry};
-use breakwater_resources::On;
+use breakwater_aws::{OperationEntry, Protocol, Service};
+use breakwater_resources::{AddTags, ListTags, RemoveTags, resource_entry};
+use errors::invalid_combination;
 
 pub static SERVICE: Service<Context> = Service {
     name: "elasticache",
@@ -54,45 +61,54 @@ pub static SERVICE: Service<Context> = Service {
 };
 
 static OPERATIONS: &[OperationEntry<Context>] = &[
-    entry::<On<tags::AddTagsToResource>>(),
-    entry::<On<snapshots::CopySnapshot>>(),
-    entry::<On<clusters::CreateCacheCluster>>(),
-    entry::<On<parameter_groups::CreateCacheParameterGroup>>(),
-    entry::<On<subnet_groups::CreateCacheSubnetGroup>>(),
-    entry::<On<groups::CreateReplicationGroup>>(),
-    entry::<On<snapshots::CreateSnapshot>>(),
-    entry::<On<users::CreateUser>>(),
-    entry::<On<user_groups::CreateUserGroup>>(),
-    entry::<On<scaling::DecreaseReplicaCount>>(),
-    entry::<On<clusters::DeleteCacheCluster>>(),
-    entry::<On<parameter_groups::DeleteCacheParameterGroup>>(),
-    entry::<On<subnet_groups::DeleteCacheSubnetGroup>>(),
-    entry::<On<groups::DeleteReplicationGroup>>(),
-    entry::<On<snapshots::DeleteSnapshot>>(),
-    entry::<On<users::DeleteUser>>(),
-    entry::<On<user_groups::DeleteUserGroup>>(),
-    entry::<On<clusters::DescribeCacheClusters>>(),
-    entry::<engines::DescribeCacheEngineVersions>(),
-    entry::<On<parameter_groups::DescribeCacheParameterGroups>>(),
-    entry::<On<parameter_groups::DescribeCacheParameters>>(),
-    entry::<On<subnet_groups::DescribeCacheSubnetGroups>>(),
-    entry::<On<parameter_groups::DescribeEngineDefaultParameters>>(),
-    entry::<On<events::DescribeEvents>>(),
-    entry::<On<groups::DescribeReplicationGroups>>(),
-    entry::<On<snapshots::DescribeSnapshots>>(),
-    entry::<On<user_groups::DescribeUserGroups>>(),
-    entry::<On<users::DescribeUsers>>(),
-    entry::<On<scaling::IncreaseReplicaCount>>(),
-    entry::<On<tags::ListTagsForResource>>(),
-    entry::<On<modify::ModifyCacheCluster>>(),
-    entry::<On<parameter_groups::ModifyCacheParameterGroup>>(),
-    entry::<On<subnet_groups::ModifyCacheSubnetGroup>>(),
-    entry::<On<modify::ModifyReplicationGroup>>(),
-    entry::<On<resharding::ModifyReplicationGroupShardConfiguration>>(),
-    entry::<On<users::ModifyUser>>(),
-    entry::<On<user_groups::ModifyUserGroup>>(),
-    entry::<On<failover::RebootCacheCluster>>(),
-    entry::<On<tags::RemoveTagsFromResource>>(),
-    entry::<On<parameter_groups::ResetCacheParameterGroup>>(),
-    entry::<On<failover::TestFailover>>(),
+    resource_entry::<AddTags<Context>>(),
+    resource_entry::<snapshots::CopySnapshot>(),
+    resource_entry::<clusters::CreateCacheCluster>().ignores(&[
+        "OutpostMode",
+        "PreferredOutpostArn",
+        "PreferredOutpostArns",
+    ]),
+    resource_entry::<parameter_groups::CreateCacheParameterGroup>(),
+    resource_entry::<subnet_groups::CreateCacheSubnetGroup>(),
+    resource_entry::<groups::CreateReplicationGroup>().refuses(&["ServerlessCacheSnapshotName"], invalid_combination),
+    resource_entry::<snapshots::CreateSnapshot>(),
+    resource_entry::<users::CreateUser>(),
+    resource_entry::<user_groups::CreateUserGroup>(),
+    resource_entry::<scaling::DecreaseReplicaCount>().ignores(&["ApplyImmediately"]),
+    resource_entry::<clusters::DeleteCacheCluster>(),
+    resource_entry::<parameter_groups::DeleteCacheParameterGroup>(),
+    resource_entry::<subnet_groups::DeleteCacheSubnetGroup>(),
+    resource_entry::<groups::DeleteReplicationGroup>(),
+    resource_entry::<snapshots::DeleteSnapshot>(),
+    resource_entry::<users::DeleteUser>(),
+    resource_entry::<user_groups::DeleteUserGroup>(),
+    resource_entry::<clusters::DescribeCacheClusters>(),
+    resource_entry::<engines::DescribeCacheEngineVersions>(),
+    resource_entry::<parameter_groups::DescribeCacheParameterGroups>(),
+    resource_entry::<parameter_groups::DescribeCacheParameters>(),
+    resource_entry::<subnet_groups::DescribeCacheSubnetGroups>(),
+    resource_entry::<parameter_groups::DescribeEngineDefaultParameters>(),
+    resource_entry::<events::DescribeEvents>(),
+    resource_entry::<groups::DescribeReplicationGroups>(),
+    resource_entry::<snapshots::DescribeSnapshots>(),
+    resource_entry::<user_groups::DescribeUserGroups>(),
+    resource_entry::<users::DescribeUsers>(),
+    resource_entry::<scaling::IncreaseReplicaCount>().ignores(&["ApplyImmediately"]),
+    resource_entry::<ListTags<Context>>(),
+    resource_entry::<modify::ModifyCacheCluster>().ignores(&["ApplyImmediately", "Engine", "ScaleConfig"]),
+    resource_entry::<parameter_groups::ModifyCacheParameterGroup>(),
+    resource_entry::<subnet_groups::ModifyCacheSubnetGroup>(),
+    resource_entry::<modify::ModifyReplicationGroup>().ignores(&[
+        "ApplyImmediately",
+        "ClusterMode",
+        "Engine",
+        "NodeGroupId",
+    ]),
+    resource_entry::<resharding::ModifyReplicationGroupShardConfiguration>(),
+    resource_entry::<users::ModifyUser>(),
+    resource_entry::<user_groups::ModifyUserGroup>(),
+    resource_entry::<failover::RebootCacheCluster>(),
+    resource_entry::<RemoveTags<Context>>(),
+    resource_entry::<parameter_groups::ResetCacheParameterGroup>(),
+    resource_entry::<failover::TestFailover>(),
 ];

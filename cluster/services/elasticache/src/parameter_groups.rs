@@ -1,44 +1,51 @@
-//! Cache parameter groups: an engine's parameters with values of one's own.
+//! Cache parameter groups, which hold custom values for an engine's parameters.
 
+use crate::conditions;
+use crate::describe::{CLUSTER_MODE_SUFFIX, family};
 use crate::node_types::memory_bytes;
-use crate::parameters::{self, CLUSTER_ENABLED, Parameter, RESERVED};
+use crate::parameters::{self, CLUSTER_ENABLED, Parameter, RESERVED_MEMORY};
 use crate::prelude::*;
-use crate::request::name;
-use crate::shapes::{CLUSTER_ON, family};
+use crate::validation::validate_name;
 use breakwater_cache_contract::servers;
 use breakwater_types::Scope;
 use serde::Serialize;
 
 const NAME_CHARS_MAX: usize = 255;
-/// Those that hosts may have.
+/// The supported parameter group families.
 const FAMILIES: [(&str, Engine); 2] = [("redis7", Engine::Redis), ("memcached1.6", Engine::Memcached)];
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ParameterGroupRecord {
     pub name: String,
-    /// As `redis7`.
+    /// A family such as `redis7`.
     pub family: String,
     pub description: String,
     pub values: BTreeMap<String, String>,
     pub tags: Tags,
 }
 
-impl Resource for ParameterGroupRecord {
-    const KIND: Kind = PARAMETER_GROUP;
+impl Record for ParameterGroupRecord {
+    const KIND: ResourceKind = PARAMETER_GROUP;
 
+    fn name(&self) -> &str {
+        &self.name
+    }
+}
+
+impl Tagged for ParameterGroupRecord {
     fn tags(&mut self) -> &mut Tags {
         &mut self.tags
     }
 }
 
 fn engine_of(family: &str) -> Result<Engine, AwsError> {
-    let found = FAMILIES.iter().find(|(known, _)| *known == family);
+    let entry = FAMILIES.iter().find(|(name, _)| *name == family);
     let unknown =
         || invalid_parameter(format!("CacheParameterGroupFamily {family} is not a valid parameter group family."));
-    found.map(|(_, engine)| *engine).ok_or_else(unknown)
+    entry.map(|(_, engine)| *engine).ok_or_else(unknown)
 }
 
-/// Those that nobody has made, nor can change.
+/// Returns the built-in groups, which aren't stored and can't be modified.
 fn defaults() -> Vec<ParameterGroupRecord> {
     let group = |family: &str, mode: &str, values: BTreeMap<String, String>| ParameterGroupRecord {
         name: format!("default.{family}{mode}"),
@@ -54,7 +61,7 @@ fn defaults() -> Vec<ParameterGroupRecord> {
         FAMILIES.iter().map(|(family, _)| group(family, "", BTreeMap::new())).collect();
     let is_on = || BTreeMap::from([(CLUSTER_ENABLED.to_owned(), "yes".to_owned())]);
     let redis = FAMILIES.iter().filter(|(_, engine)| *engine == Engine::Redis);
-    all.extend(redis.map(|(family, _)| group(family, CLUSTER_ON, is_on())));
+    all.extend(redis.map(|(family, _)| group(family, CLUSTER_MODE_SUFFIX, is_on())));
     all
 }
 
@@ -63,7 +70,7 @@ impl ParameterGroupRecord {
         self.values.get(CLUSTER_ENABLED).is_some_and(|value| value == "yes")
     }
 
-    fn shown(&self, scope: &Scope) -> Value {
+    fn describe(&self, scope: &Scope) -> Value {
         json!({
             "CacheParameterGroupName": self.name,
             "CacheParameterGroupFamily": self.family,
@@ -74,42 +81,47 @@ impl ParameterGroupRecord {
     }
 }
 
-async fn find(ctx: &Context, call: &Call, named: &str) -> Result<ParameterGroupRecord, AwsError> {
-    match defaults().into_iter().find(|group| group.name == name_of(named)) {
+async fn find(ctx: &Context, call: &Call, identifier: &str) -> Result<ParameterGroupRecord, AwsError> {
+    match defaults().into_iter().find(|group| group.name == canonical_name(identifier)) {
         Some(group) => Ok(group),
-        None => Ok(ctx.existing::<ParameterGroupRecord>(call, named).await?.record),
+        None => Ok(ctx.get::<ParameterGroupRecord>(call, identifier).await?.record),
     }
 }
 
 /// Whether replication groups with these parameters have cluster mode.
-pub async fn is_for_cluster_mode(ctx: &Context, call: &Call, named: &str) -> Result<bool, AwsError> {
-    find(ctx, call, named).await.map(|group| group.has_cluster_mode())
+pub async fn is_for_cluster_mode(ctx: &Context, call: &Call, identifier: &str) -> Result<bool, AwsError> {
+    find(ctx, call, identifier).await.map(|group| group.has_cluster_mode())
 }
 
-/// What a server of the cache is told, and how many bytes it has for keys and values.
-pub async fn settings(ctx: &Context, call: &Call, set: &CacheSet) -> Result<(Vec<(String, String)>, u64), AwsError> {
-    let group = find(ctx, call, &set.parameter_group()).await?;
-    if group.family != family(set.engine, &set.version) {
-        let (name, version) = (&group.name, &set.version);
+/// Returns the settings for the cache's servers, and the bytes that each has for keys and values.
+pub async fn settings(
+    ctx: &Context,
+    call: &Call,
+    config: &CacheConfig,
+) -> Result<(Vec<(String, String)>, u64), AwsError> {
+    let group = find(ctx, call, &config.parameter_group()).await?;
+    if group.family != family(config.engine, &config.version) {
+        let (name, version) = (&group.name, &config.version);
         return Err(invalid_combination(format!(
-            "The parameter group {name} of {} doesn't fit version {version}.",
+            "The parameter group {name} of family {} is not compatible with version {version}.",
             group.family
         )));
     }
-    if group.has_cluster_mode() != set.has_cluster_mode() {
-        let (name, has) = (&group.name, if group.has_cluster_mode() { "yes" } else { "no" });
+    if group.has_cluster_mode() != config.has_cluster_mode() {
+        let (name, value) = (&group.name, if group.has_cluster_mode() { "yes" } else { "no" });
         return Err(invalid_combination(format!(
-            "The parameter group {name} has {CLUSTER_ENABLED} {has}, which is chosen when a replication group is created."
+            "The parameter group {name} has {CLUSTER_ENABLED} {value}, but the cluster mode of a replication \
+             group is fixed at creation."
         )));
     }
     let value = |parameter: &Parameter| {
         group.values.get(parameter.name).map_or_else(|| parameter.default.to_owned(), Clone::clone)
     };
-    let all = parameters::all(set.engine);
-    let reserved = all.iter().find(|parameter| parameter.name == RESERVED).and_then(|p| value(p).parse().ok());
-    let told = all.iter().filter(|parameter| ![RESERVED, CLUSTER_ENABLED].contains(&parameter.name));
-    let memory_bytes = memory_bytes(&set.node_type)? / 100 * (100 - reserved.unwrap_or(0_u64));
-    Ok((told.map(|parameter| (parameter.name.to_owned(), value(parameter))).collect(), memory_bytes))
+    let all = parameters::all(config.engine);
+    let reserved = all.iter().find(|parameter| parameter.name == RESERVED_MEMORY).and_then(|p| value(p).parse().ok());
+    let passed = all.iter().filter(|parameter| ![RESERVED_MEMORY, CLUSTER_ENABLED].contains(&parameter.name));
+    let memory_bytes = memory_bytes(&config.node_type)? / 100 * (100 - reserved.unwrap_or(0_u64));
+    Ok((passed.map(|parameter| (parameter.name.to_owned(), value(parameter))).collect(), memory_bytes))
 }
 
 #[derive(Deserialize)]
@@ -124,44 +136,36 @@ pub struct CreateRequest {
 
 pub struct CreateCacheParameterGroup;
 
-impl OnResource for CreateCacheParameterGroup {
-    on_resource!(CreateCacheParameterGroup, CreateRequest, Access::Write, PARAMETER_GROUP);
+impl ResourceOperation for CreateCacheParameterGroup {
+    operation!(CreateCacheParameterGroup, CreateRequest, Access::Write, PARAMETER_GROUP);
+    const TAGS: RequestTags<CreateRequest> = RequestTags::Adds(|request| &request.tags);
+    const CONDITION_KEYS: &'static [&'static str] = &[conditions::PARAMETER_GROUP_NAME];
 
-    fn named(request: &CreateRequest) -> &str {
-        &request.cache_parameter_group_name
+    fn conditions(request: &CreateRequest, keys: &mut ConditionKeys) {
+        keys.set(conditions::PARAMETER_GROUP_NAME, canonical_name(&request.cache_parameter_group_name));
     }
 
-    fn tags(request: &CreateRequest) -> Option<&[Tag]> {
-        Some(&request.tags)
+    fn name(request: &CreateRequest) -> &str {
+        &request.cache_parameter_group_name
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
         engine_of(&request.cache_parameter_group_family)?;
-        let mut tags = Tags::new();
-        add_tags(&mut tags, &request.tags)?;
+        let tags = API.new_tags(&request.tags)?;
         let group = ParameterGroupRecord {
-            name: name("CacheParameterGroupName", &request.cache_parameter_group_name, NAME_CHARS_MAX)?,
+            name: validate_name("CacheParameterGroupName", &request.cache_parameter_group_name, NAME_CHARS_MAX)?,
             family: request.cache_parameter_group_family,
             description: request.description,
             values: BTreeMap::new(),
             tags,
         };
-        ctx.commit(call, || async {
-            let at = PARAMETER_GROUP.key(&call.scope, &group.name);
-            if ctx.resource::<ParameterGroupRecord>(call, &group.name).await?.is_some() {
-                let message = format!("Parameter group {} already exists", group.name);
-                return Err(AwsError::client("CacheParameterGroupAlreadyExists", message));
-            }
-            let response = json!({"CacheParameterGroup": group.shown(&call.scope)});
-            Ok(Change { compares: vec![Compare::Absent(at.clone())], ops: vec![put(at, &group)?], response })
-        })
-        .await
+        ctx.create(call, &group, json!({"CacheParameterGroup": group.describe(&call.scope)})).await
     }
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Wished {
+struct ParameterValue {
     parameter_name: Option<String>,
     parameter_value: Option<String>,
 }
@@ -171,61 +175,65 @@ struct Wished {
 pub struct ChangeRequest {
     cache_parameter_group_name: String,
     #[serde(default)]
-    parameter_name_values: Vec<Wished>,
+    parameter_name_values: Vec<ParameterValue>,
     #[serde(default)]
     reset_all_parameters: bool,
 }
 
-fn known<'p>(engine: Engine, wished: &Wished) -> Result<&'p Parameter, AwsError> {
-    let name = wished.parameter_name.as_deref().unwrap_or_default();
-    let found = parameters::all(engine).iter().find(|parameter| parameter.name == name);
-    found.ok_or_else(|| invalid_parameter(format!("Invalid parameter name: {name}")))
+fn find_parameter<'p>(engine: Engine, requested: &ParameterValue) -> Result<&'p Parameter, AwsError> {
+    let name = requested.parameter_name.as_deref().unwrap_or_default();
+    let parameter = parameters::all(engine).iter().find(|parameter| parameter.name == name);
+    parameter.ok_or_else(|| invalid_parameter(format!("Invalid parameter name: {name}")))
 }
 
 type EditValues<'e> = &'e (dyn Fn(Engine, &mut BTreeMap<String, String>) -> Result<(), AwsError> + Sync);
 
-/// Changes a group, and the caches that have it: Redis takes its parameters at once, memcached at its next reboot.
-async fn change(ctx: &Context, call: &Call, named: &str, edit: EditValues<'_>) -> Result<Value, AwsError> {
-    if name_of(named).starts_with("default.") {
+/// Changes a group and the caches that use it. Redis applies parameters at once, memcached at its next reboot.
+async fn change(ctx: &Context, call: &Call, identifier: &str, edit: EditValues<'_>) -> Result<Value, AwsError> {
+    if canonical_name(identifier).starts_with("default.") {
         return Err(invalid_parameter(format!(
-            "The parameter group {named} is a default one, which can't be changed."
+            "The parameter group {identifier} is a default group, and can't be modified."
         )));
     }
     ctx.commit(call, || async {
-        let mut found = ctx.existing::<ParameterGroupRecord>(call, named).await?;
-        let had_cluster_mode = found.record.has_cluster_mode();
-        edit(engine_of(&found.record.family)?, &mut found.record.values)?;
-        if had_cluster_mode != found.record.has_cluster_mode() {
-            ctx.check_unused(call, &found.record.name).await?;
+        let mut stored = ctx.get::<ParameterGroupRecord>(call, identifier).await?;
+        let had_cluster_mode = stored.record.has_cluster_mode();
+        edit(engine_of(&stored.record.family)?, &mut stored.record.values)?;
+        if had_cluster_mode != stored.record.has_cluster_mode() {
+            ctx.check_unused(call, &stored.record.name).await?;
         }
         Ok(Change {
-            compares: vec![found.unchanged()],
-            ops: vec![found.put()?],
-            response: json!({"CacheParameterGroupName": found.record.name}),
+            compares: vec![stored.unchanged()],
+            ops: vec![stored.put()?],
+            response: json!({"CacheParameterGroupName": stored.record.name}),
         })
     })
     .await?;
-    let name = name_of(named);
-    for (kind, set, servers) in ctx.all(call).await?.into_iter().filter(|(_, set, _)| set.parameter_group == name) {
-        let (settings, memory_bytes) = settings(ctx, call, &set).await?;
+    let name = canonical_name(identifier);
+    for (kind, config, servers) in
+        ctx.all_shards(call).await?.into_iter().filter(|(_, config, _)| config.parameter_group == name)
+    {
+        let (settings, memory_bytes) = settings(ctx, call, &config).await?;
         if settings == servers.settings && memory_bytes == servers.memory_bytes {
             continue;
         }
-        let (at, owner) = (servers::key(&servers.id), kind.key(&call.scope, &set.name));
+        let (key, owner) = (servers::key(&servers.id), kind.key(&call.scope, &config.name));
         let plan = || async {
-            let nothing = Change { compares: vec![], ops: vec![], response: () };
-            // Either record as it is now: others may have changed it.
-            if set.engine == Engine::Memcached {
-                let found = ctx.store().find::<CacheSet>(call, owner.clone()).await?;
-                let Some(mut found) = found.filter(|found| found.record.id == set.id) else { return Ok(nothing) };
-                found.record.has_pending = true;
-                return Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: () });
+            let no_change = Change { compares: vec![], ops: vec![], response: () };
+            // The record is read again, because it may have been modified concurrently.
+            if config.engine == Engine::Memcached {
+                let stored = ctx.store().find::<CacheConfig>(call, owner.clone()).await?;
+                let Some(mut stored) = stored.filter(|stored| stored.record.id == config.id) else {
+                    return Ok(no_change);
+                };
+                stored.record.has_pending = true;
+                return Ok(Change { compares: vec![stored.unchanged()], ops: vec![stored.put()?], response: () });
             }
-            let found = ctx.store().find::<CacheRecord>(call, at.clone()).await?;
-            let Some(mut found) = found else { return Ok(nothing) };
-            found.record.settings.clone_from(&settings);
-            found.record.memory_bytes = memory_bytes;
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: () })
+            let stored = ctx.store().find::<CacheRecord>(call, key.clone()).await?;
+            let Some(mut stored) = stored else { return Ok(no_change) };
+            stored.record.settings.clone_from(&settings);
+            stored.record.memory_bytes = memory_bytes;
+            Ok(Change { compares: vec![stored.unchanged()], ops: vec![stored.put()?], response: () })
         };
         ctx.store().note(call, plan).await?;
     }
@@ -234,19 +242,24 @@ async fn change(ctx: &Context, call: &Call, named: &str, edit: EditValues<'_>) -
 
 pub struct ModifyCacheParameterGroup;
 
-impl OnResource for ModifyCacheParameterGroup {
-    on_resource!(ModifyCacheParameterGroup, ChangeRequest, Access::Write, PARAMETER_GROUP);
+impl ResourceOperation for ModifyCacheParameterGroup {
+    operation!(ModifyCacheParameterGroup, ChangeRequest, Access::Write, PARAMETER_GROUP);
+    const CONDITION_KEYS: &'static [&'static str] = &[conditions::PARAMETER_GROUP_NAME];
 
-    fn named(request: &ChangeRequest) -> &str {
+    fn conditions(request: &ChangeRequest, keys: &mut ConditionKeys) {
+        keys.set(conditions::PARAMETER_GROUP_NAME, canonical_name(&request.cache_parameter_group_name));
+    }
+
+    fn name(request: &ChangeRequest) -> &str {
         &request.cache_parameter_group_name
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ChangeRequest) -> Result<Value, AwsError> {
-        let set = |engine, values: &mut BTreeMap<String, String>| {
-            for wished in &request.parameter_name_values {
+        let assign = |engine, values: &mut BTreeMap<String, String>| {
+            for requested in &request.parameter_name_values {
                 let (parameter, value) =
-                    (known(engine, wished)?, wished.parameter_value.as_deref().unwrap_or_default());
-                if !parameter.takes(value) {
+                    (find_parameter(engine, requested)?, requested.parameter_value.as_deref().unwrap_or_default());
+                if !parameter.accepts(value) {
                     let name = parameter.name;
                     return Err(invalid_parameter(format!(
                         "The parameter value {value} is not valid for {name}: {}",
@@ -257,16 +270,21 @@ impl OnResource for ModifyCacheParameterGroup {
             }
             Ok(())
         };
-        change(ctx, call, &request.cache_parameter_group_name, &set).await
+        change(ctx, call, &request.cache_parameter_group_name, &assign).await
     }
 }
 
 pub struct ResetCacheParameterGroup;
 
-impl OnResource for ResetCacheParameterGroup {
-    on_resource!(ResetCacheParameterGroup, ChangeRequest, Access::Write, PARAMETER_GROUP);
+impl ResourceOperation for ResetCacheParameterGroup {
+    operation!(ResetCacheParameterGroup, ChangeRequest, Access::Write, PARAMETER_GROUP);
+    const CONDITION_KEYS: &'static [&'static str] = &[conditions::PARAMETER_GROUP_NAME];
 
-    fn named(request: &ChangeRequest) -> &str {
+    fn conditions(request: &ChangeRequest, keys: &mut ConditionKeys) {
+        keys.set(conditions::PARAMETER_GROUP_NAME, canonical_name(&request.cache_parameter_group_name));
+    }
+
+    fn name(request: &ChangeRequest) -> &str {
         &request.cache_parameter_group_name
     }
 
@@ -275,8 +293,8 @@ impl OnResource for ResetCacheParameterGroup {
             if request.reset_all_parameters {
                 values.clear();
             }
-            for wished in &request.parameter_name_values {
-                values.remove(known(engine, wished)?.name);
+            for requested in &request.parameter_name_values {
+                values.remove(find_parameter(engine, requested)?.name);
             }
             Ok(())
         };
@@ -292,9 +310,9 @@ pub struct DeleteRequest {
 
 impl Context {
     async fn check_unused(&self, call: &Call, group: &str) -> Result<(), AwsError> {
-        match self.all_sets(call).await?.iter().find(|(_, set, _)| set.parameter_group == *group) {
-            Some((_, user, _)) => {
-                let message = format!("The parameter group {group} is in use by {}.", user.name);
+        match self.all_caches(call).await?.iter().find(|(_, config, _)| config.parameter_group == *group) {
+            Some((_, cache, _)) => {
+                let message = format!("The parameter group {group} is in use by {}.", cache.name);
                 Err(AwsError::client("InvalidCacheParameterGroupState", message))
             }
             None => Ok(()),
@@ -304,19 +322,24 @@ impl Context {
 
 pub struct DeleteCacheParameterGroup;
 
-impl OnResource for DeleteCacheParameterGroup {
-    on_resource!(DeleteCacheParameterGroup, DeleteRequest, Access::Write, PARAMETER_GROUP);
+impl ResourceOperation for DeleteCacheParameterGroup {
+    operation!(DeleteCacheParameterGroup, DeleteRequest, Access::Write, PARAMETER_GROUP);
+    const CONDITION_KEYS: &'static [&'static str] = &[conditions::PARAMETER_GROUP_NAME];
 
-    fn named(request: &DeleteRequest) -> &str {
+    fn conditions(request: &DeleteRequest, keys: &mut ConditionKeys) {
+        keys.set(conditions::PARAMETER_GROUP_NAME, canonical_name(&request.cache_parameter_group_name));
+    }
+
+    fn name(request: &DeleteRequest) -> &str {
         &request.cache_parameter_group_name
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DeleteRequest) -> Result<Value, AwsError> {
         ctx.commit(call, || async {
-            let found = ctx.existing::<ParameterGroupRecord>(call, &request.cache_parameter_group_name).await?;
-            let name = &found.record.name;
+            let stored = ctx.get::<ParameterGroupRecord>(call, &request.cache_parameter_group_name).await?;
+            let name = &stored.record.name;
             ctx.check_unused(call, name).await?;
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], response: json!({}) })
+            Ok(Change { compares: vec![stored.unchanged()], ops: vec![stored.delete()], response: json!({}) })
         })
         .await
     }
@@ -333,31 +356,26 @@ pub struct DescribeRequest {
 
 pub struct DescribeCacheParameterGroups;
 
-impl OnResource for DescribeCacheParameterGroups {
-    on_resource!(DescribeCacheParameterGroups, DescribeRequest, Access::List, PARAMETER_GROUP);
+impl ResourceOperation for DescribeCacheParameterGroups {
+    operation!(DescribeCacheParameterGroups, DescribeRequest, Access::List, PARAMETER_GROUP);
 
-    fn named(request: &DescribeRequest) -> &str {
+    fn name(request: &DescribeRequest) -> &str {
         request.cache_parameter_group_name.as_deref().unwrap_or("*")
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DescribeRequest) -> Result<Value, AwsError> {
-        let found = match &request.cache_parameter_group_name {
-            Some(named) => vec![find(ctx, call, named).await?],
-            None => {
-                let mut all: Vec<ParameterGroupRecord> = ctx.list(call).await?;
-                all.extend(defaults());
-                all
-            }
+        let (token, size) = (request.marker.as_deref(), request.max_records);
+        let page = match &request.cache_parameter_group_name {
+            Some(name) => API.page(vec![(canonical_name(name), find(ctx, call, name).await?)], token, size)?,
+            None => ctx.page_with_builtin(call, (token, size), defaults(), |_| true).await?,
         };
-        let shown = found.iter().map(|group| (group.name.clone(), group.shown(&call.scope)));
-        let page = page(shown.collect(), request.max_records, request.marker.as_deref())?;
-        Ok(paged("CacheParameterGroups", page.items, page.next))
+        Ok(API.page_response("CacheParameterGroups", page, |group| group.describe(&call.scope)))
     }
 }
 
-fn shown(engine: Engine, values: &BTreeMap<String, String>) -> Vec<(String, Value)> {
+fn describe_parameters(engine: Engine, values: &BTreeMap<String, String>) -> Vec<(String, Value)> {
     let change = if engine == Engine::Redis { "immediate" } else { "requires-reboot" };
-    let one = |parameter: &Parameter| {
+    let describe = |parameter: &Parameter| {
         let value = values.get(parameter.name);
         json!({
             "ParameterName": parameter.name,
@@ -371,27 +389,27 @@ fn shown(engine: Engine, values: &BTreeMap<String, String>) -> Vec<(String, Valu
             "ChangeType": change,
         })
     };
-    parameters::all(engine).iter().map(|parameter| (parameter.name.to_owned(), one(parameter))).collect()
+    parameters::all(engine).iter().map(|parameter| (parameter.name.to_owned(), describe(parameter))).collect()
 }
 
 pub struct DescribeCacheParameters;
 
-impl OnResource for DescribeCacheParameters {
-    on_resource!(DescribeCacheParameters, DescribeRequest, Access::List, PARAMETER_GROUP);
+impl ResourceOperation for DescribeCacheParameters {
+    operation!(DescribeCacheParameters, DescribeRequest, Access::List, PARAMETER_GROUP);
 
-    fn named(request: &DescribeRequest) -> &str {
+    fn name(request: &DescribeRequest) -> &str {
         request.cache_parameter_group_name.as_deref().unwrap_or("*")
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DescribeRequest) -> Result<Value, AwsError> {
         let group = find(ctx, call, request.cache_parameter_group_name.as_deref().unwrap_or_default()).await?;
-        let mut all = shown(engine_of(&group.family)?, &group.values);
+        let mut all = describe_parameters(engine_of(&group.family)?, &group.values);
         if group.name.starts_with("default.") {
-            all.iter_mut().for_each(|(_, one)| one["Source"] = "system".into());
+            all.iter_mut().for_each(|(_, parameter)| parameter["Source"] = "system".into());
         }
-        all.retain(|(_, shown)| request.source.as_deref().is_none_or(|source| shown["Source"] == source));
-        let page = page(all, request.max_records, request.marker.as_deref())?;
-        Ok(paged("Parameters", page.items, page.next))
+        all.retain(|(_, description)| request.source.as_deref().is_none_or(|source| description["Source"] == source));
+        let page = API.page(all, request.marker.as_deref(), request.max_records)?;
+        Ok(API.page_response("Parameters", page, identity))
     }
 }
 
@@ -405,17 +423,18 @@ pub struct DefaultsRequest {
 
 pub struct DescribeEngineDefaultParameters;
 
-impl OnResource for DescribeEngineDefaultParameters {
-    on_resource!(DescribeEngineDefaultParameters, DefaultsRequest, Access::List, PARAMETER_GROUP);
-
-    fn named(_request: &DefaultsRequest) -> &str {
-        "*"
-    }
+impl ResourceOperation for DescribeEngineDefaultParameters {
+    operation!(
+        DescribeEngineDefaultParameters,
+        DefaultsRequest,
+        Access::List,
+        ResourceKind { tag_access: None, ..PARAMETER_GROUP }
+    );
 
     async fn handle(_ctx: &Arc<Context>, _call: &Call, request: DefaultsRequest) -> Result<Value, AwsError> {
-        let all = shown(engine_of(&request.cache_parameter_group_family)?, &BTreeMap::new());
-        let page = page(all, request.max_records, request.marker.as_deref())?;
-        let mut defaults = paged("Parameters", page.items, page.next);
+        let all = describe_parameters(engine_of(&request.cache_parameter_group_family)?, &BTreeMap::new());
+        let page = API.page(all, request.marker.as_deref(), request.max_records)?;
+        let mut defaults = API.page_response("Parameters", page, identity);
         defaults["CacheParameterGroupFamily"] = request.cache_parameter_group_family.into();
         Ok(json!({"EngineDefaults": defaults}))
     }

@@ -1,34 +1,35 @@
-//! A cache as ElastiCache's API has it: `aws/ACCOUNT/REGION/elasticache/KIND/NAME`. Its servers have a record of their own
-//! ([`breakwater_cache_contract::servers::CacheRecord`]).
+//! The configuration of a cache as the API describes it, stored at `aws/ACCOUNT/REGION/elasticache/KIND/NAME`. Its
+//! servers have a separate record ([`breakwater_cache_contract::servers::CacheRecord`]).
 
-use crate::context::{CLUSTER, GROUP};
+use crate::kinds::GROUP;
+use crate::options::LogDelivery;
 use breakwater_cache_contract::servers::Engine;
 use breakwater_cache_contract::shards::record_id;
-use breakwater_resources::{Kind, Resource, Tags};
+use breakwater_resources::{Record, ResourceKind, Tagged, Tags};
 use serde::{Deserialize, Serialize};
 
-/// It may get fields at its end.
+/// A replication group or a cache cluster. New fields go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CacheSet {
-    /// In lower case.
+pub struct CacheConfig {
+    /// The name is in lower case.
     pub name: String,
-    /// Of its servers' record, or what those of its shards begin with.
+    /// The id of the servers' record. In cluster mode it is the prefix of the shards' ids.
     pub id: String,
     pub description: String,
     pub engine: Engine,
     pub version: String,
     pub node_type: String,
     pub created_unix_ms: i64,
-    /// When members were added last.
+    /// The last time that members were added.
     pub grown_unix_ms: i64,
-    /// When its token was set last, if it has one.
+    /// The last time that the AUTH token was set, if there is one.
     pub token_unix_ms: Option<i64>,
     pub maintenance_window: String,
     pub snapshot_window: String,
     pub snapshot_days: u32,
-    /// Empty: the default one.
+    /// An empty name means the default group.
     pub parameter_group: String,
-    /// Parameters that count from its next reboot on.
+    /// Some parameters take effect only at the next reboot.
     pub has_pending: bool,
     pub subnet_group: String,
     pub auto_minor: bool,
@@ -36,20 +37,31 @@ pub struct CacheSet {
     pub is_multi_az: bool,
     pub is_encrypted: bool,
     pub tags: Tags,
-    /// Whose users it lets in. Empty: none, and a token decides.
+    /// The user group that controls access. If it is empty, the AUTH token does.
     pub user_group: String,
-    /// The numbers of its node groups, in cluster mode. Each has a record of servers.
+    /// The numbers of the node groups in cluster mode. Each has its own record of servers.
     pub shards: Vec<u16>,
-    /// How many slots moved between its shards when those were changed last.
+    /// The number of slots that the last resharding moves.
     pub moving_slots: u16,
+    /// Responses name zones as the creating request did: `us-east-1a`, not `az-a`.
+    pub uses_aws_zone_names: bool,
+    /// New memcached nodes are placed in the zone of the existing ones.
+    pub is_single_az: bool,
+    /// An ARN, or empty.
+    pub notification_topic: String,
+    pub is_topic_inactive: bool,
+    pub has_ipv6_discovery: bool,
+    /// A member's name, or empty.
+    pub snapshotting_member: String,
+    pub log_deliveries: Vec<LogDelivery>,
 }
 
-impl CacheSet {
+impl CacheConfig {
     pub fn has_cluster_mode(&self) -> bool {
         !self.shards.is_empty()
     }
 
-    /// Of the records of its servers.
+    /// Returns the ids of the servers' records.
     pub fn server_ids(&self) -> Vec<String> {
         match self.has_cluster_mode() {
             true => self.shards.iter().map(|n| record_id(&self.id, *n)).collect(),
@@ -58,26 +70,17 @@ impl CacheSet {
     }
 }
 
-/// Of Redis: a primary and its replicas.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReplicationGroup(pub CacheSet);
+/// The kit's `get`, `all` and `page` read replication groups. [`crate::Context::find_cache`] also reads clusters.
+impl Record for CacheConfig {
+    const KIND: ResourceKind = GROUP;
 
-/// Of memcached, or one Redis server.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Cluster(pub CacheSet);
-
-impl Resource for ReplicationGroup {
-    const KIND: Kind = GROUP;
-
-    fn tags(&mut self) -> &mut Tags {
-        &mut self.0.tags
+    fn name(&self) -> &str {
+        &self.name
     }
 }
 
-impl Resource for Cluster {
-    const KIND: Kind = CLUSTER;
-
+impl Tagged for CacheConfig {
     fn tags(&mut self) -> &mut Tags {
-        &mut self.0.tags
+        &mut self.tags
     }
 }

@@ -1,51 +1,54 @@
-//! IncreaseReplicaCount, DecreaseReplicaCount: members of replication groups come and go.
+//! IncreaseReplicaCount and DecreaseReplicaCount.
 
+use crate::conditions;
+use crate::context::{GroupMember, check_not_deleting};
+use crate::describe::{ShardView, describe_group};
 use crate::prelude::*;
-use crate::shapes::{Shown, group, not_in_cluster_mode, too_many};
 use crate::shards::node_group_number;
+use crate::snapshots::snapshot_ops;
 use breakwater_cache_contract::servers::MEMBERS_MAX;
 
 impl Context {
-    /// Writes a group and its servers, and answers with it.
-    pub fn changed_group(
+    /// Returns the change that stores a group with its shards, and responds with the group.
+    pub fn group_change(
         &self,
         call: &Call,
-        set: &Versioned<ReplicationGroup>,
+        config: &Versioned<CacheConfig>,
         shards: &[Versioned<CacheRecord>],
     ) -> Result<Change<Value>, AwsError> {
         let records: Vec<CacheRecord> = shards.iter().map(|shard| shard.record.clone()).collect();
-        let shown = group(self, &call.scope, &set.record.0, &records);
-        let (mut compares, mut ops) = (vec![set.unchanged()], vec![set.put()?]);
+        let description = describe_group(self, &call.scope, &config.record, &records);
+        let (mut compares, mut ops) = (vec![config.unchanged()], vec![config.put()?]);
         for shard in shards {
             compares.push(shard.unchanged());
             ops.push(shard.put()?);
         }
-        Ok(Change { compares, ops, response: json!({"ReplicationGroup": shown}) })
+        Ok(Change { compares, ops, response: json!({"ReplicationGroup": description}) })
     }
 }
 
-/// How many replicas one shard is to have.
+/// The requested number of replicas for one shard.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct OfShard {
+struct ShardReplicas {
     node_group_id: String,
     new_replica_count: usize,
     #[serde(default)]
     preferred_availability_zones: Vec<String>,
 }
 
-/// What is wished of a shard: by itself, or as of all.
-fn of_shard<'w>(
+/// Returns a shard's requested number of replicas and their zones, or None if the request doesn't concern it.
+fn requested_replicas<'w>(
     shard: &CacheRecord,
-    all: Option<usize>,
-    each: &'w [OfShard],
+    default_count: Option<usize>,
+    per_shard: &'w [ShardReplicas],
 ) -> Result<Option<(usize, &'w [String])>, AwsError> {
-    for one in each {
-        if node_group_number(&one.node_group_id)? == shard.node_group() {
-            return Ok(Some((one.new_replica_count, &one.preferred_availability_zones)));
+    for entry in per_shard {
+        if node_group_number(&entry.node_group_id)? == shard.node_group() {
+            return Ok(Some((entry.new_replica_count, &entry.preferred_availability_zones)));
         }
     }
-    Ok(all.filter(|_| each.is_empty()).map(|count| (count, &[][..])))
+    Ok(default_count.filter(|_| per_shard.is_empty()).map(|count| (count, &[][..])))
 }
 
 #[derive(Deserialize)]
@@ -54,15 +57,21 @@ pub struct IncreaseRequest {
     replication_group_id: String,
     new_replica_count: Option<usize>,
     #[serde(default)]
-    replica_configuration: Vec<OfShard>,
+    replica_configuration: Vec<ShardReplicas>,
 }
 
 pub struct IncreaseReplicaCount;
 
-impl OnResource for IncreaseReplicaCount {
-    on_resource!(IncreaseReplicaCount, IncreaseRequest, Access::Write, GROUP);
+impl ResourceOperation for IncreaseReplicaCount {
+    operation!(IncreaseReplicaCount, IncreaseRequest, Access::Write, GROUP);
+    const CONDITION_KEYS: &'static [&'static str] = &[conditions::REPLICAS];
 
-    fn named(request: &IncreaseRequest) -> &str {
+    fn conditions(request: &IncreaseRequest, keys: &mut ConditionKeys) {
+        let per_shard = request.replica_configuration.iter().map(|shard| shard.new_replica_count);
+        conditions::set(keys, conditions::REPLICAS, per_shard.max().or(request.new_replica_count));
+    }
+
+    fn name(request: &IncreaseRequest) -> &str {
         &request.replication_group_id
     }
 
@@ -71,24 +80,28 @@ impl OnResource for IncreaseReplicaCount {
             return Err(invalid_parameter("NewReplicaCount must be provided."));
         }
         ctx.commit(call, || async {
-            let Group { mut set, mut shards } = ctx.group(call, &request.replication_group_id).await?;
-            let version = set.record.0.version.clone();
+            let StoredGroup { mut config, mut shards } = ctx.group(call, &request.replication_group_id).await?;
+            let version = config.record.version.clone();
             for shard in shards.iter_mut().map(|shard| &mut shard.record) {
-                let wished = of_shard(shard, request.new_replica_count, &request.replica_configuration)?;
-                let Some((wished, zones)) = wished else { continue };
-                let has = shard.members.len();
-                if wished >= MEMBERS_MAX {
-                    return Err(too_many());
+                let requested = requested_replicas(shard, request.new_replica_count, &request.replica_configuration)?;
+                let Some((requested, zones)) = requested else { continue };
+                let current = shard.members.len();
+                if requested >= MEMBERS_MAX {
+                    return Err(too_many_nodes());
                 }
-                if wished < has {
-                    return Err(invalid_parameter(format!("The group has {} replicas already.", has - 1)));
+                if requested + 1 < current {
+                    return Err(invalid_parameter(format!("The group already has {} replicas.", current - 1)));
                 }
-                let more = wished + 1 - has;
-                let chosen = ctx.hosts.choose(Engine::Redis, Some(&version), more, &shard.members, zones).await?;
-                (shard.members, shard.version) = (chosen.0, shard.version + 1);
+                // A repeated request adds nothing.
+                if requested >= current {
+                    let added = requested + 1 - current;
+                    let (members, _) =
+                        ctx.hosts.choose_hosts(Engine::Redis, Some(&version), added, &shard.members, zones).await?;
+                    (shard.members, shard.version) = (members, shard.version + 1);
+                    config.record.grown_unix_ms = ctx.clock.unix_ms();
+                }
             }
-            set.record.0.grown_unix_ms = ctx.clock.unix_ms();
-            ctx.changed_group(call, &set, &shards)
+            ctx.group_change(call, &config, &shards)
         })
         .await
     }
@@ -100,97 +113,111 @@ pub struct DecreaseRequest {
     replication_group_id: String,
     new_replica_count: Option<usize>,
     #[serde(default)]
-    replica_configuration: Vec<OfShard>,
+    replica_configuration: Vec<ShardReplicas>,
     #[serde(default)]
     replicas_to_remove: Vec<String>,
 }
 
 pub struct DecreaseReplicaCount;
 
-fn check_fewer(set: &CacheSet, left: usize) -> Result<(), AwsError> {
-    // Shards may do without replicas, though failover is always on.
-    let needs_one = if set.has_cluster_mode() { set.is_multi_az } else { set.automatic_failover };
-    match needs_one && left < 2 {
+fn check_remaining(config: &CacheConfig, remaining: usize) -> Result<(), AwsError> {
+    // In cluster mode, shards need no replicas although automatic failover is always enabled.
+    let needs_replica = if config.has_cluster_mode() { config.is_multi_az } else { config.automatic_failover };
+    match needs_replica && remaining < 2 {
         true => Err(AwsError::client(
             "InvalidReplicationGroupState",
-            "A group with automatic failover keeps at least one replica. Turn AutomaticFailoverEnabled off first.",
+            "A group with automatic failover needs at least one replica. Disable AutomaticFailoverEnabled first.",
         )),
         false => Ok(()),
     }
 }
 
-/// The numbers of the replicas that a shard loses. `named`: all that the request names.
-fn fewer(shard: &CacheRecord, wished: Option<usize>, named: &[String]) -> Result<Vec<u8>, AwsError> {
+/// Returns the numbers of the replicas to remove from a shard. `names` may also have replicas of other shards.
+fn replicas_to_remove(shard: &CacheRecord, requested: Option<usize>, names: &[String]) -> Result<Vec<u8>, AwsError> {
     let replicas = shard.members.iter().map(|member| member.n).filter(|n| *n != shard.group.primary);
     let replicas: Vec<u8> = replicas.collect();
-    let is_named = |n: &u8| named.iter().any(|name| shard.member_name(*n) == name.to_lowercase());
-    let gone: Vec<u8> = replicas.iter().copied().filter(is_named).collect();
-    let Some(wished) = wished else { return Ok(gone) };
-    if wished >= replicas.len() {
-        return Err(invalid_parameter(format!("The group has {} replicas.", replicas.len())));
+    let matches = |n: &u8| names.iter().any(|name| shard.member_name(*n) == name.to_lowercase());
+    let removed: Vec<u8> = replicas.iter().copied().filter(matches).collect();
+    let Some(requested) = requested else { return Ok(removed) };
+    if requested > replicas.len() {
+        return Err(invalid_parameter(format!("The group has only {} replicas.", replicas.len())));
     }
-    if !named.is_empty() && gone.len() != replicas.len() - wished {
-        return Err(invalid_parameter("As many replicas must be named as are to be removed."));
+    if !names.is_empty() && removed.len() != replicas.len() - requested {
+        return Err(invalid_parameter("The number of ReplicasToRemove must match NewReplicaCount."));
     }
-    Ok(if named.is_empty() { replicas[wished..].to_vec() } else { gone })
+    Ok(if names.is_empty() { replicas[requested..].to_vec() } else { removed })
 }
 
-impl OnResource for DecreaseReplicaCount {
-    on_resource!(DecreaseReplicaCount, DecreaseRequest, Access::Write, GROUP);
+impl ResourceOperation for DecreaseReplicaCount {
+    operation!(DecreaseReplicaCount, DecreaseRequest, Access::Write, GROUP);
+    const CONDITION_KEYS: &'static [&'static str] = &[conditions::REPLICAS];
 
-    fn named(request: &DecreaseRequest) -> &str {
+    fn conditions(request: &DecreaseRequest, keys: &mut ConditionKeys) {
+        let per_shard = request.replica_configuration.iter().map(|shard| shard.new_replica_count);
+        conditions::set(keys, conditions::REPLICAS, per_shard.min().or(request.new_replica_count));
+    }
+
+    fn name(request: &DecreaseRequest) -> &str {
         &request.replication_group_id
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DecreaseRequest) -> Result<Value, AwsError> {
         ctx.commit(call, || async {
-            let Group { set, mut shards } = ctx.group(call, &request.replication_group_id).await?;
-            let (mut removed, named) = (0, &request.replicas_to_remove);
+            let StoredGroup { config, mut shards } = ctx.group(call, &request.replication_group_id).await?;
+            let (mut removed_count, mut has_count, names) = (0, false, &request.replicas_to_remove);
             for shard in shards.iter_mut().map(|shard| &mut shard.record) {
-                let wished = of_shard(shard, request.new_replica_count, &request.replica_configuration)?;
-                let gone = fewer(shard, wished.map(|(count, _)| count), named)?;
-                if !gone.is_empty() {
-                    check_fewer(&set.record.0, shard.members.len() - gone.len())?;
-                    shard.members.retain(|member| !gone.contains(&member.n));
+                let requested = requested_replicas(shard, request.new_replica_count, &request.replica_configuration)?;
+                has_count |= requested.is_some();
+                let removed = replicas_to_remove(shard, requested.map(|(count, _)| count), names)?;
+                if !removed.is_empty() {
+                    check_remaining(&config.record, shard.members.len() - removed.len())?;
+                    shard.members.retain(|member| !removed.contains(&member.n));
                     shard.version += 1;
-                    removed += gone.len();
+                    removed_count += removed.len();
                 }
             }
-            if removed < named.len() {
-                return Err(invalid_parameter("ReplicasToRemove names what is no replica of the group."));
+            if removed_count < names.len() {
+                return Err(invalid_parameter("ReplicasToRemove contains a node that is not a replica of the group."));
             }
-            if removed == 0 {
+            // A repeated request has a count, and removes nothing.
+            if removed_count == 0 && !has_count {
                 return Err(invalid_parameter("NewReplicaCount or ReplicasToRemove must be provided."));
             }
-            ctx.changed_group(call, &set, &shards)
+            ctx.group_change(call, &config, &shards)
         })
         .await
     }
 }
 
-/// A replica, as DeleteCacheCluster names it.
-pub async fn remove(ctx: &Context, call: &Call, named: &str) -> Result<Value, AwsError> {
-    ctx.commit(call, || async {
-        let found = ctx.group_with_member(call, named).await?;
-        let (Group { set, mut shards }, place, n) = found.ok_or_else(|| (CLUSTER.not_found)(named))?;
-        if set.record.0.has_cluster_mode() {
-            return Err(not_in_cluster_mode("Deleting one member"));
-        }
-        let mut servers = shards.swap_remove(place);
-        let name = servers.record.member_name(n);
-        let member = servers.record.member(n).cloned().ok_or_else(|| (CLUSTER.not_found)(&name))?;
-        if n == servers.record.group.primary {
-            let message = format!("{name} is the primary of its replication group.");
-            return Err(AwsError::client("InvalidCacheClusterState", message));
-        }
-        check_fewer(&set.record.0, servers.record.members.len() - 1)?;
-        let one = Shown { ctx, scope: &call.scope, set: &set.record.0, servers: &servers.record };
-        let mut gone = one.cluster(Some(&member), false);
-        gone["CacheClusterStatus"] = "deleting".into();
-        servers.record.members.retain(|member| member.n != n);
-        servers.record.version += 1;
-        let compares = vec![set.unchanged(), servers.unchanged()];
-        Ok(Change { compares, ops: vec![servers.put()?], response: json!({"CacheCluster": gone}) })
-    })
-    .await
+/// Plans DeleteCacheCluster for a member of a replication group. A final snapshot is taken from the primary.
+pub async fn remove_replica(
+    ctx: &Context,
+    call: &Call,
+    (StoredGroup { config, mut shards }, index, n): GroupMember,
+    final_snapshot: Option<&str>,
+) -> Result<Change<Value>, AwsError> {
+    let mut servers = shards.swap_remove(index);
+    check_not_deleting(&servers.record)?;
+    if config.record.has_cluster_mode() {
+        return Err(not_in_cluster_mode("Deleting one member"));
+    }
+    if n == servers.record.group.primary {
+        let message = format!("{} is the primary of its replication group.", servers.record.member_name(n));
+        return Err(AwsError::client("InvalidCacheClusterState", message));
+    }
+    check_remaining(&config.record, servers.record.members.len() - 1)?;
+    let view = ShardView { ctx, scope: &call.scope, config: &config.record, servers: &servers.record };
+    let mut cluster = view.cluster(servers.record.member(n), false);
+    cluster["CacheClusterStatus"] = "deleting".into();
+    let (mut compares, mut ops) = (vec![config.unchanged(), servers.unchanged()], Vec::new());
+    if let Some(name) = final_snapshot {
+        let source = (GROUP, &config.record, &servers.record);
+        let (snapshot, copy) = ctx.manual_snapshot(call, ("FinalSnapshotIdentifier", name), source, n).await?;
+        compares.push(Compare::Absent(SNAPSHOT.key(&call.scope, &snapshot.name)));
+        ops = snapshot_ops(&call.scope, &snapshot, &copy)?;
+    }
+    servers.record.members.retain(|member| member.n != n);
+    servers.record.version += 1;
+    ops.push(servers.put()?);
+    Ok(Change { compares, ops, response: json!({"CacheCluster": cluster}) })
 }

@@ -1,7 +1,6 @@
-//! Cluster mode: a replication group of several shards, each with keys and servers of its own.
+//! Cluster mode, in which a replication group has several shards, each with its own keys and servers.
 
 use crate::prelude::*;
-use crate::shapes::too_many;
 use breakwater_cache_contract::servers::MEMBERS_MAX;
 use breakwater_cache_contract::shards::{
     Range, SHARDS_MAX, Shard, cover_all, format_ranges, node_group_id, parse, record_id, split_evenly,
@@ -11,7 +10,7 @@ use std::collections::BTreeSet;
 
 const NODE_GROUP_DIGITS_MAX: usize = 4;
 
-/// As a request has it.
+/// An entry of NodeGroupConfiguration.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct NodeGroup {
@@ -24,19 +23,19 @@ pub struct NodeGroup {
 }
 
 impl NodeGroup {
-    /// The primary's first, if it wishes one.
+    /// Returns the requested zones, starting with the primary's. None if the primary's zone isn't given.
     pub fn zones(&self) -> Option<Vec<String>> {
         let first = self.primary_availability_zone.clone()?;
         Some(std::iter::once(first).chain(self.replica_availability_zones.iter().cloned()).collect())
     }
 }
 
-/// A shard that is to be made.
+/// A shard to create.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewShard {
     pub n: u16,
     pub slots: Vec<Range>,
-    /// Of its members.
+    /// The number of members.
     pub count: usize,
     pub zones: Vec<String>,
 }
@@ -49,16 +48,20 @@ pub fn too_many_shards() -> AwsError {
 }
 
 pub fn node_group_number(id: &str) -> Result<u16, AwsError> {
-    let is_good = (1..=NODE_GROUP_DIGITS_MAX).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_digit());
-    let number = id.parse().ok().filter(|_| is_good);
+    let is_valid = (1..=NODE_GROUP_DIGITS_MAX).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_digit());
+    let number = id.parse().ok().filter(|_| is_valid);
     number.ok_or_else(|| invalid_parameter(format!("Invalid NodeGroupId {id}: it has one to four digits.")))
 }
 
-/// What a request for a group in cluster mode asks for.
-pub fn wished(count: Option<usize>, replicas: Option<usize>, groups: &[NodeGroup]) -> Result<Vec<NewShard>, AwsError> {
+/// Validates the shards of a new group in cluster mode.
+pub fn requested_shards(
+    count: Option<usize>,
+    replicas: Option<usize>,
+    groups: &[NodeGroup],
+) -> Result<Vec<NewShard>, AwsError> {
     let shards = count.unwrap_or(groups.len().max(1));
     if !groups.is_empty() && groups.len() != shards {
-        return Err(invalid_combination("NodeGroupConfiguration must have as many node groups as NumNodeGroups says."));
+        return Err(invalid_combination("NodeGroupConfiguration must have NumNodeGroups entries."));
     }
     if shards == 0 {
         return Err(invalid_parameter("NumNodeGroups must be at least 1."));
@@ -67,11 +70,11 @@ pub fn wished(count: Option<usize>, replicas: Option<usize>, groups: &[NodeGroup
         return Err(too_many_shards());
     }
     let mut all = Vec::new();
-    for (place, slots) in split_evenly(shards).into_iter().enumerate() {
-        let group = groups.get(place);
+    for (index, slots) in split_evenly(shards).into_iter().enumerate() {
+        let group = groups.get(index);
         let n = match group.and_then(|group| group.node_group_id.as_deref()) {
             Some(id) => node_group_number(id)?,
-            None => place as u16 + 1,
+            None => index as u16 + 1,
         };
         let slots = match group.and_then(|group| group.slots.as_deref()) {
             Some(text) => parse(text).ok_or_else(|| invalid_parameter(format!("Invalid Slots: {text}")))?,
@@ -79,49 +82,49 @@ pub fn wished(count: Option<usize>, replicas: Option<usize>, groups: &[NodeGroup
         };
         let count = group.and_then(|group| group.replica_count).or(replicas).unwrap_or(0) + 1;
         if count > MEMBERS_MAX {
-            return Err(too_many());
+            return Err(too_many_nodes());
         }
         all.push(NewShard { n, slots, count, zones: group.and_then(NodeGroup::zones).unwrap_or_default() });
     }
     if all.iter().map(|shard| shard.n).collect::<BTreeSet<_>>().len() != all.len() {
-        return Err(invalid_parameter("Each node group needs a NodeGroupId of its own."));
+        return Err(invalid_parameter("Each node group needs a unique NodeGroupId."));
     }
     if !cover_all(all.iter().flat_map(|shard| shard.slots.iter().copied())) {
-        return Err(invalid_parameter("The Slots of all node groups must have each of 0 to 16383 once."));
+        return Err(invalid_parameter("The Slots of all node groups must cover 0 to 16383 without overlap."));
     }
     Ok(all)
 }
 
 impl Context {
-    /// The servers of each shard. `like`: those of the cache, as it would have them without cluster mode.
-    pub async fn divided(
+    /// Returns the servers' record for each new shard. All other settings are copied from `template`.
+    pub async fn create_shards(
         &self,
-        set: &CacheSet,
-        like: &CacheRecord,
+        config: &CacheConfig,
+        template: &CacheRecord,
         shards: &[NewShard],
         others: &[Member],
     ) -> Result<Vec<CacheRecord>, AwsError> {
         let (mut all, mut others) = (Vec::new(), others.to_vec());
         for new in shards {
-            let wished = (new.count, &new.zones[..]);
+            let requested = (new.count, &new.zones[..]);
             let (members, _) =
-                self.hosts.choose_beside(Engine::Redis, Some(&set.version), wished, &[], &others).await?;
+                self.hosts.choose_shard_hosts(Engine::Redis, Some(&config.version), requested, &[], &others).await?;
             others.extend(members.iter().cloned());
             all.push(CacheRecord {
-                id: record_id(&set.id, new.n),
-                name: format!("{}-{}", set.name, node_group_id(new.n)),
+                id: record_id(&config.id, new.n),
+                name: format!("{}-{}", config.name, node_group_id(new.n)),
                 version: 1,
                 group: Group::new(members.first().map_or(1, |member| member.n)),
                 members,
-                shard: Some(Shard { cluster: set.id.clone(), n: new.n, slots: new.slots.clone() }),
-                ..like.clone()
+                shard: Some(Shard { cluster: config.id.clone(), n: new.n, slots: new.slots.clone() }),
+                ..template.clone()
             });
         }
         Ok(all)
     }
 }
 
-/// Of a node group, as answers have them.
+/// Formats a shard's slots for responses.
 pub fn slots(record: &CacheRecord) -> Option<String> {
     record.shard.as_ref().map(|shard| format_ranges(&shard.slots))
 }
@@ -141,11 +144,11 @@ mod tests {
     }
 
     #[test]
-    fn shards_have_even_slots_or_those_that_are_wished() {
-        let even = wished(Some(2), Some(1), &[]).unwrap();
+    fn slots_are_split_evenly_unless_the_request_assigns_them() {
+        let even = requested_shards(Some(2), Some(1), &[]).unwrap();
         assert_eq!(even.iter().map(|shard| (shard.n, shard.count)).collect::<Vec<_>>(), [(1, 2), (2, 2)]);
         let own = [group(Some("0007"), Some("0-99")), group(Some("8"), Some("100-16383"))];
-        let own = wished(None, None, &own).unwrap();
+        let own = requested_shards(None, None, &own).unwrap();
         assert_eq!((own[0].n, &own[1].slots[..], own[1].count), (7, &[(100, 16_383)][..], 1));
     }
 
@@ -157,9 +160,14 @@ mod tests {
             [group(Some("1"), None), group(Some("0001"), None)],
             [group(Some("a"), None), group(None, None)],
         ] {
-            assert!(wished(None, None, &bad).is_err());
+            assert!(requested_shards(None, None, &bad).is_err());
         }
-        assert!(wished(Some(0), None, &[]).is_err() && wished(Some(SHARDS_MAX + 1), None, &[]).is_err());
-        assert!(wished(Some(2), Some(6), &[]).is_err() && wished(Some(3), None, &[group(None, None)]).is_err());
+        assert!(
+            requested_shards(Some(0), None, &[]).is_err() && requested_shards(Some(SHARDS_MAX + 1), None, &[]).is_err()
+        );
+        assert!(
+            requested_shards(Some(2), Some(6), &[]).is_err()
+                && requested_shards(Some(3), None, &[group(None, None)]).is_err()
+        );
     }
 }

@@ -1,34 +1,37 @@
-//! CreateSnapshot, CopySnapshot, DescribeSnapshots, DeleteSnapshot. What is in a snapshot is a copy, which the host of the cache's
-//! primary makes ([`breakwater_cache_contract::copies`]); snapshots that are copies of others share it.
+//! CreateSnapshot, CopySnapshot, DescribeSnapshots and DeleteSnapshot. A snapshot's data is a copy that the primary's
+//! host creates ([`breakwater_cache_contract::copies`]). CopySnapshot shares that data with its source.
 
+use crate::conditions;
+use crate::describe::engine_name;
+use crate::kinds::of_kind;
 use crate::prelude::*;
-use crate::request::name;
-use crate::shapes::word;
-use breakwater_cache_contract::copies::{COPIES, CompleteCopy, CopyRecord, CopyState, copy_key};
+use crate::validation::validate_name;
+use breakwater_cache_contract::copies::{CompleteCopy, CopyRecord, CopyState, copy_key};
 use breakwater_resources::seconds;
 use breakwater_types::Scope;
+use futures::future::try_join_all;
 use serde::Serialize;
 
-/// What automated ones' names begin with.
-pub const AUTOMATED: &str = "automatic.";
+/// The prefix of the names of automated snapshots.
+pub const AUTOMATED_PREFIX: &str = "automatic.";
 const NAME_CHARS_MAX: usize = 255;
 
-/// With what its cache was. It may get fields at its end.
+/// A snapshot, with the configuration that its cache had. New fields go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotRecord {
-    /// In lower case.
+    /// The name is in lower case.
     pub name: String,
     /// The copy's id.
     pub copy: String,
     pub created_unix_ms: i64,
     pub is_automated: bool,
-    /// Of its servers' record.
+    /// The id of the source cache.
     pub cache: String,
     /// The cache's name.
     pub source: String,
     pub description: String,
     pub is_of_group: bool,
-    /// The server's name.
+    /// The name of the member that the request named, else of the primary.
     pub member: String,
     pub cache_created_unix_ms: i64,
     pub node_type: String,
@@ -44,21 +47,27 @@ pub struct SnapshotRecord {
     pub tags: Tags,
 }
 
-impl Resource for SnapshotRecord {
-    const KIND: Kind = SNAPSHOT;
+impl Record for SnapshotRecord {
+    const KIND: ResourceKind = SNAPSHOT;
 
+    fn name(&self) -> &str {
+        &self.name
+    }
+}
+
+impl Tagged for SnapshotRecord {
     fn tags(&mut self) -> &mut Tags {
         &mut self.tags
     }
 }
 
-/// Of a cache as it is now, with the copy that it needs. `member`: the name of the server that was asked for.
-pub fn snapshot(
+/// Returns a new snapshot of a cache, and the request for its data. It inherits the cache's tags.
+pub fn new_snapshot(
     scope: &Scope,
     name: String,
     now_unix_ms: i64,
-    (kind, set, servers): (Kind, &CacheSet, &CacheRecord),
-    member: String,
+    (kind, config, servers): (ResourceKind, &CacheConfig, &CacheRecord),
+    member: u8,
 ) -> (SnapshotRecord, CopyRecord) {
     let copy = CopyRecord {
         id: format!("{:032x}", rand::random::<u128>()),
@@ -67,33 +76,33 @@ pub fn snapshot(
         owners: vec![SNAPSHOT.key(scope, &name)],
     };
     let snapshot = SnapshotRecord {
-        is_automated: name.starts_with(AUTOMATED),
+        is_automated: name.starts_with(AUTOMATED_PREFIX),
         name,
         copy: copy.id.clone(),
         created_unix_ms: now_unix_ms,
         cache: servers.id.clone(),
-        source: set.name.clone(),
-        description: set.description.clone(),
+        source: config.name.clone(),
+        description: config.description.clone(),
         is_of_group: kind == GROUP,
-        member,
-        cache_created_unix_ms: set.created_unix_ms,
-        node_type: set.node_type.clone(),
-        version: set.version.clone(),
+        member: servers.member_name(member),
+        cache_created_unix_ms: config.created_unix_ms,
+        node_type: config.node_type.clone(),
+        version: config.version.clone(),
         port: servers.port,
-        parameter_group: set.parameter_group(),
-        subnet_group: set.subnet_group.clone(),
-        maintenance_window: set.maintenance_window.clone(),
-        snapshot_window: set.snapshot_window.clone(),
-        snapshot_days: set.snapshot_days,
-        auto_minor: set.auto_minor,
-        automatic_failover: set.automatic_failover,
-        tags: Tags::new(),
+        parameter_group: config.parameter_group(),
+        subnet_group: config.subnet_group.clone(),
+        maintenance_window: config.maintenance_window.clone(),
+        snapshot_window: config.snapshot_window.clone(),
+        snapshot_days: config.snapshot_days,
+        auto_minor: config.auto_minor,
+        automatic_failover: config.automatic_failover,
+        tags: config.tags.clone(),
     };
     (snapshot, copy)
 }
 
-/// What writes both.
-pub fn writes(scope: &Scope, snapshot: &SnapshotRecord, copy: &CopyRecord) -> Result<Vec<Op>, AwsError> {
+/// Returns the writes of both records.
+pub fn snapshot_ops(scope: &Scope, snapshot: &SnapshotRecord, copy: &CopyRecord) -> Result<Vec<Op>, AwsError> {
     Ok(vec![put(SNAPSHOT.key(scope, &snapshot.name), snapshot)?, put(copy_key(&copy.id), copy)?])
 }
 
@@ -105,9 +114,9 @@ fn status(copy: Option<&CopyRecord>) -> &'static str {
     }
 }
 
-fn shown(scope: &Scope, snapshot: &SnapshotRecord, copy: Option<&CopyRecord>) -> Value {
+fn describe(scope: &Scope, snapshot: &SnapshotRecord, copy: Option<&CopyRecord>) -> Value {
     let bytes = match copy.map(|copy| &copy.state) {
-        Some(CopyState::Complete(whole)) => whole.bytes,
+        Some(CopyState::Complete(complete)) => complete.bytes,
         _ => 0,
     };
     let mut node = json!({
@@ -116,12 +125,12 @@ fn shown(scope: &Scope, snapshot: &SnapshotRecord, copy: Option<&CopyRecord>) ->
         "CacheNodeCreateTime": seconds(snapshot.cache_created_unix_ms),
         "SnapshotCreateTime": seconds(snapshot.created_unix_ms),
     });
-    let mut shown = json!({
+    let mut description = json!({
         "SnapshotName": snapshot.name,
         "SnapshotStatus": status(copy),
         "SnapshotSource": if snapshot.is_automated { "automated" } else { "manual" },
         "CacheNodeType": snapshot.node_type,
-        "Engine": word(Engine::Redis),
+        "Engine": engine_name(Engine::Redis),
         "EngineVersion": snapshot.version,
         "PreferredMaintenanceWindow": snapshot.maintenance_window,
         "Port": snapshot.port,
@@ -134,22 +143,18 @@ fn shown(scope: &Scope, snapshot: &SnapshotRecord, copy: Option<&CopyRecord>) ->
         "DataTiering": "disabled",
     });
     if snapshot.is_of_group {
-        shown["ReplicationGroupId"] = snapshot.source.as_str().into();
-        shown["ReplicationGroupDescription"] = snapshot.description.as_str().into();
-        shown["NumNodeGroups"] = 1.into();
-        shown["AutomaticFailover"] = if snapshot.automatic_failover { "enabled" } else { "disabled" }.into();
+        description["ReplicationGroupId"] = snapshot.source.as_str().into();
+        description["ReplicationGroupDescription"] = snapshot.description.as_str().into();
+        description["NumNodeGroups"] = 1.into();
+        description["AutomaticFailover"] = if snapshot.automatic_failover { "enabled" } else { "disabled" }.into();
         (node["CacheClusterId"], node["NodeGroupId"]) = (snapshot.member.as_str().into(), "0001".into());
     } else {
-        shown["CacheClusterId"] = snapshot.source.as_str().into();
-        shown["CacheClusterCreateTime"] = seconds(snapshot.cache_created_unix_ms);
-        shown["NumCacheNodes"] = 1.into();
+        description["CacheClusterId"] = snapshot.source.as_str().into();
+        description["CacheClusterCreateTime"] = seconds(snapshot.cache_created_unix_ms);
+        description["NumCacheNodes"] = 1.into();
     }
-    shown["NodeSnapshots"] = json!([node]);
-    shown
-}
-
-pub fn already_exists(name: &str) -> AwsError {
-    AwsError::client("SnapshotAlreadyExistsFault", format!("Snapshot {name} already exists."))
+    description["NodeSnapshots"] = json!([node]);
+    description
 }
 
 fn not_available(snapshot: &SnapshotRecord, copy: Option<&CopyRecord>) -> AwsError {
@@ -162,46 +167,46 @@ impl Context {
         self.store().find(call, copy_key(&snapshot.copy)).await
     }
 
-    /// For a cache that is to begin with it.
-    pub async fn whole_snapshot(&self, call: &Call, named: &str) -> Result<(SnapshotRecord, CompleteCopy), AwsError> {
-        let snapshot = self.existing::<SnapshotRecord>(call, named).await?.record;
-        let copy = self.copy_of(call, &snapshot).await?.map(|found| found.record);
+    /// Returns a snapshot that can be restored, with its data.
+    pub async fn complete_snapshot(
+        &self,
+        call: &Call,
+        identifier: &str,
+    ) -> Result<(SnapshotRecord, CompleteCopy), AwsError> {
+        let snapshot = self.get::<SnapshotRecord>(call, identifier).await?.record;
+        let copy = self.copy_of(call, &snapshot).await?.map(|stored| stored.record);
         match copy.as_ref().map(|copy| copy.state.clone()) {
-            Some(CopyState::Complete(whole)) => Ok((snapshot, whole)),
+            Some(CopyState::Complete(complete)) => Ok((snapshot, complete)),
             _ => Err(not_available(&snapshot, copy.as_ref())),
         }
     }
 
-    /// The cache that a request names by its group or by a server, with the server's name.
-    async fn source(
+    /// Validates a request for a snapshot, and returns the records to store. `parameter` is the member with its name.
+    pub async fn manual_snapshot(
         &self,
         call: &Call,
-        group: Option<&str>,
-        cluster: Option<&str>,
-    ) -> Result<(Kind, CacheSet, CacheRecord, String), AwsError> {
-        let (kind, named) = match (group, cluster) {
-            (Some(group), None) => (GROUP, group),
-            (None, Some(cluster)) => (CLUSTER, cluster),
-            _ => return Err(invalid_combination("One of ReplicationGroupId and CacheClusterId must be provided.")),
-        };
-        let name = name_of(named);
-        let found = self.all(call).await?.into_iter().find_map(|(of, set, servers)| {
-            let mut members = servers.members.iter().map(|member| servers.member_name(member.n));
-            let member = match (kind == CLUSTER, of == kind && set.name == name) {
-                (_, true) => servers.member_name(servers.group.primary),
-                (true, false) => members.find(|member| *member == name)?,
-                (false, false) => return None,
-            };
-            Some((of, set, servers, member))
-        });
-        match found {
-            Some((_, set, ..)) if set.has_cluster_mode() => Err(AwsError::client(
-                "SnapshotFeatureNotSupportedFault",
-                "Snapshots of replication groups in cluster mode aren't available in this region yet.",
-            )),
-            found => found.ok_or_else(|| (kind.not_found)(named)),
+        (parameter, name): (&str, &str),
+        source: (ResourceKind, &CacheConfig, &CacheRecord),
+        member: u8,
+    ) -> Result<(SnapshotRecord, CopyRecord), AwsError> {
+        if source.1.engine != Engine::Redis {
+            let message = "Snapshots are not supported for the engine memcached.";
+            return Err(AwsError::client("SnapshotFeatureNotSupportedFault", message));
         }
+        let name = validate_name(parameter, name, NAME_CHARS_MAX)?;
+        if self.find::<SnapshotRecord>(call, &name).await?.is_some() {
+            return Err((SNAPSHOT.already_exists)(&name));
+        }
+        Ok(new_snapshot(&call.scope, name, self.clock.unix_ms(), source, member))
     }
+}
+
+/// As at AWS, tags in the request replace those that a snapshot would inherit from its source.
+fn replace_tags(snapshot: &mut SnapshotRecord, tags: &[Tag]) -> Result<(), AwsError> {
+    if !tags.is_empty() {
+        snapshot.tags = API.new_tags(tags)?;
+    }
+    Ok(())
 }
 
 #[derive(Deserialize)]
@@ -215,45 +220,57 @@ pub struct CreateRequest {
     tags: Vec<Tag>,
 }
 
+impl CreateRequest {
+    /// Returns the cache to take a snapshot of, and the number of the member that the request names, if it names one.
+    async fn source(&self, ctx: &Context, call: &Call) -> Result<(ResourceKind, StoredGroup, Option<u8>), AwsError> {
+        match (&self.replication_group_id, &self.cache_cluster_id) {
+            (Some(id), None) => Ok((GROUP, ctx.group_in_any_state(call, id).await?, None)),
+            (None, Some(id)) => match ctx.owning_group(call, id).await? {
+                Some((group, _, n)) => Ok((GROUP, group, Some(n))),
+                None => {
+                    let StoredCluster { config, servers } = ctx.cluster_in_any_state(call, id).await?;
+                    Ok((CLUSTER, StoredGroup { config, shards: vec![servers] }, None))
+                }
+            },
+            _ => Err(invalid_combination("One of ReplicationGroupId and CacheClusterId must be provided.")),
+        }
+    }
+}
+
 pub struct CreateSnapshot;
 
-impl OnResource for CreateSnapshot {
-    on_resource!(CreateSnapshot, CreateRequest, Access::Write, SNAPSHOT);
+impl ResourceOperation for CreateSnapshot {
+    operation!(CreateSnapshot, CreateRequest, Access::Write, SNAPSHOT);
+    const TAGS: RequestTags<CreateRequest> = RequestTags::Adds(|request| &request.tags);
+    const CONDITION_KEYS: &'static [&'static str] = &[conditions::KMS_KEY];
 
-    fn named(request: &CreateRequest) -> &str {
-        &request.snapshot_name
+    fn conditions(request: &CreateRequest, keys: &mut ConditionKeys) {
+        conditions::set(keys, conditions::KMS_KEY, request.kms_key_id.as_ref());
     }
 
-    fn makes(request: &CreateRequest) -> Option<(Kind, &str)> {
-        let group = request.replication_group_id.as_deref().map(|group| (GROUP, group));
-        group.or_else(|| Some((CLUSTER, request.cache_cluster_id.as_deref()?)))
-    }
-
-    fn tags(request: &CreateRequest) -> Option<&[Tag]> {
-        Some(&request.tags)
+    fn resources(request: &CreateRequest) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        let source = of_kind(GROUP, &request.replication_group_id).chain(of_kind(CLUSTER, &request.cache_cluster_id));
+        Ok(of_kind(SNAPSHOT, [&request.snapshot_name]).chain(source).collect())
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
         if request.kms_key_id.is_some() {
-            return Err(invalid_combination("A KMS key of one's own (KmsKeyId) isn't available in this region yet."));
+            return Err(unsupported("A customer managed key (KmsKeyId)"));
         }
-        let name = name("SnapshotName", &request.snapshot_name, NAME_CHARS_MAX)?;
+        let name = validate_name("SnapshotName", &request.snapshot_name, NAME_CHARS_MAX)?;
         ctx.commit(call, || async {
-            let (group, cluster) = (request.replication_group_id.as_deref(), request.cache_cluster_id.as_deref());
-            let (kind, set, servers, member) = ctx.source(call, group, cluster).await?;
-            if servers.engine != Engine::Redis {
-                let message = "Snapshots are not supported for the engine memcached.";
+            let (kind, StoredGroup { config, shards }, member) = request.source(ctx, call).await?;
+            let Some(servers) = shards.first().filter(|_| !config.record.has_cluster_mode()) else {
+                let message = "Snapshots are not supported for replication groups in cluster mode.";
                 return Err(AwsError::client("SnapshotFeatureNotSupportedFault", message));
-            }
-            if ctx.resource::<SnapshotRecord>(call, &name).await?.is_some() {
-                return Err(already_exists(&name));
-            }
-            let now = ctx.clock.unix_ms();
-            let (mut snapshot, copy) = snapshot(&call.scope, name.clone(), now, (kind, &set, &servers), member);
-            add_tags(&mut snapshot.tags, &request.tags)?;
-            let response = json!({"Snapshot": shown(&call.scope, &snapshot, Some(&copy))});
+            };
+            let (source, member) =
+                ((kind, &config.record, &servers.record), member.unwrap_or(servers.record.group.primary));
+            let (mut snapshot, copy) = ctx.manual_snapshot(call, ("SnapshotName", &name), source, member).await?;
+            replace_tags(&mut snapshot, &request.tags)?;
+            let response = json!({"Snapshot": describe(&call.scope, &snapshot, Some(&copy))});
             let compares = vec![Compare::Absent(SNAPSHOT.key(&call.scope, &name))];
-            Ok(Change { compares, ops: writes(&call.scope, &snapshot, &copy)?, response })
+            Ok(Change { compares, ops: snapshot_ops(&call.scope, &snapshot, &copy)?, response })
         })
         .await
     }
@@ -272,50 +289,46 @@ pub struct CopyRequest {
 
 pub struct CopySnapshot;
 
-impl OnResource for CopySnapshot {
-    on_resource!(CopySnapshot, CopyRequest, Access::Write, SNAPSHOT);
+impl ResourceOperation for CopySnapshot {
+    operation!(CopySnapshot, CopyRequest, Access::Write, SNAPSHOT);
+    const TAGS: RequestTags<CopyRequest> = RequestTags::Adds(|request| &request.tags);
+    const TAGGED_RESOURCE: usize = 1;
+    const CONDITION_KEYS: &'static [&'static str] = &[conditions::KMS_KEY];
 
-    fn named(request: &CopyRequest) -> &str {
-        &request.source_snapshot_name
+    fn conditions(request: &CopyRequest, keys: &mut ConditionKeys) {
+        conditions::set(keys, conditions::KMS_KEY, request.kms_key_id.as_ref());
     }
 
-    fn makes(request: &CopyRequest) -> Option<(Kind, &str)> {
-        Some((SNAPSHOT, &request.target_snapshot_name))
-    }
-
-    fn tags(request: &CopyRequest) -> Option<&[Tag]> {
-        Some(&request.tags)
+    fn resources(request: &CopyRequest) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        Ok(of_kind(SNAPSHOT, [&request.source_snapshot_name, &request.target_snapshot_name]).collect())
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CopyRequest) -> Result<Value, AwsError> {
         if request.target_bucket.is_some() || request.kms_key_id.is_some() {
-            return Err(invalid_combination(
-                "Copies to a bucket or under a KMS key (TargetBucket, KmsKeyId) aren't available in this region yet.",
-            ));
+            return Err(unsupported("Copying a snapshot with TargetBucket or KmsKeyId"));
         }
-        let name = name("TargetSnapshotName", &request.target_snapshot_name, NAME_CHARS_MAX)?;
+        let name = validate_name("TargetSnapshotName", &request.target_snapshot_name, NAME_CHARS_MAX)?;
         ctx.commit(call, || async {
-            let source = ctx.existing::<SnapshotRecord>(call, &request.source_snapshot_name).await?.record;
+            let source = ctx.get::<SnapshotRecord>(call, &request.source_snapshot_name).await?.record;
             let mut copy = match ctx.copy_of(call, &source).await? {
                 Some(copy) if matches!(copy.record.state, CopyState::Complete(_)) => copy,
-                copy => return Err(not_available(&source, copy.as_ref().map(|found| &found.record))),
+                copy => return Err(not_available(&source, copy.as_ref().map(|stored| &stored.record))),
             };
-            if ctx.resource::<SnapshotRecord>(call, &name).await?.is_some() {
-                return Err(already_exists(&name));
+            if ctx.find::<SnapshotRecord>(call, &name).await?.is_some() {
+                return Err((SNAPSHOT.already_exists)(&name));
             }
-            let at = SNAPSHOT.key(&call.scope, &name);
+            let key = SNAPSHOT.key(&call.scope, &name);
             let mut new = SnapshotRecord {
                 name: name.clone(),
                 created_unix_ms: ctx.clock.unix_ms(),
                 is_automated: false,
-                tags: Tags::new(),
                 ..source
             };
-            add_tags(&mut new.tags, &request.tags)?;
-            copy.record.owners.push(at.clone());
-            let response = json!({"Snapshot": shown(&call.scope, &new, Some(&copy.record))});
-            let compares = vec![copy.unchanged(), Compare::Absent(at.clone())];
-            Ok(Change { compares, ops: vec![put(at, &new)?, copy.put()?], response })
+            replace_tags(&mut new, &request.tags)?;
+            copy.record.owners.push(key.clone());
+            let response = json!({"Snapshot": describe(&call.scope, &new, Some(&copy.record))});
+            let compares = vec![copy.unchanged(), Compare::Absent(key.clone())];
+            Ok(Change { compares, ops: vec![put(key, &new)?, copy.put()?], response })
         })
         .await
     }
@@ -328,50 +341,66 @@ pub struct DescribeRequest {
     replication_group_id: Option<String>,
     cache_cluster_id: Option<String>,
     snapshot_source: Option<String>,
+    show_node_group_config: Option<bool>,
     max_records: Option<usize>,
     marker: Option<String>,
 }
 
 impl DescribeRequest {
-    fn is_for(&self, snapshot: &SnapshotRecord) -> bool {
-        let is = |wished: &Option<String>, name: &str| wished.as_ref().is_none_or(|wished| name_of(wished) == name);
+    fn matches(&self, snapshot: &SnapshotRecord) -> bool {
+        let accepts = |requested: &Option<String>, name: &str| {
+            requested.as_ref().is_none_or(|requested| canonical_name(requested) == name)
+        };
         let source = if snapshot.is_automated { "automated" } else { "manual" };
-        // As AWS's users may say it.
-        let wished =
-            self.snapshot_source.as_deref().map(|wished| if wished == "system" { "automated" } else { wished });
+        // AWS also accepts `system` for automated snapshots, and `user` for manual ones.
+        let requested = self
+            .snapshot_source
+            .as_deref()
+            .map(|requested| if requested == "system" { "automated" } else { requested });
         let is_of_cluster = self.cache_cluster_id.is_none()
-            || is(&self.cache_cluster_id, if snapshot.is_of_group { &snapshot.member } else { &snapshot.source });
-        is(&self.snapshot_name, &snapshot.name)
-            && (self.replication_group_id.is_none()
-                || snapshot.is_of_group && is(&self.replication_group_id, &snapshot.source))
+            || accepts(&self.cache_cluster_id, if snapshot.is_of_group { &snapshot.member } else { &snapshot.source });
+        (self.replication_group_id.is_none()
+            || snapshot.is_of_group && accepts(&self.replication_group_id, &snapshot.source))
             && is_of_cluster
-            && wished.is_none_or(|wished| matches!(wished, "user" if source == "manual") || wished == source)
+            && requested
+                .is_none_or(|requested| matches!(requested, "user" if source == "manual") || requested == source)
     }
 }
 
 pub struct DescribeSnapshots;
 
-impl OnResource for DescribeSnapshots {
-    on_resource!(DescribeSnapshots, DescribeRequest, Access::List, SNAPSHOT);
+impl ResourceOperation for DescribeSnapshots {
+    operation!(DescribeSnapshots, DescribeRequest, Access::List, SNAPSHOT);
 
-    fn named(request: &DescribeRequest) -> &str {
+    fn name(request: &DescribeRequest) -> &str {
         request.snapshot_name.as_deref().unwrap_or("*")
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DescribeRequest) -> Result<Value, AwsError> {
-        let mut all: Vec<SnapshotRecord> = ctx.list(call).await?;
-        all.retain(|snapshot| request.is_for(snapshot));
-        if let Some(named) = request.snapshot_name.as_ref().filter(|_| all.is_empty()) {
-            return Err((SNAPSHOT.not_found)(named));
-        }
-        let copies: Vec<CopyRecord> = ctx.store().all(call, COPIES).await?;
-        let copies: BTreeMap<&str, &CopyRecord> = copies.iter().map(|copy| (copy.id.as_str(), copy)).collect();
-        let one = |snapshot: &SnapshotRecord| {
-            let copy = copies.get(snapshot.copy.as_str()).copied();
-            (snapshot.name.clone(), shown(&call.scope, snapshot, copy))
+        let (token, size) = (request.marker.as_deref(), request.max_records);
+        let page = match &request.snapshot_name {
+            Some(name) => {
+                let snapshot = ctx.find(call, name).await?.map(|stored| stored.record);
+                let snapshot = snapshot.filter(|snapshot| request.matches(snapshot));
+                API.page(
+                    vec![(canonical_name(name), snapshot.ok_or_else(|| (SNAPSHOT.not_found)(name))?)],
+                    token,
+                    size,
+                )?
+            }
+            None => ctx.page(call, token, size, |snapshot| request.matches(snapshot)).await?,
         };
-        let page = page(all.iter().map(one).collect(), request.max_records, request.marker.as_deref())?;
-        Ok(paged("Snapshots", page.items, page.next))
+        let mut copies = try_join_all(page.items.iter().map(|snapshot| ctx.copy_of(call, snapshot))).await?.into_iter();
+        Ok(API.page_response("Snapshots", page, |snapshot| {
+            let copy = copies.next().flatten().map(|copy| copy.record);
+            let mut description = describe(&call.scope, &snapshot, copy.as_ref());
+            if request.show_node_group_config == Some(true) && snapshot.is_of_group {
+                // Only groups without cluster mode have snapshots, and their one shard has all slots.
+                description["NodeSnapshots"][0]["NodeGroupConfiguration"] =
+                    json!({"NodeGroupId": "0001", "Slots": "0-16383"});
+            }
+            description
+        }))
     }
 }
 
@@ -383,29 +412,29 @@ pub struct DeleteRequest {
 
 pub struct DeleteSnapshot;
 
-impl OnResource for DeleteSnapshot {
-    on_resource!(DeleteSnapshot, DeleteRequest, Access::Write, SNAPSHOT);
+impl ResourceOperation for DeleteSnapshot {
+    operation!(DeleteSnapshot, DeleteRequest, Access::Write, SNAPSHOT);
 
-    fn named(request: &DeleteRequest) -> &str {
+    fn name(request: &DeleteRequest) -> &str {
         &request.snapshot_name
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DeleteRequest) -> Result<Value, AwsError> {
         ctx.commit(call, || async {
-            let snapshot = ctx.existing::<SnapshotRecord>(call, &request.snapshot_name).await?;
+            let snapshot = ctx.get::<SnapshotRecord>(call, &request.snapshot_name).await?;
             let (mut compares, mut ops) = (vec![snapshot.unchanged()], vec![snapshot.delete()]);
             let copy = ctx.copy_of(call, &snapshot.record).await?;
             if copy.as_ref().is_some_and(|copy| copy.record.state == CopyState::Requested) {
-                return Err(not_available(&snapshot.record, copy.as_ref().map(|found| &found.record)));
+                return Err(not_available(&snapshot.record, copy.as_ref().map(|stored| &stored.record)));
             }
-            let mut gone = shown(&call.scope, &snapshot.record, copy.as_ref().map(|found| &found.record));
-            gone["SnapshotStatus"] = "deleting".into();
+            let mut description = describe(&call.scope, &snapshot.record, copy.as_ref().map(|stored| &stored.record));
+            description["SnapshotStatus"] = "deleting".into();
             if let Some(mut copy) = copy {
                 copy.record.owners.retain(|owner| *owner != snapshot.key);
                 compares.push(copy.unchanged());
                 ops.push(if copy.record.owners.is_empty() { copy.delete() } else { copy.put()? });
             }
-            Ok(Change { compares, ops, response: json!({"Snapshot": gone}) })
+            Ok(Change { compares, ops, response: json!({"Snapshot": description}) })
         })
         .await
     }

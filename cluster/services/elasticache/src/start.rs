@@ -1,6 +1,7 @@
 //! Starts ElastiCache on a control node.
 
-use crate::kept::KeepHandler;
+use crate::archive::ArchiveHandler;
+use crate::tasks::{AutomatedSnapshots, CollectCopies, CollectOrphans, Reconcile};
 use crate::{Context, Hosts, SERVICE};
 use breakwater_cache_contract::servers::{CACHES, Published};
 use breakwater_resources::Platform;
@@ -14,13 +15,15 @@ pub fn start(platform: &Platform, published: Published) -> (Arc<Context>, Arc<dy
     let context = Arc::new(Context {
         meta: platform.meta.clone(),
         clock: platform.clock.clone(),
-        hosts: Arc::new(Hosts::new(peers, platform.mirror(CACHES))),
+        hosts: Arc::new(Hosts::new(platform.region.clone(), peers, platform.mirror(CACHES))),
         published,
         blobs: platform.blobs.clone(),
         formats: platform.formats.clone(),
     });
-    tokio::spawn(crate::keeper::keep(context.clone(), platform.leads()));
-    tokio::spawn(crate::kept::keep_snapshots(context.clone(), platform.leads()));
+    platform.tasks.spawn(Reconcile(context.clone()));
+    platform.tasks.spawn(CollectOrphans(context.clone()));
+    platform.tasks.spawn(AutomatedSnapshots(context.clone()));
+    platform.tasks.spawn(CollectCopies(context.clone()));
     platform.mount(&SERVICE, &context);
-    (context, Arc::new(KeepHandler(platform.blobs.clone())))
+    (context, Arc::new(ArchiveHandler(platform.blobs.clone())))
 }

@@ -1,13 +1,15 @@
-//! Cache subnet groups. The region is one network with a host in each zone; the names of subnets are kept, and each stands for a zone.
+//! Cache subnet groups. The region is a single network, so subnet ids are only stored, and responses assign a zone to
+//! each in turn.
 
 use crate::prelude::*;
-use crate::request::name;
+use crate::validation::validate_name;
+use breakwater_resources::Page;
 use breakwater_types::Scope;
 use serde::Serialize;
 
 const NAME_CHARS_MAX: usize = 255;
-/// The region's one network.
-const NETWORK: &str = "vpc-00000000";
+/// The id of the region's only network.
+const VPC_ID: &str = "vpc-00000000";
 const SUBNETS_MAX: usize = 20;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,16 +20,22 @@ pub struct SubnetGroupRecord {
     pub tags: Tags,
 }
 
-impl Resource for SubnetGroupRecord {
-    const KIND: Kind = SUBNET_GROUP;
+impl Record for SubnetGroupRecord {
+    const KIND: ResourceKind = SUBNET_GROUP;
 
+    fn name(&self) -> &str {
+        &self.name
+    }
+}
+
+impl Tagged for SubnetGroupRecord {
     fn tags(&mut self) -> &mut Tags {
         &mut self.tags
     }
 }
 
 impl SubnetGroupRecord {
-    fn shown(&self, ctx: &Context, scope: &Scope) -> Value {
+    fn describe(&self, ctx: &Context, scope: &Scope) -> Value {
         let zones: Vec<String> = ctx.hosts.zones().iter().map(ToString::to_string).collect();
         let subnet = |(n, subnet): (usize, &String)| {
             let zone = zones.get(n % zones.len().max(1));
@@ -36,7 +44,7 @@ impl SubnetGroupRecord {
         json!({
             "CacheSubnetGroupName": self.name,
             "CacheSubnetGroupDescription": self.description,
-            "VpcId": NETWORK,
+            "VpcId": VPC_ID,
             "Subnets": self.subnets.iter().enumerate().map(subnet).collect::<Vec<_>>(),
             "ARN": SUBNET_GROUP.arn(scope, &self.name).to_string(),
             "SupportedNetworkTypes": ["ipv4"],
@@ -44,12 +52,12 @@ impl SubnetGroupRecord {
     }
 }
 
-fn check(subnets: &[String]) -> Result<(), AwsError> {
-    let is_good = |subnet: &&String| {
+fn validate_subnets(subnets: &[String]) -> Result<(), AwsError> {
+    let is_valid = |subnet: &&String| {
         let id = subnet.strip_prefix("subnet-").unwrap_or_default();
         (1..=32).contains(&id.len()) && id.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
     };
-    match subnets.iter().find(|subnet| !is_good(subnet)) {
+    match subnets.iter().find(|subnet| !is_valid(subnet)) {
         Some(subnet) => Err(AwsError::client("InvalidSubnet", format!("The subnet ID '{subnet}' does not exist."))),
         None if subnets.is_empty() => Err(invalid_parameter("The parameter SubnetIds must be provided.")),
         None if subnets.len() > SUBNETS_MAX => Err(AwsError::client(
@@ -72,37 +80,27 @@ pub struct CreateRequest {
 
 pub struct CreateCacheSubnetGroup;
 
-impl OnResource for CreateCacheSubnetGroup {
-    on_resource!(CreateCacheSubnetGroup, CreateRequest, Access::Write, SUBNET_GROUP);
+impl ResourceOperation for CreateCacheSubnetGroup {
+    operation!(CreateCacheSubnetGroup, CreateRequest, Access::Write, SUBNET_GROUP);
+    const TAGS: RequestTags<CreateRequest> = RequestTags::Adds(|request| &request.tags);
 
-    fn named(request: &CreateRequest) -> &str {
+    fn name(request: &CreateRequest) -> &str {
         &request.cache_subnet_group_name
     }
 
-    fn tags(request: &CreateRequest) -> Option<&[Tag]> {
-        Some(&request.tags)
-    }
-
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
-        check(&request.subnet_ids)?;
-        let mut tags = Tags::new();
-        add_tags(&mut tags, &request.tags)?;
+        validate_subnets(&request.subnet_ids)?;
+        let tags = API.new_tags(&request.tags)?;
         let group = SubnetGroupRecord {
-            name: name("CacheSubnetGroupName", &request.cache_subnet_group_name, NAME_CHARS_MAX)?,
+            name: validate_name("CacheSubnetGroupName", &request.cache_subnet_group_name, NAME_CHARS_MAX)?,
             description: request.cache_subnet_group_description,
             subnets: request.subnet_ids,
             tags,
         };
-        ctx.commit(call, || async {
-            let at = SUBNET_GROUP.key(&call.scope, &group.name);
-            if group.name == "default" || ctx.resource::<SubnetGroupRecord>(call, &group.name).await?.is_some() {
-                let message = format!("Cache Subnet Group {} already exists.", group.name);
-                return Err(AwsError::client("CacheSubnetGroupAlreadyExists", message));
-            }
-            let response = json!({"CacheSubnetGroup": group.shown(ctx, &call.scope)});
-            Ok(Change { compares: vec![Compare::Absent(at.clone())], ops: vec![put(at, &group)?], response })
-        })
-        .await
+        if group.name == "default" {
+            return Err((SUBNET_GROUP.already_exists)(&group.name));
+        }
+        ctx.create(call, &group, json!({"CacheSubnetGroup": group.describe(ctx, &call.scope)})).await
     }
 }
 
@@ -117,27 +115,25 @@ pub struct ModifyRequest {
 
 pub struct ModifyCacheSubnetGroup;
 
-impl OnResource for ModifyCacheSubnetGroup {
-    on_resource!(ModifyCacheSubnetGroup, ModifyRequest, Access::Write, SUBNET_GROUP);
+impl ResourceOperation for ModifyCacheSubnetGroup {
+    operation!(ModifyCacheSubnetGroup, ModifyRequest, Access::Write, SUBNET_GROUP);
 
-    fn named(request: &ModifyRequest) -> &str {
+    fn name(request: &ModifyRequest) -> &str {
         &request.cache_subnet_group_name
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ModifyRequest) -> Result<Value, AwsError> {
         if !request.subnet_ids.is_empty() {
-            check(&request.subnet_ids)?;
+            validate_subnets(&request.subnet_ids)?;
         }
-        ctx.commit(call, || async {
-            let mut found = ctx.existing::<SubnetGroupRecord>(call, &request.cache_subnet_group_name).await?;
+        ctx.update(call, &request.cache_subnet_group_name, |group: &mut SubnetGroupRecord| {
             if !request.subnet_ids.is_empty() {
-                found.record.subnets.clone_from(&request.subnet_ids);
+                group.subnets.clone_from(&request.subnet_ids);
             }
             if let Some(description) = &request.cache_subnet_group_description {
-                found.record.description.clone_from(description);
+                group.description.clone_from(description);
             }
-            let response = json!({"CacheSubnetGroup": found.record.shown(ctx, &call.scope)});
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response })
+            Ok(json!({"CacheSubnetGroup": group.describe(ctx, &call.scope)}))
         })
         .await
     }
@@ -151,22 +147,24 @@ pub struct DeleteRequest {
 
 pub struct DeleteCacheSubnetGroup;
 
-impl OnResource for DeleteCacheSubnetGroup {
-    on_resource!(DeleteCacheSubnetGroup, DeleteRequest, Access::Write, SUBNET_GROUP);
+impl ResourceOperation for DeleteCacheSubnetGroup {
+    operation!(DeleteCacheSubnetGroup, DeleteRequest, Access::Write, SUBNET_GROUP);
 
-    fn named(request: &DeleteRequest) -> &str {
+    fn name(request: &DeleteRequest) -> &str {
         &request.cache_subnet_group_name
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DeleteRequest) -> Result<Value, AwsError> {
         ctx.commit(call, || async {
-            let found = ctx.existing::<SubnetGroupRecord>(call, &request.cache_subnet_group_name).await?;
-            let name = &found.record.name;
-            if let Some((_, user, _)) = ctx.all(call).await?.iter().find(|(_, set, _)| set.subnet_group == *name) {
-                let message = format!("Cache subnet group {name} is currently in use by {}.", user.name);
+            let group = ctx.get::<SubnetGroupRecord>(call, &request.cache_subnet_group_name).await?;
+            let name = &group.record.name;
+            if let Some((_, cache, _)) =
+                ctx.all_shards(call).await?.iter().find(|(_, config, _)| config.subnet_group == *name)
+            {
+                let message = format!("Cache subnet group {name} is currently in use by {}.", cache.name);
                 return Err(AwsError::client("CacheSubnetGroupInUse", message));
             }
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], response: json!({}) })
+            Ok(Change { compares: vec![group.unchanged()], ops: vec![group.delete()], response: json!({}) })
         })
         .await
     }
@@ -182,20 +180,22 @@ pub struct DescribeRequest {
 
 pub struct DescribeCacheSubnetGroups;
 
-impl OnResource for DescribeCacheSubnetGroups {
-    on_resource!(DescribeCacheSubnetGroups, DescribeRequest, Access::List, SUBNET_GROUP);
+impl ResourceOperation for DescribeCacheSubnetGroups {
+    operation!(DescribeCacheSubnetGroups, DescribeRequest, Access::List, SUBNET_GROUP);
 
-    fn named(request: &DescribeRequest) -> &str {
+    fn name(request: &DescribeRequest) -> &str {
         request.cache_subnet_group_name.as_deref().unwrap_or("*")
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DescribeRequest) -> Result<Value, AwsError> {
-        let found = match &request.cache_subnet_group_name {
-            Some(named) => vec![ctx.existing::<SubnetGroupRecord>(call, named).await?.record],
-            None => ctx.list(call).await?,
-        };
-        let shown = found.iter().map(|group| (group.name.clone(), group.shown(ctx, &call.scope)));
-        let page = page(shown.collect(), request.max_records, request.marker.as_deref())?;
-        Ok(paged("CacheSubnetGroups", page.items, page.next))
+        let page: Page<SubnetGroupRecord> = ctx
+            .page_or_one(
+                call,
+                request.cache_subnet_group_name.as_deref(),
+                request.marker.as_deref(),
+                request.max_records,
+            )
+            .await?;
+        Ok(API.page_response("CacheSubnetGroups", page, |group| group.describe(ctx, &call.scope)))
     }
 }

@@ -1,9 +1,11 @@
-//! CreateUserGroup, ModifyUserGroup, DescribeUserGroups, DeleteUserGroup: whose users a cache lets in.
+//! CreateUserGroup, ModifyUserGroup, DescribeUserGroups and DeleteUserGroup.
 
+use crate::kinds::of_kind;
 use crate::prelude::*;
-use crate::request::{DEFAULT_USER, name};
-use crate::users::{UserRecord, check_engine};
+use crate::users::{DEFAULT_USER, UserRecord, check_engine};
+use crate::validation::validate_name;
 use breakwater_cache_contract::servers::{self, User};
+use breakwater_resources::Page;
 use breakwater_types::Scope;
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -11,45 +13,53 @@ use std::collections::BTreeSet;
 const NAME_CHARS_MAX: usize = 40;
 const USERS_MAX: usize = 100;
 
-/// It may get fields at its end.
+/// New fields go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UserGroupRecord {
-    /// In lower case.
+    /// The id is in lower case.
     pub id: String,
-    /// By their ids.
+    /// The ids of the users.
     pub users: Vec<String>,
     pub tags: Tags,
 }
 
-impl Resource for UserGroupRecord {
-    const KIND: Kind = USER_GROUP;
+impl Record for UserGroupRecord {
+    const KIND: ResourceKind = USER_GROUP;
 
+    fn name(&self) -> &str {
+        &self.id
+    }
+}
+
+impl Tagged for UserGroupRecord {
     fn tags(&mut self) -> &mut Tags {
         &mut self.tags
     }
 }
 
 impl UserGroupRecord {
-    fn shown(&self, scope: &Scope, caches: &[ReplicationGroup]) -> Value {
-        let its: Vec<&str> = caches.iter().filter(|c| c.0.user_group == self.id).map(|c| c.0.name.as_str()).collect();
+    fn describe(&self, scope: &Scope, caches: &[CacheConfig]) -> Value {
+        let cache_names: Vec<&str> =
+            caches.iter().filter(|c| c.user_group == self.id).map(|c| c.name.as_str()).collect();
         json!({
             "UserGroupId": self.id,
             "Status": "active",
             "Engine": "redis",
             "UserIds": self.users,
             "MinimumEngineVersion": "6.0",
-            "ReplicationGroups": its,
+            "ReplicationGroups": cache_names,
             "ARN": USER_GROUP.arn(scope, &self.id).to_string(),
         })
     }
 }
 
-/// What a change compares and writes.
+/// The comparisons and writes of a change.
 type Writes<'w> = (&'w mut Vec<Compare>, &'w mut Vec<Op>);
 
 impl Context {
-    /// Those of a group, each with what says that it is still the same. `changed`: one as it will be.
-    async fn logins(
+    /// Returns a group's users, and comparisons that hold while they are unchanged. `changed` replaces the stored
+    /// version of one user.
+    async fn redis_users(
         &self,
         call: &Call,
         ids: &[String],
@@ -58,18 +68,18 @@ impl Context {
         let (mut users, mut compares) = (Vec::new(), Vec::new());
         for id in ids {
             if let Some(changed) = changed.filter(|changed| changed.id == *id) {
-                users.push(changed.login());
+                users.push(changed.redis_user());
             } else if id == DEFAULT_USER {
-                users.push(UserRecord::default_one().login());
+                users.push(UserRecord::builtin().redis_user());
             } else {
-                let user: Versioned<UserRecord> = self.existing(call, id).await?;
+                let user: Versioned<UserRecord> = self.get(call, id).await?;
                 compares.push(user.unchanged());
-                users.push(user.record.login());
+                users.push(user.record.redis_user());
             }
         }
         let names: BTreeSet<&str> = users.iter().map(|user| user.name.as_str()).collect();
         if names.len() != users.len() {
-            return Err(AwsError::client("DuplicateUserName", "Users of one group need different names."));
+            return Err(AwsError::client("DuplicateUserName", "The users of a group must have different names."));
         }
         if !names.contains(DEFAULT_USER) {
             let message = "A user group needs a user with the name default.";
@@ -78,26 +88,27 @@ impl Context {
         Ok((users, compares))
     }
 
-    /// For a cache that is to have this group. The group is written again, so that a change of its users that doesn't see the cache yet fails.
-    pub async fn logins_of(&self, call: &Call, group: &str) -> Result<(Vec<User>, Vec<Compare>, Op), AwsError> {
-        let group: Versioned<UserGroupRecord> = self.existing(call, group).await?;
-        let (users, mut compares) = self.logins(call, &group.record.users, None).await?;
+    /// Returns the users for a cache that gets this group. The group is rewritten, so that a concurrent change of its
+    /// users, which doesn't see the cache yet, fails its comparison.
+    pub async fn attach_user_group(&self, call: &Call, group: &str) -> Result<(Vec<User>, Vec<Compare>, Op), AwsError> {
+        let group: Versioned<UserGroupRecord> = self.get(call, group).await?;
+        let (users, mut compares) = self.redis_users(call, &group.record.users, None).await?;
         compares.push(group.unchanged());
         Ok((users, compares, group.put()?))
     }
 
-    /// Has the caches of a group let in the users that it will have.
-    pub async fn let_in(
+    /// Adds the writes that give the group's new users to all caches that use it.
+    pub async fn update_cache_users(
         &self,
         call: &Call,
         group: &UserGroupRecord,
         changed: Option<&UserRecord>,
         (compares, ops): Writes<'_>,
     ) -> Result<(), AwsError> {
-        let (users, unchanged) = self.logins(call, &group.users, changed).await?;
+        let (users, unchanged) = self.redis_users(call, &group.users, changed).await?;
         compares.extend(unchanged);
-        for cache in self.list::<ReplicationGroup>(call).await?.iter().filter(|cache| cache.0.user_group == group.id) {
-            for id in cache.0.server_ids() {
+        for cache in self.all::<CacheConfig>(call).await?.iter().filter(|cache| cache.user_group == group.id) {
+            for id in cache.server_ids() {
                 let servers: Option<Versioned<CacheRecord>> = self.store().find(call, servers::key(&id)).await?;
                 let Some(mut servers) = servers else { continue };
                 servers.record.users.clone_from(&users);
@@ -108,20 +119,19 @@ impl Context {
         Ok(())
     }
 
-    /// Those that have a user.
-    pub async fn groups_of(&self, call: &Call, user: &str) -> Result<Vec<Versioned<UserGroupRecord>>, AwsError> {
-        let mut found = Vec::new();
+    pub async fn groups_with_user(&self, call: &Call, user: &str) -> Result<Vec<Versioned<UserGroupRecord>>, AwsError> {
+        let mut groups = Vec::new();
         for group in
-            self.list::<UserGroupRecord>(call).await?.iter().filter(|group| group.users.iter().any(|id| id == user))
+            self.all::<UserGroupRecord>(call).await?.iter().filter(|group| group.users.iter().any(|id| id == user))
         {
-            found.extend(self.resource(call, &group.id).await?);
+            groups.extend(self.find(call, &group.id).await?);
         }
-        Ok(found)
+        Ok(groups)
     }
 }
 
 fn user_ids(ids: &[String]) -> Result<Vec<String>, AwsError> {
-    let ids: BTreeSet<String> = ids.iter().map(|id| name_of(id)).collect();
+    let ids: BTreeSet<String> = ids.iter().map(|id| canonical_name(id)).collect();
     match ids.len() > USERS_MAX {
         true => Err(AwsError::client("UserQuotaExceeded", format!("A user group has at most {USERS_MAX} users."))),
         false => Ok(ids.into_iter().collect()),
@@ -141,31 +151,26 @@ pub struct CreateRequest {
 
 pub struct CreateUserGroup;
 
-impl OnResource for CreateUserGroup {
-    on_resource!(CreateUserGroup, CreateRequest, Access::Write, USER_GROUP);
+impl ResourceOperation for CreateUserGroup {
+    operation!(CreateUserGroup, CreateRequest, Access::Write, USER_GROUP);
+    const TAGS: RequestTags<CreateRequest> = RequestTags::Adds(|request| &request.tags);
 
-    fn named(request: &CreateRequest) -> &str {
-        &request.user_group_id
-    }
-
-    fn tags(request: &CreateRequest) -> Option<&[Tag]> {
-        Some(&request.tags)
+    fn resources(request: &CreateRequest) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        Ok(of_kind(USER_GROUP, [&request.user_group_id]).chain(of_kind(USER, &request.user_ids)).collect())
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
         check_engine(Some(&request.engine))?;
-        let id = name("UserGroupId", &request.user_group_id, NAME_CHARS_MAX)?;
-        let mut group = UserGroupRecord { id, users: user_ids(&request.user_ids)?, tags: Tags::new() };
-        add_tags(&mut group.tags, &request.tags)?;
+        let id = validate_name("UserGroupId", &request.user_group_id, NAME_CHARS_MAX)?;
+        let group = UserGroupRecord { id, users: user_ids(&request.user_ids)?, tags: API.new_tags(&request.tags)? };
         ctx.commit(call, || async {
-            if ctx.resource::<UserGroupRecord>(call, &group.id).await?.is_some() {
-                let message = format!("User group {} already exists.", group.id);
-                return Err(AwsError::client("UserGroupAlreadyExists", message));
+            if ctx.find::<UserGroupRecord>(call, &group.id).await?.is_some() {
+                return Err((USER_GROUP.already_exists)(&group.id));
             }
-            let (_, mut compares) = ctx.logins(call, &group.users, None).await?;
-            let at = USER_GROUP.key(&call.scope, &group.id);
-            compares.push(Compare::Absent(at.clone()));
-            Ok(Change { compares, ops: vec![put(at, &group)?], response: group.shown(&call.scope, &[]) })
+            let (_, mut compares) = ctx.redis_users(call, &group.users, None).await?;
+            let key = USER_GROUP.key(&call.scope, &group.id);
+            compares.push(Compare::Absent(key.clone()));
+            Ok(Change { compares, ops: vec![put(key, &group)?], response: group.describe(&call.scope, &[]) })
         })
         .await
     }
@@ -184,27 +189,29 @@ pub struct ModifyRequest {
 
 pub struct ModifyUserGroup;
 
-impl OnResource for ModifyUserGroup {
-    on_resource!(ModifyUserGroup, ModifyRequest, Access::Write, USER_GROUP);
+impl ResourceOperation for ModifyUserGroup {
+    operation!(ModifyUserGroup, ModifyRequest, Access::Write, USER_GROUP);
 
-    fn named(request: &ModifyRequest) -> &str {
-        &request.user_group_id
+    fn resources(request: &ModifyRequest) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        let users = of_kind(USER, request.user_ids_to_add.iter().chain(&request.user_ids_to_remove));
+        Ok(of_kind(USER_GROUP, [&request.user_group_id]).chain(users).collect())
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ModifyRequest) -> Result<Value, AwsError> {
         check_engine(request.engine.as_deref())?;
         let (add, remove) = (user_ids(&request.user_ids_to_add)?, user_ids(&request.user_ids_to_remove)?);
         ctx.commit(call, || async {
-            let mut group: Versioned<UserGroupRecord> = ctx.existing(call, &request.user_group_id).await?;
-            if let Some(missing) = remove.iter().find(|id| !group.record.users.contains(id)) {
-                return Err((USER.not_found)(missing));
+            let mut group: Versioned<UserGroupRecord> = ctx.get(call, &request.user_group_id).await?;
+            // A repeated request may name a user that has already left the group, but the user must exist.
+            for id in remove.iter().filter(|id| *id != DEFAULT_USER && !group.record.users.contains(id)) {
+                ctx.get::<UserRecord>(call, id).await?;
             }
-            let stay = group.record.users.iter().filter(|id| !remove.contains(id)).cloned();
-            group.record.users = user_ids(&stay.chain(add.iter().cloned()).collect::<Vec<_>>())?;
+            let remaining = group.record.users.iter().filter(|id| !remove.contains(id)).cloned();
+            group.record.users = user_ids(&remaining.chain(add.iter().cloned()).collect::<Vec<_>>())?;
             let (mut compares, mut ops) = (vec![group.unchanged()], vec![group.put()?]);
-            ctx.let_in(call, &group.record, None, (&mut compares, &mut ops)).await?;
-            let caches: Vec<ReplicationGroup> = ctx.list(call).await?;
-            Ok(Change { compares, ops, response: group.record.shown(&call.scope, &caches) })
+            ctx.update_cache_users(call, &group.record, None, (&mut compares, &mut ops)).await?;
+            let caches: Vec<CacheConfig> = ctx.all(call).await?;
+            Ok(Change { compares, ops, response: group.record.describe(&call.scope, &caches) })
         })
         .await
     }
@@ -220,25 +227,19 @@ pub struct DescribeRequest {
 
 pub struct DescribeUserGroups;
 
-impl OnResource for DescribeUserGroups {
-    on_resource!(DescribeUserGroups, DescribeRequest, Access::List, USER_GROUP);
+impl ResourceOperation for DescribeUserGroups {
+    operation!(DescribeUserGroups, DescribeRequest, Access::List, USER_GROUP);
 
-    fn named(request: &DescribeRequest) -> &str {
+    fn name(request: &DescribeRequest) -> &str {
         request.user_group_id.as_deref().unwrap_or("*")
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DescribeRequest) -> Result<Value, AwsError> {
-        let mut all: Vec<UserGroupRecord> = ctx.list(call).await?;
-        if let Some(named) = &request.user_group_id {
-            all.retain(|group| group.id == name_of(named));
-            if all.is_empty() {
-                return Err((USER_GROUP.not_found)(named));
-            }
-        }
-        let caches: Vec<ReplicationGroup> = ctx.list(call).await?;
-        let shown = all.iter().map(|group| (group.id.clone(), group.shown(&call.scope, &caches))).collect();
-        let page = page(shown, request.max_records, request.marker.as_deref())?;
-        Ok(paged("UserGroups", page.items, page.next))
+        let page: Page<UserGroupRecord> = ctx
+            .page_or_one(call, request.user_group_id.as_deref(), request.marker.as_deref(), request.max_records)
+            .await?;
+        let caches: Vec<CacheConfig> = ctx.all(call).await?;
+        Ok(API.page_response("UserGroups", page, |group| group.describe(&call.scope, &caches)))
     }
 }
 
@@ -250,24 +251,24 @@ pub struct DeleteRequest {
 
 pub struct DeleteUserGroup;
 
-impl OnResource for DeleteUserGroup {
-    on_resource!(DeleteUserGroup, DeleteRequest, Access::Write, USER_GROUP);
+impl ResourceOperation for DeleteUserGroup {
+    operation!(DeleteUserGroup, DeleteRequest, Access::Write, USER_GROUP);
 
-    fn named(request: &DeleteRequest) -> &str {
+    fn name(request: &DeleteRequest) -> &str {
         &request.user_group_id
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DeleteRequest) -> Result<Value, AwsError> {
         ctx.commit(call, || async {
-            let group: Versioned<UserGroupRecord> = ctx.existing(call, &request.user_group_id).await?;
-            let caches: Vec<ReplicationGroup> = ctx.list(call).await?;
-            if let Some(cache) = caches.iter().find(|cache| cache.0.user_group == group.record.id) {
-                let message = format!("User group {} belongs to {}.", group.record.id, cache.0.name);
+            let group: Versioned<UserGroupRecord> = ctx.get(call, &request.user_group_id).await?;
+            let caches: Vec<CacheConfig> = ctx.all(call).await?;
+            if let Some(cache) = caches.iter().find(|cache| cache.user_group == group.record.id) {
+                let message = format!("User group {} is in use by {}.", group.record.id, cache.name);
                 return Err(AwsError::client("InvalidUserGroupState", message));
             }
-            let mut gone = group.record.shown(&call.scope, &[]);
-            gone["Status"] = "deleting".into();
-            Ok(Change { compares: vec![group.unchanged()], ops: vec![group.delete()], response: gone })
+            let mut description = group.record.describe(&call.scope, &[]);
+            description["Status"] = "deleting".into();
+            Ok(Change { compares: vec![group.unchanged()], ops: vec![group.delete()], response: description })
         })
         .await
     }

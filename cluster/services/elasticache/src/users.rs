@@ -1,64 +1,83 @@
-//! CreateUser, ModifyUser, DescribeUsers, DeleteUser: who may log in to the caches of a user group.
+//! CreateUser, ModifyUser, DescribeUsers and DeleteUser.
 
-use crate::access::checked;
+use crate::access_strings::validate_access_string;
+use crate::conditions;
 use crate::prelude::*;
-use crate::request::{DEFAULT_USER, default_user, hashed, name};
 use crate::user_groups::UserGroupRecord;
+use crate::validation::{hash_token, validate_name};
 use breakwater_cache_contract::servers::{INTERNAL_USER, User};
 use breakwater_types::Scope;
 use serde::Serialize;
 
 const NAME_CHARS_MAX: usize = 40;
 const PASSWORDS_MAX: usize = 2;
+pub const DEFAULT_USER: &str = "default";
 
-/// It may get fields at its end.
+/// Returns the Redis user for clients that send no user name. Without passwords it needs no authentication.
+pub fn default_user(passwords: Vec<String>) -> User {
+    User { name: DEFAULT_USER.to_owned(), is_enabled: true, passwords, access: "~* &* +@all".to_owned() }
+}
+
+/// New fields go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UserRecord {
-    /// In lower case.
+    /// The id is in lower case.
     pub id: String,
-    /// What it logs in as. Users of different groups may share it.
-    pub name: String,
-    /// SHA-256 of each. Without any, none is asked for.
+    /// The name for logging in. Users in different groups may share it.
+    pub user_name: String,
+    /// The SHA-256 digest of each password. If there is none, no password is required.
     pub passwords: Vec<String>,
     pub access: String,
     pub tags: Tags,
 }
 
-impl Resource for UserRecord {
-    const KIND: Kind = USER;
+impl Record for UserRecord {
+    const KIND: ResourceKind = USER;
 
+    fn name(&self) -> &str {
+        &self.id
+    }
+}
+
+impl Tagged for UserRecord {
     fn tags(&mut self) -> &mut Tags {
         &mut self.tags
     }
 }
 
 impl UserRecord {
-    /// Each account has it.
-    pub fn default_one() -> Self {
+    /// Returns the user `default`, which every account has.
+    pub fn builtin() -> Self {
         let User { name, access, .. } = default_user(vec![]);
-        UserRecord { id: name.clone(), name, passwords: vec![], access: format!("on {access}"), tags: Tags::new() }
+        UserRecord {
+            id: name.clone(),
+            user_name: name,
+            passwords: vec![],
+            access: format!("on {access}"),
+            tags: Tags::new(),
+        }
     }
 
-    /// As caches have it.
-    pub fn login(&self) -> User {
-        let (name, passwords, access) = (self.name.clone(), self.passwords.clone(), self.access.clone());
+    pub fn redis_user(&self) -> User {
+        let (name, passwords, access) = (self.user_name.clone(), self.passwords.clone(), self.access.clone());
         User { name, is_enabled: true, passwords, access }
     }
 
-    fn shown(&self, scope: &Scope, groups: &[UserGroupRecord]) -> Value {
-        let its: Vec<&str> = groups.iter().filter(|g| g.users.contains(&self.id)).map(|g| g.id.as_str()).collect();
+    fn describe(&self, scope: &Scope, groups: &[UserGroupRecord]) -> Value {
+        let group_ids: Vec<&str> =
+            groups.iter().filter(|g| g.users.contains(&self.id)).map(|g| g.id.as_str()).collect();
         let authentication = match self.passwords.len() {
             0 => json!({"Type": "no-password"}),
             count => json!({"Type": "password", "PasswordCount": count}),
         };
         json!({
             "UserId": self.id,
-            "UserName": self.name,
+            "UserName": self.user_name,
             "Status": "active",
             "Engine": "redis",
             "MinimumEngineVersion": "6.0",
             "AccessString": self.access,
-            "UserGroupIds": its,
+            "UserGroupIds": group_ids,
             "Authentication": authentication,
             "ARN": USER.arn(scope, &self.id).to_string(),
         })
@@ -67,62 +86,72 @@ impl UserRecord {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Mode {
+struct AuthenticationMode {
     #[serde(rename = "Type")]
-    kind: String,
+    kind: Option<String>,
     #[serde(default)]
     passwords: Vec<String>,
 }
 
-/// How a user proves who it is, as both kinds of requests say it.
+/// The members for authentication that CreateUser and ModifyUser share.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Proof {
+struct Authentication {
     #[serde(default)]
     passwords: Vec<String>,
     no_password_required: Option<bool>,
-    authentication_mode: Option<Mode>,
+    authentication_mode: Option<AuthenticationMode>,
 }
 
-impl Proof {
-    /// None where the request says nothing of it.
+impl Authentication {
+    /// Passwords and NoPasswordRequired set the key to the equivalent type of AuthenticationMode.
+    fn conditions(&self, keys: &mut ConditionKeys) {
+        let mode = self.authentication_mode.as_ref();
+        let has_passwords = !mode.map_or(&self.passwords, |mode| &mode.passwords).is_empty();
+        let kind = mode
+            .and_then(|mode| mode.kind.as_deref())
+            .or(has_passwords.then_some("password"))
+            .or((self.no_password_required == Some(true)).then_some("no-password-required"));
+        conditions::set(keys, conditions::USER_AUTHENTICATION, kind);
+    }
+
+    /// Returns the digests of the new passwords, or None if the request doesn't set authentication.
     fn passwords(&self) -> Result<Option<Vec<String>>, AwsError> {
-        let (given, is_free) = match &self.authentication_mode {
+        let (given, needs_no_password) = match &self.authentication_mode {
             None => (&self.passwords, self.no_password_required == Some(true)),
             Some(_) if !self.passwords.is_empty() || self.no_password_required.is_some() => {
                 return Err(invalid_combination(
                     "AuthenticationMode can't be used with Passwords or NoPasswordRequired.",
                 ));
             }
-            Some(mode) if mode.kind == "iam" => {
-                return Err(invalid_combination("Authentication by IAM isn't available in this region yet."));
+            Some(mode) if mode.kind.as_deref() == Some("iam") => {
+                return Err(unsupported("IAM authentication"));
             }
-            Some(mode) => (&mode.passwords, mode.kind == "no-password-required"),
+            Some(mode) => (&mode.passwords, mode.kind.as_deref() == Some("no-password-required")),
         };
-        match (given.len(), is_free) {
+        match (given.len(), needs_no_password) {
             (0, false) => Ok(None),
             (0, true) => Ok(Some(vec![])),
             (1..=PASSWORDS_MAX, false) => {
-                given.iter().map(|password| hashed(password)).collect::<Result<_, _>>().map(Some)
+                given.iter().map(|password| hash_token(password)).collect::<Result<_, _>>().map(Some)
             }
-            (_, true) => Err(invalid_combination("A user without a password can't have one.")),
+            (_, true) => Err(invalid_combination("Passwords can't be provided if no password is required.")),
             _ => Err(invalid_parameter(format!("A user has at most {PASSWORDS_MAX} passwords."))),
         }
     }
 }
 
-/// The region's Redis has no other engine beside it.
 pub fn check_engine(engine: Option<&str>) -> Result<(), AwsError> {
     match engine.map(str::to_lowercase).as_deref() {
         None | Some("redis") => Ok(()),
-        Some(other) => Err(invalid_parameter(format!("Invalid engine {other}: users are those of redis."))),
+        Some(other) => Err(invalid_parameter(format!("Invalid engine {other}: users support only redis."))),
     }
 }
 
 fn user_name(name: &str) -> Result<String, AwsError> {
-    let is_good =
+    let is_valid =
         !name.is_empty() && name.len() <= 128 && name.chars().all(|c| c.is_ascii_graphic()) && name != INTERNAL_USER;
-    is_good.then(|| name.to_owned()).ok_or_else(|| invalid_parameter(format!("Invalid user name: {name}")))
+    is_valid.then(|| name.to_owned()).ok_or_else(|| invalid_parameter(format!("Invalid user name: {name}")))
 }
 
 #[derive(Deserialize)]
@@ -135,48 +164,41 @@ pub struct CreateRequest {
     #[serde(default)]
     tags: Vec<Tag>,
     #[serde(flatten)]
-    proof: Proof,
+    authentication: Authentication,
 }
 
 pub struct CreateUser;
 
-impl OnResource for CreateUser {
-    on_resource!(CreateUser, CreateRequest, Access::Write, USER);
+impl ResourceOperation for CreateUser {
+    operation!(CreateUser, CreateRequest, Access::Write, USER);
+    const TAGS: RequestTags<CreateRequest> = RequestTags::Adds(|request| &request.tags);
+    const CONDITION_KEYS: &'static [&'static str] = &[conditions::USER_AUTHENTICATION];
 
-    fn named(request: &CreateRequest) -> &str {
-        &request.user_id
+    fn conditions(request: &CreateRequest, keys: &mut ConditionKeys) {
+        request.authentication.conditions(keys);
     }
 
-    fn tags(request: &CreateRequest) -> Option<&[Tag]> {
-        Some(&request.tags)
+    fn name(request: &CreateRequest) -> &str {
+        &request.user_id
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
         check_engine(Some(&request.engine))?;
         let passwords = request
-            .proof
+            .authentication
             .passwords()?
-            .ok_or_else(|| invalid_combination("A user needs Passwords, or NoPasswordRequired."))?;
-        let mut user = UserRecord {
-            id: name("UserId", &request.user_id, NAME_CHARS_MAX)?,
-            name: user_name(&request.user_name)?,
+            .ok_or_else(|| invalid_combination("One of Passwords and NoPasswordRequired must be provided."))?;
+        let user = UserRecord {
+            id: validate_name("UserId", &request.user_id, NAME_CHARS_MAX)?,
+            user_name: user_name(&request.user_name)?,
             passwords,
-            access: checked(&request.access_string)?,
-            tags: Tags::new(),
+            access: validate_access_string(&request.access_string)?,
+            tags: API.new_tags(&request.tags)?,
         };
-        add_tags(&mut user.tags, &request.tags)?;
-        ctx.commit(call, || async {
-            if user.id == DEFAULT_USER || ctx.resource::<UserRecord>(call, &user.id).await?.is_some() {
-                return Err(AwsError::client("UserAlreadyExists", format!("User {} already exists.", user.id)));
-            }
-            let at = USER.key(&call.scope, &user.id);
-            Ok(Change {
-                compares: vec![Compare::Absent(at.clone())],
-                ops: vec![put(at, &user)?],
-                response: user.shown(&call.scope, &[]),
-            })
-        })
-        .await
+        if user.id == DEFAULT_USER {
+            return Err((USER.already_exists)(&user.id));
+        }
+        ctx.create(call, &user, user.describe(&call.scope, &[])).await
     }
 }
 
@@ -188,40 +210,45 @@ pub struct ModifyRequest {
     append_access_string: Option<String>,
     engine: Option<String>,
     #[serde(flatten)]
-    proof: Proof,
+    authentication: Authentication,
 }
 
 pub struct ModifyUser;
 
-impl OnResource for ModifyUser {
-    on_resource!(ModifyUser, ModifyRequest, Access::Write, USER);
+impl ResourceOperation for ModifyUser {
+    operation!(ModifyUser, ModifyRequest, Access::Write, USER);
+    const CONDITION_KEYS: &'static [&'static str] = &[conditions::USER_AUTHENTICATION];
 
-    fn named(request: &ModifyRequest) -> &str {
+    fn conditions(request: &ModifyRequest, keys: &mut ConditionKeys) {
+        request.authentication.conditions(keys);
+    }
+
+    fn name(request: &ModifyRequest) -> &str {
         &request.user_id
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ModifyRequest) -> Result<Value, AwsError> {
         check_engine(request.engine.as_deref())?;
-        let passwords = request.proof.passwords()?;
+        let passwords = request.authentication.passwords()?;
         ctx.commit(call, || async {
-            let mut user: Versioned<UserRecord> = ctx.existing(call, &request.user_id).await?;
+            let mut user: Versioned<UserRecord> = ctx.get(call, &request.user_id).await?;
             if let Some(passwords) = &passwords {
                 user.record.passwords.clone_from(passwords);
             }
             if let Some(access) = &request.access_string {
-                user.record.access = checked(access)?;
+                user.record.access = validate_access_string(access)?;
             }
-            if let Some(more) = &request.append_access_string {
-                user.record.access = checked(&format!("{} {more}", user.record.access))?;
+            if let Some(appended) = &request.append_access_string {
+                user.record.access = validate_access_string(&format!("{} {appended}", user.record.access))?;
             }
-            let groups = ctx.groups_of(call, &user.record.id).await?;
+            let groups = ctx.groups_with_user(call, &user.record.id).await?;
             let (mut compares, mut ops) = (vec![user.unchanged()], vec![user.put()?]);
             for group in &groups {
-                ctx.let_in(call, &group.record, Some(&user.record), (&mut compares, &mut ops)).await?;
+                ctx.update_cache_users(call, &group.record, Some(&user.record), (&mut compares, &mut ops)).await?;
                 compares.push(group.unchanged());
             }
             let groups: Vec<UserGroupRecord> = groups.into_iter().map(|group| group.record).collect();
-            Ok(Change { compares, ops, response: user.record.shown(&call.scope, &groups) })
+            Ok(Change { compares, ops, response: user.record.describe(&call.scope, &groups) })
         })
         .await
     }
@@ -247,10 +274,10 @@ pub struct DescribeRequest {
 
 pub struct DescribeUsers;
 
-impl OnResource for DescribeUsers {
-    on_resource!(DescribeUsers, DescribeRequest, Access::List, USER);
+impl ResourceOperation for DescribeUsers {
+    operation!(DescribeUsers, DescribeRequest, Access::List, USER);
 
-    fn named(request: &DescribeRequest) -> &str {
+    fn name(request: &DescribeRequest) -> &str {
         request.user_id.as_deref().unwrap_or("*")
     }
 
@@ -259,22 +286,21 @@ impl OnResource for DescribeUsers {
         if let Some(filter) = request.filters.iter().find(|filter| !["user-id", "user-name"].contains(&&*filter.name)) {
             return Err(invalid_parameter(format!("Invalid filter: {}", filter.name)));
         }
-        let mut all: Vec<UserRecord> = ctx.list(call).await?;
-        all.push(UserRecord::default_one());
-        if let Some(named) = &request.user_id {
-            all.retain(|user| user.id == name_of(named));
-            if all.is_empty() {
-                return Err((USER.not_found)(named));
+        let matches = |user: &UserRecord| {
+            let value = |filter: &Filter| if filter.name == "user-id" { &user.id } else { &user.user_name };
+            request.filters.iter().all(|filter| filter.values.contains(value(filter)))
+        };
+        let (token, size) = (request.marker.as_deref(), request.max_records);
+        let page = match &request.user_id {
+            Some(id) => {
+                let is_builtin = canonical_name(id) == DEFAULT_USER;
+                let user = if is_builtin { UserRecord::builtin() } else { ctx.get(call, id).await?.record };
+                API.page(Vec::from_iter(matches(&user).then(|| (user.id.clone(), user))), token, size)?
             }
-        }
-        all.retain(|user| {
-            let of = |filter: &Filter| if filter.name == "user-id" { &user.id } else { &user.name };
-            request.filters.iter().all(|filter| filter.values.contains(of(filter)))
-        });
-        let groups: Vec<UserGroupRecord> = ctx.list(call).await?;
-        let shown = all.iter().map(|user| (user.id.clone(), user.shown(&call.scope, &groups))).collect();
-        let page = page(shown, request.max_records, request.marker.as_deref())?;
-        Ok(paged("Users", page.items, page.next))
+            None => ctx.page_with_builtin(call, (token, size), vec![UserRecord::builtin()], matches).await?,
+        };
+        let groups: Vec<UserGroupRecord> = ctx.all(call).await?;
+        Ok(API.page_response("Users", page, |user| user.describe(&call.scope, &groups)))
     }
 }
 
@@ -286,31 +312,31 @@ pub struct DeleteRequest {
 
 pub struct DeleteUser;
 
-impl OnResource for DeleteUser {
-    on_resource!(DeleteUser, DeleteRequest, Access::Write, USER);
+impl ResourceOperation for DeleteUser {
+    operation!(DeleteUser, DeleteRequest, Access::Write, USER);
 
-    fn named(request: &DeleteRequest) -> &str {
+    fn name(request: &DeleteRequest) -> &str {
         &request.user_id
     }
 
-    /// Groups lose it, and caches with them. The last one that logs in without a name has to be replaced first.
+    /// Also removes the user from its groups and their caches. A group's default user must be replaced first.
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DeleteRequest) -> Result<Value, AwsError> {
         ctx.commit(call, || async {
-            let user: Versioned<UserRecord> = ctx.existing(call, &request.user_id).await?;
+            let user: Versioned<UserRecord> = ctx.get(call, &request.user_id).await?;
             let (mut compares, mut ops) = (vec![user.unchanged()], vec![user.delete()]);
-            for mut group in ctx.groups_of(call, &user.record.id).await? {
-                if user.record.name == DEFAULT_USER {
+            for mut group in ctx.groups_with_user(call, &user.record.id).await? {
+                if user.record.user_name == DEFAULT_USER {
                     let message = format!("User {} is the default user of {}.", user.record.id, group.record.id);
                     return Err(AwsError::client("DefaultUserAssociatedToUserGroup", message));
                 }
                 group.record.users.retain(|id| *id != user.record.id);
-                ctx.let_in(call, &group.record, None, (&mut compares, &mut ops)).await?;
+                ctx.update_cache_users(call, &group.record, None, (&mut compares, &mut ops)).await?;
                 compares.push(group.unchanged());
                 ops.push(group.put()?);
             }
-            let mut gone = user.record.shown(&call.scope, &[]);
-            gone["Status"] = "deleting".into();
-            Ok(Change { compares, ops, response: gone })
+            let mut description = user.record.describe(&call.scope, &[]);
+            description["Status"] = "deleting".into();
+            Ok(Change { compares, ops, response: description })
         })
         .await
     }

@@ -1,39 +1,39 @@
-//! Access strings: what a user may do in a cache, in the words of Redis's ACLs.
+//! Access strings, which define a user's permissions in Redis's ACL syntax.
 
 use crate::prelude::*;
 
-/// Those of Redis 7.0, and their subcommands.
+/// The commands of Redis 7.0, with their subcommands.
 const COMMANDS: &str = include_str!("commands.txt");
 const CATEGORIES: &str = "all keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin fast slow \
                           blocking dangerous connection transaction scripting";
-const WORDS: &str = "on off allkeys resetkeys allchannels resetchannels allcommands nocommands";
+const KEYWORDS: &str = "on off allkeys resetkeys allchannels resetchannels allcommands nocommands";
 const CHARS_MAX: usize = 8_192;
 
-fn has(list: &str, word: &str) -> bool {
-    list.split_whitespace().any(|known| known == word)
+fn contains_word(list: &str, word: &str) -> bool {
+    list.split_whitespace().any(|entry| entry == word)
 }
 
-/// Passwords and selectors have no place in it.
+/// Passwords and selectors aren't allowed in an access string.
 fn is_rule(word: &str) -> bool {
-    let pattern = ["~", "&", "%R~", "%W~", "%RW~"].iter().find_map(|sign| word.strip_prefix(sign));
+    let pattern = ["~", "&", "%R~", "%W~", "%RW~"].iter().find_map(|prefix| word.strip_prefix(prefix));
     if let Some(pattern) = pattern {
         return !pattern.is_empty() && pattern.chars().all(|c| c.is_ascii_graphic());
     }
     match word.strip_prefix(['+', '-']) {
-        Some(named) => match named.strip_prefix('@') {
-            Some(category) => has(CATEGORIES, category),
-            None => has(COMMANDS, &named.to_lowercase()),
+        Some(identifier) => match identifier.strip_prefix('@') {
+            Some(category) => contains_word(CATEGORIES, category),
+            None => contains_word(COMMANDS, &identifier.to_lowercase()),
         },
-        None => has(WORDS, word),
+        None => contains_word(KEYWORDS, word),
     }
 }
 
-/// The words of an access string that Redis will take.
-pub fn checked(access: &str) -> Result<String, AwsError> {
+/// Checks that Redis will accept the access string, and normalizes its white space.
+pub fn validate_access_string(access: &str) -> Result<String, AwsError> {
     let words: Vec<&str> = access.split_whitespace().collect();
-    if let Some(wrong) = words.iter().find(|word| !is_rule(word)) {
+    if let Some(invalid) = words.iter().find(|word| !is_rule(word)) {
         return Err(invalid_parameter(format!(
-            "Invalid access string: {wrong} is no rule for keys, channels or commands."
+            "Invalid access string: {invalid} is not a rule for keys, channels or commands."
         )));
     }
     for (all, others, reset) in
@@ -45,7 +45,7 @@ pub fn checked(access: &str) -> Result<String, AwsError> {
                 has_all = true;
             } else if *word == reset {
                 has_all = false;
-            } else if has_all && others.iter().any(|sign| word.starts_with(sign)) {
+            } else if has_all && others.iter().any(|prefix| word.starts_with(prefix)) {
                 return Err(invalid_parameter(format!(
                     "Invalid access string: {word} has no effect after {}. Put {reset} before it to start with an empty list.",
                     all[0]
@@ -64,9 +64,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn access_strings_are_rules_and_no_passwords() {
-        assert_eq!(checked("on  ~app:* %R~log:* &news.* +@read -@dangerous +SET +client|id").unwrap().len(), 61);
-        assert!(checked("~* resetkeys ~app:* &* +@all").is_ok());
+    fn access_strings_have_rules_but_no_passwords() {
+        assert_eq!(
+            validate_access_string("on  ~app:* %R~log:* &news.* +@read -@dangerous +SET +client|id").unwrap().len(),
+            61
+        );
+        assert!(validate_access_string("~* resetkeys ~app:* &* +@all").is_ok());
         for bad in [
             "",
             "on >secret",
@@ -82,7 +85,7 @@ mod tests {
             "allkeys %R~a",
             "&* &a",
         ] {
-            assert!(checked(bad).is_err(), "{bad}");
+            assert!(validate_access_string(bad).is_err(), "{bad}");
         }
     }
 }

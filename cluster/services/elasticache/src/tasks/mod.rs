@@ -1,0 +1,41 @@
+//! ElastiCache's background tasks.
+
+mod automated_snapshots;
+mod collect_copies;
+mod collect_orphans;
+pub mod reconcile;
+mod report_events;
+
+pub use automated_snapshots::AutomatedSnapshots;
+pub use collect_copies::CollectCopies;
+pub use collect_orphans::CollectOrphans;
+pub use reconcile::Reconcile;
+
+use crate::prelude::*;
+use breakwater_cache_contract::servers::number_key;
+use breakwater_meta::Txn;
+use breakwater_meta::records::from_stored;
+use breakwater_resources::TaskError;
+use serde::de::DeserializeOwned;
+use std::time::Duration;
+use tokio::time::Instant;
+
+const STORE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// An unreadable record is an error, so that it is never mistaken for a deleted one.
+async fn read<T: DeserializeOwned>(ctx: &Context, key: &[u8]) -> Result<Option<Versioned<T>>, TaskError> {
+    let Some(entry) = ctx.meta.get(key, Instant::now() + STORE_TIMEOUT).await? else { return Ok(None) };
+    let record = from_stored(&entry.value).map_err(TaskError::Other)?;
+    Ok(Some(Versioned { key: key.to_vec(), revision: entry.mod_revision, record }))
+}
+
+/// Returns whether the comparisons held.
+async fn write(ctx: &Context, compares: Vec<Compare>, success: Vec<Op>) -> Result<bool, TaskError> {
+    let txn = Txn { compares, success, failure: vec![] };
+    Ok(ctx.meta.txn(txn, Instant::now() + STORE_TIMEOUT).await?.succeeded)
+}
+
+/// Returns the writes that delete a record of servers and release its number.
+pub fn delete_servers(servers: &Versioned<CacheRecord>) -> Vec<Op> {
+    vec![servers.delete(), Op::Delete { key: number_key(servers.record.number) }]
+}

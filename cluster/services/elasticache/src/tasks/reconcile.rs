@@ -1,0 +1,158 @@
+//! Polls the hosts of caches. After each poll the leader promotes replicas whose primary has failed, and completes
+//! deletions that were waiting for a snapshot or for slots to migrate.
+
+use super::report_events::{EventReporter, event_op};
+use super::{delete_servers, read, write};
+use crate::health::Fault;
+use crate::prelude::*;
+use breakwater_cache_contract::copies::{CopyRecord, CopyState, copy_key};
+use breakwater_cache_contract::servers::CACHES;
+use breakwater_failover::{Decision, DecisionDebouncer, decide};
+use breakwater_resources::{Pass, Task, TaskError};
+use std::time::Duration;
+
+/// The interval while there are no caches.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+
+pub struct Reconcile(pub Arc<Context>);
+
+/// What the leader remembers during one term.
+#[derive(Default)]
+pub struct LeaderState {
+    term: Option<u64>,
+    /// By the cache's id.
+    debouncers: BTreeMap<String, DecisionDebouncer>,
+    events: EventReporter,
+}
+
+impl Task for Reconcile {
+    const NAME: &'static str = "elasticache.reconcile";
+    const INTERVAL: Duration = Duration::from_millis(300);
+    /// Followers poll too: they serve routes and statuses, and a new leader must already know which hosts are
+    /// unreachable. Polling and deciding are one task because the debouncers count each pass as a new poll.
+    const LEADER_ONLY: bool = false;
+    type State = LeaderState;
+
+    async fn run_once(&self, pass: &Pass, state: &mut LeaderState) -> Result<(), TaskError> {
+        let ctx = &*self.0;
+        let entries = ctx.hosts.caches.scan_prefix(CACHES);
+        if entries.is_empty() {
+            pass.run_again_in(IDLE_INTERVAL);
+            return Ok(());
+        }
+        ctx.hosts.poll().await;
+        let term = pass.leadership().0();
+        if term != state.term {
+            // Another leader may have reported events in the meantime.
+            *state = LeaderState { term, ..LeaderState::default() };
+        }
+        for entry in &entries {
+            if term.is_none() || pass.leadership().0() != term {
+                break;
+            }
+            if let Some(servers) = pass.decode(entry) {
+                pass.process("task.cache", (&entry.key, entry.mod_revision), reconcile(ctx, state, servers)).await;
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn reconcile(ctx: &Context, state: &mut LeaderState, servers: Versioned<CacheRecord>) -> Result<(), TaskError> {
+    let record = &servers.record;
+    if record.shard.as_ref().is_some_and(|shard| shard.slots.is_empty()) && record.desired_slots == Some(vec![]) {
+        return remove_shard(ctx, &servers).await;
+    }
+    state.events.report_changes(ctx, record).await?;
+    state.events.report_faults(ctx, record).await?;
+    // While the final snapshot is pending, a failover may be needed before it can be created.
+    if cancel_failover(ctx, &servers).await? || finish_deletion(ctx, &servers).await? {
+        return Ok(());
+    }
+    fail_over(ctx, state, servers).await
+}
+
+/// Replaces the record, unless it has changed, and records an event with it.
+async fn replace(ctx: &Context, old: &Versioned<CacheRecord>, new: &CacheRecord, event: &str) -> Result<(), TaskError> {
+    let mut ops = vec![put(old.key.clone(), new)?];
+    ops.extend(event_op(ctx, new, event)?);
+    write(ctx, vec![old.unchanged()], ops).await.map(drop)
+}
+
+/// Deletes a shard whose slots have all migrated.
+async fn remove_shard(ctx: &Context, servers: &Versioned<CacheRecord>) -> Result<(), TaskError> {
+    let Some(mut owner) = read::<CacheConfig>(ctx, &servers.record.owner).await? else { return Ok(()) };
+    owner.record.shards.retain(|n| *n != servers.record.node_group());
+    let mut ops = delete_servers(servers);
+    ops.push(owner.put()?);
+    if write(ctx, vec![servers.unchanged(), owner.unchanged()], ops).await? {
+        tracing::info!(cache = servers.record.id, "removed shard after migrating its slots");
+    }
+    Ok(())
+}
+
+/// Cancels a requested failover whose target is removed or down. Otherwise the cache would stay `modifying`, and its
+/// primary would keep dropping its standby to make room for the target. Returns whether it tried to change the record.
+async fn cancel_failover(ctx: &Context, servers: &Versioned<CacheRecord>) -> Result<bool, TaskError> {
+    let record = &servers.record;
+    let Some(target) = record.requested_primary.filter(|n| *n != record.group.primary) else { return Ok(false) };
+    let is_down = |member| {
+        let Some(health) = ctx.hosts.health(record, member) else { return false };
+        matches!(health.stable_fault(), Some(Fault::HostUnreachable | Fault::Stopped(Some(_))))
+    };
+    if !record.member(target).is_none_or(is_down) {
+        return Ok(false);
+    }
+    let message =
+        format!("Failover to replica node {} cancelled: the node is down or removed", record.member_name(target));
+    replace(ctx, servers, &CacheRecord { requested_primary: None, ..record.clone() }, &message).await.map(|()| true)
+}
+
+/// Deletes a cache once its final snapshot is complete, and cancels the deletion if the snapshot has failed. Returns
+/// whether it tried to change the record.
+async fn finish_deletion(ctx: &Context, servers: &Versioned<CacheRecord>) -> Result<bool, TaskError> {
+    let record = &servers.record;
+    let Some(copy) = &record.final_copy else { return Ok(false) };
+    match read::<CopyRecord>(ctx, &copy_key(copy)).await?.map(|copy| copy.record.state) {
+        Some(CopyState::Requested) => return Ok(false),
+        Some(CopyState::Complete(_)) => {
+            let mut ops = delete_servers(servers);
+            ops.push(Op::Delete { key: record.owner.clone() });
+            ops.extend(event_op(ctx, record, "Deleted")?);
+            write(ctx, vec![servers.unchanged()], ops).await?;
+        }
+        Some(CopyState::Failed(_)) | None => {
+            tracing::error!(cache = record.id, "failed to create final snapshot, cancelling deletion");
+            let message = "Not deleted: the final snapshot failed. Delete it again, with or without a final snapshot.";
+            replace(ctx, servers, &CacheRecord { final_copy: None, ..record.clone() }, message).await?;
+        }
+    }
+    Ok(true)
+}
+
+/// Promotes the standby if the primary has failed, and drops the standby if that has failed.
+async fn fail_over(
+    ctx: &Context,
+    state: &mut LeaderState,
+    mut servers: Versioned<CacheRecord>,
+) -> Result<(), TaskError> {
+    let record = &servers.record;
+    let Some((primary, standby)) = ctx.hosts.primary_and_standby(record) else { return Ok(()) };
+    let decision = decide(&record.group, primary, standby, false);
+    let (group, action) = match state.debouncers.entry(record.id.clone()).or_default().confirm(decision, 1) {
+        Decision::NoChange => return Ok(()),
+        Decision::DropStandby => (record.group.without_standby(), "dropped unavailable standby of cache"),
+        // Without automatic failover, only a request promotes the standby. A primary that is down can't do so itself.
+        Decision::Promote if !record.automatic_failover && record.requested_primary.is_none() => return Ok(()),
+        Decision::Promote => match record.group.promote_standby() {
+            Some(group) => (group, "promoting standby of cache"),
+            None => return Ok(()),
+        },
+    };
+    servers.record.group = group;
+    if write(ctx, vec![servers.unchanged()], vec![servers.put()?]).await? {
+        let CacheRecord { id, group, .. } = &servers.record;
+        tracing::info!(cache = id, generation = group.generation, primary = group.primary, "{action}");
+    }
+    Ok(())
+}

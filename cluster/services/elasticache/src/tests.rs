@@ -1,0 +1,60 @@
+//! Handlers and tasks on a control store of one node, without cache-nodes.
+
+use crate::prelude::*;
+use crate::tasks::CollectCopies;
+use breakwater_blobs::Also;
+use breakwater_cache_contract::copies::{CopyRecord, CopyState, copy_key};
+use breakwater_cache_contract::servers::Published;
+use breakwater_meta::records::to_stored;
+use breakwater_service_testkit::TestNode;
+use std::time::Duration;
+use tokio::time::Instant;
+
+async fn start() -> (TestNode, Arc<Context>) {
+    let node = TestNode::start().await.unwrap();
+    let (ctx, _) = crate::start(&node.platform, Published { first: ([127, 0, 0, 1], 16_379).into(), own: None });
+    (node, ctx)
+}
+
+#[tokio::test]
+async fn garbage_collection_spares_the_data_of_unreadable_records() {
+    let (node, ctx) = start().await;
+    let deadline = Instant::now() + Duration::from_secs(60);
+    for id in ["orphaned", "unreadable-copy", "unreadable-owner"] {
+        let owners = vec![SNAPSHOT.key(&node.scope, id)];
+        let copy = CopyRecord { id: id.to_owned(), cache: String::new(), state: CopyState::Requested, owners };
+        node.put(copy_key(id), to_stored(&copy).unwrap()).await.unwrap();
+        let piece = format!("caches/{id}/000000");
+        ctx.blobs.put(&piece, "data".into(), BTreeMap::new(), Also::default(), deadline).await.unwrap();
+    }
+    node.put(copy_key("unreadable-copy"), vec![0xff]).await.unwrap();
+    node.put(SNAPSHOT.key(&node.scope, "unreadable-owner"), vec![0xff]).await.unwrap();
+
+    let status = node.run_once(&CollectCopies(ctx.clone())).await.unwrap();
+    assert_eq!((status.unreadable_records.len(), status.failed_records.len()), (1, 1));
+    let pieces = ctx.blobs.list("caches/", None, 10, deadline).await.unwrap();
+    let pieces: Vec<&str> = pieces.iter().map(|piece| piece.key.as_str()).collect();
+    assert_eq!(pieces, ["caches/unreadable-copy/000000", "caches/unreadable-owner/000000"]);
+}
+
+#[tokio::test]
+async fn pages_of_users_have_the_builtin_user_once_and_in_order() {
+    let (node, _) = start().await;
+    let mut expected = vec!["default".to_owned()];
+    // The built-in user is the first item of the second page, and pushes a stored one onto the third.
+    for id in (0..20).flat_map(|n| [format!("a{n:02}"), format!("z{n:02}")]) {
+        let user =
+            json!({"UserId": id, "UserName": id, "Engine": "redis", "AccessString": "on", "NoPasswordRequired": true});
+        node.invoke("elasticache", "CreateUser", user).await.unwrap();
+        expected.push(id);
+    }
+    expected.sort();
+    let (mut listed, mut request) = (Vec::new(), json!({"MaxRecords": 20}));
+    loop {
+        let page = node.invoke("elasticache", "DescribeUsers", request.clone()).await.unwrap();
+        listed.extend(page["Users"].as_array().unwrap().iter().map(|user| user["UserId"].as_str().unwrap().to_owned()));
+        let Some(marker) = page.get("Marker") else { break };
+        request["Marker"] = marker.clone();
+    }
+    assert_eq!(listed, expected);
+}
