@@ -1,12 +1,12 @@
 //! Fuzzes the parsing, ordering and evaluation of CloudFormation templates.
 
-use breakwater_templates::{Known, Scope, Template, TemplateError, Values};
+use breakwater_templates::{Resolver, Scope, Template, TemplateError, Values};
 use serde_json::Value;
 
 /// A stack in which every resource and export exists.
 struct Stack;
 
-impl Known for Stack {
+impl Resolver for Stack {
     fn reference(&self, name: &str) -> Option<Value> {
         Some(name.into())
     }

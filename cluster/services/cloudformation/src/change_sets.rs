@@ -1,18 +1,17 @@
 //! CreateChangeSet, DescribeChangeSet, ExecuteChangeSet, DeleteChangeSet, ListChangeSets.
 
-use crate::calls::Calls;
-use crate::changes::forecast;
-use crate::context::listed;
-use crate::describe::{parameters, tags};
+use crate::context::{CHANGE_SET, STACK_BY_CHANGE_SET};
+use crate::describe::parameters;
+use crate::forecast::forecast;
 use crate::prelude::*;
 use crate::record::{ChangeSet, Plan, change_sets_prefix};
-use crate::request::Source;
-use crate::stacks::{begin_update, check_name, check_updatable, new};
+use crate::request::{CHANGE_SET_NAME, CREATE_ACTION, RESOURCE_TYPES, ROLE_ARN, StackInput, TEMPLATE_URL};
+use crate::stacks::{NO_CHANGES, check_name, check_updatable, new_stack, start_update};
+use breakwater_resources::{ListQuery, list};
+use std::sync::OnceLock;
 use uuid::Uuid;
 
 const REVIEW: &str = "REVIEW_IN_PROGRESS";
-/// The aws CLI's `deploy` searches for this text.
-const NO_CHANGES: &str = "No updates are to be performed.";
 
 #[derive(Clone, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -22,105 +21,142 @@ pub struct CreateRequest {
     change_set_type: Option<String>,
     description: Option<String>,
     on_stack_failure: Option<String>,
+    client_token: Option<String>,
+    #[serde(default)]
+    include_nested_stacks: bool,
     #[serde(flatten)]
-    source: Source,
-}
-
-impl OfStack for CreateRequest {
-    fn stack(&self) -> Option<&str> {
-        Some(&self.stack_name)
-    }
+    input: StackInput,
 }
 
 fn arn(call: &Call, set: &ChangeSet) -> String {
     call.scope.arn("cloudformation", &format!("changeSet/{}/{}", set.name, set.id))
 }
 
-fn key(stack: &Stack, name: &str) -> Vec<u8> {
-    [&change_sets_prefix(&stack.scope, &stack.id)[..], name.as_bytes()].concat()
+/// Takes a name or an ARN.
+fn name_of(set: &str) -> &str {
+    set.split_once(":changeSet/").map_or(set, |(_, rest)| rest.split('/').next().unwrap_or_default())
+}
+
+/// Takes a name or an ARN.
+pub fn key(stack: &Stack, set: &str) -> Vec<u8> {
+    [&change_sets_prefix(&stack.scope, &stack.id)[..], name_of(set).as_bytes()].concat()
 }
 
 /// A change set is obsolete once another operation has begun: its template would undo that operation.
 fn execution_status<'s>(stack: &Stack, set: &'s ChangeSet) -> &'s str {
     match set.execution.as_str() {
-        "AVAILABLE" if set.created_unix_ms < stack.begun_unix_ms => "OBSOLETE",
+        "AVAILABLE" if set.created_unix_ms < stack.started_unix_ms => "OBSOLETE",
         status => status,
     }
 }
 
-async fn create(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
-    let (name, set_name) = (&request.stack_name, &request.change_set_name);
-    let makes = match request.change_set_type.as_deref() {
-        Some("CREATE") => true,
-        Some("IMPORT") => return Err(invalid("Resources can't be imported in this region.")),
-        _ => false,
-    };
-    ctx.commit(call, || async {
-        let (mut compares, mut ops) = (Vec::new(), Vec::new());
-        let stack = match (ctx.find(call, name).await?, makes) {
-            (Some(found), true) if found.record.status != REVIEW => {
-                let message = format!(
-                    "Stack [{name}] already exists and cannot be created again with the changeSet [{set_name}]."
-                );
-                return Err(invalid(message));
-            }
-            (Some(found), _) => {
-                if found.record.status != REVIEW {
-                    check_updatable(&found.record)?;
+pub struct CreateChangeSet;
+
+impl ResourceOperation for CreateChangeSet {
+    operation!(CreateChangeSet, CreateRequest, Access::Write, STACK);
+    const TAGS: RequestTags<CreateRequest> = RequestTags::Adds(|request| request.input.tags());
+    const CONDITION_KEYS: &'static [&'static str] =
+        &[CHANGE_SET_NAME, CREATE_ACTION, RESOURCE_TYPES, ROLE_ARN, TEMPLATE_URL];
+
+    fn name(request: &CreateRequest) -> &str {
+        &request.stack_name
+    }
+
+    fn conditions(request: &CreateRequest, keys: &mut ConditionKeys) {
+        request.input.conditions(Self::NAME, keys);
+        keys.set(CHANGE_SET_NAME, request.change_set_name.as_str());
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
+        let (name, set_name) = (&request.stack_name, &request.change_set_name);
+        let creates = match request.change_set_type.as_deref() {
+            Some("CREATE") => true,
+            Some("IMPORT") => return Err(invalid("Resources can't be imported in this region.")),
+            _ => false,
+        };
+        ctx.commit(call, || async {
+            let (mut compares, mut ops) = (Vec::new(), Vec::new());
+            let stack = match (ctx.find_stack(call, name).await?, creates) {
+                (Some(stored), true) if stored.record.status != REVIEW => {
+                    let message = format!(
+                        "Stack [{name}] already exists and cannot be created again with the changeSet [{set_name}]."
+                    );
+                    return Err(invalid(message));
                 }
-                compares.push(found.unchanged());
-                found.record
+                (Some(stored), _) => {
+                    if stored.record.status != REVIEW {
+                        check_updatable(&stored.record)?;
+                    }
+                    compares.push(stored.unchanged());
+                    stored.record
+                }
+                (None, false) => return Err(invalid(format!("Stack [{name}] does not exist"))),
+                (None, true) => {
+                    check_name(name)?;
+                    let stack = Stack { status: REVIEW.to_owned(), ..new_stack(ctx, call, name, Plan::default()) };
+                    compares.push(Compare::Absent(stack.key()));
+                    ops.extend([put(stack.key(), &stack)?, stack.event(stack.created_unix_ms)?]);
+                    stack
+                }
+            };
+            let (plan, template) = request.input.plan(ctx, call, Some(&stack.plan)).await?;
+            let options = request.input.options(ctx, &stack.options);
+            let forecast = forecast(ctx, call, &stack, &plan, &options, &template).await?;
+            let has_changes = forecast.has_changes();
+            let status = |valid: &str, failed: &str| if has_changes { valid } else { failed }.to_owned();
+            let set = ChangeSet {
+                name: set_name.clone(),
+                id: Uuid::new_v4().to_string(),
+                plan,
+                description: request.description.clone(),
+                // The clock of the node that began the last operation may be ahead.
+                created_unix_ms: ctx.clock.unix_ms().max(stack.started_unix_ms),
+                status: status("CREATE_COMPLETE", "FAILED"),
+                reason: status("", NO_CHANGES),
+                execution: status("AVAILABLE", "UNAVAILABLE"),
+                changes: Value::from(forecast.changes).to_string(),
+                on_failure: request.on_stack_failure.clone().unwrap_or_else(|| "ROLLBACK".to_owned()),
+                options,
+                token: ctx.if_storable(request.client_token.clone()),
+                includes_nested_stacks: ctx.if_storable(request.include_nested_stacks),
+            };
+            let set_key = key(&stack, set_name);
+            match ctx.store().find::<ChangeSet>(call, set_key.clone()).await? {
+                None => compares.push(Compare::Absent(set_key.clone())),
+                // A retry of the request succeeds.
+                Some(Versioned { record, .. })
+                    if set.token.is_some()
+                        && record.token == set.token
+                        && record.plan == set.plan
+                        && execution_status(&stack, &record) == set.execution =>
+                {
+                    let response = json!({"Id": arn(call, &record), "StackId": stack.arn()});
+                    return Ok(Change { compares: vec![], ops: vec![], response });
+                }
+                // The aws CLI names change sets after the current second, so two deployments can use the same name.
+                Some(stored) if execution_status(&stack, &stored.record) != "AVAILABLE" => {
+                    compares.push(stored.unchanged())
+                }
+                Some(_) => {
+                    let message = format!("ChangeSet {set_name} already exists for stack {name}");
+                    return Err(AwsError::client("AlreadyExistsException", message));
+                }
             }
-            (None, false) => return Err(invalid(format!("Stack [{name}] does not exist"))),
-            (None, true) => {
-                check_name(name)?;
-                let stack = Stack { status: REVIEW.to_owned(), ..new(ctx, call, name, Plan::default()) };
-                compares.push(Compare::Absent(stack.key()));
-                ops.extend([put(stack.key(), &stack)?, stack.event(stack.created_unix_ms)?]);
-                stack
-            }
-        };
-        let (plan, template) = request.source.plan(ctx, call, Some(&stack.plan)).await?;
-        let calls = Calls::new(ctx.region.clone(), call.principal.clone());
-        let forecast = forecast(ctx, &calls, &stack, &plan, &template).await?;
-        let is_good = forecast.is_any();
-        let word = |good: &str, bad: &str| if is_good { good } else { bad }.to_owned();
-        let set = ChangeSet {
-            name: set_name.clone(),
-            id: Uuid::new_v4().to_string(),
-            plan,
-            description: request.description.clone(),
-            // The clock of the node that began the last operation may be ahead.
-            created_unix_ms: ctx.clock.unix_ms().max(stack.begun_unix_ms),
-            status: word("CREATE_COMPLETE", "FAILED"),
-            reason: word("", NO_CHANGES),
-            execution: word("AVAILABLE", "UNAVAILABLE"),
-            changes: Value::from(forecast.changes).to_string(),
-            on_failure: request.on_stack_failure.clone().unwrap_or_else(|| "ROLLBACK".to_owned()),
-        };
-        let at = key(&stack, set_name);
-        match ctx.store().find::<ChangeSet>(call, at.clone()).await? {
-            None => compares.push(Compare::Absent(at.clone())),
-            // The aws CLI names change sets after the current second, so two deployments can use the same name.
-            Some(found) if execution_status(&stack, &found.record) != "AVAILABLE" => compares.push(found.unchanged()),
-            Some(_) => {
-                let message = format!("ChangeSet {set_name} already exists for stack {name}");
-                return Err(AwsError::client("AlreadyExistsException", message));
-            }
-        }
-        ops.push(put(at, &set)?);
-        Ok(Change { compares, ops, response: json!({"Id": arn(call, &set), "StackId": stack.arn()}) })
-    })
-    .await
+            ops.push(put(set_key, &set)?);
+            Ok(Change { compares, ops, response: json!({"Id": arn(call, &set), "StackId": stack.arn()}) })
+        })
+        .await
+    }
 }
 
 /// Finds the stack of a change set by the change set's ARN.
 pub async fn stack_of(ctx: &Context, call: &Call, set: &str) -> Result<Option<String>, AwsError> {
-    let Some((_, name_and_id)) = set.split_once(":changeSet/") else { return Ok(None) };
-    let name = name_and_id.split('/').next().unwrap_or_default();
-    for stack in ctx.stacks(call).await? {
-        let found: Option<Versioned<ChangeSet>> = ctx.store().find(call, key(&stack, name)).await?;
-        if found.is_some_and(|found| arn(call, &found.record) == set) {
+    if name_of(set) == set {
+        return Ok(None);
+    }
+    for stack in ctx.all::<Stack>(call).await? {
+        let stored: Option<Versioned<ChangeSet>> = ctx.store().find(call, key(&stack, set)).await?;
+        if stored.is_some_and(|stored| arn(call, &stored.record) == set) {
             return Ok(Some(stack.arn()));
         }
     }
@@ -136,15 +172,15 @@ pub async fn find(
 ) -> Result<(Versioned<Stack>, Versioned<ChangeSet>), AwsError> {
     let missing = || AwsError::new("ChangeSetNotFound", 404, format!("ChangeSet [{set}] does not exist"));
     let stack = match stack {
-        Some(stack) => stack,
-        None if set.starts_with("arn:") => return Err(missing()),
+        Some(stack) => stack.to_owned(),
+        None if set.starts_with("arn:") => stack_of(ctx, call, set).await?.ok_or_else(missing)?,
         None => return Err(invalid("StackName must be specified if ChangeSetName is not specified as an ARN.")),
     };
-    let stack = ctx.find(call, stack).await?.ok_or_else(|| invalid(format!("Stack [{stack}] does not exist")))?;
-    let name = set.split_once(":changeSet/").map_or(set, |(_, rest)| rest.split('/').next().unwrap_or_default());
-    let found: Option<Versioned<ChangeSet>> = ctx.store().find(call, key(&stack.record, name)).await?;
-    let found = found.filter(|found| name == set || arn(call, &found.record) == set);
-    Ok((stack, found.ok_or_else(missing)?))
+    let stack =
+        ctx.find_stack(call, &stack).await?.ok_or_else(|| invalid(format!("Stack [{stack}] does not exist")))?;
+    let stored: Option<Versioned<ChangeSet>> = ctx.store().find(call, key(&stack.record, set)).await?;
+    let stored = stored.filter(|stored| name_of(set) == set || arn(call, &stored.record) == set);
+    Ok((stack, stored.ok_or_else(missing)?))
 }
 
 #[derive(Clone, Deserialize)]
@@ -154,19 +190,27 @@ pub struct Request {
     stack_name: Option<String>,
     client_request_token: Option<String>,
     disable_rollback: Option<bool>,
+    #[serde(default)]
+    retain_except_on_create: bool,
+    #[serde(skip)]
+    path: OnceLock<String>,
 }
 
-impl OfStack for Request {
-    fn stack(&self) -> Option<&str> {
-        self.stack_name.as_deref()
+impl Request {
+    fn resources(&self) -> Vec<(ResourceKind, &str)> {
+        resources(&self.change_set_name, self.stack_name.as_deref(), &self.path)
     }
 }
 
-async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut Request) -> Result<(), AwsError> {
-    if request.stack_name.is_none() {
-        request.stack_name = stack_of(ctx, call, &request.change_set_name).await?;
-    }
-    Ok(())
+/// Returns the stack and the change set, for authorization. `path` holds the name by which the latter is located.
+pub fn resources<'r>(set: &'r str, stack: Option<&'r str>, path: &'r OnceLock<String>) -> Vec<(ResourceKind, &'r str)> {
+    let path = path.get_or_init(|| json!([stack, set]).to_string());
+    vec![stack.map_or((STACK_BY_CHANGE_SET, set), |stack| (STACK, stack)), (CHANGE_SET, path)]
+}
+
+/// Returns the stack and the change set of a path that [`resources`] has built.
+pub fn split_path(path: &str) -> Result<(Option<String>, Option<String>), AwsError> {
+    serde_json::from_str(path).map_err(AwsError::internal)
 }
 
 fn summary(call: &Call, stack: &Stack, set: &ChangeSet) -> Value {
@@ -175,70 +219,122 @@ fn summary(call: &Call, stack: &Stack, set: &ChangeSet) -> Value {
         "Description": set.description, "CreationTime": seconds(set.created_unix_ms),
         "ExecutionStatus": execution_status(stack, set),
         "Status": set.status, "StatusReason": Some(&set.reason).filter(|reason| !reason.is_empty()),
-        "IncludeNestedStacks": false,
+        "IncludeNestedStacks": set.includes_nested_stacks,
     })
 }
 
-async fn describe(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-    let (stack, set) = find(ctx, call, &request.change_set_name, request.stack_name.as_deref()).await?;
-    let (stack, set) = (stack.record, set.record);
-    let mut response = summary(call, &stack, &set);
-    response["Parameters"] = parameters(&set.plan.template, &set.plan.parameters).into();
-    response["Tags"] = tags(&set.plan.tags).into();
-    response["Capabilities"] = json!(set.plan.capabilities);
-    response["Changes"] = serde_json::from_str(&set.changes).map_err(AwsError::internal)?;
-    response["NotificationARNs"] = json!([]);
-    response["RollbackConfiguration"] = json!({});
-    Ok(response)
+pub struct DescribeChangeSet;
+
+impl ResourceOperation for DescribeChangeSet {
+    operation!(DescribeChangeSet, Request, Access::Read, STACK);
+    const CONDITION_KEYS: &'static [&'static str] = &[CHANGE_SET_NAME];
+
+    fn resources(request: &Request) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        Ok(request.resources())
+    }
+
+    fn conditions(request: &Request, keys: &mut ConditionKeys) {
+        keys.set(CHANGE_SET_NAME, name_of(&request.change_set_name));
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
+        let (stack, set) = find(ctx, call, &request.change_set_name, request.stack_name.as_deref()).await?;
+        let (stack, set) = (stack.record, set.record);
+        let mut response = summary(call, &stack, &set);
+        response["Parameters"] = parameters(&set.plan.template, &set.plan.parameters).into();
+        response["Tags"] = API.describe_tags(&set.plan.tags);
+        response["Capabilities"] = json!(set.plan.capabilities);
+        response["Changes"] = serde_json::from_str(&set.changes).map_err(AwsError::internal)?;
+        response["NotificationARNs"] = json!(set.options.notification_arns);
+        response["RollbackConfiguration"] = set.options.rollback_configuration().into();
+        Ok(response)
+    }
 }
 
-async fn execute(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-    ctx.commit(call, || async {
-        let (mut stack, mut set) = find(ctx, call, &request.change_set_name, request.stack_name.as_deref()).await?;
-        let status = execution_status(&stack.record, &set.record);
-        if status != "AVAILABLE" {
-            let message = format!(
-                "ChangeSet [{}] cannot be executed in its current execution status of [{status}]",
-                arn(call, &set.record)
-            );
-            return Err(AwsError::client("InvalidChangeSetStatus", message));
-        }
-        let (now, plan) = (ctx.clock.unix_ms(), set.record.plan.clone());
-        let changed = &mut stack.record;
-        if changed.status == REVIEW {
-            *changed = Stack {
-                id: changed.id.clone(),
-                token: request.client_request_token.clone(),
-                on_failure: set.record.on_failure.clone(),
-                ..new(ctx, call, &changed.name, plan)
+pub struct ExecuteChangeSet;
+
+impl ResourceOperation for ExecuteChangeSet {
+    operation!(ExecuteChangeSet, Request, Access::Write, STACK);
+    const CONDITION_KEYS: &'static [&'static str] = &[CHANGE_SET_NAME];
+
+    fn resources(request: &Request) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        Ok(request.resources())
+    }
+
+    fn conditions(request: &Request, keys: &mut ConditionKeys) {
+        keys.set(CHANGE_SET_NAME, name_of(&request.change_set_name));
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
+        ctx.commit(call, || async {
+            let (mut stack, mut set) = find(ctx, call, &request.change_set_name, request.stack_name.as_deref()).await?;
+            let status = execution_status(&stack.record, &set.record);
+            // A retry of the request succeeds.
+            let has_token = stack.record.token.is_some() && stack.record.token == request.client_request_token;
+            if has_token && stack.record.change_set == Some(arn(call, &set.record)) {
+                return Ok(Change { compares: vec![], ops: vec![], response: json!({}) });
+            }
+            if status != "AVAILABLE" {
+                let message = format!(
+                    "ChangeSet [{}] cannot be executed in its current execution status of [{status}]",
+                    arn(call, &set.record)
+                );
+                return Err(AwsError::client("InvalidChangeSetStatus", message));
+            }
+            let (now, plan, options) = (ctx.clock.unix_ms(), set.record.plan.clone(), set.record.options.clone());
+            let changed = &mut stack.record;
+            if changed.status == REVIEW {
+                *changed = Stack {
+                    id: changed.id.clone(),
+                    options,
+                    on_failure: set.record.on_failure.clone(),
+                    ..new_stack(ctx, call, &changed.name, plan)
+                };
+            } else {
+                check_updatable(changed)?;
+                start_update(changed, call, now, plan, options);
+            }
+            changed.token.clone_from(&request.client_request_token);
+            changed.retains_except_on_create = ctx.if_storable(request.retain_except_on_create);
+            if request.disable_rollback == Some(true) {
+                changed.on_failure = "DO_NOTHING".to_owned();
+            }
+            changed.change_set = Some(arn(call, &set.record));
+            set.record.execution = "EXECUTE_COMPLETE".to_owned();
+            let compares = vec![stack.unchanged(), set.unchanged()];
+            Ok(Change { compares, ops: vec![stack.put()?, set.put()?, stack.record.event(now)?], response: json!({}) })
+        })
+        .await
+    }
+}
+
+pub struct DeleteChangeSet;
+
+impl ResourceOperation for DeleteChangeSet {
+    operation!(DeleteChangeSet, Request, Access::Write, STACK);
+    const CONDITION_KEYS: &'static [&'static str] = &[CHANGE_SET_NAME];
+
+    fn resources(request: &Request) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        Ok(request.resources())
+    }
+
+    fn conditions(request: &Request, keys: &mut ConditionKeys) {
+        keys.set(CHANGE_SET_NAME, name_of(&request.change_set_name));
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
+        ctx.commit(call, || async {
+            let stored = find(ctx, call, &request.change_set_name, request.stack_name.as_deref()).await;
+            let (compares, ops) = match stored {
+                Ok((_, set)) => (vec![set.unchanged()], vec![set.delete()]),
+                // Deletion is idempotent.
+                Err(e) if e.code == "ChangeSetNotFound" => (vec![], vec![]),
+                Err(e) => return Err(e),
             };
-        } else {
-            check_updatable(changed)?;
-            begin_update(changed, call, now, plan, request.client_request_token.clone());
-        }
-        if request.disable_rollback == Some(true) {
-            changed.on_failure = "DO_NOTHING".to_owned();
-        }
-        changed.change_set = Some(arn(call, &set.record));
-        set.record.execution = "EXECUTE_COMPLETE".to_owned();
-        let compares = vec![stack.unchanged(), set.unchanged()];
-        Ok(Change { compares, ops: vec![stack.put()?, set.put()?, stack.record.event(now)?], response: json!({}) })
-    })
-    .await
-}
-
-async fn delete(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-    ctx.commit(call, || async {
-        let found = find(ctx, call, &request.change_set_name, request.stack_name.as_deref()).await;
-        let (compares, ops) = match found {
-            Ok((_, set)) => (vec![set.unchanged()], vec![set.delete()]),
-            // Deletion is idempotent.
-            Err(e) if e.code == "ChangeSetNotFound" => (vec![], vec![]),
-            Err(e) => return Err(e),
-        };
-        Ok(Change { compares, ops, response: json!({}) })
-    })
-    .await
+            Ok(Change { compares, ops, response: json!({}) })
+        })
+        .await
+    }
 }
 
 #[derive(Deserialize)]
@@ -248,21 +344,25 @@ pub struct ListRequest {
     next_token: Option<String>,
 }
 
-impl OfStack for ListRequest {
-    fn stack(&self) -> Option<&str> {
-        Some(&self.stack_name)
+pub struct ListChangeSets;
+
+impl ResourceOperation for ListChangeSets {
+    operation!(ListChangeSets, ListRequest, Access::List, STACK);
+
+    fn name(request: &ListRequest) -> &str {
+        &request.stack_name
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: ListRequest) -> Result<Value, AwsError> {
+        let stack = ctx.stack(call, &request.stack_name).await?.record;
+        let prefix = change_sets_prefix(&stack.scope, &stack.id);
+        let query = ListQuery {
+            prefix: &prefix,
+            name_prefix: "",
+            token: request.next_token.as_deref(),
+            limit: API.paging.size_max,
+        };
+        let page = list(ctx.store(), call, query, |_| true).await?.ok_or_else(|| API.invalid_token())?;
+        Ok(API.page_response("Summaries", page, |set| summary(call, &stack, &set)))
     }
 }
-
-async fn list(ctx: &Arc<Context>, call: &Call, request: ListRequest) -> Result<Value, AwsError> {
-    let stack = ctx.stack(call, &request.stack_name).await?.record;
-    let sets: Vec<ChangeSet> = ctx.store().all(call, &change_sets_prefix(&stack.scope, &stack.id)).await?;
-    let all = sets.iter().map(|set| (set.name.clone(), summary(call, &stack, set))).collect();
-    listed("Summaries", all, request.next_token.as_deref())
-}
-
-operation!(CreateChangeSet, CreateRequest, Access::Write, create);
-operation!(DescribeChangeSet, Request, Access::Read, describe, prepare);
-operation!(ExecuteChangeSet, Request, Access::Write, execute, prepare);
-operation!(DeleteChangeSet, Request, Access::Write, delete, prepare);
-operation!(ListChangeSets, ListRequest, Access::List, list);

@@ -40,8 +40,8 @@ impl Comparison {
         self.with(Effect::Replacement).next().is_some()
     }
 
-    /// The reason to refuse an update in place. Unchanged properties pass: earlier releases accepted misspelt ones, and to
-    /// correct one may replace the resource.
+    /// The reason to refuse an update in place. Unchanged properties pass: earlier releases accepted misspelt ones, and
+    /// to correct one may replace the resource.
     pub fn refusal(&self, logical: &str) -> Option<String> {
         let changed: BTreeSet<&String> = self.changes.iter().map(|(name, _)| name).collect();
         let findings = self.new.findings.iter().filter(|finding| changed.contains(&finding.property));
@@ -164,9 +164,11 @@ mod tests {
         assert_eq!((removed.is_replacement(), removed.refusal("T")), (false, None));
         let mut protected = stored.clone();
         protected["DeletionProtectionEnabled"] = true.into();
-        let kept = compare("AWS::DynamoDB::Table", stored.clone(), protected);
-        assert_eq!((kept.is_replacement(), kept.refusal("T")), (false, None));
-        assert!(kept.notice().ends_with("[ImportSourceSpecification, PointInTimeRecoverySpecification, Tablename]"));
+        let retained = compare("AWS::DynamoDB::Table", stored.clone(), protected);
+        assert_eq!((retained.is_replacement(), retained.refusal("T")), (false, None));
+        assert!(
+            retained.notice().ends_with("[ImportSourceSpecification, PointInTimeRecoverySpecification, Tablename]")
+        );
         assert!(compare("AWS::DynamoDB::Table", json!({}), stored).refusal("T").unwrap().contains("key [Tablename]"));
     }
 }

@@ -1,14 +1,15 @@
 //! DescribeStacks, ListStacks, DescribeStackResource, DescribeStackResources, ListStackResources.
 
-use crate::context::listed;
+use crate::context::STACK_BY_RESOURCE;
 use crate::prelude::*;
+use crate::record::deleted_prefix;
 use breakwater_meta::records::from_stored;
 use breakwater_templates::Template;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// DescribeStacks waits this long after the start of an operation: AWS's waiters poll every 30 seconds.
-const SETTLED: Duration = Duration::from_secs(8);
+const COMPLETION_TIMEOUT: Duration = Duration::from_secs(8);
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -21,28 +22,23 @@ pub struct Request {
     stack_status_filter: Vec<String>,
 }
 
-impl OfStack for Request {
-    fn stack(&self) -> Option<&str> {
-        self.stack_name.as_deref()
-    }
+/// Returns the stack for authorization, if the request names one.
+pub fn named_stack(name: Option<&String>) -> Vec<(ResourceKind, &str)> {
+    Vec::from_iter(name.map(|name| (STACK, name.as_str())))
 }
 
 /// The parameters of a response, with `NoEcho` values masked.
 pub fn parameters(template: &str, given: &BTreeMap<String, String>) -> Vec<Value> {
     let Ok(template) = Template::read_stored(template) else { return Vec::new() };
     let texts = template.with_defaults(given);
-    let shown = template.parameters.iter().filter_map(|parameter| {
+    let described = template.parameters.iter().filter_map(|parameter| {
         let value = if parameter.no_echo { "****" } else { texts.get(&parameter.name)? };
         Some(json!({"ParameterKey": parameter.name, "ParameterValue": value}))
     });
-    shown.collect()
+    described.collect()
 }
 
-pub fn tags(tags: &BTreeMap<String, String>) -> Vec<Value> {
-    tags.iter().map(|(key, value)| json!({"Key": key, "Value": value})).collect()
-}
-
-fn times(stack: &Stack) -> Value {
+fn summary(stack: &Stack) -> Value {
     let time = |unix_ms: i64| (unix_ms != 0).then(|| seconds(unix_ms));
     json!({
         "CreationTime": seconds(stack.created_unix_ms), "LastUpdatedTime": time(stack.updated_unix_ms),
@@ -52,120 +48,161 @@ fn times(stack: &Stack) -> Value {
     })
 }
 
-fn shown(stack: &Stack) -> Value {
-    let mut shown = times(stack);
+fn describe_stack(stack: &Stack) -> Value {
+    let mut description = summary(stack);
     let outputs = stack.outputs.iter().map(|output| {
         json!({"OutputKey": output.name, "OutputValue": output.value, "Description": output.description,
             "ExportName": output.export})
     });
     let more = json!({
         "Description": stack.description, "Parameters": parameters(&stack.plan.template, &stack.plan.parameters),
-        "RollbackConfiguration": {}, "DisableRollback": stack.on_failure == "DO_NOTHING", "NotificationARNs": [],
-        "Capabilities": stack.plan.capabilities, "Outputs": outputs.collect::<Vec<_>>(), "Tags": tags(&stack.plan.tags),
+        "RollbackConfiguration": stack.options.rollback_configuration(),
+        "DisableRollback": stack.on_failure == "DO_NOTHING",
+        "NotificationARNs": stack.options.notification_arns, "TimeoutInMinutes": stack.timeout_minutes,
+        "RetainExceptOnCreate": stack.retains_except_on_create.then_some(true), "DeletionMode": stack.deletion_mode,
+        "Capabilities": stack.plan.capabilities, "Outputs": outputs.collect::<Vec<_>>(),
+        "Tags": API.describe_tags(&stack.plan.tags),
         "EnableTerminationProtection": stack.is_protected, "ChangeSetId": stack.change_set,
     });
-    if let (Value::Object(all), Value::Object(more)) = (&mut shown, more) {
+    if let (Value::Object(all), Value::Object(more)) = (&mut description, more) {
         all.extend(more);
     }
-    shown
+    description
 }
 
-async fn describe_stacks(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-    let stacks = match &request.stack_name {
-        Some(name) => {
-            let found = ctx.stack(call, name).await?;
-            let age_ms = ctx.clock.unix_ms() - found.record.begun_unix_ms;
-            let patience = SETTLED.saturating_sub(Duration::from_millis(age_ms.try_into().unwrap_or_default()));
-            if found.record.is_under_way() && !patience.is_zero() {
-                // The mirror may still be behind the record that was read.
-                let is_done = || match ctx.known.get(&found.key) {
-                    Some(entry) if entry.mod_revision <= found.revision => None,
-                    Some(entry) => {
-                        from_stored::<Stack>(&entry.value).is_ok_and(|now| !now.is_under_way()).then_some(())
-                    }
-                    None => (ctx.known.revision() > found.revision).then_some(()),
-                };
-                ctx.known.until(call.deadline.min(Instant::now() + patience), is_done).await;
-                vec![ctx.stack(call, name).await?.record]
-            } else {
-                vec![found.record]
-            }
+pub struct DescribeStacks;
+
+impl ResourceOperation for DescribeStacks {
+    operation!(DescribeStacks, Request, Access::List, STACK);
+
+    fn resources(request: &Request) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        Ok(named_stack(request.stack_name.as_ref()))
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
+        let Some(name) = &request.stack_name else {
+            let page = ctx.page(call, request.next_token.as_deref(), None, |_| true).await?;
+            return Ok(API.page_response("Stacks", page, |stack| describe_stack(&stack)));
+        };
+        let mut stored = ctx.stack(call, name).await?;
+        let age_ms = ctx.clock.unix_ms() - stored.record.started_unix_ms;
+        let timeout = COMPLETION_TIMEOUT.saturating_sub(Duration::from_millis(age_ms.try_into().unwrap_or_default()));
+        if stored.record.is_in_progress() && !timeout.is_zero() {
+            // The mirror may still be behind the record that was read.
+            let is_done = || match ctx.mirror.get(&stored.key) {
+                Some(entry) if entry.mod_revision <= stored.revision => None,
+                Some(entry) => from_stored::<Stack>(&entry.value).is_ok_and(|now| !now.is_in_progress()).then_some(()),
+                None => (ctx.mirror.revision() > stored.revision).then_some(()),
+            };
+            ctx.mirror.until(call.deadline.min(Instant::now() + timeout), is_done).await;
+            stored = ctx.stack(call, name).await?;
         }
-        None => ctx.stacks(call).await?,
-    };
-    let all = stacks.iter().map(|stack| (stack.name.clone(), shown(stack))).collect();
-    listed("Stacks", all, request.next_token.as_deref())
+        Ok(json!({"Stacks": [describe_stack(&stored.record)]}))
+    }
 }
 
-async fn list_stacks(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-    let mut stacks = ctx.stacks(call).await?;
-    stacks.extend(ctx.deleted(call).await?);
-    let wanted = &request.stack_status_filter;
-    stacks.retain(|stack| wanted.is_empty() || wanted.contains(&stack.status));
-    let summary = |stack: &Stack| {
-        let mut summary = times(stack);
-        summary["TemplateDescription"] = stack.description.clone().into();
-        // Newest first.
-        (format!("{:014}-{}", i64::pow(10, 14) - 1 - stack.created_unix_ms, stack.id), summary)
-    };
-    listed("StackSummaries", stacks.iter().map(summary).collect(), request.next_token.as_deref())
+pub struct ListStacks;
+
+impl ResourceOperation for ListStacks {
+    operation!(ListStacks, Request, Access::List);
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
+        let mut stacks = ctx.all::<Stack>(call).await?;
+        stacks.extend(ctx.store().all(call, &deleted_prefix(&call.scope)).await?);
+        let statuses = &request.stack_status_filter;
+        stacks.retain(|stack| statuses.is_empty() || statuses.contains(&stack.status));
+        let entry = |stack: &Stack| {
+            let mut summary = summary(stack);
+            summary["TemplateDescription"] = stack.description.clone().into();
+            // The newest stack sorts first.
+            (format!("{:014}-{}", i64::pow(10, 14) - 1 - stack.created_unix_ms, stack.id), summary)
+        };
+        let page = API.page(stacks.iter().map(entry).collect(), request.next_token.as_deref(), None)?;
+        Ok(API.page_response("StackSummaries", page, |summary| summary))
+    }
 }
 
-/// `time`: the member for the time of the last change.
-fn resource(stack: &Stack, made: &StackResource, time: &str) -> Value {
-    let mut shown = json!({
-        "StackName": stack.name, "StackId": stack.arn(), "LogicalResourceId": made.logical, "ResourceType": made.kind,
-        "PhysicalResourceId": Some(&made.physical).filter(|id| !id.is_empty()), "ResourceStatus": made.status,
-        "ResourceStatusReason": Some(&made.reason).filter(|reason| !reason.is_empty()),
+/// `time` is the name of the member for the time of the last change.
+fn describe_deployed(stack: &Stack, deployed: &StackResource, time: &str) -> Value {
+    let mut description = json!({
+        "StackName": stack.name, "StackId": stack.arn(), "LogicalResourceId": deployed.logical,
+        "ResourceType": deployed.kind,
+        "PhysicalResourceId": Some(&deployed.physical).filter(|id| !id.is_empty()), "ResourceStatus": deployed.status,
+        "ResourceStatusReason": Some(&deployed.reason).filter(|reason| !reason.is_empty()),
         "DriftInformation": {"StackResourceDriftStatus": "NOT_CHECKED"},
     });
-    shown[time] = seconds(made.changed_unix_ms);
-    shown
+    description[time] = seconds(deployed.changed_unix_ms);
+    description
 }
 
-async fn describe_resource(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-    let (name, logical) = (request.stack_name.unwrap_or_default(), request.logical_resource_id.unwrap_or_default());
-    let stack = ctx.stack(call, &name).await?.record;
-    let missing = || invalid(format!("Resource {logical} does not exist for stack {}", stack.name));
-    let made = stack.made(&logical).ok_or_else(missing)?;
-    Ok(json!({"StackResourceDetail": resource(&stack, made, "LastUpdatedTimestamp")}))
-}
+pub struct DescribeStackResource;
 
-/// Finds the stack of a physical id.
-async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut Request) -> Result<(), AwsError> {
-    if let (None, Some(physical)) = (&request.stack_name, &request.physical_resource_id) {
-        let has_it = |stack: &Stack| stack.resources.iter().any(|made| made.physical == *physical);
-        let missing = || invalid(format!("Stack for {physical} does not exist"));
-        request.stack_name = Some(ctx.stacks(call).await?.into_iter().find(has_it).ok_or_else(missing)?.arn());
+impl ResourceOperation for DescribeStackResource {
+    operation!(DescribeStackResource, Request, Access::Read, STACK);
+
+    fn resources(request: &Request) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        Ok(named_stack(request.stack_name.as_ref()))
     }
-    Ok(())
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
+        let (name, logical) = (request.stack_name.unwrap_or_default(), request.logical_resource_id.unwrap_or_default());
+        let stack = ctx.stack(call, &name).await?.record;
+        let missing = || invalid(format!("Resource {logical} does not exist for stack {}", stack.name));
+        let deployed = stack.resource(&logical).ok_or_else(missing)?;
+        Ok(json!({"StackResourceDetail": describe_deployed(&stack, deployed, "LastUpdatedTimestamp")}))
+    }
 }
 
-async fn describe_resources(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-    let name = request.stack_name.as_ref();
-    let name = name.ok_or_else(|| invalid("StackName or PhysicalResourceId must be specified."))?;
-    let stack = ctx.stack(call, name).await?.record;
-    let wanted =
-        |made: &&StackResource| request.logical_resource_id.as_ref().is_none_or(|logical| made.logical == *logical);
-    let all: Vec<Value> =
-        stack.resources.iter().filter(wanted).map(|made| resource(&stack, made, "Timestamp")).collect();
-    Ok(json!({"StackResources": all}))
+pub struct DescribeStackResources;
+
+impl ResourceOperation for DescribeStackResources {
+    operation!(DescribeStackResources, Request, Access::Read, STACK);
+
+    fn resources(request: &Request) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        Ok(match (&request.stack_name, &request.physical_resource_id) {
+            (None, Some(physical)) => vec![(STACK_BY_RESOURCE, physical)],
+            (name, _) => named_stack(name.as_ref()),
+        })
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
+        let stack = match (&request.stack_name, &request.physical_resource_id) {
+            (Some(name), _) => ctx.stack(call, name).await?.record,
+            (None, Some(physical)) => ctx.stack_with_resource(call, physical).await?,
+            (None, None) => return Err(invalid("StackName or PhysicalResourceId must be specified.")),
+        };
+        let is_selected = |deployed: &&StackResource| {
+            request.logical_resource_id.as_ref().is_none_or(|logical| deployed.logical == *logical)
+        };
+        let all: Vec<Value> = stack
+            .resources
+            .iter()
+            .filter(is_selected)
+            .map(|deployed| describe_deployed(&stack, deployed, "Timestamp"))
+            .collect();
+        Ok(json!({"StackResources": all}))
+    }
 }
 
-async fn list_resources(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-    let stack = ctx.stack(call, &request.stack_name.unwrap_or_default()).await?.record;
-    let summary = |made: &StackResource| {
-        let mut shown = resource(&stack, made, "LastUpdatedTimestamp");
-        if let Some(members) = shown.as_object_mut() {
-            members.retain(|name, _| !matches!(name.as_str(), "StackId" | "StackName"));
-        }
-        (made.logical.clone(), shown)
-    };
-    listed("StackResourceSummaries", stack.resources.iter().map(summary).collect(), request.next_token.as_deref())
-}
+pub struct ListStackResources;
 
-operation!(DescribeStacks, Request, Access::List, describe_stacks);
-operation!(ListStacks, Request, Access::List, list_stacks);
-operation!(DescribeStackResource, Request, Access::Read, describe_resource);
-operation!(DescribeStackResources, Request, Access::Read, describe_resources, prepare);
-operation!(ListStackResources, Request, Access::List, list_resources);
+impl ResourceOperation for ListStackResources {
+    operation!(ListStackResources, Request, Access::List, STACK);
+
+    fn resources(request: &Request) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        Ok(named_stack(request.stack_name.as_ref()))
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
+        let stack = ctx.stack(call, &request.stack_name.unwrap_or_default()).await?.record;
+        let summary = |deployed: &StackResource| {
+            let mut description = describe_deployed(&stack, deployed, "LastUpdatedTimestamp");
+            if let Some(members) = description.as_object_mut() {
+                members.retain(|name, _| !matches!(name.as_str(), "StackId" | "StackName"));
+            }
+            (deployed.logical.clone(), description)
+        };
+        let page = API.page(stack.resources.iter().map(summary).collect(), request.next_token.as_deref(), None)?;
+        Ok(API.page_response("StackResourceSummaries", page, |summary| summary))
+    }
+}

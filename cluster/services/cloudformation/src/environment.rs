@@ -1,33 +1,34 @@
 //! Resolves references to pseudo parameters, existing resources and exports.
 
-use crate::calls::Calls;
 use crate::context::Context;
+use crate::dynamic_references::parameter_value;
 use crate::record::{Plan, Stack, StackResource, stacks_prefix};
 use breakwater_meta::records::from_stored;
-use breakwater_templates::{Known, Template, TemplateError};
-use breakwater_types::Scope;
+use breakwater_resources::{Client, zones};
+use breakwater_templates::{Resolver, Template, TemplateError};
+use breakwater_types::{Scope, Zone};
 use serde_json::{Value, json};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The start of the placeholder for a value that a forecast doesn't know.
-pub const PLACEHOLDER: &str = "(known after it is made: ";
+pub const PLACEHOLDER: &str = "(known after creation: ";
 
 pub struct Environment<'a> {
     stack: &'a Stack,
-    outside: &'a RegionState,
+    region: &'a RegionState,
     /// Whether resources that don't exist yet resolve to a placeholder, for change sets.
     is_forecast: bool,
     /// The resources that a forecast replaces. They resolve to a placeholder too.
     pub replaced: RefCell<BTreeSet<String>>,
-    /// The exports that were asked for.
+    /// The exports that the template has imported.
     pub imported: RefCell<BTreeSet<String>>,
 }
 
 /// The exports of all stacks, and the availability zones.
 pub struct RegionState {
     exports: BTreeMap<String, Export>,
-    zones: Vec<String>,
+    zones: BTreeSet<Zone>,
 }
 
 struct Export {
@@ -39,7 +40,7 @@ struct Export {
 
 /// The stacks of an account in this node's mirror.
 pub fn mirrored(ctx: &Context, scope: &Scope) -> Vec<Stack> {
-    let entries = ctx.known.scan_prefix(&stacks_prefix(scope));
+    let entries = ctx.mirror.scan_prefix(&stacks_prefix(scope));
     entries.iter().filter_map(|entry| from_stored::<Stack>(&entry.value).ok()).collect()
 }
 
@@ -56,7 +57,7 @@ impl RegionState {
                 );
             }
         }
-        RegionState { exports, zones: ctx.region.zones() }
+        RegionState { exports, zones: zones::all(&ctx.nodes) }
     }
 
     /// The name of another stack that has this export.
@@ -67,16 +68,16 @@ impl RegionState {
 }
 
 impl<'a> Environment<'a> {
-    pub fn new(stack: &'a Stack, outside: &'a RegionState) -> Self {
-        Environment { stack, outside, is_forecast: false, replaced: RefCell::default(), imported: RefCell::default() }
+    pub fn new(stack: &'a Stack, region: &'a RegionState) -> Self {
+        Environment { stack, region, is_forecast: false, replaced: RefCell::default(), imported: RefCell::default() }
     }
 
-    pub fn forecast(stack: &'a Stack, outside: &'a RegionState) -> Self {
-        Environment { is_forecast: true, ..Environment::new(stack, outside) }
+    pub fn forecast(stack: &'a Stack, region: &'a RegionState) -> Self {
+        Environment { is_forecast: true, ..Environment::new(stack, region) }
     }
 
     fn resource(&self, logical: &str) -> Option<&StackResource> {
-        self.stack.made(logical).filter(|_| !self.replaced.borrow().contains(logical))
+        self.stack.resource(logical).filter(|_| !self.replaced.borrow().contains(logical))
     }
 
     fn unknown(&self, template_value: String) -> Option<Value> {
@@ -84,7 +85,7 @@ impl<'a> Environment<'a> {
     }
 }
 
-impl Known for Environment<'_> {
+impl Resolver for Environment<'_> {
     fn reference(&self, name: &str) -> Option<Value> {
         let stack = self.stack;
         Some(match name {
@@ -94,44 +95,52 @@ impl Known for Environment<'_> {
             "AWS::StackId" => stack.arn().into(),
             "AWS::Partition" => "aws".into(),
             "AWS::URLSuffix" => "amazonaws.com".into(),
-            "AWS::NotificationARNs" => json!([]),
-            _ => match self.resource(name).filter(|made| !made.physical.is_empty()) {
-                Some(made) => made.physical.as_str().into(),
+            "AWS::NotificationARNs" => json!(stack.options.notification_arns),
+            _ => match self.resource(name).filter(|deployed| !deployed.physical.is_empty()) {
+                Some(deployed) => deployed.physical.as_str().into(),
                 None => return self.unknown(name.to_owned()),
             },
         })
     }
 
     fn attribute(&self, resource: &str, attribute: &str) -> Result<Value, TemplateError> {
-        let made = self.resource(resource);
-        let known = made.and_then(|made| made.attribute(attribute));
-        known.or_else(|| self.unknown(format!("{resource}.{attribute}"))).ok_or_else(|| {
-            let kind = made.map_or("that isn't made", |made| made.kind.as_str());
+        let deployed = self.resource(resource);
+        let value = deployed.and_then(|deployed| deployed.attribute(attribute));
+        value.or_else(|| self.unknown(format!("{resource}.{attribute}"))).ok_or_else(|| {
+            let kind = deployed.map_or("(not created)", |deployed| deployed.kind.as_str());
             TemplateError(format!("Resource type {kind} does not support attribute {{{attribute}}}"))
         })
     }
 
     fn import(&self, export: &str) -> Option<String> {
         self.imported.borrow_mut().insert(export.to_owned());
-        self.outside.exports.get(export).filter(|export| !export.is_deleting).map(|export| export.value.clone())
+        self.region.exports.get(export).filter(|export| !export.is_deleting).map(|export| export.value.clone())
     }
 
     fn zones(&self) -> Vec<String> {
-        self.outside.zones.clone()
+        let name = |zone: &Zone| match self.stack.has_aws_zone_names {
+            true => zones::aws_name(&self.stack.scope.region, zone),
+            false => zone.to_string(),
+        };
+        self.region.zones.iter().map(name).collect()
     }
 }
 
 /// The parameters of a template, with the values of SSM parameters looked up.
-pub async fn texts(calls: &Calls, template: &Template, plan: &Plan) -> Result<BTreeMap<String, String>, TemplateError> {
+pub async fn texts(
+    client: &Client,
+    template: &Template,
+    plan: &Plan,
+) -> Result<BTreeMap<String, String>, TemplateError> {
     let mut texts = template.with_defaults(&plan.parameters);
-    for parameter in template.parameters.iter().filter(|parameter| parameter.is_of_ssm()) {
+    for parameter in template.parameters.iter().filter(|parameter| parameter.is_from_ssm()) {
         let Some(text) = texts.get_mut(&parameter.name) else { continue };
-        let answer = calls.ask("ssm", "GetParameter", json!({"Name": text})).await.map_err(|e| {
-            let why =
+        let value = parameter_value(client, text, false).await.map_err(|e| {
+            let reason =
                 format!("Unable to fetch parameters [{text}] from parameter store for this account: {}", e.message);
-            TemplateError(why)
+            TemplateError(reason)
         })?;
-        *text = answer["Parameter"]["Value"].as_str().unwrap_or_default().to_owned();
+        *text = value;
     }
     Ok(texts)
 }

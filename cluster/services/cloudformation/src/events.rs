@@ -1,12 +1,11 @@
 //! Stack events, and DescribeStackEvents.
 
-use crate::context::listed;
 use crate::prelude::*;
-use crate::record::{Event, STACK, events_prefix};
+use crate::record::{Event, STACK_TYPE, events_prefix};
 use uuid::Uuid;
 
 /// The range of the random part of a key.
-const IN_A_MS: u128 = 1 << 16;
+const RANDOM_RANGE: u128 = 1 << 16;
 
 impl Stack {
     /// An event of the stack itself.
@@ -16,7 +15,7 @@ impl Stack {
             at_unix_ms: now_unix_ms,
             logical: self.name.clone(),
             physical: self.arn(),
-            kind: STACK.to_owned(),
+            kind: STACK_TYPE.to_owned(),
             status: self.status.clone(),
             reason: self.reason.clone(),
             properties: String::new(),
@@ -25,25 +24,26 @@ impl Stack {
         self.write(&event, 1)
     }
 
-    /// An event of a resource. It sorts before events of the stack with the same time. `properties` must not contain secrets.
-    pub fn event_of(&self, made: &StackResource, properties: String) -> Result<Op, AwsError> {
+    /// An event of a resource. It sorts before events of the stack with the same time. `properties` must not contain
+    /// secrets.
+    pub fn resource_event(&self, deployed: &StackResource, properties: String) -> Result<Op, AwsError> {
         let event = Event {
-            id: format!("{}-{}-{}", made.logical, made.status, Uuid::new_v4()),
-            at_unix_ms: made.changed_unix_ms,
-            logical: made.logical.clone(),
-            physical: made.physical.clone(),
-            kind: made.kind.clone(),
-            status: made.status.clone(),
-            reason: made.reason.clone(),
+            id: format!("{}-{}-{}", deployed.logical, deployed.status, Uuid::new_v4()),
+            at_unix_ms: deployed.changed_unix_ms,
+            logical: deployed.logical.clone(),
+            physical: deployed.physical.clone(),
+            kind: deployed.kind.clone(),
+            status: deployed.status.clone(),
+            reason: deployed.reason.clone(),
             properties,
             token: self.token.clone(),
         };
         self.write(&event, 0)
     }
 
-    fn write(&self, event: &Event, place: u8) -> Result<Op, AwsError> {
-        let random = Uuid::new_v4().as_u128() % IN_A_MS;
-        let key = format!("{:014}-{place}{random:05}", event.at_unix_ms);
+    fn write(&self, event: &Event, rank: u8) -> Result<Op, AwsError> {
+        let random = Uuid::new_v4().as_u128() % RANDOM_RANGE;
+        let key = format!("{:014}-{rank}{random:05}", event.at_unix_ms);
         put([events_prefix(&self.scope, &self.id), key.into_bytes()].concat(), event)
     }
 }
@@ -55,37 +55,41 @@ pub struct Request {
     next_token: Option<String>,
 }
 
-impl OfStack for Request {
-    fn stack(&self) -> Option<&str> {
-        Some(&self.stack_name)
-    }
-}
-
 /// Reverses the order of keys.
 fn newest_first(key: &str) -> String {
-    let turned = |c: char| c.to_digit(10).and_then(|digit| char::from_digit(9 - digit, 10)).unwrap_or(c);
-    key.chars().map(turned).collect()
+    let inverted = |c: char| c.to_digit(10).and_then(|digit| char::from_digit(9 - digit, 10)).unwrap_or(c);
+    key.chars().map(inverted).collect()
 }
 
-async fn describe(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-    let missing = || invalid(format!("Stack [{}] does not exist", request.stack_name));
-    let stack = ctx.find(call, &request.stack_name).await?.ok_or_else(missing)?.record;
-    let events: Vec<(String, Event)> = ctx.store().all_with_names(call, &events_prefix(&call.scope, &stack.id)).await?;
-    let shown = events.into_iter().map(|(key, event)| {
-        let mut shown = json!({
+pub struct DescribeStackEvents;
+
+impl ResourceOperation for DescribeStackEvents {
+    operation!(DescribeStackEvents, Request, Access::Read, STACK);
+
+    fn name(request: &Request) -> &str {
+        &request.stack_name
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
+        let missing = || invalid(format!("Stack [{}] does not exist", request.stack_name));
+        let stack = ctx.find_stack(call, &request.stack_name).await?.ok_or_else(missing)?.record;
+        let events: Vec<(String, Event)> =
+            ctx.store().all_with_names(call, &events_prefix(&call.scope, &stack.id)).await?;
+        let described = events.into_iter().map(|(key, event)| {
+        let mut description = json!({
             "StackId": stack.arn(), "EventId": event.id, "StackName": stack.name, "LogicalResourceId": event.logical,
             "PhysicalResourceId": event.physical, "ResourceType": event.kind, "Timestamp": seconds(event.at_unix_ms),
             "ResourceStatus": event.status, "ClientRequestToken": event.token,
         });
         if !event.reason.is_empty() {
-            shown["ResourceStatusReason"] = event.reason.into();
+            description["ResourceStatusReason"] = event.reason.into();
         }
         if !event.properties.is_empty() {
-            shown["ResourceProperties"] = event.properties.into();
+            description["ResourceProperties"] = event.properties.into();
         }
-        (newest_first(&key), shown)
+        (newest_first(&key), description)
     });
-    listed("StackEvents", shown.collect(), request.next_token.as_deref())
+        let page = API.page(described.collect(), request.next_token.as_deref(), None)?;
+        Ok(API.page_response("StackEvents", page, |event| event))
+    }
 }
-
-operation!(DescribeStackEvents, Request, Access::Read, describe);

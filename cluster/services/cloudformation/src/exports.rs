@@ -1,6 +1,5 @@
 //! ListExports: outputs that templates of other stacks import.
 
-use crate::context::listed;
 use crate::prelude::*;
 
 #[derive(Deserialize)]
@@ -9,21 +8,19 @@ pub struct Request {
     next_token: Option<String>,
 }
 
-impl OfStack for Request {
-    fn stack(&self) -> Option<&str> {
-        None
-    }
-}
+pub struct ListExports;
 
-async fn list(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-    let mut all = Vec::new();
-    for stack in ctx.stacks(call).await? {
-        for output in &stack.outputs {
-            let Some(name) = &output.export else { continue };
-            all.push((name.clone(), json!({"ExportingStackId": stack.arn(), "Name": name, "Value": output.value})));
+impl ResourceOperation for ListExports {
+    operation!(ListExports, Request, Access::List);
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
+        let mut all = Vec::new();
+        for stack in ctx.all::<Stack>(call).await? {
+            for output in &stack.outputs {
+                let Some(name) = &output.export else { continue };
+                all.push((name.clone(), json!({"ExportingStackId": stack.arn(), "Name": name, "Value": output.value})));
+            }
         }
+        Ok(API.page_response("Exports", API.page(all, request.next_token.as_deref(), None)?, |export| export))
     }
-    listed("Exports", all, request.next_token.as_deref())
 }
-
-operation!(ListExports, Request, Access::List, list);

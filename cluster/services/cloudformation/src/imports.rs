@@ -1,6 +1,5 @@
 //! Finds the stacks that import an export. Imports aren't stored: they follow from the templates.
 
-use crate::calls::Calls;
 use crate::environment::{Environment, RegionState, texts, values};
 use crate::prelude::*;
 use crate::record::Plan;
@@ -17,13 +16,14 @@ pub async fn first_in_use(
     if exports.is_empty() {
         return None;
     }
-    let outside = RegionState::of(ctx, stacks);
+    let region = RegionState::of(ctx, stacks);
     for stack in stacks.iter().filter(|stack| stack.id != exporter.id && stack.status != "ROLLBACK_COMPLETE") {
         // An update in progress may be rolled back.
-        let previous = stack.former.as_ref().filter(|_| stack.status.starts_with("UPDATE_") && stack.is_under_way());
+        let previous =
+            stack.previous_plan.as_ref().filter(|_| stack.status.starts_with("UPDATE_") && stack.is_in_progress());
         let plans: Vec<&Plan> = previous.into_iter().chain([&stack.plan]).collect();
         for plan in plans {
-            let imports = imports(ctx, stack, plan, &outside).await;
+            let imports = imports(ctx, stack, plan, &region).await;
             if let Some(export) = exports.iter().find(|export| imports.contains(**export)) {
                 return Some(((*export).clone(), stack.name.clone()));
             }
@@ -32,13 +32,13 @@ pub async fn first_in_use(
     None
 }
 
-async fn imports(ctx: &Context, stack: &Stack, plan: &Plan, outside: &RegionState) -> BTreeSet<String> {
+async fn imports(ctx: &Context, stack: &Stack, plan: &Plan, region: &RegionState) -> BTreeSet<String> {
     let template = Some(&plan.template).filter(|text| text.contains("ImportValue"));
     let Some(Ok(template)) = template.map(|text| Template::read_stored(text)) else { return BTreeSet::new() };
     // The name of an export can come from a parameter of SSM, which the importing stack reads with its own permissions.
-    let calls = Calls::new(ctx.region.clone(), stack.caller.principal());
-    let texts = texts(&calls, &template, plan).await.unwrap_or_else(|_| template.with_defaults(&plan.parameters));
-    let (parameters, environment) = (values(&template, &texts), Environment::forecast(stack, outside));
+    let client = ctx.client(stack.caller.principal());
+    let texts = texts(&client, &template, plan).await.unwrap_or_else(|_| template.with_defaults(&plan.parameters));
+    let (parameters, environment) = (values(&template, &texts), Environment::forecast(stack, region));
     let scope = Scope::new(&template, &parameters, &environment);
     let applies = |condition: &Option<String>| scope.holds(condition.as_deref()) == Ok(true);
     // What can't be evaluated was never created, so errors don't matter here.

@@ -1,47 +1,50 @@
-//! CloudFormation: stacks of resources, made from templates through the operations of the region's other services.
+//! CloudFormation: stacks of resources, created from templates through the operations of the region's other services.
 //!
-//! Operations only record what was requested. The leading control node executes it, resource by resource, with the permissions of
-//! the caller, and records every step, so that the next leader can resume.
+//! Operations only record what was requested. The leading control node executes it, resource by resource, with the
+//! permissions of the caller, and records every step, so that the next leader can resume.
 //!
-//! This crate must not: know other services but by their operations ([`Region`]).
+//! This crate must not: depend on other services, except through their operations.
 //!
 //! Start reading at [`record`], then [`execution`]; [`comparison`] decides what an update does.
 
 mod caller;
 mod calls;
 mod change_sets;
-mod changes;
 mod comparison;
 mod context;
+mod deletion;
 mod describe;
-mod dynamic;
+mod dynamic_references;
 mod environment;
 mod events;
 mod execution;
 mod exports;
+mod forecast;
 mod imports;
-mod keeper;
 mod kinds;
+mod masking;
 mod outputs;
 mod prelude;
 mod properties;
 mod provisioning;
 mod record;
-mod remote;
-mod removal;
 mod request;
 mod schema;
-mod secrets;
 mod stacks;
 mod start;
+mod tasks;
+mod template_url;
 mod templates;
+#[cfg(test)]
+mod tests;
 mod updating;
 
-pub use context::{Context, Region};
-pub use record::PREFIX;
+pub use context::Context;
 pub use start::start;
 
-use breakwater_aws::{OperationEntry, Protocol, Service, entry};
+use breakwater_aws::{OperationEntry, Protocol, Service};
+use breakwater_resources::resource_entry;
+use context::invalid;
 
 pub static SERVICE: Service<Context> = Service {
     name: "cloudformation",
@@ -54,23 +57,27 @@ pub static SERVICE: Service<Context> = Service {
 };
 
 static OPERATIONS: &[OperationEntry<Context>] = &[
-    entry::<change_sets::CreateChangeSet>(),
-    entry::<stacks::CreateStack>(),
-    entry::<change_sets::DeleteChangeSet>(),
-    entry::<stacks::DeleteStack>(),
-    entry::<change_sets::DescribeChangeSet>(),
-    entry::<events::DescribeStackEvents>(),
-    entry::<describe::DescribeStackResource>(),
-    entry::<describe::DescribeStackResources>(),
-    entry::<describe::DescribeStacks>(),
-    entry::<change_sets::ExecuteChangeSet>(),
-    entry::<templates::GetTemplate>(),
-    entry::<templates::GetTemplateSummary>(),
-    entry::<change_sets::ListChangeSets>(),
-    entry::<exports::ListExports>(),
-    entry::<describe::ListStackResources>(),
-    entry::<describe::ListStacks>(),
-    entry::<stacks::UpdateStack>(),
-    entry::<stacks::UpdateTerminationProtection>(),
-    entry::<templates::ValidateTemplate>(),
+    resource_entry::<change_sets::CreateChangeSet>()
+        .refuses(&["ResourcesToImport"], invalid)
+        .ignores(&["DeploymentMode", "ImportExistingResources"]),
+    resource_entry::<stacks::CreateStack>(),
+    resource_entry::<change_sets::DeleteChangeSet>(),
+    resource_entry::<stacks::DeleteStack>(),
+    resource_entry::<change_sets::DescribeChangeSet>().ignores(&["IncludePropertyValues", "NextToken"]),
+    resource_entry::<events::DescribeStackEvents>(),
+    resource_entry::<describe::DescribeStackResource>(),
+    resource_entry::<describe::DescribeStackResources>(),
+    resource_entry::<describe::DescribeStacks>(),
+    resource_entry::<change_sets::ExecuteChangeSet>(),
+    resource_entry::<templates::GetTemplate>().ignores(&["TemplateStage"]),
+    resource_entry::<templates::GetTemplateSummary>()
+        .refuses(&["StackSetName"], invalid)
+        .ignores(&["CallAs", "TemplateSummaryConfig"]),
+    resource_entry::<change_sets::ListChangeSets>(),
+    resource_entry::<exports::ListExports>(),
+    resource_entry::<describe::ListStackResources>(),
+    resource_entry::<describe::ListStacks>(),
+    resource_entry::<stacks::UpdateStack>().ignores(&["DisableRollback"]),
+    resource_entry::<stacks::UpdateTerminationProtection>(),
+    resource_entry::<templates::ValidateTemplate>(),
 ];

@@ -205,7 +205,7 @@ fn top_level(path: &str) -> &str {
 }
 
 pub fn is_reference(text: &str) -> bool {
-    text.contains(crate::dynamic::BEGIN)
+    text.contains(crate::dynamic_references::BEGIN)
 }
 
 /// A scalar or a document with the type of the schema; `None` if it can't be converted.

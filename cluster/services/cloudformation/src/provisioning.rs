@@ -1,55 +1,55 @@
 //! Creates and replaces the resources of a stack.
 
-use crate::calls::{is_missing, reason};
+use crate::calls::{is_missing, status_reason};
 use crate::comparison::{Comparison, notice, refusal};
 use crate::execution::{Execution, Stop};
 use crate::kinds::{self, Id, Kind, Naming};
 use crate::prelude::*;
 use crate::properties::Interpreted;
+use breakwater_resources::Attempted;
 use breakwater_templates::Resource;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-/// The polling interval.
-pub const LOOK: Duration = Duration::from_millis(250);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The timeout for a resource to become ready, or to be deleted.
-pub const READY: Duration = Duration::from_secs(3_600);
+pub const STABILIZE_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// The timeout for a new resource to appear.
-const SHOWN: Duration = Duration::from_secs(60);
+const APPEAR_TIMEOUT: Duration = Duration::from_secs(60);
 /// The length of the random suffix of generated names.
 const SUFFIX_CHARS: usize = 12;
 
 impl Execution {
     /// Creates, updates or replaces one resource, or leaves it unchanged.
-    pub async fn settle(&mut self, resource: &Resource, properties: Map<String, Value>) -> Result<(), Stop> {
+    pub async fn reconcile(&mut self, resource: &Resource, properties: Map<String, Value>) -> Result<(), Stop> {
         let kind = kinds::find(&resource.kind)
             .ok_or_else(|| Stop::Failed(format!("Unrecognized resource types: [{}]", resource.kind)))?;
-        let at = self.stack.resources.iter().position(|made| made.logical == resource.name && !made.is_former);
+        let index =
+            self.stack.resources.iter().position(|deployed| deployed.logical == resource.name && !deployed.is_obsolete);
         let deletion_policy = resource.deletion_policy.clone().unwrap_or_default();
         let replace_policy = resource.replace_policy.clone().unwrap_or_default();
         let is_rollback = self.is_rollback();
-        if let Some(at) = at {
-            let made = &mut self.stack.resources[at];
-            made.deletion_policy.clone_from(&deletion_policy);
-            made.replace_policy.clone_from(&replace_policy);
-            match made.status.as_str() {
-                _ if made.kind != resource.kind => {}
-                "CREATE_IN_PROGRESS" => return self.create(at, kind, properties, true).await,
+        if let Some(index) = index {
+            let deployed = &mut self.stack.resources[index];
+            deployed.deletion_policy.clone_from(&deletion_policy);
+            deployed.replace_policy.clone_from(&replace_policy);
+            match deployed.status.as_str() {
+                _ if deployed.kind != resource.kind => {}
+                "CREATE_IN_PROGRESS" => return self.create(index, kind, properties, true).await,
                 "CREATE_FAILED" => {}
                 status => {
-                    let comparison = Comparison::new(kind, &made.properties(), &properties);
+                    let comparison = Comparison::new(kind, &deployed.properties(), &properties);
                     if comparison.changes.is_empty() && status.ends_with("_COMPLETE") {
-                        made.properties = Value::Object(properties).to_string();
+                        deployed.properties = Value::Object(properties).to_string();
                         return Ok(());
                     }
                     if is_rollback || !comparison.is_replacement() {
-                        return self.update(at, kind, comparison, properties).await;
+                        return self.update(index, kind, comparison, properties).await;
                     }
                 }
             }
-            made.is_former = true;
+            deployed.is_obsolete = true;
         }
         self.stack.resources.push(StackResource {
             logical: resource.name.clone(),
@@ -62,7 +62,7 @@ impl Execution {
             attributes: "{}".to_owned(),
             deletion_policy,
             replace_policy,
-            is_former: false,
+            is_obsolete: false,
             suffix: Uuid::new_v4().simple().to_string()[..SUFFIX_CHARS].to_uppercase(),
             may_exist: false,
         });
@@ -70,162 +70,167 @@ impl Execution {
     }
 
     /// Records the failure of a resource, and returns the stack's status reason.
-    pub async fn fail(&mut self, at: usize, verb: &str, why: String) -> Result<(), Stop> {
-        let logical = self.stack.resources[at].logical.clone();
-        self.note(at, &format!("{}_FAILED", verb.to_uppercase()), why).await?;
+    pub async fn fail(&mut self, index: usize, verb: &str, reason: String) -> Result<(), Stop> {
+        let logical = self.stack.resources[index].logical.clone();
+        self.set_resource_status(index, &format!("{}_FAILED", verb.to_uppercase()), reason).await?;
         Err(Stop::Failed(format!("The following resource(s) failed to {verb}: [{logical}].")))
     }
 
     /// See [`Kind::planned_id`].
-    pub fn planned_id(&self, at: usize, kind: &Kind, properties: &Map<String, Value>) -> Option<String> {
-        kind.planned_id(&self.stack.scope, &self.name(at, kind, properties), properties)
+    pub fn planned_id(&self, index: usize, kind: &Kind, properties: &Map<String, Value>) -> Option<String> {
+        kind.planned_id(&self.stack.scope, &self.name(index, kind, properties), properties)
     }
 
-    /// `is_begun`: an earlier attempt may have created the resource.
+    /// If `is_resumed`, an earlier attempt may have created the resource.
     async fn create(
         &mut self,
-        at: usize,
+        index: usize,
         kind: &'static Kind,
         given: Map<String, Value>,
-        is_begun: bool,
+        is_resumed: bool,
     ) -> Result<(), Stop> {
         let given = Interpreted::new(kind, &given);
-        if let Some(why) = refusal(&self.stack.resources[at].logical, given.findings.iter()) {
-            return self.fail(at, "create", why).await;
+        if let Some(reason) = refusal(&self.stack.resources[index].logical, given.findings.iter()) {
+            return self.fail(index, "create", reason).await;
         }
         let notice = notice(&given, std::iter::empty());
         let mut properties = given.effective;
-        let name = self.name(at, kind, &properties);
+        let name = self.name(index, kind, &properties);
         if let Some(naming) = &kind.naming {
             properties.insert(naming.property.to_owned(), name.clone().into());
         }
-        if !is_begun {
+        if !is_resumed {
             // An existing resource doesn't belong to the stack.
-            let there = match self.planned_id(at, kind, &properties) {
-                Some(id) => self.look(kind, &id).await,
+            let existing = match self.planned_id(index, kind, &properties) {
+                Some(id) => self.describe(kind, &id).await,
                 None => Ok(None),
             };
-            match there {
+            match existing {
                 Ok(None) => {}
                 Ok(Some(_)) => {
-                    return self.fail(at, "create", format!("{name} already exists in this account.")).await;
+                    return self.fail(index, "create", format!("{name} already exists in this account.")).await;
                 }
-                Err(e) => return self.fail(at, "create", reason(kind, &e)).await,
+                Err(e) => return self.fail(index, "create", status_reason(kind, &e)).await,
             }
-            self.stack.resources[at].may_exist = true;
-            self.note(at, "CREATE_IN_PROGRESS", "").await?;
+            self.stack.resources[index].may_exist = true;
+            self.set_resource_status(index, "CREATE_IN_PROGRESS", "").await?;
         }
-        match self.make(at, kind, &name, properties, is_begun).await {
+        match self.create_and_wait(index, kind, &name, properties, is_resumed).await {
             Ok(attributes) => {
-                self.stack.resources[at].attributes = attributes.to_string();
-                self.note(at, "CREATE_COMPLETE", notice).await
+                self.stack.resources[index].attributes = attributes.to_string();
+                self.set_resource_status(index, "CREATE_COMPLETE", notice).await
             }
-            Err(Stop::Failed(why)) => self.fail(at, "create", why).await,
+            Err(Stop::Failed(reason)) => self.fail(index, "create", reason).await,
             Err(stop) => Err(stop),
         }
     }
 
-    async fn make(
+    async fn create_and_wait(
         &mut self,
-        at: usize,
+        index: usize,
         kind: &'static Kind,
         name: &str,
         mut properties: Map<String, Value>,
-        is_begun: bool,
+        is_resumed: bool,
     ) -> Result<Value, Stop> {
-        let failed = |e: AwsError| Stop::Failed(reason(kind, &e));
-        let is_made = !self.stack.resources[at].physical.is_empty();
-        let planned = self.planned_id(at, kind, &properties);
-        let is_prepared = !is_made || !(kind.complete)(name, &properties).is_empty();
+        let failed = |e: AwsError| Stop::Failed(status_reason(kind, &e));
+        let is_created = !self.stack.resources[index].physical.is_empty();
+        let planned = self.planned_id(index, kind, &properties);
+        let is_prepared = !is_created || !(kind.complete)(name, &properties).is_empty();
         if let Some((operation, request)) = (kind.prepare)(&properties).filter(|_| is_prepared) {
-            let answer = self.calls.make(kind, operation, request).await.map_err(failed)?;
-            (kind.prepared)(&mut properties, &answer);
+            let response = self.call(kind, operation, request).await.map_err(failed)?;
+            (kind.add_prepared)(&mut properties, &response);
         }
-        if !is_made {
-            let answer = match (kind.create)(&properties) {
+        if !is_created {
+            let response = match (kind.create)(&properties) {
                 None => Value::Null,
-                Some((operation, request)) => match self.calls.make(kind, operation, request).await {
-                    Ok(answer) => answer,
-                    Err(e) => {
-                        let may_exist = is_begun || self.calls.is_repeated.load(Ordering::Relaxed);
-                        let there = match planned.as_ref().filter(|_| may_exist) {
-                            Some(id) => self.look(kind, id).await,
+                Some((operation, request)) => match self.attempt(kind, operation, request).await {
+                    Attempted { result: Ok(response), .. } => response,
+                    Attempted { result: Err(e), was_retried } => {
+                        let may_exist = is_resumed || was_retried;
+                        let existing = match planned.as_ref().filter(|_| may_exist) {
+                            Some(id) => self.describe(kind, id).await,
                             None => Ok(None),
                         };
-                        if !matches!(there, Ok(Some(_))) {
-                            self.stack.resources[at].may_exist = e.status >= 500;
+                        if !matches!(existing, Ok(Some(_))) {
+                            self.stack.resources[index].may_exist = e.status >= 500;
                             return Err(failed(e));
                         }
-                        tracing::info!(name, error = %e, "the resource was created by an earlier attempt whose response was lost");
+                        tracing::info!(name, error = %e, "an earlier attempt created the resource");
                         Value::Null
                     }
                 },
             };
             let text = |value: Option<&Value>| value.and_then(Value::as_str).unwrap_or(name).to_owned();
-            self.stack.resources[at].physical = match kind.id {
-                Id::Created(pointer) => text(answer.pointer(pointer)),
-                Id::Shown(pointer) => {
-                    text(self.look(kind, name).await.map_err(failed)?.unwrap_or_default().pointer(pointer))
+            self.stack.resources[index].physical = match kind.id {
+                Id::Created(pointer) => text(response.pointer(pointer)),
+                Id::Described(pointer) => {
+                    text(self.describe(kind, name).await.map_err(failed)?.unwrap_or_default().pointer(pointer))
                 }
                 Id::Name | Id::Arn(_) | Id::Given(_) => planned.unwrap_or_else(|| name.to_owned()),
             };
-            self.note(at, "CREATE_IN_PROGRESS", "Resource creation Initiated").await?;
+            self.set_resource_status(index, "CREATE_IN_PROGRESS", "Resource creation Initiated").await?;
         }
-        let id = self.stack.resources[at].physical.clone();
-        self.ready(kind, &id).await?;
+        let id = self.stack.resources[index].physical.clone();
+        self.wait_until_ready(kind, &id).await?;
         for (operation, request) in (kind.complete)(&id, &properties) {
-            self.calls.make(kind, operation, request).await.map_err(failed)?;
+            self.call(kind, operation, request).await.map_err(failed)?;
         }
-        self.ready(kind, &id).await
+        self.wait_until_ready(kind, &id).await
     }
 
     /// The description of a resource; `None` if it doesn't exist, or if its type has no such operation.
-    pub async fn look(&self, kind: &Kind, id: &str) -> Result<Option<Value>, AwsError> {
+    pub async fn describe(&self, kind: &Kind, id: &str) -> Result<Option<Value>, AwsError> {
         let Some((operation, request)) = (kind.find)(id) else { return Ok(None) };
-        match self.calls.make(kind, operation, request).await {
-            Ok(answer) => Ok(answer.pointer(kind.found).cloned()),
+        match self.call(kind, operation, request).await {
+            Ok(response) => Ok(response.pointer(kind.description_pointer).cloned()),
             Err(e) if is_missing(&e) => Ok(None),
             Err(e) => Err(e),
         }
     }
 
     /// Waits until a resource is ready, and returns its attributes.
-    pub async fn ready(&self, kind: &Kind, id: &str) -> Result<Value, Stop> {
-        let begun = Instant::now();
+    pub async fn wait_until_ready(&self, kind: &Kind, id: &str) -> Result<Value, Stop> {
+        let started = Instant::now();
         if (kind.find)(id).is_none() {
             return Ok((kind.attributes)(id, &Value::Null));
         }
         loop {
-            let shown = self.look(kind, id).await.map_err(|e| Stop::Failed(reason(kind, &e)))?;
-            let patience = if shown.is_some() { READY } else { SHOWN };
-            match shown {
-                Some(shown) if (kind.is_ready)(&shown) => return Ok((kind.attributes)(id, &shown)),
-                Some(shown) if (kind.is_failed)(&shown) => return Err(Stop::Failed(format!("{id} has failed."))),
-                _ if self.is_over() => return Err(Stop::Again),
-                _ if begun.elapsed() > patience => return Err(Stop::Failed(format!("{id} did not stabilize."))),
-                _ => tokio::time::sleep(LOOK).await,
+            let description = self.describe(kind, id).await.map_err(|e| Stop::Failed(status_reason(kind, &e)))?;
+            let timeout = if description.is_some() { STABILIZE_TIMEOUT } else { APPEAR_TIMEOUT };
+            match description {
+                Some(description) if (kind.is_ready)(&description) => return Ok((kind.attributes)(id, &description)),
+                Some(description) if (kind.is_failed)(&description) => {
+                    return Err(Stop::Failed(format!("{id} has failed.")));
+                }
+                _ if self.is_interrupted() => return Err(Stop::Retry),
+                _ if self.is_timed_out() => return Err(Stop::Failed("Resource creation cancelled".to_owned())),
+                _ if started.elapsed() > timeout => return Err(Stop::Failed(format!("{id} did not stabilize."))),
+                _ => tokio::time::sleep(POLL_INTERVAL).await,
             }
         }
     }
 
     /// The name in the template, or a generated one: `STACK-RESOURCE-SUFFIX`.
-    fn name(&self, at: usize, kind: &Kind, properties: &Map<String, Value>) -> String {
-        let made = &self.stack.resources[at];
+    fn name(&self, index: usize, kind: &Kind, properties: &Map<String, Value>) -> String {
+        let deployed = &self.stack.resources[index];
         let given =
             kind.naming.as_ref().and_then(|naming| breakwater_templates::text(properties.get(naming.property)?));
-        let most = Naming { property: "", chars_max: 255, is_lower: false };
+        let default_naming = Naming { property: "", chars_max: 255, is_lowercase: false };
         // SNS requires the suffix.
         let suffix = if kinds::is_set(properties, "FifoTopic") { ".fifo" } else { "" };
-        given.unwrap_or_else(|| new_name(&self.stack.name, made, kind.naming.as_ref().unwrap_or(&most), suffix))
+        given.unwrap_or_else(|| {
+            new_name(&self.stack.name, deployed, kind.naming.as_ref().unwrap_or(&default_naming), suffix)
+        })
     }
 }
 
 /// Stack names and logical ids are ASCII.
-fn new_name(stack: &str, made: &StackResource, naming: &Naming, suffix: &str) -> String {
-    let room = naming.chars_max.saturating_sub(made.suffix.len() + suffix.len() + 1);
-    let begin: String = format!("{stack}-{}", made.logical).chars().take(room).collect();
-    let name = format!("{}-{}{suffix}", begin.trim_end_matches('-'), made.suffix);
-    match (naming.is_lower, naming.property) {
+fn new_name(stack: &str, deployed: &StackResource, naming: &Naming, suffix: &str) -> String {
+    let room = naming.chars_max.saturating_sub(deployed.suffix.len() + suffix.len() + 1);
+    let prefix: String = format!("{stack}-{}", deployed.logical).chars().take(room).collect();
+    let name = format!("{}-{}{suffix}", prefix.trim_end_matches('-'), deployed.suffix);
+    match (naming.is_lowercase, naming.property) {
         // KMS requires the prefix.
         (_, "AliasName") => format!("alias/{name}"),
         (true, _) => name.to_lowercase(),

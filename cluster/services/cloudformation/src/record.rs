@@ -1,5 +1,5 @@
-//! The stored records. Existing stacks are under `cloudformation/stack/`, so that one mirror has those of all accounts; the other
-//! records are under the prefix of their account.
+//! The stored records. Existing stacks are under `cloudformation/stack/`, so that one mirror has those of all accounts;
+//! the other records are under the prefix of their account.
 
 use crate::caller::Caller;
 use breakwater_types::Scope;
@@ -23,6 +23,20 @@ pub struct Plan {
     pub capabilities: Vec<String>,
 }
 
+/// The settings of a creation or update that [`Plan`] lacks. Neither type can get more fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Options {
+    pub notification_arns: Vec<String>,
+    /// JSON, or empty.
+    pub rollback_configuration: String,
+}
+
+impl Options {
+    pub fn rollback_configuration(&self) -> Map<String, Value> {
+        serde_json::from_str(&self.rollback_configuration).unwrap_or_default()
+    }
+}
+
 /// A resource of a stack.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StackResource {
@@ -43,7 +57,7 @@ pub struct StackResource {
     /// `UpdateReplacePolicy`, or empty.
     pub replace_policy: String,
     /// It was replaced or removed, and is deleted during the cleanup.
-    pub is_former: bool,
+    pub is_obsolete: bool,
     /// The suffix of a generated name.
     pub suffix: String,
     /// Whether it may exist without a recorded id: the creation was started, and no response was recorded.
@@ -68,7 +82,7 @@ pub struct Output {
     pub export: Option<String>,
 }
 
-/// It may get fields at its end.
+/// Fields may be added at the end only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stack {
     pub scope: Scope,
@@ -79,7 +93,7 @@ pub struct Stack {
     pub reason: String,
     pub plan: Plan,
     /// The previous input, for the rollback of an update.
-    pub former: Option<Plan>,
+    pub previous_plan: Option<Plan>,
     pub description: Option<String>,
     /// `ROLLBACK`, `DO_NOTHING` or `DELETE`.
     pub on_failure: String,
@@ -89,8 +103,8 @@ pub struct Stack {
     pub caller: Caller,
     pub created_unix_ms: i64,
     /// When the current operation was requested.
-    pub begun_unix_ms: i64,
-    /// 0: never.
+    pub started_unix_ms: i64,
+    /// 0 if the stack was never updated.
     pub updated_unix_ms: i64,
     pub deleted_unix_ms: i64,
     /// In the order of their creation.
@@ -100,9 +114,21 @@ pub struct Stack {
     pub retained: Vec<String>,
     /// The last change set that was executed.
     pub change_set: Option<String>,
+    /// Whether `Fn::GetAZs` returns `us-east-1a` instead of `az-a`. It is decided when the stack is created: other
+    /// names would change or replace the resources that were derived from them. This field and the following ones need
+    /// format 8.
+    pub has_aws_zone_names: bool,
+    pub options: Options,
+    /// The options that belong to `previous_plan`.
+    pub previous_options: Options,
+    /// The time limit of the creation.
+    pub timeout_minutes: Option<u32>,
+    /// `RetainExceptOnCreate` of the current operation.
+    pub retains_except_on_create: bool,
+    pub deletion_mode: Option<String>,
 }
 
-/// It may get fields at its end.
+/// Fields may be added at the end only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
     pub id: String,
@@ -116,7 +142,7 @@ pub struct Event {
     pub token: Option<String>,
 }
 
-/// It may get fields at its end.
+/// Fields may be added at the end only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeSet {
     pub name: String,
@@ -130,9 +156,14 @@ pub struct ChangeSet {
     /// JSON, as DescribeChangeSet returns it.
     pub changes: String,
     pub on_failure: String,
+    /// This field and the following ones need format 8.
+    pub options: Options,
+    /// The client token of the creation.
+    pub token: Option<String>,
+    pub includes_nested_stacks: bool,
 }
 
-pub const STACK: &str = "AWS::CloudFormation::Stack";
+pub const STACK_TYPE: &str = "AWS::CloudFormation::Stack";
 
 impl Stack {
     pub fn arn(&self) -> String {
@@ -144,13 +175,13 @@ impl Stack {
     }
 
     /// Whether an operation is in progress.
-    pub fn is_under_way(&self) -> bool {
+    pub fn is_in_progress(&self) -> bool {
         self.status.ends_with("_IN_PROGRESS") && self.status != "REVIEW_IN_PROGRESS"
     }
 
     /// The current resource with this logical id.
-    pub fn made(&self, logical: &str) -> Option<&StackResource> {
-        self.resources.iter().find(|made| made.logical == logical && !made.is_former)
+    pub fn resource(&self, logical: &str) -> Option<&StackResource> {
+        self.resources.iter().find(|deployed| deployed.logical == logical && !deployed.is_obsolete)
     }
 }
 

@@ -1,14 +1,33 @@
 //! Parameters that CreateStack, UpdateStack and CreateChangeSet have in common.
 
-use crate::context::wrong;
+use crate::context::template_error;
 use crate::kinds;
 use crate::prelude::*;
-use crate::record::Plan;
-use crate::remote;
+use crate::record::{Options, Plan};
+use crate::template_url;
 use breakwater_templates::Template;
 use std::collections::BTreeSet;
 
 const BODY_BYTES_MAX: usize = 51_200;
+
+pub const CHANGE_SET_NAME: &str = "cloudformation:ChangeSetName";
+pub const CREATE_ACTION: &str = "cloudformation:CreateAction";
+pub const RESOURCE_TYPES: &str = "cloudformation:ResourceTypes";
+pub const ROLE_ARN: &str = "cloudformation:RoleArn";
+pub const STACK_POLICY_URL: &str = "cloudformation:StackPolicyUrl";
+pub const TEMPLATE_URL: &str = "cloudformation:TemplateUrl";
+
+/// Sets a condition key if the request has the member for it.
+pub fn set_key(keys: &mut ConditionKeys, key: &'static str, member: Option<&String>) {
+    if let Some(value) = member {
+        keys.set(key, value.as_str());
+    }
+}
+
+/// Refuses a service role: the stack would have the caller's permissions instead of the role's.
+pub fn refuse_role(role_arn: Option<&String>) -> Result<(), AwsError> {
+    role_arn.map_or(Ok(()), |role| Err(invalid(format!("Role {role} is invalid or cannot be assumed"))))
+}
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -21,7 +40,7 @@ pub struct Parameter {
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct Source {
+pub struct StackInput {
     template_body: Option<String>,
     #[serde(rename = "TemplateURL")]
     template_url: Option<String>,
@@ -42,6 +61,9 @@ pub struct Source {
     stack_policy_during_update_url: Option<String>,
     #[serde(default)]
     resource_types: Vec<String>,
+    #[serde(rename = "NotificationARNs")]
+    notification_arns: Option<Vec<String>>,
+    rollback_configuration: Option<Map<String, Value>>,
 }
 
 /// The template of a request, or of the object that it names.
@@ -52,14 +74,14 @@ pub async fn body(ctx: &Context, call: &Call, body: Option<&String>, url: Option
             "1 validation error detected: Value at 'templateBody' failed to satisfy constraint: Member must have length less than \
              or equal to {BODY_BYTES_MAX}"
         ))),
-        (None, Some(url)) => remote::template(ctx, call, url).await,
+        (None, Some(url)) => template_url::read(ctx, call, url).await,
         _ => Err(invalid("Either Template URL or Template Body must be specified.")),
     }
 }
 
 /// The capabilities that a template requires, and the resource types that require them.
 pub fn capabilities(template: &Template) -> (Vec<&'static str>, Vec<&str>) {
-    let of_iam = template.resources.values().filter(|resource| resource.kind.starts_with("AWS::IAM::"));
+    let iam_resources = template.resources.values().filter(|resource| resource.kind.starts_with("AWS::IAM::"));
     let is_named = |properties: &Map<String, Value>| {
         ["RoleName", "UserName", "GroupName", "InstanceProfileName", "ManagedPolicyName"]
             .iter()
@@ -68,7 +90,7 @@ pub fn capabilities(template: &Template) -> (Vec<&'static str>, Vec<&str>) {
             || properties.contains_key("Fn::If")
     };
     let (kinds, named): (BTreeSet<&str>, Vec<bool>) =
-        of_iam.map(|resource| (resource.kind.as_str(), is_named(&resource.properties))).unzip();
+        iam_resources.map(|resource| (resource.kind.as_str(), is_named(&resource.properties))).unzip();
     let needed = match (kinds.is_empty(), named.contains(&true)) {
         (true, _) => vec![],
         (false, true) => vec!["CAPABILITY_NAMED_IAM"],
@@ -90,7 +112,38 @@ fn allows_everything(policy: &str) -> bool {
     policy["Statement"].as_array().is_some_and(|all| !all.is_empty() && all.iter().all(allows))
 }
 
-impl Source {
+impl StackInput {
+    pub fn tags(&self) -> &[Tag] {
+        self.tags.as_deref().unwrap_or_default()
+    }
+
+    pub fn conditions(&self, operation: &'static str, keys: &mut ConditionKeys) {
+        set_key(keys, TEMPLATE_URL, self.template_url.as_ref());
+        set_key(keys, ROLE_ARN, self.role_arn.as_ref());
+        set_key(
+            keys,
+            STACK_POLICY_URL,
+            self.stack_policy_url.as_ref().or(self.stack_policy_during_update_url.as_ref()),
+        );
+        if !self.resource_types.is_empty() {
+            keys.set_many(RESOURCE_TYPES, self.resource_types.clone());
+        }
+        if !self.tags().is_empty() {
+            keys.set(CREATE_ACTION, operation);
+        }
+    }
+
+    /// Returns the stack's new options. Those that the request omits keep their current values.
+    pub fn options(&self, ctx: &Context, current: &Options) -> Options {
+        let rollback_configuration = match &self.rollback_configuration {
+            None => current.rollback_configuration.clone(),
+            Some(members) if members.is_empty() => String::new(),
+            Some(members) => json!(members).to_string(),
+        };
+        let notification_arns = self.notification_arns.as_ref().unwrap_or(&current.notification_arns).clone();
+        ctx.if_storable(Options { notification_arns, rollback_configuration })
+    }
+
     /// Refuses protections that this region lacks, and resources that the request itself excludes.
     fn check_protections(&self, template: &Template, is_stored: bool) -> Result<(), AwsError> {
         let mut policies = self.stack_policy_body.iter().chain(&self.stack_policy_during_update_body);
@@ -117,16 +170,15 @@ impl Source {
 
     /// Validates the request, and returns the new input of the stack with its parsed template.
     pub async fn plan(&self, ctx: &Context, call: &Call, current: Option<&Plan>) -> Result<(Plan, Template), AwsError> {
-        if let Some(role) = &self.role_arn {
-            return Err(invalid(format!("Role {role} is invalid or cannot be assumed")));
-        }
+        refuse_role(self.role_arn.as_ref())?;
         let text = match (self.use_previous_template, current) {
             (true, Some(current)) => current.template.clone(),
             _ => body(ctx, call, self.template_body.as_ref(), self.template_url.as_ref()).await?,
         };
         // The current template may be one that only an earlier release accepts.
         let is_stored = self.use_previous_template && current.is_some();
-        let template = if is_stored { Template::read_stored(&text) } else { Template::read(&text) }.map_err(wrong)?;
+        let template =
+            if is_stored { Template::read_stored(&text) } else { Template::read(&text) }.map_err(template_error)?;
         if let Some(name) = template.transforms.first() {
             return Err(invalid(format!("No transform named {name} found.")));
         }
@@ -163,7 +215,7 @@ impl Source {
             };
             parameters.extend(value.map(|value| (name.clone(), value)));
         }
-        template.parameters_of(&parameters).map_err(wrong)?;
+        template.parameters_of(&parameters).map_err(template_error)?;
         let tags = match &self.tags {
             Some(tags) => tags.iter().map(|tag| (tag.key.clone(), tag.value.clone())).collect(),
             None => current.map(|current| current.tags.clone()).unwrap_or_default(),

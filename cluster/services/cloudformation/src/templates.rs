@@ -1,11 +1,13 @@
 //! GetTemplate, GetTemplateSummary, ValidateTemplate.
 
-use crate::context::wrong;
+use crate::context::template_error;
+use crate::describe::named_stack;
 use crate::prelude::*;
-use crate::record::ChangeSet;
+use crate::request::{TEMPLATE_URL, set_key};
 use crate::{change_sets, kinds, request};
 use breakwater_templates::Template;
 use std::collections::BTreeSet;
+use std::sync::OnceLock;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -15,36 +17,34 @@ pub struct Request {
     template_body: Option<String>,
     #[serde(rename = "TemplateURL")]
     template_url: Option<String>,
+    #[serde(skip)]
+    path: OnceLock<String>,
 }
 
-impl OfStack for Request {
-    fn stack(&self) -> Option<&str> {
-        self.stack_name.as_deref()
+pub struct GetTemplate;
+
+impl ResourceOperation for GetTemplate {
+    operation!(GetTemplate, Request, Access::Read, STACK);
+
+    fn resources(request: &Request) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        Ok(match &request.change_set_name {
+            Some(set) => change_sets::resources(set, request.stack_name.as_deref(), &request.path),
+            None => named_stack(request.stack_name.as_ref()),
+        })
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
+        let text = match (&request.change_set_name, &request.stack_name) {
+            (Some(name), stack) => change_sets::find(ctx, call, name, stack.as_deref()).await?.1.record.plan.template,
+            (None, Some(stack)) => ctx.stack(call, stack).await?.record.plan.template,
+            (None, None) => return Err(invalid("StackName is required if ChangeSetName is not specified.")),
+        };
+        Ok(json!({"TemplateBody": text, "StagesAvailable": ["Original", "Processed"]}))
     }
 }
 
-async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut Request) -> Result<(), AwsError> {
-    if let (None, Some(set)) = (&request.stack_name, &request.change_set_name) {
-        request.stack_name = change_sets::stack_of(ctx, call, set).await?;
-    }
-    Ok(())
-}
-
-async fn get(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-    let text = match (&request.change_set_name, &request.stack_name) {
-        (Some(name), stack) => {
-            let (_, found) = change_sets::find(ctx, call, name, stack.as_deref()).await?;
-            let found: Versioned<ChangeSet> = found;
-            found.record.plan.template
-        }
-        (None, Some(stack)) => ctx.stack(call, stack).await?.record.plan.template,
-        (None, None) => return Err(invalid("StackName is required if ChangeSetName is not specified.")),
-    };
-    Ok(json!({"TemplateBody": text, "StagesAvailable": ["Original", "Processed"]}))
-}
-
-/// The common part of both responses.
-fn about(template: &Template) -> Value {
+/// The members that the responses of ValidateTemplate and GetTemplateSummary share.
+fn summary(template: &Template) -> Value {
     let (capabilities, kinds) = request::capabilities(template);
     let reason = format!("The following resource(s) require capabilities: [{}]", kinds.join(", "));
     json!({
@@ -54,50 +54,72 @@ fn about(template: &Template) -> Value {
     })
 }
 
-async fn validate(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-    let text = request::body(ctx, call, request.template_body.as_ref(), request.template_url.as_ref()).await?;
-    let template = Template::read(&text).map_err(wrong)?;
-    let parameters = template.parameters.iter().map(|parameter| {
-        json!({"ParameterKey": parameter.name, "DefaultValue": parameter.default, "NoEcho": parameter.no_echo,
+pub struct ValidateTemplate;
+
+impl ResourceOperation for ValidateTemplate {
+    operation!(ValidateTemplate, Request, Access::Read);
+    const CONDITION_KEYS: &'static [&'static str] = &[TEMPLATE_URL];
+
+    fn conditions(request: &Request, keys: &mut ConditionKeys) {
+        set_key(keys, TEMPLATE_URL, request.template_url.as_ref());
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
+        let text = request::body(ctx, call, request.template_body.as_ref(), request.template_url.as_ref()).await?;
+        let template = Template::read(&text).map_err(template_error)?;
+        let parameters = template.parameters.iter().map(|parameter| {
+            json!({"ParameterKey": parameter.name, "DefaultValue": parameter.default, "NoEcho": parameter.no_echo,
             "Description": parameter.description})
-    });
-    let mut answer = about(&template);
-    answer["Parameters"] = parameters.collect();
-    Ok(answer)
+        });
+        let mut response = summary(&template);
+        response["Parameters"] = parameters.collect();
+        Ok(response)
+    }
 }
 
-async fn summarize(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-    let template = match &request.stack_name {
-        Some(stack) => Template::read_stored(&ctx.stack(call, stack).await?.record.plan.template),
-        None => Template::read(
-            &request::body(ctx, call, request.template_body.as_ref(), request.template_url.as_ref()).await?,
-        ),
-    };
-    let template = template.map_err(wrong)?;
-    let parameters = template.parameters.iter().map(|parameter| {
-        json!({"ParameterKey": parameter.name, "DefaultValue": parameter.default, "ParameterType": parameter.kind,
+pub struct GetTemplateSummary;
+
+impl ResourceOperation for GetTemplateSummary {
+    operation!(GetTemplateSummary, Request, Access::Read, STACK);
+    const CONDITION_KEYS: &'static [&'static str] = &[TEMPLATE_URL];
+
+    fn resources(request: &Request) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        Ok(named_stack(request.stack_name.as_ref()))
+    }
+
+    fn conditions(request: &Request, keys: &mut ConditionKeys) {
+        set_key(keys, TEMPLATE_URL, request.template_url.as_ref());
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
+        let template = match &request.stack_name {
+            Some(stack) => Template::read_stored(&ctx.stack(call, stack).await?.record.plan.template),
+            None => Template::read(
+                &request::body(ctx, call, request.template_body.as_ref(), request.template_url.as_ref()).await?,
+            ),
+        };
+        let template = template.map_err(template_error)?;
+        let parameters = template.parameters.iter().map(|parameter| {
+            json!({"ParameterKey": parameter.name, "DefaultValue": parameter.default, "ParameterType": parameter.kind,
             "NoEcho": parameter.no_echo, "Description": parameter.description,
             "ParameterConstraints": {"AllowedValues": Some(&parameter.allowed).filter(|all| !all.is_empty())}})
-    });
-    let kinds: BTreeSet<&str> = template.resources.values().map(|resource| resource.kind.as_str()).collect();
-    let of = |kind: &str| {
-        let names = template.resources.values().filter(|resource| resource.kind == kind);
-        names.map(|resource| resource.name.clone()).collect::<Vec<String>>()
-    };
-    let unknown: Vec<&str> = kinds.iter().copied().filter(|kind| kinds::find(kind).is_none()).collect();
-    let mut answer = about(&template);
-    answer["Parameters"] = parameters.collect();
-    answer["ResourceTypes"] = kinds.iter().copied().collect();
-    answer["ResourceIdentifierSummaries"] =
-        kinds.iter().map(|kind| json!({"ResourceType": kind, "LogicalResourceIds": of(kind)})).collect();
-    answer["Metadata"] = template.metadata.as_ref().map(Value::to_string).into();
-    answer["Version"] = "2010-09-09".into();
-    if !unknown.is_empty() {
-        answer["Warnings"] = json!({"UnrecognizedResourceTypes": unknown});
+        });
+        let kinds: BTreeSet<&str> = template.resources.values().map(|resource| resource.kind.as_str()).collect();
+        let logical_ids = |kind: &str| {
+            let names = template.resources.values().filter(|resource| resource.kind == kind);
+            names.map(|resource| resource.name.clone()).collect::<Vec<String>>()
+        };
+        let unknown: Vec<&str> = kinds.iter().copied().filter(|kind| kinds::find(kind).is_none()).collect();
+        let mut response = summary(&template);
+        response["Parameters"] = parameters.collect();
+        response["ResourceTypes"] = kinds.iter().copied().collect();
+        response["ResourceIdentifierSummaries"] =
+            kinds.iter().map(|kind| json!({"ResourceType": kind, "LogicalResourceIds": logical_ids(kind)})).collect();
+        response["Metadata"] = template.metadata.as_ref().map(Value::to_string).into();
+        response["Version"] = "2010-09-09".into();
+        if !unknown.is_empty() {
+            response["Warnings"] = json!({"UnrecognizedResourceTypes": unknown});
+        }
+        Ok(response)
     }
-    Ok(answer)
 }
-
-operation!(GetTemplate, Request, Access::Read, get, prepare);
-operation!(GetTemplateSummary, Request, Access::Read, summarize);
-operation!(ValidateTemplate, Request, Access::Read, validate);

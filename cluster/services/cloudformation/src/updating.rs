@@ -1,23 +1,24 @@
 //! Updates a resource in place.
 
-use crate::calls::{is_missing, reason};
+use crate::calls::{is_missing, status_reason};
 use crate::comparison::Comparison;
 use crate::execution::{Execution, Stop};
 use crate::kinds::{Effect, Kind, Properties, Update};
 use crate::prelude::*;
-use std::sync::atomic::Ordering;
+use breakwater_resources::Attempted;
 
 impl Execution {
     pub async fn update(
         &mut self,
-        at: usize,
+        index: usize,
         kind: &'static Kind,
         mut comparison: Comparison,
         mut properties: Properties,
     ) -> Result<(), Stop> {
-        let resource = &self.stack.resources[at];
+        let resource = &self.stack.resources[index];
         let notice = if self.is_rollback() {
-            // A rollback never replaces a resource, and records what it can't restore: a promoted replica stays promoted.
+            // A rollback never replaces a resource, and records what it can't restore: a promoted replica stays
+            // promoted.
             let names: Vec<&str> = comparison.with(Effect::Refused).collect();
             let old = resource.properties();
             for name in &names {
@@ -33,29 +34,29 @@ impl Execution {
             comparison = Comparison::new(kind, &old, &properties);
             notice
         } else {
-            if let Some(why) = comparison.refusal(&resource.logical) {
-                return self.fail(at, "update", why).await;
+            if let Some(reason) = comparison.refusal(&resource.logical) {
+                return self.fail(index, "update", reason).await;
             }
             comparison.notice()
         };
         // After an interrupted or failed attempt, the resource is somewhere between its old and its new properties.
         let is_partial = !resource.status.ends_with("_COMPLETE");
-        self.note(at, "UPDATE_IN_PROGRESS", "").await?;
+        self.set_resource_status(index, "UPDATE_IN_PROGRESS", "").await?;
         let mut is_changed = is_partial;
-        let outcome = self.apply(at, kind, &comparison, is_partial, &mut is_changed).await;
-        if let Err(Stop::Again) = outcome {
-            return Err(Stop::Again);
+        let outcome = self.apply(index, kind, &comparison, is_partial, &mut is_changed).await;
+        if let Err(Stop::Retry) = outcome {
+            return Err(Stop::Retry);
         }
         // Also after a failure, so that the rollback undoes a partial update.
         if outcome.is_ok() || is_changed {
-            self.stack.resources[at].properties = Value::Object(properties).to_string();
+            self.stack.resources[index].properties = Value::Object(properties).to_string();
         }
         match outcome {
             Ok(attributes) => {
-                self.stack.resources[at].attributes = attributes.to_string();
-                self.note(at, "UPDATE_COMPLETE", notice).await
+                self.stack.resources[index].attributes = attributes.to_string();
+                self.set_resource_status(index, "UPDATE_COMPLETE", notice).await
             }
-            Err(Stop::Failed(why)) => self.fail(at, "update", why).await,
+            Err(Stop::Failed(reason)) => self.fail(index, "update", reason).await,
             Err(stop) => Err(stop),
         }
     }
@@ -63,20 +64,20 @@ impl Execution {
     /// Sends what differs, and returns the attributes. Sets `is_changed` once a call may have changed the resource.
     async fn apply(
         &self,
-        at: usize,
+        index: usize,
         kind: &Kind,
         comparison: &Comparison,
         is_partial: bool,
         is_changed: &mut bool,
     ) -> Result<Value, Stop> {
-        let (id, failed) = (&self.stack.resources[at].physical, |e: AwsError| Stop::Failed(reason(kind, &e)));
+        let (id, failed) = (&self.stack.resources[index].physical, |e: AwsError| Stop::Failed(status_reason(kind, &e)));
         if comparison.with(Effect::InPlace).next().is_none() {
-            return Ok(serde_json::from_str(&self.stack.resources[at].attributes).unwrap_or_default());
+            return Ok(serde_json::from_str(&self.stack.resources[index].attributes).unwrap_or_default());
         }
         if is_partial {
             // An earlier call may still be in progress. If the resource has failed, the calls below may repair it.
-            if let Err(Stop::Again) = self.ready(kind, id).await {
-                return Err(Stop::Again);
+            if let Err(Stop::Retry) = self.wait_until_ready(kind, id).await {
+                return Err(Stop::Retry);
             }
         }
         let mut update = Update {
@@ -85,13 +86,13 @@ impl Execution {
             old: &comparison.old,
             new: &comparison.new,
             uncertain: &comparison.uncertain,
-            found: self.look(kind, id).await.map_err(failed)?.unwrap_or_default(),
+            description: self.describe(kind, id).await.map_err(failed)?.unwrap_or_default(),
             response: Value::Null,
-            token: format!("{}-{}", self.stack.id, self.stack.begun_unix_ms),
+            token: format!("{}-{}", self.stack.id, self.stack.started_unix_ms),
             is_rollback: self.is_rollback(),
         };
         if let Some((operation, request)) = (kind.lookup)(&update) {
-            match self.calls.make(kind, operation, request).await {
+            match self.call(kind, operation, request).await {
                 Ok(response) => update.response = response,
                 // S3 reports a setting that a bucket doesn't have as an error.
                 Err(e) if e.code == "NoSuchPublicAccessBlockConfiguration" => {}
@@ -100,15 +101,16 @@ impl Execution {
         }
         for (operation, request) in (kind.update)(&update) {
             let is_removal = ["Delete", "Detach", "Remove"].iter().any(|verb| operation.starts_with(verb));
-            match self.calls.make(kind, operation, request).await {
+            let Attempted { result, was_retried } = self.attempt(kind, operation, request).await;
+            match result {
                 Err(e) if !(is_missing(&e) && (is_removal || (is_partial && update.is_rollback))) => {
-                    *is_changed |= e.status >= 500 || self.calls.is_repeated.load(Ordering::Relaxed);
+                    *is_changed |= e.status >= 500 || was_retried;
                     return Err(failed(e));
                 }
                 _ => *is_changed = true,
             }
-            self.ready(kind, id).await?;
+            self.wait_until_ready(kind, id).await?;
         }
-        self.ready(kind, id).await
+        self.wait_until_ready(kind, id).await
     }
 }

@@ -21,7 +21,8 @@ fn defaults(properties: &Properties) -> Value {
     let shards = properties.get("NumNodeGroups").and_then(breakwater_templates::text);
     let has_shards = shards.is_some_and(|count| count != "1") || list(properties, "NodeGroupConfiguration").len() > 1;
     json!({"AZMode": "single-az", "AutoMinorVersionUpgrade": true, "CacheSubnetGroupName": "default",
-        "ClusterMode": if has_shards { "enabled" } else { "disabled" }, "DataTieringEnabled": false, "Durability": "disabled",
+        "ClusterMode": if has_shards { "enabled" } else { "disabled" }, "DataTieringEnabled": false,
+        "Durability": "disabled",
         "Engine": "redis", "IpDiscovery": "ipv4", "MultiAZEnabled": false, "NetworkType": "ipv4", "NumCacheClusters": 1,
         "Port": if is_memcached { 11_211 } else { 6_379 }, "PreferredMaintenanceWindow": "sun:05:00-sun:06:00",
         "SnapshotRetentionLimit": 0, "SnapshotWindow": "03:00-04:00", "TransitEncryptionEnabled": false,
@@ -37,7 +38,7 @@ fn removed_parameter_group(update: &Update<'_>) -> Option<Step> {
 fn common_changes(update: &Update<'_>) -> Properties {
     let mut changes = update.changes(&MODIFIABLE);
     if let Some(family) = update.response["CacheParameterGroups"][0]["CacheParameterGroupFamily"].as_str() {
-        let mode = if update.found["ClusterEnabled"] == true { ".cluster.on" } else { "" };
+        let mode = if update.description["ClusterEnabled"] == true { ".cluster.on" } else { "" };
         changes.insert(PARAMETERS.to_owned(), format!("default.{family}{mode}").into());
     }
     changes
@@ -53,7 +54,8 @@ fn update_group(update: &Update<'_>) -> Vec<Step> {
         changes.insert("AuthTokenUpdateStrategy".to_owned(), "SET".into());
     }
     if update.differs("UserGroupIds") {
-        let is_attached = |id: &&Value| update.found["UserGroupIds"].as_array().is_some_and(|all| all.contains(id));
+        let is_attached =
+            |id: &&Value| update.description["UserGroupIds"].as_array().is_some_and(|all| all.contains(id));
         let added: Vec<&Value> = update.added("UserGroupIds").into_iter().filter(|id| !is_attached(id)).collect();
         changes.insert("UserGroupIdsToAdd".to_owned(), json!(added));
         changes.insert("UserGroupIdsToRemove".to_owned(), json!(update.removed("UserGroupIds")));
@@ -68,7 +70,7 @@ fn update_group(update: &Update<'_>) -> Vec<Step> {
 fn update_cluster(update: &Update<'_>) -> Vec<Step> {
     let mut changes = common_changes(update);
     if let Some(count) = update.change("NumCacheNodes") {
-        let nodes = update.found["CacheNodes"].as_array().into_iter().flatten();
+        let nodes = update.description["CacheNodes"].as_array().into_iter().flatten();
         let surplus = nodes.skip(count.as_u64().map_or(usize::MAX, |count| count as usize));
         changes.insert("CacheNodeIdsToRemove".to_owned(), surplus.map(|node| node["CacheNodeId"].clone()).collect());
         changes.insert("NumCacheNodes".to_owned(), count.clone());
@@ -84,20 +86,21 @@ pub const REPLICATION_GROUP: Kind = Kind {
     name: "AWS::ElastiCache::ReplicationGroup",
     service: "elasticache",
     model: "elasticache",
-    naming: Some(Naming { property: "ReplicationGroupId", chars_max: 40, is_lower: true }),
+    naming: Some(Naming { property: "ReplicationGroupId", chars_max: 40, is_lowercase: true }),
     create: |properties| Some(("CreateReplicationGroup", properties.clone().into())),
     find: |id| Some(("DescribeReplicationGroups", json!({"ReplicationGroupId": id}))),
-    found: "/ReplicationGroups/0",
-    is_ready: |found| found["Status"] == "available",
-    is_failed: |found| found["Status"].as_str().is_some_and(|state| state.contains("fail")),
-    attributes: |_, found| {
-        let node = &found["NodeGroups"][0];
+    description_pointer: "/ReplicationGroups/0",
+    is_ready: |description| description["Status"] == "available",
+    is_failed: |description| description["Status"].as_str().is_some_and(|state| state.contains("fail")),
+    attributes: |_, description| {
+        let node = &description["NodeGroups"][0];
         let port = |endpoint: &Value| breakwater_templates::text(&endpoint["Port"]);
         let (primary, reader) = (&node["PrimaryEndpoint"], &node["ReaderEndpoint"]);
-        let whole = &found["ConfigurationEndpoint"];
+        let configuration = &description["ConfigurationEndpoint"];
         json!({"PrimaryEndPoint.Address": primary["Address"], "PrimaryEndPoint.Port": port(primary),
             "ReaderEndPoint.Address": reader["Address"], "ReaderEndPoint.Port": port(reader),
-            "ConfigurationEndPoint.Address": whole["Address"], "ConfigurationEndPoint.Port": port(whole)})
+            "ConfigurationEndPoint.Address": configuration["Address"],
+            "ConfigurationEndPoint.Port": port(configuration)})
     },
     defaults,
     refused: &["CacheSecurityGroupNames", "Durability", "SecurityGroupIds"],
@@ -124,26 +127,27 @@ pub const REPLICATION_GROUP: Kind = Kind {
         vec![("DeleteReplicationGroup", json!({"ReplicationGroupId": id, "FinalSnapshotIdentifier": snapshot}))]
     },
     has_snapshots: true,
-    lingers: true,
-    ..NOTHING
+    is_deletion_asynchronous: true,
+    ..DEFAULT
 };
 
 pub const CLUSTER: Kind = Kind {
     name: "AWS::ElastiCache::CacheCluster",
     service: "elasticache",
     model: "elasticache",
-    naming: Some(Naming { property: "ClusterName", chars_max: 50, is_lower: true }),
+    naming: Some(Naming { property: "ClusterName", chars_max: 50, is_lowercase: true }),
     create: |properties| {
         Some(("CreateCacheCluster", renamed(properties, &[("ClusterName", "CacheClusterId")], json!({}))))
     },
     find: |id| Some(("DescribeCacheClusters", json!({"CacheClusterId": id, "ShowCacheNodeInfo": true}))),
-    found: "/CacheClusters/0",
-    is_ready: |found| found["CacheClusterStatus"] == "available",
-    attributes: |_, found| {
-        let (node, whole) = (&found["CacheNodes"][0]["Endpoint"], &found["ConfigurationEndpoint"]);
+    description_pointer: "/CacheClusters/0",
+    is_ready: |description| description["CacheClusterStatus"] == "available",
+    attributes: |_, description| {
+        let (node, configuration) = (&description["CacheNodes"][0]["Endpoint"], &description["ConfigurationEndpoint"]);
         let port = |endpoint: &Value| breakwater_templates::text(&endpoint["Port"]);
         json!({"RedisEndpoint.Address": node["Address"], "RedisEndpoint.Port": port(node),
-            "ConfigurationEndpoint.Address": whole["Address"], "ConfigurationEndpoint.Port": port(whole)})
+            "ConfigurationEndpoint.Address": configuration["Address"],
+            "ConfigurationEndpoint.Port": port(configuration)})
     },
     defaults,
     refused: &["CacheSecurityGroupNames", "VpcSecurityGroupIds"],
@@ -155,15 +159,15 @@ pub const CLUSTER: Kind = Kind {
         vec![("DeleteCacheCluster", json!({"CacheClusterId": id, "FinalSnapshotIdentifier": snapshot}))]
     },
     has_snapshots: true,
-    lingers: true,
-    ..NOTHING
+    is_deletion_asynchronous: true,
+    ..DEFAULT
 };
 
 pub const SUBNET_GROUP: Kind = Kind {
     name: "AWS::ElastiCache::SubnetGroup",
     service: "elasticache",
     model: "elasticache",
-    naming: Some(Naming { property: "CacheSubnetGroupName", chars_max: 255, is_lower: true }),
+    naming: Some(Naming { property: "CacheSubnetGroupName", chars_max: 255, is_lowercase: true }),
     create: |properties| {
         Some((
             "CreateCacheSubnetGroup",
@@ -171,7 +175,7 @@ pub const SUBNET_GROUP: Kind = Kind {
         ))
     },
     find: |id| Some(("DescribeCacheSubnetGroups", json!({"CacheSubnetGroupName": id}))),
-    found: "/CacheSubnetGroups/0",
+    description_pointer: "/CacheSubnetGroups/0",
     fixed: &["Tags"],
     update: |update| {
         let names = [("Description", "CacheSubnetGroupDescription")];
@@ -181,7 +185,7 @@ pub const SUBNET_GROUP: Kind = Kind {
         )]
     },
     delete: |id, _, _| vec![("DeleteCacheSubnetGroup", json!({"CacheSubnetGroupName": id}))],
-    ..NOTHING
+    ..DEFAULT
 };
 
 /// Sets or resets parameters. Those that are reset have the value null.
@@ -196,11 +200,11 @@ pub const PARAMETER_GROUP: Kind = Kind {
     name: "AWS::ElastiCache::ParameterGroup",
     service: "elasticache",
     model: "elasticache",
-    naming: Some(Naming { property: "CacheParameterGroupName", chars_max: 255, is_lower: true }),
+    naming: Some(Naming { property: "CacheParameterGroupName", chars_max: 255, is_lowercase: true }),
     create: |properties| Some(("CreateCacheParameterGroup", properties.clone().into())),
     complete: |id, properties| settings("ModifyCacheParameterGroup", id, entries(properties, "Properties")),
     find: |id| Some(("DescribeCacheParameterGroups", json!({"CacheParameterGroupName": id}))),
-    found: "/CacheParameterGroups/0",
+    description_pointer: "/CacheParameterGroups/0",
     fixed: &["Tags"],
     effect: |name, _, _| match name {
         // At AWS the name is always generated.
@@ -220,11 +224,11 @@ pub const PARAMETER_GROUP: Kind = Kind {
         steps
     },
     delete: |id, _, _| vec![("DeleteCacheParameterGroup", json!({"CacheParameterGroupName": id}))],
-    ..NOTHING
+    ..DEFAULT
 };
 
 /// The properties with the names that the API uses.
-fn of_dax(properties: &Properties) -> Value {
+fn dax_request(properties: &Properties) -> Value {
     let encryption = properties.get("SSESpecification").and_then(|given| given.get("SSEEnabled"));
     let mut more = encryption.map_or(json!({}), |flag| json!({"SSESpecification": {"Enabled": flag}}));
     if let Some(Value::Object(tags)) = properties.get("Tags") {
@@ -237,15 +241,15 @@ pub const DAX_CLUSTER: Kind = Kind {
     name: "AWS::DAX::Cluster",
     service: "dax",
     model: "dax",
-    naming: Some(Naming { property: "ClusterName", chars_max: 20, is_lower: true }),
-    create: |properties| Some(("CreateCluster", of_dax(properties))),
+    naming: Some(Naming { property: "ClusterName", chars_max: 20, is_lowercase: true }),
+    create: |properties| Some(("CreateCluster", dax_request(properties))),
     find: |id| Some(("DescribeClusters", json!({"ClusterNames": [id]}))),
-    found: "/Clusters/0",
-    is_ready: |found| found["Status"] == "available",
-    attributes: |_, found| {
-        let endpoint = &found["ClusterDiscoveryEndpoint"];
+    description_pointer: "/Clusters/0",
+    is_ready: |description| description["Status"] == "available",
+    attributes: |_, description| {
+        let endpoint = &description["ClusterDiscoveryEndpoint"];
         let port = breakwater_templates::text(&endpoint["Port"]).unwrap_or_default();
-        json!({"Arn": found["ClusterArn"], "ClusterDiscoveryEndpointURL": endpoint["URL"],
+        json!({"Arn": description["ClusterArn"], "ClusterDiscoveryEndpointURL": endpoint["URL"],
             "ClusterDiscoveryEndpoint": format!("{}:{port}", endpoint["Address"].as_str().unwrap_or_default())})
     },
     defaults: |_| {
@@ -262,18 +266,18 @@ pub const DAX_CLUSTER: Kind = Kind {
         Vec::from_iter(modify("UpdateCluster", changes, json!({"ClusterName": update.id})))
     },
     delete: |id, _, _| vec![("DeleteCluster", json!({"ClusterName": id}))],
-    lingers: true,
-    ..NOTHING
+    is_deletion_asynchronous: true,
+    ..DEFAULT
 };
 
 pub const DAX_SUBNET_GROUP: Kind = Kind {
     name: "AWS::DAX::SubnetGroup",
     service: "dax",
     model: "dax",
-    naming: Some(Naming { property: "SubnetGroupName", chars_max: 20, is_lower: true }),
+    naming: Some(Naming { property: "SubnetGroupName", chars_max: 20, is_lowercase: true }),
     create: |properties| Some(("CreateSubnetGroup", properties.clone().into())),
     find: |id| Some(("DescribeSubnetGroups", json!({"SubnetGroupNames": [id]}))),
-    found: "/SubnetGroups/0",
+    description_pointer: "/SubnetGroups/0",
     defaults: |_| json!({"Description": ""}),
     unordered: &["SubnetIds"],
     update: |update| {
@@ -281,5 +285,5 @@ pub const DAX_SUBNET_GROUP: Kind = Kind {
         Vec::from_iter(modify("UpdateSubnetGroup", changes, json!({"SubnetGroupName": update.id})))
     },
     delete: |id, _, _| vec![("DeleteSubnetGroup", json!({"SubnetGroupName": id}))],
-    ..NOTHING
+    ..DEFAULT
 };

@@ -23,7 +23,7 @@ fn update_key(update: &Update<'_>) -> Vec<Step> {
     let (id, new) = (update.id, &update.new.effective);
     let mut steps = Vec::new();
     // A disabled key refuses changes of its rotation.
-    let was_misread = update.is_uncertain("Enabled") && update.found["Enabled"] == false;
+    let was_misread = update.is_uncertain("Enabled") && update.description["Enabled"] == false;
     if (update.differs("Enabled") || was_misread) && !is_disabled(new) {
         steps.push(("EnableKey", json!({"KeyId": id})));
     }
@@ -71,8 +71,8 @@ pub const KEY: Kind = Kind {
         steps
     },
     find: |id| Some(("DescribeKey", json!({"KeyId": id}))),
-    found: "/KeyMetadata",
-    attributes: |_, found| json!({"Arn": found["Arn"], "KeyId": found["KeyId"]}),
+    description_pointer: "/KeyMetadata",
+    attributes: |_, description| json!({"Arn": description["Arn"], "KeyId": description["KeyId"]}),
     defaults: |_| json!({"Description": "", "Enabled": true, "EnableKeyRotation": false, "PendingWindowInDays": 30}),
     fixed: &["KeySpec", "KeyUsage", "MultiRegion", "Origin", "Tags"],
     // `yes` and `on` were read as false.
@@ -85,27 +85,27 @@ pub const KEY: Kind = Kind {
         let days = properties.get("PendingWindowInDays").cloned().unwrap_or(30.into());
         vec![("ScheduleKeyDeletion", json!({"KeyId": id, "PendingWindowInDays": days}))]
     },
-    ..NOTHING
+    ..DEFAULT
 };
 
 pub const ALIAS: Kind = Kind {
     name: "AWS::KMS::Alias",
     service: "kms",
     model: "kms",
-    naming: Some(Naming { property: "AliasName", chars_max: 256, is_lower: false }),
+    naming: Some(Naming { property: "AliasName", chars_max: 256, is_lowercase: false }),
     create: |properties| Some(("CreateAlias", properties.clone().into())),
     find: |id| Some(("DescribeKey", json!({"KeyId": id}))),
-    found: "/KeyMetadata",
-    update: |update| vec![("UpdateAlias", whole(update, "AliasName").into())],
+    description_pointer: "/KeyMetadata",
+    update: |update| vec![("UpdateAlias", full_definition(update, "AliasName").into())],
     delete: |id, _, _| vec![("DeleteAlias", json!({"AliasName": id}))],
-    ..NOTHING
+    ..DEFAULT
 };
 
 /// PutParameter needs a value. Unless the template changes it, that is the current one, which a user may have set.
 fn update_parameter(update: &Update<'_>) -> Vec<Step> {
-    let mut request = whole(update, "Name");
+    let mut request = full_definition(update, "Name");
     let is_plain = |value: &Value| value.as_str().is_some_and(|text| !is_reference(text));
-    let (current, kind) = (&update.found["Value"], &update.found["Type"]);
+    let (current, kind) = (&update.description["Value"], &update.description["Type"]);
     let is_readable = request.get("Type") == Some(kind) && kind != "SecureString" && is_plain(current);
     if !update.differs("Value") && is_readable && request.get("Value").is_some_and(is_plain) {
         request.insert("Value".to_owned(), current.clone());
@@ -118,18 +118,18 @@ pub const PARAMETER: Kind = Kind {
     name: "AWS::SSM::Parameter",
     service: "ssm",
     model: "ssm",
-    naming: Some(Naming { property: "Name", chars_max: 1_011, is_lower: false }),
+    naming: Some(Naming { property: "Name", chars_max: 1_011, is_lowercase: false }),
     create: |properties| {
         Some(("PutParameter", renamed(properties, &[], json!({"Tags": tag_list(entries(properties, "Tags"))}))))
     },
     find: |id| Some(("GetParameter", json!({"Name": id}))),
-    found: "/Parameter",
-    attributes: |_, found| json!({"Type": found["Type"], "Value": found["Value"]}),
+    description_pointer: "/Parameter",
+    attributes: |_, description| json!({"Type": description["Type"], "Value": description["Value"]}),
     defaults: |_| json!({"DataType": "text", "Tier": "Standard"}),
     fixed: &["Tags"],
     update: update_parameter,
     delete: |id, _, _| vec![("DeleteParameter", json!({"Name": id}))],
-    ..NOTHING
+    ..DEFAULT
 };
 
 /// The value of a secret, from its `GenerateSecretString` and the response of GetRandomPassword.
@@ -146,11 +146,11 @@ fn generated(settings: &Value, response: &Value) -> Value {
     }
 }
 
-/// A new value is written as the version whose id is the update's token. So a resumed update writes it once, and a rollback
-/// returns to the value that was in use, whatever the previous template says.
+/// A new value is written as the version whose id is the update's token. So a resumed update writes it once, and a
+/// rollback returns to the value that was in use, whatever the previous template says.
 fn update_secret(update: &Update<'_>) -> Vec<Step> {
     let mut changes = update.changes(&["Description", "KmsKeyId"]);
-    let versions = update.found["VersionIdsToStages"].as_object().cloned().unwrap_or_default();
+    let versions = update.description["VersionIdsToStages"].as_object().cloned().unwrap_or_default();
     let with_stage = |stage: &str| {
         let has_stage = |stages: &Value| stages.as_array().is_some_and(|stages| stages.contains(&stage.into()));
         versions.iter().find(|(_, stages)| has_stage(stages)).map(|(version, _)| version)
@@ -177,14 +177,14 @@ pub const SECRET: Kind = Kind {
     name: "AWS::SecretsManager::Secret",
     service: "secretsmanager",
     model: "secretsmanager",
-    naming: Some(Naming { property: "Name", chars_max: 512, is_lower: false }),
+    naming: Some(Naming { property: "Name", chars_max: 512, is_lowercase: false }),
     prepare: |properties| Some(("GetRandomPassword", properties.get("GenerateSecretString")?.clone())),
-    prepared: |properties, answer| {
+    add_prepared: |properties, response| {
         let settings = properties.remove("GenerateSecretString").unwrap_or_default();
-        properties.insert("SecretString".to_owned(), generated(&settings, answer));
+        properties.insert("SecretString".to_owned(), generated(&settings, response));
     },
     create: |properties| Some(("CreateSecret", properties.clone().into())),
-    id: Id::Shown("/ARN"),
+    id: Id::Described("/ARN"),
     find: |id| Some(("DescribeSecret", json!({"SecretId": id}))),
     attributes: |id, _| json!({"Id": id}),
     defaults: |_| {
@@ -202,5 +202,5 @@ pub const SECRET: Kind = Kind {
     },
     update: update_secret,
     delete: |id, _, _| vec![("DeleteSecret", json!({"SecretId": id, "ForceDeleteWithoutRecovery": true}))],
-    ..NOTHING
+    ..DEFAULT
 };

@@ -1,15 +1,15 @@
 //! Resource types: the API operations that create, update, describe and delete them.
 
+mod autoscaling;
 mod caches;
-mod configurations;
-mod databases;
-mod identity;
+mod cloudwatch;
+mod config;
+mod dynamodb;
+mod iam;
 mod keys;
-mod messages;
-mod monitoring;
-mod objects;
-mod scaling;
-mod tables;
+mod rds;
+mod s3;
+mod sns;
 #[cfg(test)]
 mod tests;
 mod update;
@@ -29,7 +29,7 @@ pub type Properties = Map<String, Value>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
     InPlace,
-    /// Nothing; an event says so.
+    /// The change has no effect, which an event reports.
     Ignored,
     Replacement,
     /// The update fails: it can't be made in place, and must not replace the resource.
@@ -40,7 +40,7 @@ pub enum Effect {
 pub struct Naming {
     pub property: &'static str,
     pub chars_max: usize,
-    pub is_lower: bool,
+    pub is_lowercase: bool,
 }
 
 /// The source of the physical id.
@@ -54,7 +54,7 @@ pub enum Id {
     /// A JSON pointer into the response of [`Kind::create`].
     Created(&'static str),
     /// A JSON pointer into the result of [`Kind::find`].
-    Shown(&'static str),
+    Described(&'static str),
 }
 
 pub struct Kind {
@@ -62,12 +62,13 @@ pub struct Kind {
     pub name: &'static str,
     /// The signing name.
     pub service: &'static str,
+    /// The name of the service's model.
     pub model: &'static str,
     pub naming: Option<Naming>,
-    /// A call before the creation, whose response `prepared` adds to the properties. The result isn't stored: the call is
-    /// repeated for `complete` if an earlier attempt created the resource.
+    /// A call before the creation, whose response `add_prepared` adds to the properties. The result isn't stored: the
+    /// call is repeated for `complete` if an earlier attempt created the resource.
     pub prepare: fn(&Properties) -> Option<Step>,
-    pub prepared: fn(&mut Properties, &Value),
+    pub add_prepared: fn(&mut Properties, &Value),
     pub create: fn(&Properties) -> Option<Step>,
     pub id: Id,
     /// Calls after the creation. They must be idempotent.
@@ -75,7 +76,7 @@ pub struct Kind {
     /// Describes the resource by its physical id, or by its name.
     pub find: fn(&str) -> Option<Step>,
     /// A JSON pointer to the description in the response.
-    pub found: &'static str,
+    pub description_pointer: &'static str,
     pub is_ready: fn(&Value) -> bool,
     /// Whether the resource is in a terminal error state.
     pub is_failed: fn(&Value) -> bool,
@@ -93,36 +94,36 @@ pub struct Kind {
     pub fixed: &'static [&'static str],
     /// The effect of a change that the schema leaves open, from the old and new canonical properties.
     pub effect: fn(&str, &Properties, &Properties) -> Option<Effect>,
-    /// Whether an earlier release may have left the resource in another state than this old value of a property says. If the
-    /// template then spells the property out, the update compares it with the resource itself.
+    /// Whether an earlier release may have left the resource in another state than this old value of a property says.
+    /// If the template then spells the property out, the update compares it with the resource itself.
     pub is_uncertain: fn(&str, Option<&Value>) -> bool,
     /// A call before an update, whose response the update needs.
     pub lookup: fn(&Update<'_>) -> Option<Step>,
     pub update: fn(&Update<'_>) -> Vec<Step>,
     /// Removes from a deleted resource's properties what another resource of the stack still uses.
-    pub keep: fn(&mut Properties, &Properties),
+    pub exclude_shared: fn(&mut Properties, &Properties),
     /// The last argument is the name of the final snapshot, if there is to be one.
     pub delete: fn(&str, &Properties, Option<&str>) -> Vec<Step>,
     pub has_snapshots: bool,
     /// Whether it is deleted before resources that were created later.
-    pub goes_first: bool,
+    pub is_deleted_first: bool,
     /// Whether the deletion is asynchronous.
-    pub lingers: bool,
+    pub is_deletion_asynchronous: bool,
 }
 
-/// A type without any calls. The others take their defaults from it.
-const NOTHING: Kind = Kind {
+/// `AWS::CDK::Metadata`, which needs no calls. The other types take their defaults from it.
+const DEFAULT: Kind = Kind {
     name: "AWS::CDK::Metadata",
     service: "",
     model: "",
     naming: None,
     prepare: |_| None,
-    prepared: |_, _| {},
+    add_prepared: |_, _| {},
     create: |_| None,
     id: Id::Name,
     complete: |_, _| vec![],
     find: |_| None,
-    found: "",
+    description_pointer: "",
     is_ready: |_| true,
     is_failed: |_| false,
     attributes: |_, _| json!({}),
@@ -135,43 +136,43 @@ const NOTHING: Kind = Kind {
     is_uncertain: |_, _| false,
     lookup: |_| None,
     update: |_| vec![],
-    keep: |_, _| {},
+    exclude_shared: |_, _| {},
     delete: |_, _, _| vec![],
     has_snapshots: false,
-    goes_first: false,
-    lingers: false,
+    is_deleted_first: false,
+    is_deletion_asynchronous: false,
 };
 
 static KINDS: [&Kind; 29] = [
-    &NOTHING,
+    &DEFAULT,
     &caches::CLUSTER,
     &caches::PARAMETER_GROUP,
     &caches::REPLICATION_GROUP,
     &caches::SUBNET_GROUP,
     &caches::DAX_CLUSTER,
     &caches::DAX_SUBNET_GROUP,
-    &configurations::CHANNEL,
-    &configurations::RECORDER,
-    &configurations::RULE,
-    &databases::INSTANCE,
-    &databases::PARAMETER_GROUP,
-    &databases::SUBNET_GROUP,
-    &identity::INSTANCE_PROFILE,
-    &identity::POLICY,
-    &identity::ROLE,
+    &config::CHANNEL,
+    &config::RECORDER,
+    &config::RULE,
+    &rds::INSTANCE,
+    &rds::PARAMETER_GROUP,
+    &rds::SUBNET_GROUP,
+    &iam::INSTANCE_PROFILE,
+    &iam::POLICY,
+    &iam::ROLE,
     &keys::ALIAS,
     &keys::KEY,
     &keys::PARAMETER,
     &keys::SECRET,
-    &messages::SUBSCRIPTION,
-    &messages::TOPIC,
-    &monitoring::ALARM,
-    &monitoring::DASHBOARD,
-    &objects::BUCKET,
-    &objects::BUCKET_POLICY,
-    &scaling::POLICY,
-    &scaling::TARGET,
-    &tables::TABLE,
+    &sns::SUBSCRIPTION,
+    &sns::TOPIC,
+    &cloudwatch::ALARM,
+    &cloudwatch::DASHBOARD,
+    &s3::BUCKET,
+    &s3::BUCKET_POLICY,
+    &autoscaling::POLICY,
+    &autoscaling::TARGET,
+    &dynamodb::TABLE,
 ];
 
 pub fn find(name: &str) -> Option<&'static Kind> {
@@ -182,7 +183,7 @@ impl Kind {
     /// The id to look a resource up by before it is created; `None` if the service assigns it.
     pub fn planned_id(&self, scope: &Scope, name: &str, properties: &Properties) -> Option<String> {
         match self.id {
-            Id::Name | Id::Shown(_) => Some(name.to_owned()),
+            Id::Name | Id::Described(_) => Some(name.to_owned()),
             Id::Arn(service) => Some(scope.arn(service, name)),
             Id::Given(id) => Some(id(properties)),
             Id::Created(_) => None,
@@ -208,7 +209,7 @@ impl Kind {
 fn renamed(properties: &Properties, names: &[(&str, &str)], more: Value) -> Value {
     let name =
         |name: &String| names.iter().find(|(from, _)| from == name).map_or(name.clone(), |(_, to)| (*to).to_owned());
-    let mut request: Properties = properties.iter().map(|(known, value)| (name(known), value.clone())).collect();
+    let mut request: Properties = properties.iter().map(|(property, value)| (name(property), value.clone())).collect();
     if let Value::Object(more) = more {
         request.extend(more);
     }
@@ -240,7 +241,7 @@ fn tag_list(tags: Properties) -> Value {
 }
 
 /// The new properties with the resource's name, for APIs that replace the whole definition.
-fn whole(update: &Update<'_>, naming: &str) -> Properties {
+fn full_definition(update: &Update<'_>, naming: &str) -> Properties {
     let mut properties = update.new.effective.clone();
     properties.remove("Tags");
     properties.insert(naming.to_owned(), update.id.into());

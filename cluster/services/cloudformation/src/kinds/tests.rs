@@ -1,7 +1,7 @@
 //! Checks the table of types against AWS's schemas and models.
 
 use super::*;
-use crate::calls::fit;
+use crate::calls::convert_to_model;
 use crate::comparison::Comparison;
 use crate::properties::Interpreted;
 use crate::schema::{Shape, Shapes, Type};
@@ -43,8 +43,8 @@ fn example(shape: &Shape, default: Option<&Value>) -> Value {
 fn sent(kind: &Kind, mut steps: Vec<Step>) -> Vec<Step> {
     let model = Model::of(kind.model).unwrap();
     for (operation, request) in &mut steps {
-        let modelled = model.operation(operation).unwrap_or_else(|| panic!("{}: {operation}", kind.name));
-        fit(model, &modelled.input().unwrap().kind, request);
+        let modeled = model.operation(operation).unwrap_or_else(|| panic!("{}: {operation}", kind.name));
+        convert_to_model(model, &modeled.input().unwrap().kind, request);
     }
     steps
 }
@@ -61,14 +61,14 @@ fn creation(kind: &'static Kind, given: &Properties) -> Vec<Step> {
 fn update(kind: &'static Kind, comparison: &Comparison) -> Vec<Step> {
     let scope = Scope::new(AccountId::new("123456789012").unwrap(), Region::new("us-east-1").unwrap());
     let (old, new) = (&comparison.old, &comparison.new);
-    let (found, response, token) = (Value::Null, Value::Null, String::new());
+    let (description, response, token) = (Value::Null, Value::Null, String::new());
     let update = Update {
         id: "id",
         scope: &scope,
         old,
         new,
         uncertain: &comparison.uncertain,
-        found,
+        description,
         response,
         token,
         is_rollback: false,

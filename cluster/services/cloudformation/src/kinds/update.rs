@@ -12,7 +12,7 @@ pub struct Update<'a> {
     /// See [`Kind::is_uncertain`].
     pub uncertain: &'a [String],
     /// The current description. A resumed update or a rollback may find that a step isn't needed.
-    pub found: Value,
+    pub description: Value,
     /// The response to [`Kind::lookup`], or null if there is none or nothing was found.
     pub response: Value,
     /// An idempotency token. An update and its rollback have the same.

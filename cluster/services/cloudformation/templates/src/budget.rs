@@ -1,6 +1,6 @@
 //! The limits of one evaluation of a template.
 
-use crate::{TemplateError, fault};
+use crate::{TemplateError, invalid};
 use serde_json::Value;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -26,7 +26,7 @@ impl Budget {
     pub(crate) fn reserve(&self, bytes: usize) -> Result<(), TemplateError> {
         self.bytes.set(self.bytes.get().saturating_add(bytes));
         match self.bytes.get() > BYTES_MAX {
-            true => fault(format!("Template error: the template's values have more than {BYTES_MAX} bytes")),
+            true => invalid(format!("Template error: the template's values have more than {BYTES_MAX} bytes")),
             false => Ok(()),
         }
     }
@@ -57,7 +57,7 @@ impl Budget {
     /// Runs one step, one level deeper.
     pub(crate) fn step<T>(&self, step: impl FnOnce() -> Result<T, TemplateError>) -> Result<T, TemplateError> {
         if self.depth.get() == DEPTH_MAX {
-            return fault("Template error: the template's functions are nested too deeply");
+            return invalid("Template error: the template's functions are nested too deeply");
         }
         self.reserve(STEP_BYTES)?;
         self.depth.set(self.depth.get() + 1);

@@ -1,6 +1,6 @@
 //! Parses the text of a template.
 
-use crate::{TemplateError, fault, yaml};
+use crate::{TemplateError, invalid, yaml};
 use serde_json::{Map, Value};
 
 /// The text of a file in UTF-8, or in UTF-16 with a byte order mark, as Windows PowerShell saves it.
@@ -17,7 +17,7 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, TemplateError> {
     };
     match text.filter(|text| !text.contains('\0')) {
         Some(text) => Ok(text),
-        None => fault("Template format error: unsupported character encoding. Save the template as UTF-8."),
+        None => invalid("Template format error: unsupported character encoding. Save the template as UTF-8."),
     }
 }
 
@@ -39,6 +39,6 @@ pub(crate) fn read(text: &str) -> Result<Map<String, Value>, TemplateError> {
     };
     match value {
         Value::Object(members) => Ok(members),
-        _ => fault("Template format error: unsupported structure."),
+        _ => invalid("Template format error: unsupported structure."),
     }
 }

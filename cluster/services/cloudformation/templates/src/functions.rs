@@ -3,7 +3,7 @@
 use crate::budget::{Budget, STEP_BYTES};
 use crate::scalars::text;
 use crate::sub::{Part, parts};
-use crate::{Resource, Template, TemplateError, Values, fault};
+use crate::{Resource, Template, TemplateError, Values, invalid};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Map, Value};
 use std::ops::Deref;
@@ -31,7 +31,7 @@ const NO_CONDITION: &str =
     "Template format error: Conditions can only be boolean operations on parameters and other conditions";
 
 /// Everything that functions can refer to outside of the template.
-pub trait Known {
+pub trait Resolver {
     /// The result of `Ref` for a resource, or for a pseudo parameter other than `AWS::NoValue`.
     fn reference(&self, name: &str) -> Option<Value>;
     fn attribute(&self, resource: &str, attribute: &str) -> Result<Value, TemplateError>;
@@ -42,7 +42,7 @@ pub trait Known {
 pub struct Scope<'a> {
     template: &'a Template,
     parameters: &'a Values,
-    known: &'a dyn Known,
+    resolver: &'a dyn Resolver,
     budget: ScopeBudget<'a>,
 }
 
@@ -65,18 +65,18 @@ impl Deref for ScopeBudget<'_> {
 type Resolved = Result<Value, TemplateError>;
 
 impl<'a> Scope<'a> {
-    pub fn new(template: &'a Template, parameters: &'a Values, known: &'a dyn Known) -> Self {
-        Scope { template, parameters, known, budget: ScopeBudget::Own(Budget::default()) }
+    pub fn new(template: &'a Template, parameters: &'a Values, resolver: &'a dyn Resolver) -> Self {
+        Scope { template, parameters, resolver, budget: ScopeBudget::Own(Budget::default()) }
     }
 
     /// A scope that continues an evaluation of the same template with the same parameters.
     pub fn with_budget(
         template: &'a Template,
         parameters: &'a Values,
-        known: &'a dyn Known,
+        resolver: &'a dyn Resolver,
         budget: &'a Budget,
     ) -> Self {
-        Scope { template, parameters, known, budget: ScopeBudget::Shared(budget) }
+        Scope { template, parameters, resolver, budget: ScopeBudget::Shared(budget) }
     }
 
     fn copy(&self, value: &Value) -> Resolved {
@@ -126,7 +126,7 @@ impl<'a> Scope<'a> {
 
     /// Evaluates the `Properties` of a resource, which may be a function as a whole.
     pub fn properties(&self, resource: &Resource) -> Result<Map<String, Value>, TemplateError> {
-        let refuse = |why: &str| fault(format!("Template error: the properties of {} {why}", resource.name));
+        let refuse = |reason: &str| invalid(format!("Template error: the properties of {} {reason}", resource.name));
         match self.object(&resource.properties)? {
             None => Ok(Map::new()),
             Some(value) if is_deeper(&value, PROPERTIES_DEPTH_MAX) => refuse("are nested too deeply"),
@@ -143,11 +143,11 @@ impl<'a> Scope<'a> {
     fn condition(&self, name: &str) -> Result<bool, TemplateError> {
         match self.budget.conditions.borrow().get(name) {
             Some(Some(holds)) => return Ok(*holds),
-            Some(None) => return fault(format!("Template error: circular dependency of condition {name}")),
+            Some(None) => return invalid(format!("Template error: circular dependency of condition {name}")),
             None => {}
         }
         let Some(value) = self.template.conditions.get(name) else {
-            return fault(format!("Template error: unresolved condition dependency {name}"));
+            return invalid(format!("Template error: unresolved condition dependency {name}"));
         };
         self.budget.conditions.borrow_mut().insert(name.to_owned(), None);
         let holds = self.test(value);
@@ -174,9 +174,9 @@ impl<'a> Scope<'a> {
                     let all = all.iter().map(|one| self.test(one)).collect::<Result<Vec<bool>, _>>()?;
                     Ok(if name == "Fn::And" { all.iter().all(|one| *one) } else { all.iter().any(|one| *one) })
                 }
-                _ => fault(NO_CONDITION),
+                _ => invalid(NO_CONDITION),
             },
-            _ => fault(NO_CONDITION),
+            _ => invalid(NO_CONDITION),
         }
     }
 
@@ -187,9 +187,9 @@ impl<'a> Scope<'a> {
         if let Some(value) = self.parameters.get(name) {
             return self.copy(value).map(Some);
         }
-        match self.known.reference(name) {
+        match self.resolver.reference(name) {
             Some(value) => self.counted(value).map(Some),
-            None => fault(format!("Template error: instance of Ref references undefined resource {name}")),
+            None => invalid(format!("Template error: instance of Ref references undefined resource {name}")),
         }
     }
 
@@ -201,23 +201,23 @@ impl<'a> Scope<'a> {
                 return self.resolve(if self.condition(condition)? { yes } else { no });
             }
             ("Fn::GetAtt", Value::String(text), _) => match text.split_once('.') {
-                Some((resource, attribute)) => self.counted(self.known.attribute(resource, attribute)?)?,
+                Some((resource, attribute)) => self.counted(self.resolver.attribute(resource, attribute)?)?,
                 None => {
-                    return fault(
+                    return invalid(
                         "Template error: every Fn::GetAtt object requires two non-empty parameters, the resource name and the resource attribute",
                     );
                 }
             },
             ("Fn::GetAtt", _, [Value::String(resource), attribute]) => {
-                self.counted(self.known.attribute(resource, &self.text(attribute, name)?)?)?
+                self.counted(self.resolver.attribute(resource, &self.text(attribute, name)?)?)?
             }
             ("Fn::Sub", Value::String(text), _) => self.sub(text, &Map::new())?,
             ("Fn::Sub", _, [Value::String(text), Value::Object(given)]) => self.sub(text, &self.members(given)?)?,
             ("Fn::Join", _, [delimiter, parts]) => self.join(delimiter, parts)?,
-            ("Fn::Split", _, [delimiter, whole]) => {
-                let (delimiter, whole) = (self.text(delimiter, name)?, self.text(whole, name)?);
-                self.budget.reserve(whole.len() + whole.split(&*delimiter).count() * STEP_BYTES)?;
-                whole.split(&*delimiter).collect()
+            ("Fn::Split", _, [delimiter, input]) => {
+                let (delimiter, input) = (self.text(delimiter, name)?, self.text(input, name)?);
+                self.budget.reserve(input.len() + input.split(&*delimiter).count() * STEP_BYTES)?;
+                input.split(&*delimiter).collect()
             }
             ("Fn::Select", _, [index, values]) => self.select(index, values)?,
             ("Fn::FindInMap", _, [map, first, second]) => {
@@ -226,29 +226,29 @@ impl<'a> Scope<'a> {
                 match found {
                     Some(found) => self.copy(found)?,
                     None => {
-                        return fault(format!("Template error: Unable to get mapping for {map}::{first}::{second}"));
+                        return invalid(format!("Template error: Unable to get mapping for {map}::{first}::{second}"));
                     }
                 }
             }
-            ("Fn::Base64", whole, _) => {
-                let whole = self.text(whole, name)?;
-                self.budget.reserve(whole.len().div_ceil(3) * 4)?;
-                BASE64_STANDARD.encode(whole).into()
+            ("Fn::Base64", input, _) => {
+                let input = self.text(input, name)?;
+                self.budget.reserve(input.len().div_ceil(3) * 4)?;
+                BASE64_STANDARD.encode(input).into()
             }
-            ("Fn::GetAZs", _, _) => self.counted(self.known.zones().into())?,
+            ("Fn::GetAZs", _, _) => self.counted(self.resolver.zones().into())?,
             ("Fn::ImportValue", export, _) => {
                 let export = self.text(export, name)?;
-                match self.known.import(&export) {
+                match self.resolver.import(&export) {
                     Some(value) => self.counted(value.into())?,
-                    None => return fault(format!("No export named {export} found.")),
+                    None => return invalid(format!("No export named {export} found.")),
                 }
             }
             ("Fn::And" | "Fn::Or" | "Fn::Not" | "Fn::Equals", ..) => {
-                return fault(format!("Template error: {name} cannot be partially collapsed"));
+                return invalid(format!("Template error: {name} cannot be partially collapsed"));
             }
-            _ if FUNCTIONS.contains(&name) => return fault(format!("Template error: {name} object is malformed")),
+            _ if FUNCTIONS.contains(&name) => return invalid(format!("Template error: {name} object is malformed")),
             _ => {
-                return fault(format!(
+                return invalid(format!(
                     "Template format error: Encountered unsupported function: {name} Supported functions are: [{}]",
                     FUNCTIONS.join(", ")
                 ));
@@ -262,15 +262,15 @@ impl<'a> Scope<'a> {
         match self.resolve(value)?.as_ref().and_then(text) {
             Some(text) => Ok(text),
             None => {
-                fault(format!("Template error: every {function} object requires a string where it has another value"))
+                invalid(format!("Template error: every {function} object requires a string where it has another value"))
             }
         }
     }
 
-    fn sub(&self, whole: &str, given: &Map<String, Value>) -> Resolved {
-        self.budget.reserve(whole.len())?;
+    fn sub(&self, input: &str, given: &Map<String, Value>) -> Resolved {
+        self.budget.reserve(input.len())?;
         let mut out = String::new();
-        for part in parts(whole)? {
+        for part in parts(input)? {
             let name = match part {
                 Part::Text(text) => {
                     out.push_str(text);
@@ -280,12 +280,14 @@ impl<'a> Scope<'a> {
             };
             let value = match (given.get(name), name.split_once('.')) {
                 (Some(value), _) => Some(self.copy(value)?),
-                (None, Some((resource, attribute))) => Some(self.counted(self.known.attribute(resource, attribute)?)?),
+                (None, Some((resource, attribute))) => {
+                    Some(self.counted(self.resolver.attribute(resource, attribute)?)?)
+                }
                 (None, None) => self.reference(name)?,
             };
             match value.as_ref().and_then(text) {
                 Some(text) => out.push_str(&text),
-                None => return fault(format!("Template error: Fn::Sub expects a string for {name}")),
+                None => return invalid(format!("Template error: Fn::Sub expects a string for {name}")),
             }
         }
         Ok(out.into())
@@ -303,7 +305,7 @@ impl<'a> Scope<'a> {
                 self.budget.reserve(all.iter().map(String::len).sum())?;
                 Ok(all.join(delimiter).into())
             }
-            None => fault(
+            None => invalid(
                 "Template error: every Fn::Join object requires two parameters, (1) a string delimiter and (2) a list of strings to \
                  be joined or a function that returns a list of strings (such as Fn::GetAZs) to be joined.",
             ),
@@ -313,13 +315,13 @@ impl<'a> Scope<'a> {
     fn select(&self, index: &Value, values: &Value) -> Resolved {
         let index = self.text(index, "Fn::Select")?;
         let Some(Value::Array(mut values)) = self.resolve(values)? else {
-            return fault(
+            return invalid(
                 "Template error: Fn::Select requires a list argument with two elements: an integer index and a list",
             );
         };
         match index.parse::<usize>().ok().and_then(|at| values.get_mut(at)) {
             Some(value) => Ok(value.take()),
-            None => fault(format!("Template error: Fn::Select cannot select nonexistent value at index {index}")),
+            None => invalid(format!("Template error: Fn::Select cannot select nonexistent value at index {index}")),
         }
     }
 }
@@ -343,8 +345,8 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    struct World;
-    impl Known for World {
+    struct FakeResolver;
+    impl Resolver for FakeResolver {
         fn reference(&self, name: &str) -> Option<Value> {
             (name == "A").then(|| "a-1".into())
         }
@@ -367,7 +369,7 @@ mod tests {
         );
         let template = Template::read(&text).map_err(|e| e.0)?;
         let parameters = Values::from([("P".to_owned(), json!(1)), ("L".to_owned(), json!(["x", "y"]))]);
-        let scope = Scope::new(&template, &parameters, &World);
+        let scope = Scope::new(&template, &parameters, &FakeResolver);
         scope.resolve(&template.resources["B"].properties["X"]).map_err(|e| e.0)
     }
 
@@ -417,7 +419,7 @@ mod tests {
             Vec::from_iter(conditions).join(", ")
         );
         let (template, parameters) = (Template::read(&text).unwrap(), Values::new());
-        assert_eq!(Scope::new(&template, &parameters, &World).holds(Some("C59")), Ok(true));
+        assert_eq!(Scope::new(&template, &parameters, &FakeResolver).holds(Some("C59")), Ok(true));
         let mut value = "x".to_owned();
         for _ in 0..40 {
             value = format!("!Sub ['${{a}}${{a}}', {{a: {value}}}]");
@@ -430,7 +432,7 @@ mod tests {
         for condition in ["!Not [!Condition C]", "!Equals [!If [C, a, b], a]"] {
             let text = format!("Conditions: {{C: {condition}}}\nResources: {{A: {{Type: T, Condition: C}}}}");
             let (template, parameters) = (Template::read(&text).unwrap(), Values::new());
-            let refused = Scope::new(&template, &parameters, &World).holds(Some("C")).unwrap_err();
+            let refused = Scope::new(&template, &parameters, &FakeResolver).holds(Some("C")).unwrap_err();
             assert_eq!(refused.0, "Template error: circular dependency of condition C");
         }
     }
@@ -443,7 +445,7 @@ mod tests {
             Vec::from_iter(chain).join(", ")
         );
         let (template, parameters) = (Template::read(&text).unwrap(), Values::new());
-        let refused = Scope::new(&template, &parameters, &World).holds(Some("C1999")).unwrap_err();
+        let refused = Scope::new(&template, &parameters, &FakeResolver).holds(Some("C1999")).unwrap_err();
         assert_eq!(refused.0, "Template error: the template's functions are nested too deeply");
         let lists = vec!["!Split [',', !Join [',', !Ref L]]"; 2_000].join(", ");
         let text = format!(
@@ -452,7 +454,7 @@ mod tests {
         let (template, parameters) =
             (Template::read(&text).unwrap(), Values::from([("L".to_owned(), json!(vec![""; 2_000]))]));
         let refused =
-            Scope::new(&template, &parameters, &World).members(&template.resources["A"].properties).unwrap_err();
+            Scope::new(&template, &parameters, &FakeResolver).members(&template.resources["A"].properties).unwrap_err();
         assert!(refused.0.starts_with("Template error: the template's values have more than"));
     }
 }

@@ -1,9 +1,10 @@
-//! CloudFormation templates: parses JSON and YAML, validates the structure, orders resources by their dependencies, and evaluates
-//! intrinsic functions.
+//! CloudFormation templates: parses JSON and YAML, validates the structure, orders resources by their dependencies, and
+//! evaluates intrinsic functions.
 //!
 //! This crate must not: do I/O, or know resource types.
 //!
-//! Parsing and evaluation have limits of depth, steps and bytes ([`Budget`]), which are checked before memory is allocated.
+//! Parsing and evaluation have limits of depth, steps and bytes ([`Budget`]), which are checked before memory is
+//! allocated.
 //!
 //! Start reading at [`Template::read`], then [`Scope::resolve`].
 
@@ -19,7 +20,7 @@ mod yaml;
 
 pub use budget::Budget;
 pub use document::decode;
-pub use functions::{Known, Scope};
+pub use functions::{Resolver, Scope};
 pub use parameters::{Parameter, Values};
 pub use scalars::{flag, text};
 pub use template::{Output, Resource, Template};
@@ -29,6 +30,6 @@ pub use template::{Output, Resource, Template};
 #[error("{0}")]
 pub struct TemplateError(pub String);
 
-pub(crate) fn fault<T>(message: impl Into<String>) -> Result<T, TemplateError> {
+pub(crate) fn invalid<T>(message: impl Into<String>) -> Result<T, TemplateError> {
     Err(TemplateError(message.into()))
 }

@@ -1,7 +1,7 @@
 //! The parameters of a template, and the validation of their values.
 
 use crate::scalars::{flag, text};
-use crate::{Template, TemplateError, fault};
+use crate::{Template, TemplateError, invalid};
 use breakwater_patterns::{Budget, Pattern, PatternError};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,14 +35,14 @@ fn all_match(pattern: &str, values: &[&str], budget: &mut Budget) -> Result<bool
 impl Parameter {
     pub(crate) fn read(name: &str, value: &Value) -> Result<Parameter, TemplateError> {
         let Value::Object(members) = value else {
-            return fault("Template format error: Any Parameters member must be an object.");
+            return invalid("Template format error: Any Parameters member must be an object.");
         };
         if !name.chars().all(|c| c.is_ascii_alphanumeric()) {
-            return fault(format!("Template format error: Parameter name {name} is non alphanumeric."));
+            return invalid(format!("Template format error: Parameter name {name} is non alphanumeric."));
         }
         let member = |name: &str| members.get(name).and_then(text);
         let Some(kind) = member("Type") else {
-            return fault(format!(
+            return invalid(format!(
                 "Template format error: [/Parameters/{name}] Every Parameters object must contain a Type member."
             ));
         };
@@ -50,7 +50,7 @@ impl Parameter {
             || kind.starts_with("AWS::")
             || kind.strip_prefix("List<").is_some_and(|rest| rest.ends_with('>'));
         if !is_known {
-            return fault(format!("Template format error: Unrecognized parameter type: {kind}"));
+            return invalid(format!("Template format error: Unrecognized parameter type: {kind}"));
         }
         Ok(Parameter {
             name: name.to_owned(),
@@ -76,21 +76,20 @@ impl Parameter {
     }
 
     /// Whether the value is the name of an SSM parameter.
-    pub fn is_of_ssm(&self) -> bool {
+    pub fn is_from_ssm(&self) -> bool {
         self.kind.starts_with("AWS::SSM::Parameter::Value<")
     }
 
     fn check(&self, given: &str, budget: &mut Budget) -> Result<(), TemplateError> {
         let name = &self.name;
-        let refuse = |why: String| {
-            fault(
-                self.constraint
-                    .as_ref()
-                    .map_or(why, |constraint| format!("Parameter {name} failed to satisfy constraint: {constraint}")),
-            )
-        };
+        let refuse =
+            |reason: String| {
+                invalid(self.constraint.as_ref().map_or(reason, |constraint| {
+                    format!("Parameter {name} failed to satisfy constraint: {constraint}")
+                }))
+            };
         if given.len() > VALUE_BYTES_MAX {
-            return fault(format!("Parameter '{name}' must have at most {VALUE_BYTES_MAX} bytes"));
+            return invalid(format!("Parameter '{name}' must have at most {VALUE_BYTES_MAX} bytes"));
         }
         let parts: Vec<&str> = if self.is_list() { given.split(',').map(str::trim).collect() } else { vec![given] };
         let allowed: BTreeSet<&str> = self.allowed.iter().map(String::as_str).collect();
@@ -99,30 +98,30 @@ impl Parameter {
         }
         let is_number = matches!(self.kind.as_str(), "Number" | "List<Number>");
         if is_number && !parts.iter().all(|part| part.parse::<f64>().is_ok_and(f64::is_finite)) {
-            return fault(format!("Parameter '{name}' must be a number"));
+            return invalid(format!("Parameter '{name}' must be a number"));
         }
         for (bound, limit) in &self.bounds {
-            let why = match *bound {
+            let reason = match *bound {
                 "AllowedPattern" => match all_match(limit, &parts, budget) {
                     Ok(true) => continue,
                     Ok(false) => format!("must match pattern {limit}"),
                     Err(e) => {
-                        let why = match e {
+                        let reason = match e {
                             PatternError::Invalid(reason) => format!("is not a valid regular expression: {reason}"),
                             PatternError::TooComplex => "is too complex".to_owned(),
                         };
-                        return fault(format!("Template error: AllowedPattern of parameter {name} {why}."));
+                        return invalid(format!("Template error: AllowedPattern of parameter {name} {reason}."));
                     }
                 },
                 bound => {
-                    let most = limit.parse::<f64>().unwrap_or_default();
+                    let bound_value = limit.parse::<f64>().unwrap_or_default();
                     let chars = |part: &str| part.chars().count() as f64;
                     let number = |part: &str| part.parse::<f64>().unwrap_or_default();
                     let fits = |part: &&str| match bound {
-                        "MinLength" => chars(part) >= most,
-                        "MaxLength" => chars(part) <= most,
-                        "MinValue" => number(part) >= most,
-                        _ => number(part) <= most,
+                        "MinLength" => chars(part) >= bound_value,
+                        "MaxLength" => chars(part) <= bound_value,
+                        "MinValue" => number(part) >= bound_value,
+                        _ => number(part) <= bound_value,
                     };
                     if parts.iter().all(fits) {
                         continue;
@@ -135,7 +134,7 @@ impl Parameter {
                     }
                 }
             };
-            return refuse(format!("Parameter '{name}' {why}"));
+            return refuse(format!("Parameter '{name}' {reason}"));
         }
         Ok(())
     }
@@ -162,7 +161,7 @@ impl Template {
         let is_known = |name: &&String| self.parameters.iter().any(|parameter| parameter.name == **name);
         let unknown: Vec<&str> = given.keys().filter(|name| !is_known(name)).map(String::as_str).collect();
         if !unknown.is_empty() {
-            return fault(format!("Parameters: [{}] do not exist in the template", unknown.join(", ")));
+            return invalid(format!("Parameters: [{}] do not exist in the template", unknown.join(", ")));
         }
         let (mut all, mut missing, mut budget) = (BTreeMap::new(), Vec::new(), Budget::default());
         for parameter in &self.parameters {
@@ -176,7 +175,7 @@ impl Template {
         }
         match missing.is_empty() {
             true => Ok(all),
-            false => fault(format!("Parameters: [{}] must have values", missing.join(", "))),
+            false => invalid(format!("Parameters: [{}] must have values", missing.join(", "))),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Parses the string of `Fn::Sub`.
 
-use crate::{TemplateError, fault};
+use crate::{TemplateError, invalid};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Part<'t> {
@@ -20,7 +20,7 @@ pub(crate) fn parts(text: &str) -> Result<Vec<Part<'_>>, TemplateError> {
         } else {
             let is_name = |c: char| c.is_ascii_alphanumeric() || matches!(c, ':' | '.' | '_' | '-');
             if name.trim().is_empty() || !name.trim().chars().all(is_name) {
-                return fault(
+                return invalid(
                     "Template error: variable names in Fn::Sub syntax must contain only alphanumeric characters, underscores, \
                      periods, and colons",
                 );

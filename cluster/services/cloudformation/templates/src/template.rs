@@ -3,7 +3,7 @@
 use crate::parameters::Parameter;
 use crate::references::References;
 use crate::scalars::text;
-use crate::{TemplateError, document, fault};
+use crate::{TemplateError, document, invalid};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -140,11 +140,11 @@ impl Template {
     fn of(mut members: Map<String, Value>) -> Result<Template, TemplateError> {
         let unknown: Vec<&str> = members.keys().map(String::as_str).filter(|name| !SECTIONS.contains(name)).collect();
         if !unknown.is_empty() {
-            return fault(format!("Invalid template property or properties [{}]", unknown.join(", ")));
+            return invalid(format!("Invalid template property or properties [{}]", unknown.join(", ")));
         }
         if let Some(version) = members.get("AWSTemplateFormatVersion").filter(|version| **version != VERSION) {
             let version = crate::text(version).unwrap_or_default();
-            return fault(format!(
+            return invalid(format!(
                 "Template format error: {version} is not a supported value for AWSTemplateFormatVersion."
             ));
         }
@@ -152,24 +152,24 @@ impl Template {
         let mut section = |name: &str| match members.remove(name) {
             None => Ok(Map::new()),
             Some(Value::Object(section)) => Ok(section),
-            Some(_) => fault(format!("Template format error: {name} must be an object.")),
+            Some(_) => invalid(format!("Template format error: {name} must be an object.")),
         };
         let (parameters, mappings, conditions) = (section("Parameters")?, section("Mappings")?, section("Conditions")?);
         let (resources, outputs) = (section("Resources")?, section("Outputs")?);
         if resources.is_empty() {
-            return fault("Template format error: At least one Resources member must be defined.");
+            return invalid("Template format error: At least one Resources member must be defined.");
         }
         let counts = [parameters.len(), resources.len(), outputs.len(), mappings.len()];
         for ((_, what, max), count) in MAXIMA.iter().zip(counts) {
             if count > *max {
-                return fault(format!(
+                return invalid(format!(
                     "Template format error: Number of {what}, {count}, is greater than maximum allowed, {max}"
                 ));
             }
         }
         let description = members.get("Description").and_then(text);
         if description.as_ref().is_some_and(|text| text.len() > DESCRIPTION_BYTES_MAX) {
-            return fault(format!(
+            return invalid(format!(
                 "Template format error: 'Description' length is greater than {DESCRIPTION_BYTES_MAX}."
             ));
         }
@@ -206,13 +206,13 @@ impl Template {
                 .collect();
             if !unknown.is_empty() {
                 let unknown = Vec::from_iter(unknown).join(", ");
-                return fault(format!(
+                return invalid(format!(
                     "Template format error: Unresolved resource dependencies [{unknown}] in the {block} block of the template"
                 ));
             }
             match all.conditions.iter().find(|name| !self.conditions.contains_key(*name)) {
                 None => Ok(()),
-                Some(name) => fault(format!(
+                Some(name) => invalid(format!(
                     "Template format error: Unresolved condition dependency {name} in the {block} block of the template"
                 )),
             }
@@ -234,7 +234,7 @@ impl Template {
         check(&References::of(&Value::Object(self.conditions.clone())), "Conditions")
     }
 
-    /// What a resource needs without naming it.
+    /// The implicit dependencies of a resource.
     fn implied(&self, name: &str) -> impl Iterator<Item = &String> {
         let is_channel = self.resources[name].kind == "AWS::Config::DeliveryChannel";
         let needed = self.resources.values().filter(move |other| {
@@ -258,7 +258,7 @@ impl Template {
             let ready: Vec<&str> = waiting.iter().filter(|(_, needs)| **needs == 0).map(|(name, _)| *name).collect();
             if ready.is_empty() {
                 let circle = Vec::from_iter(waiting.into_keys()).join(", ");
-                return fault(format!("Circular dependency between resources: [{circle}]"));
+                return invalid(format!("Circular dependency between resources: [{circle}]"));
             }
             for name in ready {
                 waiting.remove(name);
@@ -278,10 +278,10 @@ fn check_members(sections: &Map<String, Value>) -> Result<(), TemplateError> {
         let entries = sections.get(section).and_then(Value::as_object).into_iter().flat_map(Map::values);
         for (name, value) in entries.filter_map(Value::as_object).flatten() {
             if !allowed.contains(&name.as_str()) {
-                return fault(format!("Invalid template {what} property '{name}'"));
+                return invalid(format!("Invalid template {what} property '{name}'"));
             }
             if name == "Condition" && !value.is_string() {
-                return fault("Template format error: Every Condition member must be a string.");
+                return invalid("Template format error: Every Condition member must be a string.");
             }
         }
     }
@@ -309,7 +309,7 @@ fn refuse_nulls(members: &Map<String, Value>) -> Result<(), TemplateError> {
     for (name, value) in members.iter().filter(|(name, _)| *name != "Metadata") {
         let mut path = vec![name.clone()];
         if null_in(value, &mut path) {
-            return fault(format!("[/{}] 'null' values are not allowed in templates", path.join("/")));
+            return invalid(format!("[/{}] 'null' values are not allowed in templates", path.join("/")));
         }
     }
     Ok(())
@@ -320,9 +320,9 @@ fn transforms(value: Option<&Value>) -> Result<Vec<String>, TemplateError> {
         Value::String(name) => Ok(name.clone()),
         Value::Object(members) => match members.get("Name") {
             Some(Value::String(name)) => Ok(name.clone()),
-            _ => fault("Key Name of transform definition must be a string."),
+            _ => invalid("Key Name of transform definition must be a string."),
         },
-        _ => fault("Key Name of transform definition must be a string."),
+        _ => invalid("Key Name of transform definition must be a string."),
     };
     match value {
         None => Ok(Vec::new()),
@@ -341,13 +341,13 @@ fn word(members: &Map<String, Value>, name: &str) -> Option<String> {
 
 fn resource(name: String, value: Value) -> Result<Resource, TemplateError> {
     if !is_alphanumeric(&name) {
-        return fault(format!("Template format error: Resource name {name} is non alphanumeric."));
+        return invalid(format!("Template format error: Resource name {name} is non alphanumeric."));
     }
     let Value::Object(mut members) = value else {
-        return fault("Template format error: Any Resources member must be an object.");
+        return invalid("Template format error: Any Resources member must be an object.");
     };
     let Some(kind) = word(&members, "Type") else {
-        return fault(format!(
+        return invalid(format!(
             "Template format error: [/Resources/{name}] Every Resources object must contain a Type member."
         ));
     };
@@ -355,7 +355,7 @@ fn resource(name: String, value: Value) -> Result<Resource, TemplateError> {
         None => Map::new(),
         Some(Value::Object(properties)) => properties,
         Some(_) => {
-            return fault(format!(
+            return invalid(format!(
                 "Template format error: [/Resources/{name}/Properties] 'Properties' must be an object."
             ));
         }
@@ -369,12 +369,12 @@ fn resource(name: String, value: Value) -> Result<Resource, TemplateError> {
         Some(Value::Array(all)) if all.iter().all(Value::is_string) => {
             needs.extend(all.iter().filter_map(Value::as_str).map(str::to_owned));
         }
-        Some(_) => return fault("Template format error: DependsOn must be a string or list of strings."),
+        Some(_) => return invalid("Template format error: DependsOn must be a string or list of strings."),
     }
     let policy = |attribute: &str| match members.get(attribute) {
         None => Ok(None),
         Some(Value::String(policy)) if POLICIES.contains(&policy.as_str()) => Ok(Some(policy.clone())),
-        Some(_) => fault(format!("Template format error: Unrecognized {attribute} for resource {name}")),
+        Some(_) => invalid(format!("Template format error: Unrecognized {attribute} for resource {name}")),
     };
     let (deletion_policy, replace_policy) = (policy("DeletionPolicy")?, policy("UpdateReplacePolicy")?);
     let condition = word(&members, "Condition");
@@ -383,10 +383,10 @@ fn resource(name: String, value: Value) -> Result<Resource, TemplateError> {
 
 fn output(name: String, value: Value) -> Result<Output, TemplateError> {
     let Value::Object(mut members) = value else {
-        return fault("Template format error: Every Outputs member must contain a Value object");
+        return invalid("Template format error: Every Outputs member must contain a Value object");
     };
     let Some(value) = members.remove("Value") else {
-        return fault("Template format error: Every Outputs member must contain a Value object");
+        return invalid("Template format error: Every Outputs member must contain a Value object");
     };
     let export = members.get("Export").and_then(|export| export.get("Name")).cloned();
     Ok(Output {
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn resources_come_after_what_they_need() {
+    fn resources_are_ordered_after_their_dependencies() {
         let text = r#"{"Parameters": {"P": {"Type": "String"}}, "Resources": {
             "A": {"Type": "T", "Properties": {"X": {"Fn::Sub": "${P}-${B.Arn}-${AWS::Region}"}}},
             "B": {"Type": "T", "DependsOn": ["D"]}, "C": {"Type": "T", "Properties": {"X": {"Ref": "A"}}}, "D": {"Type": "T"}}}"#;
@@ -418,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_told_in_awss_words() {
+    fn invalid_templates_get_the_messages_of_aws() {
         assert_eq!(message("Resources: {}"), "Template format error: At least one Resources member must be defined.");
         assert_eq!(
             message("Resources: {a-b: {Type: T}}"),

@@ -1,6 +1,6 @@
 //! YAML templates: short forms of functions are tags, and aliases are refused.
 
-use crate::{TemplateError, fault};
+use crate::{TemplateError, invalid};
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Tag};
 use serde_json::{Map, Number, Value};
 use std::borrow::Cow;
@@ -51,10 +51,10 @@ pub(crate) fn read(text: &str) -> Result<Value, TemplateError> {
                 )
             }
             Event::Alias(_) => {
-                return fault("Template error: YAML aliases are not allowed in CloudFormation templates");
+                return invalid("Template error: YAML aliases are not allowed in CloudFormation templates");
             }
             Event::DocumentStart(_) if document.is_some() => {
-                return fault("Template format error: unsupported structure.");
+                return invalid("Template format error: unsupported structure.");
             }
             _ => continue,
         };
@@ -65,13 +65,15 @@ pub(crate) fn read(text: &str) -> Result<Value, TemplateError> {
                 let key = key.take().unwrap_or_default();
                 if members.contains_key(&key) {
                     let place = format!("(line {}, column {})", span.start.line(), span.start.col() + 1);
-                    return fault(format!("Template format error: duplicate key {key} found in the template. {place}"));
+                    return invalid(format!(
+                        "Template format error: duplicate key {key} found in the template. {place}"
+                    ));
                 }
                 members.insert(key, complete);
             }
             Some(Content::Map(_, key)) => match complete {
                 Value::String(text) => *key = Some(text),
-                _ => return fault("Template format error: a key is no text."),
+                _ => return invalid("Template format error: a key is no text."),
             },
         }
     }
@@ -79,7 +81,7 @@ pub(crate) fn read(text: &str) -> Result<Value, TemplateError> {
 }
 
 pub(crate) fn too_deep<T>() -> Result<T, TemplateError> {
-    fault(format!("Template format error: the template is nested too deeply, in more than {DEPTH_MAX} levels."))
+    invalid(format!("Template format error: the template is nested too deeply, in more than {DEPTH_MAX} levels."))
 }
 
 fn malformed(e: &ScanError) -> TemplateError {
@@ -144,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn what_looks_like_a_number_but_is_written_otherwise_is_a_text() {
+    fn numbers_in_other_notations_stay_strings() {
         let text = "[1, -2, 1.5, 1.10, 012345678901, 2010-09-09, 1e3, '3', 99999999999999999999, .5, yes, true]";
         let expected = json!([
             1,
@@ -164,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_refused() {
+    fn unsupported_yaml_is_refused() {
         let message = |text: &str| read(text).unwrap_err().0;
         assert_eq!(message("a: [1"), "Template format error: YAML not well-formed. (line 2, column 1)");
         assert!(message("a: &x 1\nb: *x").contains("aliases are not allowed"));

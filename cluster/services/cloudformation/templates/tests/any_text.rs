@@ -1,6 +1,6 @@
 //! Texts that are no templates, or nearly one, end in an error.
 
-use breakwater_templates::{Known, Scope, Template, TemplateError, Values};
+use breakwater_templates::{Resolver, Scope, Template, TemplateError, Values};
 use proptest::prelude::*;
 use serde_json::Value;
 
@@ -14,9 +14,9 @@ Resources:
 Outputs: {O: {Value: !Base64 '1', Export: {Name: !Split ['a', bab]}}}
 ";
 
-struct Nothing;
+struct EmptyResolver;
 
-impl Known for Nothing {
+impl Resolver for EmptyResolver {
     fn reference(&self, _: &str) -> Option<Value> {
         None
     }
@@ -36,7 +36,7 @@ fn try_all(text: &str) {
     let Ok(texts) = template.parameters_of(&Default::default()) else { return };
     let parameters: Values =
         template.parameters.iter().map(|one| (one.name.clone(), one.value(&texts[&one.name]))).collect();
-    let scope = Scope::new(&template, &parameters, &Nothing);
+    let scope = Scope::new(&template, &parameters, &EmptyResolver);
     assert_eq!(template.order().map(|order| order.len()), Ok(template.resources.len()));
     for resource in template.resources.values() {
         let _ = (scope.holds(resource.condition.as_deref()), scope.members(&resource.properties));

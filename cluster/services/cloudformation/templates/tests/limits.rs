@@ -1,9 +1,10 @@
-//! Small templates that ask for much memory or time are refused. The allocator shows that this happens before allocating.
+//! Small templates that ask for much memory or time are refused. The allocator shows that this happens before
+//! allocating.
 
 // A global allocator can't be written without it.
 #![allow(unsafe_code)]
 
-use breakwater_templates::{Budget, Known, Scope, Template, TemplateError, Values, decode};
+use breakwater_templates::{Budget, Resolver, Scope, Template, TemplateError, Values, decode};
 use serde_json::{Value, json};
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -31,9 +32,9 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-struct Nothing;
+struct EmptyResolver;
 
-impl Known for Nothing {
+impl Resolver for EmptyResolver {
     fn reference(&self, _: &str) -> Option<Value> {
         None
     }
@@ -53,7 +54,8 @@ fn evaluate(text: &str) -> Result<Vec<Value>, String> {
     ALLOCATED_BYTES.set(0);
     let result = Template::read(text).and_then(|template| {
         let (parameters, budget) = (Values::new(), Budget::default());
-        let properties = |resource| Scope::with_budget(&template, &parameters, &Nothing, &budget).properties(resource);
+        let properties =
+            |resource| Scope::with_budget(&template, &parameters, &EmptyResolver, &budget).properties(resource);
         template.resources.values().map(|resource| properties(resource).map(Value::Object)).collect()
     });
     assert!(ALLOCATED_BYTES.get() < ALLOCATED_BYTES_MAX, "{} bytes were allocated", ALLOCATED_BYTES.get());

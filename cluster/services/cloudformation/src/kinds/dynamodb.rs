@@ -40,7 +40,7 @@ fn update_time_to_live(update: &Update<'_>) -> Vec<Step> {
 
 /// The view type of a stream can't be changed: the stream is closed, and a new one is opened.
 fn update_stream(update: &Update<'_>) -> Vec<Step> {
-    let stream = &update.found["StreamSpecification"];
+    let stream = &update.description["StreamSpecification"];
     let current = stream.get("StreamViewType").filter(|_| stream["StreamEnabled"] == true);
     let new = update.new.effective.get("StreamSpecification").map(|stream| &stream["StreamViewType"]);
     if !update.differs("StreamSpecification") || current == new {
@@ -65,8 +65,8 @@ fn has_throughput(description: &Value, throughput: &Value) -> bool {
 /// UpdateTable creates or deletes one index per call.
 fn update_table(update: &Update<'_>) -> Vec<Step> {
     let (old, new) = (list(&update.old.canonical, INDEXES), list(&update.new.canonical, INDEXES));
-    let current = update.found[INDEXES].as_array().map_or(&[][..], |all| all);
-    let is_kept = |index: &Value| match (named(old, index), named(new, index)) {
+    let current = update.description[INDEXES].as_array().map_or(&[][..], |all| all);
+    let is_unchanged = |index: &Value| match (named(old, index), named(new, index)) {
         (Some(old), Some(new)) => old["KeySchema"] == new["KeySchema"] && old["Projection"] == new["Projection"],
         _ => false,
     };
@@ -75,7 +75,7 @@ fn update_table(update: &Update<'_>) -> Vec<Step> {
             "AttributeDefinitions": update.new.value("AttributeDefinitions")});
         ("UpdateTable", request)
     };
-    let deleted = old.iter().filter(|index| !is_kept(index) && named(current, index).is_some());
+    let deleted = old.iter().filter(|index| !is_unchanged(index) && named(current, index).is_some());
     let mut steps: Vec<Step> =
         deleted.map(|index| step(json!({"Delete": {"IndexName": index["IndexName"]}}))).collect();
 
@@ -85,7 +85,7 @@ fn update_table(update: &Update<'_>) -> Vec<Step> {
     let is_switched = update.differs("BillingMode");
     if is_provisioned && (is_switched || update.differs("ProvisionedThroughput")) {
         match update.new.value("ProvisionedThroughput") {
-            Some(throughput) if has_throughput(&update.found, throughput) => drop(changes.remove("BillingMode")),
+            Some(throughput) if has_throughput(&update.description, throughput) => drop(changes.remove("BillingMode")),
             Some(throughput) => drop(changes.insert("ProvisionedThroughput".to_owned(), throughput.clone())),
             // DynamoDB reports what is missing.
             None => drop(changes.insert("BillingMode".to_owned(), "PROVISIONED".into())),
@@ -93,7 +93,7 @@ fn update_table(update: &Update<'_>) -> Vec<Step> {
     }
     // A switch to provisioned capacity needs that of the indexes in the same request.
     let resized = |index: &Value| {
-        let throughput = index.get("ProvisionedThroughput").filter(|_| is_provisioned && is_kept(index))?;
+        let throughput = index.get("ProvisionedThroughput").filter(|_| is_provisioned && is_unchanged(index))?;
         let is_needed =
             (is_switched || named(old, index) != Some(index)) && !has_throughput(named(current, index)?, throughput);
         is_needed.then(|| json!({"Update": {"IndexName": index["IndexName"], "ProvisionedThroughput": throughput}}))
@@ -106,7 +106,7 @@ fn update_table(update: &Update<'_>) -> Vec<Step> {
 
     // An index that isn't in the old properties exists if an interrupted attempt created it.
     let is_missing =
-        |index: &&Value| !is_kept(index) && (named(old, index).is_some() || named(current, index).is_none());
+        |index: &&Value| !is_unchanged(index) && (named(old, index).is_some() || named(current, index).is_none());
     steps.extend(new.iter().filter(is_missing).map(|index| step(json!({"Create": index}))));
     steps.extend(update_stream(update));
     steps.extend(update_time_to_live(update));
@@ -132,23 +132,24 @@ pub const TABLE: Kind = Kind {
     name: "AWS::DynamoDB::Table",
     service: "dynamodb",
     model: "dynamodb",
-    naming: Some(Naming { property: "TableName", chars_max: 255, is_lower: false }),
+    naming: Some(Naming { property: "TableName", chars_max: 255, is_lowercase: false }),
     create: |properties| Some(("CreateTable", converted(properties.clone()).into())),
     complete: |id, properties| {
         Vec::from_iter(expiry_attribute(properties).map(|attribute| time_to_live(id, attribute, true)))
     },
     find: |id| Some(("DescribeTable", json!({"TableName": id}))),
-    found: "/Table",
-    is_ready: |found| {
-        let mut indexes = found["GlobalSecondaryIndexes"].as_array().into_iter().flatten();
-        found["TableStatus"] == "ACTIVE" && indexes.all(|index| index["IndexStatus"] == "ACTIVE")
+    description_pointer: "/Table",
+    is_ready: |description| {
+        let mut indexes = description["GlobalSecondaryIndexes"].as_array().into_iter().flatten();
+        description["TableStatus"] == "ACTIVE" && indexes.all(|index| index["IndexStatus"] == "ACTIVE")
     },
-    attributes: |_, found| json!({"Arn": found["TableArn"], "StreamArn": found["LatestStreamArn"]}),
+    attributes: |_, description| json!({"Arn": description["TableArn"], "StreamArn": description["LatestStreamArn"]}),
     defaults: |_| {
         json!({"BillingMode": "PROVISIONED", "DeletionProtectionEnabled": false, "TableClass": "STANDARD",
             "SSESpecification": {"SSEEnabled": false}, "SSESpecification/SSEType": "KMS",
             "ContributorInsightsSpecification": {"Enabled": false}, "TimeToLiveSpecification": {"Enabled": false},
-            "PointInTimeRecoverySpecification": {}, "PointInTimeRecoverySpecification/PointInTimeRecoveryEnabled": false,
+            "PointInTimeRecoverySpecification": {},
+            "PointInTimeRecoverySpecification/PointInTimeRecoveryEnabled": false,
             "PointInTimeRecoverySpecification/RecoveryPeriodInDays": 35})
     },
     unordered: &[
@@ -182,6 +183,6 @@ pub const TABLE: Kind = Kind {
     },
     update: update_table,
     delete: |id, _, _| vec![("DeleteTable", json!({"TableName": id}))],
-    lingers: true,
-    ..NOTHING
+    is_deletion_asynchronous: true,
+    ..DEFAULT
 };

@@ -1,37 +1,42 @@
 //! Compares a stack with a new template and parameters, for change sets and for updates without changes.
 
-use crate::calls::Calls;
 use crate::comparison::Comparison;
-use crate::context::wrong;
+use crate::context::template_error;
 use crate::environment::{Environment, PLACEHOLDER, RegionState, mirrored, texts, values};
 use crate::kinds::Effect;
 use crate::prelude::*;
-use crate::record::Plan;
+use crate::record::{Options, Plan};
 use crate::{kinds, outputs};
 use breakwater_templates::{Scope, Template, TemplateError};
 
 pub struct Forecast {
     /// The changes of resources, as DescribeChangeSet returns them.
     pub changes: Vec<Value>,
-    /// Whether tags, outputs, deletion policies, replacement policies or only the spelling of properties change.
-    is_other: bool,
+    /// Whether tags, options, outputs, deletion policies, replacement policies or only the spelling of properties
+    /// change.
+    has_other_changes: bool,
 }
 
 impl Forecast {
-    pub fn is_any(&self) -> bool {
-        self.is_other || !self.changes.is_empty()
+    pub fn has_changes(&self) -> bool {
+        self.has_other_changes || !self.changes.is_empty()
     }
 }
 
 pub async fn forecast(
     ctx: &Context,
-    calls: &Calls,
+    call: &Call,
     stack: &Stack,
     plan: &Plan,
+    options: &Options,
     template: &Template,
 ) -> Result<Forecast, AwsError> {
-    let texts = texts(calls, template, plan).await.map_err(wrong)?;
-    compare(ctx, stack, plan, template, &values(template, &texts)).map_err(wrong)
+    let texts = texts(&ctx.client(call.principal.clone()), template, plan).await.map_err(template_error)?;
+    // The template can refer to the new notification ARNs.
+    let updated = Stack { options: options.clone(), ..stack.clone() };
+    let mut forecast = compare(ctx, &updated, plan, template, &values(template, &texts)).map_err(template_error)?;
+    forecast.has_other_changes |= *options != stack.options;
+    Ok(forecast)
 }
 
 fn compare(
@@ -41,46 +46,48 @@ fn compare(
     template: &Template,
     parameters: &breakwater_templates::Values,
 ) -> Result<Forecast, TemplateError> {
-    let outside = RegionState::of(ctx, &mirrored(ctx, &stack.scope));
-    let known = Environment::forecast(stack, &outside);
-    let scope = Scope::new(template, parameters, &known);
-    let (mut changes, mut stays, mut is_other) = (Vec::new(), Vec::new(), plan.tags != stack.plan.tags);
+    let region = RegionState::of(ctx, &mirrored(ctx, &stack.scope));
+    let environment = Environment::forecast(stack, &region);
+    let scope = Scope::new(template, parameters, &environment);
+    let (mut changes, mut remaining, mut has_other_changes) = (Vec::new(), Vec::new(), plan.tags != stack.plan.tags);
     for name in template.order()? {
         let resource = &template.resources[&name];
         if !scope.holds(resource.condition.as_deref())? {
             continue;
         }
         let new = scope.properties(resource)?;
-        match stack.made(&name) {
+        match stack.resource(&name) {
             None => changes.push(change("Add", &name, "", &resource.kind, None)),
-            Some(made) => {
-                let Some(kind) = kinds::find(&made.kind).filter(|_| made.kind == resource.kind) else {
+            Some(deployed) => {
+                let Some(kind) = kinds::find(&deployed.kind).filter(|_| deployed.kind == resource.kind) else {
                     return Err(TemplateError(format!(
                         "Update of resource type is not permitted. The new template modifies resource type of the following \
                          resources: [{name}]"
                     )));
                 };
-                let old = made.properties();
+                let old = deployed.properties();
                 let comparison = Comparison::new(kind, &old, &new);
                 if comparison.is_replacement() {
-                    known.replaced.borrow_mut().insert(name.clone());
+                    environment.replaced.borrow_mut().insert(name.clone());
                 }
-                changes.extend(modified(made, &comparison, &new));
-                is_other |= old != new;
+                changes.extend(modified(deployed, &comparison, &new));
+                has_other_changes |= old != new;
                 let policies = (resource.deletion_policy.as_deref(), resource.replace_policy.as_deref());
-                is_other |= (policies.0.unwrap_or_default(), policies.1.unwrap_or_default())
-                    != (made.deletion_policy.as_str(), made.replace_policy.as_str());
+                has_other_changes |= (policies.0.unwrap_or_default(), policies.1.unwrap_or_default())
+                    != (deployed.deletion_policy.as_str(), deployed.replace_policy.as_str());
             }
         }
-        stays.push(name);
+        remaining.push(name);
     }
-    let gone = stack.resources.iter().filter(|made| !made.is_former && !stays.contains(&made.logical));
-    changes.extend(gone.map(|made| change("Remove", &made.logical, &made.physical, &made.kind, None)));
-    is_other |= outputs::of(template, &scope)? != stack.outputs;
-    Ok(Forecast { changes, is_other })
+    let removed =
+        stack.resources.iter().filter(|deployed| !deployed.is_obsolete && !remaining.contains(&deployed.logical));
+    changes
+        .extend(removed.map(|deployed| change("Remove", &deployed.logical, &deployed.physical, &deployed.kind, None)));
+    has_other_changes |= outputs::of(template, &scope)? != stack.outputs;
+    Ok(Forecast { changes, has_other_changes })
 }
 
-fn modified(made: &StackResource, comparison: &Comparison, new: &Map<String, Value>) -> Option<Value> {
+fn modified(deployed: &StackResource, comparison: &Comparison, new: &Map<String, Value>) -> Option<Value> {
     if comparison.changes.is_empty() {
         return None;
     }
@@ -98,7 +105,7 @@ fn modified(made: &StackResource, comparison: &Comparison, new: &Map<String, Val
         true => "True",
         false => "False",
     };
-    let mut modified = change("Modify", &made.logical, &made.physical, &made.kind, Some(replacement));
+    let mut modified = change("Modify", &deployed.logical, &deployed.physical, &deployed.kind, Some(replacement));
     modified["ResourceChange"]["Scope"] = json!(["Properties"]);
     modified["ResourceChange"]["Details"] = comparison.changes.iter().map(detail).collect();
     Some(modified)

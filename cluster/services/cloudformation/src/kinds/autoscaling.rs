@@ -8,44 +8,44 @@ use time::format_description::well_known::Rfc3339;
 const PARTS: [&str; 3] = ["ResourceId", "ScalableDimension", "ServiceNamespace"];
 
 /// The parts of a physical id as request parameters.
-fn place(id: &str) -> Properties {
+fn target_parameters(id: &str) -> Properties {
     PARTS.iter().zip(id.split('|')).map(|(name, part)| ((*name).to_owned(), part.into())).collect()
 }
 
 /// The parameters of DescribeScalableTargets for one target.
-fn shown(id: &str) -> Value {
-    let mut request = place(id);
+fn describe_request(id: &str) -> Value {
+    let mut request = target_parameters(id);
     let resource = request.remove("ResourceId");
     request.insert("ResourceIds".to_owned(), json!([resource]));
     request.into()
 }
 
-fn with_place(id: &str, properties: &Properties) -> Value {
+fn with_target(id: &str, properties: &Properties) -> Value {
     let mut request = properties.clone();
-    request.extend(place(id));
+    request.extend(target_parameters(id));
     request.into()
 }
 
 fn put_action(id: &str, action: &Value) -> Step {
     let mut action = action.as_object().cloned().unwrap_or_default();
     for name in ["StartTime", "EndTime"] {
-        // The service refuses a text that isn't converted.
+        // The service rejects a string that can't be converted.
         if let Some(Ok(time)) =
             action.get(name).and_then(Value::as_str).map(|text| OffsetDateTime::parse(text, &Rfc3339))
         {
             action.insert(name.to_owned(), time.unix_timestamp().into());
         }
     }
-    ("PutScheduledAction", with_place(id, &action))
+    ("PutScheduledAction", with_target(id, &action))
 }
 
 fn update_target(update: &Update<'_>) -> Vec<Step> {
     let changes = update.changes(&["MaxCapacity", "MinCapacity", "SuspendedState"]);
-    let mut steps = Vec::from_iter(modify("RegisterScalableTarget", changes, place(update.id).into()));
+    let mut steps = Vec::from_iter(modify("RegisterScalableTarget", changes, target_parameters(update.id).into()));
     // A changed action is deleted too: PutScheduledAction keeps the times that a request omits.
     for action in update.removed("ScheduledActions") {
         let name = json!({"ScheduledActionName": action["ScheduledActionName"]});
-        steps.push(("DeleteScheduledAction", renamed(&place(update.id), &[], name)));
+        steps.push(("DeleteScheduledAction", renamed(&target_parameters(update.id), &[], name)));
     }
     steps.extend(update.added("ScheduledActions").into_iter().map(|action| put_action(update.id, action)));
     steps
@@ -70,23 +70,24 @@ pub const TARGET: Kind = Kind {
         let parts = PARTS.iter().map(|name| properties.get(*name).and_then(Value::as_str).unwrap_or_default());
         Vec::from_iter(parts).join("|")
     }),
-    find: |id| Some(("DescribeScalableTargets", shown(id))),
-    found: "/ScalableTargets/0",
+    find: |id| Some(("DescribeScalableTargets", describe_request(id))),
+    description_pointer: "/ScalableTargets/0",
     defaults: |_| {
-        json!({"ScheduledActions/Timezone": "UTC", "SuspendedState": {}, "SuspendedState/DynamicScalingInSuspended": false,
+        json!({"ScheduledActions/Timezone": "UTC", "SuspendedState": {},
+            "SuspendedState/DynamicScalingInSuspended": false,
             "SuspendedState/DynamicScalingOutSuspended": false, "SuspendedState/ScheduledScalingSuspended": false})
     },
     ignored: &["RoleARN"],
     fixed: &["Tags"],
     update: update_target,
-    delete: |id, _, _| vec![("DeregisterScalableTarget", place(id).into())],
-    ..NOTHING
+    delete: |id, _, _| vec![("DeregisterScalableTarget", target_parameters(id).into())],
+    ..DEFAULT
 };
 
 /// The target of a policy, from its id or from its parts.
 fn target(properties: &Properties) -> Properties {
     match properties.get("ScalingTargetId").and_then(Value::as_str) {
-        Some(id) => place(id),
+        Some(id) => target_parameters(id),
         None => only(properties, &PARTS),
     }
 }
@@ -111,5 +112,5 @@ pub const POLICY: Kind = Kind {
         request.extend(only(properties, &["PolicyName"]));
         vec![("DeleteScalingPolicy", request.into())]
     },
-    ..NOTHING
+    ..DEFAULT
 };

@@ -43,8 +43,8 @@ fn differing(update: &Update<'_>, names: &[&'static str]) -> Vec<&'static str> {
 fn update_subscription(update: &Update<'_>) -> Vec<Step> {
     let mut names = differing(update, &SUBSCRIPTION_ATTRIBUTES);
     // A nested policy needs its scope first, and SNS drops the scope when a policy is removed.
-    let is_of_body = update.new.value("FilterPolicyScope").is_some_and(|scope| scope == "MessageBody");
-    if is_of_body && names.iter().any(|name| name.starts_with("FilterPolicy")) {
+    let filters_body = update.new.value("FilterPolicyScope").is_some_and(|scope| scope == "MessageBody");
+    if filters_body && names.iter().any(|name| name.starts_with("FilterPolicy")) {
         names.retain(|name| *name != "FilterPolicyScope");
         names.insert(0, "FilterPolicyScope");
     }
@@ -55,7 +55,7 @@ pub const TOPIC: Kind = Kind {
     name: "AWS::SNS::Topic",
     service: "sns",
     model: "sns",
-    naming: Some(Naming { property: "TopicName", chars_max: 256, is_lower: false }),
+    naming: Some(Naming { property: "TopicName", chars_max: 256, is_lowercase: false }),
     create: |properties| {
         let mut attributes = only(properties, &TOPIC_ATTRIBUTES);
         // SNS refuses the attributes of FIFO topics for others, even with their defaults.
@@ -67,7 +67,7 @@ pub const TOPIC: Kind = Kind {
     id: Id::Arn("sns"),
     complete: |id, properties| subscriptions(id, list(properties, "Subscription")),
     find: |id| Some(("GetTopicAttributes", json!({"TopicArn": id}))),
-    found: "/Attributes",
+    description_pointer: "/Attributes",
     attributes: |id, _| json!({"TopicArn": id, "TopicName": id.rsplit(':').next()}),
     defaults: |_| {
         json!({"ContentBasedDeduplication": false, "FifoThroughputScope": "Topic", "FifoTopic": false,
@@ -79,7 +79,7 @@ pub const TOPIC: Kind = Kind {
     fixed: &["Subscription", "Tags"],
     update: |update| set_attributes(update, "SetTopicAttributes", "TopicArn", differing(update, &TOPIC_ATTRIBUTES)),
     delete: |id, _, _| vec![("DeleteTopic", json!({"TopicArn": id}))],
-    ..NOTHING
+    ..DEFAULT
 };
 
 pub const SUBSCRIPTION: Kind = Kind {
@@ -97,5 +97,5 @@ pub const SUBSCRIPTION: Kind = Kind {
     ignored: &["Region", "ReplayPolicy"],
     update: update_subscription,
     delete: |id, _, _| vec![("Unsubscribe", json!({"SubscriptionArn": id}))],
-    ..NOTHING
+    ..DEFAULT
 };

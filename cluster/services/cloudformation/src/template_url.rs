@@ -1,11 +1,13 @@
-//! Templates that a request names by their address in S3.
+//! Templates that a request names by their URL in S3.
 
 use crate::prelude::*;
 
 const BYTES_MAX: usize = 460_800;
+/// This is larger, so that most templates over the limit get the error that names it.
+const READ_BYTES_MAX: usize = 1 << 20;
 
-/// Bucket and key from an address in any of S3's forms, of AWS or of this region.
-fn place(url: &str) -> Option<(String, String)> {
+/// Parses a URL in any of S3's forms, with AWS's host names or this region's.
+fn bucket_and_key(url: &str) -> Option<(String, String)> {
     let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"))?;
     let (host, path) = rest.split_once('/')?;
     let path = path.split(['?', '#']).next()?;
@@ -32,9 +34,9 @@ fn percent_decoded(text: &str) -> Option<String> {
 }
 
 /// Reads a template with the caller's permissions.
-pub async fn template(ctx: &Context, call: &Call, url: &str) -> Result<String, AwsError> {
-    let (bucket, key) = place(url).ok_or_else(|| invalid("TemplateURL must be a supported URL."))?;
-    let read = ctx.region.object(call.principal.clone(), bucket, key).await;
+pub async fn read(ctx: &Context, call: &Call, url: &str) -> Result<String, AwsError> {
+    let (bucket, key) = bucket_and_key(url).ok_or_else(|| invalid("TemplateURL must be a supported URL."))?;
+    let read = ctx.client(call.principal.clone()).get_object(&bucket, &key, READ_BYTES_MAX).await;
     let contents = read.map_err(|e| match e.status {
         500.. => e,
         _ => invalid(format!("S3 error: {}", e.message)),
@@ -42,7 +44,7 @@ pub async fn template(ctx: &Context, call: &Call, url: &str) -> Result<String, A
     if contents.len() > BYTES_MAX {
         return Err(invalid(format!("Template may not exceed {BYTES_MAX} bytes in size.")));
     }
-    breakwater_templates::decode(contents).map_err(crate::context::wrong)
+    breakwater_templates::decode(contents).map_err(crate::context::template_error)
 }
 
 #[cfg(test)]
@@ -50,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_name_a_bucket_and_a_key() {
+    fn urls_name_a_bucket_and_a_key() {
         for url in [
             "https://s3.amazonaws.com/b/k/1.yml",
             "https://s3.eu-west-1.amazonaws.com/b/k/1.yml?versionId=3",
@@ -59,9 +61,9 @@ mod tests {
             "http://127.0.0.1:4566/b/k/1.yml",
             "http://b.localhost:4566/k/1.yml",
         ] {
-            assert_eq!(place(url), Some(("b".to_owned(), "k/1.yml".to_owned())), "{url}");
+            assert_eq!(bucket_and_key(url), Some(("b".to_owned(), "k/1.yml".to_owned())), "{url}");
         }
-        for wrong in [
+        for url in [
             "",
             "b/k",
             "ftp://s3.amazonaws.com/b/k",
@@ -69,7 +71,7 @@ mod tests {
             "https://b.s3.amazonaws.com/",
             "https://a/b/%zz",
         ] {
-            assert_eq!(place(wrong), None, "{wrong}");
+            assert_eq!(bucket_and_key(url), None, "{url}");
         }
     }
 }

@@ -3,30 +3,30 @@
 use super::*;
 
 /// Templates write members as `RoleARN`, and requests as `roleARN`.
-fn lowered(value: &Value) -> Value {
+fn camel_case(value: &Value) -> Value {
     match value {
         Value::Object(members) => {
             let lower = |name: &String| {
                 let mut letters = name.chars();
                 letters.next().map(|first| first.to_ascii_lowercase()).into_iter().chain(letters).collect::<String>()
             };
-            members.iter().map(|(name, value)| (lower(name), lowered(value))).collect()
+            members.iter().map(|(name, value)| (lower(name), camel_case(value))).collect()
         }
-        Value::Array(all) => all.iter().map(lowered).collect(),
+        Value::Array(all) => all.iter().map(camel_case).collect(),
         value => value.clone(),
     }
 }
 
 fn recorder(properties: &Properties) -> Option<Step> {
-    let wanted = lowered(&properties.clone().into());
-    Some(("PutConfigurationRecorder", json!({"ConfigurationRecorder": wanted})))
+    let request = camel_case(&properties.clone().into());
+    Some(("PutConfigurationRecorder", json!({"ConfigurationRecorder": request})))
 }
 
 pub const RECORDER: Kind = Kind {
     name: "AWS::Config::ConfigurationRecorder",
     service: "config",
     model: "config",
-    naming: Some(Naming { property: "Name", chars_max: 256, is_lower: false }),
+    naming: Some(Naming { property: "Name", chars_max: 256, is_lowercase: false }),
     create: recorder,
     find: |id| Some(("DescribeConfigurationRecorders", json!({"ConfigurationRecorderNames": [id]}))),
     defaults: |_| {
@@ -35,68 +35,68 @@ pub const RECORDER: Kind = Kind {
     },
     unordered: &["RecordingGroup/ExclusionByResourceTypes/ResourceTypes", "RecordingGroup/ResourceTypes"],
     ignored: &["StartedOnCreate"],
-    update: |update| Vec::from_iter(recorder(&whole(update, "Name"))),
+    update: |update| Vec::from_iter(recorder(&full_definition(update, "Name"))),
     delete: |id, _, _| vec![("DeleteConfigurationRecorder", json!({"ConfigurationRecorderName": id}))],
-    // While it records, it needs its channel.
-    goes_first: true,
-    ..NOTHING
+    // The channel can't be deleted while the recorder is running.
+    is_deleted_first: true,
+    ..DEFAULT
 };
 
-/// Where a channel's properties have the name of the account's recorder.
-const OWN_RECORDER: &str = "OwnRecorder";
+/// The property under which `add_prepared` passes the name of the account's recorder.
+const RECORDER_NAME: &str = "OwnRecorder";
 
 fn channel(properties: &Properties) -> Option<Step> {
     let mut properties = properties.clone();
-    properties.remove(OWN_RECORDER);
-    let wanted = lowered(&properties.into());
-    Some(("PutDeliveryChannel", json!({"DeliveryChannel": wanted})))
+    properties.remove(RECORDER_NAME);
+    let request = camel_case(&properties.into());
+    Some(("PutDeliveryChannel", json!({"DeliveryChannel": request})))
 }
 
 pub const CHANNEL: Kind = Kind {
     name: "AWS::Config::DeliveryChannel",
     service: "config",
     model: "config",
-    naming: Some(Naming { property: "Name", chars_max: 256, is_lower: false }),
+    naming: Some(Naming { property: "Name", chars_max: 256, is_lowercase: false }),
     prepare: |_| Some(("DescribeConfigurationRecorders", json!({}))),
-    prepared: |properties, answer| {
-        let name = answer["ConfigurationRecorders"][0]["name"].clone();
-        properties.insert(OWN_RECORDER.to_owned(), name);
+    add_prepared: |properties, response| {
+        let name = response["ConfigurationRecorders"][0]["name"].clone();
+        properties.insert(RECORDER_NAME.to_owned(), name);
     },
     create: channel,
     // As at AWS, a recorder starts when there is a channel.
     complete: |_, properties| {
-        let name = properties.get(OWN_RECORDER).cloned().unwrap_or_default();
+        let name = properties.get(RECORDER_NAME).cloned().unwrap_or_default();
         vec![("StartConfigurationRecorder", json!({"ConfigurationRecorderName": name}))]
     },
     find: |id| Some(("DescribeDeliveryChannels", json!({"DeliveryChannelNames": [id]}))),
-    update: |update| Vec::from_iter(channel(&whole(update, "Name"))),
+    update: |update| Vec::from_iter(channel(&full_definition(update, "Name"))),
     delete: |id, _, _| vec![("DeleteDeliveryChannel", json!({"DeliveryChannelName": id}))],
-    ..NOTHING
+    ..DEFAULT
 };
 
-/// Parameters are an object in a template, and a text in a request.
+/// Parameters are an object in a template, and a JSON string in a request.
 fn rule(properties: &Properties) -> Option<Step> {
-    let mut wanted = properties.clone();
-    if let Some(parameters) = wanted.get("InputParameters").filter(|parameters| parameters.is_object()) {
+    let mut request = properties.clone();
+    if let Some(parameters) = request.get("InputParameters").filter(|parameters| parameters.is_object()) {
         let text = parameters.to_string();
-        wanted.insert("InputParameters".to_owned(), text.into());
+        request.insert("InputParameters".to_owned(), text.into());
     }
-    Some(("PutConfigRule", json!({"ConfigRule": wanted})))
+    Some(("PutConfigRule", json!({"ConfigRule": request})))
 }
 
 pub const RULE: Kind = Kind {
     name: "AWS::Config::ConfigRule",
     service: "config",
     model: "config",
-    naming: Some(Naming { property: "ConfigRuleName", chars_max: 128, is_lower: false }),
+    naming: Some(Naming { property: "ConfigRuleName", chars_max: 128, is_lowercase: false }),
     create: rule,
     find: |id| Some(("DescribeConfigRules", json!({"ConfigRuleNames": [id]}))),
-    found: "/ConfigRules/0",
-    attributes: |_, found| json!({"Arn": found["ConfigRuleArn"], "ConfigRuleId": found["ConfigRuleId"]}),
+    description_pointer: "/ConfigRules/0",
+    attributes: |_, rule| json!({"Arn": rule["ConfigRuleArn"], "ConfigRuleId": rule["ConfigRuleId"]}),
     defaults: |_| json!({"EvaluationModes": [{"Mode": "DETECTIVE"}]}),
     unordered: &["Scope/ComplianceResourceTypes"],
     ignored: &["Compliance"],
-    update: |update| Vec::from_iter(rule(&whole(update, "ConfigRuleName"))),
+    update: |update| Vec::from_iter(rule(&full_definition(update, "ConfigRuleName"))),
     delete: |id, _, _| vec![("DeleteConfigRule", json!({"ConfigRuleName": id}))],
-    ..NOTHING
+    ..DEFAULT
 };

@@ -34,7 +34,8 @@ fn is_copy(properties: &Properties) -> bool {
 
 fn defaults(properties: &Properties) -> Value {
     let defaults = json!({"BackupTarget": "region", "CopyTagsToSnapshot": false, "DatabaseInsightsMode": "standard",
-        "DedicatedLogVolume": false, "DeleteAutomatedBackups": true, "DeletionProtection": false, "ApplyImmediately": true,
+        "DedicatedLogVolume": false, "DeleteAutomatedBackups": true, "DeletionProtection": false,
+        "ApplyImmediately": true,
         "AllowMajorVersionUpgrade": false, "EnableIAMDatabaseAuthentication": false, "EnablePerformanceInsights": false,
         "Engine": "postgres", "LicenseModel": "postgresql-license", "ManageMasterUserPassword": false,
         "MasterUserAuthenticationType": "password", "MonitoringInterval": 0, "MultiAZ": false, "NetworkType": "IPV4",
@@ -73,7 +74,7 @@ fn modify_instance(id: &str, changes: Properties) -> Option<Step> {
 
 fn update_instance(update: &Update<'_>) -> Vec<Step> {
     let mut steps = Vec::new();
-    if update.is_removed(SOURCE) && update.found["ReadReplicaSourceDBInstanceIdentifier"].is_string() {
+    if update.is_removed(SOURCE) && update.description["ReadReplicaSourceDBInstanceIdentifier"].is_string() {
         let days = update.new.value("BackupRetentionPeriod");
         steps.push(("PromoteReadReplica", json!({"DBInstanceIdentifier": update.id, "BackupRetentionPeriod": days})));
     }
@@ -81,7 +82,7 @@ fn update_instance(update: &Update<'_>) -> Vec<Step> {
     changes.retain(|_, value| value != "");
     // Storage can't shrink, so a rollback leaves it as it is.
     let size = changes.get("AllocatedStorage").and_then(Value::as_str).and_then(|size| size.parse::<u64>().ok());
-    if update.is_rollback && size < update.found["AllocatedStorage"].as_u64() {
+    if update.is_rollback && size < update.description["AllocatedStorage"].as_u64() {
         changes.remove("AllocatedStorage");
     }
     if let Some(family) = update.response["DBParameterGroups"][0]["DBParameterGroupFamily"].as_str() {
@@ -95,7 +96,7 @@ pub const INSTANCE: Kind = Kind {
     name: "AWS::RDS::DBInstance",
     service: "rds",
     model: "rds",
-    naming: Some(Naming { property: "DBInstanceIdentifier", chars_max: 63, is_lower: true }),
+    naming: Some(Naming { property: "DBInstanceIdentifier", chars_max: 63, is_lowercase: true }),
     create: |properties| {
         let operation = if has(properties, SOURCE) {
             "CreateDBInstanceReadReplica"
@@ -124,17 +125,18 @@ pub const INSTANCE: Kind = Kind {
         Vec::from_iter(modify_instance(id, settings).filter(|_| is_copy(properties)))
     },
     find: |id| Some(("DescribeDBInstances", json!({"DBInstanceIdentifier": id}))),
-    found: "/DBInstances/0",
-    is_ready: |found| found["DBInstanceStatus"] == "available",
-    is_failed: |found| {
-        found["DBInstanceStatus"]
+    description_pointer: "/DBInstances/0",
+    is_ready: |description| description["DBInstanceStatus"] == "available",
+    is_failed: |description| {
+        description["DBInstanceStatus"]
             .as_str()
             .is_some_and(|state| state.contains("fail") || state.starts_with("incompatible-"))
     },
-    attributes: |_, found| {
-        json!({"Endpoint.Address": found["Endpoint"]["Address"], "Endpoint.Port": breakwater_templates::text(&found["Endpoint"]["Port"]),
-            "DBInstanceArn": found["DBInstanceArn"], "DbiResourceId": found["DbiResourceId"],
-            "MasterUserSecret.SecretArn": found["MasterUserSecret"]["SecretArn"]})
+    attributes: |_, description| {
+        json!({"Endpoint.Address": description["Endpoint"]["Address"],
+            "Endpoint.Port": breakwater_templates::text(&description["Endpoint"]["Port"]),
+            "DBInstanceArn": description["DBInstanceArn"], "DbiResourceId": description["DbiResourceId"],
+            "MasterUserSecret.SecretArn": description["MasterUserSecret"]["SecretArn"]})
     },
     defaults,
     refused: &[
@@ -213,22 +215,22 @@ pub const INSTANCE: Kind = Kind {
         vec![("DeleteDBInstance", request)]
     },
     has_snapshots: true,
-    lingers: true,
-    ..NOTHING
+    is_deletion_asynchronous: true,
+    ..DEFAULT
 };
 
 pub const SUBNET_GROUP: Kind = Kind {
     name: "AWS::RDS::DBSubnetGroup",
     service: "rds",
     model: "rds",
-    naming: Some(Naming { property: "DBSubnetGroupName", chars_max: 255, is_lower: true }),
+    naming: Some(Naming { property: "DBSubnetGroupName", chars_max: 255, is_lowercase: true }),
     create: |properties| Some(("CreateDBSubnetGroup", properties.clone().into())),
     find: |id| Some(("DescribeDBSubnetGroups", json!({"DBSubnetGroupName": id}))),
-    found: "/DBSubnetGroups/0",
+    description_pointer: "/DBSubnetGroups/0",
     fixed: &["Tags"],
-    update: |update| vec![("ModifyDBSubnetGroup", whole(update, "DBSubnetGroupName").into())],
+    update: |update| vec![("ModifyDBSubnetGroup", full_definition(update, "DBSubnetGroupName").into())],
     delete: |id, _, _| vec![("DeleteDBSubnetGroup", json!({"DBSubnetGroupName": id}))],
-    ..NOTHING
+    ..DEFAULT
 };
 
 /// Sets or resets parameters. Those that are reset have the value null.
@@ -246,13 +248,13 @@ pub const PARAMETER_GROUP: Kind = Kind {
     name: "AWS::RDS::DBParameterGroup",
     service: "rds",
     model: "rds",
-    naming: Some(Naming { property: "DBParameterGroupName", chars_max: 255, is_lower: true }),
+    naming: Some(Naming { property: "DBParameterGroupName", chars_max: 255, is_lowercase: true }),
     create: |properties| {
         Some(("CreateDBParameterGroup", renamed(properties, &[("Family", "DBParameterGroupFamily")], json!({}))))
     },
     complete: |id, properties| settings("ModifyDBParameterGroup", id, entries(properties, "Parameters")),
     find: |id| Some(("DescribeDBParameterGroups", json!({"DBParameterGroupName": id}))),
-    found: "/DBParameterGroups/0",
+    description_pointer: "/DBParameterGroups/0",
     fixed: &["Tags"],
     update: |update| {
         let (changed, removed) = update.entries("Parameters");
@@ -265,5 +267,5 @@ pub const PARAMETER_GROUP: Kind = Kind {
         steps
     },
     delete: |id, _, _| vec![("DeleteDBParameterGroup", json!({"DBParameterGroupName": id}))],
-    ..NOTHING
+    ..DEFAULT
 };

@@ -6,11 +6,11 @@ pub const ALARM: Kind = Kind {
     name: "AWS::CloudWatch::Alarm",
     service: "monitoring",
     model: "cloudwatch",
-    naming: Some(Naming { property: "AlarmName", chars_max: 255, is_lower: false }),
+    naming: Some(Naming { property: "AlarmName", chars_max: 255, is_lowercase: false }),
     create: |properties| Some(("PutMetricAlarm", properties.clone().into())),
     find: |id| Some(("DescribeAlarms", json!({"AlarmNames": [id]}))),
-    found: "/MetricAlarms/0",
-    attributes: |_, found| json!({"Arn": found["AlarmArn"]}),
+    description_pointer: "/MetricAlarms/0",
+    attributes: |_, description| json!({"Arn": description["AlarmArn"]}),
     defaults: |properties| {
         json!({"DatapointsToAlarm": properties.get("EvaluationPeriods"), "EvaluateLowSampleCountPercentile": "evaluate",
             "Metrics/ReturnData": true, "TreatMissingData": "missing"})
@@ -18,20 +18,20 @@ pub const ALARM: Kind = Kind {
     unordered: &["AlarmActions", "InsufficientDataActions", "OKActions"],
     ignored: &["ActionConfiguration", "EvaluationWindow", "WarmUpConfiguration"],
     fixed: &["Tags"],
-    update: |update| vec![("PutMetricAlarm", whole(update, "AlarmName").into())],
+    update: |update| vec![("PutMetricAlarm", full_definition(update, "AlarmName").into())],
     delete: |id, _, _| vec![("DeleteAlarms", json!({"AlarmNames": [id]}))],
-    ..NOTHING
+    ..DEFAULT
 };
 
 pub const DASHBOARD: Kind = Kind {
     name: "AWS::CloudWatch::Dashboard",
     service: "monitoring",
     model: "cloudwatch",
-    naming: Some(Naming { property: "DashboardName", chars_max: 255, is_lower: false }),
+    naming: Some(Naming { property: "DashboardName", chars_max: 255, is_lowercase: false }),
     create: |properties| Some(("PutDashboard", properties.clone().into())),
     find: |id| Some(("GetDashboard", json!({"DashboardName": id}))),
     fixed: &["Tags"],
-    update: |update| vec![("PutDashboard", whole(update, "DashboardName").into())],
+    update: |update| vec![("PutDashboard", full_definition(update, "DashboardName").into())],
     delete: |id, _, _| vec![("DeleteDashboards", json!({"DashboardNames": [id]}))],
-    ..NOTHING
+    ..DEFAULT
 };

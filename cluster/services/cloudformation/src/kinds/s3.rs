@@ -5,16 +5,16 @@ use super::*;
 const PUBLIC_ACCESS: &str = "PublicAccessBlockConfiguration";
 
 fn versioning(id: &str, properties: &Properties) -> Option<Step> {
-    let wanted = properties.get("VersioningConfiguration")?;
-    Some(("PutBucketVersioning", json!({"Bucket": id, "VersioningConfiguration": wanted})))
+    let request = properties.get("VersioningConfiguration")?;
+    Some(("PutBucketVersioning", json!({"Bucket": id, "VersioningConfiguration": request})))
 }
 
 fn public_access(id: &str, properties: &Properties) -> Option<Step> {
-    let wanted = properties.get("PublicAccessBlockConfiguration")?;
-    Some(("PutPublicAccessBlock", json!({"Bucket": id, "PublicAccessBlockConfiguration": wanted})))
+    let request = properties.get("PublicAccessBlockConfiguration")?;
+    Some(("PutPublicAccessBlock", json!({"Bucket": id, "PublicAccessBlockConfiguration": request})))
 }
 
-/// Templates call the rules' members otherwise than the operation.
+/// Templates and the API have different names for the members of a rule.
 fn encryption(id: &str, properties: &Properties) -> Option<Step> {
     let rules = properties.get("BucketEncryption")?["ServerSideEncryptionConfiguration"].as_array()?;
     let rule = |rule: &Value| {
@@ -25,19 +25,19 @@ fn encryption(id: &str, properties: &Properties) -> Option<Step> {
     Some(("PutBucketEncryption", json!({"Bucket": id, "ServerSideEncryptionConfiguration": {"Rules": rules}})))
 }
 
-/// Templates call the rules' members otherwise than the operation.
+/// Templates and the API have different names for the members of a rule.
 fn lifecycle(id: &str, properties: &Properties) -> Option<Step> {
     let renamed = |value: &Value, names: &[(&str, &str)]| {
         let given = names.iter().filter_map(|(to, from)| Some(((*to).to_owned(), value.get(*from)?.clone())));
         given.collect::<Properties>()
     };
-    // One alone may be in a member of its own.
+    // A single element may be given in a member of its own.
     let several = |rule: &Value, name: &str, names: &[(&str, &str)]| -> Vec<Value> {
         let all = rule[format!("{name}s")].as_array().into_iter().flatten();
         all.chain(rule.get(name)).map(|one| Value::Object(renamed(one, names))).collect()
     };
     let rule = |rule: &Value| {
-        let mut wanted = renamed(
+        let mut request = renamed(
             rule,
             &[
                 ("ID", "Id"),
@@ -56,18 +56,18 @@ fn lifecycle(id: &str, properties: &Properties) -> Option<Step> {
             ],
         );
         filter.entry("Prefix").or_insert_with(|| "".into());
-        wanted.insert("Filter".to_owned(), json!({"And": filter}));
-        let ends = [
+        request.insert("Filter".to_owned(), json!({"And": filter}));
+        let expiration = [
             ("Days", "ExpirationInDays"),
             ("Date", "ExpirationDate"),
             ("ExpiredObjectDeleteMarker", "ExpiredObjectDeleteMarker"),
         ];
-        let ends = renamed(rule, &ends);
-        if !ends.is_empty() {
-            wanted.insert("Expiration".to_owned(), ends.into());
+        let expiration = renamed(rule, &expiration);
+        if !expiration.is_empty() {
+            request.insert("Expiration".to_owned(), expiration.into());
         }
         if let Some(days) = rule.get("NoncurrentVersionExpirationInDays") {
-            wanted.insert("NoncurrentVersionExpiration".to_owned(), json!({"NoncurrentDays": days}));
+            request.insert("NoncurrentVersionExpiration".to_owned(), json!({"NoncurrentDays": days}));
         }
         let names = [("Days", "TransitionInDays"), ("Date", "TransitionDate"), ("StorageClass", "StorageClass")];
         let transitions = several(rule, "Transition", &names);
@@ -79,10 +79,10 @@ fn lifecycle(id: &str, properties: &Properties) -> Option<Step> {
         let earlier = several(rule, "NoncurrentVersionTransition", &names);
         for (name, transitions) in [("Transitions", transitions), ("NoncurrentVersionTransitions", earlier)] {
             if !transitions.is_empty() {
-                wanted.insert(name.to_owned(), transitions.into());
+                request.insert(name.to_owned(), transitions.into());
             }
         }
-        Value::Object(wanted)
+        Value::Object(request)
     };
     let rules: Vec<Value> = properties.get("LifecycleConfiguration")?["Rules"].as_array()?.iter().map(rule).collect();
     let size = &properties["LifecycleConfiguration"]["TransitionDefaultMinimumObjectSize"];
@@ -96,7 +96,8 @@ fn tagging(id: &str, properties: &Properties) -> Option<Step> {
     (!tags.is_empty()).then(|| ("PutBucketTagging", json!({"Bucket": id, "Tagging": {"TagSet": tags}})))
 }
 
-/// The properties that can be changed, each with its operation. One that has no default has an operation that removes it.
+/// The properties that can be changed, each with its operation. One that has no default has an operation that removes
+/// it.
 type Setting = (&'static str, fn(&str, &Properties) -> Option<Step>, Option<&'static str>);
 
 const SETTINGS: [Setting; 5] = [
@@ -108,7 +109,7 @@ const SETTINGS: [Setting; 5] = [
 ];
 
 fn defaults(properties: &Properties) -> Value {
-    // Both give the owner all permissions, and no one else any.
+    // Both ACLs grant all permissions to the owner and none to others.
     let acl = properties.get("AccessControl").and_then(Value::as_str).filter(|acl| *acl == "BucketOwnerFullControl");
     json!({
         "AbacStatus": "Disabled", "AccelerateConfiguration": {"AccelerationStatus": "Suspended"},
@@ -127,7 +128,7 @@ pub const BUCKET: Kind = Kind {
     name: "AWS::S3::Bucket",
     service: "s3",
     model: "s3",
-    naming: Some(Naming { property: "BucketName", chars_max: 63, is_lower: true }),
+    naming: Some(Naming { property: "BucketName", chars_max: 63, is_lowercase: true }),
     create: |properties| Some(("CreateBucket", json!({"Bucket": properties.get("BucketName")}))),
     complete: |id, properties| SETTINGS.iter().filter_map(|(_, step, _)| step(id, properties)).collect(),
     find: |id| Some(("HeadBucket", json!({"Bucket": id}))),
@@ -178,7 +179,7 @@ pub const BUCKET: Kind = Kind {
         steps
     },
     delete: |id, _, _| vec![("DeleteBucket", json!({"Bucket": id}))],
-    ..NOTHING
+    ..DEFAULT
 };
 
 fn policy(id: &str, properties: &Properties) -> Vec<Step> {
@@ -193,5 +194,5 @@ pub const BUCKET_POLICY: Kind = Kind {
     id: Id::Given(|properties| properties.get("Bucket").and_then(Value::as_str).unwrap_or_default().to_owned()),
     update: |update| policy(update.id, &update.new.effective),
     delete: |id, _, _| vec![("DeleteBucketPolicy", json!({"Bucket": id}))],
-    ..NOTHING
+    ..DEFAULT
 };

@@ -6,17 +6,17 @@ use breakwater_protocols::{Model, Side};
 use breakwater_templates::Template;
 use serde_json::{Map, Value, json};
 
-const HIDDEN: &str = "****";
+const MASK: &str = "****";
 /// Each secret costs one search of every text. A longer list is only masked as a whole.
 const ELEMENTS_MAX: usize = 16;
 
 /// The values of parameters with `NoEcho`.
-pub fn of(plan: &Plan) -> Vec<String> {
+pub fn secrets_of(plan: &Plan) -> Vec<String> {
     let Ok(template) = Template::read_stored(&plan.template) else { return Vec::new() };
     let texts = template.with_defaults(&plan.parameters);
-    let hidden = template.parameters.iter().filter(|parameter| parameter.no_echo);
+    let no_echo = template.parameters.iter().filter(|parameter| parameter.no_echo);
     let mut secrets = Vec::new();
-    for (parameter, text) in hidden.filter_map(|parameter| Some((parameter, texts.get(&parameter.name)?))) {
+    for (parameter, text) in no_echo.filter_map(|parameter| Some((parameter, texts.get(&parameter.name)?))) {
         // The elements of a list are used one by one.
         match parameter.value(text) {
             Value::Array(elements) if elements.len() <= ELEMENTS_MAX => {
@@ -31,16 +31,16 @@ pub fn of(plan: &Plan) -> Vec<String> {
 }
 
 /// The properties as JSON, with these secrets and members that AWS's model marks as sensitive replaced.
-pub fn hidden(secrets: &[String], made: &StackResource) -> String {
-    let mut properties = made.properties();
+pub fn masked_properties(secrets: &[String], deployed: &StackResource) -> String {
+    let mut properties = deployed.properties();
     for (name, value) in &mut properties {
-        *value = unmarked(&made.kind, name, value.take());
-        hide(secrets, value);
+        *value = without_sensitive(&deployed.kind, name, value.take());
+        mask_values(secrets, value);
     }
     Value::Object(properties).to_string()
 }
 
-fn unmarked(kind: &str, name: &str, value: Value) -> Value {
+fn without_sensitive(kind: &str, name: &str, value: Value) -> Value {
     let Some(kind) = kinds::find(kind) else { return value };
     let operation = (kind.create)(&Map::new()).and_then(|(operation, _)| Model::of(kind.model)?.operation(operation));
     let Some(operation) = operation else { return value };
@@ -49,33 +49,33 @@ fn unmarked(kind: &str, name: &str, value: Value) -> Value {
     if !is_member || value.as_str().is_some_and(|text| text.starts_with("{{resolve:")) {
         return value;
     }
-    let mut kept = operation.without_secrets(Side::Input, json!({name: value}));
-    kept.get_mut(name).map_or(HIDDEN.into(), Value::take)
+    let mut filtered = operation.without_secrets(Side::Input, json!({name: value}));
+    filtered.get_mut(name).map_or(MASK.into(), Value::take)
 }
 
 /// A text with these secrets replaced: errors of services can repeat a value.
 pub fn masked(secrets: &[String], text: String) -> String {
     // One pass: to replace one secret after another would replace the mask itself, again and again, if a secret is `*`.
     let mut is_secret = vec![false; text.len()];
-    for (at, secret) in secrets.iter().flat_map(|secret| text.match_indices(secret.as_str())) {
-        is_secret[at..at + secret.len()].fill(true);
+    for (offset, secret) in secrets.iter().flat_map(|secret| text.match_indices(secret.as_str())) {
+        is_secret[offset..offset + secret.len()].fill(true);
     }
     let mut out = String::new();
-    for (at, c) in text.char_indices() {
-        match is_secret[at] {
+    for (offset, c) in text.char_indices() {
+        match is_secret[offset] {
             false => out.push(c),
-            true if at > 0 && is_secret[at - 1] => {}
-            true => out.push_str(HIDDEN),
+            true if offset > 0 && is_secret[offset - 1] => {}
+            true => out.push_str(MASK),
         }
     }
     out
 }
 
-fn hide(secrets: &[String], value: &mut Value) {
+fn mask_values(secrets: &[String], value: &mut Value) {
     match value {
         Value::String(text) => *text = masked(secrets, std::mem::take(text)),
-        Value::Array(values) => values.iter_mut().for_each(|value| hide(secrets, value)),
-        Value::Object(members) => members.values_mut().for_each(|value| hide(secrets, value)),
+        Value::Array(values) => values.iter_mut().for_each(|value| mask_values(secrets, value)),
+        Value::Object(members) => members.values_mut().for_each(|value| mask_values(secrets, value)),
         _ => {}
     }
 }
@@ -94,7 +94,7 @@ mod tests {
     fn passwords_are_in_no_event() {
         let properties = json!({"DBName": "shop", "MasterUserPassword": "plain", "MasterUsername": "from-a-parameter",
             "Tags": [{"Key": "k", "Value": "has from-a-parameter in it"}], "AllocatedStorage": "20"});
-        let made = StackResource {
+        let deployed = StackResource {
             logical: "A".to_owned(),
             kind: "AWS::RDS::DBInstance".to_owned(),
             physical: String::new(),
@@ -105,14 +105,15 @@ mod tests {
             attributes: String::new(),
             deletion_policy: String::new(),
             replace_policy: String::new(),
-            is_former: false,
+            is_obsolete: false,
             suffix: String::new(),
             may_exist: false,
         };
-        let told: Value = serde_json::from_str(&hidden(&["from-a-parameter".to_owned()], &made)).unwrap();
+        let in_event: Value =
+            serde_json::from_str(&masked_properties(&["from-a-parameter".to_owned()], &deployed)).unwrap();
         let expected = json!({"DBName": "shop", "MasterUserPassword": "****", "MasterUsername": "****",
             "Tags": [{"Key": "k", "Value": "has **** in it"}], "AllocatedStorage": "20"});
-        assert_eq!(told, expected);
+        assert_eq!(in_event, expected);
         let reason = masked(&["from-a-parameter".to_owned()], "Value 'from-a-parameter' is invalid".to_owned());
         assert_eq!(reason, "Value '****' is invalid");
     }
