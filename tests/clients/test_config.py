@@ -139,7 +139,7 @@ def test_rules_say_what_is_not_as_it_should_be(session, config, recorder, bucket
     until(compliance, lambda said: said == "NON_COMPLIANT", PATIENCE_S)
     [result] = config.get_compliance_details_by_config_rule(ConfigRuleName=rule)["EvaluationResults"]
     assert result["EvaluationResultIdentifier"]["EvaluationResultQualifier"]["ResourceId"] == bucket
-    assert result["Annotation"] == "The bucket keeps no versions."
+    assert result["Annotation"] == "Versioning isn't enabled for the bucket."
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
     until(compliance, lambda said: said == "COMPLIANT", PATIENCE_S)
     [told] = config.describe_config_rules(ConfigRuleNames=[rule])["ConfigRules"]

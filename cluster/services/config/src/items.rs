@@ -1,21 +1,23 @@
-//! What was recorded: configurations, and which resources there are.
+//! The operations that read configuration items.
 
+use crate::context::ITEMS_API;
 use crate::prelude::*;
 use crate::record::{Item, Status};
-use crate::recorder::{Counts, is_known};
+use crate::resource_types::RESOURCE_TYPES;
+use breakwater_resources::{Blob, ListQuery, list};
 use breakwater_types::Scope;
 use md5::{Digest, Md5};
 use std::collections::HashMap;
 
 const BATCH_MAX: usize = 100;
 
-pub fn told(scope: &Scope, item: &Item) -> Value {
+pub fn describe_item(scope: &Scope, item: &Item) -> Value {
     let status = match item.status {
         Status::Discovered => "ResourceDiscovered",
         Status::Changed => "OK",
         Status::Deleted => "ResourceDeleted",
     };
-    let mut told = json!({
+    let mut description = json!({
         "version": "1.3",
         "accountId": scope.account.as_str(),
         "configurationItemCaptureTime": seconds(item.captured_unix_ms),
@@ -34,41 +36,35 @@ pub fn told(scope: &Scope, item: &Item) -> Value {
         "supplementaryConfiguration": item.supplementary,
     });
     if item.status != Status::Deleted {
-        told["configuration"] = json!(item.configuration);
+        description["configuration"] = json!(item.configuration);
     }
-    if let Some(at) = item.created_unix_ms {
-        told["resourceCreationTime"] = seconds(at);
+    if let Some(time) = item.created_unix_ms {
+        description["resourceCreationTime"] = seconds(time);
     }
-    told
+    description
 }
 
-fn check(kind: &str) -> Result<(), AwsError> {
-    match is_known(kind) {
+fn check_supported(kind: &str) -> Result<(), AwsError> {
+    match RESOURCE_TYPES.iter().any(|supported| supported.name == kind) {
         true => Ok(()),
-        false => Err(error(
-            "ValidationException",
-            format!("Resources of the type {kind} are not recorded in this region yet"),
-        )),
+        false => {
+            Err(error("ValidationException", format!("Resources of the type {kind} are not recorded in this Region.")))
+        }
     }
 }
 
-impl Context {
-    /// The newest configuration of each resource, by type and id.
-    pub async fn newest(&self, call: &Call, kind: Option<&str>) -> Result<Vec<Item>, AwsError> {
-        let all: Vec<Item> = self.store().all(call, &Place(&call.scope).items(kind)).await?;
-        let mut newest: Vec<Item> = Vec::new();
-        for item in all {
-            if newest.last().is_none_or(|last| (&last.kind, &last.id) != (&item.kind, &item.id)) {
-                newest.push(item);
-            }
-        }
-        Ok(newest)
+/// Returns a filter that accepts the newest item of each resource, if it is called in the order of the keys.
+pub fn is_newest() -> impl Fn(&Item) -> bool {
+    let last = parking_lot::Mutex::new(String::new());
+    move |item| {
+        let resource = item.resource_key();
+        std::mem::replace(&mut *last.lock(), resource.clone()) != resource
     }
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct History {
+pub struct HistoryRequest {
     resource_type: String,
     resource_id: String,
     later_time: Option<Value>,
@@ -78,39 +74,40 @@ pub struct History {
     next_token: Option<String>,
 }
 
-async fn history(ctx: &Context, call: &Call, request: History) -> Result<Value, AwsError> {
-    check(&request.resource_type)?;
-    let place = Place(&call.scope).items_of(&request.resource_type, &request.resource_id);
-    let mut all: Vec<Item> = ctx.store().all(call, &place).await?;
-    if all.is_empty() {
-        let message = format!(
-            "Resource {} of resourceType:{} is unknown or has not been discovered",
-            request.resource_id, request.resource_type
-        );
-        return Err(error("ResourceNotDiscoveredException", message));
+pub struct GetResourceConfigHistory;
+
+impl ResourceOperation for GetResourceConfigHistory {
+    operation!(GetResourceConfigHistory, HistoryRequest, Access::Read);
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: HistoryRequest) -> Result<Value, AwsError> {
+        check_supported(&request.resource_type)?;
+        let prefix = Keys(&call.scope).items_of(&request.resource_type, &request.resource_id);
+        let mut all: Vec<Item> = ctx.store().all(call, &prefix).await?;
+        if all.is_empty() {
+            let message = format!(
+                "Resource {} of resourceType:{} is unknown or has not been discovered",
+                request.resource_id, request.resource_type
+            );
+            return Err(error("ResourceNotDiscoveredException", message));
+        }
+        let ms = |time: &Option<Value>| time.as_ref().and_then(Value::as_f64).map(|seconds| (seconds * 1_000.0) as i64);
+        let (until, since) = (ms(&request.later_time), ms(&request.earlier_time));
+        all.retain(|item| {
+            until.is_none_or(|until| item.captured_unix_ms <= until)
+                && since.is_none_or(|since| item.captured_unix_ms >= since)
+        });
+        if request.chronological_order.as_deref() == Some("Forward") {
+            all.reverse();
+        }
+        let numbered = all.into_iter().enumerate().map(|(number, item)| (format!("{number:09}"), item)).collect();
+        let page = page(numbered, request.limit.or(Some(10)), request.next_token.as_deref())?;
+        Ok(ITEMS_API.page_response("configurationItems", page, |item| describe_item(&call.scope, &item)))
     }
-    let ms = |at: &Option<Value>| at.as_ref().and_then(Value::as_f64).map(|seconds| (seconds * 1_000.0) as i64);
-    let (until, since) = (ms(&request.later_time), ms(&request.earlier_time));
-    all.retain(|item| {
-        until.is_none_or(|until| item.captured_unix_ms <= until)
-            && since.is_none_or(|since| item.captured_unix_ms >= since)
-    });
-    if request.chronological_order.as_deref() == Some("Forward") {
-        all.reverse();
-    }
-    let numbered = all.into_iter().enumerate().map(|(number, item)| (format!("{number:09}"), item)).collect();
-    let page = page(numbered, request.limit.or(Some(10)), request.next_token.as_deref())?;
-    let items: Value = page.items.iter().map(|item| told(&call.scope, item)).collect();
-    let mut answer = json!({"configurationItems": items});
-    if let Some(next) = page.next {
-        answer["nextToken"] = next.into();
-    }
-    Ok(answer)
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Discovered {
+pub struct ListRequest {
     resource_type: String,
     #[serde(default)]
     resource_ids: Vec<String>,
@@ -121,82 +118,119 @@ pub struct Discovered {
     next_token: Option<String>,
 }
 
-async fn discovered(ctx: &Context, call: &Call, request: Discovered) -> Result<Value, AwsError> {
-    check(&request.resource_type)?;
-    let mut all = ctx.newest(call, Some(&request.resource_type)).await?;
-    all.retain(|item| {
-        (request.include_deleted_resources || item.status != Status::Deleted)
-            && (request.resource_ids.is_empty() || request.resource_ids.contains(&item.id))
-            && request.resource_name.as_ref().is_none_or(|name| *name == item.name)
-    });
-    let named = all.into_iter().map(|item| (item.id.clone(), item)).collect();
-    let page = page(named, request.limit, request.next_token.as_deref())?;
-    let told = page.items.iter().map(|item| {
-        let mut told = json!({"resourceType": item.kind, "resourceId": item.id, "resourceName": item.name});
-        if item.status == Status::Deleted {
-            told["resourceDeletionTime"] = seconds(item.captured_unix_ms);
-        }
-        told
-    });
-    let mut answer = json!({"resourceIdentifiers": told.collect::<Value>()});
-    if let Some(next) = page.next {
-        answer["nextToken"] = next.into();
+pub struct ListDiscoveredResources;
+
+impl ResourceOperation for ListDiscoveredResources {
+    operation!(ListDiscoveredResources, ListRequest, Access::List);
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: ListRequest) -> Result<Value, AwsError> {
+        check_supported(&request.resource_type)?;
+        let is_newest = is_newest();
+        let is_selected = |item: &Item| {
+            is_newest(item)
+                && (request.include_deleted_resources || item.status != Status::Deleted)
+                && (request.resource_ids.is_empty() || request.resource_ids.contains(&item.id))
+                && request.resource_name.as_ref().is_none_or(|name| *name == item.name)
+        };
+        // A token holds a resource's id. The keys of its items continue with a zero byte, so a 1 sorts after all of
+        // them.
+        let after_items = |token| Blob::read(token).map(|id| Blob::text(&[&id.0[..], &[1]].concat()));
+        let token = request
+            .next_token
+            .as_deref()
+            .map(|token| after_items(token).ok_or_else(|| API.invalid_token()))
+            .transpose()?;
+        let prefix = Keys(&call.scope).items(Some(&request.resource_type));
+        let query =
+            ListQuery { prefix: &prefix, name_prefix: "", token: token.as_deref(), limit: page_size(request.limit)? };
+        let mut page = list(ctx.store(), call, query, is_selected).await?.ok_or_else(|| API.invalid_token())?;
+        page.next = page.next.and(page.items.last()).map(|last| Blob::text(last.id.as_bytes()));
+        Ok(ITEMS_API.page_response("resourceIdentifiers", page, |item| {
+            let mut description = json!({"resourceType": item.kind, "resourceId": item.id, "resourceName": item.name});
+            if item.status == Status::Deleted {
+                description["resourceDeletionTime"] = seconds(item.captured_unix_ms);
+            }
+            description
+        }))
     }
-    Ok(answer)
 }
 
 #[derive(Deserialize)]
-pub struct Batch {
+pub struct BatchRequest {
     #[serde(rename = "resourceKeys")]
-    keys: Vec<Key>,
+    keys: Vec<ResourceKey>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Key {
+pub struct ResourceKey {
     resource_type: String,
     resource_id: String,
 }
 
-async fn batch(ctx: &Context, call: &Call, request: Batch) -> Result<Value, AwsError> {
-    if request.keys.is_empty() || request.keys.len() > BATCH_MAX {
-        return Err(error("ValidationException", format!("The request must have 1 to {BATCH_MAX} resource keys.")));
-    }
-    let (mut items, mut unprocessed) = (Vec::new(), Vec::new());
-    for key in &request.keys {
-        let place = Place(&call.scope).items_of(&key.resource_type, &key.resource_id);
-        let found: Vec<Item> = ctx.store().all(call, &place).await?;
-        match found.first().filter(|item| item.status != Status::Deleted) {
-            Some(item) => {
-                let mut told = told(&call.scope, item);
-                if let Value::Object(members) = &mut told {
-                    members.retain(|name, _| {
-                        !["configurationItemMD5Hash", "tags", "relatedEvents", "relationships"].contains(&name.as_str())
-                    });
+pub struct BatchGetResourceConfig;
+
+impl ResourceOperation for BatchGetResourceConfig {
+    operation!(BatchGetResourceConfig, BatchRequest, Access::Read);
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: BatchRequest) -> Result<Value, AwsError> {
+        if request.keys.is_empty() || request.keys.len() > BATCH_MAX {
+            return Err(error("ValidationException", format!("The request must have 1 to {BATCH_MAX} resource keys.")));
+        }
+        let (mut items, mut unprocessed) = (Vec::new(), Vec::new());
+        for key in &request.keys {
+            let prefix = Keys(&call.scope).items_of(&key.resource_type, &key.resource_id);
+            let history: Vec<Item> = ctx.store().all(call, &prefix).await?;
+            match history.first().filter(|item| item.status != Status::Deleted) {
+                Some(item) => {
+                    let mut description = describe_item(&call.scope, item);
+                    if let Value::Object(members) = &mut description {
+                        members.retain(|name, _| {
+                            !["configurationItemMD5Hash", "tags", "relatedEvents", "relationships"]
+                                .contains(&name.as_str())
+                        });
+                    }
+                    items.push(description);
                 }
-                items.push(told);
+                None => unprocessed.push(json!({"resourceType": key.resource_type, "resourceId": key.resource_id})),
             }
-            None => unprocessed.push(json!({"resourceType": key.resource_type, "resourceId": key.resource_id})),
         }
+        Ok(json!({"baseConfigurationItems": items, "unprocessedResourceKeys": unprocessed}))
     }
-    Ok(json!({"baseConfigurationItems": items, "unprocessedResourceKeys": unprocessed}))
 }
 
-async fn counts(ctx: &Context, call: &Call, request: Counts) -> Result<Value, AwsError> {
-    let mut counts: HashMap<String, u64> = HashMap::new();
-    for item in ctx.newest(call, None).await?.into_iter().filter(|item| item.status != Status::Deleted) {
-        if request.kinds.is_empty() || request.kinds.contains(&item.kind) {
-            *counts.entry(item.kind).or_default() += 1;
-        }
-    }
-    let mut all: Vec<(String, u64)> = counts.into_iter().collect();
-    all.sort_by(|(a, of_a), (b, of_b)| of_b.cmp(of_a).then(a.cmp(b)));
-    let total: u64 = all.iter().map(|(_, count)| count).sum();
-    let told: Value = all.iter().map(|(kind, count)| json!({"resourceType": kind, "count": count})).collect();
-    Ok(json!({"totalDiscoveredResources": total, "resourceCounts": told}))
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct CountsRequest {
+    #[serde(default)]
+    resource_types: Vec<String>,
+    limit: Option<usize>,
+    next_token: Option<String>,
 }
 
-operation!(BatchGetResourceConfig, Batch, Access::Read, batch);
-operation!(GetDiscoveredResourceCounts, Counts, Access::Read, counts);
-operation!(GetResourceConfigHistory, History, Access::Read, history);
-operation!(ListDiscoveredResources, Discovered, Access::List, discovered);
+pub struct GetDiscoveredResourceCounts;
+
+impl ResourceOperation for GetDiscoveredResourceCounts {
+    operation!(GetDiscoveredResourceCounts, CountsRequest, Access::Read);
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: CountsRequest) -> Result<Value, AwsError> {
+        let items: Vec<Item> = ctx.store().all(call, &Keys(&call.scope).items(None)).await?;
+        let mut counts: HashMap<String, u64> = HashMap::new();
+        for item in items.into_iter().filter(is_newest()).filter(|item| item.status != Status::Deleted) {
+            if request.resource_types.is_empty() || request.resource_types.contains(&item.kind) {
+                *counts.entry(item.kind).or_default() += 1;
+            }
+        }
+        let total: u64 = counts.values().sum();
+        // The type with the most resources sorts first.
+        let entry = |(kind, count): (String, u64)| (format!("{:020}{kind}", u64::MAX - count), (kind, count));
+        let page = page(counts.into_iter().map(entry).collect(), request.limit, request.next_token.as_deref())?;
+        let mut response = ITEMS_API.page_response(
+            "resourceCounts",
+            page,
+            |(kind, count)| json!({"resourceType": kind, "count": count}),
+        );
+        response["totalDiscoveredResources"] = total.into();
+        Ok(response)
+    }
+}

@@ -1,26 +1,27 @@
-//! AWS Config: what the resources of an account were like at any time, and whether they are as rules want them.
+//! AWS Config: the history of the configurations of an account's resources, and their compliance with rules.
 //!
-//! Start reading at [`record`], then `keeper`.
+//! Start reading at [`record`], then `tasks`.
 
-mod checks;
+mod channel;
+mod compliance;
 mod context;
 mod delivery;
 mod discovery;
 mod items;
-mod keeper;
-mod kinds;
-mod on_rule;
+mod managed_rules;
 mod prelude;
 pub mod record;
 mod recorder;
+mod resource_types;
 mod rules;
 mod start;
-mod verdicts;
+mod tasks;
 
-pub use context::{Context, News, Region};
+pub use context::Context;
 pub use start::start;
 
-use breakwater_aws::{OperationEntry, Protocol, Service, entry};
+use breakwater_aws::{OperationEntry, Protocol, Service};
+use breakwater_resources::{AddTags, ListTags, RemoveTags, resource_entry};
 
 pub static SERVICE: Service<Context> = Service {
     name: "config",
@@ -33,33 +34,33 @@ pub static SERVICE: Service<Context> = Service {
 };
 
 static OPERATIONS: &[OperationEntry<Context>] = &[
-    entry::<items::BatchGetResourceConfig>(),
-    entry::<rules::DeleteConfigRule>(),
-    entry::<recorder::DeleteConfigurationRecorder>(),
-    entry::<recorder::DeleteDeliveryChannel>(),
-    entry::<rules::DeleteEvaluationResults>(),
-    entry::<recorder::DeliverConfigSnapshot>(),
-    entry::<rules::DescribeComplianceByConfigRule>(),
-    entry::<rules::DescribeComplianceByResource>(),
-    entry::<rules::DescribeConfigRuleEvaluationStatus>(),
-    entry::<rules::DescribeConfigRules>(),
-    entry::<recorder::DescribeConfigurationRecorderStatus>(),
-    entry::<recorder::DescribeConfigurationRecorders>(),
-    entry::<recorder::DescribeDeliveryChannelStatus>(),
-    entry::<recorder::DescribeDeliveryChannels>(),
-    entry::<rules::GetComplianceDetailsByConfigRule>(),
-    entry::<rules::GetComplianceDetailsByResource>(),
-    entry::<rules::GetComplianceSummaryByConfigRule>(),
-    entry::<items::GetDiscoveredResourceCounts>(),
-    entry::<items::GetResourceConfigHistory>(),
-    entry::<items::ListDiscoveredResources>(),
-    entry::<rules::ListTagsForResource>(),
-    entry::<rules::PutConfigRule>(),
-    entry::<recorder::PutConfigurationRecorder>(),
-    entry::<recorder::PutDeliveryChannel>(),
-    entry::<rules::StartConfigRulesEvaluation>(),
-    entry::<recorder::StartConfigurationRecorder>(),
-    entry::<recorder::StopConfigurationRecorder>(),
-    entry::<rules::TagResource>(),
-    entry::<rules::UntagResource>(),
+    resource_entry::<items::BatchGetResourceConfig>(),
+    resource_entry::<rules::DeleteConfigRule>(),
+    resource_entry::<recorder::DeleteConfigurationRecorder>(),
+    resource_entry::<channel::DeleteDeliveryChannel>(),
+    resource_entry::<rules::DeleteEvaluationResults>(),
+    resource_entry::<channel::DeliverConfigSnapshot>(),
+    resource_entry::<compliance::DescribeComplianceByConfigRule>(),
+    resource_entry::<compliance::DescribeComplianceByResource>(),
+    resource_entry::<rules::DescribeConfigRuleEvaluationStatus>(),
+    resource_entry::<rules::DescribeConfigRules>(),
+    resource_entry::<recorder::DescribeConfigurationRecorderStatus>(),
+    resource_entry::<recorder::DescribeConfigurationRecorders>(),
+    resource_entry::<channel::DescribeDeliveryChannelStatus>(),
+    resource_entry::<channel::DescribeDeliveryChannels>(),
+    resource_entry::<compliance::GetComplianceDetailsByConfigRule>(),
+    resource_entry::<compliance::GetComplianceDetailsByResource>(),
+    resource_entry::<compliance::GetComplianceSummaryByConfigRule>(),
+    resource_entry::<items::GetDiscoveredResourceCounts>(),
+    resource_entry::<items::GetResourceConfigHistory>(),
+    resource_entry::<items::ListDiscoveredResources>(),
+    resource_entry::<ListTags<Context>>(),
+    resource_entry::<rules::PutConfigRule>(),
+    resource_entry::<recorder::PutConfigurationRecorder>(),
+    resource_entry::<channel::PutDeliveryChannel>(),
+    resource_entry::<rules::StartConfigRulesEvaluation>(),
+    resource_entry::<recorder::StartConfigurationRecorder>(),
+    resource_entry::<recorder::StopConfigurationRecorder>(),
+    resource_entry::<AddTags<Context>>(),
+    resource_entry::<RemoveTags<Context>>(),
 ];

@@ -1,57 +1,59 @@
-//! What is kept, under `aws/ACCOUNT/REGION/config/`.
+//! The stored records, under `aws/ACCOUNT/REGION/config/`.
 //!
-//! | key | what |
+//! | key | record |
 //! | --- | --- |
 //! | `recorder`, `channel` | [`Recorder`], [`Channel`]: one each |
 //! | `rule/NAME` | [`Rule`] |
-//! | `item/TYPE/ID\0ORDER` | [`Item`]: the configurations that a resource has had, the newest first |
-//! | `result/RULE/TYPE/ID` | [`Verdict`] |
+//! | `item/TYPE/ID\0ORDER` | [`Item`]: the configurations of a resource, newest first |
+//! | `result/RULE/TYPE/ID` | [`Evaluation`] |
 
 use breakwater_types::Scope;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// In each account and region.
-pub const RECORDER: &str = "config/recorder";
+/// The keys of the recorder and the channel, below the prefix of an account and Region.
+pub const RECORDER_KEY: &str = "config/recorder";
+pub const CHANNEL_KEY: &str = "config/channel";
 
-pub struct Place<'s>(pub &'s Scope);
+/// Builds the keys and ARNs of one account and Region.
+pub struct Keys<'s>(pub &'s Scope);
 
-impl Place<'_> {
-    fn at(&self, rest: &str) -> Vec<u8> {
+impl Keys<'_> {
+    fn key(&self, rest: &str) -> Vec<u8> {
         format!("{}/config/{rest}", self.0.key_prefix()).into_bytes()
     }
 
     pub fn recorder(&self) -> Vec<u8> {
-        self.at("recorder")
+        self.key("recorder")
     }
 
     pub fn channel(&self) -> Vec<u8> {
-        self.at("channel")
+        self.key("channel")
     }
 
     pub fn rules(&self) -> Vec<u8> {
-        self.at("rule/")
+        self.key("rule/")
     }
 
     pub fn rule(&self, name: &str) -> Vec<u8> {
-        self.at(&format!("rule/{name}"))
+        self.key(&format!("rule/{name}"))
     }
 
-    /// Of all types, or of one.
+    /// The prefix of the items of one resource type, or of all types.
     pub fn items(&self, kind: Option<&str>) -> Vec<u8> {
-        self.at(&kind.map_or_else(|| "item/".to_owned(), |kind| format!("item/{kind}/")))
+        self.key(&kind.map_or_else(|| "item/".to_owned(), |kind| format!("item/{kind}/")))
     }
 
     pub fn items_of(&self, kind: &str, id: &str) -> Vec<u8> {
-        self.at(&format!("item/{kind}/{id}\0"))
+        self.key(&format!("item/{kind}/{id}\0"))
     }
 
     pub fn results(&self, rule: Option<&str>) -> Vec<u8> {
-        self.at(&rule.map_or_else(|| "result/".to_owned(), |rule| format!("result/{rule}/")))
+        self.key(&rule.map_or_else(|| "result/".to_owned(), |rule| format!("result/{rule}/")))
     }
 
     pub fn result(&self, rule: &str, kind: &str, id: &str) -> Vec<u8> {
-        self.at(&format!("result/{rule}/{kind}/{id}"))
+        self.key(&format!("result/{rule}/{kind}/{id}"))
     }
 
     pub fn recorder_arn(&self, name: &str) -> String {
@@ -63,45 +65,43 @@ impl Place<'_> {
     }
 }
 
-/// Stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recorder {
     pub name: String,
     pub role: String,
-    /// As requests have them, in JSON.
+    /// `recordingGroup` of the request, as JSON.
     pub group: String,
+    /// `recordingMode` of the request, as JSON.
     pub mode: String,
     pub is_recording: bool,
     pub started_unix_ms: Option<i64>,
     pub stopped_unix_ms: Option<i64>,
-    /// Of the last time that resources were looked at.
+    /// The code and message of an error in the last scan.
     pub error: Option<(String, String)>,
-    pub looked_unix_ms: Option<i64>,
+    pub scanned_unix_ms: Option<i64>,
     pub tags: BTreeMap<String, String>,
 }
 
-/// Stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Channel {
     pub name: String,
-    /// As requests have it, in JSON.
-    pub wanted: String,
+    /// The structure of the request, as JSON.
+    pub definition: String,
     pub delivered_unix_ms: Option<i64>,
     pub error: Option<(String, String)>,
 }
 
-/// Stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rule {
     pub name: String,
-    /// As `config-rule-a1b2c3`.
+    /// For example, `config-rule-a1b2c3`.
     pub id: String,
-    /// As requests have it, in JSON.
-    pub wanted: String,
+    /// The structure of the request, as JSON.
+    pub definition: String,
     pub created_unix_ms: i64,
     /// Incremented by each request to evaluate all resources.
-    pub asked: u64,
-    pub evaluated: u64,
+    pub evaluations_requested: u64,
+    pub evaluations_completed: u64,
     pub evaluated_unix_ms: Option<i64>,
     pub tags: BTreeMap<String, String>,
 }
@@ -113,7 +113,7 @@ pub enum Status {
     Deleted,
 }
 
-/// A resource as it was from a time on. Stored.
+/// A configuration item: the state of a resource from the time of its capture.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Item {
     pub kind: String,
@@ -125,13 +125,13 @@ pub struct Item {
     pub captured_unix_ms: i64,
     pub created_unix_ms: Option<i64>,
     pub tags: BTreeMap<String, String>,
-    /// In JSON, as what follows.
+    /// JSON, like the values of `supplementary`.
     pub configuration: String,
     pub supplementary: BTreeMap<String, String>,
 }
 
 impl Item {
-    /// Whether a resource is still as it was.
+    /// Whether the resource is unchanged between two items.
     pub fn is_same(&self, other: &Item) -> bool {
         let Item { configuration, supplementary, tags, name, .. } = self;
         *configuration == other.configuration
@@ -140,12 +140,12 @@ impl Item {
             && *name == other.name
     }
 
-    /// Of all recorded resources.
-    pub fn place(&self) -> String {
+    /// Identifies the resource among those of all types.
+    pub fn resource_key(&self) -> String {
         format!("{}/{}", self.kind, self.id)
     }
 
-    /// Newer ones come first.
+    /// The last part of the key. Newer items sort first.
     pub fn order(&self) -> String {
         format!("{:016x}", u64::MAX - self.captured_unix_ms.unsigned_abs())
     }
@@ -168,14 +168,14 @@ impl Compliance {
     }
 }
 
-/// What a rule says of a resource. Stored.
+/// The result of evaluating a resource against a rule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Verdict {
+pub struct Evaluation {
     pub rule: String,
     pub kind: String,
     pub id: String,
     pub compliance: Compliance,
-    /// Of the configuration that it is about.
+    /// The capture time of the item that was evaluated.
     pub captured_unix_ms: i64,
     pub recorded_unix_ms: i64,
     pub annotation: String,

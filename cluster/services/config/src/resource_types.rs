@@ -1,61 +1,64 @@
-//! The types of resources that are recorded: how they are listed, and what describes one of them.
+//! The resource types that are recorded, and the operations that list and describe them.
 
 use serde_json::{Value, json};
 
-/// An operation, its request for an id, and where the answer has what is meant.
-pub type Ask = (&'static str, fn(&str) -> Value, &'static str);
+/// An operation, a function that builds its request for one resource, and a JSON pointer into its response.
+pub type Query = (&'static str, fn(&str) -> Value, &'static str);
 
-pub struct Kind {
+pub struct ResourceType {
     pub name: &'static str,
-    /// As requests are signed, and as events name it.
+    /// The signing name.
     pub service: &'static str,
+    /// The `eventSource` of the service's events.
     pub source: &'static str,
+    /// The operation that lists the resources, and a JSON pointer to the list in its response.
     pub list: (&'static str, &'static str),
-    /// The member of an answer that says that there is more, and the request's for it.
+    /// The members that have the page token in the response and in the request.
     pub next: (&'static str, &'static str),
-    /// In an element of the list; empty where that is the id itself.
+    /// A JSON pointer into an element of the list; empty if the element is the id.
     pub id: &'static str,
-    /// What other operations ask by, in an element of the list; empty where that is the id.
-    pub asked_by: &'static str,
-    pub title: &'static str,
-    /// In the configuration. Otherwise it is made of the id.
+    /// A JSON pointer, into an element of the list, to the argument of the queries; empty if they take the id.
+    pub lookup_key: &'static str,
+    /// This and `arn`, `created` and `zone` are JSON pointers into the configuration; empty if it has no such member.
+    pub name_pointer: &'static str,
     pub arn: &'static str,
-    pub made_arn: fn(&str) -> String,
+    /// Builds the ARN if the configuration has none.
+    pub arn_from_id: fn(&str) -> String,
     pub created: &'static str,
     pub zone: &'static str,
-    /// What the list tells isn't enough.
-    pub describe: Option<Ask>,
-    /// Each under its name in `supplementaryConfiguration`; what isn't set is left out.
-    pub more: &'static [(&'static str, Ask)],
-    /// Where tags aren't told with the rest.
-    pub tags: Option<Ask>,
-    /// Whether tags are asked for by ARN.
+    /// Reads the configuration, unless that is the element of the list.
+    pub describe: Option<Query>,
+    /// The entries of `supplementaryConfiguration`. A setting that isn't configured is omitted.
+    pub supplementary: &'static [(&'static str, Query)],
+    /// Reads the tags, unless the configuration contains them.
+    pub tags: Option<Query>,
+    /// Whether the query for tags takes the ARN.
     pub are_tags_by_arn: bool,
-    /// What changes all the time by itself.
+    /// The members that change without a call. They aren't recorded.
     pub volatile: &'static [&'static str],
 }
 
-const NOTHING: Kind = Kind {
+const DEFAULT: ResourceType = ResourceType {
     name: "",
     service: "",
     source: "",
     list: ("", ""),
     next: ("NextToken", "NextToken"),
     id: "",
-    asked_by: "",
-    title: "",
+    lookup_key: "",
+    name_pointer: "",
     arn: "/Arn",
-    made_arn: |id| id.to_owned(),
+    arn_from_id: |id| id.to_owned(),
     created: "/CreateDate",
     zone: "",
     describe: None,
-    more: &[],
+    supplementary: &[],
     tags: None,
     are_tags_by_arn: false,
     volatile: &[],
 };
 
-const BUCKET: Kind = Kind {
+const BUCKET: ResourceType = ResourceType {
     name: "AWS::S3::Bucket",
     service: "s3",
     source: "s3.amazonaws.com",
@@ -64,7 +67,7 @@ const BUCKET: Kind = Kind {
     id: "/Name",
     arn: "/BucketArn",
     created: "/CreationDate",
-    more: &[
+    supplementary: &[
         ("BucketVersioningConfiguration", ("GetBucketVersioning", |id| json!({"Bucket": id}), "")),
         (
             "PublicAccessBlockConfiguration",
@@ -77,10 +80,10 @@ const BUCKET: Kind = Kind {
         ("BucketPolicy", ("GetBucketPolicy", |id| json!({"Bucket": id}), "")),
     ],
     tags: Some(("GetBucketTagging", |id| json!({"Bucket": id}), "/TagSet")),
-    ..NOTHING
+    ..DEFAULT
 };
 
-const TABLE: Kind = Kind {
+const TABLE: ResourceType = ResourceType {
     name: "AWS::DynamoDB::Table",
     service: "dynamodb",
     source: "dynamodb.amazonaws.com",
@@ -89,41 +92,41 @@ const TABLE: Kind = Kind {
     arn: "/TableArn",
     created: "/CreationDateTime",
     describe: Some(("DescribeTable", |id| json!({"TableName": id}), "/Table")),
-    more: &[(
+    supplementary: &[(
         "ContinuousBackups",
         ("DescribeContinuousBackups", |id| json!({"TableName": id}), "/ContinuousBackupsDescription"),
     )],
     tags: Some(("ListTagsOfResource", |arn| json!({"ResourceArn": arn}), "/Tags")),
     are_tags_by_arn: true,
     volatile: &["ItemCount", "TableSizeBytes", "IndexSizeBytes"],
-    ..NOTHING
+    ..DEFAULT
 };
 
-const DATABASE: Kind = Kind {
+const DATABASE: ResourceType = ResourceType {
     name: "AWS::RDS::DBInstance",
     service: "rds",
     source: "rds.amazonaws.com",
     list: ("DescribeDBInstances", "/DBInstances"),
     next: ("Marker", "Marker"),
     id: "/DbiResourceId",
-    title: "/DBInstanceIdentifier",
+    name_pointer: "/DBInstanceIdentifier",
     arn: "/DBInstanceArn",
     created: "/InstanceCreateTime",
     zone: "/AvailabilityZone",
     volatile: &["LatestRestorableTime"],
-    ..NOTHING
+    ..DEFAULT
 };
 
-const USER: Kind = Kind {
+const USER: ResourceType = ResourceType {
     name: "AWS::IAM::User",
     service: "iam",
     source: "iam.amazonaws.com",
     list: ("ListUsers", "/Users"),
     next: ("Marker", "Marker"),
     id: "/UserId",
-    asked_by: "/UserName",
-    title: "/UserName",
-    more: &[
+    lookup_key: "/UserName",
+    name_pointer: "/UserName",
+    supplementary: &[
         ("GroupList", ("ListGroupsForUser", |id| json!({"UserName": id}), "/Groups")),
         ("UserPolicyList", ("ListUserPolicies", |id| json!({"UserName": id}), "/PolicyNames")),
         ("AttachedManagedPolicies", ("ListAttachedUserPolicies", |id| json!({"UserName": id}), "/AttachedPolicies")),
@@ -131,28 +134,28 @@ const USER: Kind = Kind {
     ],
     tags: Some(("ListUserTags", |id| json!({"UserName": id}), "/Tags")),
     volatile: &["PasswordLastUsed"],
-    ..NOTHING
+    ..DEFAULT
 };
 
-const ROLE: Kind = Kind {
+const ROLE: ResourceType = ResourceType {
     name: "AWS::IAM::Role",
     service: "iam",
     source: "iam.amazonaws.com",
     list: ("ListRoles", "/Roles"),
     next: ("Marker", "Marker"),
     id: "/RoleId",
-    asked_by: "/RoleName",
-    title: "/RoleName",
-    more: &[
+    lookup_key: "/RoleName",
+    name_pointer: "/RoleName",
+    supplementary: &[
         ("RolePolicyList", ("ListRolePolicies", |id| json!({"RoleName": id}), "/PolicyNames")),
         ("AttachedManagedPolicies", ("ListAttachedRolePolicies", |id| json!({"RoleName": id}), "/AttachedPolicies")),
     ],
     tags: Some(("ListRoleTags", |id| json!({"RoleName": id}), "/Tags")),
     volatile: &["RoleLastUsed"],
-    ..NOTHING
+    ..DEFAULT
 };
 
-const KEY: Kind = Kind {
+const KEY: ResourceType = ResourceType {
     name: "AWS::KMS::Key",
     service: "kms",
     source: "kms.amazonaws.com",
@@ -161,25 +164,25 @@ const KEY: Kind = Kind {
     id: "/KeyId",
     created: "/CreationDate",
     describe: Some(("DescribeKey", |id| json!({"KeyId": id}), "/KeyMetadata")),
-    more: &[("KeyRotationStatus", ("GetKeyRotationStatus", |id| json!({"KeyId": id}), ""))],
+    supplementary: &[("KeyRotationStatus", ("GetKeyRotationStatus", |id| json!({"KeyId": id}), ""))],
     tags: Some(("ListResourceTags", |id| json!({"KeyId": id}), "/Tags")),
-    ..NOTHING
+    ..DEFAULT
 };
 
-const SECRET: Kind = Kind {
+const SECRET: ResourceType = ResourceType {
     name: "AWS::SecretsManager::Secret",
     service: "secretsmanager",
     source: "secretsmanager.amazonaws.com",
     list: ("ListSecrets", "/SecretList"),
     id: "/ARN",
-    title: "/Name",
+    name_pointer: "/Name",
     arn: "/ARN",
     created: "/CreatedDate",
     volatile: &["LastAccessedDate", "LastChangedDate"],
-    ..NOTHING
+    ..DEFAULT
 };
 
-const TOPIC: Kind = Kind {
+const TOPIC: ResourceType = ResourceType {
     name: "AWS::SNS::Topic",
     service: "sns",
     source: "sns.amazonaws.com",
@@ -191,10 +194,10 @@ const TOPIC: Kind = Kind {
     tags: Some(("ListTagsForResource", |arn| json!({"ResourceArn": arn}), "/Tags")),
     are_tags_by_arn: true,
     volatile: &["SubscriptionsConfirmed", "SubscriptionsPending", "SubscriptionsDeleted"],
-    ..NOTHING
+    ..DEFAULT
 };
 
-const ALARM: Kind = Kind {
+const ALARM: ResourceType = ResourceType {
     name: "AWS::CloudWatch::Alarm",
     service: "monitoring",
     source: "monitoring.amazonaws.com",
@@ -205,22 +208,22 @@ const ALARM: Kind = Kind {
     tags: Some(("ListTagsForResource", |arn| json!({"ResourceARN": arn}), "/Tags")),
     are_tags_by_arn: true,
     volatile: &["StateReason", "StateReasonData", "StateUpdatedTimestamp", "StateValue", "StateTransitionedTimestamp"],
-    ..NOTHING
+    ..DEFAULT
 };
 
-const STACK: Kind = Kind {
+const STACK: ResourceType = ResourceType {
     name: "AWS::CloudFormation::Stack",
     service: "cloudformation",
     source: "cloudformation.amazonaws.com",
     list: ("DescribeStacks", "/Stacks"),
     id: "/StackId",
-    title: "/StackName",
+    name_pointer: "/StackName",
     arn: "/StackId",
     created: "/CreationTime",
-    ..NOTHING
+    ..DEFAULT
 };
 
-const TRAIL: Kind = Kind {
+const TRAIL: ResourceType = ResourceType {
     name: "AWS::CloudTrail::Trail",
     service: "cloudtrail",
     source: "cloudtrail.amazonaws.com",
@@ -230,13 +233,13 @@ const TRAIL: Kind = Kind {
     created: "",
     tags: Some(("ListTags", |arn| json!({"ResourceIdList": [arn]}), "/ResourceTagList/0/TagsList")),
     are_tags_by_arn: true,
-    ..NOTHING
+    ..DEFAULT
 };
 
-pub static KINDS: [&Kind; 11] =
+pub static RESOURCE_TYPES: [&ResourceType; 11] =
     [&ALARM, &BUCKET, &DATABASE, &KEY, &ROLE, &SECRET, &STACK, &TABLE, &TOPIC, &TRAIL, &USER];
 
-/// Recorded only where a recorder asks for global types.
+/// Whether a type is recorded only with `includeGlobalResourceTypes`.
 pub fn is_global(kind: &str) -> bool {
     kind.starts_with("AWS::IAM::")
 }
@@ -247,12 +250,13 @@ mod tests {
     use breakwater_protocols::Model;
 
     #[test]
-    fn operations_are_in_the_models() {
-        for kind in KINDS {
+    fn operations_exist_in_the_models() {
+        for kind in RESOURCE_TYPES {
             let name = if kind.service == "monitoring" { "cloudwatch" } else { kind.service };
             let model = Model::of(name).unwrap();
-            let asked = kind.describe.iter().chain(&kind.tags).chain(kind.more.iter().map(|(_, ask)| ask));
-            for operation in asked.map(|(operation, ..)| *operation).chain([kind.list.0]) {
+            let queries =
+                kind.describe.iter().chain(&kind.tags).chain(kind.supplementary.iter().map(|(_, query)| query));
+            for operation in queries.map(|(operation, ..)| *operation).chain([kind.list.0]) {
                 assert!(model.operation(operation).is_some(), "{}: {operation}", kind.name);
             }
         }

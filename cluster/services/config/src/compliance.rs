@@ -1,0 +1,185 @@
+//! The results of evaluations, by rule and by resource.
+
+use crate::context::RULE;
+use crate::prelude::*;
+use crate::record::{Compliance, Evaluation, Rule};
+use crate::rules::{RuleRequest, RulesRequest, named_rules};
+use breakwater_resources::{ListQuery, list};
+
+const CONTRIBUTORS_MAX: usize = 25;
+const RESOURCES_MAX: usize = 100;
+
+async fn all_results(ctx: &Context, call: &Call) -> Result<Vec<Evaluation>, AwsError> {
+    ctx.store().all(call, &Keys(&call.scope).results(None)).await
+}
+
+/// Combines results into one compliance type, with the number of noncompliant ones.
+fn summary(all: &[&Evaluation]) -> Value {
+    let noncompliant = all.iter().filter(|evaluation| evaluation.compliance == Compliance::NonCompliant).count();
+    let name = match (noncompliant, all.is_empty()) {
+        (0, true) => return json!({"ComplianceType": "INSUFFICIENT_DATA"}),
+        (0, false) => return json!({"ComplianceType": Compliance::Compliant.name()}),
+        _ => Compliance::NonCompliant.name(),
+    };
+    json!({"ComplianceType": name, "ComplianceContributorCount": capped_count(noncompliant, CONTRIBUTORS_MAX)})
+}
+
+fn capped_count(count: usize, cap: usize) -> Value {
+    json!({"CappedCount": count.min(cap), "CapExceeded": count > cap})
+}
+
+fn is_selected(types: &[String], compliance: &Value) -> bool {
+    types.is_empty() || types.iter().any(|one| *one == compliance["ComplianceType"])
+}
+
+pub struct DescribeComplianceByConfigRule;
+
+impl ResourceOperation for DescribeComplianceByConfigRule {
+    operation!(DescribeComplianceByConfigRule, RulesRequest, Access::List, RULE);
+
+    fn resources(request: &RulesRequest) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        Ok(named_rules(request))
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: RulesRequest) -> Result<Value, AwsError> {
+        let all = all_results(ctx, call).await?;
+        let mut entries = Vec::new();
+        for rule in ctx.rules(call, &request.config_rule_names).await? {
+            let compliance = summary(&all.iter().filter(|evaluation| evaluation.rule == rule.name).collect::<Vec<_>>());
+            if is_selected(&request.compliance_types, &compliance) {
+                entries.push((rule.name.clone(), json!({"ConfigRuleName": rule.name, "Compliance": compliance})));
+            }
+        }
+        let page = page(entries, None, request.next_token.as_deref())?;
+        Ok(API.page_response("ComplianceByConfigRules", page, |entry| entry))
+    }
+}
+
+fn detail(evaluation: &Evaluation) -> Value {
+    let qualifier = json!({"ConfigRuleName": evaluation.rule, "ResourceType": evaluation.kind,
+        "ResourceId": evaluation.id, "EvaluationMode": "DETECTIVE"});
+    let mut description = json!({
+        "EvaluationResultIdentifier": {"EvaluationResultQualifier": qualifier,
+            "OrderingTimestamp": seconds(evaluation.captured_unix_ms)},
+        "ComplianceType": evaluation.compliance.name(),
+        "ResultRecordedTime": seconds(evaluation.recorded_unix_ms),
+        "ConfigRuleInvokedTime": seconds(evaluation.recorded_unix_ms),
+    });
+    if !evaluation.annotation.is_empty() {
+        description["Annotation"] = json!(evaluation.annotation);
+    }
+    description
+}
+
+/// Returns a page of the results that `filter` accepts and that have one of these compliance types.
+async fn details(
+    ctx: &Context,
+    call: &Call,
+    query: ListQuery<'_>,
+    types: &[String],
+    filter: impl Fn(&Evaluation) -> bool,
+) -> Result<Value, AwsError> {
+    let has_type =
+        |evaluation: &Evaluation| types.is_empty() || types.iter().any(|one| one == evaluation.compliance.name());
+    let page = list(ctx.store(), call, query, |evaluation| has_type(evaluation) && filter(evaluation)).await?;
+    Ok(API
+        .page_response("EvaluationResults", page.ok_or_else(|| API.invalid_token())?, |evaluation| detail(&evaluation)))
+}
+
+pub struct GetComplianceDetailsByConfigRule;
+
+impl ResourceOperation for GetComplianceDetailsByConfigRule {
+    operation!(GetComplianceDetailsByConfigRule, RuleRequest, Access::Read, RULE);
+
+    fn name(request: &RuleRequest) -> &str {
+        &request.config_rule_name
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: RuleRequest) -> Result<Value, AwsError> {
+        let rule = ctx.get::<Rule>(call, &request.config_rule_name).await?.record.name;
+        let (prefix, token) = (Keys(&call.scope).results(None), request.next_token.as_deref());
+        let query =
+            ListQuery { prefix: &prefix, name_prefix: &format!("{rule}/"), token, limit: page_size(request.limit)? };
+        details(ctx, call, query, &request.compliance_types, |evaluation| evaluation.rule == rule).await
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ResourceRequest {
+    resource_type: Option<String>,
+    resource_id: Option<String>,
+    /// Only proactive evaluations have an id, and there are none.
+    resource_evaluation_id: Option<String>,
+    #[serde(default)]
+    compliance_types: Vec<String>,
+    limit: Option<usize>,
+    next_token: Option<String>,
+}
+
+impl ResourceRequest {
+    fn matches(&self, evaluation: &Evaluation) -> bool {
+        self.resource_evaluation_id.is_none()
+            && self.resource_type.as_ref().is_none_or(|kind| *kind == evaluation.kind)
+            && self.resource_id.as_ref().is_none_or(|id| *id == evaluation.id)
+    }
+}
+
+pub struct DescribeComplianceByResource;
+
+impl ResourceOperation for DescribeComplianceByResource {
+    operation!(DescribeComplianceByResource, ResourceRequest, Access::List);
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: ResourceRequest) -> Result<Value, AwsError> {
+        let all = all_results(ctx, call).await?;
+        let mut resources: BTreeMap<String, Vec<&Evaluation>> = BTreeMap::new();
+        for evaluation in all.iter().filter(|evaluation| request.matches(evaluation)) {
+            resources.entry(format!("{}/{}", evaluation.kind, evaluation.id)).or_default().push(evaluation);
+        }
+        let entries = resources.into_iter().filter_map(|(name, results)| {
+            let compliance = summary(&results);
+            let description =
+                json!({"ResourceType": results[0].kind, "ResourceId": results[0].id, "Compliance": compliance});
+            is_selected(&request.compliance_types, &compliance).then_some((name, description))
+        });
+        let page = page(entries.collect(), request.limit, request.next_token.as_deref())?;
+        Ok(API.page_response("ComplianceByResources", page, |entry| entry))
+    }
+}
+
+pub struct GetComplianceDetailsByResource;
+
+impl ResourceOperation for GetComplianceDetailsByResource {
+    operation!(GetComplianceDetailsByResource, ResourceRequest, Access::Read);
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: ResourceRequest) -> Result<Value, AwsError> {
+        let (prefix, token) = (Keys(&call.scope).results(None), request.next_token.as_deref());
+        let query = ListQuery { prefix: &prefix, name_prefix: "", token, limit: API.paging.size_max };
+        details(ctx, call, query, &request.compliance_types, |evaluation| request.matches(evaluation)).await
+    }
+}
+
+#[derive(Deserialize)]
+pub struct EmptyRequest {}
+
+pub struct GetComplianceSummaryByConfigRule;
+
+impl ResourceOperation for GetComplianceSummaryByConfigRule {
+    operation!(GetComplianceSummaryByConfigRule, EmptyRequest, Access::Read);
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, _request: EmptyRequest) -> Result<Value, AwsError> {
+        let all = all_results(ctx, call).await?;
+        let (mut compliant, mut noncompliant) = (0, 0);
+        for rule in ctx.rules(call, &[]).await? {
+            let results: Vec<&Evaluation> = all.iter().filter(|evaluation| evaluation.rule == rule.name).collect();
+            match summary(&results)["ComplianceType"].as_str() {
+                Some("COMPLIANT") => compliant += 1,
+                Some("NON_COMPLIANT") => noncompliant += 1,
+                _ => {}
+            }
+        }
+        Ok(json!({"ComplianceSummary": {"CompliantResourceCount": capped_count(compliant, RESOURCES_MAX),
+        "NonCompliantResourceCount": capped_count(noncompliant, RESOURCES_MAX),
+        "ComplianceSummaryTimestamp": seconds(ctx.clock.unix_ms())}}))
+    }
+}

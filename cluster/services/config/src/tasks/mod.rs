@@ -1,0 +1,9 @@
+//! The background tasks of the leading control node.
+
+mod deliver_snapshots;
+mod evaluation;
+mod events;
+mod record_resources;
+
+pub use deliver_snapshots::DeliverSnapshots;
+pub use record_resources::RecordResources;
