@@ -39,6 +39,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "policy", run: access::policy },
     Target { name: "proxy", run: proxy::run },
     Target { name: "record", run: records::run },
+    Target { name: "regex", run: patterns::regex },
     Target { name: "rule", run: monitoring::rule },
     Target { name: "saml", run: federation::saml },
     Target { name: "schedule", run: patterns::schedule },

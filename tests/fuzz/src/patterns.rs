@@ -42,3 +42,22 @@ pub(crate) fn schedule(data: &[u8]) {
         Schedule::Cron(fields) => assert!(fields.iter().flatten().all(|values| (1..=230).contains(&values.len()))),
     }
 }
+
+/// A Java pattern and a value. What matches as a whole is also found, and agrees with a look-ahead of the same pattern.
+pub(crate) fn regex(data: &[u8]) {
+    use breakwater_patterns::{Budget, Pattern};
+    let Some((text, value)) = two_parts(data) else { return };
+    let budget = &mut Budget::default();
+    let Ok(pattern) = Pattern::new(text, budget) else { return };
+    let Ok(matches) = pattern.matches(value, budget) else { return };
+    if matches {
+        assert_ne!(pattern.is_found_in(value, budget), Ok(false));
+    }
+    // A quotation or a comment could swallow the closing parentheses.
+    if !text.contains("\\Q")
+        && !text.contains('#')
+        && let Ok(ahead) = Pattern::new(&format!("(?=(?:{text})\\z)(?s).*"), budget)
+    {
+        assert_ne!(ahead.matches(value, budget), Ok(!matches));
+    }
+}
