@@ -320,7 +320,12 @@ impl Needs<'_> {
             if let Some(audit) = &call.audit {
                 audit.concerns(&part.resource);
             }
-            let conditions = &|keys: &mut ConditionKeys| self.conditions(keys, &part.conditions);
+            // The keys of another service's action, as `kms:Decrypt`, are listed by that service.
+            let is_own_action = part.action.split(':').next() == self.action.split(':').next();
+            let conditions = &|keys: &mut ConditionKeys| match is_own_action {
+                true => self.conditions(keys, &part.conditions),
+                false => (part.conditions)(keys),
+            };
             let policy = part.policy.clone().or_else(self.resource_policy);
             let about = About { conditions, policy, caller, owner: part.owner.as_ref().or(self.owner) };
             authorizer.authorize(call, part.action, &part.resource, &about)

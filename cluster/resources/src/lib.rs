@@ -41,6 +41,7 @@ pub use events::{EventRecord, ExpireEvents, Period, event};
 pub use kind::{Kind, name_of};
 pub use list::{ListQuery, list};
 pub use on_resource::{CONDITION_KEYS, On, OnResource};
+pub use operation::names::Names;
 pub use operation::tagging::{AddTags, ListTags, RemoveTags};
 pub use operation::{RequestTags, ResourceOperation, resource_entry, resource_policy};
 pub use page::Page;
