@@ -614,7 +614,8 @@ impl Authorizer for Guard {
             Outcome::Denied(why) => {
                 self.denied.inc();
                 tracing::debug!(request_id = %call.request_id, action, %resource, by = ?decision.by, "denied");
-                if sources.resource_must_allow {
+                // A key's policy must allow too, but AWS's KMS does give the reason.
+                if sources.resource_must_allow && action.starts_with("sts:") {
                     return Err(not_trusted(call, action, resource));
                 }
                 Err(not_authorized(call, action, resource, &words(why)))
