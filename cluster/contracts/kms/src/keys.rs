@@ -317,7 +317,7 @@ impl Keys {
     }
 
     /// The question that opens a ciphertext.
-    pub fn opening(
+    pub fn decrypt_request(
         key: &Key,
         algorithm: Algorithm,
         context: &EncryptionContext,
@@ -343,7 +343,7 @@ impl Keys {
         ciphertext: &[u8],
         deadline: Instant,
     ) -> Result<Secret, AwsError> {
-        match self.nodes.ask(&Self::opening(key, algorithm, context, ciphertext)?, deadline).await? {
+        match self.nodes.ask(&Self::decrypt_request(key, algorithm, context, ciphertext)?, deadline).await? {
             KmsResponse::Bytes(plaintext) => Ok(plaintext),
             other => Err(unexpected(&other)),
         }

@@ -225,7 +225,7 @@ impl Operation for ReEncrypt {
         let source = context(opened_by, request.source_encryption_context)?;
         let destination = context(sealed_by, request.destination_encryption_context)?;
         dry_run(request.dry_run)?;
-        let opening = Keys::opening(&from, opened_by, &source, &request.ciphertext_blob.0)?;
+        let opening = Keys::decrypt_request(&from, opened_by, &source, &request.ciphertext_blob.0)?;
         let sealed = ctx.keys.re_encrypt(opening, &to, sealed_by, &destination, call.deadline).await?;
         Ok(json!({
             "CiphertextBlob": Blob::text(&sealed),

@@ -114,7 +114,7 @@ pub async fn changed(
     let from = keys.find(&call.scope.account, &before.key_arn, call.deadline).await.map_err(refused)?;
     from.must_be_enabled().map_err(refused)?;
     let (algorithm, context) = (Algorithm::SymmetricDefault, key_context(&call.scope, &table.name));
-    let opening = Keys::opening(&from, algorithm, &context, &before.wrapped)?;
+    let opening = Keys::decrypt_request(&from, algorithm, &context, &before.wrapped)?;
     let wrapped = keys.re_encrypt(opening, &to, algorithm, &context, call.deadline).await?;
     Ok(EncryptionRecord { key_arn: to.arn.clone(), wrapped, is_chosen: key.is_some(), unusable_unix_ms: None })
 }
