@@ -1,6 +1,6 @@
-//! What stands before the ciphertext of a symmetric key: which key, and which of its materials, opens it.
+//! The header of a symmetric key's ciphertext, which names the key and the key material that decrypt it.
 //!
-//! `format 1 (1) | key id (16) | number of the material (4, big-endian) | what the kms-node made`. The header is
+//! `format 1 (1) | key id (16) | number of the material (4, big-endian) | the kms-node's output`. The header is
 //! authenticated with the ciphertext.
 
 use uuid::Uuid;
@@ -23,7 +23,7 @@ impl Header {
         bytes
     }
 
-    /// None for what no region's key has made.
+    /// Returns none if the bytes are not one of our ciphertexts.
     pub fn read(ciphertext: &[u8]) -> Option<Header> {
         let (header, _) = ciphertext.split_first_chunk::<HEADER_BYTES>()?;
         let (format, rest) = header.split_first()?;

@@ -1,5 +1,6 @@
-//! Encryption contexts: what a ciphertext is bound to beside its key.
+//! Encryption contexts: the pairs that a ciphertext is bound to in addition to its key.
 
+use breakwater_aws::ConditionKeys;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -12,7 +13,17 @@ impl EncryptionContext {
         EncryptionContext(pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect())
     }
 
-    /// The same bytes for the same pairs, in whatever order they came, and for no others.
+    /// Sets `kms:EncryptionContextKeys` and `kms:EncryptionContext:KEY`.
+    pub fn set_conditions(&self, keys: &mut ConditionKeys) {
+        if !self.0.is_empty() {
+            keys.set_many("kms:EncryptionContextKeys", self.0.keys().cloned().collect());
+        }
+        for (name, value) in &self.0 {
+            keys.set(format!("kms:EncryptionContext:{name}"), value.as_str());
+        }
+    }
+
+    /// Returns a canonical encoding: it doesn't depend on the order of the pairs, and no two contexts share one.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         for text in self.0.iter().flat_map(|(name, value)| [name, value]) {

@@ -1,10 +1,11 @@
-//! Values of any length under a KMS key: each is sealed under a data key of its own, which lies wrapped before it.
+//! Envelope encryption of values of any length. Each has its own data key, which is stored in front of it, wrapped.
 //!
-//! `format 1 (1) | length of the wrapped key (2, big-endian) | wrapped key | ciphertext | tag (16)`. A data key seals one
-//! value, so the nonce is always zero.
+//! `format 1 (1) | length of the wrapped key (2, big-endian) | wrapped key | ciphertext | tag (16)`. A data key seals
+//! one value, so the nonce is always zero.
 
 use crate::context::EncryptionContext;
-use crate::keys::{Key, Keys};
+use crate::key::Key;
+use crate::keys::Keys;
 use crate::message::Secret;
 use crate::spec::Algorithm;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
@@ -15,7 +16,7 @@ use tokio::time::Instant;
 const FORMAT: u8 = 1;
 
 fn sealing_key(data_key: &Secret) -> Result<LessSafeKey, AwsError> {
-    let key = UnboundKey::new(&AES_256_GCM, &data_key.0).map_err(|_| AwsError::internal("no data key"))?;
+    let key = UnboundKey::new(&AES_256_GCM, &data_key.0).map_err(|_| AwsError::internal("invalid data key"))?;
     Ok(LessSafeKey::new(key))
 }
 
@@ -23,7 +24,7 @@ fn nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; NONCE_LEN])
 }
 
-/// The wrapped key, and what is sealed under it.
+/// Returns the wrapped key and the ciphertext.
 fn split(sealed: &[u8]) -> Option<(&[u8], &[u8])> {
     let (head, rest) = sealed.split_first_chunk::<3>()?;
     let length = u16::from_be_bytes([head[1], head[2]]);
@@ -43,11 +44,11 @@ impl Keys {
         let length = u16::try_from(wrapped.len()).map_err(AwsError::internal)?;
         let mut sealed = plain.to_vec();
         let done = sealing_key(&data_key)?.seal_in_place_append_tag(nonce(), Aad::empty(), &mut sealed);
-        done.map_err(|_| AwsError::internal("a value too long to be sealed"))?;
+        done.map_err(|_| AwsError::internal("the value is too long to encrypt"))?;
         Ok([&[FORMAT], &length.to_be_bytes()[..], &wrapped, &sealed].concat())
     }
 
-    /// The key is the one that it was sealed under, though it may have been rotated since.
+    /// Decrypts a value with the key that sealed it. The key may have been rotated since.
     #[boxed]
     pub async fn open(
         &self,
@@ -80,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_cut_off_has_no_parts() {
+    fn a_truncated_envelope_is_rejected() {
         let sealed = [&[FORMAT, 0, 2][..], b"kkvalue"].concat();
         assert_eq!(split(&sealed), Some((&b"kk"[..], &b"value"[..])));
         assert_eq!((split(&sealed[..4]), split(&[]), split(&[2, 0, 0, 1])), (None, None, None));

@@ -1,15 +1,18 @@
-//! KMS keys as everything but a kms-node knows them: their records, who may use them, and how a kms-node is asked to.
+//! What the users of KMS keys share: the keys' records, their authorization, and the client of kms-nodes.
 //!
-//! This crate must not: see key material that isn't sealed, or know an AWS operation.
+//! This crate must not: see plaintext key material, or know an AWS operation.
 //!
-//! Start reading at [`Keys`]. Records are under [`record::PREFIX`] in the control store; [`message`] is what control nodes
-//! and kms-nodes send to each other.
+//! Start reading at [`Keys`]. Records are under [`record::PREFIX`] in the control store. [`message`] is the protocol
+//! between control nodes and kms-nodes.
 
 mod ciphertext;
 mod context;
+mod creation;
+mod cryptography;
 mod envelope;
+mod grant;
+mod key;
 mod keys;
-mod making;
 pub mod message;
 mod nodes;
 pub mod record;
@@ -18,7 +21,9 @@ mod store_key;
 
 pub use ciphertext::{HEADER_BYTES, Header};
 pub use context::EncryptionContext;
-pub use keys::{Key, Keys};
-pub use making::{SERVICES, default_policy};
+pub use creation::{SERVICES, default_policy};
+pub use cryptography::unexpected;
+pub use key::Key;
+pub use keys::Keys;
 pub use nodes::KmsNodes;
 pub use store_key::{StoreKeyError, remove_legacy_key, store_keys};

@@ -1,10 +1,10 @@
-//! What kms-nodes are asked and answer. Members are added at the end of an enum only: nodes of two builds talk to each other.
+//! The requests and responses of kms-nodes. Add variants only at the end of an enum: two builds talk during an upgrade.
 
 use crate::spec::{Algorithm, KeySpec};
 use serde::{Deserialize, Serialize};
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
-/// Bytes that are somebody's secret, wiped when they aren't needed any more.
+/// Secret bytes, which are zeroed when dropped.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, Zeroize, ZeroizeOnDrop)]
 pub struct Secret(pub Vec<u8>);
 
@@ -25,7 +25,7 @@ pub struct Material {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KmsRequest {
-    /// New material.
+    /// Generates key material.
     Generate {
         key: [u8; 16],
         number: u32,
@@ -50,13 +50,13 @@ pub enum KmsRequest {
         algorithm: Algorithm,
         context: Vec<u8>,
     },
-    /// So many random bytes, in plain and encrypted.
+    /// Generates random bytes, and returns them in plaintext and encrypted.
     DataKey {
         with: Material,
         bytes: u32,
         context: Vec<u8>,
     },
-    /// A key pair, its private half in plain and encrypted.
+    /// Generates a key pair, and returns its private key in plaintext and encrypted.
     DataKeyPair {
         with: Material,
         spec: KeySpec,
@@ -87,13 +87,13 @@ pub enum KmsRequest {
     Random {
         bytes: u32,
     },
-    /// Of another kms-node, which starts.
+    /// A starting kms-node requests the root key from a running one.
     RootKey,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KmsResponse {
-    /// The public half in DER, empty for symmetric keys.
+    /// The public key is in DER, and is empty for symmetric keys.
     Generated {
         sealed: Vec<u8>,
         public: Vec<u8>,
@@ -109,14 +109,14 @@ pub enum KmsResponse {
         public: Vec<u8>,
     },
     Valid(bool),
-    /// It isn't what was encrypted under this key and context. The reason is never reported.
+    /// The ciphertext was not encrypted with this key and context. The reason is never reported.
     InvalidCiphertext,
 }
 
-/// Of a host that starts, for its own stores.
+/// A starting node requests the key that wraps the keys of its stores.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StoreKeyRequest {
-    /// A new key, from a kms-node that has this root key.
+    /// Generates a key, if the kms-node has this root key.
     New {
         root: Option<String>,
     },
@@ -132,6 +132,6 @@ pub enum StoreKeyResponse {
         sealed: Vec<u8>,
     },
     Opened(Secret),
-    /// It has another root key, or the sealed key is another host's, or damaged.
+    /// The kms-node has another root key, or the sealed key is damaged or belongs to another host.
     Refused(String),
 }

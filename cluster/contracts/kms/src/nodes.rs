@@ -1,4 +1,4 @@
-//! The region's kms-nodes. Each can use each key, so a question goes to the next one where one doesn't answer.
+//! The client of the region's kms-nodes. Any of them can use any key, so a request fails over to the next one.
 
 use crate::message::{KmsRequest, KmsResponse};
 use breakwater_aws::AwsError;
@@ -15,20 +15,20 @@ use std::time::Duration;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-/// Between two rounds of asking all of them.
-const PAUSE: Duration = Duration::from_millis(50);
-/// What is left of a caller's time for the answer to reach it.
-const MARGIN: Duration = Duration::from_millis(500);
+/// The delay after all kms-nodes have failed once.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// The part of the caller's deadline that is reserved for returning the response.
+const DEADLINE_MARGIN: Duration = Duration::from_millis(500);
 
 pub struct KmsNodes {
     transport: Arc<Transport>,
-    /// Of [`NODES`]; somebody else tells the transport their addresses.
+    /// A mirror of [`NODES`]. The node's own start-up keeps their addresses in the transport current.
     nodes: Arc<Mirror>,
-    /// Those of this zone are asked first.
+    /// The kms-nodes of this zone are tried first.
     zone: Option<Zone>,
-    /// As of a revision of the mirror.
-    known: RwLock<(u64, Arc<[NodeName]>)>,
-    /// How many of them were given up: where the next question begins.
+    /// The kms-nodes' names, with the revision of the mirror that they were read at.
+    cached: RwLock<(u64, Arc<[NodeName]>)>,
+    /// The number of failovers so far, which selects the node that the next request tries first.
     skipped: AtomicUsize,
 }
 
@@ -42,59 +42,60 @@ fn names(nodes: &Mirror, zone: Option<&Zone>) -> Arc<[NodeName]> {
 
 impl KmsNodes {
     pub fn new(transport: Arc<Transport>, nodes: Arc<Mirror>, zone: Option<Zone>) -> Self {
-        KmsNodes { transport, nodes, zone, known: RwLock::new((0, Arc::new([]))), skipped: AtomicUsize::new(0) }
+        KmsNodes { transport, nodes, zone, cached: RwLock::new((0, Arc::new([]))), skipped: AtomicUsize::new(0) }
     }
 
     fn names(&self) -> Arc<[NodeName]> {
         let revision = self.nodes.revision();
         {
-            let known = self.known.read();
-            if known.0 == revision && !known.1.is_empty() {
-                return known.1.clone();
+            let cached = self.cached.read();
+            if cached.0 == revision && !cached.1.is_empty() {
+                return cached.1.clone();
             }
         }
         let names = names(&self.nodes, self.zone.as_ref());
-        *self.known.write() = (revision, names.clone());
+        *self.cached.write() = (revision, names.clone());
         names
     }
 
-    /// Asks one after the other until one answers or the time is up. What is asked changes nothing, so it may be asked twice.
+    /// Tries the kms-nodes in turn until one responds or the deadline passes. Requests change no state, so retries are
+    /// safe.
     #[boxed]
-    pub async fn ask(&self, question: &KmsRequest, deadline: Instant) -> Result<KmsResponse, AwsError> {
-        let encoded = Zeroizing::new(to_stored(question).map_err(AwsError::internal)?);
+    pub async fn call(&self, request: &KmsRequest, deadline: Instant) -> Result<KmsResponse, AwsError> {
+        let encoded = Zeroizing::new(to_stored(request).map_err(AwsError::internal)?);
         let payload = Bytes::copy_from_slice(&encoded);
-        let end = deadline - MARGIN;
-        let mut why = "no kms-node is known".to_owned();
+        let end = deadline - DEADLINE_MARGIN;
+        let mut error = "the region has no kms-node".to_owned();
         loop {
             let names = self.names();
             for _ in 0..names.len() {
                 let skipped = self.skipped.load(Ordering::Relaxed);
                 let name = &names[skipped % names.len()];
-                let answer = self.transport.call(name, Kind::Hsm, 0, payload.clone(), end).await;
-                match answer {
-                    Ok(answer) => return from_message(&answer).map_err(AwsError::internal),
-                    // Another node would answer the same.
+                let response = self.transport.call(name, Kind::Hsm, 0, payload.clone(), end).await;
+                match response {
+                    Ok(response) => return from_message(&response).map_err(AwsError::internal),
+                    // Every other node would return the same error.
                     Err(CallError::Refused(Refusal::Malformed | Refusal::Failed, text)) => {
                         return Err(AwsError::internal(text));
                     }
-                    Err(e) => why = format!("{name}: {e}"),
+                    Err(e) => error = format!("{name}: {e}"),
                 }
                 if Instant::now() >= end {
-                    return Err(unavailable(&why));
+                    return Err(unavailable(&error));
                 }
                 // A call that failed at the same time may have moved on already.
                 let _ = self.skipped.compare_exchange(skipped, skipped + 1, Ordering::Relaxed, Ordering::Relaxed);
             }
-            if Instant::now() + PAUSE >= end {
-                return Err(unavailable(&why));
+            if Instant::now() + RETRY_DELAY >= end {
+                return Err(unavailable(&error));
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 }
 
-fn unavailable(why: &str) -> AwsError {
-    tracing::warn!(why, "no kms-node answers");
+fn unavailable(error: &str) -> AwsError {
+    tracing::warn!(error, "failed to reach any kms-node, the request fails");
     AwsError::new("DependencyTimeoutException", 500, "The system timed out while trying to fulfill the request.")
-        .with_cause(why)
+        .with_cause(error)
 }

@@ -1,8 +1,9 @@
-//! What the control store has of keys: `kms/ACCOUNT/key/ID`, `kms/ACCOUNT/alias/NAME`, `kms/ACCOUNT/grant/KEY/ID`. Only
-//! control nodes read it.
+//! KMS's records in the control store: `kms/ACCOUNT/key/ID`, `kms/ACCOUNT/alias/NAME`, `kms/ACCOUNT/grant/KEY/ID`. Only
+//! control nodes read them.
 
 use crate::message::Material;
 use crate::spec::{KeySpec, KeyUsage};
+use breakwater_policy::PrincipalIds;
 use breakwater_types::AccountId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -10,7 +11,7 @@ use uuid::Uuid;
 
 pub const PREFIX: &[u8] = b"kms/";
 
-/// May get fields at its end.
+/// New fields go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyRecord {
     pub id: Uuid,
@@ -21,22 +22,24 @@ pub struct KeyRecord {
     /// The key policy as it was written.
     pub policy: String,
     pub is_enabled: bool,
-    /// When it will be deleted, where that is scheduled.
+    /// When the key will be deleted, if that is scheduled.
     pub deletion_unix_s: Option<i64>,
-    /// The AWS service that made it for itself, as `secretsmanager`.
+    /// The service of an AWS managed key, as `secretsmanager`.
     pub service: Option<String>,
     pub tags: BTreeMap<String, String>,
-    /// In the order in which they were made; the last one encrypts.
+    /// The key material, oldest first. The last one encrypts.
     #[serde(with = "breakwater_meta::records::growing")]
     pub materials: Vec<MaterialRecord>,
-    /// In DER; empty for symmetric keys.
+    /// The public key in DER. It is empty for symmetric keys.
     pub public: Vec<u8>,
-    /// 0: it isn't rotated by itself.
+    /// 0 if automatic rotation is disabled.
     pub rotation_days: u32,
     pub next_rotation_unix_s: i64,
+    /// The ids of the principals in `policy`.
+    pub principal_ids: PrincipalIds,
 }
 
-/// May get fields at its end.
+/// New fields go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MaterialRecord {
     pub sealed: Vec<u8>,
@@ -65,6 +68,8 @@ pub struct GrantRecord {
     pub context_subset: BTreeMap<String, String>,
     /// Pairs that it must have, and no others.
     pub context_equals: BTreeMap<String, String>,
+    /// The ids of the grantee and the retiring principal.
+    pub principal_ids: PrincipalIds,
 }
 
 impl KeyRecord {
@@ -81,6 +86,12 @@ impl KeyRecord {
 
 pub fn key_key(account: &AccountId, id: &Uuid) -> Vec<u8> {
     format!("kms/{account}/key/{id}").into_bytes()
+}
+
+/// Returns the account in a [`key_key`], or none for any other key of the store.
+pub fn account_of_key(store_key: &[u8]) -> Option<AccountId> {
+    let (account, rest) = str::from_utf8(store_key.strip_prefix(PREFIX)?).ok()?.split_once('/')?;
+    AccountId::new(account).ok().filter(|_| rest.starts_with("key/"))
 }
 
 pub fn keys_prefix(account: &AccountId) -> Vec<u8> {

@@ -1,8 +1,9 @@
-//! The kinds of keys, and what each can do.
+//! Key specs, key usages, and the algorithms that they support.
 
+use breakwater_aws::ConditionKeys;
 use serde::{Deserialize, Serialize};
 
-/// Stored and sent: new ones go to the end.
+/// It is stored and sent between nodes, so add variants only at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum KeySpec {
     SymmetricDefault,
@@ -19,7 +20,7 @@ pub enum KeySpec {
     Hmac512,
 }
 
-/// Stored: new ones go to the end.
+/// It is stored, so add variants only at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum KeyUsage {
     EncryptDecrypt,
@@ -27,7 +28,7 @@ pub enum KeyUsage {
     GenerateVerifyMac,
 }
 
-/// Sent: new ones go to the end.
+/// It is sent between nodes, so add variants only at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Algorithm {
     SymmetricDefault,
@@ -105,11 +106,21 @@ impl KeySpec {
         named(&SPECS, name)
     }
 
+    /// Sets the condition keys that describe a key of this spec, under their current and their deprecated names.
+    pub fn set_conditions(self, usage: KeyUsage, keys: &mut ConditionKeys) {
+        keys.set("kms:CustomerMasterKeySpec", self.name());
+        keys.set("kms:CustomerMasterKeyUsage", usage.name());
+        keys.set("kms:KeyOrigin", "AWS_KMS");
+        keys.set("kms:KeySpec", self.name());
+        keys.set("kms:KeyUsage", usage.name());
+        keys.set("kms:MultiRegion", "false");
+    }
+
     pub fn is_rsa(self) -> bool {
         matches!(self, KeySpec::Rsa2048 | KeySpec::Rsa3072 | KeySpec::Rsa4096)
     }
 
-    /// The first is what such a key is for where nothing else can be meant.
+    /// Returns the usages that a key of this spec can have.
     pub fn usages(self) -> &'static [KeyUsage] {
         match self {
             KeySpec::SymmetricDefault => &[KeyUsage::EncryptDecrypt],
@@ -144,7 +155,7 @@ impl KeySpec {
         }
     }
 
-    /// Bytes of an RSA key's modulus.
+    /// The length of an RSA key's modulus.
     fn modulus_bytes(self) -> usize {
         match self {
             KeySpec::Rsa2048 => 256,
@@ -154,7 +165,7 @@ impl KeySpec {
         }
     }
 
-    /// What Encrypt takes at most.
+    /// The longest plaintext that Encrypt accepts, in bytes.
     pub fn plaintext_max(self, algorithm: Algorithm) -> usize {
         match algorithm {
             Algorithm::OaepSha1 => self.modulus_bytes().saturating_sub(2 * 20 + 2),
@@ -207,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_lead_back_and_each_spec_can_do_something() {
+    fn names_round_trip_and_each_spec_has_algorithms() {
         for (spec, name) in SPECS {
             assert_eq!((KeySpec::of(name), spec.name()), (Some(spec), name));
             for usage in spec.usages() {

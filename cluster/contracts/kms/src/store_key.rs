@@ -1,4 +1,4 @@
-//! The key under which a host's stores are wrapped: made by a kms-node, and on the host's disk only as it sealed it.
+//! The key that wraps the keys of a host's stores. A kms-node generates it, and the host stores it only sealed.
 
 use crate::message::{StoreKeyRequest, StoreKeyResponse};
 use breakwater_build::boxed;
@@ -14,12 +14,12 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 const FILE: &str = "store.key.sealed";
-/// The key of the stores of earlier versions.
-const EARLIER: &str = "dev.key";
-/// Only control nodes have it: its key is under the earlier one.
+/// The plaintext key file of earlier releases.
+const LEGACY_KEY_FILE: &str = "dev.key";
+/// The CA's key, which only control nodes have. It is sealed with the legacy key.
 const CA_KEY: &str = "ca.key.sealed";
-const ATTEMPT: Duration = Duration::from_secs(1);
-const PAUSE: Duration = Duration::from_millis(100);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Debug, thiserror::Error)]
 pub enum StoreKeyError {
@@ -27,78 +27,79 @@ pub enum StoreKeyError {
     File(#[from] IdentityError),
     #[error(transparent)]
     Key(#[from] KeyError),
-    #[error("the setting kms names no kms-node, and only they open the keys of this host's stores")]
+    #[error("the setting kms names no kms-node, but one is required to decrypt the keys of this host's stores")]
     NoKmsNode,
     #[error("{0}")]
     Message(String),
 }
 
-fn earlier(dir: &Path) -> Result<Option<DevKeyFile>, KeyError> {
-    let path = dir.join(EARLIER);
+fn legacy_key(dir: &Path) -> Result<Option<DevKeyFile>, KeyError> {
+    let path = dir.join(LEGACY_KEY_FILE);
     path.exists().then(|| DevKeyFile::open(path)).transpose()
 }
 
-fn under(key: &[u8], dir: &Path) -> Result<Arc<dyn KeyProvider>, StoreKeyError> {
-    Ok(Arc::new(HostKey::new(key, earlier(dir)?)?))
+fn provider(key: &[u8], dir: &Path) -> Result<Arc<dyn KeyProvider>, StoreKeyError> {
+    Ok(Arc::new(HostKey::new(key, legacy_key(dir)?)?))
 }
 
-fn without_kms_nodes(dir: &Path, is_kept: bool) -> Result<Arc<dyn KeyProvider>, StoreKeyError> {
-    match earlier(dir)? {
-        Some(file) if !is_kept => Ok(Arc::new(file)),
+fn without_kms_nodes(dir: &Path, has_sealed_key: bool) -> Result<Arc<dyn KeyProvider>, StoreKeyError> {
+    match legacy_key(dir)? {
+        Some(file) if !has_sealed_key => Ok(Arc::new(file)),
         _ => Err(StoreKeyError::NoKmsNode),
     }
 }
 
-/// What wraps the keys of a host's stores. Asks the kms-nodes until one answers; `tell` hears what it waits for. Without any
-/// it is the key file of earlier versions.
+/// Returns the provider that wraps the keys of a host's stores. It retries until a kms-node responds, and passes the
+/// reason for waiting to `report`. If no kms-nodes are configured, it uses the legacy key file.
 #[boxed]
 pub async fn store_keys(
     dir: &Path,
     kms: &[NodeName],
     transport: &Arc<Transport>,
-    tell: &(dyn Fn(String) + Send + Sync),
+    report: &(dyn Fn(String) + Send + Sync),
 ) -> Result<Arc<dyn KeyProvider>, StoreKeyError> {
     let path = dir.join(FILE);
-    let is_kept = path.exists();
+    let has_sealed_key = path.exists();
     if kms.is_empty() {
-        return without_kms_nodes(dir, is_kept);
+        return without_kms_nodes(dir, has_sealed_key);
     }
-    let question = match is_kept {
+    let request = match has_sealed_key {
         true => StoreKeyRequest::Open { sealed: read_secret(&path)?.to_vec() },
         false => StoreKeyRequest::New { root: RootKey::expected(dir)? },
     };
-    let question = Bytes::from(to_stored(&question).map_err(StoreKeyError::Message)?);
-    tell("waits for a kms-node, which opens the keys of its stores".to_owned());
-    let mut told = String::new();
+    let request = Bytes::from(to_stored(&request).map_err(StoreKeyError::Message)?);
+    report("waiting for a kms-node, which opens the keys of its stores".to_owned());
+    let mut last_error = String::new();
     loop {
         for name in kms {
-            let asked = transport.call(name, Kind::StoreKeys, 0, question.clone(), Instant::now() + ATTEMPT).await;
-            let why = match asked.map(|answer| from_message::<StoreKeyResponse>(&answer)) {
-                Ok(Ok(StoreKeyResponse::Opened(key))) => return under(&key.0, dir),
+            let result =
+                transport.call(name, Kind::StoreKeys, 0, request.clone(), Instant::now() + REQUEST_TIMEOUT).await;
+            let error = match result.map(|response| from_message::<StoreKeyResponse>(&response)) {
+                Ok(Ok(StoreKeyResponse::Opened(key))) => return provider(&key.0, dir),
                 Ok(Ok(StoreKeyResponse::New { plain, sealed })) => {
                     write_secret(&path, &sealed)?;
-                    return under(&plain.0, dir);
+                    return provider(&plain.0, dir);
                 }
-                Ok(Ok(StoreKeyResponse::Refused(why))) => format!("{name}: {why}"),
+                Ok(Ok(StoreKeyResponse::Refused(error))) => format!("{name}: {error}"),
                 Ok(Err(e)) => format!("{name}: {e}"),
                 Err(e) => {
-                    tracing::debug!(node = %name, error = %e, "a kms-node doesn't open keys now");
+                    tracing::debug!(node = %name, error = %e, "failed to request the store key, will retry");
                     continue;
                 }
             };
-            if why != told {
-                tracing::error!(why, "a kms-node can't open the keys of this host's stores");
-                tell(format!("waits for a kms-node that can open the keys of its stores: {why}"));
-                told = why;
+            if error != last_error {
+                tracing::error!(error, "failed to decrypt the store key, will retry");
+                report(format!("waiting for a kms-node that can open the keys of its stores: {error}"));
+                last_error = error;
             }
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
-/// Removes the key file of earlier versions, once all stores have been opened. On control nodes the CA's key is under it.
+/// Removes the legacy key file, once all stores have been opened. Control nodes keep it, because it seals the CA's key.
 pub fn remove_legacy_key(dir: &Path) -> Result<(), IdentityError> {
-    let path = dir.join(EARLIER);
+    let path = dir.join(LEGACY_KEY_FILE);
     if !path.exists() || !dir.join(FILE).exists() || dir.join(CA_KEY).exists() {
         return Ok(());
     }

@@ -1,14 +1,15 @@
 //! CreateAlias, UpdateAlias, DeleteAlias, ListAliases.
 
-use crate::conditions;
-use crate::on_key::policy_of;
+use crate::on_key::{condition_keys, must_be_in_callers_account, permission};
 use crate::prelude::*;
-use breakwater_aws::ResourcePolicy;
 use breakwater_kms_contract::record;
 use breakwater_meta::Compare;
+use breakwater_resources::{Names, Versioned};
 
-/// The name without `alias/`.
-fn checked(alias: &str) -> Result<&str, AwsError> {
+const KEYS: &Names = &condition_keys(&[]);
+
+/// Returns the name without `alias/`.
+fn validate_name(alias: &str) -> Result<&str, AwsError> {
     let Some(name) = alias.strip_prefix("alias/").filter(|name| !name.is_empty()) else {
         let message = "Alias must start with the prefix \"alias/\". Please see \
                        https://docs.aws.amazon.com/kms/latest/developerguide/kms-alias.html";
@@ -24,13 +25,49 @@ fn checked(alias: &str) -> Result<&str, AwsError> {
     }
 }
 
-fn missing(ctx: &Context, call: &Call, name: &str) -> AwsError {
+fn not_found(ctx: &Context, call: &Call, name: &str) -> AwsError {
     let arn = ctx.keys.alias_arn(&call.principal.account, name);
     AwsError::client("NotFoundException", format!("Alias {arn} is not found."))
 }
 
-fn key_of(ctx: &Context, call: &Call, named: &str) -> Option<Arc<Key>> {
-    ctx.keys.named(&call.principal.account, named).ok()
+/// The keys that an operation on an alias involves, resolved once for both authorization and the handler.
+#[derive(Default)]
+struct AliasKeys {
+    /// The key that the alias refers to now.
+    current: Option<Arc<Key>>,
+    /// The key that it will refer to.
+    target: Option<Arc<Key>>,
+}
+
+impl AliasKeys {
+    async fn resolve(ctx: &Context, call: &Call, alias: &str, target: Option<&str>) -> Result<AliasKeys, AwsError> {
+        validate_name(alias)?;
+        ctx.catch_up(call).await?;
+        let key = |key_id| ctx.keys.named(&call.principal.account, key_id).ok();
+        Ok(AliasKeys { current: key(alias), target: target.and_then(key) })
+    }
+
+    /// The caller needs the action on the alias and on each key.
+    fn permissions<'r>(&'r self, call: &Call, action: &'static str, alias: &'r str) -> Vec<Part<'r>> {
+        let on_key = |key: &'r Arc<Key>| permission(call, action, (key, alias), |_| {});
+        let resource = Arn::new(&call.scope, "kms", alias);
+        let on_alias = match self.target.as_ref().or(self.current.as_ref()) {
+            Some(key) => Part { resource, ..on_key(key) },
+            None => Part { action, resource, conditions: Box::new(|_| {}), policy: None, owner: None },
+        };
+        [on_alias].into_iter().chain(self.target.iter().chain(&self.current).map(on_key)).collect()
+    }
+
+    /// Returns the alias if it still refers to the key that the caller was authorized for.
+    async fn stored(&self, ctx: &Context, call: &Call, name: &str) -> Result<Versioned<AliasRecord>, AwsError> {
+        let stored = ctx.store().find::<AliasRecord>(call, record::alias_key(&call.principal.account, name)).await?;
+        let stored = stored.ok_or_else(|| not_found(ctx, call, name))?;
+        let key = ctx.keys.get(&call.principal.account, &stored.record.key);
+        match key.map(|key| key.record.id) == self.current.as_ref().map(|key| key.record.id) {
+            true => Ok(stored),
+            false => Err((Context::API.conflict)()),
+        }
+    }
 }
 
 #[derive(Deserialize)]
@@ -38,22 +75,27 @@ fn key_of(ctx: &Context, call: &Call, named: &str) -> Option<Arc<Key>> {
 pub struct AliasRequest {
     alias_name: String,
     target_key_id: String,
+    #[serde(skip)]
+    keys: AliasKeys,
 }
 
-/// The caller needs the right for both, the alias and the key that it leads to.
-fn resources(ctx: &Context, call: &Call, alias: &str, key: &str) -> Vec<Arn> {
-    let key = key_of(ctx, call, key).map(|key| Arn::raw(key.arn.clone()));
-    [Arn::raw(call.scope.arn("kms", alias))].into_iter().chain(key).collect()
-}
-
-/// The key must be the account's own, and there.
-fn target(ctx: &Context, call: &Call, named: &str) -> Result<Arc<Key>, AwsError> {
-    if named.contains("alias/") {
-        return Err(AwsError::validation("Aliases must refer to keys. Not aliases"));
+impl AliasRequest {
+    fn target(&self, ctx: &Context, call: &Call, action: &str) -> Result<&Key, AwsError> {
+        if self.target_key_id.contains("alias/") {
+            return Err(AwsError::validation("Aliases must refer to keys. Not aliases"));
+        }
+        let Some(key) = &self.keys.target else {
+            // A key that has appeared since was not authorized.
+            return Err(ctx
+                .keys
+                .named(&call.principal.account, &self.target_key_id)
+                .err()
+                .unwrap_or_else(Context::API.conflict));
+        };
+        must_be_in_callers_account(call, action, key)?;
+        key.must_not_be_pending()?;
+        Ok(key)
     }
-    let key = ctx.keys.named(&call.principal.account, named)?;
-    key.must_not_be_pending()?;
-    Ok(key)
 }
 
 pub struct CreateAlias;
@@ -67,41 +109,36 @@ impl Operation for CreateAlias {
     const ACCESS: Access = Access::Write;
     const PLANE: Plane = Plane::Control;
     const RESOURCE_TYPE: &'static str = "alias, key";
-    const CONDITION_KEYS: &'static [&'static str] = conditions::ALL;
+    const CONDITION_KEYS: &'static [&'static str] = KEYS.as_slice();
 
     async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut AliasRequest) -> Result<(), AwsError> {
-        checked(&request.alias_name)?;
-        ctx.catch_up(call).await
+        let keys = AliasKeys::resolve(ctx, call, &request.alias_name, Some(&request.target_key_id)).await?;
+        request.keys = AliasKeys { current: None, ..keys };
+        Ok(())
     }
 
-    fn conditions(ctx: &Context, call: &Call, request: &AliasRequest, keys: &mut ConditionKeys) {
-        if let Some(key) = key_of(ctx, call, &request.target_key_id) {
-            conditions::of_key(ctx, call, &key, &request.target_key_id, keys);
-        }
+    fn resources(_ctx: &Context, _call: &Call, _request: &AliasRequest) -> Vec<Arn> {
+        Vec::new()
     }
 
-    fn resource_policy(ctx: &Context, call: &Call, request: &AliasRequest) -> Option<ResourcePolicy> {
-        key_of(ctx, call, &request.target_key_id).as_deref().map(policy_of)
-    }
-
-    fn resources(ctx: &Context, call: &Call, request: &AliasRequest) -> Vec<Arn> {
-        resources(ctx, call, &request.alias_name, &request.target_key_id)
+    fn parts<'r>(_ctx: &Context, call: &Call, request: &'r AliasRequest) -> Vec<Part<'r>> {
+        request.keys.permissions(call, Self::ACTION, &request.alias_name)
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: AliasRequest) -> Result<Value, AwsError> {
-        let name = checked(&request.alias_name)?;
-        let key = target(ctx, call, &request.target_key_id)?;
-        let at = record::alias_key(&call.principal.account, name);
+        let name = validate_name(&request.alias_name)?;
+        let key = request.target(ctx, call, Self::ACTION)?;
+        let store_key = record::alias_key(&call.principal.account, name);
         let now = ctx.clock.unix_ms();
         let alias = AliasRecord { key: key.record.id, created_unix_ms: now, updated_unix_ms: now };
         ctx.change(call, || async {
-            if ctx.store().find::<AliasRecord>(call, at.clone()).await?.is_some() {
+            if ctx.store().find::<AliasRecord>(call, store_key.clone()).await?.is_some() {
                 let arn = ctx.keys.alias_arn(&call.principal.account, name);
                 let message = format!("An alias with the name {arn} already exists");
                 return Err(AwsError::client("AlreadyExistsException", message));
             }
-            let compares = vec![Compare::Absent(at.clone())];
-            Ok(Change { compares, ops: vec![put(at.clone(), &alias)?], response: json!({}) })
+            let compares = vec![Compare::Absent(store_key.clone())];
+            Ok(Change { compares, ops: vec![put(store_key.clone(), &alias)?], response: json!({}) })
         })
         .await
     }
@@ -118,42 +155,32 @@ impl Operation for UpdateAlias {
     const ACCESS: Access = Access::Write;
     const PLANE: Plane = Plane::Control;
     const RESOURCE_TYPE: &'static str = "alias, key";
-    const CONDITION_KEYS: &'static [&'static str] = conditions::ALL;
+    const CONDITION_KEYS: &'static [&'static str] = KEYS.as_slice();
 
     async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut AliasRequest) -> Result<(), AwsError> {
-        checked(&request.alias_name)?;
-        ctx.catch_up(call).await
+        request.keys = AliasKeys::resolve(ctx, call, &request.alias_name, Some(&request.target_key_id)).await?;
+        Ok(())
     }
 
-    fn conditions(ctx: &Context, call: &Call, request: &AliasRequest, keys: &mut ConditionKeys) {
-        CreateAlias::conditions(ctx, call, request, keys);
+    fn resources(_ctx: &Context, _call: &Call, _request: &AliasRequest) -> Vec<Arn> {
+        Vec::new()
     }
 
-    fn resource_policy(ctx: &Context, call: &Call, request: &AliasRequest) -> Option<ResourcePolicy> {
-        CreateAlias::resource_policy(ctx, call, request)
-    }
-
-    fn resources(ctx: &Context, call: &Call, request: &AliasRequest) -> Vec<Arn> {
-        let before = key_of(ctx, call, &request.alias_name).map(|key| Arn::raw(key.arn.clone()));
-        resources(ctx, call, &request.alias_name, &request.target_key_id).into_iter().chain(before).collect()
+    fn parts<'r>(_ctx: &Context, call: &Call, request: &'r AliasRequest) -> Vec<Part<'r>> {
+        request.keys.permissions(call, Self::ACTION, &request.alias_name)
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: AliasRequest) -> Result<Value, AwsError> {
-        let name = checked(&request.alias_name)?;
-        let key = target(ctx, call, &request.target_key_id)?;
-        let at = record::alias_key(&call.principal.account, name);
+        let name = validate_name(&request.alias_name)?;
+        let key = request.target(ctx, call, Self::ACTION)?;
+        if request.keys.current.as_ref().is_some_and(|current| current.record.usage != key.record.usage) {
+            return Err(AwsError::validation("An alias can't be moved to a key with a different key usage."));
+        }
         ctx.change(call, || async {
-            let found = ctx.store().find::<AliasRecord>(call, at.clone()).await?;
-            let mut found = found.ok_or_else(|| missing(ctx, call, name))?;
-            if let Some(before) = ctx.keys.get(&key.account, &found.record.key)
-                && before.record.usage != key.record.usage
-            {
-                let message = "An alias can't move to a key of another usage.";
-                return Err(AwsError::validation(message));
-            }
-            found.record.key = key.record.id;
-            found.record.updated_unix_ms = ctx.clock.unix_ms();
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: json!({}) })
+            let mut stored = request.keys.stored(ctx, call, name).await?;
+            stored.record.key = key.record.id;
+            stored.record.updated_unix_ms = ctx.clock.unix_ms();
+            Ok(Change { compares: vec![stored.unchanged()], ops: vec![stored.put()?], response: json!({}) })
         })
         .await
     }
@@ -163,6 +190,8 @@ impl Operation for UpdateAlias {
 #[serde(rename_all = "PascalCase")]
 pub struct DeleteRequest {
     alias_name: String,
+    #[serde(skip)]
+    keys: AliasKeys,
 }
 
 pub struct DeleteAlias;
@@ -176,34 +205,26 @@ impl Operation for DeleteAlias {
     const ACCESS: Access = Access::Write;
     const PLANE: Plane = Plane::Control;
     const RESOURCE_TYPE: &'static str = "alias, key";
-    const CONDITION_KEYS: &'static [&'static str] = conditions::ALL;
+    const CONDITION_KEYS: &'static [&'static str] = KEYS.as_slice();
 
     async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut DeleteRequest) -> Result<(), AwsError> {
-        checked(&request.alias_name)?;
-        ctx.catch_up(call).await
+        request.keys = AliasKeys::resolve(ctx, call, &request.alias_name, None).await?;
+        Ok(())
     }
 
-    fn conditions(ctx: &Context, call: &Call, request: &DeleteRequest, keys: &mut ConditionKeys) {
-        if let Some(key) = key_of(ctx, call, &request.alias_name) {
-            conditions::of_key(ctx, call, &key, &request.alias_name, keys);
-        }
+    fn resources(_ctx: &Context, _call: &Call, _request: &DeleteRequest) -> Vec<Arn> {
+        Vec::new()
     }
 
-    fn resource_policy(ctx: &Context, call: &Call, request: &DeleteRequest) -> Option<ResourcePolicy> {
-        key_of(ctx, call, &request.alias_name).as_deref().map(policy_of)
-    }
-
-    fn resources(ctx: &Context, call: &Call, request: &DeleteRequest) -> Vec<Arn> {
-        resources(ctx, call, &request.alias_name, &request.alias_name)
+    fn parts<'r>(_ctx: &Context, call: &Call, request: &'r DeleteRequest) -> Vec<Part<'r>> {
+        request.keys.permissions(call, Self::ACTION, &request.alias_name)
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DeleteRequest) -> Result<Value, AwsError> {
-        let name = checked(&request.alias_name)?;
-        let at = record::alias_key(&call.principal.account, name);
+        let name = validate_name(&request.alias_name)?;
         ctx.change(call, || async {
-            let found = ctx.store().find::<AliasRecord>(call, at.clone()).await?;
-            let found = found.ok_or_else(|| missing(ctx, call, name))?;
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], response: json!({}) })
+            let stored = request.keys.stored(ctx, call, name).await?;
+            Ok(Change { compares: vec![stored.unchanged()], ops: vec![stored.delete()], response: json!({}) })
         })
         .await
     }
@@ -219,36 +240,25 @@ pub struct ListRequest {
 
 pub struct ListAliases;
 
-impl Operation for ListAliases {
-    type Context = Context;
-    type Request = ListRequest;
-    type Response = Value;
-    const NAME: &'static str = "ListAliases";
-    const ACTION: &'static str = "kms:ListAliases";
-    const ACCESS: Access = Access::List;
-    const PLANE: Plane = Plane::Control;
-    const RESOURCE_TYPE: &'static str = "*";
-
-    fn resources(_ctx: &Context, _call: &Call, _request: &ListRequest) -> Vec<Arn> {
-        vec![Arn::raw("*".to_owned())]
-    }
+impl ResourceOperation for ListAliases {
+    operation!(ListAliases, ListRequest, Access::List);
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ListRequest) -> Result<Value, AwsError> {
         ctx.catch_up(call).await?;
         let account = &call.principal.account;
         let of_key = request.key_id.as_deref().map(|id| ctx.keys.named(account, id)).transpose()?;
-        let is_asked = |alias: &AliasRecord| of_key.as_ref().is_none_or(|key| key.record.id == alias.key);
-        let all = ctx.aliases(account).into_iter().filter(|(_, alias)| is_asked(alias));
-        let shown = all.map(|(name, alias)| {
-            let shown = json!({
+        let matches = |alias: &AliasRecord| of_key.as_ref().is_none_or(|key| key.record.id == alias.key);
+        let all = ctx.keys.aliases(account).into_iter().filter(|(_, alias)| matches(alias));
+        let items = all.map(|(name, alias)| {
+            let description = json!({
                 "AliasName": format!("alias/{name}"),
                 "AliasArn": ctx.keys.alias_arn(account, &name),
                 "TargetKeyId": alias.key,
                 "CreationDate": seconds(alias.created_unix_ms),
                 "LastUpdatedDate": seconds(alias.updated_unix_ms),
             });
-            (name, shown)
+            (name, description)
         });
-        page("Aliases", shown.collect(), request.marker.as_deref(), request.limit)
+        page("Aliases", items.collect(), request.marker.as_deref(), request.limit)
     }
 }

@@ -1,53 +1,60 @@
-//! What KMS's operations share: changes of records, and keys that AWS's services make for themselves.
+//! The state that KMS's operations share, and how they change records.
 
 use breakwater_aws::{AwsError, Call};
 use breakwater_build::boxed;
-use breakwater_kms_contract::record::{self, AliasRecord, KeyRecord};
+use breakwater_kms_contract::record::{self, KeyRecord};
 use breakwater_kms_contract::{Key, Keys, SERVICES};
 use breakwater_meta::MetaClient;
-use breakwater_resources::{Change, Store, Versioned};
-use breakwater_types::{AccountId, SharedClock};
+use breakwater_resources::{Api, Change, ResourceKind, ServiceContext};
+use breakwater_types::{Formats, SharedClock};
 use serde_json::Value;
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
+
+/// How long a change waits to appear in this node's mirror.
+const MIRROR_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub struct Context {
     pub keys: Arc<Keys>,
     pub meta: MetaClient,
     pub clock: SharedClock,
+    pub formats: Arc<Formats>,
 }
 
-/// How long a change waits to be seen by this node itself.
-const SEEN: Duration = Duration::from_millis(500);
+impl ServiceContext for Context {
+    const API: &'static Api = &Api {
+        conflict: || {
+            AwsError::new("KMSInternalException", 500, "The key was modified concurrently. Retry the request.")
+        },
+        ..Api::new("kms")
+    };
+    /// Keys are tagged through [`crate::on_key`], because their policies and grants take part in authorization.
+    const TAGGED_KINDS: &'static [ResourceKind] = &[];
 
-fn conflict() -> AwsError {
-    AwsError::new("KMSInternalException", 500, "Others change the same key all the time. Please retry.")
+    fn meta(&self) -> &MetaClient {
+        &self.meta
+    }
 }
 
 impl Context {
-    pub fn store(&self) -> Store<'_> {
-        Store { meta: &self.meta, conflict }
-    }
-
-    /// Ends when this node has heard what was written before the call: another node may have made the key just now.
+    /// Waits until this node's mirror has every change that was committed before the call.
     #[boxed]
     pub async fn catch_up(&self, call: &Call) -> Result<(), AwsError> {
         self.keys.catch_up(call.deadline).await
     }
 
-    /// Does what `plan` says, with the call's event. Ends when this node has heard of it.
+    /// Commits a change, and waits until this node's mirror has it.
     pub async fn change<'p, F>(&self, call: &Call, plan: impl FnMut() -> F + Send) -> Result<Value, AwsError>
     where
         F: Future<Output = Result<Change<Value>, AwsError>> + Send + 'p,
     {
         let (response, revision) = self.store().commit(call, plan).await?;
-        self.keys.mirror.wait_for(revision, call.deadline.min(Instant::now() + SEEN)).await;
+        self.keys.mirror.wait_for(revision, call.deadline.min(Instant::now() + MIRROR_TIMEOUT)).await;
         Ok(response)
     }
 
-    /// Changes a key's record; `edit` gives the response.
+    /// Changes a key's record. `edit` returns the response.
     pub async fn change_key(
         &self,
         call: &Call,
@@ -55,39 +62,19 @@ impl Context {
         edit: impl Fn(&mut KeyRecord) -> Result<Value, AwsError> + Sync,
     ) -> Result<Value, AwsError> {
         self.change(call, || async {
-            let mut found = self.record(call, key).await?;
-            let response = edit(&mut found.record)?;
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response })
+            let stored = self.store().find(call, record::key_key(&key.account, &key.record.id)).await?;
+            let not_found = || AwsError::client("NotFoundException", format!("Key '{}' does not exist", key.arn));
+            let mut stored = stored.ok_or_else(not_found)?;
+            let response = edit(&mut stored.record)?;
+            Ok(Change { compares: vec![stored.unchanged()], ops: vec![stored.put()?], response })
         })
         .await
     }
 
-    async fn record(&self, call: &Call, key: &Key) -> Result<Versioned<KeyRecord>, AwsError> {
-        let found = self.store().find(call, record::key_key(&key.account, &key.record.id)).await?;
-        found.ok_or_else(|| AwsError::client("NotFoundException", format!("Key '{}' does not exist", key.arn)))
-    }
-
-    /// `alias/…` of all aliases that lead to a key.
-    pub fn aliases_of(&self, key: &Key) -> Vec<String> {
-        let of_key = self.aliases(&key.account).into_iter().filter(|(_, alias)| alias.key == key.record.id);
-        of_key.map(|(name, _)| format!("alias/{name}")).collect()
-    }
-
-    /// Names, without `alias/`, in order.
-    pub fn aliases(&self, account: &AccountId) -> Vec<(String, AliasRecord)> {
-        let prefix = record::aliases_prefix(account);
-        let all = self.keys.mirror.scan_prefix(&prefix);
-        let named = all.iter().filter_map(|entry| {
-            let name = String::from_utf8(entry.key.get(prefix.len()..)?.to_vec()).ok()?;
-            Some((name, breakwater_meta::records::from_stored(&entry.value).ok()?))
-        });
-        named.collect()
-    }
-
-    /// Makes the key of an AWS service where the request names it by its alias and it isn't there yet.
+    /// Creates an AWS managed key if `key_id` is its alias and the key doesn't exist yet.
     #[boxed]
-    pub async fn make_managed(&self, call: &Call, named: &str) -> Result<(), AwsError> {
-        let resource = named.rsplit(':').next().unwrap_or_default();
+    pub async fn create_if_managed(&self, call: &Call, key_id: &str) -> Result<(), AwsError> {
+        let resource = key_id.rsplit(':').next().unwrap_or_default();
         match resource.strip_prefix("alias/aws/").filter(|service| SERVICES.contains(service)) {
             Some(service) => self.keys.of_service(&call.principal.account, service, call.deadline).await.map(|_| ()),
             None => Ok(()),

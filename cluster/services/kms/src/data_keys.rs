@@ -1,8 +1,9 @@
-//! GenerateDataKey, GenerateDataKeyPair, each without the plaintext too, and GenerateRandom.
+//! GenerateDataKey, GenerateDataKeyPair, their variants without plaintext, and GenerateRandom.
 
-use crate::conditions;
+use crate::encryption::conditions;
 use crate::prelude::*;
 use breakwater_kms_contract::message::{KmsRequest, KmsResponse};
+use breakwater_kms_contract::unexpected;
 
 const LENGTH_MAX: u32 = 1_024;
 
@@ -14,6 +15,7 @@ pub struct DataKeyRequest {
     number_of_bytes: Option<u32>,
     key_spec: Option<String>,
     dry_run: Option<bool>,
+    grant_tokens: Option<Vec<String>>,
 }
 
 async fn data_key(
@@ -53,19 +55,11 @@ fn must_be_symmetric(key: &Key) -> Result<(), AwsError> {
 pub struct GenerateDataKey;
 
 impl OnKey for GenerateDataKey {
-    type Request = DataKeyRequest;
-    const NAME: &'static str = "GenerateDataKey";
-    const ACTION: &'static str = "kms:GenerateDataKey";
-    const ACCESS: Access = Access::Write;
-    const READ_ONLY: bool = true;
-    const USES_KEY: bool = true;
-
-    fn key(request: &DataKeyRequest) -> &str {
-        &request.key_id
-    }
+    key_operation!(GenerateDataKey, DataKeyRequest, Access::Write, uses_key);
+    const CONDITION_KEYS: &'static [&'static str] = &["kms:EncryptionAlgorithm", CONTEXT, CONTEXT_KEYS];
 
     fn conditions(request: &DataKeyRequest, keys: &mut ConditionKeys) {
-        conditions::of_context(request.encryption_context.as_ref(), keys);
+        conditions(None, request.encryption_context.as_ref(), keys);
     }
 
     async fn handle(
@@ -74,28 +68,20 @@ impl OnKey for GenerateDataKey {
         key: Arc<Key>,
         request: DataKeyRequest,
     ) -> Result<Value, AwsError> {
-        let (plain, mut answer) = data_key(ctx, call, &key, request, Self::NAME).await?;
-        answer["Plaintext"] = Blob::text(&plain).into();
-        Ok(answer)
+        let (plain, mut response) = data_key(ctx, call, &key, request, Self::NAME).await?;
+        response["Plaintext"] = Blob::text(&plain).into();
+        Ok(response)
     }
 }
 
 pub struct GenerateDataKeyWithoutPlaintext;
 
 impl OnKey for GenerateDataKeyWithoutPlaintext {
-    type Request = DataKeyRequest;
-    const NAME: &'static str = "GenerateDataKeyWithoutPlaintext";
-    const ACTION: &'static str = "kms:GenerateDataKeyWithoutPlaintext";
-    const ACCESS: Access = Access::Write;
-    const READ_ONLY: bool = true;
-    const USES_KEY: bool = true;
-
-    fn key(request: &DataKeyRequest) -> &str {
-        &request.key_id
-    }
+    key_operation!(GenerateDataKeyWithoutPlaintext, DataKeyRequest, Access::Write, uses_key);
+    const CONDITION_KEYS: &'static [&'static str] = &["kms:EncryptionAlgorithm", CONTEXT, CONTEXT_KEYS];
 
     fn conditions(request: &DataKeyRequest, keys: &mut ConditionKeys) {
-        conditions::of_context(request.encryption_context.as_ref(), keys);
+        conditions(None, request.encryption_context.as_ref(), keys);
     }
 
     async fn handle(
@@ -104,7 +90,7 @@ impl OnKey for GenerateDataKeyWithoutPlaintext {
         key: Arc<Key>,
         request: DataKeyRequest,
     ) -> Result<Value, AwsError> {
-        data_key(ctx, call, &key, request, Self::NAME).await.map(|(_, answer)| answer)
+        data_key(ctx, call, &key, request, Self::NAME).await.map(|(_, response)| response)
     }
 }
 
@@ -115,6 +101,7 @@ pub struct PairRequest {
     encryption_context: Option<EncryptionContext>,
     key_pair_spec: String,
     dry_run: Option<bool>,
+    grant_tokens: Option<Vec<String>>,
 }
 
 async fn pair(
@@ -135,65 +122,51 @@ async fn pair(
     dry_run(request.dry_run)?;
     let context = request.encryption_context.unwrap_or_default();
     let (private, sealed, public) = ctx.keys.data_key_pair(key, spec, &context, call.deadline).await?;
-    let answer = json!({
+    let response = json!({
         "PrivateKeyCiphertextBlob": Blob::text(&sealed),
         "PublicKey": Blob::text(&public),
         "KeyId": key.arn,
         "KeyPairSpec": spec.name(),
     });
-    Ok((private.0.clone(), answer))
+    Ok((private.0.clone(), response))
 }
 
 fn pair_conditions(request: &PairRequest, keys: &mut ConditionKeys) {
-    conditions::of_context(request.encryption_context.as_ref(), keys);
+    conditions(None, request.encryption_context.as_ref(), keys);
     keys.set("kms:DataKeyPairSpec", request.key_pair_spec.as_str());
 }
 
 pub struct GenerateDataKeyPair;
 
 impl OnKey for GenerateDataKeyPair {
-    type Request = PairRequest;
-    const NAME: &'static str = "GenerateDataKeyPair";
-    const ACTION: &'static str = "kms:GenerateDataKeyPair";
-    const ACCESS: Access = Access::Write;
-    const READ_ONLY: bool = true;
-    const USES_KEY: bool = true;
-
-    fn key(request: &PairRequest) -> &str {
-        &request.key_id
-    }
+    key_operation!(GenerateDataKeyPair, PairRequest, Access::Write, uses_key);
+    const CONDITION_KEYS: &'static [&'static str] =
+        &["kms:DataKeyPairSpec", "kms:EncryptionAlgorithm", CONTEXT, CONTEXT_KEYS];
 
     fn conditions(request: &PairRequest, keys: &mut ConditionKeys) {
         pair_conditions(request, keys);
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, key: Arc<Key>, request: PairRequest) -> Result<Value, AwsError> {
-        let (private, mut answer) = pair(ctx, call, &key, request, Self::NAME).await?;
-        answer["PrivateKeyPlaintext"] = Blob::text(&private).into();
-        Ok(answer)
+        let (private, mut response) = pair(ctx, call, &key, request, Self::NAME).await?;
+        response["PrivateKeyPlaintext"] = Blob::text(&private).into();
+        Ok(response)
     }
 }
 
 pub struct GenerateDataKeyPairWithoutPlaintext;
 
 impl OnKey for GenerateDataKeyPairWithoutPlaintext {
-    type Request = PairRequest;
-    const NAME: &'static str = "GenerateDataKeyPairWithoutPlaintext";
-    const ACTION: &'static str = "kms:GenerateDataKeyPairWithoutPlaintext";
-    const ACCESS: Access = Access::Write;
-    const READ_ONLY: bool = true;
-    const USES_KEY: bool = true;
-
-    fn key(request: &PairRequest) -> &str {
-        &request.key_id
-    }
+    key_operation!(GenerateDataKeyPairWithoutPlaintext, PairRequest, Access::Write, uses_key);
+    const CONDITION_KEYS: &'static [&'static str] =
+        &["kms:DataKeyPairSpec", "kms:EncryptionAlgorithm", CONTEXT, CONTEXT_KEYS];
 
     fn conditions(request: &PairRequest, keys: &mut ConditionKeys) {
         pair_conditions(request, keys);
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, key: Arc<Key>, request: PairRequest) -> Result<Value, AwsError> {
-        pair(ctx, call, &key, request, Self::NAME).await.map(|(_, answer)| answer)
+        pair(ctx, call, &key, request, Self::NAME).await.map(|(_, response)| response)
     }
 }
 
@@ -218,7 +191,7 @@ impl Operation for GenerateRandom {
     const RESOURCE_TYPE: &'static str = "*";
 
     fn resources(_ctx: &Context, _call: &Call, _request: &RandomRequest) -> Vec<Arn> {
-        vec![Arn::raw("*".to_owned())]
+        vec![Arn::any()]
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: RandomRequest) -> Result<Value, AwsError> {
@@ -227,9 +200,9 @@ impl Operation for GenerateRandom {
             return Err(AwsError::client("CustomKeyStoreNotFoundException", message));
         }
         let bytes = request.number_of_bytes.ok_or_else(|| AwsError::validation("NumberOfBytes is required."))?;
-        match ctx.keys.nodes.ask(&KmsRequest::Random { bytes }, call.deadline).await? {
+        match ctx.keys.nodes.call(&KmsRequest::Random { bytes }, call.deadline).await? {
             KmsResponse::Bytes(random) => Ok(json!({"Plaintext": Blob::text(&random.0)})),
-            _ => Err(AwsError::internal("a kms-node gave the answer to another question")),
+            other => Err(unexpected(&other)),
         }
     }
 }

@@ -1,9 +1,9 @@
-//! ScheduleKeyDeletion, CancelKeyDeletion. What is due is deleted by [`crate::upkeep`].
+//! ScheduleKeyDeletion, CancelKeyDeletion. [`crate::tasks::DeleteKeys`] deletes keys when they are due.
 
-use crate::keys::{KeyRequest, must_be_the_customers};
+use crate::keys::{KeyRequest, must_be_customer_managed};
 use crate::prelude::*;
 
-const DAYS: u32 = 30;
+const DEFAULT_WINDOW_DAYS: u32 = 30;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -15,17 +15,11 @@ pub struct ScheduleRequest {
 pub struct ScheduleKeyDeletion;
 
 impl OnKey for ScheduleKeyDeletion {
-    type Request = ScheduleRequest;
-    const NAME: &'static str = "ScheduleKeyDeletion";
-    const ACTION: &'static str = "kms:ScheduleKeyDeletion";
-    const ACCESS: Access = Access::Write;
-
-    fn key(request: &ScheduleRequest) -> &str {
-        &request.key_id
-    }
+    key_operation!(ScheduleKeyDeletion, ScheduleRequest, Access::Write);
+    const CONDITION_KEYS: &'static [&'static str] = &["kms:ScheduleKeyDeletionPendingWindowInDays"];
 
     fn conditions(request: &ScheduleRequest, keys: &mut ConditionKeys) {
-        let days = request.pending_window_in_days.unwrap_or(DAYS).to_string();
+        let days = request.pending_window_in_days.unwrap_or(DEFAULT_WINDOW_DAYS).to_string();
         keys.set("kms:ScheduleKeyDeletionPendingWindowInDays", days.as_str());
     }
 
@@ -35,9 +29,9 @@ impl OnKey for ScheduleKeyDeletion {
         key: Arc<Key>,
         request: ScheduleRequest,
     ) -> Result<Value, AwsError> {
-        must_be_the_customers(&key)?;
+        must_be_customer_managed(&key)?;
         key.must_not_be_pending()?;
-        let days = request.pending_window_in_days.unwrap_or(DAYS);
+        let days = request.pending_window_in_days.unwrap_or(DEFAULT_WINDOW_DAYS);
         if !(7..=30).contains(&days) {
             let message = format!("PendingWindowInDays must be between 7 and 30, and not {days}.");
             return Err(AwsError::validation(message));
@@ -45,7 +39,7 @@ impl OnKey for ScheduleKeyDeletion {
         let due = ctx.clock.unix_s() + i64::from(days) * 86_400;
         ctx.change_key(call, &key, |record| {
             record.deletion_unix_s = Some(due);
-            // As AWS: who cancels the deletion has to enable the key.
+            // As at AWS, the key stays disabled if its deletion is cancelled.
             record.is_enabled = false;
             Ok(json!({
                 "KeyId": key.arn,
@@ -61,14 +55,7 @@ impl OnKey for ScheduleKeyDeletion {
 pub struct CancelKeyDeletion;
 
 impl OnKey for CancelKeyDeletion {
-    type Request = KeyRequest;
-    const NAME: &'static str = "CancelKeyDeletion";
-    const ACTION: &'static str = "kms:CancelKeyDeletion";
-    const ACCESS: Access = Access::Write;
-
-    fn key(request: &KeyRequest) -> &str {
-        &request.key_id
-    }
+    key_operation!(CancelKeyDeletion, KeyRequest, Access::Write);
 
     async fn handle(ctx: &Arc<Context>, call: &Call, key: Arc<Key>, _: KeyRequest) -> Result<Value, AwsError> {
         if key.record.deletion_unix_s.is_none() {

@@ -1,23 +1,30 @@
 //! Encrypt, Decrypt, ReEncrypt.
 
-use crate::conditions;
-use crate::on_key::policy_of;
+use crate::on_key::{condition_keys, permission, unresolved};
 use crate::prelude::*;
-use breakwater_aws::ResourcePolicy;
 use breakwater_kms_contract::Keys;
 use breakwater_kms_contract::message::Secret;
+use breakwater_resources::Names;
 
-/// The algorithm that is asked for, where the key has it.
-fn algorithm(key: &Key, asked: Option<&str>) -> Result<Algorithm, AwsError> {
-    let name = asked.unwrap_or("SYMMETRIC_DEFAULT");
-    let can = key.record.spec.algorithms(KeyUsage::EncryptDecrypt);
-    Algorithm::of(name).filter(|algorithm| can.contains(algorithm)).ok_or_else(|| {
+/// Sets the condition keys of an operation that encrypts or decrypts.
+pub fn conditions(algorithm: Option<&str>, context: Option<&EncryptionContext>, keys: &mut ConditionKeys) {
+    keys.set("kms:EncryptionAlgorithm", algorithm.unwrap_or("SYMMETRIC_DEFAULT"));
+    if let Some(context) = context {
+        context.set_conditions(keys);
+    }
+}
+
+/// Returns the requested algorithm, if the key supports it.
+fn algorithm(key: &Key, requested: Option<&str>) -> Result<Algorithm, AwsError> {
+    let name = requested.unwrap_or("SYMMETRIC_DEFAULT");
+    let supported = key.record.spec.algorithms(KeyUsage::EncryptDecrypt);
+    Algorithm::of(name).filter(|algorithm| supported.contains(algorithm)).ok_or_else(|| {
         let message = format!("Algorithm {name} is incompatible with key spec {}.", key.record.spec.name());
         AwsError::client("InvalidKeyUsageException", message)
     })
 }
 
-/// Asymmetric keys have no room for a context.
+/// Asymmetric algorithms don't support an encryption context.
 fn context(algorithm: Algorithm, given: Option<EncryptionContext>) -> Result<EncryptionContext, AwsError> {
     let context = given.unwrap_or_default();
     if algorithm != Algorithm::SymmetricDefault && !context.0.is_empty() {
@@ -28,12 +35,12 @@ fn context(algorithm: Algorithm, given: Option<EncryptionContext>) -> Result<Enc
 }
 
 fn must_fit(key: &Key, algorithm: Algorithm, bytes: usize) -> Result<(), AwsError> {
-    let most = key.record.spec.plaintext_max(algorithm);
-    if bytes <= most {
+    let bytes_max = key.record.spec.plaintext_max(algorithm);
+    if bytes <= bytes_max {
         return Ok(());
     }
     let message = format!(
-        "Algorithm {} and key spec {} cannot encrypt data larger than {most} bytes.",
+        "Algorithm {} and key spec {} cannot encrypt data larger than {bytes_max} bytes.",
         algorithm.name(),
         key.record.spec.name()
     );
@@ -48,25 +55,17 @@ pub struct EncryptRequest {
     encryption_context: Option<EncryptionContext>,
     encryption_algorithm: Option<String>,
     dry_run: Option<bool>,
+    grant_tokens: Option<Vec<String>>,
 }
 
 pub struct Encrypt;
 
 impl OnKey for Encrypt {
-    type Request = EncryptRequest;
-    const NAME: &'static str = "Encrypt";
-    const ACTION: &'static str = "kms:Encrypt";
-    const ACCESS: Access = Access::Write;
-    const READ_ONLY: bool = true;
-    const USES_KEY: bool = true;
-
-    fn key(request: &EncryptRequest) -> &str {
-        &request.key_id
-    }
+    key_operation!(Encrypt, EncryptRequest, Access::Write, uses_key);
+    const CONDITION_KEYS: &'static [&'static str] = &["kms:EncryptionAlgorithm", CONTEXT, CONTEXT_KEYS];
 
     fn conditions(request: &EncryptRequest, keys: &mut ConditionKeys) {
-        conditions::of_context(request.encryption_context.as_ref(), keys);
-        keys.set("kms:EncryptionAlgorithm", request.encryption_algorithm.as_deref().unwrap_or("SYMMETRIC_DEFAULT"));
+        conditions(request.encryption_algorithm.as_deref(), request.encryption_context.as_ref(), keys);
     }
 
     async fn handle(
@@ -86,14 +85,31 @@ impl OnKey for Encrypt {
     }
 }
 
-/// The key that a ciphertext is to be opened with: the one that is named, or else the one that made it.
-fn opening_key(ctx: &Context, call: &Call, named: Option<&str>, ciphertext: &Blob) -> Result<Arc<Key>, AwsError> {
+fn required(ciphertext: Option<&Blob>) -> Result<&[u8], AwsError> {
+    ciphertext.map(|blob| &blob.0[..]).ok_or_else(|| AwsError::validation("CiphertextBlob is required."))
+}
+
+/// Whether the request is a dry run that only checks the permissions on the key that it names.
+fn ignores_ciphertext(dry_run: Option<bool>, modifiers: Option<&[String]>) -> bool {
+    dry_run == Some(true) && modifiers.unwrap_or_default().iter().any(|modifier| modifier == "IGNORE_CIPHERTEXT")
+}
+
+/// Returns the key that the request names. If `key_id` is empty, that is the key that encrypted the ciphertext.
+fn decryption_key(
+    ctx: &Context,
+    call: &Call,
+    key_id: &str,
+    ciphertext: Option<&Blob>,
+    ignores_ciphertext: bool,
+) -> Result<Arc<Key>, AwsError> {
     let account = &call.principal.account;
-    let Some(named) = named else { return ctx.keys.of_ciphertext(account, &ciphertext.0) };
-    let key = ctx.keys.named(account, named)?;
-    if key.record.spec == KeySpec::SymmetricDefault {
-        let made_by = ctx.keys.of_ciphertext(account, &ciphertext.0)?;
-        if made_by.arn != key.arn {
+    if key_id.is_empty() {
+        return ctx.keys.of_ciphertext(account, required(ciphertext)?);
+    }
+    let key = ctx.keys.named(account, key_id)?;
+    if key.record.spec == KeySpec::SymmetricDefault && !ignores_ciphertext {
+        let encrypted_by = ctx.keys.of_ciphertext(account, required(ciphertext)?)?;
+        if encrypted_by.arn != key.arn {
             let message = "The key ID in the request does not identify a CMK that can perform this operation.";
             return Err(AwsError::client("IncorrectKeyException", message));
         }
@@ -104,34 +120,29 @@ fn opening_key(ctx: &Context, call: &Call, named: Option<&str>, ciphertext: &Blo
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct DecryptRequest {
-    ciphertext_blob: Blob,
+    ciphertext_blob: Option<Blob>,
     encryption_context: Option<EncryptionContext>,
-    key_id: Option<String>,
+    #[serde(default)]
+    key_id: String,
+    dry_run_modifiers: Option<Vec<String>>,
     encryption_algorithm: Option<String>,
     dry_run: Option<bool>,
+    grant_tokens: Option<Vec<String>>,
 }
 
 pub struct Decrypt;
 
 impl OnKey for Decrypt {
-    type Request = DecryptRequest;
-    const NAME: &'static str = "Decrypt";
-    const ACTION: &'static str = "kms:Decrypt";
-    const ACCESS: Access = Access::Write;
-    const READ_ONLY: bool = true;
-    const USES_KEY: bool = true;
-
-    fn key(request: &DecryptRequest) -> &str {
-        request.key_id.as_deref().unwrap_or_default()
-    }
+    key_operation!(Decrypt, DecryptRequest, Access::Write, uses_key);
+    const CONDITION_KEYS: &'static [&'static str] = &["kms:EncryptionAlgorithm", CONTEXT, CONTEXT_KEYS];
 
     fn find(ctx: &Context, call: &Call, request: &DecryptRequest) -> Result<Arc<Key>, AwsError> {
-        opening_key(ctx, call, request.key_id.as_deref(), &request.ciphertext_blob)
+        let ignored = ignores_ciphertext(request.dry_run, request.dry_run_modifiers.as_deref());
+        decryption_key(ctx, call, &request.key_id, request.ciphertext_blob.as_ref(), ignored)
     }
 
     fn conditions(request: &DecryptRequest, keys: &mut ConditionKeys) {
-        conditions::of_context(request.encryption_context.as_ref(), keys);
-        keys.set("kms:EncryptionAlgorithm", request.encryption_algorithm.as_deref().unwrap_or("SYMMETRIC_DEFAULT"));
+        conditions(request.encryption_algorithm.as_deref(), request.encryption_context.as_ref(), keys);
     }
 
     async fn handle(
@@ -144,32 +155,43 @@ impl OnKey for Decrypt {
         let algorithm = algorithm(&key, request.encryption_algorithm.as_deref())?;
         let context = context(algorithm, request.encryption_context)?;
         dry_run(request.dry_run)?;
-        let opened = ctx.keys.decrypt(&key, algorithm, &context, &request.ciphertext_blob.0, call.deadline).await?;
-        Ok(json!({"KeyId": key.arn, "Plaintext": Blob::text(&opened.0), "EncryptionAlgorithm": algorithm.name()}))
+        let ciphertext = required(request.ciphertext_blob.as_ref())?;
+        let plaintext = ctx.keys.decrypt(&key, algorithm, &context, ciphertext, call.deadline).await?;
+        Ok(json!({"KeyId": key.arn, "Plaintext": Blob::text(&plaintext.0), "EncryptionAlgorithm": algorithm.name()}))
     }
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ReEncryptRequest {
-    ciphertext_blob: Blob,
+    ciphertext_blob: Option<Blob>,
     source_encryption_context: Option<EncryptionContext>,
-    source_key_id: Option<String>,
+    #[serde(default)]
+    source_key_id: String,
     destination_key_id: String,
     destination_encryption_context: Option<EncryptionContext>,
     source_encryption_algorithm: Option<String>,
     destination_encryption_algorithm: Option<String>,
     dry_run: Option<bool>,
+    dry_run_modifiers: Option<Vec<String>>,
+    grant_tokens: Option<Vec<String>>,
+    /// The source key and the destination key, resolved once for both authorization and the handler.
+    #[serde(skip)]
+    keys: Option<(Arc<Key>, Arc<Key>)>,
 }
 
 impl ReEncryptRequest {
-    fn keys(&self, ctx: &Context, call: &Call) -> Result<(Arc<Key>, Arc<Key>), AwsError> {
-        let from = opening_key(ctx, call, self.source_key_id.as_deref(), &self.ciphertext_blob)?;
+    fn resolve(&self, ctx: &Context, call: &Call) -> Result<(Arc<Key>, Arc<Key>), AwsError> {
+        let ignored = ignores_ciphertext(self.dry_run, self.dry_run_modifiers.as_deref());
+        let from = decryption_key(ctx, call, &self.source_key_id, self.ciphertext_blob.as_ref(), ignored)?;
         Ok((from, ctx.keys.named(&call.principal.account, &self.destination_key_id)?))
     }
 }
 
-/// Needs a right for each of two keys, each with a policy of its own.
+const RE_ENCRYPT_KEYS: &Names =
+    &condition_keys(&["kms:EncryptionAlgorithm", CONTEXT, CONTEXT_KEYS, "kms:ReEncryptOnSameKey"]);
+
+/// It needs a permission on each of two keys, and each key has its own policy.
 pub struct ReEncrypt;
 
 impl Operation for ReEncrypt {
@@ -182,34 +204,37 @@ impl Operation for ReEncrypt {
     const PLANE: Plane = Plane::Control;
     const READ_ONLY: bool = true;
     const RESOURCE_TYPE: &'static str = "key";
-    const CONDITION_KEYS: &'static [&'static str] = conditions::ALL;
+    const CONDITION_KEYS: &'static [&'static str] = RE_ENCRYPT_KEYS.as_slice();
     const FURTHER_ACTIONS: &'static [&'static str] = &["kms:ReEncryptTo"];
 
     async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut ReEncryptRequest) -> Result<(), AwsError> {
-        if request.keys(ctx, call).is_err() {
-            ctx.make_managed(call, &request.destination_key_id).await?;
+        let has_grant_tokens = request.grant_tokens.as_ref().is_some_and(|tokens| !tokens.is_empty());
+        if has_grant_tokens || request.resolve(ctx, call).is_err() {
+            ctx.create_if_managed(call, &request.destination_key_id).await?;
             ctx.catch_up(call).await?;
         }
-        request.keys(ctx, call).map(|_| ())
+        request.keys = Some(request.resolve(ctx, call)?);
+        Ok(())
     }
 
-    fn parts<'r>(ctx: &Context, call: &Call, request: &'r ReEncryptRequest) -> Vec<breakwater_aws::Part<'r>> {
-        let Ok((from, to)) = request.keys(ctx, call) else { return vec![] };
-        let part = |action, key: &Arc<Key>, context: Option<&'r EncryptionContext>| breakwater_aws::Part {
-            action,
-            resource: Arn::raw(key.arn.clone()),
-            conditions: Box::new(move |keys: &mut ConditionKeys| conditions::of_context(context, keys)),
-            policy: Some(policy_of(key)),
-            owner: None,
+    fn parts<'r>(_ctx: &Context, call: &Call, request: &'r ReEncryptRequest) -> Vec<Part<'r>> {
+        let Some((from, to)) = &request.keys else { return Vec::new() };
+        let part = |action, key, algorithm: &'r Option<String>, context: &'r Option<EncryptionContext>| {
+            permission(call, action, key, move |keys| {
+                conditions(algorithm.as_deref(), context.as_ref(), keys);
+                keys.set("kms:ReEncryptOnSameKey", (from.arn == to.arn).to_string());
+            })
         };
+        let (source, destination) = ((&**from, &*request.source_key_id), (&**to, &*request.destination_key_id));
         vec![
-            part(Self::ACTION, &from, request.source_encryption_context.as_ref()),
-            part("kms:ReEncryptTo", &to, request.destination_encryption_context.as_ref()),
+            part(Self::ACTION, source, &request.source_encryption_algorithm, &request.source_encryption_context),
+            part(
+                "kms:ReEncryptTo",
+                destination,
+                &request.destination_encryption_algorithm,
+                &request.destination_encryption_context,
+            ),
         ]
-    }
-
-    fn resource_policy(_ctx: &Context, _call: &Call, _request: &ReEncryptRequest) -> Option<ResourcePolicy> {
-        None
     }
 
     fn resources(_ctx: &Context, _call: &Call, _request: &ReEncryptRequest) -> Vec<Arn> {
@@ -217,22 +242,23 @@ impl Operation for ReEncrypt {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ReEncryptRequest) -> Result<Value, AwsError> {
-        let (from, to) = request.keys(ctx, call)?;
+        let (from, to) = request.keys.ok_or_else(unresolved)?;
         from.must_be_usable(KeyUsage::EncryptDecrypt, Self::NAME)?;
         to.must_be_usable(KeyUsage::EncryptDecrypt, Self::NAME)?;
-        let opened_by = algorithm(&from, request.source_encryption_algorithm.as_deref())?;
-        let sealed_by = algorithm(&to, request.destination_encryption_algorithm.as_deref())?;
-        let source = context(opened_by, request.source_encryption_context)?;
-        let destination = context(sealed_by, request.destination_encryption_context)?;
+        let source_algorithm = algorithm(&from, request.source_encryption_algorithm.as_deref())?;
+        let destination_algorithm = algorithm(&to, request.destination_encryption_algorithm.as_deref())?;
+        let source = context(source_algorithm, request.source_encryption_context)?;
+        let destination = context(destination_algorithm, request.destination_encryption_context)?;
         dry_run(request.dry_run)?;
-        let opening = Keys::decrypt_request(&from, opened_by, &source, &request.ciphertext_blob.0)?;
-        let sealed = ctx.keys.re_encrypt(opening, &to, sealed_by, &destination, call.deadline).await?;
+        let decryption =
+            Keys::decrypt_request(&from, source_algorithm, &source, required(request.ciphertext_blob.as_ref())?)?;
+        let sealed = ctx.keys.re_encrypt(decryption, &to, destination_algorithm, &destination, call.deadline).await?;
         Ok(json!({
             "CiphertextBlob": Blob::text(&sealed),
             "SourceKeyId": from.arn,
             "KeyId": to.arn,
-            "SourceEncryptionAlgorithm": opened_by.name(),
-            "DestinationEncryptionAlgorithm": sealed_by.name(),
+            "SourceEncryptionAlgorithm": source_algorithm.name(),
+            "DestinationEncryptionAlgorithm": destination_algorithm.name(),
         }))
     }
 }

@@ -1,16 +1,18 @@
 //! CreateGrant, ListGrants, ListRetirableGrants, RetireGrant, RevokeGrant.
 
-use crate::conditions;
+use crate::on_key::{condition_keys, permission, unresolved};
 use crate::prelude::*;
 use crate::shapes;
 use breakwater_aws::ResourcePolicy;
 use breakwater_kms_contract::record;
 use breakwater_meta::Compare;
 use breakwater_policy::{Policy, Use};
+use breakwater_resources::{Names, resource_policies};
+use breakwater_types::AccountId;
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
-/// AWS's, for one key.
+/// AWS's quota for one key.
 const GRANTS_MAX: usize = 50_000;
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -18,6 +20,25 @@ const GRANTS_MAX: usize = 50_000;
 struct Constraints {
     encryption_context_subset: Option<BTreeMap<String, String>>,
     encryption_context_equals: Option<BTreeMap<String, String>>,
+}
+
+impl Constraints {
+    /// The constraints count as the encryption context of CreateGrant. A parent grant restricts its children by these
+    /// keys.
+    fn set_conditions(&self, keys: &mut ConditionKeys) {
+        let mut context = EncryptionContext::default();
+        let kinds = [
+            ("EncryptionContextSubset", &self.encryption_context_subset),
+            ("EncryptionContextEquals", &self.encryption_context_equals),
+        ];
+        for (kind, pairs) in kinds {
+            if let Some(pairs) = pairs.as_ref().filter(|pairs| !pairs.is_empty()) {
+                keys.set("kms:GrantConstraintType", kind);
+                context.0.extend(pairs.clone());
+            }
+        }
+        context.set_conditions(keys);
+    }
 }
 
 #[derive(Deserialize)]
@@ -32,7 +53,11 @@ pub struct CreateRequest {
     dry_run: Option<bool>,
 }
 
-/// An ARN, or a service's name.
+fn invalid_principal(name: String) -> AwsError {
+    AwsError::client("InvalidArnException", format!("ARN does not refer to a valid principal: {name}"))
+}
+
+/// Accepts the ARN of an AWS principal, or a service's name.
 fn must_be_principal(name: &str) -> Result<(), AwsError> {
     let is_service = name.ends_with(".amazonaws.com");
     let document = json!({"Version": "2012-10-17", "Statement": {
@@ -40,9 +65,7 @@ fn must_be_principal(name: &str) -> Result<(), AwsError> {
     let is_arn = name.starts_with("arn:") && Policy::parse(&document.to_string(), Use::Resource).is_ok();
     match is_service || is_arn {
         true => Ok(()),
-        false => {
-            Err(AwsError::client("InvalidArnException", format!("ARN does not refer to a valid principal: {name}")))
-        }
+        false => Err(invalid_principal(name.to_owned())),
     }
 }
 
@@ -53,14 +76,17 @@ fn token(key: &Uuid, grant: &str) -> String {
 pub struct CreateGrant;
 
 impl OnKey for CreateGrant {
-    type Request = CreateRequest;
-    const NAME: &'static str = "CreateGrant";
-    const ACTION: &'static str = "kms:CreateGrant";
-    const ACCESS: Access = Access::PermissionsManagement;
-
-    fn key(request: &CreateRequest) -> &str {
-        &request.key_id
-    }
+    key_operation!(CreateGrant, CreateRequest, Access::PermissionsManagement);
+    const CROSS_ACCOUNT: bool = true;
+    const CONDITION_KEYS: &'static [&'static str] = &[
+        CONTEXT,
+        CONTEXT_KEYS,
+        "kms:GrantConstraintType",
+        "kms:GrantIsForAWSResource",
+        "kms:GrantOperations",
+        "kms:GranteePrincipal",
+        "kms:RetiringPrincipal",
+    ];
 
     fn conditions(request: &CreateRequest, keys: &mut ConditionKeys) {
         keys.set_many("kms:GrantOperations", request.operations.clone());
@@ -68,12 +94,21 @@ impl OnKey for CreateGrant {
         if let Some(retiring) = &request.retiring_principal {
             keys.set("kms:RetiringPrincipal", retiring.as_str());
         }
+        // The region's services use keys with their callers' permissions, and create no grants.
+        keys.set("kms:GrantIsForAWSResource", "false");
+        if let Some(constraints) = &request.constraints {
+            constraints.set_conditions(keys);
+        }
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, key: Arc<Key>, request: CreateRequest) -> Result<Value, AwsError> {
         key.must_be_enabled()?;
         must_be_principal(&request.grantee_principal)?;
         request.retiring_principal.as_deref().map(must_be_principal).transpose()?;
+        let principals: Vec<&String> = request.retiring_principal.iter().chain([&request.grantee_principal]).collect();
+        let document = json!({"Statement": {"Principal": {"AWS": principals}}}).to_string();
+        let principal_ids =
+            resource_policies::resolve(&ctx.meta, &ctx.formats, call, &document, invalid_principal).await?;
         dry_run(request.dry_run)?;
         let constraints = request.constraints.unwrap_or_default();
         let grant = GrantRecord {
@@ -87,28 +122,37 @@ impl OnKey for CreateGrant {
             operations: request.operations,
             context_subset: constraints.encryption_context_subset.unwrap_or_default(),
             context_equals: constraints.encryption_context_equals.unwrap_or_default(),
+            principal_ids,
         };
         let prefix = record::grants_prefix(&key.account, &key.record.id);
         ctx.change(call, || async {
             let all: Vec<GrantRecord> = ctx.store().all(call, &prefix).await?;
-            // As AWS: the same request with the same name finds the grant that it made.
-            let same = |one: &&GrantRecord| {
-                one.name.is_some()
-                    && GrantRecord { id: grant.id.clone(), created_unix_ms: grant.created_unix_ms, ..(*one).clone() }
-                        == grant
+            // As at AWS, a repeated request with a name returns the grant that it created.
+            let is_same = |one: &&GrantRecord| {
+                let mut one =
+                    GrantRecord { id: grant.id.clone(), created_unix_ms: grant.created_unix_ms, ..(*one).clone() };
+                // Earlier releases stored no ids.
+                if one.principal_ids.is_empty() {
+                    one.principal_ids.clone_from(&grant.principal_ids);
+                }
+                one.name.is_some() && one == grant
             };
-            let made = all.iter().find(same);
-            let id = made.map_or(&grant.id, |made| &made.id);
+            let existing = all.iter().find(is_same);
+            let id = existing.map_or(&grant.id, |existing| &existing.id);
             let response = json!({"GrantId": id, "GrantToken": token(&key.record.id, id)});
-            if made.is_some() {
+            if existing.is_some() {
                 return Ok(Change { compares: vec![], ops: vec![], response });
             }
             if all.len() >= GRANTS_MAX {
                 let message = format!("{} has {GRANTS_MAX} grants, which is the limit.", key.arn);
                 return Err(AwsError::client("LimitExceededException", message));
             }
-            let at = record::grant_key(&key.account, &key.record.id, &grant.id);
-            Ok(Change { compares: vec![Compare::Absent(at.clone())], ops: vec![put(at, &grant)?], response })
+            let store_key = record::grant_key(&key.account, &key.record.id, &grant.id);
+            Ok(Change {
+                compares: vec![Compare::Absent(store_key.clone())],
+                ops: vec![put(store_key, &grant)?],
+                response,
+            })
         })
         .await
     }
@@ -119,8 +163,8 @@ fn grants_of(ctx: &Context, prefix: &[u8]) -> Vec<GrantRecord> {
     all.iter().filter_map(|entry| breakwater_meta::records::from_stored(&entry.value).ok()).collect()
 }
 
-fn shown(ctx: &Context, call: &Call, grants: impl Iterator<Item = GrantRecord>) -> Vec<(String, Value)> {
-    grants.map(|grant| (grant.id.clone(), shapes::grant(ctx, call, &grant))).collect()
+fn describe_all(ctx: &Context, owner: &AccountId, grants: impl Iterator<Item = GrantRecord>) -> Vec<(String, Value)> {
+    grants.map(|grant| (grant.id.clone(), shapes::grant(&ctx.keys.arn(owner, &grant.key), &grant))).collect()
 }
 
 #[derive(Deserialize)]
@@ -136,21 +180,15 @@ pub struct ListRequest {
 pub struct ListGrants;
 
 impl OnKey for ListGrants {
-    type Request = ListRequest;
-    const NAME: &'static str = "ListGrants";
-    const ACTION: &'static str = "kms:ListGrants";
-    const ACCESS: Access = Access::List;
+    key_operation!(ListGrants, ListRequest, Access::List);
+    const CROSS_ACCOUNT: bool = true;
 
-    fn key(request: &ListRequest) -> &str {
-        &request.key_id
-    }
-
-    async fn handle(ctx: &Arc<Context>, call: &Call, key: Arc<Key>, request: ListRequest) -> Result<Value, AwsError> {
+    async fn handle(ctx: &Arc<Context>, _: &Call, key: Arc<Key>, request: ListRequest) -> Result<Value, AwsError> {
         let all = grants_of(ctx, &record::grants_prefix(&key.account, &key.record.id)).into_iter().filter(|grant| {
             request.grant_id.as_ref().is_none_or(|id| *id == grant.id)
                 && request.grantee_principal.as_ref().is_none_or(|arn| *arn == grant.grantee)
         });
-        page("Grants", shown(ctx, call, all), request.marker.as_deref(), request.limit)
+        page("Grants", describe_all(ctx, &key.account, all), request.marker.as_deref(), request.limit)
     }
 }
 
@@ -164,34 +202,23 @@ pub struct RetirableRequest {
 
 pub struct ListRetirableGrants;
 
-impl Operation for ListRetirableGrants {
-    type Context = Context;
-    type Request = RetirableRequest;
-    type Response = Value;
-    const NAME: &'static str = "ListRetirableGrants";
-    const ACTION: &'static str = "kms:ListRetirableGrants";
-    const ACCESS: Access = Access::List;
-    const PLANE: Plane = Plane::Control;
-    const RESOURCE_TYPE: &'static str = "*";
-
-    fn resources(_ctx: &Context, _call: &Call, _request: &RetirableRequest) -> Vec<Arn> {
-        vec![Arn::raw("*".to_owned())]
-    }
+impl ResourceOperation for ListRetirableGrants {
+    operation!(ListRetirableGrants, RetirableRequest, Access::List);
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: RetirableRequest) -> Result<Value, AwsError> {
         ctx.catch_up(call).await?;
         let all = grants_of(ctx, &record::all_grants_prefix(&call.principal.account));
         let all = all.into_iter().filter(|grant| grant.retiring.as_ref() == Some(&request.retiring_principal));
-        page("Grants", shown(ctx, call, all), request.marker.as_deref(), request.limit)
+        page("Grants", describe_all(ctx, &call.principal.account, all), request.marker.as_deref(), request.limit)
     }
 }
 
-async fn end(ctx: &Context, call: &Call, key: &Key, id: &str) -> Result<Value, AwsError> {
-    let at = record::grant_key(&key.account, &key.record.id, id);
+async fn delete_grant(ctx: &Context, call: &Call, key: &Key, id: &str) -> Result<Value, AwsError> {
+    let store_key = record::grant_key(&key.account, &key.record.id, id);
     ctx.change(call, || async {
-        let found = ctx.store().find::<GrantRecord>(call, at.clone()).await?;
-        let found = found.ok_or_else(|| no_such_grant(id))?;
-        Ok(Change { compares: vec![found.unchanged()], ops: vec![found.delete()], response: json!({}) })
+        let stored = ctx.store().find::<GrantRecord>(call, store_key.clone()).await?;
+        let stored = stored.ok_or_else(|| no_such_grant(id))?;
+        Ok(Change { compares: vec![stored.unchanged()], ops: vec![stored.delete()], response: json!({}) })
     })
     .await
 }
@@ -211,18 +238,12 @@ pub struct RevokeRequest {
 pub struct RevokeGrant;
 
 impl OnKey for RevokeGrant {
-    type Request = RevokeRequest;
-    const NAME: &'static str = "RevokeGrant";
-    const ACTION: &'static str = "kms:RevokeGrant";
-    const ACCESS: Access = Access::PermissionsManagement;
-
-    fn key(request: &RevokeRequest) -> &str {
-        &request.key_id
-    }
+    key_operation!(RevokeGrant, RevokeRequest, Access::PermissionsManagement);
+    const CROSS_ACCOUNT: bool = true;
 
     async fn handle(ctx: &Arc<Context>, call: &Call, key: Arc<Key>, request: RevokeRequest) -> Result<Value, AwsError> {
         dry_run(request.dry_run)?;
-        end(ctx, call, &key, &request.grant_id).await
+        delete_grant(ctx, call, &key, &request.grant_id).await
     }
 }
 
@@ -233,24 +254,23 @@ pub struct RetireRequest {
     key_id: Option<String>,
     grant_id: Option<String>,
     dry_run: Option<bool>,
+    #[serde(skip)]
+    resolved: Option<(Arc<Key>, GrantRecord)>,
 }
 
 impl RetireRequest {
-    /// The key and the grant that are meant.
-    fn grant(&self, ctx: &Context, call: &Call) -> Result<(Arc<Key>, GrantRecord), AwsError> {
+    fn resolve(&self, ctx: &Context, call: &Call) -> Result<(Arc<Key>, GrantRecord), AwsError> {
         let account = &call.principal.account;
         let (key, id) = match (&self.grant_token, &self.key_id, &self.grant_id) {
             (Some(token), None, None) => {
-                let text = serde_json::from_value::<Blob>(json!(token)).ok().and_then(|b| String::from_utf8(b.0).ok());
+                let text = Blob::read(token).and_then(|blob| String::from_utf8(blob.0).ok());
                 let parts = text.as_ref().and_then(|text| text.split_once('/'));
-                let (key, id) = parts.ok_or_else(|| AwsError::client("InvalidGrantTokenException", ""))?;
-                (ctx.keys.named(account, key)?, id.to_owned())
+                let (key_id, id) = parts.ok_or_else(|| AwsError::client("InvalidGrantTokenException", ""))?;
+                let key = key_id.parse().ok().and_then(|key_id| ctx.keys.in_any_account(account, &key_id));
+                (key.map_or_else(|| ctx.keys.named(account, key_id), Ok)?, id.to_owned())
             }
             (None, Some(key), Some(id)) => (ctx.keys.named(account, key)?, id.clone()),
-            _ => {
-                let message = "Either GrantToken, or KeyId and GrantId must be specified.";
-                return Err(AwsError::validation(message));
-            }
+            _ => return Err(AwsError::validation("Either GrantToken, or KeyId and GrantId must be specified.")),
         };
         let entry = ctx.keys.mirror.get(&record::grant_key(&key.account, &key.record.id, &id));
         let grant = entry.and_then(|entry| breakwater_meta::records::from_stored(&entry.value).ok());
@@ -259,6 +279,8 @@ impl RetireRequest {
 }
 
 pub struct RetireGrant;
+
+const RETIRE_KEYS: &Names = &condition_keys(&[]);
 
 impl Operation for RetireGrant {
     type Context = Context;
@@ -269,41 +291,31 @@ impl Operation for RetireGrant {
     const ACCESS: Access = Access::PermissionsManagement;
     const PLANE: Plane = Plane::Control;
     const RESOURCE_TYPE: &'static str = "key";
-    const CONDITION_KEYS: &'static [&'static str] = conditions::ALL;
+    const CONDITION_KEYS: &'static [&'static str] = RETIRE_KEYS.as_slice();
 
     async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut RetireRequest) -> Result<(), AwsError> {
         ctx.catch_up(call).await?;
-        request.grant(ctx, call).map(|_| ())
+        request.resolved = Some(request.resolve(ctx, call)?);
+        Ok(())
     }
 
-    fn conditions(ctx: &Context, call: &Call, request: &RetireRequest, keys: &mut ConditionKeys) {
-        if let Ok((key, _)) = request.grant(ctx, call) {
-            conditions::of_key(ctx, call, &key, "", keys);
-        }
+    fn resources(_ctx: &Context, _call: &Call, _request: &RetireRequest) -> Vec<Arn> {
+        Vec::new()
     }
 
-    /// The key's policy, and that of this grant: who may retire it stands there.
-    fn resource_policy(ctx: &Context, call: &Call, request: &RetireRequest) -> Option<ResourcePolicy> {
-        let (key, grant) = request.grant(ctx, call).ok()?;
+    /// Besides the key policy, the grant itself names principals that may retire it.
+    fn parts<'r>(_ctx: &Context, call: &Call, request: &'r RetireRequest) -> Vec<Part<'r>> {
+        let Some((key, grant)) = &request.resolved else { return Vec::new() };
         let mut policy = (*key.policy).clone();
-        let grantee = grant.operations.iter().any(|one| one == "RetireGrant").then_some(grant.grantee);
-        for principal in grant.retiring.into_iter().chain(grantee) {
-            let statement = json!({"Effect": "Allow", "Principal": {"AWS": principal}, "Action": "kms:RetireGrant", "Resource": "*"});
-            let document = json!({"Version": "2012-10-17", "Statement": statement}).to_string();
-            if let Ok(own) = Policy::parse(&document, Use::Resource) {
-                policy.statements.extend(own.statements);
-            }
-        }
-        Some(ResourcePolicy { policy: Arc::new(policy), must_allow: true })
-    }
-
-    fn resources(ctx: &Context, call: &Call, request: &RetireRequest) -> Vec<Arn> {
-        vec![Arn::raw(request.grant(ctx, call).map(|(key, _)| key.arn.clone()).unwrap_or_default())]
+        policy.statements.extend(grant.retire_statements());
+        let policy = Some(ResourcePolicy { policy: Arc::new(policy), must_allow: true });
+        let key_id = request.key_id.as_deref().unwrap_or_default();
+        vec![Part { policy, ..permission(call, Self::ACTION, (key, key_id), |_| {}) }]
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: RetireRequest) -> Result<Value, AwsError> {
-        let (key, grant) = request.grant(ctx, call)?;
+        let (key, grant) = request.resolved.ok_or_else(unresolved)?;
         dry_run(request.dry_run)?;
-        end(ctx, call, &key, &grant.id).await
+        delete_grant(ctx, call, &key, &grant.id).await
     }
 }

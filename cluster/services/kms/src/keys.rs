@@ -1,10 +1,9 @@
 //! CreateKey, DescribeKey, ListKeys, EnableKey, DisableKey, UpdateKeyDescription, GetPublicKey.
 
-use crate::conditions;
-use crate::policies::{must_keep_a_way_in, parse_policy};
+use crate::policies::NewPolicy;
 use crate::prelude::*;
 use crate::shapes::metadata;
-use crate::tags::{Tag, checked};
+use crate::tags::{Tag, validate_tags};
 use breakwater_kms_contract::{default_policy, record};
 
 pub struct CreateKey;
@@ -28,8 +27,8 @@ fn unsupported(what: &str) -> AwsError {
     AwsError::client("UnsupportedOperationException", format!("{what} is not available in this region yet"))
 }
 
-/// What a new key is, and what it is for.
-fn kind_of(request: &CreateRequest) -> Result<(KeySpec, KeyUsage), AwsError> {
+/// Returns the spec and the usage of a new key.
+fn spec_and_usage(request: &CreateRequest) -> Result<(KeySpec, KeyUsage), AwsError> {
     let name = request.key_spec.as_deref().or(request.customer_master_key_spec.as_deref());
     let name = name.unwrap_or("SYMMETRIC_DEFAULT");
     let spec = KeySpec::of(name).ok_or_else(|| unsupported(&format!("The key spec {name}")))?;
@@ -57,7 +56,18 @@ impl Operation for CreateKey {
     const ACCESS: Access = Access::Write;
     const PLANE: Plane = Plane::Control;
     const RESOURCE_TYPE: &'static str = "*";
-    const CONDITION_KEYS: &'static [&'static str] = conditions::ALL;
+    const CONDITION_KEYS: &'static [&'static str] = &[
+        "aws:RequestTag/${TagKey}",
+        "aws:TagKeys",
+        "kms:BypassPolicyLockoutSafetyCheck",
+        "kms:CallerAccount",
+        "kms:CustomerMasterKeySpec",
+        "kms:CustomerMasterKeyUsage",
+        "kms:KeyOrigin",
+        "kms:KeySpec",
+        "kms:KeyUsage",
+        "kms:MultiRegion",
+    ];
     const FURTHER_ACTIONS: &'static [&'static str] = &["kms:TagResource"];
 
     fn validate(_call: &Call, request: &CreateRequest) -> Result<(), AwsError> {
@@ -71,20 +81,17 @@ impl Operation for CreateKey {
             None | Some("AWS_KMS") => {}
             Some(origin) => return Err(unsupported(&format!("The key origin {origin}"))),
         }
-        kind_of(request)?;
-        checked(request.tags.as_deref().unwrap_or_default()).map(|_| ())
+        spec_and_usage(request)?;
+        validate_tags(request.tags.as_deref().unwrap_or_default()).map(|_| ())
     }
 
     fn conditions(_ctx: &Context, call: &Call, request: &CreateRequest, keys: &mut ConditionKeys) {
         keys.set("kms:CallerAccount", call.principal.account.as_str());
-        keys.set("kms:KeyOrigin", "AWS_KMS");
-        keys.set("kms:MultiRegion", "false");
-        if let Ok((spec, usage)) = kind_of(request) {
-            keys.set("kms:KeySpec", spec.name());
-            keys.set("kms:KeyUsage", usage.name());
+        if let Ok((spec, usage)) = spec_and_usage(request) {
+            spec.set_conditions(usage, keys);
         }
         let bypass = request.bypass_policy_lockout_safety_check.unwrap_or(false);
-        keys.set("kms:BypassPolicyLockoutSafetyCheck", if bypass { "true" } else { "false" });
+        keys.set("kms:BypassPolicyLockoutSafetyCheck", bypass.to_string());
         crate::tags::conditions(request.tags.as_deref(), keys);
     }
 
@@ -96,33 +103,30 @@ impl Operation for CreateKey {
     }
 
     fn resources(_ctx: &Context, _call: &Call, _request: &CreateRequest) -> Vec<Arn> {
-        vec![Arn::raw("*".to_owned())]
+        vec![Arn::any()]
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
-        let (spec, usage) = kind_of(&request)?;
+        let (spec, usage) = spec_and_usage(&request)?;
         let account = &call.principal.account;
-        if let Some(policy) = &request.policy {
-            let parsed = parse_policy(policy)?;
-            if request.bypass_policy_lockout_safety_check != Some(true) {
-                must_keep_a_way_in(call, &parsed)?;
-            }
-        }
         let mut record = ctx.keys.new_key(spec, usage, call.deadline).await?;
+        let arn = ctx.keys.arn(account, &record.id);
         record.policy = request.policy.unwrap_or_else(|| default_policy(account));
+        let bypasses_lockout_check = request.bypass_policy_lockout_safety_check == Some(true);
+        let policy = NewPolicy { key_arn: &arn, document: &record.policy, bypasses_lockout_check };
+        record.principal_ids = policy.validate(ctx, call).await?;
         record.description = request.description.unwrap_or_default();
-        record.tags = checked(request.tags.as_deref().unwrap_or_default())?;
-        let at = record::key_key(account, &record.id);
-        let shown = metadata(&ctx.keys.shown(account, record.clone()));
-        let response = json!({"KeyMetadata": shown});
+        record.tags = validate_tags(request.tags.as_deref().unwrap_or_default())?;
+        let store_key = record::key_key(account, &record.id);
+        let response = json!({"KeyMetadata": metadata(account, &arn, &record)});
         let plan = || async {
-            Ok(Change { compares: vec![], ops: vec![put(at.clone(), &record)?], response: response.clone() })
+            Ok(Change { compares: vec![], ops: vec![put(store_key.clone(), &record)?], response: response.clone() })
         };
         ctx.change(call, plan).await
     }
 }
 
-/// Requests that name a key and nothing else that matters.
+/// A request that only names a key.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct KeyRequest {
@@ -132,22 +136,16 @@ pub struct KeyRequest {
 pub struct DescribeKey;
 
 impl OnKey for DescribeKey {
-    type Request = KeyRequest;
-    const NAME: &'static str = "DescribeKey";
-    const ACTION: &'static str = "kms:DescribeKey";
-    const ACCESS: Access = Access::Read;
-
-    fn key(request: &KeyRequest) -> &str {
-        &request.key_id
-    }
+    key_operation!(DescribeKey, KeyRequest, Access::Read);
+    const CROSS_ACCOUNT: bool = true;
 
     async fn handle(_: &Arc<Context>, _: &Call, key: Arc<Key>, _: KeyRequest) -> Result<Value, AwsError> {
-        Ok(json!({"KeyMetadata": metadata(&key)}))
+        Ok(json!({"KeyMetadata": metadata(&key.account, &key.arn, &key.record)}))
     }
 }
 
-/// What an AWS service made for itself is only its own to change.
-pub fn must_be_the_customers(key: &Key) -> Result<(), AwsError> {
+/// Fails for AWS managed keys, which clients can't change.
+pub fn must_be_customer_managed(key: &Key) -> Result<(), AwsError> {
     match &key.record.service {
         None => Ok(()),
         Some(_) => {
@@ -158,7 +156,7 @@ pub fn must_be_the_customers(key: &Key) -> Result<(), AwsError> {
 }
 
 async fn enable(ctx: &Context, call: &Call, key: &Key, is_enabled: bool) -> Result<Value, AwsError> {
-    must_be_the_customers(key)?;
+    must_be_customer_managed(key)?;
     key.must_not_be_pending()?;
     ctx.change_key(call, key, |record| {
         record.is_enabled = is_enabled;
@@ -170,14 +168,7 @@ async fn enable(ctx: &Context, call: &Call, key: &Key, is_enabled: bool) -> Resu
 pub struct EnableKey;
 
 impl OnKey for EnableKey {
-    type Request = KeyRequest;
-    const NAME: &'static str = "EnableKey";
-    const ACTION: &'static str = "kms:EnableKey";
-    const ACCESS: Access = Access::Write;
-
-    fn key(request: &KeyRequest) -> &str {
-        &request.key_id
-    }
+    key_operation!(EnableKey, KeyRequest, Access::Write);
 
     async fn handle(ctx: &Arc<Context>, call: &Call, key: Arc<Key>, _: KeyRequest) -> Result<Value, AwsError> {
         enable(ctx, call, &key, true).await
@@ -187,14 +178,7 @@ impl OnKey for EnableKey {
 pub struct DisableKey;
 
 impl OnKey for DisableKey {
-    type Request = KeyRequest;
-    const NAME: &'static str = "DisableKey";
-    const ACTION: &'static str = "kms:DisableKey";
-    const ACCESS: Access = Access::Write;
-
-    fn key(request: &KeyRequest) -> &str {
-        &request.key_id
-    }
+    key_operation!(DisableKey, KeyRequest, Access::Write);
 
     async fn handle(ctx: &Arc<Context>, call: &Call, key: Arc<Key>, _: KeyRequest) -> Result<Value, AwsError> {
         enable(ctx, call, &key, false).await
@@ -211,14 +195,7 @@ pub struct DescriptionRequest {
 }
 
 impl OnKey for UpdateKeyDescription {
-    type Request = DescriptionRequest;
-    const NAME: &'static str = "UpdateKeyDescription";
-    const ACTION: &'static str = "kms:UpdateKeyDescription";
-    const ACCESS: Access = Access::Write;
-
-    fn key(request: &DescriptionRequest) -> &str {
-        &request.key_id
-    }
+    key_operation!(UpdateKeyDescription, DescriptionRequest, Access::Write);
 
     async fn handle(
         ctx: &Arc<Context>,
@@ -226,7 +203,7 @@ impl OnKey for UpdateKeyDescription {
         key: Arc<Key>,
         request: DescriptionRequest,
     ) -> Result<Value, AwsError> {
-        must_be_the_customers(&key)?;
+        must_be_customer_managed(&key)?;
         key.must_not_be_pending()?;
         ctx.change_key(call, &key, |record| {
             record.description.clone_from(&request.description);
@@ -236,20 +213,19 @@ impl OnKey for UpdateKeyDescription {
     }
 }
 
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct PublicKeyRequest {
+    key_id: String,
+    grant_tokens: Option<Vec<String>>,
+}
+
 pub struct GetPublicKey;
 
 impl OnKey for GetPublicKey {
-    type Request = KeyRequest;
-    const NAME: &'static str = "GetPublicKey";
-    const ACTION: &'static str = "kms:GetPublicKey";
-    const ACCESS: Access = Access::Read;
-    const USES_KEY: bool = true;
+    key_operation!(GetPublicKey, PublicKeyRequest, Access::Read, uses_key);
 
-    fn key(request: &KeyRequest) -> &str {
-        &request.key_id
-    }
-
-    async fn handle(_: &Arc<Context>, _: &Call, key: Arc<Key>, _: KeyRequest) -> Result<Value, AwsError> {
+    async fn handle(_: &Arc<Context>, _: &Call, key: Arc<Key>, _: PublicKeyRequest) -> Result<Value, AwsError> {
         key.must_be_enabled()?;
         let record = &key.record;
         if record.public.is_empty() {
@@ -278,19 +254,8 @@ pub struct ListRequest {
     marker: Option<String>,
 }
 
-impl Operation for ListKeys {
-    type Context = Context;
-    type Request = ListRequest;
-    type Response = Value;
-    const NAME: &'static str = "ListKeys";
-    const ACTION: &'static str = "kms:ListKeys";
-    const ACCESS: Access = Access::List;
-    const PLANE: Plane = Plane::Control;
-    const RESOURCE_TYPE: &'static str = "*";
-
-    fn resources(_ctx: &Context, _call: &Call, _request: &ListRequest) -> Vec<Arn> {
-        vec![Arn::raw("*".to_owned())]
-    }
+impl ResourceOperation for ListKeys {
+    operation!(ListKeys, ListRequest, Access::List);
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ListRequest) -> Result<Value, AwsError> {
         ctx.catch_up(call).await?;
@@ -298,10 +263,10 @@ impl Operation for ListKeys {
         let prefix = record::keys_prefix(account);
         let all = ctx.keys.mirror.scan_prefix(&prefix);
         let ids = all.iter().filter_map(|entry| std::str::from_utf8(entry.key.get(prefix.len()..)?).ok());
-        let shown = ids.map(|id| {
+        let items = ids.map(|id| {
             let arn = call.scope.arn("kms", &format!("key/{id}"));
             (id.to_owned(), json!({"KeyId": id, "KeyArn": arn}))
         });
-        page("Keys", shown.collect(), request.marker.as_deref(), request.limit)
+        page("Keys", items.collect(), request.marker.as_deref(), request.limit)
     }
 }

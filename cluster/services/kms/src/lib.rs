@@ -1,10 +1,9 @@
-//! KMS: keys, their aliases, grants, policies and rotation, and what is done with them. Key material is only ever open in
-//! kms-nodes; this is the part that knows who may use which key.
+//! KMS: keys, aliases, grants, key policies, rotation and cryptographic operations. This crate authorizes requests;
+//! only kms-nodes see plaintext key material.
 //!
-//! Start reading at [`on_key`]: nearly all operations are about one key.
+//! Start reading at [`on_key`], which nearly all operations use.
 
 mod aliases;
-mod conditions;
 mod context;
 mod data_keys;
 mod deletion;
@@ -20,12 +19,13 @@ mod shapes;
 mod signing;
 mod start;
 mod tags;
-mod upkeep;
+mod tasks;
 
 pub use context::Context;
 pub use start::start;
 
-use breakwater_aws::{OperationEntry, Protocol, Service, entry};
+use breakwater_aws::{AwsError, OperationEntry, Protocol, Service, entry};
+use breakwater_resources::resource_entry;
 use on_key::On;
 
 pub static SERVICE: Service<Context> = Service {
@@ -38,35 +38,39 @@ pub static SERVICE: Service<Context> = Service {
     missing: &[],
 };
 
+/// It asks for a response that only an enclave can decrypt. Ignoring it would return the plaintext.
+const RECIPIENT: &[&str] = &["Recipient"];
+
+// Operations that don't use key material always see the latest grants, so grant tokens add nothing to them.
 static OPERATIONS: &[OperationEntry<Context>] = &[
     entry::<On<deletion::CancelKeyDeletion>>(),
     entry::<aliases::CreateAlias>(),
-    entry::<On<grants::CreateGrant>>(),
-    entry::<keys::CreateKey>(),
-    entry::<On<encryption::Decrypt>>(),
+    entry::<On<grants::CreateGrant>>().ignores(&["GrantTokens"]),
+    entry::<keys::CreateKey>().refuses(&["XksKeyId"], AwsError::validation),
+    entry::<On<encryption::Decrypt>>().refuses(RECIPIENT, AwsError::validation),
     entry::<aliases::DeleteAlias>(),
-    entry::<On<keys::DescribeKey>>(),
+    entry::<On<keys::DescribeKey>>().ignores(&["GrantTokens"]),
     entry::<On<keys::DisableKey>>(),
     entry::<On<rotation::DisableKeyRotation>>(),
     entry::<On<keys::EnableKey>>(),
     entry::<On<rotation::EnableKeyRotation>>(),
     entry::<On<encryption::Encrypt>>(),
-    entry::<On<data_keys::GenerateDataKey>>(),
-    entry::<On<data_keys::GenerateDataKeyPair>>(),
+    entry::<On<data_keys::GenerateDataKey>>().refuses(RECIPIENT, AwsError::validation),
+    entry::<On<data_keys::GenerateDataKeyPair>>().refuses(RECIPIENT, AwsError::validation),
     entry::<On<data_keys::GenerateDataKeyPairWithoutPlaintext>>(),
     entry::<On<data_keys::GenerateDataKeyWithoutPlaintext>>(),
     entry::<On<macs::GenerateMac>>(),
-    entry::<data_keys::GenerateRandom>(),
+    entry::<data_keys::GenerateRandom>().refuses(RECIPIENT, AwsError::validation),
     entry::<On<policies::GetKeyPolicy>>(),
     entry::<On<rotation::GetKeyRotationStatus>>(),
     entry::<On<keys::GetPublicKey>>(),
-    entry::<aliases::ListAliases>(),
+    resource_entry::<aliases::ListAliases>(),
     entry::<On<grants::ListGrants>>(),
     entry::<On<policies::ListKeyPolicies>>(),
     entry::<On<rotation::ListKeyRotations>>(),
-    entry::<keys::ListKeys>(),
+    resource_entry::<keys::ListKeys>(),
     entry::<On<tags::ListResourceTags>>(),
-    entry::<grants::ListRetirableGrants>(),
+    resource_entry::<grants::ListRetirableGrants>(),
     entry::<On<policies::PutKeyPolicy>>(),
     entry::<encryption::ReEncrypt>(),
     entry::<grants::RetireGrant>(),

@@ -2,19 +2,16 @@
 
 use crate::prelude::*;
 use breakwater_kms_contract::message::{KmsRequest, KmsResponse, Material};
-
-fn wrong_answer() -> AwsError {
-    AwsError::internal("a kms-node gave the answer to another question")
-}
+use breakwater_kms_contract::unexpected;
 
 fn material(key: &Key, operation: &str, algorithm: &str) -> Result<Material, AwsError> {
     key.must_be_usable(KeyUsage::GenerateVerifyMac, operation)?;
-    let can = key.record.spec.algorithms(KeyUsage::GenerateVerifyMac);
-    if !can.iter().any(|known| known.name() == algorithm) {
+    let supported = key.record.spec.algorithms(KeyUsage::GenerateVerifyMac);
+    if !supported.iter().any(|one| one.name() == algorithm) {
         let message = format!("Algorithm {algorithm} is incompatible with key spec {}.", key.record.spec.name());
         return Err(AwsError::client("InvalidKeyUsageException", message));
     }
-    key.record.material(0).ok_or_else(wrong_answer)
+    key.record.material(0).ok_or_else(|| AwsError::internal("the key has no material"))
 }
 
 #[derive(Deserialize)]
@@ -24,21 +21,14 @@ pub struct GenerateRequest {
     key_id: String,
     mac_algorithm: String,
     dry_run: Option<bool>,
+    grant_tokens: Option<Vec<String>>,
 }
 
 pub struct GenerateMac;
 
 impl OnKey for GenerateMac {
-    type Request = GenerateRequest;
-    const NAME: &'static str = "GenerateMac";
-    const ACTION: &'static str = "kms:GenerateMac";
-    const ACCESS: Access = Access::Write;
-    const READ_ONLY: bool = true;
-    const USES_KEY: bool = true;
-
-    fn key(request: &GenerateRequest) -> &str {
-        &request.key_id
-    }
+    key_operation!(GenerateMac, GenerateRequest, Access::Write, uses_key);
+    const CONDITION_KEYS: &'static [&'static str] = &["kms:MacAlgorithm"];
 
     fn conditions(request: &GenerateRequest, keys: &mut ConditionKeys) {
         keys.set("kms:MacAlgorithm", request.mac_algorithm.as_str());
@@ -52,11 +42,11 @@ impl OnKey for GenerateMac {
     ) -> Result<Value, AwsError> {
         let with = material(&key, Self::NAME, &request.mac_algorithm)?;
         dry_run(request.dry_run)?;
-        match ctx.keys.nodes.ask(&KmsRequest::Mac { with, message: request.message.0 }, call.deadline).await? {
+        match ctx.keys.nodes.call(&KmsRequest::Mac { with, message: request.message.0 }, call.deadline).await? {
             KmsResponse::Bytes(mac) => {
                 Ok(json!({"KeyId": key.arn, "Mac": Blob::text(&mac.0), "MacAlgorithm": request.mac_algorithm}))
             }
-            _ => Err(wrong_answer()),
+            other => Err(unexpected(&other)),
         }
     }
 }
@@ -69,21 +59,14 @@ pub struct VerifyRequest {
     mac_algorithm: String,
     mac: Blob,
     dry_run: Option<bool>,
+    grant_tokens: Option<Vec<String>>,
 }
 
 pub struct VerifyMac;
 
 impl OnKey for VerifyMac {
-    type Request = VerifyRequest;
-    const NAME: &'static str = "VerifyMac";
-    const ACTION: &'static str = "kms:VerifyMac";
-    const ACCESS: Access = Access::Write;
-    const READ_ONLY: bool = true;
-    const USES_KEY: bool = true;
-
-    fn key(request: &VerifyRequest) -> &str {
-        &request.key_id
-    }
+    key_operation!(VerifyMac, VerifyRequest, Access::Write, uses_key);
+    const CONDITION_KEYS: &'static [&'static str] = &["kms:MacAlgorithm"];
 
     fn conditions(request: &VerifyRequest, keys: &mut ConditionKeys) {
         keys.set("kms:MacAlgorithm", request.mac_algorithm.as_str());
@@ -92,13 +75,13 @@ impl OnKey for VerifyMac {
     async fn handle(ctx: &Arc<Context>, call: &Call, key: Arc<Key>, request: VerifyRequest) -> Result<Value, AwsError> {
         let with = material(&key, Self::NAME, &request.mac_algorithm)?;
         dry_run(request.dry_run)?;
-        let question = KmsRequest::VerifyMac { with, message: request.message.0, mac: request.mac.0 };
-        match ctx.keys.nodes.ask(&question, call.deadline).await? {
+        let kms_request = KmsRequest::VerifyMac { with, message: request.message.0, mac: request.mac.0 };
+        match ctx.keys.nodes.call(&kms_request, call.deadline).await? {
             KmsResponse::Valid(true) => {
                 Ok(json!({"KeyId": key.arn, "MacValid": true, "MacAlgorithm": request.mac_algorithm}))
             }
             KmsResponse::Valid(false) => Err(AwsError::client("KMSInvalidMacException", "")),
-            _ => Err(wrong_answer()),
+            other => Err(unexpected(&other)),
         }
     }
 }

@@ -1,48 +1,59 @@
 //! GetKeyPolicy, PutKeyPolicy, ListKeyPolicies.
 
-use crate::keys::must_be_the_customers;
+use crate::keys::must_be_customer_managed;
 use crate::prelude::*;
-use breakwater_policy::{Policy, Use};
+use breakwater_aws::Identity;
+use breakwater_policy::{Caller, CallerKind, Named, Policy, Question, Sources, Use, decide};
+use breakwater_resources::resource_policies::{self, PrincipalIds};
 
-/// The only name that a key's policy has.
+/// The only name that a key policy can have.
 const NAME: &str = "default";
 
-pub fn parse_policy(document: &str) -> Result<Policy, AwsError> {
-    Policy::parse(document, Use::Resource)
-        .map_err(|e| AwsError::client("MalformedPolicyDocumentException", e.to_string()))
+fn malformed(message: impl Into<String>) -> AwsError {
+    AwsError::client("MalformedPolicyDocumentException", message.into())
 }
 
-/// A policy that wouldn't let its writer change it again locks everybody out.
-pub fn must_keep_a_way_in(call: &Call, policy: &Policy) -> Result<(), AwsError> {
-    let root = format!("arn:aws:iam::{}:root", call.principal.account);
-    let may = |arn: &str, kind| {
-        let caller =
-            breakwater_policy::Caller { arn: arn.to_owned(), account: call.principal.account.to_string(), kind };
-        let context = ConditionKeys::default();
-        let question = breakwater_policy::Question {
-            caller: &caller,
-            action: "kms:PutKeyPolicy",
-            resource: "*",
-            account: call.principal.account.as_str(),
-            context: &context,
-        };
-        let sources = breakwater_policy::Sources {
-            resource: Some(breakwater_policy::Named { name: "key policy", policy }),
-            resource_must_allow: true,
-            ..Default::default()
-        };
-        breakwater_policy::decide(&question, &sources).is_allowed()
-    };
-    let role = || call.principal.session.as_ref().and_then(|s| s.role.as_ref()).map(|(_, arn)| arn.clone());
-    let kind = match &call.principal.identity {
-        breakwater_aws::Identity::Role(_) => breakwater_policy::CallerKind::Role { role: role().unwrap_or_default() },
-        _ => breakwater_policy::CallerKind::User,
-    };
-    if may(&root, breakwater_policy::CallerKind::Root) || may(&call.principal.arn, kind) {
-        return Ok(());
+/// A key policy in a request.
+pub struct NewPolicy<'r> {
+    pub key_arn: &'r str,
+    pub document: &'r str,
+    pub bypasses_lockout_check: bool,
+}
+
+impl NewPolicy<'_> {
+    /// Returns the ids to store with the policy.
+    pub async fn validate(&self, ctx: &Context, call: &Call) -> Result<PrincipalIds, AwsError> {
+        let policy = Policy::parse(self.document, Use::Resource).map_err(|e| malformed(e.0))?;
+        if !self.bypasses_lockout_check && self.locks_out(call, &policy) {
+            return Err(malformed("The new key policy will not allow you to update the key policy in the future."));
+        }
+        let invalid = |_| malformed("Policy contains a statement with one or more invalid principals.");
+        resource_policies::resolve(&ctx.meta, &ctx.formats, call, self.document, invalid).await
     }
-    let message = "The new key policy will not allow you to update the key policy in the future.";
-    Err(AwsError::client("MalformedPolicyDocumentException", message))
+
+    /// Whether neither the caller nor its account could change the policy again.
+    fn locks_out(&self, call: &Call, policy: &Policy) -> bool {
+        let account = call.principal.account.as_str();
+        let is_allowed = |arn: &str, kind: CallerKind| {
+            let mut context = ConditionKeys::default();
+            for key in ["kms:CallerAccount", "aws:PrincipalAccount", "aws:ResourceAccount"] {
+                context.set(key, account);
+            }
+            context.set("aws:PrincipalArn", if let CallerKind::Role { role } = &kind { role } else { arn });
+            context.set("aws:SourceIp", call.source.ip().to_canonical().to_string());
+            let caller = &Caller { arn: arn.to_owned(), account: account.to_owned(), kind };
+            let question =
+                Question { caller, action: "kms:PutKeyPolicy", resource: self.key_arn, account, context: &context };
+            let resource = Some(Named { name: "key policy", policy });
+            decide(&question, &Sources { resource, resource_must_allow: true, ..Sources::default() }).is_allowed()
+        };
+        let role = call.principal.session.as_ref().and_then(|session| session.role.as_ref());
+        let kind = match (&call.principal.identity, role) {
+            (Identity::Role(_), Some((_, arn))) => CallerKind::Role { role: arn.clone() },
+            _ => CallerKind::User,
+        };
+        !is_allowed(&format!("arn:aws:iam::{account}:root"), CallerKind::Root) && !is_allowed(&call.principal.arn, kind)
+    }
 }
 
 #[derive(Deserialize)]
@@ -62,18 +73,13 @@ fn must_be_default(name: Option<&str>) -> Result<(), AwsError> {
 pub struct GetKeyPolicy;
 
 impl OnKey for GetKeyPolicy {
-    type Request = GetRequest;
-    const NAME: &'static str = "GetKeyPolicy";
-    const ACTION: &'static str = "kms:GetKeyPolicy";
-    const ACCESS: Access = Access::Read;
+    key_operation!(GetKeyPolicy, GetRequest, Access::Read);
 
-    fn key(request: &GetRequest) -> &str {
-        &request.key_id
-    }
-
-    async fn handle(_: &Arc<Context>, _: &Call, key: Arc<Key>, request: GetRequest) -> Result<Value, AwsError> {
+    async fn handle(ctx: &Arc<Context>, call: &Call, key: Arc<Key>, request: GetRequest) -> Result<Value, AwsError> {
         must_be_default(request.policy_name.as_deref())?;
-        Ok(json!({"Policy": key.record.policy, "PolicyName": NAME}))
+        let policy =
+            resource_policies::describe(&ctx.meta, call, &key.record.policy, &key.record.principal_ids).await?;
+        Ok(json!({"Policy": policy, "PolicyName": NAME}))
     }
 }
 
@@ -89,30 +95,24 @@ pub struct PutRequest {
 pub struct PutKeyPolicy;
 
 impl OnKey for PutKeyPolicy {
-    type Request = PutRequest;
-    const NAME: &'static str = "PutKeyPolicy";
-    const ACTION: &'static str = "kms:PutKeyPolicy";
-    const ACCESS: Access = Access::PermissionsManagement;
-
-    fn key(request: &PutRequest) -> &str {
-        &request.key_id
-    }
+    key_operation!(PutKeyPolicy, PutRequest, Access::PermissionsManagement);
+    const CONDITION_KEYS: &'static [&'static str] = &["kms:BypassPolicyLockoutSafetyCheck"];
 
     fn conditions(request: &PutRequest, keys: &mut ConditionKeys) {
         let bypass = request.bypass_policy_lockout_safety_check.unwrap_or(false);
-        keys.set("kms:BypassPolicyLockoutSafetyCheck", if bypass { "true" } else { "false" });
+        keys.set("kms:BypassPolicyLockoutSafetyCheck", bypass.to_string());
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, key: Arc<Key>, request: PutRequest) -> Result<Value, AwsError> {
         must_be_default(request.policy_name.as_deref())?;
-        must_be_the_customers(&key)?;
+        must_be_customer_managed(&key)?;
         key.must_not_be_pending()?;
-        let parsed = parse_policy(&request.policy)?;
-        if request.bypass_policy_lockout_safety_check != Some(true) {
-            must_keep_a_way_in(call, &parsed)?;
-        }
+        let bypasses_lockout_check = request.bypass_policy_lockout_safety_check == Some(true);
+        let policy = NewPolicy { key_arn: &key.arn, document: &request.policy, bypasses_lockout_check };
+        let principal_ids = policy.validate(ctx, call).await?;
         ctx.change_key(call, &key, |record| {
             record.policy.clone_from(&request.policy);
+            record.principal_ids.clone_from(&principal_ids);
             Ok(json!({}))
         })
         .await
@@ -123,21 +123,16 @@ impl OnKey for PutKeyPolicy {
 #[serde(rename_all = "PascalCase")]
 pub struct ListRequest {
     key_id: String,
+    limit: Option<usize>,
+    marker: Option<String>,
 }
 
 pub struct ListKeyPolicies;
 
 impl OnKey for ListKeyPolicies {
-    type Request = ListRequest;
-    const NAME: &'static str = "ListKeyPolicies";
-    const ACTION: &'static str = "kms:ListKeyPolicies";
-    const ACCESS: Access = Access::List;
+    key_operation!(ListKeyPolicies, ListRequest, Access::List);
 
-    fn key(request: &ListRequest) -> &str {
-        &request.key_id
-    }
-
-    async fn handle(_: &Arc<Context>, _: &Call, _: Arc<Key>, _: ListRequest) -> Result<Value, AwsError> {
-        Ok(json!({"PolicyNames": [NAME], "Truncated": false}))
+    async fn handle(_: &Arc<Context>, _: &Call, _: Arc<Key>, request: ListRequest) -> Result<Value, AwsError> {
+        page("PolicyNames", vec![(NAME.to_owned(), NAME.into())], request.marker.as_deref(), request.limit)
     }
 }

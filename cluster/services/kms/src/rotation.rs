@@ -1,17 +1,17 @@
-//! GetKeyRotationStatus, EnableKeyRotation, DisableKeyRotation, RotateKeyOnDemand, ListKeyRotations. What is due is rotated
-//! by [`crate::upkeep`].
+//! GetKeyRotationStatus, EnableKeyRotation, DisableKeyRotation, RotateKeyOnDemand, ListKeyRotations.
+//! [`crate::tasks::RotateKeys`] performs automatic rotations.
 
-use crate::keys::{KeyRequest, must_be_the_customers};
+use crate::keys::{KeyRequest, must_be_customer_managed};
 use crate::prelude::*;
 use crate::shapes::material_id;
 use breakwater_kms_contract::record::MaterialRecord;
 
-const DAYS: u32 = 365;
-/// AWS's, for one key.
+const DEFAULT_PERIOD_DAYS: u32 = 365;
+/// AWS's quota for one key.
 const ON_DEMAND_MAX: usize = 25;
 
 /// Only symmetric keys rotate.
-fn must_rotate(key: &Key) -> Result<(), AwsError> {
+fn must_support_rotation(key: &Key) -> Result<(), AwsError> {
     match key.record.spec {
         KeySpec::SymmetricDefault => Ok(()),
         _ => Err(AwsError::client("UnsupportedOperationException", "")),
@@ -21,25 +21,19 @@ fn must_rotate(key: &Key) -> Result<(), AwsError> {
 pub struct GetKeyRotationStatus;
 
 impl OnKey for GetKeyRotationStatus {
-    type Request = KeyRequest;
-    const NAME: &'static str = "GetKeyRotationStatus";
-    const ACTION: &'static str = "kms:GetKeyRotationStatus";
-    const ACCESS: Access = Access::Read;
-
-    fn key(request: &KeyRequest) -> &str {
-        &request.key_id
-    }
+    key_operation!(GetKeyRotationStatus, KeyRequest, Access::Read);
+    const CROSS_ACCOUNT: bool = true;
 
     async fn handle(_: &Arc<Context>, _: &Call, key: Arc<Key>, _: KeyRequest) -> Result<Value, AwsError> {
-        must_rotate(&key)?;
+        must_support_rotation(&key)?;
         let record = &key.record;
         let is_on = record.rotation_days > 0 && record.deletion_unix_s.is_none();
-        let mut answer = json!({"KeyId": record.id, "KeyRotationEnabled": is_on});
+        let mut response = json!({"KeyId": record.id, "KeyRotationEnabled": is_on});
         if is_on {
-            answer["RotationPeriodInDays"] = record.rotation_days.into();
-            answer["NextRotationDate"] = record.next_rotation_unix_s.into();
+            response["RotationPeriodInDays"] = record.rotation_days.into();
+            response["NextRotationDate"] = record.next_rotation_unix_s.into();
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 
@@ -53,14 +47,8 @@ pub struct EnableRequest {
 pub struct EnableKeyRotation;
 
 impl OnKey for EnableKeyRotation {
-    type Request = EnableRequest;
-    const NAME: &'static str = "EnableKeyRotation";
-    const ACTION: &'static str = "kms:EnableKeyRotation";
-    const ACCESS: Access = Access::Write;
-
-    fn key(request: &EnableRequest) -> &str {
-        &request.key_id
-    }
+    key_operation!(EnableKeyRotation, EnableRequest, Access::Write);
+    const CONDITION_KEYS: &'static [&'static str] = &["kms:RotationPeriodInDays"];
 
     fn conditions(request: &EnableRequest, keys: &mut ConditionKeys) {
         if let Some(days) = request.rotation_period_in_days {
@@ -69,13 +57,13 @@ impl OnKey for EnableKeyRotation {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, key: Arc<Key>, request: EnableRequest) -> Result<Value, AwsError> {
-        must_rotate(&key)?;
-        must_be_the_customers(&key)?;
+        must_support_rotation(&key)?;
+        must_be_customer_managed(&key)?;
         key.must_be_enabled()?;
         let now = ctx.clock.unix_s();
         ctx.change_key(call, &key, |record| {
             let days = request.rotation_period_in_days.unwrap_or(match record.rotation_days {
-                0 => DAYS,
+                0 => DEFAULT_PERIOD_DAYS,
                 days => days,
             });
             if record.rotation_days != days {
@@ -91,18 +79,11 @@ impl OnKey for EnableKeyRotation {
 pub struct DisableKeyRotation;
 
 impl OnKey for DisableKeyRotation {
-    type Request = KeyRequest;
-    const NAME: &'static str = "DisableKeyRotation";
-    const ACTION: &'static str = "kms:DisableKeyRotation";
-    const ACCESS: Access = Access::Write;
-
-    fn key(request: &KeyRequest) -> &str {
-        &request.key_id
-    }
+    key_operation!(DisableKeyRotation, KeyRequest, Access::Write);
 
     async fn handle(ctx: &Arc<Context>, call: &Call, key: Arc<Key>, _: KeyRequest) -> Result<Value, AwsError> {
-        must_rotate(&key)?;
-        must_be_the_customers(&key)?;
+        must_support_rotation(&key)?;
+        must_be_customer_managed(&key)?;
         key.must_be_enabled()?;
         ctx.change_key(call, &key, |record| {
             record.rotation_days = 0;
@@ -115,18 +96,11 @@ impl OnKey for DisableKeyRotation {
 pub struct RotateKeyOnDemand;
 
 impl OnKey for RotateKeyOnDemand {
-    type Request = KeyRequest;
-    const NAME: &'static str = "RotateKeyOnDemand";
-    const ACTION: &'static str = "kms:RotateKeyOnDemand";
-    const ACCESS: Access = Access::Write;
-
-    fn key(request: &KeyRequest) -> &str {
-        &request.key_id
-    }
+    key_operation!(RotateKeyOnDemand, KeyRequest, Access::Write);
 
     async fn handle(ctx: &Arc<Context>, call: &Call, key: Arc<Key>, _: KeyRequest) -> Result<Value, AwsError> {
-        must_rotate(&key)?;
-        must_be_the_customers(&key)?;
+        must_support_rotation(&key)?;
+        must_be_customer_managed(&key)?;
         key.must_be_enabled()?;
         if key.record.materials.iter().filter(|material| material.on_demand).count() >= ON_DEMAND_MAX {
             let message = format!("{} was rotated on demand {ON_DEMAND_MAX} times, which is the limit.", key.arn);
@@ -136,7 +110,7 @@ impl OnKey for RotateKeyOnDemand {
         let (sealed, _) = ctx.keys.generate(key.record.id, number, key.record.spec, call.deadline).await?;
         let material = MaterialRecord { sealed, since_unix_s: ctx.clock.unix_s(), on_demand: true };
         ctx.change_key(call, &key, |record| {
-            // It is sealed for this number alone.
+            // The material is sealed for this number, and is unusable under any other.
             if record.materials.len() != number as usize {
                 let message = format!("{} is being rotated.", key.arn);
                 return Err(AwsError::client("ConflictException", message));
@@ -160,32 +134,25 @@ pub struct ListRequest {
 pub struct ListKeyRotations;
 
 impl OnKey for ListKeyRotations {
-    type Request = ListRequest;
-    const NAME: &'static str = "ListKeyRotations";
-    const ACTION: &'static str = "kms:ListKeyRotations";
-    const ACCESS: Access = Access::Read;
-
-    fn key(request: &ListRequest) -> &str {
-        &request.key_id
-    }
+    key_operation!(ListKeyRotations, ListRequest, Access::Read);
 
     async fn handle(_: &Arc<Context>, _: &Call, key: Arc<Key>, request: ListRequest) -> Result<Value, AwsError> {
-        must_rotate(&key)?;
+        must_support_rotation(&key)?;
         let with_first = request.include_key_material.as_deref() == Some("ALL_KEY_MATERIAL");
         let newest = key.record.materials.len().saturating_sub(1);
         let all = key.record.materials.iter().enumerate().filter(|(number, _)| with_first || *number > 0);
-        let shown = all.map(|(number, material)| {
-            let mut shown = json!({
+        let items = all.map(|(number, material)| {
+            let mut description = json!({
                 "KeyId": key.record.id,
                 "KeyMaterialId": material_id(material),
                 "KeyMaterialState": if number == newest { "CURRENT" } else { "NON_CURRENT" },
             });
             if number > 0 {
-                shown["RotationDate"] = material.since_unix_s.into();
-                shown["RotationType"] = if material.on_demand { "ON_DEMAND" } else { "AUTOMATIC" }.into();
+                description["RotationDate"] = material.since_unix_s.into();
+                description["RotationType"] = if material.on_demand { "ON_DEMAND" } else { "AUTOMATIC" }.into();
             }
-            (format!("{number:08}"), shown)
+            (format!("{number:08}"), description)
         });
-        page("Rotations", shown.collect(), request.marker.as_deref(), request.limit)
+        page("Rotations", items.collect(), request.marker.as_deref(), request.limit)
     }
 }

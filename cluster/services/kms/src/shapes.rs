@@ -1,16 +1,16 @@
-//! What answers and requests are made of.
+//! Parts of responses that several operations share.
 
-use breakwater_aws::{AwsError, Call};
-use breakwater_kms_contract::Key;
-use breakwater_kms_contract::record::{GrantRecord, MaterialRecord};
+use breakwater_aws::AwsError;
+use breakwater_kms_contract::record::{GrantRecord, KeyRecord, MaterialRecord};
 use breakwater_kms_contract::spec::KeySpec;
 use breakwater_resources::{Page, seconds};
+use breakwater_types::AccountId;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-/// Ends a request that only asks whether it would be allowed.
-pub fn dry_run(asked: Option<bool>) -> Result<(), AwsError> {
-    match asked {
+/// Fails with AWS's error for a successful dry run, if the request is one.
+pub fn dry_run(is_dry_run: Option<bool>) -> Result<(), AwsError> {
+    match is_dry_run {
         Some(true) => {
             let message = "The request would have succeeded, but the DryRun option is set.";
             Err(AwsError::client("DryRunOperationException", message))
@@ -19,7 +19,7 @@ pub fn dry_run(asked: Option<bool>) -> Result<(), AwsError> {
     }
 }
 
-/// A page of a list, under `name`.
+/// Builds the response for a page of a list, with its items under `name`.
 pub fn page(
     name: &str,
     all: Vec<(String, Value)>,
@@ -28,35 +28,34 @@ pub fn page(
 ) -> Result<Value, AwsError> {
     let page = Page::of(all, marker, limit.unwrap_or(100))
         .ok_or_else(|| AwsError::client("InvalidMarkerException", "The marker is not valid."))?;
-    let mut answer = json!({"Truncated": page.next.is_some()});
+    let mut response = json!({"Truncated": page.next.is_some()});
     if let Some(next) = page.next {
-        answer["NextMarker"] = next.into();
+        response["NextMarker"] = next.into();
     }
-    answer[name] = page.items.into();
-    Ok(answer)
+    response[name] = page.items.into();
+    Ok(response)
 }
 
 pub fn material_id(material: &MaterialRecord) -> String {
     hex::encode(Sha256::digest(&material.sealed))
 }
 
-pub fn state(key: &Key) -> &'static str {
-    match (key.record.deletion_unix_s, key.record.is_enabled) {
+fn state(record: &KeyRecord) -> &'static str {
+    match (record.deletion_unix_s, record.is_enabled) {
         (Some(_), _) => "PendingDeletion",
         (None, true) => "Enabled",
         (None, false) => "Disabled",
     }
 }
 
-/// KeyMetadata.
-pub fn metadata(key: &Key) -> Value {
-    let record = &key.record;
-    let state = state(key);
+/// Returns a key's `KeyMetadata`.
+pub fn metadata(account: &AccountId, arn: &str, record: &KeyRecord) -> Value {
+    let state = state(record);
     let algorithms: Vec<&str> = record.spec.algorithms(record.usage).iter().map(|one| one.name()).collect();
-    let mut shown = json!({
-        "AWSAccountId": key.account,
+    let mut description = json!({
+        "AWSAccountId": account,
         "KeyId": record.id,
-        "Arn": key.arn,
+        "Arn": arn,
         "CreationDate": seconds(record.created_unix_ms),
         "Enabled": state == "Enabled",
         "Description": record.description,
@@ -68,19 +67,19 @@ pub fn metadata(key: &Key) -> Value {
         "KeySpec": record.spec.name(),
         "MultiRegion": false,
     });
-    shown[record.usage.algorithms_member()] = json!(algorithms);
+    description[record.usage.algorithms_member()] = json!(algorithms);
     if let Some(deletion) = record.deletion_unix_s {
-        shown["DeletionDate"] = deletion.into();
+        description["DeletionDate"] = deletion.into();
     }
     if let Some(newest) = record.materials.last().filter(|_| record.spec == KeySpec::SymmetricDefault) {
-        shown["CurrentKeyMaterialId"] = material_id(newest).into();
+        description["CurrentKeyMaterialId"] = material_id(newest).into();
     }
-    shown
+    description
 }
 
-pub fn grant(ctx: &crate::Context, call: &Call, grant: &GrantRecord) -> Value {
-    let mut shown = json!({
-        "KeyId": ctx.keys.arn(&call.principal.account, &grant.key),
+pub fn grant(key_arn: &str, grant: &GrantRecord) -> Value {
+    let mut description = json!({
+        "KeyId": key_arn,
         "GrantId": grant.id,
         "Name": grant.name.as_deref().unwrap_or_default(),
         "CreationDate": seconds(grant.created_unix_ms),
@@ -89,12 +88,12 @@ pub fn grant(ctx: &crate::Context, call: &Call, grant: &GrantRecord) -> Value {
         "Operations": grant.operations,
     });
     if let Some(retiring) = &grant.retiring {
-        shown["RetiringPrincipal"] = retiring.as_str().into();
+        description["RetiringPrincipal"] = retiring.as_str().into();
     }
     let constraints =
         [("EncryptionContextSubset", &grant.context_subset), ("EncryptionContextEquals", &grant.context_equals)];
     for (name, pairs) in constraints.into_iter().filter(|(_, pairs)| !pairs.is_empty()) {
-        shown["Constraints"][name] = json!(pairs);
+        description["Constraints"][name] = json!(pairs);
     }
-    shown
+    description
 }

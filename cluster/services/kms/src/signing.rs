@@ -2,15 +2,12 @@
 
 use crate::prelude::*;
 use breakwater_kms_contract::message::{KmsRequest, KmsResponse};
+use breakwater_kms_contract::unexpected;
 
-fn wrong_answer() -> AwsError {
-    AwsError::internal("a kms-node gave the answer to another question")
-}
-
-/// The algorithm, and whether the message is a digest already.
-fn checked(key: &Key, name: &str, message: &Blob, kind: Option<&str>) -> Result<(Algorithm, bool), AwsError> {
-    let can = key.record.spec.algorithms(KeyUsage::SignVerify);
-    let algorithm = Algorithm::of(name).filter(|algorithm| can.contains(algorithm)).ok_or_else(|| {
+/// Returns the algorithm, and whether the message is a digest.
+fn validate(key: &Key, name: &str, message: &Blob, kind: Option<&str>) -> Result<(Algorithm, bool), AwsError> {
+    let supported = key.record.spec.algorithms(KeyUsage::SignVerify);
+    let algorithm = Algorithm::of(name).filter(|algorithm| supported.contains(algorithm)).ok_or_else(|| {
         let message = format!("Algorithm {name} is incompatible with key spec {}.", key.record.spec.name());
         AwsError::client("InvalidKeyUsageException", message)
     })?;
@@ -35,21 +32,14 @@ pub struct SignRequest {
     message_type: Option<String>,
     signing_algorithm: String,
     dry_run: Option<bool>,
+    grant_tokens: Option<Vec<String>>,
 }
 
 pub struct Sign;
 
 impl OnKey for Sign {
-    type Request = SignRequest;
-    const NAME: &'static str = "Sign";
-    const ACTION: &'static str = "kms:Sign";
-    const ACCESS: Access = Access::Write;
-    const READ_ONLY: bool = true;
-    const USES_KEY: bool = true;
-
-    fn key(request: &SignRequest) -> &str {
-        &request.key_id
-    }
+    key_operation!(Sign, SignRequest, Access::Write, uses_key);
+    const CONDITION_KEYS: &'static [&'static str] = &["kms:MessageType", "kms:SigningAlgorithm"];
 
     fn conditions(request: &SignRequest, keys: &mut ConditionKeys) {
         conditions(&request.signing_algorithm, request.message_type.as_deref(), keys);
@@ -58,15 +48,15 @@ impl OnKey for Sign {
     async fn handle(ctx: &Arc<Context>, call: &Call, key: Arc<Key>, request: SignRequest) -> Result<Value, AwsError> {
         key.must_be_usable(KeyUsage::SignVerify, Self::NAME)?;
         let name = &request.signing_algorithm;
-        let (algorithm, is_digest) = checked(&key, name, &request.message, request.message_type.as_deref())?;
+        let (algorithm, is_digest) = validate(&key, name, &request.message, request.message_type.as_deref())?;
         dry_run(request.dry_run)?;
-        let with = key.record.material(0).ok_or_else(wrong_answer)?;
-        let question = KmsRequest::Sign { with, algorithm, message: request.message.0, is_digest };
-        match ctx.keys.nodes.ask(&question, call.deadline).await? {
+        let with = key.record.material(0).ok_or_else(|| AwsError::internal("the key has no material"))?;
+        let kms_request = KmsRequest::Sign { with, algorithm, message: request.message.0, is_digest };
+        match ctx.keys.nodes.call(&kms_request, call.deadline).await? {
             KmsResponse::Bytes(signature) => {
                 Ok(json!({"KeyId": key.arn, "Signature": Blob::text(&signature.0), "SigningAlgorithm": name}))
             }
-            _ => Err(wrong_answer()),
+            other => Err(unexpected(&other)),
         }
     }
 }
@@ -80,21 +70,14 @@ pub struct VerifyRequest {
     signature: Blob,
     signing_algorithm: String,
     dry_run: Option<bool>,
+    grant_tokens: Option<Vec<String>>,
 }
 
 pub struct Verify;
 
 impl OnKey for Verify {
-    type Request = VerifyRequest;
-    const NAME: &'static str = "Verify";
-    const ACTION: &'static str = "kms:Verify";
-    const ACCESS: Access = Access::Write;
-    const READ_ONLY: bool = true;
-    const USES_KEY: bool = true;
-
-    fn key(request: &VerifyRequest) -> &str {
-        &request.key_id
-    }
+    key_operation!(Verify, VerifyRequest, Access::Write, uses_key);
+    const CONDITION_KEYS: &'static [&'static str] = &["kms:MessageType", "kms:SigningAlgorithm"];
 
     fn conditions(request: &VerifyRequest, keys: &mut ConditionKeys) {
         conditions(&request.signing_algorithm, request.message_type.as_deref(), keys);
@@ -103,15 +86,15 @@ impl OnKey for Verify {
     async fn handle(ctx: &Arc<Context>, call: &Call, key: Arc<Key>, request: VerifyRequest) -> Result<Value, AwsError> {
         key.must_be_usable(KeyUsage::SignVerify, Self::NAME)?;
         let name = &request.signing_algorithm;
-        let (algorithm, is_digest) = checked(&key, name, &request.message, request.message_type.as_deref())?;
+        let (algorithm, is_digest) = validate(&key, name, &request.message, request.message_type.as_deref())?;
         dry_run(request.dry_run)?;
-        let with = key.record.material(0).ok_or_else(wrong_answer)?;
+        let with = key.record.material(0).ok_or_else(|| AwsError::internal("the key has no material"))?;
         let (message, signature) = (request.message.0, request.signature.0);
-        let question = KmsRequest::Verify { with, algorithm, message, is_digest, signature };
-        match ctx.keys.nodes.ask(&question, call.deadline).await? {
+        let kms_request = KmsRequest::Verify { with, algorithm, message, is_digest, signature };
+        match ctx.keys.nodes.call(&kms_request, call.deadline).await? {
             KmsResponse::Valid(true) => Ok(json!({"KeyId": key.arn, "SignatureValid": true, "SigningAlgorithm": name})),
             KmsResponse::Valid(false) => Err(AwsError::client("KMSInvalidSignatureException", "")),
-            _ => Err(wrong_answer()),
+            other => Err(unexpected(&other)),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Starts KMS on a control node.
 
+use crate::tasks::{DeleteKeys, RotateKeys};
 use crate::{Context, SERVICE};
 use breakwater_kms_contract::{Keys, KmsNodes, record};
 use breakwater_resources::Platform;
@@ -12,9 +13,9 @@ pub fn start(platform: &Platform, zone: Option<Zone>) -> Arc<Keys> {
     let nodes = KmsNodes::new(platform.transport.clone(), platform.nodes.clone(), zone);
     let mirror = platform.mirror(record::PREFIX);
     let keys = Arc::new(Keys::new(mirror, nodes, meta.clone(), platform.region.clone(), clock.clone()));
-    let context = Arc::new(Context { keys: keys.clone(), meta, clock });
-    let leads = platform.leads();
-    tokio::spawn(crate::upkeep::keep(context.clone(), Box::new(move || leads())));
+    let context = Arc::new(Context { keys: keys.clone(), meta, clock, formats: platform.formats.clone() });
+    platform.tasks.spawn(DeleteKeys(context.clone()));
+    platform.tasks.spawn(RotateKeys(context.clone()));
     platform.mount(&SERVICE, &context);
     keys
 }

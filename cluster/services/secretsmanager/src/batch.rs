@@ -1,13 +1,14 @@
-//! BatchGetSecretValue: several values, each by its own right.
+//! BatchGetSecretValue. Each secret is authorized as for GetSecretValue, and fails by itself.
 
-use crate::on_secret::{CONDITION_KEYS, policy_of, right};
+use crate::list::Filter;
 use crate::prelude::*;
 use crate::record::secrets_prefix;
-use crate::secrets::{Filter, invalid_token};
-use breakwater_aws::{Decisions, Part};
-use breakwater_kms_contract::Key;
-use breakwater_resources::{ListQuery, list};
+use crate::secret::{condition_keys, key_permission};
+use crate::versions::CURRENT;
+use breakwater_aws::Decisions;
+use breakwater_resources::{ListQuery, Names, list};
 
+const KEYS: &Names = &condition_keys(&["secretsmanager:VersionStage"]);
 const IDS_MAX: usize = 20;
 
 #[derive(Deserialize)]
@@ -17,31 +18,25 @@ pub struct Request {
     filters: Option<Vec<Filter>>,
     max_results: Option<usize>,
     next_token: Option<String>,
-    /// What is found of what is asked for, each with its refusal, if any.
+    /// The requested secrets by id, or the error for each.
     #[serde(skip)]
-    found: Vec<(String, Result<Readable, AwsError>)>,
+    results: Vec<(String, Result<Readable, AwsError>)>,
     #[serde(skip)]
     next: Option<String>,
-    /// For each decision, which secret it is about.
+    /// For each part, the index of its secret.
     #[serde(skip)]
-    decided_for: Vec<usize>,
+    part_owners: Vec<usize>,
 }
 
 pub struct BatchGetSecretValue;
 
-/// A secret, and the customer's key that its current value is sealed under.
+/// A secret, and the key of its current value unless that is the default key.
 type Readable = (Secret, Option<Arc<Key>>);
 
-fn rights<'r>(call: &Call, (secret, key): &Readable) -> Vec<Part<'r>> {
-    let arn = secret.arn.clone();
-    let read = Part {
-        action: "secretsmanager:GetSecretValue",
-        resource: Arn::raw(arn.clone()),
-        conditions: Box::new(move |keys| keys.set("secretsmanager:SecretId", arn.as_str())),
-        policy: policy_of(secret),
-        owner: None,
-    };
-    let key = key.as_ref().and_then(|key| right(key, "kms:Decrypt", call, Some(&secret.arn)));
+fn permissions<'r>(call: &Call, (secret, key): &'r Readable) -> Vec<Part<'r>> {
+    let read =
+        secret.permission("secretsmanager:GetSecretValue", |keys| keys.set("secretsmanager:VersionStage", CURRENT));
+    let key = key.as_ref().and_then(|key| key_permission(call, "kms:Decrypt", key, Some(&secret.arn)));
     [read].into_iter().chain(key).collect()
 }
 
@@ -61,18 +56,18 @@ impl Operation for BatchGetSecretValue {
     const ACCESS: Access = Access::List;
     const PLANE: Plane = Plane::Control;
     const RESOURCE_TYPE: &'static str = "*";
-    const CONDITION_KEYS: &'static [&'static str] = CONDITION_KEYS;
+    const CONDITION_KEYS: &'static [&'static str] = KEYS.as_slice();
     const FURTHER_ACTIONS: &'static [&'static str] = &["kms:Decrypt", "secretsmanager:GetSecretValue"];
 
     async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut Request) -> Result<(), AwsError> {
         match (&request.secret_id_list, &request.filters) {
             (Some(ids), None) if ids.len() <= IDS_MAX => {
                 for id in ids {
-                    let found = match ctx.find(call, id).await {
-                        Ok(secret) => ctx.readable(call, secret).await,
-                        Err(e) => Err(e),
+                    let result = match ctx.find_secret(call, id).await? {
+                        Some(secret) => ctx.readable(call, secret).await,
+                        None => Err(not_found()),
                     };
-                    request.found.push((id.clone(), found));
+                    request.results.push((id.clone(), result));
                 }
             }
             (None, Some(filters)) => {
@@ -86,11 +81,11 @@ impl Operation for BatchGetSecretValue {
                     token: request.next_token.as_deref(),
                     limit,
                 };
-                let page = list(ctx.store(), call, query, matches).await?.ok_or_else(invalid_token)?;
+                let page = list(ctx.store(), call, query, matches).await?.ok_or_else(|| API.invalid_token())?;
                 request.next = page.next;
                 for record in page.items {
-                    let secret = Secret { scope: (*call.scope).clone(), arn: record.arn(&call.scope), record };
-                    request.found.push((secret.arn.clone(), ctx.readable(call, secret).await));
+                    let secret = Secret::new(&call.scope, record);
+                    request.results.push((secret.arn.clone(), ctx.readable(call, secret).await));
                 }
             }
             _ => {
@@ -99,35 +94,35 @@ impl Operation for BatchGetSecretValue {
                 ));
             }
         }
-        for (n, (_, found)) in request.found.iter().enumerate() {
-            let Ok(readable) = found else { continue };
-            request.decided_for.extend(rights(call, readable).iter().map(|_| n));
+        for (n, (_, result)) in request.results.iter().enumerate() {
+            let Ok(readable) = result else { continue };
+            request.part_owners.extend(permissions(call, readable).iter().map(|_| n));
         }
         Ok(())
     }
 
     fn parts<'r>(_ctx: &Context, call: &Call, request: &'r Request) -> Vec<Part<'r>> {
-        let found = request.found.iter().filter_map(|(_, found)| found.as_ref().ok());
-        found.flat_map(|readable| rights(call, readable)).collect()
+        let results = request.results.iter().filter_map(|(_, result)| result.as_ref().ok());
+        results.flat_map(|readable| permissions(call, readable)).collect()
     }
 
     fn decided(request: &mut Request, decisions: Decisions) -> Result<(), AwsError> {
-        for (n, decision) in request.decided_for.iter().zip(decisions) {
-            if let (Err(refused), Some((_, found))) = (decision, request.found.get_mut(*n)) {
-                *found = Err(refused);
+        for (n, decision) in request.part_owners.iter().zip(decisions) {
+            if let (Err(refused), Some((_, result))) = (decision, request.results.get_mut(*n)) {
+                *result = Err(refused);
             }
         }
         Ok(())
     }
 
     fn resources(_ctx: &Context, _call: &Call, _request: &Request) -> Vec<Arn> {
-        vec![Arn::raw("*".to_owned())]
+        vec![Arn::any()]
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let (mut values, mut errors) = (Vec::new(), Vec::new());
-        for (id, found) in request.found {
-            let value = match found {
+        for (id, result) in request.results {
+            let value = match result {
                 Ok((secret, _)) => ctx.value(call, &secret, None, None).await,
                 Err(e) => Err(e),
             };
@@ -137,10 +132,10 @@ impl Operation for BatchGetSecretValue {
                 Err(e) => errors.push(json!({"SecretId": id, "ErrorCode": e.code, "Message": e.message})),
             }
         }
-        let mut answer = json!({"SecretValues": values, "Errors": errors});
+        let mut response = json!({"SecretValues": values, "Errors": errors});
         if let Some(next) = request.next {
-            answer["NextToken"] = next.into();
+            response["NextToken"] = next.into();
         }
-        Ok(answer)
+        Ok(response)
     }
 }

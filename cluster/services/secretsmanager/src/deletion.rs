@@ -1,36 +1,11 @@
-//! DeleteSecret, RestoreSecret, and the end of secrets whose recovery window is over.
+//! DeleteSecret, RestoreSecret. [`crate::tasks::DeleteSecrets`] deletes secrets when their recovery window ends.
 
+use crate::context::candidates;
 use crate::prelude::*;
-use crate::record::{rotation_key, secret_key, value_key};
+use crate::secret::placeholder_arn;
 use crate::secrets::SecretRequest;
-use breakwater_build::boxed;
-use breakwater_meta::records::from_stored;
-use breakwater_meta::{Compare, MetaError, Op, Txn};
-use breakwater_resources::Scan;
-use breakwater_types::Scope;
-use std::time::Duration;
-use tokio::time::Instant;
 
-const DAYS: i64 = 30;
-const EVERY: Duration = Duration::from_secs(30);
-const ATTEMPT: Duration = Duration::from_secs(10);
-
-impl Secret {
-    pub fn must_not_be_deleted(&self) -> Result<(), AwsError> {
-        match self.record.deleted_unix_ms {
-            None => Ok(()),
-            Some(_) => Err(invalid_request(
-                "You can't perform this operation on the secret because it was marked for deletion.",
-            )),
-        }
-    }
-}
-
-/// Its values, and how it is rotated.
-fn belongings(scope: &Scope, record: &SecretRecord) -> Vec<Op> {
-    let values = record.versions.iter().map(|version| value_key(scope, &record.id, &version.id));
-    values.chain([rotation_key(scope, &record.name)]).map(|key| Op::Delete { key }).collect()
-}
+const DEFAULT_WINDOW_DAYS: i64 = 30;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -43,21 +18,25 @@ pub struct DeleteRequest {
 pub struct DeleteSecret;
 
 impl OnSecret for DeleteSecret {
-    type Request = DeleteRequest;
-    const NAME: &'static str = "DeleteSecret";
-    const ACTION: &'static str = "secretsmanager:DeleteSecret";
-    const ACCESS: Access = Access::Write;
+    secret_operation!(DeleteSecret, DeleteRequest, Access::Write);
+    const CONDITION_KEYS: &'static [&'static str] =
+        &["secretsmanager:ForceDeleteWithoutRecovery", "secretsmanager:RecoveryWindowInDays"];
 
-    fn id(request: &DeleteRequest) -> &str {
-        &request.secret_id
-    }
-
-    fn conditions(request: &DeleteRequest, keys: &mut ConditionKeys) {
+    fn conditions(request: &DeleteRequest, _key: Option<&Key>, keys: &mut ConditionKeys) {
         if let Some(days) = request.recovery_window_in_days {
             keys.set("secretsmanager:RecoveryWindowInDays", days.to_string());
         }
         let force = request.force_delete_without_recovery.unwrap_or(false);
-        keys.set("secretsmanager:ForceDeleteWithoutRecovery", if force { "true" } else { "false" });
+        keys.set("secretsmanager:ForceDeleteWithoutRecovery", force.to_string());
+    }
+
+    /// As at AWS, a forced deletion succeeds for a secret that doesn't exist.
+    fn if_missing(ctx: &Context, call: &Call, request: &DeleteRequest) -> Option<Value> {
+        let is_forced =
+            request.force_delete_without_recovery == Some(true) && request.recovery_window_in_days.is_none();
+        let (_, names) = candidates(call, &request.secret_id).filter(|_| is_forced)?;
+        let arn = placeholder_arn(call, &request.secret_id);
+        Some(json!({"ARN": arn.as_str(), "Name": names.first()?, "DeletionDate": seconds(ctx.clock.unix_ms())}))
     }
 
     async fn handle(
@@ -66,39 +45,42 @@ impl OnSecret for DeleteSecret {
         secret: Secret,
         request: DeleteRequest,
     ) -> Result<Value, AwsError> {
-        secret.must_be_customers()?;
+        secret.must_be_customer_managed()?;
         let force = request.force_delete_without_recovery.unwrap_or(false);
         if force && request.recovery_window_in_days.is_some() {
             return Err(invalid_parameter(
                 "You can't use ForceDeleteWithoutRecovery in conjunction with RecoveryWindowInDays.",
             ));
         }
-        let days = request.recovery_window_in_days.unwrap_or(DAYS);
+        let days = request.recovery_window_in_days.unwrap_or(DEFAULT_WINDOW_DAYS);
         if !(7..=30).contains(&days) {
             return Err(invalid_parameter("The RecoveryWindowInDays value must be between 7 and 30 days (inclusive)."));
         }
         let now = ctx.clock.unix_ms();
-        let mut response = named(&secret);
+        let mut response = secret.response();
         if force {
             response["DeletionDate"] = seconds(now);
-            let at = secret_key(&secret.scope, &secret.record.name);
-            return ctx
-                .commit(call, || async {
-                    let found = ctx.store().find::<SecretRecord>(call, at.clone()).await?;
-                    let found = found.filter(|found| found.record.id == secret.record.id).ok_or_else(not_found)?;
-                    let mut ops = belongings(&secret.scope, &found.record);
-                    ops.push(found.delete());
-                    Ok(Change { compares: vec![found.unchanged()], ops, response: response.clone() })
-                })
-                .await;
+            let plan = || async {
+                let stored = match ctx.reread(call, &secret).await {
+                    // A concurrent request has deleted it.
+                    Err(e) if e.code == not_found().code => {
+                        return Ok(Change { compares: vec![], ops: vec![], response: response.clone() });
+                    }
+                    result => result?,
+                };
+                let ops = stored.record.delete_ops(&secret.scope);
+                Ok(Change { compares: vec![stored.unchanged()], ops, response: response.clone() })
+            };
+            return ctx.commit(call, plan).await;
         }
-        secret.must_not_be_deleted()?;
-        let due = now.div_euclid(1_000) + days * 86_400;
-        response["DeletionDate"] = due.into();
         ctx.change(call, &secret, |record| {
-            record.deleted_unix_ms = Some(now);
-            record.due_unix_s = due;
-            Ok((response.clone(), vec![]))
+            // A repeated request keeps the first one's recovery window.
+            if record.deleted_unix_ms.is_none() {
+                (record.deleted_unix_ms, record.due_unix_s) = (Some(now), now.div_euclid(1_000) + days * 86_400);
+            }
+            let mut response = response.clone();
+            response["DeletionDate"] = record.due_unix_s.into();
+            Ok((response, vec![]))
         })
         .await
     }
@@ -107,51 +89,13 @@ impl OnSecret for DeleteSecret {
 pub struct RestoreSecret;
 
 impl OnSecret for RestoreSecret {
-    type Request = SecretRequest;
-    const NAME: &'static str = "RestoreSecret";
-    const ACTION: &'static str = "secretsmanager:RestoreSecret";
-    const ACCESS: Access = Access::Write;
-
-    fn id(request: &SecretRequest) -> &str {
-        &request.secret_id
-    }
+    secret_operation!(RestoreSecret, SecretRequest, Access::Write);
 
     async fn handle(ctx: &Arc<Context>, call: &Call, secret: Secret, _: SecretRequest) -> Result<Value, AwsError> {
         ctx.change(call, &secret, |record| {
             record.deleted_unix_ms = None;
-            Ok((named(&secret), vec![]))
+            Ok((secret.response(), vec![]))
         })
         .await
     }
-}
-
-/// Runs on every control node; the one that leads acts.
-#[boxed]
-pub async fn keep(ctx: Arc<Context>, leads: Box<dyn Fn() -> bool + Send + Sync>) {
-    loop {
-        tokio::time::sleep(EVERY).await;
-        if leads()
-            && let Err(e) = delete_due(&ctx).await
-        {
-            tracing::warn!(error = %e, "secrets whose recovery window is over could not be deleted; it is tried again");
-        }
-    }
-}
-
-async fn delete_due(ctx: &Context) -> Result<(), MetaError> {
-    let now = ctx.clock.unix_s();
-    let mut all = Scan::new(&ctx.meta, "secretsmanager/secret/");
-    while let Some((scope, entries)) = all.next().await? {
-        for entry in entries {
-            let Ok(record) = from_stored::<SecretRecord>(&entry.value) else { continue };
-            if record.deleted_unix_ms.is_some() && record.due_unix_s <= now {
-                let mut success = belongings(&scope, &record);
-                success.push(Op::Delete { key: entry.key.to_vec() });
-                let compares = vec![Compare::ModRevision(entry.key.to_vec(), entry.mod_revision)];
-                ctx.meta.txn(Txn { compares, success, failure: vec![] }, Instant::now() + ATTEMPT).await?;
-                tracing::info!(secret = record.arn(&scope), "deleted a secret: its recovery window is over");
-            }
-        }
-    }
-    Ok(())
 }

@@ -1,13 +1,13 @@
-//! Secrets Manager: secrets in versions with staging labels, each value sealed under a KMS key.
+//! Secrets Manager: secrets in versions with staging labels, each value encrypted under a KMS key.
 //!
 //! Start reading at [`on_secret`] and [`versions`].
 
-mod access_keys;
 mod batch;
 mod context;
 mod deletion;
+mod errors;
 mod functions;
-mod logins;
+mod list;
 mod managed;
 mod on_secret;
 mod passwords;
@@ -15,23 +15,23 @@ mod policies;
 mod prelude;
 mod record;
 mod rotation;
-mod rotator;
+mod secret;
 mod secrets;
-mod shapes;
 mod stages;
 mod start;
-mod steps;
 mod tags;
+mod tasks;
 mod values;
 mod versions;
 
 pub use context::Context;
-pub use functions::Functions;
-pub use logins::{Databases, Login};
-pub use managed::Owned;
+pub use functions::{Databases, Functions, Login};
+pub use managed::ManagedSecret;
 pub use start::start;
 
 use breakwater_aws::{OperationEntry, Protocol, Service, entry};
+use breakwater_resources::resource_entry;
+use errors::invalid_parameter;
 use on_secret::On;
 
 pub static SERVICE: Service<Context> = Service {
@@ -47,19 +47,22 @@ pub static SERVICE: Service<Context> = Service {
 static OPERATIONS: &[OperationEntry<Context>] = &[
     entry::<batch::BatchGetSecretValue>(),
     entry::<On<rotation::CancelRotateSecret>>(),
-    entry::<secrets::CreateSecret>(),
+    // Replicas are refused, so there is none to overwrite.
+    entry::<secrets::CreateSecret>().ignores(&["ForceOverwriteReplicaSecret"]),
     entry::<On<policies::DeleteResourcePolicy>>(),
     entry::<On<deletion::DeleteSecret>>(),
     entry::<On<secrets::DescribeSecret>>(),
-    entry::<passwords::GetRandomPassword>(),
+    resource_entry::<passwords::GetRandomPassword>(),
     entry::<On<policies::GetResourcePolicy>>(),
     entry::<On<values::GetSecretValue>>(),
     entry::<On<stages::ListSecretVersionIds>>(),
-    entry::<secrets::ListSecrets>(),
+    resource_entry::<list::ListSecrets>(),
     entry::<On<policies::PutResourcePolicy>>(),
-    entry::<On<values::PutSecretValue>>(),
+    // Rotation functions receive no token. They are authorized like any other caller.
+    entry::<On<values::PutSecretValue>>().ignores(&["RotationToken"]),
     entry::<On<deletion::RestoreSecret>>(),
-    entry::<On<rotation::RotateSecret>>(),
+    entry::<On<rotation::RotateSecret>>()
+        .refuses(&["ExternalSecretRotationMetadata", "ExternalSecretRotationRoleArn"], invalid_parameter),
     entry::<On<tags::TagResource>>(),
     entry::<On<tags::UntagResource>>(),
     entry::<On<secrets::UpdateSecret>>(),

@@ -3,7 +3,7 @@
 use crate::prelude::*;
 use rand::seq::{IndexedRandom, SliceRandom};
 
-const LENGTH: usize = 32;
+const DEFAULT_LENGTH: usize = 32;
 const LENGTH_MAX: usize = 4_096;
 const PUNCTUATION: &str = "!\"#$%&'()*+,-./:;<=>?@[\\]^_`{|}~";
 
@@ -21,7 +21,7 @@ pub struct Request {
 }
 
 fn password(request: &Request) -> Result<String, AwsError> {
-    let length = request.password_length.unwrap_or(LENGTH);
+    let length = request.password_length.unwrap_or(DEFAULT_LENGTH);
     if !(1..=LENGTH_MAX).contains(&length) {
         return Err(invalid_parameter(format!("PasswordLength must be between 1 and {LENGTH_MAX}.")));
     }
@@ -33,51 +33,41 @@ fn password(request: &Request) -> Result<String, AwsError> {
         (request.exclude_punctuation, PUNCTUATION),
         (Some(request.include_space != Some(true)), " "),
     ];
-    let included = kinds.iter().filter(|(is_out, _)| *is_out != Some(true));
-    let kinds: Vec<Vec<char>> =
-        included.map(|(_, signs)| signs.chars().filter(|sign| !excluded.contains(*sign)).collect()).collect();
-    let kinds: Vec<Vec<char>> = kinds.into_iter().filter(|signs: &Vec<char>| !signs.is_empty()).collect();
+    let included = kinds.iter().filter(|(is_excluded, _)| *is_excluded != Some(true));
+    let kinds: Vec<Vec<char>> = included
+        .map(|(_, characters)| characters.chars().filter(|character| !excluded.contains(*character)).collect())
+        .collect();
+    let kinds: Vec<Vec<char>> = kinds.into_iter().filter(|characters: &Vec<char>| !characters.is_empty()).collect();
     let all = kinds.concat();
     if all.is_empty() {
         return Err(invalid_parameter("No characters are left for the password."));
     }
     let mut rng = rand::rng();
-    let mut signs: Vec<char> = Vec::with_capacity(length);
+    let mut characters: Vec<char> = Vec::with_capacity(length);
     if request.require_each_included_type != Some(false) {
         if length < kinds.len() {
             return Err(invalid_parameter("PasswordLength is too short for one character of each type."));
         }
-        signs.extend(kinds.iter().filter_map(|kind| kind.choose(&mut rng)));
+        characters.extend(kinds.iter().filter_map(|kind| kind.choose(&mut rng)));
     }
-    while signs.len() < length {
-        signs.extend(all.choose(&mut rng));
+    while characters.len() < length {
+        characters.extend(all.choose(&mut rng));
     }
-    signs.shuffle(&mut rng);
-    Ok(signs.into_iter().collect())
+    characters.shuffle(&mut rng);
+    Ok(characters.into_iter().collect())
 }
 
-/// One that PostgreSQL's users can have.
+/// Generates a password for a PostgreSQL user.
 pub fn random() -> String {
     let mut rng = rand::rng();
-    let signs: Vec<char> = ('a'..='z').chain('A'..='Z').chain('0'..='9').chain("!#$%*+-.:=?_~".chars()).collect();
-    (0..LENGTH).filter_map(|_| signs.choose(&mut rng)).collect()
+    let characters: Vec<char> = ('a'..='z').chain('A'..='Z').chain('0'..='9').chain("!#$%*+-.:=?_~".chars()).collect();
+    (0..DEFAULT_LENGTH).filter_map(|_| characters.choose(&mut rng)).collect()
 }
 
 pub struct GetRandomPassword;
 
-impl Operation for GetRandomPassword {
-    type Context = Context;
-    type Request = Request;
-    type Response = Value;
-    const NAME: &'static str = "GetRandomPassword";
-    const ACTION: &'static str = "secretsmanager:GetRandomPassword";
-    const ACCESS: Access = Access::Read;
-    const PLANE: Plane = Plane::Control;
-    const RESOURCE_TYPE: &'static str = "*";
-
-    fn resources(_ctx: &Context, _call: &Call, _request: &Request) -> Vec<Arn> {
-        vec![Arn::raw("*".to_owned())]
-    }
+impl ResourceOperation for GetRandomPassword {
+    operation!(GetRandomPassword, Request, Access::Read);
 
     async fn handle(_: &Arc<Context>, _: &Call, request: Request) -> Result<Value, AwsError> {
         Ok(json!({"RandomPassword": password(&request)?}))
@@ -89,9 +79,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn passwords_have_what_was_asked_for() {
+    fn passwords_have_the_requested_characters() {
         let usual = password(&Request::default()).unwrap();
-        assert_eq!(usual.chars().count(), LENGTH);
+        assert_eq!(usual.chars().count(), DEFAULT_LENGTH);
         assert!(usual.contains(|c: char| c.is_ascii_digit()) && usual.contains(|c: char| PUNCTUATION.contains(c)));
         let digits = Request {
             password_length: Some(100),

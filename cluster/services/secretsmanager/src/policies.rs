@@ -1,55 +1,35 @@
 //! GetResourcePolicy, PutResourcePolicy, DeleteResourcePolicy, ValidateResourcePolicy.
 
 use crate::prelude::*;
+use crate::secret::{condition_keys, placeholder_arn};
 use crate::secrets::SecretRequest;
 use breakwater_policy::{Policy, Use};
+use breakwater_resources::Names;
+use breakwater_resources::resource_policies::{self, PrincipalIds, is_public};
 
-fn parsed(document: &str) -> Result<Policy, AwsError> {
-    let refused = |e: breakwater_policy::Malformed| {
-        AwsError::client("MalformedPolicyDocumentException", format!("This resource policy is not valid: {e}"))
-    };
-    Policy::parse(document, Use::Resource).map_err(refused)
-}
+const MALFORMED: &str = "MalformedPolicyDocumentException";
 
-/// Whether anybody at all could read the secret by it.
-fn is_public(policy: &Policy) -> bool {
-    let caller = breakwater_policy::Caller {
-        arn: "arn:aws:iam::000000000000:user/anybody".to_owned(),
-        account: "000000000000".to_owned(),
-        kind: breakwater_policy::CallerKind::User,
-    };
-    let context = ConditionKeys::default();
-    let question = breakwater_policy::Question {
-        caller: &caller,
-        action: "secretsmanager:GetSecretValue",
-        resource: "*",
-        account: "000000000000",
-        context: &context,
-    };
-    let resource = Some(breakwater_policy::Named { name: "resource policy", policy });
-    let sources = breakwater_policy::Sources { resource, resource_must_allow: true, ..Default::default() };
-    breakwater_policy::decide(&question, &sources).is_allowed()
+/// Returns the ids to store with a new policy.
+async fn validate(ctx: &Context, call: &Call, document: &str) -> Result<PrincipalIds, AwsError> {
+    Policy::parse(document, Use::Resource)
+        .map_err(|e| AwsError::client(MALFORMED, format!("This resource policy is not valid: {e}")))?;
+    let invalid = |_| AwsError::client(MALFORMED, "This resource policy contains an unsupported principal.");
+    resource_policies::resolve(&ctx.meta, &ctx.formats, call, document, invalid).await
 }
 
 pub struct GetResourcePolicy;
 
 impl OnSecret for GetResourcePolicy {
-    type Request = SecretRequest;
-    const NAME: &'static str = "GetResourcePolicy";
-    const ACTION: &'static str = "secretsmanager:GetResourcePolicy";
-    const ACCESS: Access = Access::Read;
+    secret_operation!(GetResourcePolicy, SecretRequest, Access::Read);
 
-    fn id(request: &SecretRequest) -> &str {
-        &request.secret_id
-    }
-
-    async fn handle(_: &Arc<Context>, _: &Call, secret: Secret, _: SecretRequest) -> Result<Value, AwsError> {
+    async fn handle(ctx: &Arc<Context>, call: &Call, secret: Secret, _: SecretRequest) -> Result<Value, AwsError> {
         secret.must_not_be_deleted()?;
-        let mut answer = named(&secret);
+        let mut response = secret.response();
         if let Some(policy) = &secret.record.policy {
-            answer["ResourcePolicy"] = policy.as_str().into();
+            response["ResourcePolicy"] =
+                resource_policies::describe(&ctx.meta, call, policy, &secret.record.principal_ids).await?.into();
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 
@@ -64,30 +44,25 @@ pub struct PutRequest {
 pub struct PutResourcePolicy;
 
 impl OnSecret for PutResourcePolicy {
-    type Request = PutRequest;
-    const NAME: &'static str = "PutResourcePolicy";
-    const ACTION: &'static str = "secretsmanager:PutResourcePolicy";
-    const ACCESS: Access = Access::PermissionsManagement;
+    secret_operation!(PutResourcePolicy, PutRequest, Access::PermissionsManagement);
+    const CONDITION_KEYS: &'static [&'static str] = &["secretsmanager:BlockPublicPolicy"];
 
-    fn id(request: &PutRequest) -> &str {
-        &request.secret_id
-    }
-
-    fn conditions(request: &PutRequest, keys: &mut ConditionKeys) {
+    fn conditions(request: &PutRequest, _key: Option<&Key>, keys: &mut ConditionKeys) {
         let blocks = request.block_public_policy.unwrap_or(false);
-        keys.set("secretsmanager:BlockPublicPolicy", if blocks { "true" } else { "false" });
+        keys.set("secretsmanager:BlockPublicPolicy", blocks.to_string());
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, secret: Secret, request: PutRequest) -> Result<Value, AwsError> {
         secret.must_not_be_deleted()?;
-        let policy = parsed(&request.resource_policy)?;
-        if request.block_public_policy == Some(true) && is_public(&policy) {
+        let principal_ids = validate(ctx, call, &request.resource_policy).await?;
+        if request.block_public_policy == Some(true) && is_public(&request.resource_policy) {
             let message = "You have BlockPublicPolicy enabled, and the policy grants broad access to the secret.";
             return Err(AwsError::client("PublicPolicyException", message));
         }
         ctx.change(call, &secret, |record| {
             record.policy = Some(request.resource_policy.clone());
-            Ok((named(&secret), vec![]))
+            record.principal_ids.clone_from(&principal_ids);
+            Ok((secret.response(), vec![]))
         })
         .await
     }
@@ -96,20 +71,14 @@ impl OnSecret for PutResourcePolicy {
 pub struct DeleteResourcePolicy;
 
 impl OnSecret for DeleteResourcePolicy {
-    type Request = SecretRequest;
-    const NAME: &'static str = "DeleteResourcePolicy";
-    const ACTION: &'static str = "secretsmanager:DeleteResourcePolicy";
-    const ACCESS: Access = Access::PermissionsManagement;
-
-    fn id(request: &SecretRequest) -> &str {
-        &request.secret_id
-    }
+    secret_operation!(DeleteResourcePolicy, SecretRequest, Access::PermissionsManagement);
 
     async fn handle(ctx: &Arc<Context>, call: &Call, secret: Secret, _: SecretRequest) -> Result<Value, AwsError> {
         secret.must_not_be_deleted()?;
         ctx.change(call, &secret, |record| {
             record.policy = None;
-            Ok((named(&secret), vec![]))
+            record.principal_ids.clear();
+            Ok((secret.response(), vec![]))
         })
         .await
     }
@@ -120,9 +89,13 @@ impl OnSecret for DeleteResourcePolicy {
 pub struct ValidateRequest {
     secret_id: Option<String>,
     resource_policy: String,
+    #[serde(skip)]
+    secret: Option<Secret>,
 }
 
 pub struct ValidateResourcePolicy;
+
+const VALIDATE_KEYS: &Names = &condition_keys(&[]);
 
 impl Operation for ValidateResourcePolicy {
     type Context = Context;
@@ -134,22 +107,37 @@ impl Operation for ValidateResourcePolicy {
     const PLANE: Plane = Plane::Control;
     const READ_ONLY: bool = true;
     const RESOURCE_TYPE: &'static str = "secret";
+    const CONDITION_KEYS: &'static [&'static str] = VALIDATE_KEYS.as_slice();
 
-    fn resources(_ctx: &Context, call: &Call, request: &ValidateRequest) -> Vec<Arn> {
-        vec![Arn::raw(match request.secret_id.as_deref() {
-            None => "*".to_owned(),
-            Some(arn) if arn.starts_with("arn:") => arn.to_owned(),
-            Some(name) => call.scope.arn("secretsmanager", &format!("secret:{name}-??????")),
-        })]
+    async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut ValidateRequest) -> Result<(), AwsError> {
+        if let Some(id) = &request.secret_id {
+            request.secret = ctx.find_secret(call, id).await?;
+        }
+        Ok(())
     }
 
-    async fn handle(_: &Arc<Context>, _: &Call, request: ValidateRequest) -> Result<Value, AwsError> {
+    fn resources(_ctx: &Context, call: &Call, request: &ValidateRequest) -> Vec<Arn> {
+        match (&request.secret, &request.secret_id) {
+            (Some(_), _) => Vec::new(),
+            (None, Some(id)) => vec![placeholder_arn(call, id)],
+            (None, None) => vec![Arn::any()],
+        }
+    }
+
+    fn parts<'r>(_ctx: &Context, _call: &Call, request: &'r ValidateRequest) -> Vec<Part<'r>> {
+        request.secret.iter().map(|secret| secret.permission(Self::ACTION, |_| {})).collect()
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: ValidateRequest) -> Result<Value, AwsError> {
         let mut errors = Vec::new();
-        match parsed(&request.resource_policy) {
-            Ok(policy) if is_public(&policy) => errors.push(json!({
+        match validate(ctx, call, &request.resource_policy).await {
+            Ok(_) if is_public(&request.resource_policy) => errors.push(json!({
                 "CheckName": "BlockPublicPolicy", "ErrorMessage": "The policy grants broad access to the secret."})),
             Ok(_) => {}
-            Err(e) => errors.push(json!({"CheckName": "PolicySyntax", "ErrorMessage": e.message})),
+            Err(e) if e.code == MALFORMED => {
+                errors.push(json!({"CheckName": "PolicySyntax", "ErrorMessage": e.message}))
+            }
+            Err(e) => return Err(e),
         }
         Ok(json!({"PolicyValidationPassed": errors.is_empty(), "ValidationErrors": errors}))
     }

@@ -1,51 +1,58 @@
-//! What the control store has of secrets: `aws/ACCOUNT/REGION/secretsmanager/secret/NAME`, and for each version a sealed value
-//! under `…/secretsmanager/value/ID/VERSION`. Only control nodes read it.
+//! The records of secrets in the control store: `aws/ACCOUNT/REGION/secretsmanager/secret/NAME`, and for each version
+//! an encrypted value under `…/secretsmanager/value/ID/VERSION`. Only control nodes read them.
 
+use breakwater_meta::Op;
+use breakwater_resources::resource_policies::PrincipalIds;
 use breakwater_types::Scope;
+use rand::Rng;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
-/// May get fields at its end.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// New fields go at the end.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretRecord {
     pub id: Uuid,
     pub name: String,
-    /// The six random characters after the name in the ARN: they tell a secret from a deleted one of the same name.
+    /// The six random characters at the end of the ARN, which distinguish a secret from a deleted one of the same name.
     pub suffix: String,
     pub description: Option<String>,
-    /// As it was given; none for the service's own key.
+    /// The KMS key as the request named it, or none for the default key.
     pub kms_key: Option<String>,
     pub created_unix_ms: i64,
     pub changed_unix_ms: i64,
-    /// The day on which it was read last.
+    /// The start of the day on which the value was last read.
     pub accessed_unix_s: Option<i64>,
     pub deleted_unix_ms: Option<i64>,
-    /// When it goes for good.
+    /// When the recovery window of a deleted secret ends.
     pub due_unix_s: i64,
     pub tags: BTreeMap<String, String>,
     pub policy: Option<String>,
-    /// The newest last.
+    /// The versions, oldest first.
     #[serde(with = "breakwater_meta::records::growing")]
     pub versions: Vec<VersionRecord>,
-    /// The service of the region that it belongs to.
+    /// The service that manages the secret, if any.
     pub owner: Option<String>,
+    /// The ids of the principals in `policy`.
+    pub principal_ids: PrincipalIds,
+    /// The `Type` of the request, which only describes the secret.
+    pub kind: Option<String>,
 }
 
-/// May get fields at its end.
+/// New fields go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionRecord {
     pub id: String,
     pub created_unix_ms: i64,
-    /// Without any, the version is deprecated.
+    /// A version without staging labels is deprecated.
     pub stages: Vec<String>,
     /// The ARN of the key that its value is sealed under.
     pub key: String,
-    /// Whether that is the service's own.
+    /// Whether that is an AWS managed key.
     pub has_default_key: bool,
 }
 
-/// Sealed; which kind it is stands in it.
+/// An encrypted value. The first byte of its plaintext marks it as text or binary.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ValueRecord {
     pub sealed: Vec<u8>,
@@ -64,13 +71,13 @@ pub fn value_key(scope: &Scope, secret: &Uuid, version: &str) -> Vec<u8> {
 }
 
 impl VersionRecord {
-    /// Without a value yet: a rotation has begun.
+    /// Whether a rotation has created the version, and has not stored its value yet.
     pub fn is_empty(&self) -> bool {
         self.key.is_empty()
     }
 }
 
-/// How a secret is rotated, and how far a rotation has got: `secret-rotation/ACCOUNT/REGION/NAME`. May get fields at its end.
+/// A secret's rotation settings and progress, under `secret-rotation/ACCOUNT/REGION/NAME`. New fields go at the end.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RotationRecord {
     pub secret: Uuid,
@@ -84,9 +91,9 @@ pub struct RotationRecord {
     pub is_enabled: bool,
     pub last_unix_ms: Option<i64>,
     pub next_unix_s: i64,
-    /// The version that is being made.
+    /// The version that the running rotation creates.
     pub running: Option<String>,
-    /// Of [`crate::rotator::STEPS`].
+    /// The index of the next step, from 0 for `createSecret`.
     pub step: u32,
     pub failures: u32,
     pub retry_unix_ms: i64,
@@ -94,15 +101,25 @@ pub struct RotationRecord {
 
 pub const ROTATIONS: &[u8] = b"secret-rotation/";
 
-pub fn rotations_prefix(scope: &Scope) -> Vec<u8> {
-    format!("secret-rotation/{}/{}/", scope.account, scope.region).into_bytes()
-}
-
 pub fn rotation_key(scope: &Scope, name: &str) -> Vec<u8> {
-    [&rotations_prefix(scope)[..], name.as_bytes()].concat()
+    format!("secret-rotation/{}/{}/{name}", scope.account, scope.region).into_bytes()
 }
 
 impl SecretRecord {
+    /// Returns the record of a secret without a value.
+    pub fn new(name: String, now_unix_ms: i64) -> SecretRecord {
+        let suffix = rand::rng().sample_iter(rand::distr::Alphanumeric).take(6).map(char::from).collect();
+        let (id, created_unix_ms, changed_unix_ms) = (Uuid::new_v4(), now_unix_ms, now_unix_ms);
+        SecretRecord { id, name, suffix, created_unix_ms, changed_unix_ms, ..SecretRecord::default() }
+    }
+
+    /// Returns the writes that delete the secret with its values and its rotation settings.
+    pub fn delete_ops(&self, scope: &Scope) -> Vec<Op> {
+        let values = self.versions.iter().map(|version| value_key(scope, &self.id, &version.id));
+        let keys = values.chain([rotation_key(scope, &self.name), secret_key(scope, &self.name)]);
+        keys.map(|key| Op::Delete { key }).collect()
+    }
+
     pub fn arn(&self, scope: &Scope) -> String {
         scope.arn("secretsmanager", &format!("secret:{}-{}", self.name, self.suffix))
     }
@@ -111,7 +128,7 @@ impl SecretRecord {
         self.versions.iter().find(|version| version.id == id)
     }
 
-    /// What GetSecretValue asks for: by id, by label, or both; the current version if neither is given.
+    /// Selects a version by id, by label, or by both. Without either, it selects the current version.
     pub fn selected(&self, id: Option<&str>, stage: Option<&str>) -> Option<&VersionRecord> {
         let has = |version: &&VersionRecord| stage.is_none_or(|stage| version.stages.iter().any(|one| one == stage));
         match id {

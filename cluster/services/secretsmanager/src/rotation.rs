@@ -1,9 +1,9 @@
-//! RotateSecret, CancelRotateSecret. [`crate::rotator`] carries rotations out.
+//! RotateSecret, CancelRotateSecret. [`crate::tasks::RotateSecrets`] runs the rotations.
 
 use crate::prelude::*;
 use crate::record::{RotationRecord, rotation_key};
 use crate::secrets::SecretRequest;
-use crate::versions::{PENDING, version_id};
+use crate::versions::{CURRENT, PENDING, version_id};
 use breakwater_meta::Compare;
 use breakwater_resources::Versioned;
 
@@ -17,7 +17,7 @@ struct Rules {
     schedule_expression: Option<String>,
 }
 
-/// Seconds between two rotations, of `rate(10 days)` and `rate(4 hours)`.
+/// Returns the seconds between rotations for an expression such as `rate(10 days)` or `rate(4 hours)`.
 fn interval(expression: &str) -> Option<i64> {
     let (count, unit) = expression.strip_prefix("rate(")?.strip_suffix(')')?.split_once(' ')?;
     let count: i64 = count.parse().ok().filter(|count| (1..=1_000).contains(count))?;
@@ -29,21 +29,21 @@ fn interval(expression: &str) -> Option<i64> {
 }
 
 impl RotationRecord {
-    /// None where it is only rotated when somebody asks.
+    /// Returns none if the secret is rotated only on request.
     pub fn interval_s(&self) -> Option<i64> {
         let days = self.after_days.map(|days| i64::from(days) * DAY_S);
         days.or_else(|| interval(self.expression.as_deref()?))
     }
 
-    /// Whether the secret is another service's, which rotates it.
-    fn is_owned(&self) -> bool {
+    /// Whether another service manages the secret and its rotation.
+    fn is_managed(&self) -> bool {
         self.arn.contains(":secret:rds!")
     }
 
-    pub fn show(&self, shown: &mut Value) {
-        shown["RotationEnabled"] = self.is_enabled.into();
-        if !self.is_owned() {
-            shown["RotationLambdaARN"] = self.function.as_str().into();
+    pub fn describe(&self, description: &mut Value) {
+        description["RotationEnabled"] = self.is_enabled.into();
+        if !self.is_managed() {
+            description["RotationLambdaARN"] = self.function.as_str().into();
         }
         let mut rules = json!({});
         if let Some(days) = self.after_days {
@@ -54,20 +54,21 @@ impl RotationRecord {
                 rules[name] = text.as_str().into();
             }
         }
-        shown["RotationRules"] = rules;
+        description["RotationRules"] = rules;
         if let Some(last) = self.last_unix_ms {
-            shown["LastRotatedDate"] = seconds(last);
+            description["LastRotatedDate"] = seconds(last);
         }
         if self.is_enabled && self.next_unix_s > 0 {
-            shown["NextRotationDate"] = self.next_unix_s.into();
+            description["NextRotationDate"] = self.next_unix_s.into();
         }
     }
 }
 
 impl Context {
     pub async fn rotation(&self, call: &Call, secret: &Secret) -> Result<Option<Versioned<RotationRecord>>, AwsError> {
-        let found = self.store().find::<RotationRecord>(call, rotation_key(&secret.scope, &secret.record.name)).await?;
-        Ok(found.filter(|found| found.record.secret == secret.record.id))
+        let stored =
+            self.store().find::<RotationRecord>(call, rotation_key(&secret.scope, &secret.record.name)).await?;
+        Ok(stored.filter(|stored| stored.record.secret == secret.record.id))
     }
 }
 
@@ -85,16 +86,13 @@ pub struct RotateRequest {
 pub struct RotateSecret;
 
 impl OnSecret for RotateSecret {
-    type Request = RotateRequest;
-    const NAME: &'static str = "RotateSecret";
-    const ACTION: &'static str = "secretsmanager:RotateSecret";
-    const ACCESS: Access = Access::Write;
+    secret_operation!(RotateSecret, RotateRequest, Access::Write);
+    const CONDITION_KEYS: &'static [&'static str] =
+        &["secretsmanager:ModifyRotationRules", "secretsmanager:RotateImmediately", "secretsmanager:RotationLambdaARN"];
 
-    fn id(request: &RotateRequest) -> &str {
-        &request.secret_id
-    }
-
-    fn conditions(request: &RotateRequest, keys: &mut ConditionKeys) {
+    fn conditions(request: &RotateRequest, _key: Option<&Key>, keys: &mut ConditionKeys) {
+        keys.set("secretsmanager:ModifyRotationRules", request.rotation_rules.is_some().to_string());
+        keys.set("secretsmanager:RotateImmediately", request.rotate_immediately.unwrap_or(true).to_string());
         if let Some(arn) = &request.rotation_lambda_arn {
             keys.set("secretsmanager:RotationLambdaARN", arn.as_str());
         }
@@ -108,7 +106,7 @@ impl OnSecret for RotateSecret {
     ) -> Result<Value, AwsError> {
         secret.must_not_be_deleted()?;
         if request.rotation_lambda_arn.is_some() {
-            secret.must_be_customers()?;
+            secret.must_be_customer_managed()?;
         }
         let begins = request.rotate_immediately.unwrap_or(true);
         let version = version_id(request.client_request_token);
@@ -117,15 +115,14 @@ impl OnSecret for RotateSecret {
             && interval(expression).is_none()
         {
             return Err(invalid_parameter(
-                "Invalid ScheduleExpression: this region knows rate(N days), and rate(N hours) from 4 hours on.",
+                "Invalid ScheduleExpression: this Region supports rate(N days), and rate(N hours) with at least 4 hours.",
             ));
         }
-        let at = rotation_key(&secret.scope, &secret.record.name);
-        let of_secret = crate::record::secret_key(&secret.scope, &secret.record.name);
+        let store_key = rotation_key(&secret.scope, &secret.record.name);
         ctx.commit(call, || async {
-            let known = ctx.rotation(call, &secret).await?;
-            let unchanged = known.as_ref().map_or_else(|| Compare::Absent(at.clone()), Versioned::unchanged);
-            let mut rotation = known.map(|known| known.record).unwrap_or_default();
+            let existing = ctx.rotation(call, &secret).await?;
+            let unchanged = existing.as_ref().map_or_else(|| Compare::Absent(store_key.clone()), Versioned::unchanged);
+            let mut rotation = existing.map(|existing| existing.record).unwrap_or_default();
             rotation.secret = secret.record.id;
             rotation.arn.clone_from(&secret.arn);
             if let Some(function) = &request.rotation_lambda_arn {
@@ -151,20 +148,22 @@ impl OnSecret for RotateSecret {
             let now = ctx.clock.unix_s();
             rotation.is_enabled = true;
             rotation.next_unix_s = rotation.interval_s().map_or(0, |interval| now + interval);
-            let mut response = named(&secret);
-            let found = ctx.store().find::<SecretRecord>(call, of_secret.clone()).await?.ok_or_else(not_found)?;
-            let compares = vec![unchanged, found.unchanged()];
+            let mut response = secret.response();
+            let stored = ctx.reread(call, &secret).await?;
+            let compares = vec![unchanged, stored.unchanged()];
             let mut ops = Vec::new();
-            if begins && rotation.running.is_none() {
-                let mut found = found;
-                found.record.begin_rotation(&version, ctx.clock.unix_ms());
+            // A repeated request may arrive after its rotation has finished.
+            let is_finished = stored.record.staged(CURRENT).is_some_and(|current| current.id == version) && rotation.last_unix_ms.is_some();
+            if begins && rotation.running.is_none() && !is_finished {
+                let mut stored = stored;
+                stored.record.begin_rotation(&version, ctx.clock.unix_ms());
                 rotation.begin(&version);
-                ops.push(found.put()?);
+                ops.push(stored.put()?);
             }
             if begins {
                 response["VersionId"] = version.as_str().into();
             }
-            ops.push(put(at.clone(), &rotation)?);
+            ops.push(put(store_key.clone(), &rotation)?);
             Ok(Change { compares, ops, response })
         })
         .await
@@ -179,7 +178,7 @@ impl RotationRecord {
 }
 
 impl SecretRecord {
-    /// A version without a value, for the function to fill.
+    /// Adds a pending version, whose value the rotation function will store.
     pub fn begin_rotation(&mut self, version: &str, now_unix_ms: i64) {
         if self.version(version).is_none() {
             self.versions.push(VersionRecord {
@@ -197,27 +196,20 @@ impl SecretRecord {
 pub struct CancelRotateSecret;
 
 impl OnSecret for CancelRotateSecret {
-    type Request = SecretRequest;
-    const NAME: &'static str = "CancelRotateSecret";
-    const ACTION: &'static str = "secretsmanager:CancelRotateSecret";
-    const ACCESS: Access = Access::Write;
-
-    fn id(request: &SecretRequest) -> &str {
-        &request.secret_id
-    }
+    secret_operation!(CancelRotateSecret, SecretRequest, Access::Write);
 
     async fn handle(ctx: &Arc<Context>, call: &Call, secret: Secret, _: SecretRequest) -> Result<Value, AwsError> {
-        secret.must_be_customers()?;
+        secret.must_be_customer_managed()?;
         ctx.commit(call, || async {
-            let Some(mut found) = ctx.rotation(call, &secret).await? else {
+            let Some(mut stored) = ctx.rotation(call, &secret).await? else {
                 return Err(invalid_request("Rotation isn't enabled for this secret."));
             };
-            found.record.is_enabled = false;
-            let mut response = named(&secret);
-            if let Some(version) = found.record.running.take() {
+            stored.record.is_enabled = false;
+            let mut response = secret.response();
+            if let Some(version) = stored.record.running.take() {
                 response["VersionId"] = version.into();
             }
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response })
+            Ok(Change { compares: vec![stored.unchanged()], ops: vec![stored.put()?], response })
         })
         .await
     }
@@ -228,7 +220,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn schedules_are_read_or_refused() {
+    fn schedules_are_parsed_or_refused() {
         let read = ["rate(10 days)", "rate(1 day)", "rate(4 hours)"].map(interval);
         assert_eq!(read, [Some(10 * DAY_S), Some(DAY_S), Some(4 * 3_600)]);
         for bad in

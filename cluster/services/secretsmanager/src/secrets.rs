@@ -1,21 +1,32 @@
-//! CreateSecret, DescribeSecret, UpdateSecret, ListSecrets.
+//! CreateSecret, DescribeSecret, UpdateSecret.
 
-use crate::on_secret::{CONDITION_KEYS, KEY_ACTIONS, right};
 use crate::prelude::*;
-use crate::record::{RotationRecord, rotations_prefix, secret_key, secrets_prefix};
-use crate::tags::{add_tags, shown_tags};
-use crate::versions::{Given, version_id};
-use breakwater_aws::Part;
-use breakwater_kms_contract::Key;
+use crate::record::secret_key;
+use crate::secret::{key_permission, placeholder_arn};
+use crate::versions::{RequestValue, version_id};
 use breakwater_meta::Compare;
-use breakwater_resources::{Page, request_tags, tagging};
+use breakwater_resources::{request_tags, resource_tags, tagging};
+use breakwater_types::formats;
 use std::collections::BTreeMap;
-use uuid::Uuid;
 
-const LETTERS: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
+/// Sets the condition keys of the members that CreateSecret and UpdateSecret share.
+fn set_conditions([description, key_id, kind]: [&Option<String>; 3], key: Option<&Key>, keys: &mut ConditionKeys) {
+    let values = [
+        ("secretsmanager:Description", description.as_ref()),
+        ("secretsmanager:KmsKeyArn", key_id.as_ref().and(key).map(|key| &key.arn)),
+        ("secretsmanager:KmsKeyId", key_id.as_ref()),
+        ("secretsmanager:Type", kind.as_ref()),
+    ];
+    for (name, value) in values {
+        if let Some(value) = value {
+            keys.set(name, value.as_str());
+        }
+    }
+}
 
-pub fn suffix() -> String {
-    (0..6).map(|_| char::from(LETTERS[rand::random_range(0..LETTERS.len())])).collect()
+/// Returns the type to store, which needs all nodes to know the field.
+fn storable_type(ctx: &Context, kind: Option<String>) -> Option<String> {
+    kind.filter(|_| ctx.formats.active() >= formats::RECOVERY)
 }
 
 fn must_be_name(name: &str) -> Result<(), AwsError> {
@@ -39,7 +50,11 @@ pub struct CreateRequest {
     secret_string: Option<String>,
     tags: Option<Vec<Tag>>,
     add_replica_regions: Option<Vec<Value>>,
-    /// Of `kms_key_id`.
+    r#type: Option<String>,
+    /// The secret that has the name already, if any.
+    #[serde(skip)]
+    existing: Option<Secret>,
+    /// The key that `kms_key_id` names.
     #[serde(skip)]
     key: Option<Arc<Key>>,
 }
@@ -55,7 +70,17 @@ impl Operation for CreateSecret {
     const ACCESS: Access = Access::Write;
     const PLANE: Plane = Plane::Control;
     const RESOURCE_TYPE: &'static str = "secret";
-    const CONDITION_KEYS: &'static [&'static str] = CONDITION_KEYS;
+    const CONDITION_KEYS: &'static [&'static str] = &[
+        "aws:RequestTag/${TagKey}",
+        "aws:ResourceTag/${TagKey}",
+        "aws:TagKeys",
+        "secretsmanager:Description",
+        "secretsmanager:KmsKeyArn",
+        "secretsmanager:KmsKeyId",
+        "secretsmanager:Name",
+        "secretsmanager:ResourceTag/${TagKey}",
+        "secretsmanager:Type",
+    ];
     const FURTHER_ACTIONS: &'static [&'static str] =
         &["kms:Decrypt", "kms:GenerateDataKey", "secretsmanager:TagResource"];
 
@@ -64,17 +89,15 @@ impl Operation for CreateSecret {
         if request.add_replica_regions.as_ref().is_some_and(|regions| !regions.is_empty()) {
             return Err(invalid_parameter("Replicas in other Regions are not available in this region yet."));
         }
-        add_tags(&mut BTreeMap::new(), request.tags.as_deref().unwrap_or_default())
+        API.new_tags(request.tags.as_deref().unwrap_or_default()).map(drop)
     }
 
     fn conditions(_ctx: &Context, _call: &Call, request: &CreateRequest, keys: &mut ConditionKeys) {
         request_tags(keys, request.tags.as_deref());
         keys.set("secretsmanager:Name", request.name.as_str());
-        if let Some(description) = &request.description {
-            keys.set("secretsmanager:Description", description.as_str());
-        }
-        if let Some(key) = &request.kms_key_id {
-            keys.set("secretsmanager:KmsKeyId", key.as_str());
+        set_conditions([&request.description, &request.kms_key_id, &request.r#type], request.key.as_deref(), keys);
+        if let Some(existing) = &request.existing {
+            resource_tags(keys, &existing.record.tags, API.tagging.condition_key);
         }
     }
 
@@ -83,52 +106,41 @@ impl Operation for CreateSecret {
     }
 
     async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut CreateRequest) -> Result<(), AwsError> {
-        request.key = ctx.customers_key(call, &call.principal.account, request.kms_key_id.as_deref()).await?;
+        request.existing = ctx.find_secret(call, &request.name).await?;
+        request.key = ctx.customer_key(call, &call.principal.account, request.kms_key_id.as_deref()).await?;
         Ok(())
     }
 
     fn parts<'r>(_ctx: &Context, call: &Call, request: &'r CreateRequest) -> Vec<Part<'r>> {
         let Some(key) = &request.key else { return vec![] };
-        KEY_ACTIONS.iter().filter_map(|action| right(key, action, call, None)).collect()
+        ["kms:Decrypt", "kms:GenerateDataKey"]
+            .into_iter()
+            .filter_map(|action| key_permission(call, action, key, None))
+            .collect()
     }
 
-    /// The six characters behind the name aren't known yet.
     fn resources(_ctx: &Context, call: &Call, request: &CreateRequest) -> Vec<Arn> {
-        vec![Arn::raw(call.scope.arn("secretsmanager", &format!("secret:{}-??????", request.name)))]
+        vec![placeholder_arn(call, &request.name)]
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
-        let now = ctx.clock.unix_ms();
-        let (scope, at) = (&*call.scope, secret_key(&call.scope, &request.name));
+        let (scope, store_key) = (&*call.scope, secret_key(&call.scope, &request.name));
         let mut record = SecretRecord {
-            id: Uuid::new_v4(),
-            name: request.name,
-            suffix: suffix(),
             description: request.description,
             kms_key: request.kms_key_id,
-            created_unix_ms: now,
-            changed_unix_ms: now,
-            accessed_unix_s: None,
-            deleted_unix_ms: None,
-            due_unix_s: 0,
-            tags: BTreeMap::new(),
-            policy: None,
-            versions: vec![],
-            owner: None,
+            tags: API.new_tags(request.tags.as_deref().unwrap_or_default())?,
+            kind: storable_type(ctx, request.r#type),
+            ..SecretRecord::new(request.name, ctx.clock.unix_ms())
         };
-        add_tags(&mut record.tags, request.tags.as_deref().unwrap_or_default())?;
         let arn = record.arn(scope);
         let mut response = json!({"ARN": arn, "Name": record.name});
-        let plain = Given { text: request.secret_string, binary: request.secret_binary }.encoded()?;
-        // A repeated request finds what it made.
-        if let Some(known) = ctx.store().find::<SecretRecord>(call, at.clone()).await? {
-            let secret = Secret { scope: scope.clone(), arn: known.record.arn(scope), record: known.record };
-            if let (Some(plain), Some(token), None) =
-                (&plain, &request.client_request_token, secret.record.deleted_unix_ms)
-                && ctx.is_repeated(call, &secret, token, plain).await?
-            {
-                return Ok(json!({"ARN": secret.arn, "Name": secret.record.name, "VersionId": token}));
-            }
+        let plain = RequestValue { text: request.secret_string, binary: request.secret_binary }.encoded()?;
+        // A repeated request returns the secret that it created.
+        if let (Some(secret), Some(plain), Some(token)) = (&request.existing, &plain, &request.client_request_token)
+            && secret.record.deleted_unix_ms.is_none()
+            && ctx.is_repeated(call, secret, token, plain).await?
+        {
+            return Ok(json!({"ARN": secret.arn, "Name": secret.record.name, "VersionId": token}));
         }
         let mut ops = Vec::new();
         if let Some(plain) = &plain {
@@ -138,76 +150,66 @@ impl Operation for CreateSecret {
             let sealed = ctx.seal(call, of, record.kms_key.as_deref(), version, plain).await?;
             ops = record.add(scope, &sealed, &[])?;
         }
-        ops.push(put(at.clone(), &record)?);
+        ops.push(put(store_key.clone(), &record)?);
         ctx.commit(call, || async {
-            if let Some(known) = ctx.store().find::<SecretRecord>(call, at.clone()).await? {
-                return Err(match known.record.deleted_unix_ms {
+            if let Some(existing) = ctx.store().find::<SecretRecord>(call, store_key.clone()).await? {
+                return Err(match existing.record.deleted_unix_ms {
                     Some(_) => invalid_request(
                         "You can't create this secret because a secret with this name is already scheduled for deletion.",
                     ),
                     None => {
                         let message = format!(
                             "The operation failed because the secret {} already exists.",
-                            known.record.name
+                            existing.record.name
                         );
                         AwsError::client("ResourceExistsException", message)
                     }
                 });
             }
-            Ok(Change { compares: vec![Compare::Absent(at.clone())], ops: ops.clone(), response: response.clone() })
+            Ok(Change { compares: vec![Compare::Absent(store_key.clone())], ops: ops.clone(), response: response.clone() })
         })
         .await
     }
 }
 
-fn day(unix_s: i64) -> i64 {
-    unix_s.div_euclid(86_400) * 86_400
-}
-
-impl SecretRecord {
-    /// Whether it was read today already.
-    pub fn is_read_today(&self, now: i64) -> bool {
-        self.accessed_unix_s == Some(day(now))
-    }
-
-    pub fn read_today(&mut self, now: i64) {
-        self.accessed_unix_s = Some(day(now));
-    }
-}
-
-/// `stages` is how the response calls the labels by version.
-fn described(secret: &Secret, stages: &str) -> Value {
+/// Describes a secret. `stages` is the response's member for the staging labels by version.
+pub async fn describe(ctx: &Context, call: &Call, secret: &Secret, stages: &str) -> Result<Value, AwsError> {
     let record = &secret.record;
-    let mut shown = json!({
+    let mut description = json!({
         "ARN": secret.arn,
         "Name": record.name,
         "CreatedDate": seconds(record.created_unix_ms),
         "LastChangedDate": seconds(record.changed_unix_ms),
     });
-    if let Some(description) = &record.description {
-        shown["Description"] = description.as_str().into();
-    }
-    if let Some(owner) = &record.owner {
-        shown["OwningService"] = owner.as_str().into();
-    }
-    if let Some(key) = &record.kms_key {
-        shown["KmsKeyId"] = key.as_str().into();
+    let optional = [
+        ("Description", &record.description),
+        ("KmsKeyId", &record.kms_key),
+        ("OwningService", &record.owner),
+        ("Type", &record.kind),
+    ];
+    for (member, value) in optional {
+        if let Some(value) = value {
+            description[member] = value.as_str().into();
+        }
     }
     if let Some(accessed) = record.accessed_unix_s {
-        shown["LastAccessedDate"] = accessed.into();
+        description["LastAccessedDate"] = accessed.into();
     }
     if let Some(deleted) = record.deleted_unix_ms {
-        shown["DeletedDate"] = seconds(deleted);
+        description["DeletedDate"] = seconds(deleted);
     }
     if !record.tags.is_empty() {
-        shown["Tags"] = shown_tags(&record.tags);
+        description["Tags"] = API.describe_tags(&record.tags);
     }
     let staged = record.versions.iter().filter(|version| !version.stages.is_empty());
     let labels: BTreeMap<&String, &Vec<String>> = staged.map(|version| (&version.id, &version.stages)).collect();
     if !labels.is_empty() {
-        shown[stages] = json!(labels);
+        description[stages] = json!(labels);
     }
-    shown
+    if let Some(rotation) = ctx.rotation(call, secret).await? {
+        rotation.record.describe(&mut description);
+    }
+    Ok(description)
 }
 
 #[derive(Deserialize)]
@@ -219,21 +221,10 @@ pub struct SecretRequest {
 pub struct DescribeSecret;
 
 impl OnSecret for DescribeSecret {
-    type Request = SecretRequest;
-    const NAME: &'static str = "DescribeSecret";
-    const ACTION: &'static str = "secretsmanager:DescribeSecret";
-    const ACCESS: Access = Access::Read;
-
-    fn id(request: &SecretRequest) -> &str {
-        &request.secret_id
-    }
+    secret_operation!(DescribeSecret, SecretRequest, Access::Read);
 
     async fn handle(ctx: &Arc<Context>, call: &Call, secret: Secret, _: SecretRequest) -> Result<Value, AwsError> {
-        let mut shown = described(&secret, "VersionIdsToStages");
-        if let Some(rotation) = ctx.rotation(call, &secret).await? {
-            rotation.record.show(&mut shown);
-        }
-        Ok(shown)
+        describe(ctx, call, &secret, "VersionIdsToStages").await
     }
 }
 
@@ -246,32 +237,23 @@ pub struct UpdateRequest {
     kms_key_id: Option<String>,
     secret_binary: Option<Blob>,
     secret_string: Option<String>,
+    r#type: Option<String>,
 }
 
 pub struct UpdateSecret;
 
 impl OnSecret for UpdateSecret {
-    type Request = UpdateRequest;
-    const NAME: &'static str = "UpdateSecret";
-    const ACTION: &'static str = "secretsmanager:UpdateSecret";
-    const ACCESS: Access = Access::Write;
-    const USES_KEY: UsesKey = UsesKey::Seals;
-
-    fn id(request: &UpdateRequest) -> &str {
-        &request.secret_id
-    }
+    secret_operation!(UpdateSecret, UpdateRequest, Access::Write);
+    const KEY_USE: KeyUse = KeyUse::Encrypts;
+    const CONDITION_KEYS: &'static [&'static str] =
+        &["secretsmanager:Description", "secretsmanager:KmsKeyArn", "secretsmanager:KmsKeyId", "secretsmanager:Type"];
 
     fn kms_key(request: &UpdateRequest) -> Option<&str> {
         request.kms_key_id.as_deref()
     }
 
-    fn conditions(request: &UpdateRequest, keys: &mut ConditionKeys) {
-        if let Some(description) = &request.description {
-            keys.set("secretsmanager:Description", description.as_str());
-        }
-        if let Some(key) = &request.kms_key_id {
-            keys.set("secretsmanager:KmsKeyId", key.as_str());
-        }
+    fn conditions(request: &UpdateRequest, key: Option<&Key>, keys: &mut ConditionKeys) {
+        set_conditions([&request.description, &request.kms_key_id, &request.r#type], key, keys);
     }
 
     async fn handle(
@@ -281,10 +263,10 @@ impl OnSecret for UpdateSecret {
         request: UpdateRequest,
     ) -> Result<Value, AwsError> {
         secret.must_not_be_deleted()?;
-        secret.must_be_customers()?;
+        secret.must_be_customer_managed()?;
         let key = request.kms_key_id.as_deref().or(secret.record.kms_key.as_deref());
-        let mut response = named(&secret);
-        let plain = Given { text: request.secret_string, binary: request.secret_binary }.encoded()?;
+        let mut response = secret.response();
+        let plain = RequestValue { text: request.secret_string, binary: request.secret_binary }.encoded()?;
         let mut sealed = None;
         if let Some(plain) = &plain {
             let version = version_id(request.client_request_token);
@@ -294,7 +276,7 @@ impl OnSecret for UpdateSecret {
                 sealed = Some(ctx.seal(call, of, key, version, plain).await?);
             }
         }
-        let now = ctx.clock.unix_ms();
+        let (now, kind) = (ctx.clock.unix_ms(), storable_type(ctx, request.r#type));
         ctx.change(call, &secret, |record| {
             if let Some(description) = &request.description {
                 record.description = Some(description.clone());
@@ -302,6 +284,7 @@ impl OnSecret for UpdateSecret {
             if let Some(key) = &request.kms_key_id {
                 record.kms_key = Some(key.clone()).filter(|key| key != "alias/aws/secretsmanager");
             }
+            record.kind = kind.clone().or(record.kind.take());
             record.changed_unix_ms = now;
             let ops = match &sealed {
                 Some(sealed) => record.add(&secret.scope, sealed, &[crate::versions::CURRENT.to_owned()])?,
@@ -313,122 +296,15 @@ impl OnSecret for UpdateSecret {
     }
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct Filter {
-    key: Option<String>,
-    values: Option<Vec<String>>,
-}
-
-impl Filter {
-    /// Any of its values is enough; one behind `!` must not be there.
-    pub fn matches(&self, secret: &SecretRecord) -> bool {
-        let words = |text: &str, value: &str| {
-            let value = value.to_lowercase();
-            let begins = |text: &str| text.to_lowercase().starts_with(&value);
-            text.split(|c: char| !c.is_alphanumeric()).any(begins) || begins(text)
-        };
-        let has = |value: &str| {
-            let description = secret.description.as_deref().unwrap_or_default();
-            let tag_key = || secret.tags.keys().any(|key| key.starts_with(value));
-            let tag_value = || secret.tags.values().any(|tag| tag.starts_with(value));
-            match self.key.as_deref() {
-                Some("name") => secret.name.starts_with(value),
-                Some("description") => words(description, value),
-                Some("tag-key") => tag_key(),
-                Some("tag-value") => tag_value(),
-                Some("all") => words(&secret.name, value) || words(description, value) || tag_key() || tag_value(),
-                _ => false,
-            }
-        };
-        let values = self.values.as_deref().unwrap_or_default();
-        values.iter().any(|value| match value.strip_prefix('!') {
-            Some(value) => !has(value),
-            None => has(value),
-        })
-    }
-}
-
-impl Context {
-    /// All secrets of the account that fit, in the order of their names.
-    pub async fn all(&self, call: &Call, filters: &[Filter]) -> Result<Vec<Secret>, AwsError> {
-        let scope = &*call.scope;
-        let all = self.store().all::<SecretRecord>(call, &secrets_prefix(scope)).await?;
-        let fits = |record: &SecretRecord| filters.iter().all(|filter| filter.matches(record));
-        let found = all.into_iter().filter(fits);
-        Ok(found.map(|record| Secret { scope: scope.clone(), arn: record.arn(scope), record }).collect())
-    }
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct ListRequest {
-    include_planned_deletion: Option<bool>,
-    max_results: Option<usize>,
-    next_token: Option<String>,
-    filters: Option<Vec<Filter>>,
-    sort_order: Option<String>,
-}
-
-pub struct ListSecrets;
-
-pub fn invalid_token() -> AwsError {
-    AwsError::client("InvalidNextTokenException", "The NextToken value is not valid.")
-}
-
-impl Operation for ListSecrets {
-    type Context = Context;
-    type Request = ListRequest;
-    type Response = Value;
-    const NAME: &'static str = "ListSecrets";
-    const ACTION: &'static str = "secretsmanager:ListSecrets";
-    const ACCESS: Access = Access::List;
-    const PLANE: Plane = Plane::Control;
-    const RESOURCE_TYPE: &'static str = "*";
-
-    fn resources(_ctx: &Context, _call: &Call, _request: &ListRequest) -> Vec<Arn> {
-        vec![Arn::raw("*".to_owned())]
-    }
-
-    async fn handle(ctx: &Arc<Context>, call: &Call, request: ListRequest) -> Result<Value, AwsError> {
-        let all = ctx.all(call, request.filters.as_deref().unwrap_or_default()).await?;
-        let with_deleted = request.include_planned_deletion.unwrap_or(false);
-        let mut shown: Vec<&Secret> =
-            all.iter().filter(|secret| with_deleted || secret.record.deleted_unix_ms.is_none()).collect();
-        // By when they were made, the newest first; the token has the place.
-        shown.sort_by_key(|secret| (secret.record.created_unix_ms, secret.record.name.clone()));
-        if request.sort_order.as_deref() != Some("asc") {
-            shown.reverse();
-        }
-        let rotations = ctx.store().all::<RotationRecord>(call, &rotations_prefix(&call.scope)).await?;
-        let numbered = shown.into_iter().enumerate().map(|(n, secret)| (format!("{n:08}"), secret));
-        let page = Page::of(numbered.collect(), request.next_token.as_deref(), request.max_results.unwrap_or(100));
-        let page = page.ok_or_else(invalid_token)?;
-        let describe = |secret: &&Secret| {
-            let mut description = described(secret, "SecretVersionsToStages");
-            if let Some(rotation) = rotations.iter().find(|rotation| rotation.secret == secret.record.id) {
-                rotation.show(&mut description);
-            }
-            description
-        };
-        let mut response = json!({"SecretList": page.items.iter().map(describe).collect::<Value>()});
-        if let Some(next) = page.next {
-            response["NextToken"] = next.into();
-        }
-        Ok(response)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn names_are_checked_in_awss_words() {
+    fn invalid_names_are_refused() {
         assert!(must_be_name("Valid/_+=.@-Name!").is_ok());
         for bad in ["", "Inv Name", "ü", "a:b"] {
             assert!(must_be_name(bad).is_err(), "{bad}");
         }
-        assert!((suffix().len(), suffix()) != (6, suffix()));
     }
 }

@@ -1,9 +1,7 @@
 //! ListSecretVersionIds, UpdateSecretVersionStage.
 
 use crate::prelude::*;
-use crate::secrets::invalid_token;
 use crate::versions::CURRENT;
-use breakwater_resources::Page;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -17,39 +15,28 @@ pub struct ListRequest {
 pub struct ListSecretVersionIds;
 
 impl OnSecret for ListSecretVersionIds {
-    type Request = ListRequest;
-    const NAME: &'static str = "ListSecretVersionIds";
-    const ACTION: &'static str = "secretsmanager:ListSecretVersionIds";
-    const ACCESS: Access = Access::Read;
-
-    fn id(request: &ListRequest) -> &str {
-        &request.secret_id
-    }
+    secret_operation!(ListSecretVersionIds, ListRequest, Access::Read);
 
     async fn handle(_: &Arc<Context>, _: &Call, secret: Secret, request: ListRequest) -> Result<Value, AwsError> {
         let with_deprecated = request.include_deprecated.unwrap_or(false);
         let versions = secret.record.versions.iter().enumerate();
-        let shown =
+        let versions =
             versions.filter(|(_, version)| with_deprecated || !version.stages.is_empty()).map(|(n, version)| {
                 let key = if version.has_default_key { "DefaultEncryptionKey" } else { &version.key };
-                let mut shown = json!({
+                let mut description = json!({
                     "VersionId": version.id,
                     "CreatedDate": seconds(version.created_unix_ms),
                     "KmsKeyIds": [key],
                 });
                 if !version.stages.is_empty() {
-                    shown["VersionStages"] = json!(version.stages);
+                    description["VersionStages"] = json!(version.stages);
                 }
-                (format!("{n:08}"), shown)
+                (format!("{n:08}"), description)
             });
-        let page = Page::of(shown.collect(), request.next_token.as_deref(), request.max_results.unwrap_or(100));
-        let page = page.ok_or_else(invalid_token)?;
-        let mut answer = named(&secret);
-        answer["Versions"] = page.items.into();
-        if let Some(next) = page.next {
-            answer["NextToken"] = next.into();
-        }
-        Ok(answer)
+        let page = API.page(versions.collect(), request.next_token.as_deref(), request.max_results)?;
+        let mut response = API.page_response("Versions", page, |version| version);
+        (response["ARN"], response["Name"]) = (secret.arn.into(), secret.record.name.into());
+        Ok(response)
     }
 }
 
@@ -65,16 +52,10 @@ pub struct UpdateRequest {
 pub struct UpdateSecretVersionStage;
 
 impl OnSecret for UpdateSecretVersionStage {
-    type Request = UpdateRequest;
-    const NAME: &'static str = "UpdateSecretVersionStage";
-    const ACTION: &'static str = "secretsmanager:UpdateSecretVersionStage";
-    const ACCESS: Access = Access::Write;
+    secret_operation!(UpdateSecretVersionStage, UpdateRequest, Access::Write);
+    const CONDITION_KEYS: &'static [&'static str] = &["secretsmanager:VersionStage"];
 
-    fn id(request: &UpdateRequest) -> &str {
-        &request.secret_id
-    }
-
-    fn conditions(request: &UpdateRequest, keys: &mut ConditionKeys) {
+    fn conditions(request: &UpdateRequest, _key: Option<&Key>, keys: &mut ConditionKeys) {
         keys.set("secretsmanager:VersionStage", request.version_stage.as_str());
     }
 
@@ -85,20 +66,20 @@ impl OnSecret for UpdateSecretVersionStage {
         request: UpdateRequest,
     ) -> Result<Value, AwsError> {
         secret.must_not_be_deleted()?;
-        secret.must_be_customers()?;
+        secret.must_be_customer_managed()?;
         let (stage, to) = (&request.version_stage, request.move_to_version_id.as_deref());
         let now = ctx.clock.unix_ms();
         ctx.change(call, &secret, |record| {
             if to.is_some_and(|to| record.version(to).is_none()) {
                 return Err(not_found());
             }
-            let has_it = record.staged(stage).map(|version| version.id.clone());
-            if let Some(has_it) = has_it.filter(|has_it| Some(has_it.as_str()) != to)
-                && request.remove_from_version_id.as_ref() != Some(&has_it)
+            let holder = record.staged(stage).map(|version| version.id.clone());
+            if let Some(holder) = holder.filter(|holder| Some(holder.as_str()) != to)
+                && request.remove_from_version_id.as_ref() != Some(&holder)
             {
                 return Err(invalid_parameter(format!(
                     "The parameter RemoveFromVersionId can't be empty. Staging label {stage} is currently attached to \
-                     version {has_it}, so you must explicitly reference that version in RemoveFromVersionId."
+                     version {holder}, so you must explicitly reference that version in RemoveFromVersionId."
                 )));
             }
             if stage == CURRENT && to.is_none() {
@@ -106,7 +87,7 @@ impl OnSecret for UpdateSecretVersionStage {
             }
             record.move_stage(stage, to);
             record.changed_unix_ms = now;
-            Ok((named(&secret), vec![]))
+            Ok((secret.response(), vec![]))
         })
         .await
     }

@@ -1,5 +1,6 @@
 //! Starts Secrets Manager on a control node.
 
+use crate::tasks::{DeleteSecrets, RotateSecrets};
 use crate::{Context, Functions, SERVICE};
 use breakwater_kms_contract::Keys;
 use breakwater_resources::Platform;
@@ -9,10 +10,10 @@ use std::sync::Arc;
 /// `front` is the address of this node's front door.
 pub fn start(platform: &Platform, keys: Arc<Keys>, functions: Functions, front: SocketAddr) -> Arc<Context> {
     let (meta, clock) = (platform.meta.clone(), platform.clock.clone());
-    let context = Arc::new(Context { keys, meta, clock, functions, front, databases: Default::default() });
-    let (leads, also_leads) = (platform.leads(), platform.leads());
-    tokio::spawn(crate::deletion::keep(context.clone(), Box::new(move || leads())));
-    tokio::spawn(crate::rotator::rotate(context.clone(), Box::new(move || also_leads())));
+    let (formats, databases) = (platform.formats.clone(), Default::default());
+    let context = Arc::new(Context { keys, meta, clock, formats, functions, front, databases });
+    platform.tasks.spawn(DeleteSecrets(context.clone()));
+    platform.tasks.spawn(RotateSecrets(context.clone()));
     platform.mount(&SERVICE, &context);
     context
 }

@@ -1,7 +1,7 @@
 //! GetSecretValue, PutSecretValue.
 
 use crate::prelude::*;
-use crate::versions::{CURRENT, Given, show, version_id};
+use crate::versions::{CURRENT, RequestValue, add_value, version_id};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -14,7 +14,7 @@ pub struct GetRequest {
 pub struct GetSecretValue;
 
 impl Context {
-    /// A version's value, as GetSecretValue answers it.
+    /// Returns GetSecretValue's response for a version.
     pub async fn value(
         &self,
         call: &Call,
@@ -32,51 +32,42 @@ impl Context {
             AwsError::client("ResourceNotFoundException", message)
         })?;
         let plain = self.open(call, secret, version).await?;
-        let mut response = named(secret);
+        let mut response = secret.response();
         response["VersionId"] = version.id.as_str().into();
         response["VersionStages"] = json!(version.stages);
         response["CreatedDate"] = seconds(version.created_unix_ms);
-        show(&plain, &mut response)?;
-        self.note_access(call, secret).await;
+        add_value(&plain, &mut response)?;
+        self.record_access(call, secret).await;
         Ok(response)
     }
 
-    /// Once a day; a failure costs the date alone.
-    async fn note_access(&self, call: &Call, secret: &Secret) {
-        let now = self.clock.unix_s();
-        if secret.record.is_read_today(now) {
+    /// Stores `LastAccessedDate`, at most once a day. A failure doesn't fail the read.
+    async fn record_access(&self, call: &Call, secret: &Secret) {
+        let today = Some(self.clock.unix_s().div_euclid(86_400) * 86_400);
+        if secret.record.accessed_unix_s == today {
             return;
         }
-        let key = crate::record::secret_key(&secret.scope, &secret.record.name);
-        let store = self.store();
-        let noted = store.note(call, || async {
-            let found = store.find::<SecretRecord>(call, key.clone()).await?;
-            let mut found = found.filter(|found| found.record.id == secret.record.id).ok_or_else(not_found)?;
-            found.record.read_today(now);
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: () })
-        });
-        if let Err(e) = noted.await {
-            tracing::debug!(error = %e, "the day of a secret's last use isn't noted");
+        let plan = || async {
+            let mut stored = self.reread(call, secret).await?;
+            stored.record.accessed_unix_s = today;
+            Ok(Change { compares: vec![stored.unchanged()], ops: vec![stored.put()?], response: () })
+        };
+        if let Err(e) = self.store().note(call, plan).await {
+            tracing::debug!(secret = secret.arn, error = %e, "failed to store the date of access, the next read retries");
         }
     }
 }
 
 impl OnSecret for GetSecretValue {
-    type Request = GetRequest;
-    const NAME: &'static str = "GetSecretValue";
-    const ACTION: &'static str = "secretsmanager:GetSecretValue";
-    const ACCESS: Access = Access::Read;
-    const USES_KEY: UsesKey = UsesKey::Opens;
-
-    fn id(request: &GetRequest) -> &str {
-        &request.secret_id
-    }
+    secret_operation!(GetSecretValue, GetRequest, Access::Read);
+    const KEY_USE: KeyUse = KeyUse::Decrypts;
+    const CONDITION_KEYS: &'static [&'static str] = &["secretsmanager:VersionId", "secretsmanager:VersionStage"];
 
     fn version<'s>(request: &GetRequest, secret: &'s SecretRecord) -> Option<&'s VersionRecord> {
         secret.selected(request.version_id.as_deref(), request.version_stage.as_deref())
     }
 
-    fn conditions(request: &GetRequest, keys: &mut ConditionKeys) {
+    fn conditions(request: &GetRequest, _key: Option<&Key>, keys: &mut ConditionKeys) {
         if let Some(id) = &request.version_id {
             keys.set("secretsmanager:VersionId", id.as_str());
         }
@@ -101,24 +92,17 @@ pub struct PutRequest {
 pub struct PutSecretValue;
 
 impl OnSecret for PutSecretValue {
-    type Request = PutRequest;
-    const NAME: &'static str = "PutSecretValue";
-    const ACTION: &'static str = "secretsmanager:PutSecretValue";
-    const ACCESS: Access = Access::Write;
-    const USES_KEY: UsesKey = UsesKey::Seals;
-
-    fn id(request: &PutRequest) -> &str {
-        &request.secret_id
-    }
+    secret_operation!(PutSecretValue, PutRequest, Access::Write);
+    const KEY_USE: KeyUse = KeyUse::Encrypts;
 
     async fn handle(ctx: &Arc<Context>, call: &Call, secret: Secret, request: PutRequest) -> Result<Value, AwsError> {
         secret.must_not_be_deleted()?;
-        secret.must_be_customers()?;
-        let plain = Given { text: request.secret_string, binary: request.secret_binary }.encoded()?;
+        secret.must_be_customer_managed()?;
+        let plain = RequestValue { text: request.secret_string, binary: request.secret_binary }.encoded()?;
         let plain = plain.ok_or_else(|| invalid_request("You must provide either SecretString or SecretBinary."))?;
         let version = version_id(request.client_request_token);
         let stages = request.version_stages.unwrap_or_else(|| vec![CURRENT.to_owned()]);
-        let mut response = named(&secret);
+        let mut response = secret.response();
         response["VersionId"] = version.as_str().into();
         if ctx.is_repeated(call, &secret, &version, &plain).await? {
             response["VersionStages"] = json!(secret.record.version(&version).map(|version| &version.stages));

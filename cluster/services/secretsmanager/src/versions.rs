@@ -1,8 +1,8 @@
-//! Versions and their staging labels. AWSCURRENT is the one that clients get, AWSPREVIOUS the one before it.
+//! Versions and their staging labels. Clients get AWSCURRENT by default, and AWSPREVIOUS is the version before it.
 
+use crate::errors::decryption_failure;
 use crate::prelude::*;
 use crate::record::{ValueRecord, value_key};
-use crate::shapes::decryption_failure;
 use breakwater_kms_contract::EncryptionContext;
 use breakwater_kms_contract::message::Secret as Plain;
 use breakwater_meta::Op;
@@ -11,22 +11,22 @@ use uuid::Uuid;
 
 pub const CURRENT: &str = "AWSCURRENT";
 pub const PREVIOUS: &str = "AWSPREVIOUS";
-/// The one that a rotation makes.
+/// The label of the version that a rotation creates.
 pub const PENDING: &str = "AWSPENDING";
 
 const VALUE_MAX: usize = 65_536;
-/// Deprecated versions beyond it go, the oldest first.
+/// Beyond this number, the oldest deprecated versions are deleted.
 const VERSIONS_MAX: usize = 100;
 const STAGES_MAX: usize = 20;
 
-/// What a request brings as the secret's value.
-pub struct Given {
+/// The value in a request.
+pub struct RequestValue {
     pub text: Option<String>,
     pub binary: Option<Blob>,
 }
 
-impl Given {
-    /// The kind in one byte, and the value.
+impl RequestValue {
+    /// Returns the plaintext to store: one byte for text or binary, and the value.
     pub fn encoded(&self) -> Result<Option<Plain>, AwsError> {
         let (kind, value) = match (&self.text, &self.binary) {
             (None, None) => return Ok(None),
@@ -43,33 +43,43 @@ impl Given {
     }
 }
 
-/// A value as answers have it: text or bytes.
-pub fn show(plain: &Plain, answer: &mut Value) -> Result<(), AwsError> {
+/// Adds a value to a response, as text or as binary.
+pub fn add_value(plain: &Plain, response: &mut Value) -> Result<(), AwsError> {
     match plain.0.split_first() {
         Some((b't', text)) => {
-            answer["SecretString"] = std::str::from_utf8(text).map_err(AwsError::internal)?.into();
+            response["SecretString"] = std::str::from_utf8(text).map_err(AwsError::internal)?.into();
             Ok(())
         }
         Some((b'b', binary)) => {
-            answer["SecretBinary"] = Blob::text(binary).into();
+            response["SecretBinary"] = Blob::text(binary).into();
             Ok(())
         }
         _ => Err(AwsError::internal("a secret's value is neither text nor bytes")),
     }
 }
 
+/// An AWS managed key serves only its own account, whatever the secret's policy allows.
+fn must_be_usable_by_caller(call: &Call, key: &Key) -> Result<(), AwsError> {
+    if key.record.service.is_none() || key.account == call.principal.account {
+        return Ok(());
+    }
+    Err(invalid_request(
+        "You can't access a secret from a different AWS account if you encrypt the secret with the default KMS service key.",
+    ))
+}
+
 fn context(arn: &str, version: &str) -> EncryptionContext {
     EncryptionContext::of(&[("SecretARN", arn), ("SecretVersionId", version)])
 }
 
-/// A value that is sealed, and waits to be written with its version.
+/// An encrypted value and its version, which are not stored yet.
 pub struct Sealed {
     pub version: VersionRecord,
     pub op: Op,
 }
 
 impl Context {
-    /// Seals a value for a new version under the key that the secret has by then.
+    /// Encrypts the value of a new version. `of` is the secret's scope, id and ARN.
     pub async fn seal(
         &self,
         call: &Call,
@@ -80,6 +90,7 @@ impl Context {
     ) -> Result<Sealed, AwsError> {
         let (scope, id, arn) = of;
         let key = self.key(call, &scope.account, kms_key).await?;
+        must_be_usable_by_caller(call, &key)?;
         key.must_be_usable(breakwater_kms_contract::spec::KeyUsage::EncryptDecrypt, "GenerateDataKey").map_err(
             |e| {
                 AwsError::client(
@@ -99,15 +110,16 @@ impl Context {
     }
 
     pub async fn open(&self, call: &Call, secret: &Secret, version: &VersionRecord) -> Result<Plain, AwsError> {
-        let at = value_key(&secret.scope, &secret.record.id, &version.id);
-        let found = self.store().find::<ValueRecord>(call, at).await?.ok_or_else(not_found)?;
+        let store_key = value_key(&secret.scope, &secret.record.id, &version.id);
+        let stored = self.store().find::<ValueRecord>(call, store_key).await?.ok_or_else(not_found)?;
         let key =
             self.keys.find(&secret.scope.account, &version.key, call.deadline).await.map_err(decryption_failure)?;
+        must_be_usable_by_caller(call, &key)?;
         key.must_be_enabled().map_err(decryption_failure)?;
-        self.keys.open(&key, &context(&secret.arn, &version.id), &found.record.sealed, call.deadline).await
+        self.keys.open(&key, &context(&secret.arn, &version.id), &stored.record.sealed, call.deadline).await
     }
 
-    /// Whether a version that is there already is what the same request made before.
+    /// Whether the version exists with this value, so that the request is a repeat. Another value is an error.
     pub async fn is_repeated(
         &self,
         call: &Call,
@@ -115,9 +127,9 @@ impl Context {
         version: &str,
         plain: &Plain,
     ) -> Result<bool, AwsError> {
-        let known = secret.record.version(version).filter(|known| !known.is_empty());
-        let Some(known) = known else { return Ok(false) };
-        if self.open(call, secret, known).await? == *plain {
+        let existing = secret.record.version(version).filter(|existing| !existing.is_empty());
+        let Some(existing) = existing else { return Ok(false) };
+        if self.open(call, secret, existing).await? == *plain {
             return Ok(true);
         }
         let message = "You can't use ClientRequestToken on a secret version that already exists with another value.";
@@ -125,7 +137,7 @@ impl Context {
     }
 }
 
-/// The id of a new version: the SDKs make one for each request, so that a repeated one has no effect.
+/// Returns the id of a new version. SDKs generate a token for each request, so that a retry has no effect.
 pub fn version_id(token: Option<String>) -> String {
     token.unwrap_or_else(|| Uuid::new_v4().to_string())
 }
@@ -152,11 +164,11 @@ impl SecretRecord {
         }
     }
 
-    /// Adds a version under its labels; returns what to write and to delete.
+    /// Adds a version with its labels, and returns the writes for the values.
     pub fn add(&mut self, scope: &Scope, sealed: &Sealed, stages: &[String]) -> Result<Vec<Op>, AwsError> {
         let id = sealed.version.id.clone();
         match self.versions.iter_mut().find(|version| version.id == id) {
-            // A rotation waits for its value.
+            // A rotation has created the version without a value.
             Some(version) => {
                 let stages = std::mem::take(&mut version.stages);
                 *version = VersionRecord { stages, ..sealed.version.clone() };
@@ -166,7 +178,7 @@ impl SecretRecord {
         for stage in stages {
             self.move_stage(stage, Some(&id));
         }
-        // The first one is current, whatever it is called.
+        // The first version is current, whatever its labels are.
         if self.staged(CURRENT).is_none() {
             self.move_stage(CURRENT, Some(&id));
         }
@@ -180,8 +192,8 @@ impl SecretRecord {
                 let message = format!("The secret has {VERSIONS_MAX} versions with staging labels.");
                 return Err(AwsError::client("LimitExceededException", message));
             };
-            let gone = self.versions.remove(oldest);
-            ops.push(Op::Delete { key: value_key(scope, &self.id, &gone.id) });
+            let deleted = self.versions.remove(oldest);
+            ops.push(Op::Delete { key: value_key(scope, &self.id, &deleted.id) });
         }
         Ok(ops)
     }
@@ -190,25 +202,9 @@ impl SecretRecord {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::BTreeMap;
 
     fn secret() -> SecretRecord {
-        SecretRecord {
-            id: Uuid::nil(),
-            name: "db".to_owned(),
-            suffix: "abcdef".to_owned(),
-            description: None,
-            kms_key: None,
-            created_unix_ms: 0,
-            changed_unix_ms: 0,
-            accessed_unix_s: None,
-            deleted_unix_ms: None,
-            due_unix_s: 0,
-            tags: BTreeMap::new(),
-            policy: None,
-            versions: vec![],
-            owner: None,
-        }
+        SecretRecord::new("db".to_owned(), 0)
     }
 
     fn add(secret: &mut SecretRecord, id: &str, stages: &[&str]) -> usize {
@@ -226,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn labels_move_and_the_version_before_stays_at_hand() {
+    fn labels_move_and_the_previous_version_is_retained() {
         let mut secret = secret();
         add(&mut secret, "1", &["mine"]);
         assert_eq!(secret.versions[0].stages, [CURRENT, "mine"]);
@@ -234,7 +230,7 @@ mod tests {
         add(&mut secret, "3", &[CURRENT, "mine"]);
         let stages: Vec<_> = secret.versions.iter().map(|version| version.stages.join(" ")).collect();
         assert_eq!(stages, ["", PREVIOUS, "AWSCURRENT mine"]);
-        // Back to where it was: the label of the previous one moves too.
+        // Moving AWSCURRENT back moves AWSPREVIOUS too.
         secret.move_stage(CURRENT, Some("2"));
         assert_eq!(
             (secret.staged(CURRENT).unwrap().id.as_str(), secret.staged(PREVIOUS).unwrap().id.as_str()),
@@ -243,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn deprecated_versions_go_when_there_are_too_many() {
+    fn the_oldest_deprecated_versions_are_deleted() {
         let mut secret = secret();
         let written: usize = (0..150).map(|n| add(&mut secret, &n.to_string(), &[CURRENT])).sum();
         assert_eq!((secret.versions.len(), written), (VERSIONS_MAX, 150 + 50));

@@ -1,36 +1,82 @@
-//! What the operations share.
+//! The state that Systems Manager's operations share, and how they resolve names.
 
+use crate::parameters::names::{alternate, parse};
+use crate::parameters::record::{PARAMETER, ParameterRecord};
 use breakwater_aws::{AwsError, Call};
 use breakwater_kms_contract::Keys;
 use breakwater_meta::MetaClient;
-use breakwater_resources::{Change, Store};
+use breakwater_resources::{Api, Clients, Location, ResourceKind, ServiceContext, Tagging, Versioned};
 use breakwater_types::SharedClock;
-use serde_json::Value;
-use std::future::Future;
+use futures::future::BoxFuture;
 use std::sync::Arc;
+
+pub const RESOURCE_TAG: &str = "ssm:resourceTag/${TagKey}";
+
+pub const API: Api = Api {
+    invalid: AwsError::validation,
+    conflict: || {
+        AwsError::client(
+            "TooManyUpdates",
+            "There are concurrent updates for a resource that supports one update at a time.",
+        )
+    },
+    tagging: Tagging {
+        add: "AddTagsToResource",
+        condition_key: Some(RESOURCE_TAG),
+        too_many_code: Some("TooManyTagsError"),
+        ..Tagging::DEFAULT
+    },
+    ..Api::new("ssm")
+};
 
 pub struct Context {
     pub keys: Arc<Keys>,
     pub meta: MetaClient,
     pub clock: SharedClock,
-}
-
-fn conflict() -> AwsError {
-    AwsError::client(
-        "TooManyUpdates",
-        "There are concurrent updates for a resource that supports one update at a time.",
-    )
+    /// For parameters that refer to secrets.
+    pub clients: Clients,
 }
 
 impl Context {
-    pub fn store(&self) -> Store<'_> {
-        Store { meta: &self.meta, conflict }
+    /// Returns the record that a name or an ARN refers to, even if it has expired. `name` and `/name` are one
+    /// parameter, which is stored as it was first written. Earlier releases could store both, so the exact spelling
+    /// comes first.
+    pub async fn find_stored(&self, call: &Call, id: &str) -> Result<Option<Versioned<ParameterRecord>>, AwsError> {
+        let (name, _) = parse(&call.scope, id);
+        let other = alternate(&name);
+        for name in [name].into_iter().chain(other) {
+            if let Some(stored) = self.store().find(call, PARAMETER.key(&call.scope, &name)).await? {
+                return Ok(Some(stored));
+            }
+        }
+        Ok(None)
     }
 
-    pub async fn commit<'p, F>(&self, call: &Call, plan: impl FnMut() -> F + Send) -> Result<Value, AwsError>
-    where
-        F: Future<Output = Result<Change<Value>, AwsError>> + Send + 'p,
-    {
-        self.store().commit(call, plan).await.map(|(response, _)| response)
+    /// Like [`Context::find_stored`], but an expired parameter doesn't exist.
+    pub async fn find_parameter(&self, call: &Call, id: &str) -> Result<Option<ParameterRecord>, AwsError> {
+        let record = self.find_stored(call, id).await?.map(|stored| stored.record);
+        Ok(record.filter(|record| !record.is_expired(self.clock.unix_s())))
+    }
+}
+
+impl ServiceContext for Context {
+    const API: &'static Api = &API;
+    const TAGGED_KINDS: &'static [ResourceKind] = &[PARAMETER];
+
+    fn meta(&self) -> &MetaClient {
+        &self.meta
+    }
+
+    fn locate<'c>(
+        &'c self,
+        call: &'c Call,
+        kind: ResourceKind,
+        id: &'c str,
+    ) -> BoxFuture<'c, Result<Location, AwsError>> {
+        Box::pin(async move {
+            let name =
+                self.find_stored(call, id).await?.map_or_else(|| parse(&call.scope, id).0, |stored| stored.record.name);
+            Ok(Location { key: kind.key(&call.scope, &name), arn: kind.arn(&call.scope, &name) })
+        })
     }
 }

@@ -1,4 +1,5 @@
-//! Systems Manager. So far its Parameter Store: values in versions with labels, plain or sealed under a KMS key.
+//! Systems Manager. It has only Parameter Store: versioned values with labels, in plaintext or encrypted under a KMS
+//! key.
 //!
 //! Start reading at [`parameters`].
 
@@ -6,13 +7,16 @@ mod context;
 mod parameters;
 mod prelude;
 mod start;
+mod tasks;
 
 pub use context::Context;
 pub use parameters::put::must_match;
 pub use start::start;
 
 use breakwater_aws::{OperationEntry, Protocol, Service, entry};
-use parameters::{describe, get, labels, put, remove, tags};
+use breakwater_resources::resource_entry;
+use parameters::read::Read;
+use parameters::{delete, describe, get, labels, put, tags};
 
 pub static SERVICE: Service<Context> = Service {
     name: "ssm",
@@ -25,17 +29,17 @@ pub static SERVICE: Service<Context> = Service {
 };
 
 static OPERATIONS: &[OperationEntry<Context>] = &[
-    entry::<tags::AddTagsToResource>(),
-    entry::<remove::DeleteParameter>(),
-    entry::<remove::DeleteParameters>(),
-    entry::<describe::DescribeParameters>(),
-    entry::<get::GetParameter>(),
-    entry::<get::GetParameterHistory>(),
-    entry::<get::GetParameters>(),
-    entry::<get::GetParametersByPath>(),
-    entry::<labels::LabelParameterVersion>(),
-    entry::<tags::ListTagsForResource>(),
+    resource_entry::<tags::AddTagsToResource>(),
+    resource_entry::<delete::DeleteParameter>(),
+    resource_entry::<delete::DeleteParameters>(),
+    resource_entry::<describe::DescribeParameters>(),
+    entry::<Read<get::GetParameter>>(),
+    entry::<Read<get::GetParameterHistory>>(),
+    entry::<Read<get::GetParameters>>(),
+    entry::<Read<get::GetParametersByPath>>(),
+    resource_entry::<labels::LabelParameterVersion>(),
+    resource_entry::<tags::ListTagsForResource>(),
     entry::<put::PutParameter>(),
-    entry::<tags::RemoveTagsFromResource>(),
-    entry::<labels::UnlabelParameterVersion>(),
+    resource_entry::<tags::RemoveTagsFromResource>(),
+    resource_entry::<labels::UnlabelParameterVersion>(),
 ];

@@ -1,20 +1,17 @@
 //! DescribeParameters.
 
-use super::record::parameters_prefix;
+use super::invalid_token;
+use super::names::alternate;
 use crate::prelude::*;
 use breakwater_resources::{ListQuery, list};
 
 const PAGE_MAX: usize = 50;
-/// Enough for one filter of each key and of each of a parameter's 50 tags.
+/// This allows one filter of each key and of each of a parameter's 50 tags.
 const FILTERS_MAX: usize = 100;
-
-pub fn invalid_token() -> AwsError {
-    AwsError::client("InvalidNextToken", "The specified token isn't valid.")
-}
 
 /// A version's description, without its value.
 pub fn metadata(record: &ParameterRecord, version: &VersionRecord) -> Value {
-    let mut shown = json!({
+    let mut description = json!({
         "Name": record.name,
         "Type": version.kind,
         "LastModifiedDate": seconds(version.modified_unix_ms),
@@ -31,19 +28,19 @@ pub fn metadata(record: &ParameterRecord, version: &VersionRecord) -> Value {
     ];
     for (name, value) in optional {
         if let Some(value) = value {
-            shown[name] = value.as_str().into();
+            description[name] = value.as_str().into();
         }
     }
-    shown
+    description
 }
 
 fn policies(version: &VersionRecord) -> Vec<Value> {
     let all: Vec<Value> =
         version.policies.as_deref().and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
-    let shown = all.into_iter().map(
+    let descriptions = all.into_iter().map(
         |policy| json!({"PolicyText": policy.to_string(), "PolicyType": policy["Type"], "PolicyStatus": "Pending"}),
     );
-    shown.collect()
+    descriptions.collect()
 }
 
 #[derive(Deserialize)]
@@ -62,6 +59,12 @@ pub fn check_count(filters: &[Filter]) -> Result<(), AwsError> {
 }
 
 impl Filter {
+    /// Returns the version that has one of the labels, if this is a filter by label.
+    pub fn labelled_version(&self, record: &ParameterRecord) -> Option<u64> {
+        let labels = self.values.as_ref().filter(|_| self.key == "Label")?;
+        labels.iter().find_map(|label| record.labels.get(label).copied())
+    }
+
     pub fn matches(&self, record: &ParameterRecord) -> bool {
         let values = self.values.as_deref().unwrap_or_default();
         let option = self.option.as_deref().unwrap_or("Equals");
@@ -73,17 +76,17 @@ impl Filter {
             })
         };
         match self.key.as_str() {
-            "Name" => fits(&record.name) || fits(record.name.trim_start_matches('/')),
+            "Name" => {
+                fits(&record.name)
+                    || fits(record.name.trim_start_matches('/'))
+                    || alternate(&record.name).is_some_and(|name| fits(&name))
+            }
             "Type" => fits(&record.newest.kind),
             "KeyId" => record.newest.key_name.as_deref().is_some_and(fits),
             "Tier" => fits(&record.newest.tier),
             "DataType" => fits(&record.newest.data_type),
             "Label" => record.labels.keys().any(|label| fits(label)),
-            "Path" => values.iter().any(|path| {
-                let below =
-                    record.name.strip_prefix(path.trim_end_matches('/')).and_then(|rest| rest.strip_prefix('/'));
-                below.is_some_and(|rest| option == "Recursive" || !rest.contains('/'))
-            }),
+            "Path" => values.iter().any(|path| record.is_under(path, option == "Recursive")),
             key => match key.strip_prefix("tag:") {
                 Some(tag) => record.tags.get(tag).is_some_and(|value| values.is_empty() || fits(value)),
                 None => false,
@@ -91,19 +94,19 @@ impl Filter {
         }
     }
 
-    fn must_be_known(&self) -> Result<(), AwsError> {
-        let known = ["Name", "Type", "KeyId", "Tier", "DataType", "Label", "Path"];
-        if known.contains(&self.key.as_str()) || self.key.starts_with("tag:") {
+    fn validate_key(&self) -> Result<(), AwsError> {
+        let keys = ["Name", "Type", "KeyId", "Tier", "DataType", "Label", "Path"];
+        if keys.contains(&self.key.as_str()) || self.key.starts_with("tag:") {
             return Ok(());
         }
         Err(AwsError::client("InvalidFilterKey", format!("The filter key {} is not valid.", self.key)))
     }
 }
 
-/// The older way to filter: by what names begin with, and exact types and keys.
+/// The deprecated filter, which matches names by prefix, and types and keys exactly.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct OlderFilter {
+pub struct LegacyFilter {
     key: String,
     values: Vec<String>,
 }
@@ -111,55 +114,45 @@ pub struct OlderFilter {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Request {
-    filters: Option<Vec<OlderFilter>>,
+    filters: Option<Vec<LegacyFilter>>,
     parameter_filters: Option<Vec<Filter>>,
     max_results: Option<usize>,
     next_token: Option<String>,
+    shared: Option<bool>,
 }
 
 pub struct DescribeParameters;
 
-impl Operation for DescribeParameters {
-    type Context = Context;
-    type Request = Request;
-    type Response = Value;
-    const NAME: &'static str = "DescribeParameters";
-    const ACTION: &'static str = "ssm:DescribeParameters";
-    const ACCESS: Access = Access::List;
-    const PLANE: Plane = Plane::Control;
-    const RESOURCE_TYPE: &'static str = "*";
-
-    fn resources(_ctx: &Context, _call: &Call, _request: &Request) -> Vec<Arn> {
-        vec![Arn::raw("*".to_owned())]
-    }
+impl ResourceOperation for DescribeParameters {
+    operation!(DescribeParameters, Request, Access::List);
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let mut filters = request.parameter_filters.unwrap_or_default();
-        filters.extend(request.filters.unwrap_or_default().into_iter().map(|older| {
-            let option = (older.key == "Name").then(|| "BeginsWith".to_owned());
-            Filter { key: older.key, option, values: Some(older.values) }
+        filters.extend(request.filters.unwrap_or_default().into_iter().map(|legacy| {
+            let option = (legacy.key == "Name").then(|| "BeginsWith".to_owned());
+            Filter { key: legacy.key, option, values: Some(legacy.values) }
         }));
         check_count(&filters)?;
-        filters.iter().try_for_each(Filter::must_be_known)?;
+        filters.iter().try_for_each(Filter::validate_key)?;
+        // No parameter can be shared with another account.
+        if request.shared == Some(true) {
+            return Ok(json!({"Parameters": []}));
+        }
         let now = ctx.clock.unix_s();
-        let matches = |record: &ParameterRecord| !record.is_over(now) && filters.iter().all(|one| one.matches(record));
+        let matches =
+            |record: &ParameterRecord| !record.is_expired(now) && filters.iter().all(|one| one.matches(record));
         let limit = request.max_results.unwrap_or(PAGE_MAX).min(PAGE_MAX);
         let query = ListQuery {
-            prefix: &parameters_prefix(&call.scope),
+            prefix: &PARAMETER.prefix(&call.scope),
             name_prefix: "",
             token: request.next_token.as_deref(),
             limit,
         };
         let page = list(ctx.store(), call, query, matches).await?.ok_or_else(invalid_token)?;
-        let describe = |record: &ParameterRecord| {
-            let mut description = metadata(record, &record.newest);
-            description["ARN"] = super::arn(&call.scope, &record.name).into();
+        Ok(API.page_response("Parameters", page, |record| {
+            let mut description = metadata(&record, &record.newest);
+            description["ARN"] = arn(&call.scope, &record.name).into();
             description
-        };
-        let mut answer = json!({"Parameters": page.items.iter().map(describe).collect::<Value>()});
-        if let Some(next) = page.next {
-            answer["NextToken"] = next.into();
-        }
-        Ok(answer)
+        }))
     }
 }

@@ -1,6 +1,6 @@
 //! LabelParameterVersion, UnlabelParameterVersion.
 
-use super::record::parameter_key;
+use super::version_not_found;
 use crate::prelude::*;
 
 const LABELS_MAX: usize = 10;
@@ -17,11 +17,7 @@ fn must_have(record: &ParameterRecord, number: u64) -> Result<(), AwsError> {
     if (record.oldest..=record.newest.number).contains(&number) {
         return Ok(());
     }
-    let message = format!(
-        "Systems Manager could not find version {number} of {}. Verify the version and try again.",
-        record.name
-    );
-    Err(AwsError::client("ParameterVersionNotFound", message))
+    Err(version_not_found(&record.name, number))
 }
 
 #[derive(Deserialize)]
@@ -34,34 +30,25 @@ pub struct Request {
 
 pub struct LabelParameterVersion;
 
-impl Operation for LabelParameterVersion {
-    type Context = Context;
-    type Request = Request;
-    type Response = Value;
-    const NAME: &'static str = "LabelParameterVersion";
-    const ACTION: &'static str = "ssm:LabelParameterVersion";
-    const ACCESS: Access = Access::Write;
-    const PLANE: Plane = Plane::Control;
-    const RESOURCE_TYPE: &'static str = "parameter";
+impl ResourceOperation for LabelParameterVersion {
+    operation!(LabelParameterVersion, Request, Access::Write, PARAMETER);
 
-    fn resources(_ctx: &Context, call: &Call, request: &Request) -> Vec<Arn> {
-        vec![arn_of(call, &request.name)]
+    fn name(request: &Request) -> &str {
+        &request.name
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-        let at = parameter_key(&call.scope, &name_of(&call.scope, &request.name).0);
-        let (good, bad): (Vec<&String>, Vec<&String>) = request.labels.iter().partition(|label| is_label(label));
-        ctx.commit(call, || async {
-            let mut found = ctx.store().find::<ParameterRecord>(call, at.clone()).await?.ok_or_else(not_found)?;
-            let number = request.parameter_version.unwrap_or(found.record.newest.number);
-            must_have(&found.record, number)?;
-            found.record.labels.extend(good.iter().map(|label| ((*label).clone(), number)));
-            if found.record.labels_of(number).len() > LABELS_MAX {
+        ctx.update(call, &request.name, |record: &mut ParameterRecord| {
+            let number = request.parameter_version.unwrap_or(record.newest.number);
+            must_have(record, number)?;
+            let (valid, invalid): (Vec<&String>, Vec<&String>) =
+                request.labels.iter().partition(|label| is_label(label));
+            record.labels.extend(valid.into_iter().map(|label| (label.clone(), number)));
+            if record.labels_of(number).len() > LABELS_MAX {
                 let message = format!("A parameter version can have a maximum of {LABELS_MAX} labels.");
                 return Err(AwsError::client("ParameterVersionLabelLimitExceeded", message));
             }
-            let response = json!({"InvalidLabels": bad, "ParameterVersion": number});
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response })
+            Ok(json!({"InvalidLabels": invalid, "ParameterVersion": number}))
         })
         .await
     }
@@ -69,31 +56,21 @@ impl Operation for LabelParameterVersion {
 
 pub struct UnlabelParameterVersion;
 
-impl Operation for UnlabelParameterVersion {
-    type Context = Context;
-    type Request = Request;
-    type Response = Value;
-    const NAME: &'static str = "UnlabelParameterVersion";
-    const ACTION: &'static str = "ssm:UnlabelParameterVersion";
-    const ACCESS: Access = Access::Write;
-    const PLANE: Plane = Plane::Control;
-    const RESOURCE_TYPE: &'static str = "parameter";
+impl ResourceOperation for UnlabelParameterVersion {
+    operation!(UnlabelParameterVersion, Request, Access::Write, PARAMETER);
 
-    fn resources(_ctx: &Context, call: &Call, request: &Request) -> Vec<Arn> {
-        vec![arn_of(call, &request.name)]
+    fn name(request: &Request) -> &str {
+        &request.name
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-        let at = parameter_key(&call.scope, &name_of(&call.scope, &request.name).0);
-        ctx.commit(call, || async {
-            let mut found = ctx.store().find::<ParameterRecord>(call, at.clone()).await?.ok_or_else(not_found)?;
-            let number = request.parameter_version.unwrap_or(found.record.newest.number);
-            must_have(&found.record, number)?;
-            let has = |label: &&String| found.record.labels.get(*label) == Some(&number);
-            let (removed, invalid): (Vec<&String>, Vec<&String>) = request.labels.iter().partition(has);
-            let response = json!({"RemovedLabels": removed, "InvalidLabels": invalid});
-            found.record.labels.retain(|label, of| *of != number || !request.labels.contains(label));
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response })
+        ctx.update(call, &request.name, |record: &mut ParameterRecord| {
+            let number = request.parameter_version.unwrap_or(record.newest.number);
+            must_have(record, number)?;
+            let is_attached = |label: &&String| record.labels.get(*label) == Some(&number);
+            let (removed, invalid): (Vec<&String>, Vec<&String>) = request.labels.iter().partition(is_attached);
+            record.labels.retain(|label, _| !removed.contains(&label));
+            Ok(json!({"RemovedLabels": removed, "InvalidLabels": invalid}))
         })
         .await
     }

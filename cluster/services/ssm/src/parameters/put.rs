@@ -1,12 +1,14 @@
 //! PutParameter.
 
-use super::record::{parameter_key, version_key};
-use super::{context, invalid_key, right};
+use super::names::alternate;
+use super::record::version_key;
+use super::{encryption_context, invalid_key, key_permission};
+use crate::context::RESOURCE_TAG;
 use crate::prelude::*;
 use breakwater_kms_contract::Key;
 use breakwater_meta::{Compare, Op};
-use breakwater_resources::{Versioned, request_tags, tagging};
-use regex::RegexBuilder;
+use breakwater_patterns::{Budget, Pattern};
+use breakwater_resources::{request_tags, resource_tags, tagging};
 use std::collections::BTreeMap;
 use time::OffsetDateTime;
 use time::format_description::well_known::Iso8601;
@@ -17,8 +19,6 @@ const LEVELS_MAX: usize = 15;
 const STANDARD_MAX: usize = 4_096;
 const ADVANCED_MAX: usize = 8_192;
 const DEFAULT_KEY: &str = "alias/aws/ssm";
-/// For a pattern that a client brings, compiled.
-const PATTERN_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -34,19 +34,19 @@ pub struct Request {
     tier: Option<String>,
     policies: Option<String>,
     data_type: Option<String>,
-    /// The parameter as it was when the call came.
+    /// The parameter as it was when the request arrived.
     #[serde(skip)]
-    known: Option<ParameterRecord>,
-    /// The key that a customer has chosen, if any.
+    existing: Option<ParameterRecord>,
+    /// The key to encrypt with, unless that is the default key.
     #[serde(skip)]
     key: Option<Arc<Key>>,
 }
 
 impl Request {
-    /// As it names a customer's key, or as the version before was sealed.
+    /// Returns the key that the request names, or else that of the previous version.
     fn key_name(&self) -> Option<&str> {
-        let before = || self.known.as_ref().and_then(|known| known.newest.key_name.as_deref());
-        self.key_id.as_deref().or_else(before)
+        let previous = || self.existing.as_ref().and_then(|existing| existing.newest.key_name.as_deref());
+        self.key_id.as_deref().or_else(previous)
     }
 }
 
@@ -77,7 +77,7 @@ fn must_be_name(name: &str) -> Result<(), AwsError> {
     Ok(())
 }
 
-/// When an Expiration among the policies ends the parameter.
+/// Returns the time of the Expiration policy, if there is one.
 fn expiration(policies: &str) -> Result<Option<i64>, AwsError> {
     let invalid = |code: &'static str, message: String| AwsError::client(code, message);
     let all: Vec<Value> = serde_json::from_str(policies)
@@ -102,16 +102,15 @@ fn expiration(policies: &str) -> Result<Option<i64>, AwsError> {
     Ok(end)
 }
 
-/// Checks a value against an AllowedPattern. Matching doesn't backtrack: it takes at most the compiled size times the value's length.
+/// Checks a value against an AllowedPattern, which has Java's syntax. The matcher's work is bounded.
 pub fn must_match(pattern: &str, value: &str) -> Result<(), AwsError> {
-    let pattern_error = |e: regex::Error| {
-        AwsError::client(
-            "InvalidAllowedPatternException",
-            format!("The allowed pattern is not a valid regular expression: {e}"),
-        )
-    };
-    let compiled = RegexBuilder::new(pattern).size_limit(PATTERN_BYTES_MAX).build().map_err(pattern_error)?;
-    match compiled.is_match(value) {
+    let budget = &mut Budget::default();
+    let matches =
+        Pattern::new(pattern, budget).and_then(|compiled| compiled.is_found_in(value, budget)).map_err(|e| {
+            let message = format!("The allowed pattern is not a valid regular expression: {e}");
+            AwsError::client("InvalidAllowedPatternException", message)
+        })?;
+    match matches {
         true => Ok(()),
         false => {
             let message = format!("Parameter value, cannot be validated against allowedPattern: {pattern}");
@@ -131,13 +130,20 @@ impl Operation for PutParameter {
     const ACCESS: Access = Access::Write;
     const PLANE: Plane = Plane::Control;
     const RESOURCE_TYPE: &'static str = "parameter";
-    const CONDITION_KEYS: &'static [&'static str] = CONDITION_KEYS;
+    const CONDITION_KEYS: &'static [&'static str] = &[
+        "aws:RequestTag/${TagKey}",
+        "aws:ResourceTag/${TagKey}",
+        "aws:TagKeys",
+        "ssm:Overwrite",
+        "ssm:Policies",
+        RESOURCE_TAG,
+    ];
     const FURTHER_ACTIONS: &'static [&'static str] = &["kms:Encrypt", "ssm:AddTagsToResource"];
 
     fn validate(_call: &Call, request: &Request) -> Result<(), AwsError> {
         must_be_name(&request.name)?;
-        let most = if request.tier.as_deref() == Some("Advanced") { ADVANCED_MAX } else { STANDARD_MAX };
-        let fits = request.value.len() <= most || request.tier.as_deref() == Some("Intelligent-Tiering");
+        let bytes_max = if request.tier.as_deref() == Some("Advanced") { ADVANCED_MAX } else { STANDARD_MAX };
+        let fits = request.value.len() <= bytes_max || request.tier.as_deref() == Some("Intelligent-Tiering");
         if !fits || request.value.len() > ADVANCED_MAX {
             let message = "Standard tier parameters support a maximum parameter value of 4096 characters. To create a larger \
                            parameter value, upgrade the parameter to use the advanced-parameter tier.";
@@ -154,7 +160,7 @@ impl Operation for PutParameter {
     }
 
     async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut Request) -> Result<(), AwsError> {
-        request.known = ctx.find(call, &request.name).await?;
+        request.existing = ctx.find_parameter(call, &request.name).await?;
         if let Some(name) = request.key_name().filter(|name| *name != DEFAULT_KEY) {
             request.key = Some(ctx.keys.find(&call.scope.account, name, call.deadline).await.map_err(invalid_key)?);
         }
@@ -163,7 +169,12 @@ impl Operation for PutParameter {
 
     fn conditions(_ctx: &Context, _call: &Call, request: &Request, keys: &mut ConditionKeys) {
         request_tags(keys, request.tags.as_deref());
-        keys.set("ssm:Overwrite", if request.overwrite == Some(true) { "true" } else { "false" });
+        keys.set("ssm:Overwrite", (request.overwrite == Some(true)).to_string());
+        let policies = request.policies.as_deref().and_then(|text| serde_json::from_str::<Vec<Value>>(text).ok());
+        keys.set("ssm:Policies", policies.is_some_and(|policies| !policies.is_empty()).to_string());
+        if let Some(existing) = &request.existing {
+            resource_tags(keys, &existing.tags, Some(RESOURCE_TAG));
+        }
     }
 
     fn further_actions(request: &Request) -> Vec<&'static str> {
@@ -171,20 +182,19 @@ impl Operation for PutParameter {
     }
 
     fn parts<'r>(_ctx: &Context, call: &Call, request: &'r Request) -> Vec<Part<'r>> {
-        let right = |key: &Arc<Key>| right(key, "kms:Encrypt", call, &request.name);
-        request.key.as_ref().and_then(right).into_iter().collect()
+        request.key.iter().filter_map(|key| key_permission(call, "kms:Encrypt", key, &request.name)).collect()
     }
 
     fn resources(_ctx: &Context, call: &Call, request: &Request) -> Vec<Arn> {
-        vec![arn_of(call, &request.name)]
+        vec![PARAMETER.arn(&call.scope, &request.name)]
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let (scope, name) = (&*call.scope, &request.name);
-        let known = &request.known;
-        let kind = match (&request.r#type, known) {
+        let existing = &request.existing;
+        let kind = match (&request.r#type, existing) {
             (Some(kind), _) => kind.clone(),
-            (None, Some(known)) => known.newest.kind.clone(),
+            (None, Some(existing)) => existing.newest.kind.clone(),
             (None, None) => {
                 let message = "A parameter type is required when you create a parameter.";
                 return Err(AwsError::validation(message));
@@ -197,13 +207,13 @@ impl Operation for PutParameter {
         let key_name = is_secure.then(|| request.key_name().unwrap_or(DEFAULT_KEY).to_owned());
         let key = match (is_secure, request.key) {
             (true, Some(key)) => Some(key),
-            (true, None) => Some(ctx.keys.of_service(&scope.account, super::SERVICE_NAME, call.deadline).await?),
+            (true, None) => Some(ctx.keys.of_service(&scope.account, API.name, call.deadline).await?),
             (false, _) => None,
         };
         let value = match &key {
             Some(key) => {
                 key.must_be_enabled().map_err(invalid_key)?;
-                let context = context(&super::arn(scope, name));
+                let context = encryption_context(call, name);
                 ctx.keys.seal(key, &context, request.value.as_bytes(), call.deadline).await?
             }
             None => request.value.into_bytes(),
@@ -213,7 +223,7 @@ impl Operation for PutParameter {
             Some("Intelligent-Tiering") if !is_large && request.policies.is_none() => "Standard",
             Some("Intelligent-Tiering") => "Advanced",
             Some(tier) => tier,
-            None => known.as_ref().map_or("Standard", |known| known.newest.tier.as_str()),
+            None => existing.as_ref().map_or("Standard", |existing| existing.newest.tier.as_str()),
         };
         let version = VersionRecord {
             number: 0,
@@ -230,37 +240,43 @@ impl Operation for PutParameter {
             data_type: request.data_type.unwrap_or_else(|| "text".to_owned()),
         };
         let expires_unix_s = request.policies.as_deref().map(expiration).transpose()?.flatten();
-        let mut tags = BTreeMap::new();
-        super::tags::add(&mut tags, request.tags.as_deref().unwrap_or_default())?;
-        let at = parameter_key(scope, name);
+        let tags = API.new_tags(request.tags.as_deref().unwrap_or_default())?;
         let overwrites = request.overwrite == Some(true);
         ctx.commit(call, || async {
             let now = ctx.clock.unix_s();
-            let found = ctx.store().find::<ParameterRecord>(call, at.clone()).await?;
-            let unchanged = found.as_ref().map_or_else(|| Compare::Absent(at.clone()), Versioned::unchanged);
-            let Some(mut found) = found.filter(|found| !found.record.is_over(now)) else {
-                let newest = VersionRecord { number: 1, ..version.clone() };
-                let (id, name, labels) = (Uuid::new_v4(), name.clone(), BTreeMap::new());
-                let record = ParameterRecord { id, name, oldest: 1, labels, tags: tags.clone(), expires_unix_s, newest };
-                let response = json!({"Version": 1, "Tier": record.newest.tier});
-                return Ok(Change { compares: vec![unchanged], ops: vec![put(at.clone(), &record)?], response });
+            let stored = ctx.find_stored(call, name).await?;
+            // No concurrent request may create the parameter under either spelling.
+            let compares = match &stored {
+                Some(stored) => vec![stored.unchanged()],
+                None => alternate(name).iter().chain([name]).map(|name| Compare::Absent(PARAMETER.key(scope, name))).collect(),
+            };
+            let mut stored = match stored {
+                Some(stored) if !stored.record.is_expired(now) => stored,
+                expired => {
+                    let mut ops: Vec<Op> = expired.iter().flat_map(|old| [old.delete(), old.record.delete_versions(scope)]).collect();
+                    let newest = VersionRecord { number: 1, ..version.clone() };
+                    let (id, name, labels) = (Uuid::new_v4(), name.clone(), BTreeMap::new());
+                    let record = ParameterRecord { id, name, oldest: 1, labels, tags: tags.clone(), expires_unix_s, newest };
+                    ops.push(put(PARAMETER.key(scope, &record.name), &record)?);
+                    return Ok(Change { compares, ops, response: json!({"Version": 1, "Tier": record.newest.tier}) });
+                }
             };
             if !overwrites {
                 let message = "The parameter already exists. To overwrite this value, set the overwrite option in the request to \
                                true.";
                 return Err(AwsError::client("ParameterAlreadyExists", message));
             }
-            let record = &mut found.record;
+            let record = &mut stored.record;
             if record.newest.kind != version.kind {
                 let message = format!("The parameter's type can't change from {} to {}.", record.newest.kind, version.kind);
                 return Err(AwsError::client("HierarchyTypeMismatchException", message));
             }
-            let before = std::mem::replace(&mut record.newest, version.clone());
-            record.newest.number = before.number + 1;
-            record.newest.description = version.description.clone().or(before.description.clone());
-            record.newest.allowed_pattern = version.allowed_pattern.clone().or(before.allowed_pattern.clone());
+            let previous = std::mem::replace(&mut record.newest, version.clone());
+            record.newest.number = previous.number + 1;
+            record.newest.description = version.description.clone().or(previous.description.clone());
+            record.newest.allowed_pattern = version.allowed_pattern.clone().or(previous.allowed_pattern.clone());
             record.expires_unix_s = expires_unix_s.or(record.expires_unix_s);
-            let mut ops = vec![put(version_key(scope, &record.id, before.number), &before)?];
+            let mut ops = vec![put(version_key(scope, &record.id, previous.number), &previous)?];
             if record.newest.number - record.oldest >= VERSIONS_MAX {
                 if !record.labels_of(record.oldest).is_empty() {
                     let message = format!(
@@ -275,8 +291,8 @@ impl Operation for PutParameter {
                 record.oldest += 1;
             }
             let response = json!({"Version": record.newest.number, "Tier": record.newest.tier});
-            ops.push(found.put()?);
-            Ok(Change { compares: vec![unchanged], ops, response })
+            ops.push(stored.put()?);
+            Ok(Change { compares, ops, response })
         })
         .await
     }
@@ -297,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn policies_end_a_parameter_or_are_refused() {
+    fn expiration_policies_are_parsed_or_refused() {
         let policy = |kind: &str, time: &str| {
             format!(r#"[{{"Type":"{kind}","Version":"1.0","Attributes":{{"Timestamp":"{time}"}}}}]"#)
         };

@@ -1,53 +1,21 @@
-//! AddTagsToResource, RemoveTagsFromResource, ListTagsForResource, of parameters.
+//! AddTagsToResource, RemoveTagsFromResource, ListTagsForResource. They name a resource by type and id, not by ARN.
 
-use super::record::parameter_key;
 use crate::prelude::*;
-use breakwater_resources::request_tags;
-use std::collections::BTreeMap;
+use breakwater_resources::RequestTags;
 
-const TAGS_MAX: usize = 50;
+const INVALID_ID: &str = "InvalidResourceId";
 
-pub fn add(to: &mut BTreeMap<String, String>, more: &[Tag]) -> Result<(), AwsError> {
-    if more.iter().any(|tag| tag.key.to_lowercase().starts_with("aws:")) {
-        return Err(AwsError::validation("Tag keys that begin with aws: are reserved for AWS."));
-    }
-    to.extend(more.iter().map(|tag| (tag.key.clone(), tag.value.clone())));
-    match to.len() > TAGS_MAX {
-        true => Err(AwsError::client("TooManyTagsError", format!("A resource can have a maximum of {TAGS_MAX} tags."))),
-        false => Ok(()),
-    }
-}
-
-/// Other resources of Systems Manager have tags too, and none is here yet.
-fn must_be_parameter(kind: &str) -> Result<(), AwsError> {
+/// Parameters are the only resources of Systems Manager in this Region.
+fn parameter<'r>(kind: &str, id: &'r str) -> Result<Vec<(ResourceKind, &'r str)>, AwsError> {
     match kind {
-        "Parameter" => Ok(()),
-        _ => Err(AwsError::client(
-            "InvalidResourceId",
-            format!("There is no resource of type {kind} in this region yet."),
-        )),
+        "Parameter" => Ok(vec![(PARAMETER, id)]),
+        _ => Err(AwsError::client(INVALID_ID, format!("There is no resource of type {kind} in this region yet."))),
     }
 }
 
-fn invalid_id() -> AwsError {
-    AwsError::client("InvalidResourceId", "")
-}
-
-impl Context {
-    async fn change_tags(
-        &self,
-        call: &Call,
-        named: &str,
-        edit: impl Fn(&mut BTreeMap<String, String>) -> Result<(), AwsError> + Sync,
-    ) -> Result<Value, AwsError> {
-        let at = parameter_key(&call.scope, &name_of(&call.scope, named).0);
-        self.commit(call, || async {
-            let mut found = self.store().find::<ParameterRecord>(call, at.clone()).await?.ok_or_else(invalid_id)?;
-            edit(&mut found.record.tags)?;
-            Ok(Change { compares: vec![found.unchanged()], ops: vec![found.put()?], response: json!({}) })
-        })
-        .await
-    }
+/// These operations have their own error for a missing parameter.
+fn translate(e: AwsError) -> AwsError {
+    if e.code == not_found().code { AwsError::client(INVALID_ID, "") } else { e }
 }
 
 #[derive(Deserialize)]
@@ -60,31 +28,17 @@ pub struct AddRequest {
 
 pub struct AddTagsToResource;
 
-impl Operation for AddTagsToResource {
-    type Context = Context;
-    type Request = AddRequest;
-    type Response = Value;
-    const NAME: &'static str = "AddTagsToResource";
-    const ACTION: &'static str = "ssm:AddTagsToResource";
-    const ACCESS: Access = Access::Tagging;
-    const PLANE: Plane = Plane::Control;
-    const RESOURCE_TYPE: &'static str = "parameter";
-    const CONDITION_KEYS: &'static [&'static str] = CONDITION_KEYS;
+impl ResourceOperation for AddTagsToResource {
+    operation!(AddTagsToResource, AddRequest, Access::Tagging, PARAMETER);
+    const TAGS: RequestTags<AddRequest> = RequestTags::Adds(|request| &request.tags);
 
-    fn validate(_call: &Call, request: &AddRequest) -> Result<(), AwsError> {
-        must_be_parameter(&request.resource_type)
-    }
-
-    fn conditions(_ctx: &Context, _call: &Call, request: &AddRequest, keys: &mut ConditionKeys) {
-        request_tags(keys, Some(&request.tags));
-    }
-
-    fn resources(_ctx: &Context, call: &Call, request: &AddRequest) -> Vec<Arn> {
-        vec![arn_of(call, &request.resource_id)]
+    fn resources(request: &AddRequest) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        parameter(&request.resource_type, &request.resource_id)
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: AddRequest) -> Result<Value, AwsError> {
-        ctx.change_tags(call, &request.resource_id, |tags| add(tags, &request.tags)).await
+        let add = |record: &mut ParameterRecord| API.add_tags(&mut record.tags, &request.tags).map(|()| json!({}));
+        ctx.update(call, &request.resource_id, add).await.map_err(translate)
     }
 }
 
@@ -98,35 +52,20 @@ pub struct RemoveRequest {
 
 pub struct RemoveTagsFromResource;
 
-impl Operation for RemoveTagsFromResource {
-    type Context = Context;
-    type Request = RemoveRequest;
-    type Response = Value;
-    const NAME: &'static str = "RemoveTagsFromResource";
-    const ACTION: &'static str = "ssm:RemoveTagsFromResource";
-    const ACCESS: Access = Access::Tagging;
-    const PLANE: Plane = Plane::Control;
-    const RESOURCE_TYPE: &'static str = "parameter";
-    const CONDITION_KEYS: &'static [&'static str] = CONDITION_KEYS;
+impl ResourceOperation for RemoveTagsFromResource {
+    operation!(RemoveTagsFromResource, RemoveRequest, Access::Tagging, PARAMETER);
+    const TAGS: RequestTags<RemoveRequest> = RequestTags::Removes(|request| &request.tag_keys);
 
-    fn validate(_call: &Call, request: &RemoveRequest) -> Result<(), AwsError> {
-        must_be_parameter(&request.resource_type)
-    }
-
-    fn conditions(_ctx: &Context, _call: &Call, request: &RemoveRequest, keys: &mut ConditionKeys) {
-        keys.set_many("aws:TagKeys", request.tag_keys.clone());
-    }
-
-    fn resources(_ctx: &Context, call: &Call, request: &RemoveRequest) -> Vec<Arn> {
-        vec![arn_of(call, &request.resource_id)]
+    fn resources(request: &RemoveRequest) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        parameter(&request.resource_type, &request.resource_id)
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: RemoveRequest) -> Result<Value, AwsError> {
-        let remove = |tags: &mut BTreeMap<String, String>| {
-            tags.retain(|key, _| !request.tag_keys.contains(key));
-            Ok(())
+        let remove = |record: &mut ParameterRecord| {
+            record.tags.retain(|key, _| !request.tag_keys.contains(key));
+            Ok(json!({}))
         };
-        ctx.change_tags(call, &request.resource_id, remove).await
+        ctx.update(call, &request.resource_id, remove).await.map_err(translate)
     }
 }
 
@@ -139,28 +78,15 @@ pub struct ListRequest {
 
 pub struct ListTagsForResource;
 
-impl Operation for ListTagsForResource {
-    type Context = Context;
-    type Request = ListRequest;
-    type Response = Value;
-    const NAME: &'static str = "ListTagsForResource";
-    const ACTION: &'static str = "ssm:ListTagsForResource";
-    const ACCESS: Access = Access::Read;
-    const PLANE: Plane = Plane::Control;
-    const RESOURCE_TYPE: &'static str = "parameter";
+impl ResourceOperation for ListTagsForResource {
+    operation!(ListTagsForResource, ListRequest, Access::Read, PARAMETER);
 
-    fn validate(_call: &Call, request: &ListRequest) -> Result<(), AwsError> {
-        must_be_parameter(&request.resource_type)
-    }
-
-    fn resources(_ctx: &Context, call: &Call, request: &ListRequest) -> Vec<Arn> {
-        vec![arn_of(call, &request.resource_id)]
+    fn resources(request: &ListRequest) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        parameter(&request.resource_type, &request.resource_id)
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ListRequest) -> Result<Value, AwsError> {
-        let (name, _) = name_of(&call.scope, &request.resource_id);
-        let record = ctx.find(call, &name).await?.ok_or_else(invalid_id)?;
-        let tags: Vec<Value> = record.tags.iter().map(|(key, value)| json!({"Key": key, "Value": value})).collect();
-        Ok(json!({"TagList": tags}))
+        let record = ctx.find_parameter(call, &request.resource_id).await?.ok_or_else(|| translate(not_found()))?;
+        Ok(json!({"TagList": API.describe_tags(&record.tags)}))
     }
 }

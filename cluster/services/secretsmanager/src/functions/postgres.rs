@@ -1,37 +1,37 @@
-//! Rotates the password of a PostgreSQL user in a database of the region: the function [`NAME`], which is built in. It has no rights
-//! of its own: the password that the secret holds must be the user's.
+//! The built-in function [`NAME`], which rotates the password of a PostgreSQL user in one of the account's RDS
+//! instances. It has no permissions of its own, so the secret must contain the user's current password.
 //!
-//! Passwords of master users that RDS keeps in secrets of its own ([`crate::managed`]) go the same way.
+//! It also rotates the master users' passwords that RDS manages ([`crate::managed`]).
 
+use super::rotation::Rotation;
 use crate::passwords::random;
 use crate::prelude::*;
-use crate::steps::Rotation;
 use breakwater_build::boxed;
 use breakwater_types::Scope;
 use futures::future::BoxFuture;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Of the Lambda function that it stands for.
+/// The name in its Lambda ARN.
 pub const NAME: &str = "breakwater-postgres";
-/// A server has a new password within this time.
-const TEST_MAX: Duration = Duration::from_secs(20);
-const TEST_EVERY: Duration = Duration::from_millis(200);
+/// A server accepts a new password within this time.
+const TEST_TIMEOUT: Duration = Duration::from_secs(20);
+const TEST_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A user of a database, as a secret names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Login {
-    /// The secret's ARN where RDS owns it: then it is the master user of its instance.
+    /// The secret's ARN if RDS manages it. The user is then the master user of the secret's instance.
     pub owned: Option<String>,
-    /// Of the database's endpoint.
+    /// The port of the database's endpoint.
     pub port: Option<u16>,
     pub user: String,
     pub password: String,
 }
 
-/// What knows the region's databases and their users.
+/// Checks and changes the passwords of database users. RDS implements it.
 pub trait Databases: Send + Sync {
-    /// Whether the server takes the password.
+    /// Whether the server accepts the password.
     fn accepts<'d>(&'d self, scope: &'d Scope, login: &'d Login) -> BoxFuture<'d, Result<bool, String>>;
 
     fn change<'d>(&'d self, scope: &'d Scope, login: &'d Login, next: &'d str) -> BoxFuture<'d, Result<(), String>>;
@@ -49,17 +49,17 @@ fn login(secret: &Secret, value: &Value) -> Result<Login, String> {
     })
 }
 
-/// One step of a rotation. A step may be told twice.
+/// Runs one step of a rotation. A step may be repeated.
 #[boxed]
 pub async fn step(ctx: &Context, scope: &Scope, name: &str, step: &str, version: &str) -> Result<(), String> {
-    let databases = ctx.databases.get().ok_or("this node knows no databases yet")?;
+    let databases = ctx.databases.get().ok_or("RDS has not started on this node yet")?;
     let rotation = Rotation::of(ctx, scope, name, version).await?;
     match step {
         "createSecret" if rotation.is_new()? => {
             let mut next = rotation.current().await?;
             login(&rotation.secret, &next)?;
             next["password"] = random().into();
-            rotation.keep(&next).await
+            rotation.store(&next).await
         }
         "setSecret" => {
             let current = login(&rotation.secret, &rotation.current().await?)?;
@@ -67,19 +67,19 @@ pub async fn step(ctx: &Context, scope: &Scope, name: &str, step: &str, version:
             if databases.accepts(scope, &next).await? {
                 return Ok(());
             }
-            // That of a master user is RDS's, whatever the server has.
+            // RDS controls a master user's password, so the current one needs no proof.
             if current.owned.is_none() && !databases.accepts(scope, &current).await? {
-                return Err("the password that the secret holds isn't the user's".to_owned());
+                return Err("the secret does not contain the user's current password".to_owned());
             }
             databases.change(scope, &current, &next.password).await
         }
         "testSecret" => {
-            let (next, until) = (login(&rotation.secret, &rotation.next().await?)?, Instant::now() + TEST_MAX);
+            let (next, until) = (login(&rotation.secret, &rotation.next().await?)?, Instant::now() + TEST_TIMEOUT);
             while !databases.accepts(scope, &next).await? {
                 if Instant::now() > until {
-                    return Err("the server doesn't take the new password".to_owned());
+                    return Err("the server rejects the new password".to_owned());
                 }
-                tokio::time::sleep(TEST_EVERY).await;
+                tokio::time::sleep(TEST_INTERVAL).await;
             }
             Ok(())
         }

@@ -1,15 +1,15 @@
-//! What functions that are built in do to their secret, in the steps of a rotation.
+//! How built-in rotation functions read and change their secret.
 
 use crate::prelude::*;
 use crate::record::secret_key;
-use crate::versions::{CURRENT, Given, show};
+use crate::versions::{CURRENT, RequestValue, add_value};
 use breakwater_aws::{Identity, Principal, RequestId};
 use breakwater_types::Scope;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 use tokio::time::Instant;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A rotation of a secret, as one step sees it.
 pub struct Rotation<'r> {
@@ -19,8 +19,8 @@ pub struct Rotation<'r> {
     version: &'r str,
 }
 
-/// What the service does without anybody's request.
-fn own_call(ctx: &Context, scope: &Scope) -> Call {
+/// Returns a call for work that no client requested. It is neither authorized nor audited.
+fn internal_call(ctx: &Context, scope: &Scope) -> Call {
     let principal = Principal {
         access_key_id: String::new(),
         account: scope.account.clone(),
@@ -32,7 +32,7 @@ fn own_call(ctx: &Context, scope: &Scope) -> Call {
         request_id: RequestId::random(),
         scope: Arc::new(scope.clone()),
         principal: Arc::new(principal),
-        deadline: Instant::now() + PATIENCE,
+        deadline: Instant::now() + TIMEOUT,
         source: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
         secure: true,
         user_agent: None,
@@ -47,29 +47,28 @@ fn own_call(ctx: &Context, scope: &Scope) -> Call {
 
 impl<'r> Rotation<'r> {
     pub async fn of(ctx: &'r Context, scope: &Scope, name: &str, version: &'r str) -> Result<Rotation<'r>, String> {
-        let call = own_call(ctx, scope);
-        let found = ctx.store().find::<SecretRecord>(&call, secret_key(scope, name)).await;
-        let record = found.map_err(|e| e.to_string())?.ok_or("the secret is gone")?.record;
-        let secret = Secret { scope: scope.clone(), arn: record.arn(scope), record };
-        Ok(Rotation { ctx, call, secret, version })
+        let call = internal_call(ctx, scope);
+        let stored = ctx.store().find::<SecretRecord>(&call, secret_key(scope, name)).await;
+        let record = stored.map_err(|e| e.to_string())?.ok_or("the secret was deleted")?.record;
+        Ok(Rotation { ctx, call, secret: Secret::new(scope, record), version })
     }
 
-    /// The version that is being made.
+    /// The version that the rotation creates.
     fn pending(&self) -> Result<&VersionRecord, String> {
-        self.secret.record.version(self.version).ok_or_else(|| "the new version is gone".to_owned())
+        self.secret.record.version(self.version).ok_or_else(|| "the new version was deleted".to_owned())
     }
 
-    /// Whether that still lacks its value: a step may be told twice.
+    /// Whether that version still lacks its value. It has one if the step is repeated.
     pub fn is_new(&self) -> Result<bool, String> {
         self.pending().map(VersionRecord::is_empty)
     }
 
-    /// A version's value, which is JSON.
+    /// Decrypts a version's value and parses it as JSON.
     async fn value(&self, version: &VersionRecord) -> Result<Value, String> {
         let plain = self.ctx.open(&self.call, &self.secret, version).await.map_err(|e| e.to_string())?;
-        let mut answer = json!({});
-        show(&plain, &mut answer).map_err(|e| e.to_string())?;
-        let text = answer["SecretString"].as_str().ok_or("the secret's value isn't text")?;
+        let mut response = json!({});
+        add_value(&plain, &mut response).map_err(|e| e.to_string())?;
+        let text = response["SecretString"].as_str().ok_or("the secret's value isn't text")?;
         serde_json::from_str(text).map_err(|_| "the secret's value isn't JSON".to_owned())
     }
 
@@ -81,10 +80,10 @@ impl<'r> Rotation<'r> {
         self.value(self.pending()?).await
     }
 
-    /// Gives the new version its value.
-    pub async fn keep(&self, next: &Value) -> Result<(), String> {
-        let given = Given { text: Some(next.to_string()), binary: None };
-        let plain = given.encoded().map_err(|e| e.to_string())?.ok_or("no value")?;
+    /// Stores the new version's value.
+    pub async fn store(&self, next: &Value) -> Result<(), String> {
+        let value = RequestValue { text: Some(next.to_string()), binary: None };
+        let plain = value.encoded().map_err(|e| e.to_string())?.ok_or("no value")?;
         let (scope, record) = (&self.secret.scope, &self.secret.record);
         let (of, key) = ((scope, &record.id, self.secret.arn.as_str()), record.kms_key.as_deref());
         let sealed = self.ctx.seal(&self.call, of, key, self.version.to_owned(), &plain).await;
@@ -93,7 +92,7 @@ impl<'r> Rotation<'r> {
         self.ctx.change(&self.call, &self.secret, add).await.map(|_| ()).map_err(|e| e.to_string())
     }
 
-    /// Makes it the one that clients get.
+    /// Makes the new version current.
     pub async fn finish(&self) -> Result<(), String> {
         let finish = |record: &mut SecretRecord| {
             record.move_stage(CURRENT, Some(self.version));

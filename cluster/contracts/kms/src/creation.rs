@@ -1,6 +1,8 @@
-//! New keys, and those that AWS's services have for themselves.
+//! Creates key material, key records and AWS managed keys.
 
-use crate::keys::{Key, Keys, unexpected};
+use crate::cryptography::unexpected;
+use crate::key::Key;
+use crate::keys::Keys;
 use crate::message::{KmsRequest, KmsResponse};
 use crate::record::{AliasRecord, KeyRecord, MaterialRecord, alias_key, key_key};
 use crate::spec::{KeySpec, KeyUsage};
@@ -16,14 +18,14 @@ use std::time::Duration;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-/// The services that have keys of their own here, each as `alias/aws/SERVICE`.
+/// The services that have an AWS managed key, each under `alias/aws/SERVICE`.
 pub const SERVICES: &[&str] = &["dynamodb", "ebs", "elasticache", "rds", "s3", "secretsmanager", "sns", "ssm"];
 
 const ROTATION_DAYS: u32 = 365;
-/// How long this node waits to hear of a key that was just made.
-const HEARD: Duration = Duration::from_secs(2);
+/// How long this node waits for its mirror to receive a new managed key.
+const MIRROR_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// As AWS makes it: the account's IAM policies decide.
+/// AWS's default key policy, which delegates to the account's IAM policies.
 pub fn default_policy(account: &AccountId) -> String {
     let statement = json!({
         "Sid": "Enable IAM User Permissions",
@@ -35,8 +37,8 @@ pub fn default_policy(account: &AccountId) -> String {
     json!({"Version": "2012-10-17", "Id": "key-default-1", "Statement": [statement]}).to_string()
 }
 
-/// Only the service itself uses its key; others may look at it.
-fn policy_of_service(account: &AccountId, service: &str) -> String {
+/// Only the service uses a managed key. The account may read the key's metadata.
+fn managed_key_policy(account: &AccountId, service: &str) -> String {
     let statement = json!({
         "Sid": "Allow direct access to key metadata to the account",
         "Effect": "Allow",
@@ -48,7 +50,7 @@ fn policy_of_service(account: &AccountId, service: &str) -> String {
 }
 
 impl Keys {
-    /// New material for a key: sealed, and its public half.
+    /// Generates key material. Returns it sealed, and the public key if there is one.
     #[boxed]
     pub async fn generate(
         &self,
@@ -57,13 +59,13 @@ impl Keys {
         spec: KeySpec,
         deadline: Instant,
     ) -> Result<(Vec<u8>, Vec<u8>), AwsError> {
-        match self.nodes.ask(&KmsRequest::Generate { key: *id.as_bytes(), number, spec }, deadline).await? {
+        match self.nodes.call(&KmsRequest::Generate { key: *id.as_bytes(), number, spec }, deadline).await? {
             KmsResponse::Generated { sealed, public } => Ok((sealed, public)),
             other => Err(unexpected(&other)),
         }
     }
 
-    /// A record with its first material, and without a policy.
+    /// Returns the record of a new key, which has its first material and no policy yet.
     #[boxed]
     pub async fn new_key(&self, spec: KeySpec, usage: KeyUsage, deadline: Instant) -> Result<KeyRecord, AwsError> {
         let id = Uuid::new_v4();
@@ -83,10 +85,11 @@ impl Keys {
             public,
             rotation_days: 0,
             next_rotation_unix_s: 0,
+            principal_ids: BTreeMap::new(),
         })
     }
 
-    /// The key that an AWS service has in an account, made when it is first needed.
+    /// Returns a service's AWS managed key in an account, and creates it on first use.
     #[boxed]
     pub async fn of_service(
         &self,
@@ -95,27 +98,27 @@ impl Keys {
         deadline: Instant,
     ) -> Result<Arc<Key>, AwsError> {
         let name = format!("aws/{service}");
-        let known = || self.alias(account, &name).and_then(|alias| self.get(account, &alias.key));
-        if let Some(key) = known() {
+        let existing = || self.alias(account, &name).and_then(|alias| self.get(account, &alias.key));
+        if let Some(key) = existing() {
             return Ok(key);
         }
         let mut key = self.new_key(KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt, deadline).await?;
         key.service = Some(service.to_owned());
         key.description = format!("Default key that protects my {service} data when no other key is defined");
-        key.policy = policy_of_service(account, service);
+        key.policy = managed_key_policy(account, service);
         key.rotation_days = ROTATION_DAYS;
         key.next_rotation_unix_s = self.clock.unix_s() + i64::from(ROTATION_DAYS) * 86_400;
         let now = self.clock.unix_ms();
         let alias = AliasRecord { key: key.id, created_unix_ms: now, updated_unix_ms: now };
-        let at = alias_key(account, &name);
+        let store_key = alias_key(account, &name);
         let success = vec![
-            Op::put(at.clone(), to_stored(&alias).map_err(AwsError::internal)?),
+            Op::put(store_key.clone(), to_stored(&alias).map_err(AwsError::internal)?),
             Op::put(key_key(account, &key.id), to_stored(&key).map_err(AwsError::internal)?),
         ];
-        // Where another node was faster, its key is the service's.
-        let txn = Txn { compares: vec![Compare::Absent(at)], success, failure: vec![] };
+        // If another node created the key concurrently, that key is used.
+        let txn = Txn { compares: vec![Compare::Absent(store_key)], success, failure: vec![] };
         let written = self.meta.txn(txn, deadline).await.map_err(AwsError::unavailable)?;
-        self.mirror.wait_for(written.revision, deadline.min(Instant::now() + HEARD)).await;
-        known().ok_or_else(|| AwsError::unavailable("this node hasn't heard of a key that was just made"))
+        self.mirror.wait_for(written.revision, deadline.min(Instant::now() + MIRROR_TIMEOUT)).await;
+        existing().ok_or_else(|| AwsError::unavailable("this node has not yet received the new managed key"))
     }
 }

@@ -1,26 +1,33 @@
-//! What rotates secrets, in place of AWS's Lambda functions: HTTP endpoints that the region's operator has named. Clients can
-//! choose among them, and bring no URL of their own.
+//! Rotation functions. In place of Lambda, they are built in or are HTTP endpoints that the operator has named. Clients
+//! choose among them, and can't supply a URL.
 
-use crate::{access_keys, logins};
+mod access_keys;
+pub mod postgres;
+mod rotation;
+
+pub use postgres::{Databases, Login};
+
+use crate::context::Context;
+use breakwater_types::Scope;
 use http::header::{CONTENT_TYPE, HOST, USER_AGENT};
 use http::{Request, StatusCode, Uri};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Bytes;
 use hyper_util::rt::TokioIo;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::str::FromStr;
 use tokio::net::TcpStream;
 
-/// Of an answer: only its beginning is looked at, for the log.
-const ANSWER_MAX: usize = 64 << 10;
+/// A longer response is an error.
+const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
-/// By name.
+/// The operator's endpoints by function name.
 #[derive(Clone, Debug, Default)]
 pub struct Functions(BTreeMap<String, Uri>);
 
 impl Functions {
-    /// From lines as `NAME=http://HOST:PORT/PATH`.
+    /// Parses lines of the form `NAME=http://HOST:PORT/PATH`.
     pub fn read(lines: &[String]) -> Result<Functions, String> {
         let read = |line: &String| {
             let (name, url) = line.split_once('=').ok_or_else(|| format!("{line:?} isn't NAME=URL"))?;
@@ -33,14 +40,14 @@ impl Functions {
         lines.iter().map(read).collect::<Result<_, _>>().map(Functions)
     }
 
-    /// The one that a Lambda function's ARN names.
+    /// Returns the function that a Lambda ARN names.
     pub fn named(&self, arn: &str) -> Option<Function<'_>> {
         let mut parts = arn.splitn(8, ':');
         let is_function = parts.by_ref().take(3).eq(["arn", "aws", "lambda"]);
         let name = parts.nth(3).filter(|_| is_function && arn.contains(":function:"))?;
         let built_in = match name {
             access_keys::NAME => Some(Function::AccessKeys),
-            logins::NAME => Some(Function::Logins),
+            postgres::NAME => Some(Function::Postgres),
             _ => None,
         };
         self.0.get(name).map(Function::Http).or(built_in)
@@ -49,35 +56,52 @@ impl Functions {
 
 pub enum Function<'f> {
     Http(&'f Uri),
-    /// [`access_keys::step`].
     AccessKeys,
-    /// [`logins::step`].
-    Logins,
+    Postgres,
 }
 
-/// Sends a request whose head is complete, and returns the answer's status and beginning.
-pub async fn post(to: (&str, u16), head: http::request::Builder, body: String) -> Result<(StatusCode, Bytes), String> {
+impl Function<'_> {
+    /// Runs one step of the rotation of a secret, which is given by its scope, name and ARN.
+    pub async fn run(
+        &self,
+        ctx: &Context,
+        (scope, name, arn): (&Scope, &str, &str),
+        step: &str,
+        version: &str,
+    ) -> Result<(), String> {
+        match self {
+            Function::Http(uri) => {
+                invoke(uri, &json!({"Step": step, "SecretId": arn, "ClientRequestToken": version})).await
+            }
+            Function::AccessKeys => access_keys::step(ctx, scope, name, step, version).await,
+            Function::Postgres => postgres::step(ctx, scope, name, step, version).await,
+        }
+    }
+}
+
+/// Sends a request, and returns the response's status and body.
+async fn post(to: (&str, u16), head: http::request::Builder, body: String) -> Result<(StatusCode, Bytes), String> {
     let stream = TcpStream::connect(to).await.map_err(|e| e.to_string())?;
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(|e| e.to_string())?;
-    // It ends with the answer, or when the sender is dropped.
+    // The connection closes after the response, or when the sender is dropped.
     tokio::spawn(connection);
     let request = head.header(USER_AGENT, "breakwater").body(Full::<Bytes>::from(body)).map_err(|e| e.to_string())?;
     let response = sender.send_request(request).await.map_err(|e| e.to_string())?;
     let status = response.status();
-    let body = Limited::new(response.into_body(), ANSWER_MAX).collect().await.map_err(|e| e.to_string())?;
+    let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await.map_err(|e| e.to_string())?;
     Ok((status, body.to_bytes()))
 }
 
-/// Tells a function of an event, as Lambda does. An error where it answers with another status than a successful one.
-pub async fn invoke(uri: &Uri, event: &Value) -> Result<(), String> {
+/// Sends an event to an endpoint, as Lambda does to a function. Any status but 2xx is an error.
+async fn invoke(uri: &Uri, event: &Value) -> Result<(), String> {
     let authority = uri.authority().ok_or("a URL without a host")?;
     let path = uri.path_and_query().map_or("/", http::uri::PathAndQuery::as_str);
     let head = Request::post(path).header(HOST, authority.as_str()).header(CONTENT_TYPE, "application/json");
     let (status, body) = post((authority.host(), authority.port_u16().unwrap_or(80)), head, event.to_string()).await?;
     match status.is_success() {
         true => Ok(()),
-        // What it says may hold secrets.
+        // The body may contain secrets, so it stays out of the error.
         false => Err(format!("status {status}, {} bytes", body.len())),
     }
 }

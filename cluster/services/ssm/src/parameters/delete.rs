@@ -1,0 +1,65 @@
+//! DeleteParameter, DeleteParameters.
+
+use crate::prelude::*;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct OneRequest {
+    name: String,
+}
+
+pub struct DeleteParameter;
+
+impl ResourceOperation for DeleteParameter {
+    operation!(DeleteParameter, OneRequest, Access::Write, PARAMETER);
+
+    fn name(request: &OneRequest) -> &str {
+        &request.name
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: OneRequest) -> Result<Value, AwsError> {
+        ctx.commit(call, || async {
+            let stored = ctx.find_stored(call, &request.name).await?.ok_or_else(not_found)?;
+            let ops = vec![stored.delete(), stored.record.delete_versions(&call.scope)];
+            Ok(Change { compares: vec![stored.unchanged()], ops, response: json!({}) })
+        })
+        .await
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ManyRequest {
+    names: Vec<String>,
+}
+
+pub struct DeleteParameters;
+
+impl ResourceOperation for DeleteParameters {
+    operation!(DeleteParameters, ManyRequest, Access::Write, PARAMETER);
+
+    fn resources(request: &ManyRequest) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
+        Ok(request.names.iter().map(|name| (PARAMETER, name.as_str())).collect())
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: ManyRequest) -> Result<Value, AwsError> {
+        ctx.commit(call, || async {
+            let (mut compares, mut ops) = (Vec::new(), Vec::new());
+            let (mut deleted, mut invalid) = (Vec::new(), Vec::new());
+            for name in &request.names {
+                match ctx.find_stored(call, name).await? {
+                    Some(stored) if !deleted.contains(&name) => {
+                        compares.push(stored.unchanged());
+                        ops.extend([stored.delete(), stored.record.delete_versions(&call.scope)]);
+                        deleted.push(name);
+                    }
+                    Some(_) => {}
+                    None => invalid.push(name),
+                }
+            }
+            let response = json!({"DeletedParameters": deleted, "InvalidParameters": invalid});
+            Ok(Change { compares, ops, response })
+        })
+        .await
+    }
+}
