@@ -1,71 +1,90 @@
-//! What the region doesn't have: operations and services of AWS's, refused with AWS's error code and a sentence that names
-//! them.
+//! Errors for the AWS operations and services that the region lacks. Each names what is missing, in the caller's
+//! protocol.
 
+use crate::answer::Answer;
+use breakwater_aws::call::RequestId;
 use breakwater_aws::error::AwsError;
+use breakwater_aws::query;
+use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use serde_json::json;
 use std::fmt::Display;
 
 const NAME_CHARACTERS_MAX: usize = 128;
 
-/// The names are the caller's, who may be anybody: no more of them comes back than a name may be long.
-pub fn shortened(text: &str) -> String {
+/// Truncates a name from an unauthenticated request before it is echoed in an error.
+pub fn truncated(text: &str) -> String {
     text.chars().take(NAME_CHARACTERS_MAX).collect()
 }
 
-pub fn sentence(what: impl Display) -> String {
+pub fn not_available(what: impl Display) -> String {
     format!("{what} is not available in this region yet")
 }
 
-/// An operation that AWS has, in a service that is here.
+/// Returns the error for an operation that AWS has and one of our services lacks.
 pub fn operation(name: &str) -> AwsError {
-    unknown(sentence(shortened(name)))
+    unknown(not_available(truncated(name)))
 }
 
 pub fn unknown(message: String) -> AwsError {
     AwsError { message: message.into(), ..AwsError::unknown_operation() }
 }
 
-/// How a service's clients read an error, where it isn't JSON.
-enum Xml {
+/// The XML envelopes in which clients expect an error.
+enum Envelope {
     /// `Error` is the root.
     Error,
-    /// It is in an `ErrorResponse`.
+    /// `Error` is inside an `ErrorResponse`.
     ErrorResponse,
 }
 
-/// By the name that requests are signed for, and by whether the request is a form.
-fn xml(headers: &HeaderMap, service: &str) -> Option<Xml> {
+/// Chooses the envelope by the service's signing name and the request's content type. None means JSON.
+fn envelope(headers: &HeaderMap, service: &str) -> Option<Envelope> {
     let is_form = |sent: &HeaderValue| sent.as_bytes().starts_with(b"application/x-www-form-urlencoded");
     match service {
-        "s3" | "s3-outposts" | "s3express" => Some(Xml::Error),
-        "cloudfront" | "route53" => Some(Xml::ErrorResponse),
-        _ => headers.get(CONTENT_TYPE).is_some_and(is_form).then_some(Xml::ErrorResponse),
+        "s3" | "s3-outposts" | "s3express" => Some(Envelope::Error),
+        "cloudfront" | "route53" => Some(Envelope::ErrorResponse),
+        _ => headers.get(CONTENT_TYPE).is_some_and(is_form).then_some(Envelope::ErrorResponse),
     }
 }
 
-/// For clients that read no body.
+/// The error code. It is also sent in a header, for clients that don't read the body.
 pub const CODE: &str = "NotImplemented";
 
-/// Content type and body of the refusal, as the service's clients read it.
+/// Returns the content type and body of the error, in the form that the service's clients parse.
 pub fn body(headers: &HeaderMap, service: &str, message: &str) -> (&'static str, Vec<u8>) {
     if headers.get("smithy-protocol").is_some_and(|protocol| protocol == "rpc-v2-cbor") {
         return ("application/cbor", cbor(&[("__type", CODE), ("message", message)]));
     }
-    if let Some(xml) = xml(headers, service) {
+    if let Some(envelope) = envelope(headers, service) {
         let mut escaped = String::new();
-        breakwater_aws::query::escape(message, &mut escaped);
+        query::escape(message, &mut escaped);
         let error = format!("<Error><Code>{CODE}</Code><Message>{escaped}</Message></Error>");
-        let root = match xml {
-            Xml::Error => error,
-            Xml::ErrorResponse => format!("<ErrorResponse>{error}</ErrorResponse>"),
+        let root = match envelope {
+            Envelope::Error => error,
+            Envelope::ErrorResponse => format!("<ErrorResponse>{error}</ErrorResponse>"),
         };
         return ("application/xml", format!("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n{root}\n").into_bytes());
     }
     ("application/json", json!({"code": CODE, "message": message}).to_string().into_bytes())
 }
 
-/// A map of texts, each shorter than 64 KiB. RFC 8949, section 3.
+/// The signing name of EC2, whose variant of the Query protocol has its own error envelope.
+pub const EC2: &str = "ec2";
+
+/// Encodes an error in EC2's envelope. AWS's SDK for Go reads any other as `UnknownError`.
+pub fn ec2_error(e: &AwsError, request_id: &RequestId) -> Answer {
+    let ((code, status), mut message) = (query::spelled(e), String::new());
+    query::escape(&e.message, &mut message);
+    let body = format!(
+        "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<Response><Errors><Error><Code>{code}</Code>\
+         <Message>{message}</Message></Error></Errors><RequestID>{request_id}</RequestID></Response>\n"
+    );
+    let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    Answer::Body { content_type: "text/xml", status, body: body.into() }
+}
+
+/// Encodes a map of strings, each shorter than 64 KiB (RFC 8949, section 3).
 fn cbor(pairs: &[(&str, &str)]) -> Vec<u8> {
     const MAP: u8 = 0xa0;
     const TEXT_WITH_TWO_BYTES_OF_LENGTH: u8 = 0x79;

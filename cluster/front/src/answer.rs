@@ -165,7 +165,7 @@ pub fn body(
     asked: &HeaderMap,
 ) -> Response<AnswerBody> {
     // Writing to memory doesn't fail; the plain answer would be right all the same.
-    let Ok(Some(compressed)) = compression::of_answer(asked, &body) else {
+    let Ok(Some(compressed)) = compression::compress_response(asked, &body) else {
         return json(request_id, content_type, status, body);
     };
     let mut response = json(request_id, content_type, status, compressed);

@@ -1,5 +1,5 @@
-//! Compressed bodies: requests that a client's settings compress, and large answers for clients that take them so.
-//! Signatures and checksums are of the bytes that are sent.
+//! Decompresses request bodies, and compresses large responses for clients that accept gzip. Signatures and checksums
+//! cover the compressed bytes.
 
 use bytes::Bytes;
 use flate2::Compression;
@@ -9,29 +9,29 @@ use http::HeaderMap;
 use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING};
 use std::io::{self, Read, Write};
 
-/// Smaller answers aren't worth the time.
-const ANSWER_BYTES_MIN: usize = 8 << 10;
+/// Smaller responses aren't worth compressing.
+const RESPONSE_BYTES_MIN: usize = 8 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
     Gzip,
-    /// zlib's format, as RFC 9110 has it.
+    /// The zlib format, as RFC 9110 defines it.
     Deflate,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum UnpackError {
-    /// More than allowed come out of it.
+    /// The decompressed body exceeds the limit.
     TooLarge,
     Malformed,
 }
 
-/// How a request's body is compressed. Another encoding is none of ours: the body is taken as it is.
+/// Returns the compression of a request's body. With an unknown encoding, the body is used unchanged.
 pub fn of_request(headers: &HeaderMap) -> Option<Encoding> {
-    let named = headers.get(CONTENT_ENCODING)?.as_bytes().trim_ascii();
-    if named.eq_ignore_ascii_case(b"gzip") {
+    let encoding = headers.get(CONTENT_ENCODING)?.as_bytes().trim_ascii();
+    if encoding.eq_ignore_ascii_case(b"gzip") {
         Some(Encoding::Gzip)
-    } else if named.eq_ignore_ascii_case(b"deflate") {
+    } else if encoding.eq_ignore_ascii_case(b"deflate") {
         Some(Encoding::Deflate)
     } else {
         None
@@ -41,7 +41,7 @@ pub fn of_request(headers: &HeaderMap) -> Option<Encoding> {
 pub fn unpack(encoding: Encoding, body: &[u8], bytes_max: usize) -> Result<Bytes, UnpackError> {
     let read = |reader: &mut dyn Read| {
         let mut out = Vec::new();
-        // One byte more than allowed tells that there is more.
+        // Reading one byte beyond the limit shows whether the body exceeds it.
         reader.take(bytes_max as u64 + 1).read_to_end(&mut out).map_err(|_| UnpackError::Malformed)?;
         if out.len() > bytes_max { Err(UnpackError::TooLarge) } else { Ok(Bytes::from(out)) }
     };
@@ -51,7 +51,7 @@ pub fn unpack(encoding: Encoding, body: &[u8], bytes_max: usize) -> Result<Bytes
     }
 }
 
-/// Whether `Accept-Encoding` names gzip, and not only to refuse it.
+/// Whether `Accept-Encoding` lists gzip with a quality above zero.
 fn accepts_gzip(headers: &HeaderMap) -> bool {
     let values = headers.get_all(ACCEPT_ENCODING).iter().flat_map(|value| value.as_bytes().split(|b| *b == b','));
     values.into_iter().any(|range| {
@@ -62,9 +62,9 @@ fn accepts_gzip(headers: &HeaderMap) -> bool {
     })
 }
 
-/// The answer as gzip, where the client takes it and it is worth it.
-pub fn of_answer(headers: &HeaderMap, body: &[u8]) -> io::Result<Option<Bytes>> {
-    if body.len() < ANSWER_BYTES_MIN || !accepts_gzip(headers) {
+/// Compresses a response with gzip if the client accepts that and the body is large enough.
+pub fn compress_response(headers: &HeaderMap, body: &[u8]) -> io::Result<Option<Bytes>> {
+    if body.len() < RESPONSE_BYTES_MIN || !accepts_gzip(headers) {
         return Ok(None);
     }
     let mut gzip = GzEncoder::new(Vec::with_capacity(body.len() / 4), Compression::fast());
@@ -85,7 +85,7 @@ mod tests {
     #[test]
     fn bodies_unpack_within_their_bound() {
         let text = vec![b'x'; 100_000];
-        let gzip = of_answer(&headers(ACCEPT_ENCODING, "deflate, gzip;q=0.5"), &text).unwrap().unwrap();
+        let gzip = compress_response(&headers(ACCEPT_ENCODING, "deflate, gzip;q=0.5"), &text).unwrap().unwrap();
         assert!(gzip.len() < 1_000);
         assert_eq!(unpack(Encoding::Gzip, &gzip, 100_000), Ok(text.clone().into()));
         assert_eq!(unpack(Encoding::Gzip, &gzip, 99_999), Err(UnpackError::TooLarge));
@@ -100,14 +100,14 @@ mod tests {
 
     #[test]
     fn only_clients_that_accept_it_get_gzip() {
-        let large = vec![b'x'; ANSWER_BYTES_MIN];
+        let large = vec![b'x'; RESPONSE_BYTES_MIN];
         for (accepted, compressed) in [("gzip", true), ("identity", false), ("gzip;q=0", false), ("br, GZIP", true)] {
             assert_eq!(
-                of_answer(&headers(ACCEPT_ENCODING, accepted), &large).unwrap().is_some(),
+                compress_response(&headers(ACCEPT_ENCODING, accepted), &large).unwrap().is_some(),
                 compressed,
                 "{accepted}"
             );
         }
-        assert_eq!(of_answer(&headers(ACCEPT_ENCODING, "gzip"), &large[1..]).unwrap(), None);
+        assert_eq!(compress_response(&headers(ACCEPT_ENCODING, "gzip"), &large[1..]).unwrap(), None);
     }
 }

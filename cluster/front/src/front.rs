@@ -15,7 +15,7 @@ use crate::connection::{AnswerBody, Connection, Phase, RouteBody};
 use crate::limits::Limits;
 use crate::metrics::Metrics;
 use crate::mount::{Described, Mounted};
-use crate::mounts::{Asked, Mounts};
+use crate::mounts::{Mounts, Target};
 use crate::objects;
 use crate::relay::{self, Relay, RelayedRequest, RelayedResponse};
 use breakwater_aws::arn::Arn;
@@ -347,7 +347,7 @@ impl Front {
     /// For a request that is no call of a service that is served here, as S3's `GET /`: it may be signed for another one.
     fn not_served(&self, parts: &Parts) -> Option<Answer> {
         let service = signatures::service_of(&parts.headers, parts.uri.query())?.into_owned();
-        let message = self.mounts.absence(&service)?;
+        let message = self.mounts.unavailable_message(&service)?;
         self.metrics.refused(self.mounts.first_service(), absent::CODE.into());
         Some(Answer::NotServed { service, message })
     }
@@ -458,8 +458,12 @@ impl Front {
         } else {
             self.mounts.find_target(&parts.headers, signed_for)
         };
-        let Asked { mount, index, form } = match asked {
+        let Target { mount, index, form } = match asked {
             Ok(found) => found,
+            Err(e) if format == Format::Xml && signed_for().is_some_and(|service| service == absent::EC2) => {
+                self.metrics.refused(self.mounts.first_service(), e.code.clone());
+                return absent::ec2_error(&e, &request_id);
+            }
             Err(e) => return self.refuse(None, e, format, &request_id),
         };
         let names = mount.names();
@@ -641,7 +645,7 @@ impl Front {
         input: Input,
         origin: Origin,
     ) -> Result<Vec<u8>, AwsError> {
-        let Asked { mount, index, .. } =
+        let Target { mount, index, .. } =
             self.mounts.named(service, operation).ok_or_else(AwsError::unknown_operation)?;
         let Some(slot) = Slot::take(&self, Room::default()) else { return Err(AwsError::throttling()) };
         self.perform(mount, index, principal, input, origin, slot).await

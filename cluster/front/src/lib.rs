@@ -1,11 +1,11 @@
-//! The region's front door: HTTP, limits, and the way of a request to the operation that it names.
+//! The region's front door: it serves HTTP, enforces limits, and routes each request to the operation that it names.
 //!
-//! This crate must not: know any service's data model, Raft, or another node; call anything over the network on a
-//! request's way, but for what a [`Relay`] hands on; let a secret reach a log or an error.
+//! This crate must not: know any service's data model, Raft, or another node; use the network while handling a request,
+//! except through a [`Relay`]; let a secret reach a log or an error.
 //!
-//! Invariants: nothing runs unless a good signature and an authorizer's yes came before, but for operations that say they
-//! are open, whose caller an authorizer weighs as they prove it; a bound that is reached
-//! answers before anything is done; no input, and no handler's panic, ends the process.
+//! Invariants: an operation runs only after its signature is verified and the authorizer has allowed it (unsigned
+//! operations are authorized for the identity that the request proves); a request that exceeds a limit is rejected
+//! before it has any effect; no input, and no panic in a handler, stops the process.
 //!
 //! Start reading at [`front`].
 

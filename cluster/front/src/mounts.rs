@@ -1,6 +1,6 @@
-//! The services of a process, found by what a request says: the Query protocol's form, or `X-Amz-Target`.
+//! Finds the service and operation that a request names, by its Query form, `X-Amz-Target` or signature.
 
-use crate::absent::{self, shortened};
+use crate::absent::{self, truncated};
 use crate::mount::Mounted;
 use crate::objects;
 use crate::relay::Relay;
@@ -14,8 +14,8 @@ use http::request::Parts;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// The service and operation that a request names, and the form it came as.
-pub struct Asked<'a> {
+/// The service and operation that a request names, with the request's form if it uses the Query protocol.
+pub struct Target<'a> {
     pub mount: &'a Arc<dyn Mounted>,
     pub index: usize,
     pub form: Option<Form>,
@@ -23,15 +23,15 @@ pub struct Asked<'a> {
 
 #[derive(Default)]
 pub struct Mounts {
-    /// By what targets begin with; of services that speak the Query protocol, their API's version.
+    /// Services by the prefix of `X-Amz-Target`, or by API version if they use the Query protocol.
     by_prefix: HashMap<&'static str, Arc<dyn Mounted>>,
-    /// Services that a model describes, by the name that requests are signed for.
+    /// Services that a model describes, by signing name.
     by_signature: HashMap<&'static str, (Arc<dyn Mounted>, &'static Model)>,
     first: Option<&'static str>,
     queries: bool,
-    /// The way to front doors of the region that have more services.
+    /// The relay to the region's front doors that have more services.
     others: Option<Arc<dyn Relay>>,
-    /// Operations of services that are here, but which only those others can do.
+    /// Operations of local services that only those front doors can perform.
     relayed: &'static [&'static str],
 }
 
@@ -53,30 +53,29 @@ impl Mounts {
         self.relayed = relayed;
     }
 
-    /// The service that a model describes, by what the request says it is signed for.
+    /// Returns the modelled service that the request is signed for. The signature isn't verified yet.
     pub fn modelled(&self, parts: &Parts) -> Option<(&Arc<dyn Mounted>, &'static Model)> {
         if self.by_signature.is_empty() || self.target(parts).is_some() {
             return None;
         }
         let named = match signatures::service_of(&parts.headers, parts.uri.query()) {
             Some(service) => self.by_signature.get(&*service),
-            // Only objects are asked for without credentials, or with a signature that names no service.
+            // Only S3 gets requests without credentials, or with a signature that names no service.
             None if parts.uri.path() != "/" && objects::is_plain(parts) => self.by_signature.get(objects::SERVICE),
             None => None,
         };
         named.map(|(mount, model)| (mount, *model))
     }
 
-    /// The operation that the request names, of a service without a model. Nearly all do: looking at their signature, which is
-    /// verified later, would cost more.
+    /// Returns the operation in `X-Amz-Target`, if it belongs to a service without a model. This covers nearly all
+    /// requests, and is cheaper than parsing the signature.
     fn target<'p>(&self, parts: &'p Parts) -> Option<&'p str> {
         let target = parts.headers.get("x-amz-target").and_then(|target| target.to_str().ok());
         let (prefix, operation) = target.and_then(|target| target.rsplit_once('.'))?;
         self.by_prefix.contains_key(prefix).then_some(operation)
     }
 
-    /// The way to the other front doors, where this one doesn't have the service that the request says it is signed for, or
-    /// leaves the operation to them.
+    /// Returns the relay if this front door lacks the service that the request is signed for, or relays the operation.
     pub fn relay_of(&self, parts: &Parts) -> Option<&dyn Relay> {
         let relay = self.others.as_ref()?;
         if let Some(operation) = self.target(parts) {
@@ -86,7 +85,7 @@ impl Mounts {
         (!self.serves(&service)).then_some(&**relay)
     }
 
-    /// Answers for requests that name no service.
+    /// The service under which requests that name no service are counted.
     pub fn first_service(&self) -> &'static str {
         self.first.unwrap_or("aws")
     }
@@ -95,77 +94,77 @@ impl Mounts {
         self.by_signature.contains_key(service) || self.by_prefix.values().any(|mount| mount.names().service == service)
     }
 
-    /// Whether any of them speaks the Query protocol.
+    /// Whether any service uses the Query protocol.
     pub fn has_queries(&self) -> bool {
         self.queries
     }
 
-    pub fn named(&self, service: &str, operation: &str) -> Option<Asked<'_>> {
+    pub fn named(&self, service: &str, operation: &str) -> Option<Target<'_>> {
         let by_signature = self.by_signature.get(service).map(|(mount, _)| mount);
-        // DynamoDB and its streams are signed for as the same service.
+        // DynamoDB and DynamoDB Streams have the same signing name.
         let without_model = self.by_prefix.values().filter(|mount| mount.names().service == service);
         let mut named = by_signature.into_iter().chain(without_model);
-        named.find_map(|mount| Some(Asked { mount, index: mount.find(operation)?, form: None }))
+        named.find_map(|mount| Some(Target { mount, index: mount.find(operation)?, form: None }))
     }
 
-    /// Why a service is refused; none where it is served. The name is that which the request says it is signed for.
-    pub fn absence(&self, service: &str) -> Option<String> {
+    /// Returns the error message for a signing name, or None if the service is served here.
+    pub fn unavailable_message(&self, service: &str) -> Option<String> {
         if self.serves(service) {
             return None;
         }
-        let name = shortened(service);
-        Some(absent::sentence(format_args!("The service {name}")))
+        let name = truncated(service);
+        Some(absent::not_available(format_args!("The service {name}")))
     }
 
-    /// What a form names: by its API's version, since operations of several services share names. `signed_for` is the
-    /// service that the request says it is signed for.
-    pub fn find_query(&self, form: Form, signed_for: impl Fn() -> Option<String>) -> Result<Asked<'_>, AwsError> {
+    /// Finds a form's operation by API version, because several services share operation names. `signed_for` returns
+    /// the request's signing name.
+    pub fn find_query(&self, form: Form, signed_for: impl Fn() -> Option<String>) -> Result<Target<'_>, AwsError> {
         let Some(action) = form.get("Action").filter(|action| !action.is_empty()) else {
             return Err(AwsError::new("MissingAction", 400, "The request must contain the parameter Action"));
         };
         let version = form.get("Version").unwrap_or_default();
         let unknown = || {
-            let (action, version) = (shortened(action), shortened(version));
+            let (action, version) = (truncated(action), truncated(version));
             AwsError::new("InvalidAction", 400, format!("Could not find operation {action} for version {version}"))
         };
-        let known = self.by_prefix.get(version).filter(|m| m.names().protocol == Protocol::Query);
-        let Some(mount) = known else {
-            let absence = signed_for().and_then(|service| self.absence(&service));
-            return Err(absence.map_or_else(unknown, absent::unknown));
+        let mount = self.by_prefix.get(version).filter(|m| m.names().protocol == Protocol::Query);
+        let Some(mount) = mount else {
+            let message = signed_for().and_then(|service| self.unavailable_message(&service));
+            return Err(message.map_or_else(unknown, absent::unknown));
         };
         match mount.find(action) {
-            Some(index) => Ok(Asked { mount, index, form: Some(form) }),
+            Some(index) => Ok(Target { mount, index, form: Some(form) }),
             None if mount.lacks(action) => Err(absent::operation(action)),
             None => Err(unknown()),
         }
     }
 
-    /// What `X-Amz-Target` names.
+    /// Finds the operation that `X-Amz-Target` names.
     pub fn find_target(
         &self,
         headers: &HeaderMap,
         signed_for: impl Fn() -> Option<String>,
-    ) -> Result<Asked<'_>, AwsError> {
+    ) -> Result<Target<'_>, AwsError> {
         let target = headers.get("x-amz-target").and_then(|target| target.to_str().ok());
         let (prefix, operation) =
             target.and_then(|target| target.rsplit_once('.')).ok_or_else(AwsError::unknown_operation)?;
-        // Some SDKs leave out the model's package before the service's name, as those of CloudTrail's in Go.
+        // Some SDKs omit the model's package before the service's name, as Go's does for CloudTrail.
         let short = || {
             let mut all = self.by_prefix.iter();
             all.find(|(target, _)| target.rsplit('.').next() == Some(prefix)).map(|(_, mount)| mount)
         };
-        let known = self.by_prefix.get(prefix).or_else(short).filter(|m| m.names().protocol != Protocol::Query);
-        let Some(mount) = known else {
-            // Of a service that is here, another API, as that of DynamoDB's streams.
-            let absence = signed_for().map(|service| self.absence(&service));
-            return Err(match absence {
-                Some(Some(absence)) => absent::unknown(absence),
+        let mount = self.by_prefix.get(prefix).or_else(short).filter(|m| m.names().protocol != Protocol::Query);
+        let Some(mount) = mount else {
+            // The target may be another API of a service that is served here, as DynamoDB Streams is.
+            let message = signed_for().map(|service| self.unavailable_message(&service));
+            return Err(match message {
+                Some(Some(message)) => absent::unknown(message),
                 Some(None) => absent::operation(operation),
                 None => AwsError::unknown_operation(),
             });
         };
         match mount.find(operation) {
-            Some(index) => Ok(Asked { mount, index, form: None }),
+            Some(index) => Ok(Target { mount, index, form: None }),
             None if mount.lacks(operation) => Err(absent::operation(operation)),
             None => Err(AwsError::unknown_operation()),
         }

@@ -1,5 +1,4 @@
-//! What S3's requests and answers have beside the model: buckets in host names, bodies in chunks, objects that are sent piece by
-//! piece.
+//! The parts of S3's protocol that its model doesn't describe: virtual-hosted buckets, trailers and streamed responses.
 
 use crate::connection::{AnswerBody, BoxError, Connection};
 use breakwater_aws::content::{Body, ContentResponse, Document, Piece};
@@ -17,29 +16,29 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::sync::mpsc;
 
-/// As requests are signed.
+/// S3's signing name.
 pub const SERVICE: &str = "s3";
-/// Clients look here for a bucket's region, also where they are refused.
+/// Clients read a bucket's region from this header, even in error responses.
 pub const REGION: HeaderName = HeaderName::from_static("x-amz-bucket-region");
-/// Every name below it leads to this machine.
-const LOCAL: &str = ".localhost";
+/// Every name with this suffix resolves to the loopback address.
+const LOCALHOST_SUFFIX: &str = ".localhost";
 
-/// The bucket that the host's name begins with, as in `photos.localhost:4566`.
+/// Returns the bucket of a virtual-hosted request, as in `photos.localhost:4566`.
 pub fn bucket_of(headers: &HeaderMap) -> Option<&str> {
     let host = headers.get(HOST)?.to_str().ok()?;
     let host = host.rsplit_once(':').map_or(host, |(host, _)| host);
-    let bucket = host.strip_suffix(LOCAL)?;
+    let bucket = host.strip_suffix(LOCALHOST_SUFFIX)?;
     let bucket = bucket.strip_suffix(".s3").unwrap_or(bucket);
     (!bucket.is_empty() && bucket != "s3").then_some(bucket)
 }
 
-/// Whether a request brings no signature that names a service.
+/// Whether a request is unsigned, or has a version 2 signature, which names no service.
 pub fn is_plain(parts: &Parts) -> bool {
     let query = parts.uri.query();
     is_unsigned(&parts.headers, query) || is_legacy(query)
 }
 
-/// With the bucket in the path, as the model has it.
+/// Rewrites a virtual-hosted request to path style, which the model expects.
 pub fn addressed(parts: &Parts) -> Cow<'_, Parts> {
     let Some(bucket) = bucket_of(&parts.headers) else { return Cow::Borrowed(parts) };
     let rest = parts.uri.path_and_query().map_or("/", |rest| rest.as_str());
@@ -49,7 +48,7 @@ pub fn addressed(parts: &Parts) -> Cow<'_, Parts> {
     Cow::Owned(parts)
 }
 
-/// The request as the model describes it: with the bucket in the path, and the query's headers among the headers.
+/// Rewrites a request to path style, and copies the headers in its query string to its headers.
 pub fn normalized(parts: &Parts) -> Result<Cow<'_, Parts>, AwsError> {
     let added = query_headers(&parts.headers, parts.uri.query())?;
     let mut parts = addressed(parts);
@@ -66,7 +65,7 @@ pub fn document(headers: &HeaderMap, body: Bytes) -> Document {
     Document { body, checksums: checksums.collect() }
 }
 
-/// Adds the checksums that came behind the body. Other headers have to be signed with the request.
+/// Adds the checksum trailers to the headers. Other headers must be signed with the request.
 pub fn add_trailers(headers: &mut HeaderMap, trailers: Vec<(String, String)>) {
     for (name, value) in trailers.into_iter().filter(|(name, _)| name.starts_with("x-amz-checksum-")) {
         if let (Ok(name), Ok(value)) = (name.parse::<HeaderName>(), HeaderValue::from_str(&value)) {
@@ -75,9 +74,9 @@ pub fn add_trailers(headers: &mut HeaderMap, trailers: Vec<(String, String)>) {
     }
 }
 
-struct Pieces(Option<Bytes>, mpsc::Receiver<Piece>);
+struct ChunkStream(Option<Bytes>, mpsc::Receiver<Piece>);
 
-impl hyper::body::Body for Pieces {
+impl hyper::body::Body for ChunkStream {
     type Data = Bytes;
     type Error = BoxError;
 
@@ -89,36 +88,36 @@ impl hyper::body::Body for Pieces {
     }
 }
 
-/// Puts an operation's own body in place of the model's.
-pub fn answered(
+/// Replaces the body that the model encoded with the operation's own, if it has one.
+pub fn with_body(
     mut response: Response<Vec<u8>>,
-    answer: Option<ContentResponse>,
+    content: Option<ContentResponse>,
     connection: &Arc<Connection>,
 ) -> Response<AnswerBody> {
-    let Some(ContentResponse { status, content_type, body }) = answer else { return response.map(AnswerBody::whole) };
+    let Some(ContentResponse { status, content_type, body }) = content else { return response.map(AnswerBody::whole) };
     if let Some(status) = status {
         *response.status_mut() = status;
     }
     if let Some(content_type) = content_type {
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     }
-    // Browsers must not run a page that somebody has uploaded as one of the console's, which has the same address.
+    // An uploaded page has the same origin as the console, so browsers must not run its scripts.
     response.headers_mut().insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
     response.map(|_| match body {
         Body::Whole(bytes) => AnswerBody::whole(bytes),
         Body::Pieces { first, rest } => {
-            AnswerBody::Route { body: BoxBody::new(Pieces(Some(first), rest)), connection: connection.clone() }
+            AnswerBody::Route { body: BoxBody::new(ChunkStream(Some(first), rest)), connection: connection.clone() }
         }
     })
 }
 
-/// The whole body of an answer.
-pub async fn contents(answer: Option<ContentResponse>, bytes_max: usize) -> Result<Vec<u8>, AwsError> {
+/// Collects a response's body in memory, up to `bytes_max`.
+pub async fn contents(content: Option<ContentResponse>, bytes_max: usize) -> Result<Vec<u8>, AwsError> {
     let too_large = || AwsError::client("EntityTooLarge", format!("The object has more than {bytes_max} bytes."));
-    let (first, mut rest) = match answer.map(|answer| answer.body) {
+    let (first, mut rest) = match content.map(|content| content.body) {
         Some(Body::Whole(bytes)) => (bytes, None),
         Some(Body::Pieces { first, rest }) => (first, Some(rest)),
-        None => return Err(AwsError::internal("an object without contents")),
+        None => return Err(AwsError::internal("the object has no contents")),
     };
     let mut whole = first.to_vec();
     while let Some(rest) = &mut rest
@@ -137,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn buckets_may_stand_in_the_hosts_name() {
+    fn virtual_hosted_requests_are_rewritten_to_path_style() {
         let path = |host: &str, uri: &str| {
             let request = http::Request::builder().uri(uri).header(HOST, host).body(()).unwrap();
             let parts = request.into_parts().0;

@@ -1,4 +1,4 @@
-//! Requests for services that another front door of the region has: handed on whole, as their clients signed them.
+//! Relays requests, exactly as their clients signed them, to another front door of the region that has their service.
 
 use crate::connection::AnswerBody;
 use breakwater_aws::audit::Tls;
@@ -12,14 +12,14 @@ use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use tokio::time::Instant;
 
-/// What one call between nodes can carry.
+/// The most that one call between nodes can carry.
 pub const OBJECT_BYTES_MAX: usize = 15 << 20;
 pub const TOO_LARGE: &str = "Through the data nodes' port, one request can carry 15 MiB of an object at most. \
                              Use the region's AWS endpoint.";
 
 type Headers = Vec<(String, Bytes)>;
 
-/// A wire type, never stored.
+/// This type is sent between nodes and never stored.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct RelayedRequest {
     method: String,
@@ -27,11 +27,11 @@ pub struct RelayedRequest {
     headers: Headers,
     body: Bytes,
     pub(crate) source: SocketAddr,
-    /// Version and cipher, where the client spoke TLS.
+    /// The TLS version and cipher, if the client used TLS.
     tls: Option<(String, String)>,
 }
 
-/// A wire type, never stored.
+/// This type is sent between nodes and never stored.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct RelayedResponse {
     status: u16,
@@ -39,7 +39,7 @@ pub struct RelayedResponse {
     body: Bytes,
 }
 
-/// The way to the other front doors.
+/// Sends requests to the other front doors.
 pub trait Relay: Send + Sync + 'static {
     fn relay(
         &self,
@@ -48,17 +48,17 @@ pub trait Relay: Send + Sync + 'static {
     ) -> BoxFuture<'static, Result<RelayedResponse, AwsError>>;
 }
 
-fn told(headers: &HeaderMap) -> Headers {
-    let told =
+fn encode_headers(headers: &HeaderMap) -> Headers {
+    let encode =
         |(name, value): (&HeaderName, &HeaderValue)| (name.to_string(), Bytes::copy_from_slice(value.as_bytes()));
-    headers.iter().map(told).collect()
+    headers.iter().map(encode).collect()
 }
 
-fn heard(headers: Headers) -> Option<HeaderMap> {
-    let heard = |(name, value): (String, Bytes)| {
+fn decode_headers(headers: Headers) -> Option<HeaderMap> {
+    let decode = |(name, value): (String, Bytes)| {
         Some((name.parse::<HeaderName>().ok()?, HeaderValue::from_bytes(&value).ok()?))
     };
-    headers.into_iter().map(heard).collect()
+    headers.into_iter().map(decode).collect()
 }
 
 impl RelayedRequest {
@@ -66,7 +66,7 @@ impl RelayedRequest {
         RelayedRequest {
             method: parts.method.to_string(),
             uri: parts.uri.to_string(),
-            headers: told(&parts.headers),
+            headers: encode_headers(&parts.headers),
             body,
             source,
             tls: tls.map(|tls| (tls.version.clone(), tls.cipher.clone())),
@@ -77,28 +77,28 @@ impl RelayedRequest {
         self.tls.clone().map(|(version, cipher)| Tls { version, cipher })
     }
 
-    /// None where it was no HTTP.
+    /// Returns None if the request isn't valid HTTP.
     pub(crate) fn into_parts(self) -> Option<(Parts, Bytes)> {
         let mut request = Request::builder().method(self.method.as_str()).uri(self.uri).body(()).ok()?;
-        *request.headers_mut() = heard(self.headers)?;
+        *request.headers_mut() = decode_headers(self.headers)?;
         Some((request.into_parts().0, self.body))
     }
 }
 
 impl RelayedResponse {
-    /// None where the body is too long, or ends early.
+    /// Returns None if the body is too long or ends early.
     pub(crate) async fn new(response: Response<AnswerBody>, bytes_max: usize) -> Option<Self> {
         let (parts, body) = response.into_parts();
         let body = Limited::new(body, bytes_max).collect().await.ok()?.to_bytes();
-        Some(RelayedResponse { status: parts.status.as_u16(), headers: told(&parts.headers), body })
+        Some(RelayedResponse { status: parts.status.as_u16(), headers: encode_headers(&parts.headers), body })
     }
 
-    /// None where it is no HTTP.
+    /// Returns None if the response isn't valid HTTP.
     pub(crate) fn into_response(self) -> Option<Response<AnswerBody>> {
         let mut response = Response::new(AnswerBody::whole(self.body));
         *response.status_mut() = StatusCode::from_u16(self.status).ok()?;
-        *response.headers_mut() = heard(self.headers)?;
-        // Of the other door's own connections.
+        *response.headers_mut() = decode_headers(self.headers)?;
+        // This header applies only to the other front door's connection.
         response.headers_mut().remove(header::CONNECTION);
         Some(response)
     }

@@ -1,7 +1,7 @@
-//! Services whose requests and answers AWS's model describes, in every protocol that their clients speak.
+//! Serves the services that AWS's models describe, in every protocol that their clients use.
 //!
-//! Reads a request into the JSON of its operation, and writes the operation's JSON as the protocol has it. Constraint checks
-//! and the members that events leave out come from the model too.
+//! A request is decoded into the JSON of its operation, and the operation's JSON is encoded in the request's protocol.
+//! The model also supplies the constraint checks, and the members that audit events omit.
 
 use super::{Came, Front, Input, Origin, Slot};
 use crate::absent;
@@ -11,7 +11,7 @@ use crate::connection::AnswerBody;
 use crate::mount::{Mounted, Names};
 use crate::objects;
 use breakwater_aws::call::{Principal, RequestId};
-use breakwater_aws::content::Content;
+use breakwater_aws::content::{Authentication, Content};
 use breakwater_aws::error::{AwsError, Namespace};
 use breakwater_protocols::{ErrorSource, Model, Operation, Protocol, Request, WireError};
 use breakwater_signatures::{self as signatures, SignedObject, SignedRequest};
@@ -22,8 +22,8 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// Bodies up to this size are hashed where they came.
-const QUICK_BYTES_MAX: usize = 256 << 10;
+/// Bodies up to this size are hashed on the request's task, and larger ones on a blocking thread.
+const INLINE_HASH_BYTES_MAX: usize = 256 << 10;
 
 fn wire_error(e: AwsError) -> WireError {
     let sent_by = match e.namespace {
@@ -46,16 +46,29 @@ fn aws_error(e: WireError) -> AwsError {
 }
 
 /// A request whose signature was verified.
-struct Told<'a> {
+struct VerifiedRequest<'a> {
     principal: Arc<Principal>,
     parts: Cow<'a, Parts>,
     body: Bytes,
-    /// Where a part of the request or of the answer is bytes.
+    /// Set for S3, whose requests and responses can have raw bodies.
     content: Option<Arc<Content>>,
 }
 
+fn authentication(came: &Came<'_>, presigned_unix_s: Option<i64>) -> Authentication {
+    let is_version_2 = signatures::is_legacy(came.parts.uri.query());
+    let payload_hash = came.parts.headers.get("x-amz-content-sha256").and_then(|hash| hash.to_str().ok());
+    Authentication {
+        is_presigned: is_version_2 || presigned_unix_s.is_some(),
+        is_version_2,
+        presigned_unix_s,
+        // A presigned URL without the header is verified as having an unsigned payload.
+        payload_hash: payload_hash.filter(|_| !is_version_2).unwrap_or("UNSIGNED-PAYLOAD").to_owned(),
+        tls_version: came.connection.tls.get().map(|tls| tls.version.trim_start_matches("TLSv").to_owned()),
+    }
+}
+
 impl Front {
-    /// Answers a request for a service that has a model.
+    /// Handles a request for a service that has a model.
     pub(super) async fn work_modelled(
         self: &Arc<Self>,
         mount: &Arc<dyn Mounted>,
@@ -66,9 +79,9 @@ impl Front {
         let request = Request { parts: came.parts, body: came.body };
         let Some(protocol) = model.protocol(&request) else { return Answer::NotFound };
         let id = came.request_id;
-        let answered = self.call_modelled(mount, model, protocol, came, slot).await;
+        let result = self.call_modelled(mount, model, protocol, came, slot).await;
         let service = mount.names().service;
-        let mut response = answered.unwrap_or_else(|e| {
+        let mut response = result.unwrap_or_else(|e| {
             if e.status >= 500 {
                 let cause = e.cause.as_deref().unwrap_or_default();
                 tracing::warn!(request_id = %id, service, code = %e.code, cause, "failed");
@@ -84,13 +97,13 @@ impl Front {
         Answer::Whole(response)
     }
 
-    /// For an object that there is no room for.
-    pub(super) fn refuse_object(&self, parts: &Parts, why: &BodyError, id: &RequestId) -> Answer {
+    /// Rejects an upload that is too large, or for which there is no memory.
+    pub(super) fn refuse_object(&self, parts: &Parts, error_kind: &BodyError, id: &RequestId) -> Answer {
         let Some((mount, model)) = self.mounts.modelled(parts) else { return Answer::NotFound };
-        let error = match why {
+        let error = match error_kind {
             BodyError::TooLarge => {
-                let most = self.limits.object_bytes_max >> 20;
-                let message = format!("One request can bring {most} MiB at most. Upload larger objects in parts.");
+                let mib_max = self.limits.object_bytes_max >> 20;
+                let message = format!("One request can upload at most {mib_max} MiB. Upload larger objects in parts.");
                 AwsError::new("EntityTooLarge", 400, message)
             }
             _ => AwsError::throttling(),
@@ -113,30 +126,30 @@ impl Front {
             self.metrics.refused(names.service, e.code.clone());
             e
         };
-        let is_object = names.service == objects::SERVICE;
+        let is_s3 = names.service == objects::SERVICE;
         let addressed =
-            if is_object { objects::normalized(came.parts).map_err(refused)? } else { Cow::Borrowed(came.parts) };
+            if is_s3 { objects::normalized(came.parts).map_err(refused)? } else { Cow::Borrowed(came.parts) };
         let request = Request { parts: &addressed, body: came.body };
         let operation = protocol.operation(model, &request).map_err(|e| refused(aws_error(e)))?;
         let Some(index) = mount.find(operation.name()) else {
-            let absence = absent::operation(operation.name());
-            // S3's clients take the usual error for a mistake of theirs.
-            let code = if is_object { absent::CODE.into() } else { absence.code.clone() };
-            let status = if is_object { 501 } else { absence.status };
-            return Err(refused(AwsError { code, status, ..absence }));
+            let missing = absent::operation(operation.name());
+            // S3's clients would report the usual error code as a malformed request.
+            let code = if is_s3 { absent::CODE.into() } else { missing.code.clone() };
+            let status = if is_s3 { 501 } else { missing.status };
+            return Err(refused(AwsError { code, status, ..missing }));
         };
-        let told = if is_object {
+        let verified = if is_s3 {
             self.verify_object(operation, addressed, &came).await
         } else {
             let unsigned = mount.operation(index).unsigned;
-            self.verify_modelled(names, unsigned, &came).map(|principal| Told {
+            self.verify_modelled(names, unsigned, &came).map(|principal| VerifiedRequest {
                 principal,
                 parts: addressed,
                 body: came.body.clone(),
                 content: None,
             })
         };
-        let Told { principal, parts, body, content } = told.map_err(refused)?;
+        let VerifiedRequest { principal, parts, body, content } = verified.map_err(refused)?;
         let request = Request { parts: &parts, body: &body };
         let input = protocol.read(operation, &request).map_err(|e| refused(aws_error(e)))?;
         operation.check(&input).map_err(|e| refused(aws_error(e.into())))?;
@@ -155,8 +168,8 @@ impl Front {
         let json = self.perform(mount, index, principal, input, origin, slot).await?;
         let output = serde_json::from_slice(&json).map_err(AwsError::internal)?;
         let response = protocol.write(operation, &output, came.request_id.as_str()).map_err(AwsError::internal)?;
-        let answer = content.and_then(|content| content.take_response());
-        Ok(objects::answered(response, answer, came.connection))
+        let own_body = content.and_then(|content| content.take_response());
+        Ok(objects::with_body(response, own_body, came.connection))
     }
 
     fn verify_modelled(&self, names: &Names, unsigned: bool, came: &Came<'_>) -> Result<Arc<Principal>, AwsError> {
@@ -177,13 +190,13 @@ impl Front {
         }
     }
 
-    /// Hashes the whole body, which takes a while.
+    /// Verifies the signature of an S3 request, which can mean hashing the whole body.
     async fn verify_object<'a>(
         self: &Arc<Self>,
         operation: Operation<'_>,
         addressed: Cow<'a, Parts>,
         came: &Came<'_>,
-    ) -> Result<Told<'a>, AwsError> {
+    ) -> Result<VerifiedRequest<'a>, AwsError> {
         if signatures::is_unsigned(&came.parts.headers, came.parts.uri.query()) {
             return Err(AwsError::new("AccessDenied", 403, "Access Denied"));
         }
@@ -197,26 +210,27 @@ impl Front {
                 headers: &signed.headers,
                 body: &sent,
             };
-            let SignedObject { principal, chunks, .. } = front.verifier.verify_object(&request, &path)?;
+            let SignedObject { principal, chunks, presigned_unix_s } = front.verifier.verify_object(&request, &path)?;
             let (body, trailers) = match chunks {
                 Some(chunks) => chunks.read(&sent)?,
                 None => (sent, Vec::new()),
             };
-            Ok((principal, body, trailers))
+            Ok((principal, body, trailers, presigned_unix_s))
         };
-        let verified = match came.sent.len() < QUICK_BYTES_MAX {
+        let verified = match came.sent.len() < INLINE_HASH_BYTES_MAX {
             true => verify(),
             false => tokio::task::spawn_blocking(verify).await.map_err(AwsError::internal)?,
         };
-        let (principal, body, trailers) = verified?;
+        let (principal, body, trailers, presigned_unix_s) = verified?;
         let mut parts = addressed;
         if !trailers.is_empty() {
             objects::add_trailers(&mut parts.to_mut().headers, trailers);
         }
-        let (body, content) = match operation.takes_bytes() {
+        let (body, mut content) = match operation.takes_bytes() {
             true => (Bytes::new(), Content::new(body)),
             false => (body.clone(), Content::of_document(objects::document(&parts.headers, body))),
         };
-        Ok(Told { principal, parts, body, content: Some(Arc::new(content)) })
+        content.authentication = Some(authentication(came, presigned_unix_s));
+        Ok(VerifiedRequest { principal, parts, body, content: Some(Arc::new(content)) })
     }
 }
