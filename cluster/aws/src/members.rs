@@ -12,15 +12,22 @@ pub struct OtherMembers {
     pub ignored: &'static [&'static str],
     pub refused: &'static [&'static str],
     pub refusal: fn(String) -> AwsError,
+    /// Whether the handler rejects the refused members itself, because each has its own error at AWS.
+    pub is_refused_by_handler: bool,
 }
 
 impl OtherMembers {
-    pub const NONE: OtherMembers =
-        OtherMembers { read: &[], ignored: &[], refused: &[], refusal: AwsError::validation };
+    pub const NONE: OtherMembers = OtherMembers {
+        read: &[],
+        ignored: &[],
+        refused: &[],
+        refusal: AwsError::validation,
+        is_refused_by_handler: false,
+    };
 
     /// Fails if the request sets a refused member. A body that isn't JSON is left to the operation's own error.
     pub(crate) fn check(&self, body: &[u8]) -> Result<(), AwsError> {
-        if self.refused.is_empty() {
+        if self.refused.is_empty() || self.is_refused_by_handler {
             return Ok(());
         }
         let request: Value = serde_json::from_slice(body).unwrap_or_default();
