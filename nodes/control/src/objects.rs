@@ -18,8 +18,9 @@ impl delivery::Buckets for Buckets {
     ) -> BoxFuture<'a, Result<Also, String>> {
         let Delivered { key, blob, contents, described } = file;
         Box::pin(async move {
-            let file = File { key, blob, contents, described };
-            let Plan { compares, ops } = self.0.delivery(account, bucket, file).await.map_err(|e| e.to_string())?;
+            let file = File { key, blob, contents, headers: described };
+            let Plan { compares, ops } =
+                self.0.plan_delivery(account, bucket, file).await.map_err(|e| e.to_string())?;
             Ok(Also { compares, ops })
         })
     }

@@ -1,6 +1,6 @@
-//! Reading an object's contents, or a part of them.
+//! Reads an object's contents, or a range of them.
 
-use crate::errors::{argument, of_blobs, request};
+use crate::errors::{from_blobs, invalid_argument, invalid_request};
 use crate::prelude::*;
 use breakwater_aws::content::{Body, ContentResponse, Piece};
 use breakwater_build::boxed;
@@ -12,16 +12,16 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::Instant;
 
-/// Up to this size, contents are answered at once, so that a failure is an error and no broken connection.
-const AT_ONCE: u64 = 1 << 20;
-/// What one request copies.
+/// Contents up to this size are buffered, so that a failure is an error response and not a closed connection.
+const BUFFERED_BYTES_MAX: u64 = 1 << 20;
+/// The most that one request can copy.
 const COPY_BYTES_MAX: u64 = 64 << 20;
-/// For one chunk.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// Chunks that wait for the client.
-const AHEAD: usize = 2;
+/// The timeout for reading one chunk.
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
+/// How many chunks are read ahead of the client.
+const READ_AHEAD_CHUNKS: usize = 2;
 
-/// Reads a header as `bytes=5-9`, `bytes=5-` or `bytes=-5`. None where it is to be ignored.
+/// Parses a `Range` header, as `bytes=5-9`, `bytes=5-` or `bytes=-5`. Returns None if it must be ignored.
 pub fn range(header: &str, length: u64) -> Result<Option<Range<u64>>, AwsError> {
     let Some((first, last)) = header.strip_prefix("bytes=").and_then(|range| range.split_once('-')) else {
         return Ok(None);
@@ -31,7 +31,7 @@ pub fn range(header: &str, length: u64) -> Result<Option<Range<u64>>, AwsError> 
         (Err(_), Ok(last)) if first.is_empty() => length.saturating_sub(last)..length,
         (Ok(first), Err(_)) if last.is_empty() => first..length,
         (Ok(first), Ok(last)) if first <= last => first..length.min(last.saturating_add(1)),
-        // Also several ranges.
+        // This includes several ranges in one header.
         _ => return Ok(None),
     };
     if range.is_empty() {
@@ -44,7 +44,7 @@ pub fn range(header: &str, length: u64) -> Result<Option<Range<u64>>, AwsError> 
 /// Reads `x-amz-copy-source-range`. Unlike the range of a read it has both ends, and is never shortened to fit.
 pub fn copy_range(header: &str, length: u64) -> Result<Range<u64>, AwsError> {
     let invalid = |message: String| {
-        argument(message)
+        invalid_argument(message)
             .with_extra("ArgumentName", json!("x-amz-copy-source-range"))
             .with_extra("ArgumentValue", json!(header))
     };
@@ -62,43 +62,43 @@ pub fn copy_range(header: &str, length: u64) -> Result<Range<u64>, AwsError> {
     }
 }
 
-/// The blobs that a range of an object touches, each with the range within it.
-fn touched(account: &AccountId, object: &Object, range: Range<u64>) -> Vec<(String, Range<u64>)> {
-    if let Some(name) = &object.borrowed {
+/// Returns the blobs that overlap a range of an object, each with the range within it.
+fn blob_ranges(account: &AccountId, object: &Object, range: Range<u64>) -> Vec<(String, Range<u64>)> {
+    if let Some(name) = &object.external_blob {
         return vec![(name.clone(), range)];
     }
-    let mut begins = 0;
+    let mut start = 0;
     let mut all = Vec::new();
     for piece in &object.pieces {
-        let ends = begins + piece.bytes;
-        let within = range.start.max(begins)..range.end.min(ends);
+        let end = start + piece.bytes;
+        let within = range.start.max(start)..range.end.min(end);
         if !within.is_empty() {
-            all.push((piece.blob(account), within.start - begins..within.end - begins));
+            all.push((piece.blob(account), within.start - start..within.end - start));
         }
-        begins = ends;
+        start = end;
     }
     all
 }
 
-/// What ends a body early; an operation that reads contents itself gets its own error back.
+/// Recovers the error that ended a stream of chunks.
 fn error_of(e: Box<dyn std::error::Error + Send + Sync>) -> AwsError {
     e.downcast::<AwsError>().map_or_else(AwsError::internal, |e| *e)
 }
 
 impl Context {
-    /// Sends chunk by chunk, until the receiver is gone.
+    /// Sends the chunks of the ranges, until the receiver is dropped.
     #[boxed]
-    async fn read(&self, wanted: Vec<(String, Range<u64>)>, chunks: &mpsc::Sender<Piece>) -> Result<(), AwsError> {
+    async fn read(&self, ranges: Vec<(String, Range<u64>)>, chunks: &mpsc::Sender<Piece>) -> Result<(), AwsError> {
         // All are opened first: an open blob stays readable if the object is replaced during a long download.
-        let names: Vec<&str> = wanted.iter().map(|(name, _)| name.as_str()).collect();
-        let opened = self.blobs.open_all(&names, Instant::now() + PATIENCE).await.map_err(|e| of_blobs(&e))?;
+        let names: Vec<&str> = ranges.iter().map(|(name, _)| name.as_str()).collect();
+        let opened = self.blobs.open_all(&names, Instant::now() + READ_TIMEOUT).await.map_err(|e| from_blobs(&e))?;
         let blobs = opened.ok_or_else(|| AwsError::unavailable("the object was just replaced"))?;
-        for ((name, mut range), blob) in wanted.into_iter().zip(blobs) {
+        for ((name, mut range), blob) in ranges.into_iter().zip(blobs) {
             while !range.is_empty() {
-                let read = self.blobs.read(&blob, range.clone(), Instant::now() + PATIENCE).await;
-                let data = read.map_err(|e| of_blobs(&e))?;
+                let read = self.blobs.read(&blob, range.clone(), Instant::now() + READ_TIMEOUT).await;
+                let data = read.map_err(|e| from_blobs(&e))?;
                 if data.is_empty() {
-                    return Err(AwsError::internal(format!("{name} is shorter than its object says")));
+                    return Err(AwsError::internal(format!("{name} is shorter than the object's recorded size")));
                 }
                 range.start += data.len() as u64;
                 if chunks.send(Ok(data)).await.is_err() {
@@ -110,20 +110,20 @@ impl Context {
     }
 
     fn chunks(self: &Arc<Self>, account: &AccountId, object: &Object, range: Range<u64>) -> mpsc::Receiver<Piece> {
-        let (sender, receiver) = mpsc::channel(AHEAD);
-        let (ctx, wanted) = (self.clone(), touched(account, object, range));
+        let (sender, receiver) = mpsc::channel(READ_AHEAD_CHUNKS);
+        let (ctx, ranges) = (self.clone(), blob_ranges(account, object, range));
         tokio::spawn(async move {
-            if let Err(e) = ctx.read(wanted, &sender).await {
-                tracing::warn!(error = %e, cause = e.cause.as_deref().unwrap_or_default(), "an object can't be read");
-                // Fails where the client has gone.
+            if let Err(e) = ctx.read(ranges, &sender).await {
+                tracing::warn!(error = %e, cause = e.cause.as_deref().unwrap_or_default(), "failed to read object, aborting the response");
+                // Sending fails if the client has disconnected.
                 let _ = sender.send(Err(Box::new(e))).await;
             }
         });
         receiver
     }
 
-    /// The whole range in memory.
-    async fn whole(
+    /// Reads a range into memory.
+    async fn buffered(
         self: &Arc<Self>,
         account: &AccountId,
         object: &Object,
@@ -131,18 +131,18 @@ impl Context {
     ) -> Result<Bytes, AwsError> {
         let length = range.end - range.start;
         let mut chunks = self.chunks(account, object, range);
-        let mut whole = BytesMut::new();
+        let mut buffered = BytesMut::new();
         while let Some(chunk) = chunks.recv().await {
-            whole.extend_from_slice(&chunk.map_err(error_of)?);
+            buffered.extend_from_slice(&chunk.map_err(error_of)?);
         }
-        match whole.len() as u64 == length {
-            true => Ok(whole.freeze()),
+        match buffered.len() as u64 == length {
+            true => Ok(buffered.freeze()),
             false => Err(AwsError::internal("an object's contents ended early")),
         }
     }
 
-    /// The same for a copy, at most [`COPY_BYTES_MAX`]; with its place among all copies.
-    pub async fn copied(
+    /// Reads a range of at most [`COPY_BYTES_MAX`] for a copy. The permit accounts for its memory.
+    pub async fn read_for_copy(
         self: &Arc<Self>,
         call: &Call,
         account: &AccountId,
@@ -151,27 +151,29 @@ impl Context {
     ) -> Result<(Bytes, OwnedSemaphorePermit), AwsError> {
         let length = range.end - range.start;
         if length > COPY_BYTES_MAX {
-            let most = COPY_BYTES_MAX >> 20;
-            return Err(request(format!("One request can copy {most} MiB at most. Copy larger objects in parts.")));
+            let mib_max = COPY_BYTES_MAX >> 20;
+            return Err(invalid_request(format!(
+                "One request can copy at most {mib_max} MiB. Copy larger objects in parts."
+            )));
         }
-        let room = self.copies.clone().acquire_many_owned((length >> 10) as u32 + 1);
-        let room = tokio::time::timeout_at(call.deadline, room).await.map_err(|_| errors::conflict())?;
-        let room = room.map_err(AwsError::internal)?;
-        Ok((self.whole(account, object, range).await?, room))
+        let permit = self.copies.clone().acquire_many_owned((length >> 10) as u32 + 1);
+        let permit = tokio::time::timeout_at(call.deadline, permit).await.map_err(|_| errors::conflict())?;
+        let permit = permit.map_err(AwsError::internal)?;
+        Ok((self.buffered(account, object, range).await?, permit))
     }
 
-    pub async fn answer(
+    pub async fn response_body(
         self: &Arc<Self>,
         account: &AccountId,
         object: &Object,
         range: Range<u64>,
         status: Option<StatusCode>,
     ) -> Result<ContentResponse, AwsError> {
-        let body = if range.end - range.start <= AT_ONCE {
-            Body::Whole(self.whole(account, object, range).await?)
+        let body = if range.end - range.start <= BUFFERED_BYTES_MAX {
+            Body::Whole(self.buffered(account, object, range).await?)
         } else {
             let mut rest = self.chunks(account, object, range);
-            let first = rest.recv().await.ok_or_else(|| AwsError::internal("an object without contents"))?;
+            let first = rest.recv().await.ok_or_else(|| AwsError::internal("the object has no contents"))?;
             Body::Pieces { first: first.map_err(error_of)?, rest }
         };
         Ok(ContentResponse { status, content_type: None, body })
@@ -181,7 +183,7 @@ impl Context {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::{About, Piece};
+    use crate::record::{Attributes, Piece};
     use proptest::prelude::*;
 
     proptest! {
@@ -194,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_are_read_as_http_says() {
+    fn ranges_follow_the_http_specification() {
         let read = |header: &str| range(header, 10).map_err(|e| e.code.into_owned());
         assert_eq!(read("bytes=2-4"), Ok(Some(2..5)));
         assert_eq!(read("bytes=2-"), Ok(Some(2..10)));
@@ -210,19 +212,19 @@ mod tests {
     }
 
     #[test]
-    fn a_range_touches_some_pieces() {
+    fn a_range_maps_to_the_pieces_that_it_overlaps() {
         let account = "111122223333".parse().unwrap();
-        let mut object = Object::new(About::default());
+        let mut object = Object::new(Attributes::default());
         object.pieces = [(1, 5), (2, 5), (3, 1)].map(|(id, bytes)| Piece { id: [id; 16], bytes }).into();
-        let touched = |object: &Object, range| {
-            let all = touched(&account, object, range).into_iter();
+        let blob_ranges = |object: &Object, range| {
+            let all = blob_ranges(&account, object, range).into_iter();
             all.map(|(name, range)| (name[name.len() - 2..].to_owned(), range)).collect::<Vec<_>>()
         };
         let is = |id: &str, range| (id.to_owned(), range);
-        assert_eq!(touched(&object, 0..11), [is("01", 0..5), is("02", 0..5), is("03", 0..1)]);
-        assert_eq!(touched(&object, 4..6), [is("01", 4..5), is("02", 0..1)]);
-        assert_eq!(touched(&object, 5..5), []);
-        object.borrowed = Some("s3/logs/a".to_owned());
-        assert_eq!(touched(&object, 5..7), [is("/a", 5..7)]);
+        assert_eq!(blob_ranges(&object, 0..11), [is("01", 0..5), is("02", 0..5), is("03", 0..1)]);
+        assert_eq!(blob_ranges(&object, 4..6), [is("01", 4..5), is("02", 0..1)]);
+        assert_eq!(blob_ranges(&object, 5..5), []);
+        object.external_blob = Some("s3/logs/a".to_owned());
+        assert_eq!(blob_ranges(&object, 5..7), [is("/a", 5..7)]);
     }
 }

@@ -1,13 +1,13 @@
-//! What the operations share.
+//! The state that operations and tasks share.
 
-use crate::errors::{conflict, no_bucket, of_store};
+use crate::errors::{conflict, from_store, no_bucket};
 use crate::prelude::*;
 use crate::record::bucket_key;
 use breakwater_blobs::Blobs;
 use breakwater_build::boxed;
 use breakwater_meta::{MetaClient, Txn};
 use breakwater_resources::Store;
-use breakwater_types::{Region, SharedClock};
+use breakwater_types::{Formats, Region, SharedClock, formats};
 use tokio::sync::Semaphore;
 
 pub struct Context {
@@ -15,16 +15,22 @@ pub struct Context {
     pub blobs: Arc<Blobs>,
     pub clock: SharedClock,
     pub region: Region,
-    /// What copies have in memory, in KiB.
+    pub formats: Arc<Formats>,
+    /// Limits the memory that copies in progress use. A permit is 1 KiB.
     pub copies: Arc<Semaphore>,
 }
 
-/// For [`Context::copies`]: a few of the largest.
+/// The permits of [`Context::copies`], which suffice for a few copies of the maximum size.
 pub const COPIES_KIB_MAX: usize = 256 << 10;
 
 impl Context {
     pub fn store(&self) -> Store<'_> {
         Store { meta: &self.meta, conflict }
+    }
+
+    /// Whether every node understands ABAC, repeated Sids in policies, and all condition keys.
+    pub fn is_upgraded(&self) -> bool {
+        self.formats.active() >= formats::RECOVERY
     }
 
     pub async fn find_bucket(&self, call: &Call, name: &str) -> Result<Option<Versioned<Bucket>>, AwsError> {
@@ -35,7 +41,7 @@ impl Context {
         Ok(found)
     }
 
-    /// Changes a bucket's record, with the call's event.
+    /// Updates a bucket's record, in one transaction with the call's audit event.
     #[boxed]
     pub async fn change_bucket(
         &self,
@@ -52,10 +58,10 @@ impl Context {
         self.store().commit(call, plan).await.map(|(response, _)| response)
     }
 
-    /// False where a comparison failed.
+    /// Commits a transaction. Returns false if a comparison failed.
     #[boxed]
     pub async fn write(&self, call: &Call, compares: Vec<Compare>, success: Vec<Op>) -> Result<bool, AwsError> {
         let txn = Txn { compares, success, failure: vec![] };
-        self.meta.txn(txn, call.deadline).await.map(|outcome| outcome.succeeded).map_err(|e| of_store(&e))
+        self.meta.txn(txn, call.deadline).await.map(|outcome| outcome.succeeded).map_err(|e| from_store(&e))
     }
 }

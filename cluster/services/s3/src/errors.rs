@@ -1,6 +1,6 @@
-//! S3's errors, in its words.
+//! S3's errors, with AWS's codes and messages.
 
-use crate::about::{http_date, quoted};
+use crate::attributes::{http_date, quoted};
 use crate::record::Object;
 use breakwater_aws::AwsError;
 use breakwater_blobs::BlobError;
@@ -47,9 +47,9 @@ pub fn is_marker(key: &str, marker: &Object) -> AwsError {
         .with_extra(RestXml::ERROR_HEADERS, headers)
 }
 
-/// With the headers that caches need to refresh their copy (RFC 9110, section 15.4.5).
+/// The error has the headers that caches need to refresh their copy (RFC 9110, section 15.4.5).
 pub fn not_modified(object: &Object) -> AwsError {
-    let stored = |member: &str| object.about.headers.get(member).and_then(|text| text.parse::<Value>().ok());
+    let stored = |member: &str| object.attributes.headers.get(member).and_then(|text| text.parse::<Value>().ok());
     let expires = stored("Expires").and_then(|seconds| http_date((seconds.as_f64()? * 1_000.0) as i64));
     let headers = json!({
         "cache-control": stored("CacheControl"),
@@ -66,20 +66,25 @@ pub fn unimplemented_header(header: &str) -> AwsError {
         .with_extra("Header", json!(header))
 }
 
+pub fn malformed_xml() -> AwsError {
+    let message = "The XML you provided was not well-formed or did not validate against our published schema";
+    AwsError::client("MalformedXML", message)
+}
+
 pub fn denied() -> AwsError {
     AwsError::new("AccessDenied", 403, "Access Denied")
 }
 
-pub fn argument(message: impl Into<String>) -> AwsError {
+pub fn invalid_argument(message: impl Into<String>) -> AwsError {
     AwsError::client("InvalidArgument", message.into())
 }
 
-pub fn request(message: impl Into<String>) -> AwsError {
+pub fn invalid_request(message: impl Into<String>) -> AwsError {
     AwsError::client("InvalidRequest", message.into())
 }
 
-/// What AWS has, and the region doesn't.
-pub fn absent(what: &str) -> AwsError {
+/// The error for a feature of AWS that the region lacks.
+pub fn not_implemented(what: &str) -> AwsError {
     AwsError::new("NotImplemented", 501, format!("{what} is not available in this region yet"))
 }
 
@@ -88,23 +93,25 @@ pub fn precondition(condition: &'static str) -> AwsError {
         .with_extra("Condition", json!(condition))
 }
 
-/// Others change the same all the time. Clients try again.
+/// The resource was modified concurrently in every attempt. Clients retry this error.
 pub fn conflict() -> AwsError {
     AwsError::new("SlowDown", 503, "Please reduce your request rate.")
 }
 
-pub fn of_store(e: &MetaError) -> AwsError {
+pub fn from_store(e: &MetaError) -> AwsError {
     match e {
-        MetaError::NotApplied(why) => AwsError::unavailable(why),
-        MetaError::Unknown(why) | MetaError::Invalid(why) => AwsError::internal(why),
+        MetaError::NotApplied(reason) => AwsError::unavailable(reason),
+        MetaError::Unknown(reason) | MetaError::Invalid(reason) => AwsError::internal(reason),
     }
 }
 
-pub fn of_blobs(e: &BlobError) -> AwsError {
+pub fn from_blobs(e: &BlobError) -> AwsError {
     match e {
-        BlobError::NotApplied(why) => AwsError::unavailable(why),
+        BlobError::NotApplied(reason) => AwsError::unavailable(reason),
         // The error of S3 on Outposts, which also has disks of a fixed size.
-        BlobError::NoSpace(why) => AwsError::new("InsufficientCapacity", 507, format!("Insufficient capacity: {why}.")),
+        BlobError::NoSpace(reason) => {
+            AwsError::new("InsufficientCapacity", 507, format!("Insufficient capacity: {reason}."))
+        }
         e => AwsError::internal(e),
     }
 }

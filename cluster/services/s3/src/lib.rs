@@ -1,38 +1,40 @@
-//! S3: buckets, and objects in them. Their contents are in `breakwater_blobs`, in two zones or more, each on its host's disk under
-//! the region's keys; everything else is in the control store.
+//! S3. The contents of objects are encrypted blobs (`breakwater_blobs`) in at least two zones. Everything else is in the
+//! control store.
 //!
-//! Start reading at [`record`], then `versions`.
+//! Start reading at [`record`], then `versions` and `on_bucket`.
 
-mod about;
+mod attributes;
 mod buckets;
 mod checksums;
+mod conditions;
 mod contents;
 mod context;
-mod deliver;
+mod deletions;
+mod delivery;
 pub(crate) mod errors;
-mod expirer;
-mod keeper;
 mod lifecycle;
 mod listing;
+mod members;
 mod multipart;
+mod object_tags;
 mod objects;
 mod on_bucket;
-mod options;
 mod policies;
 mod prelude;
 pub mod record;
 mod settings;
 mod start;
+mod tasks;
 mod versions;
 
 pub use context::{COPIES_KIB_MAX, Context};
-pub use deliver::{File, Sender};
+pub use delivery::{File, Sender};
 pub use start::start;
 pub use versions::Plan;
 
 use breakwater_aws::audit::{DataCall, Pending};
 use breakwater_aws::{OperationEntry, Protocol, Service, entry};
-use on_bucket::On;
+use on_bucket::bucket_entry;
 use serde_json::{Map, Value, json};
 
 pub static SERVICE: Service<Context> = Service {
@@ -46,69 +48,71 @@ pub static SERVICE: Service<Context> = Service {
 };
 
 static OPERATIONS: &[OperationEntry<Context>] = &[
-    entry::<On<multipart::AbortMultipartUpload>>(),
-    entry::<On<multipart::CompleteMultipartUpload>>(),
-    entry::<On<objects::CopyObject>>(),
-    entry::<buckets::CreateBucket>(),
-    entry::<On<multipart::CreateMultipartUpload>>(),
-    entry::<On<buckets::DeleteBucket>>(),
-    entry::<On<settings::DeleteBucketEncryption>>(),
-    entry::<On<settings::DeleteBucketLifecycle>>(),
-    entry::<On<settings::DeleteBucketOwnershipControls>>(),
-    entry::<On<settings::DeleteBucketPolicy>>(),
-    entry::<On<settings::DeleteBucketTagging>>(),
-    entry::<On<objects::DeleteObject>>(),
-    entry::<On<objects::DeleteObjectTagging>>(),
-    entry::<On<objects::DeleteObjects>>(),
-    entry::<On<settings::DeletePublicAccessBlock>>(),
-    entry::<On<settings::GetBucketAccelerateConfiguration>>(),
-    entry::<On<settings::GetBucketAcl>>(),
-    entry::<On<settings::GetBucketCors>>(),
-    entry::<On<settings::GetBucketEncryption>>(),
-    entry::<On<settings::GetBucketLifecycleConfiguration>>(),
-    entry::<On<buckets::GetBucketLocation>>(),
-    entry::<On<settings::GetBucketLogging>>(),
-    entry::<On<settings::GetBucketNotificationConfiguration>>(),
-    entry::<On<settings::GetBucketOwnershipControls>>(),
-    entry::<On<settings::GetBucketPolicy>>(),
-    entry::<On<settings::GetBucketPolicyStatus>>(),
-    entry::<On<settings::GetBucketReplication>>(),
-    entry::<On<settings::GetBucketRequestPayment>>(),
-    entry::<On<settings::GetBucketTagging>>(),
-    entry::<On<settings::GetBucketVersioning>>(),
-    entry::<On<settings::GetBucketWebsite>>(),
-    entry::<On<objects::GetObject>>(),
-    entry::<On<settings::GetObjectAcl>>(),
-    entry::<On<objects::GetObjectAttributes>>(),
-    entry::<On<settings::GetObjectLockConfiguration>>(),
-    entry::<On<objects::GetObjectTagging>>(),
-    entry::<On<settings::GetPublicAccessBlock>>(),
-    entry::<On<buckets::HeadBucket>>(),
-    entry::<On<objects::HeadObject>>(),
+    bucket_entry::<multipart::AbortMultipartUpload>(),
+    bucket_entry::<multipart::CompleteMultipartUpload>(),
+    bucket_entry::<objects::CopyObject>(),
+    buckets::create_entry(),
+    bucket_entry::<multipart::CreateMultipartUpload>(),
+    bucket_entry::<buckets::DeleteBucket>(),
+    bucket_entry::<settings::DeleteBucketEncryption>(),
+    bucket_entry::<settings::DeleteBucketLifecycle>(),
+    bucket_entry::<settings::DeleteBucketOwnershipControls>(),
+    bucket_entry::<settings::DeleteBucketPolicy>(),
+    bucket_entry::<settings::DeleteBucketTagging>(),
+    bucket_entry::<deletions::DeleteObject>(),
+    bucket_entry::<object_tags::DeleteObjectTagging>(),
+    bucket_entry::<deletions::DeleteObjects>(),
+    bucket_entry::<settings::DeletePublicAccessBlock>(),
+    bucket_entry::<settings::GetBucketAbac>(),
+    bucket_entry::<settings::GetBucketAccelerateConfiguration>(),
+    bucket_entry::<settings::GetBucketAcl>(),
+    bucket_entry::<settings::GetBucketCors>(),
+    bucket_entry::<settings::GetBucketEncryption>(),
+    bucket_entry::<settings::GetBucketLifecycleConfiguration>(),
+    bucket_entry::<buckets::GetBucketLocation>(),
+    bucket_entry::<settings::GetBucketLogging>(),
+    bucket_entry::<settings::GetBucketNotificationConfiguration>(),
+    bucket_entry::<settings::GetBucketOwnershipControls>(),
+    bucket_entry::<settings::GetBucketPolicy>(),
+    bucket_entry::<settings::GetBucketPolicyStatus>(),
+    bucket_entry::<settings::GetBucketReplication>(),
+    bucket_entry::<settings::GetBucketRequestPayment>(),
+    bucket_entry::<settings::GetBucketTagging>(),
+    bucket_entry::<settings::GetBucketVersioning>(),
+    bucket_entry::<settings::GetBucketWebsite>(),
+    bucket_entry::<objects::GetObject>(),
+    bucket_entry::<objects::GetObjectAcl>(),
+    bucket_entry::<objects::GetObjectAttributes>(),
+    bucket_entry::<settings::GetObjectLockConfiguration>(),
+    bucket_entry::<object_tags::GetObjectTagging>(),
+    bucket_entry::<settings::GetPublicAccessBlock>(),
+    bucket_entry::<buckets::HeadBucket>(),
+    bucket_entry::<objects::HeadObject>(),
     entry::<buckets::ListBuckets>(),
-    entry::<On<multipart::ListMultipartUploads>>(),
-    entry::<On<listing::ListObjectVersions>>(),
-    entry::<On<listing::ListObjects>>(),
-    entry::<On<listing::ListObjectsV2>>(),
-    entry::<On<multipart::ListParts>>(),
-    entry::<On<settings::PutBucketEncryption>>(),
-    entry::<On<settings::PutBucketLifecycleConfiguration>>(),
-    entry::<On<settings::PutBucketOwnershipControls>>(),
-    entry::<On<settings::PutBucketPolicy>>(),
-    entry::<On<settings::PutBucketTagging>>(),
-    entry::<On<settings::PutBucketVersioning>>(),
-    entry::<On<objects::PutObject>>(),
-    entry::<On<objects::PutObjectTagging>>(),
-    entry::<On<settings::PutPublicAccessBlock>>(),
-    entry::<On<multipart::UploadPart>>(),
-    entry::<On<multipart::UploadPartCopy>>(),
+    bucket_entry::<multipart::ListMultipartUploads>(),
+    bucket_entry::<listing::ListObjectVersions>(),
+    bucket_entry::<listing::ListObjects>(),
+    bucket_entry::<listing::ListObjectsV2>(),
+    bucket_entry::<multipart::ListParts>(),
+    bucket_entry::<settings::PutBucketAbac>(),
+    bucket_entry::<settings::PutBucketEncryption>(),
+    bucket_entry::<settings::PutBucketLifecycleConfiguration>(),
+    bucket_entry::<settings::PutBucketOwnershipControls>(),
+    bucket_entry::<settings::PutBucketPolicy>(),
+    bucket_entry::<settings::PutBucketTagging>(),
+    bucket_entry::<settings::PutBucketVersioning>(),
+    bucket_entry::<objects::PutObject>(),
+    bucket_entry::<object_tags::PutObjectTagging>(),
+    bucket_entry::<settings::PutPublicAccessBlock>(),
+    bucket_entry::<multipart::UploadPart>(),
+    bucket_entry::<multipart::UploadPartCopy>(),
 ];
 
-/// What a data event tells of a request.
+/// Returns the request parameters of a data event.
 pub fn describe(pending: &Pending) -> DataCall {
     let request: Map<String, Value> =
         serde_json::from_slice(pending.data.as_deref().unwrap_or_default()).unwrap_or_default();
-    let mut told = json!({});
+    let mut parameters = json!({});
     let names = [
         ("Bucket", "bucketName"),
         ("Key", "key"),
@@ -118,16 +122,16 @@ pub fn describe(pending: &Pending) -> DataCall {
     ];
     for (member, name) in names {
         if let Some(value) = request.get(member) {
-            told[name] = value.clone();
+            parameters[name] = value.clone();
         }
     }
-    DataCall { parameters: told, api_version: "" }
+    DataCall { parameters, api_version: "" }
 }
 
 #[cfg(test)]
 mod tests {
     #[test]
-    fn every_operation_is_awss() {
+    fn every_operation_is_in_the_aws_model() {
         if let Some(model) = breakwater_aws::coverage::botocore_operations("s3") {
             let ours = super::OPERATIONS.iter().map(|operation| operation.name);
             assert_eq!(ours.filter(|name| !model.contains(*name)).collect::<Vec<_>>(), Vec::<&str>::new());

@@ -1,46 +1,41 @@
-//! Lifecycle rules: when objects, earlier versions and uploads end, and when objects change their storage class.
+//! Lifecycle rules: when versions expire or change their storage class, and when uploads are aborted.
 
-use crate::about::{CLASSES, http_date};
-use crate::errors::{absent, argument, request};
+use crate::attributes::{CLASSES, http_date};
+use crate::errors::{invalid_argument, invalid_request, malformed_xml, not_implemented};
 use crate::prelude::*;
 use std::collections::BTreeSet;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 pub const LIFECYCLE: &str = "LifecycleConfiguration";
-/// Which small objects keep their storage class.
+/// The member that decides which small objects keep their storage class.
 pub const SIZE: &str = "TransitionDefaultMinimumObjectSize";
-/// The second differs for classes that the region lacks.
+/// The values differ only for storage classes that the region lacks.
 const SIZES: [&str; 2] = ["all_storage_classes_128K", "varies_by_storage_class"];
 const CLASS_BYTES_MIN: u64 = 128 << 10;
 const DAY_MS: i64 = 86_400_000;
 const RULES_MAX: usize = 1_000;
 const ID_CHARS_MAX: usize = 255;
 
-fn malformed() -> AwsError {
-    let message = "The XML you provided was not well-formed or did not validate against our published schema";
-    AwsError::client("MalformedXML", message)
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum When {
+enum Schedule {
     Days(i64),
     DateMs(i64),
 }
 
-impl When {
-    /// At the midnight after so many days, as S3 has it.
-    fn is_over(self, since_unix_ms: i64, now_unix_ms: i64) -> bool {
+impl Schedule {
+    /// As at AWS, a number of days is rounded up to the next midnight UTC.
+    fn is_reached(self, since_unix_ms: i64, now_unix_ms: i64) -> bool {
         now_unix_ms >= self.at(since_unix_ms)
     }
 
     fn at(self, since_unix_ms: i64) -> i64 {
         match self {
-            When::Days(days) => {
+            Schedule::Days(days) => {
                 let day = since_unix_ms.div_euclid(DAY_MS).saturating_add(days).saturating_add(1);
                 day.saturating_mul(DAY_MS)
             }
-            When::DateMs(ms) => ms,
+            Schedule::DateMs(ms) => ms,
         }
     }
 }
@@ -52,41 +47,40 @@ struct Rule {
     tags: BTreeMap<String, String>,
     larger_than: Option<u64>,
     smaller_than: Option<u64>,
-    expiration: Option<When>,
+    expiration: Option<Schedule>,
     removes_markers: bool,
-    /// Days, and how many newer earlier versions stay in any case.
+    /// The days until a noncurrent version expires, and how many of the newest are retained regardless.
     noncurrent: Option<(i64, usize)>,
     uploads: Option<i64>,
-    classes: Vec<(When, String)>,
+    classes: Vec<(Schedule, String)>,
     noncurrent_classes: Vec<(i64, usize, String)>,
 }
 
-/// What is to be done with a version.
+/// The action that is due for a version.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Due {
-    Nothing,
-    End,
-    Class(String),
+pub enum LifecycleAction {
+    None,
+    Expire,
+    Transition(String),
 }
 
-/// An earlier version.
-pub struct Earlier<'o> {
+pub struct NoncurrentVersion<'o> {
     pub object: &'o Object,
-    /// When the next one was written.
+    /// When the next version was written.
     pub since_unix_ms: i64,
-    /// Earlier versions of the key that are newer.
+    /// How many noncurrent versions of the key are newer.
     pub newer: usize,
 }
 
-/// The enabled ones.
+/// The enabled rules of a bucket.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Rules(Vec<Rule>);
 
-/// What is given must be readable: a filter that was dropped would end everything.
+/// Reads an optional value. A malformed one is an error, because a rule that lost its filter would expire every object.
 fn read<T>(value: &Value, get: impl Fn(&Value) -> Option<T>) -> Result<Option<T>, AwsError> {
     match value {
         Value::Null => Ok(None),
-        value => get(value).map(Some).ok_or_else(malformed),
+        value => get(value).map(Some).ok_or_else(malformed_xml),
     }
 }
 
@@ -97,7 +91,7 @@ fn text(value: &Value) -> Result<Option<String>, AwsError> {
 fn list(value: &Value) -> Result<&[Value], AwsError> {
     match value {
         Value::Null => Ok(&[]),
-        value => value.as_array().map(Vec::as_slice).ok_or_else(malformed),
+        value => value.as_array().map(Vec::as_slice).ok_or_else(malformed_xml),
     }
 }
 
@@ -110,56 +104,57 @@ fn days(value: &Value, what: &str) -> Result<Option<i64>, AwsError> {
         Value::Null => Ok(None),
         value => match value.as_i64().filter(|days| *days > 0) {
             Some(days) => Ok(Some(days)),
-            None => Err(argument(format!("'{what} must be a positive integer"))),
+            None => Err(invalid_argument(format!("'{what} must be a positive integer"))),
         },
     }
 }
 
-/// Transitions may come on the day itself.
-fn when(value: &Value, is_transition: bool, what: &str) -> Result<Option<When>, AwsError> {
+/// Reads `Date` or `Days`. Only transitions allow zero days.
+fn when(value: &Value, is_transition: bool, what: &str) -> Result<Option<Schedule>, AwsError> {
     let Some(seconds) = read(&value["Date"], Value::as_f64)? else {
         let is_today = is_transition && value["Days"] == 0;
-        return Ok(if is_today { Some(0) } else { days(&value["Days"], what)? }.map(When::Days));
+        return Ok(if is_today { Some(0) } else { days(&value["Days"], what)? }.map(Schedule::Days));
     };
     let ms = (seconds * 1_000.0) as i64;
     match (value["Days"].is_null(), ms.rem_euclid(DAY_MS)) {
-        (false, _) => Err(malformed()),
-        (true, 0) => Ok(Some(When::DateMs(ms))),
-        (true, _) => Err(argument("'Date' must be at midnight GMT")),
+        (false, _) => Err(malformed_xml()),
+        (true, 0) => Ok(Some(Schedule::DateMs(ms))),
+        (true, _) => Err(invalid_argument("'Date' must be at midnight GMT")),
     }
 }
 
 fn class(value: &Value) -> Result<String, AwsError> {
     match value["StorageClass"].as_str() {
-        Some(class @ ("GLACIER" | "DEEP_ARCHIVE")) => Err(absent(&format!("The storage class {class}"))),
+        Some(class @ ("GLACIER" | "DEEP_ARCHIVE")) => Err(not_implemented(&format!("The storage class {class}"))),
         Some(class) if CLASSES.contains(&class) => Ok(class.to_owned()),
-        _ => Err(malformed()),
+        _ => Err(malformed_xml()),
     }
 }
 
 impl Rule {
-    /// What it is about.
+    /// Reads the filter of a rule.
     fn filter(value: &Value) -> Result<Rule, AwsError> {
         let filter = &value["Filter"];
-        // An older rule has only a prefix, and no filter.
+        // A rule has either a filter or, in the legacy form, a prefix.
         if filter.is_null() == value["Prefix"].is_null() {
-            return Err(malformed());
+            return Err(malformed_xml());
         }
-        let given = filter.as_object().map_or(0, |members| members.values().filter(|value| !value.is_null()).count());
-        if given > 1 || !(filter.is_null() || filter.is_object()) {
-            return Err(malformed());
+        let filter_count =
+            filter.as_object().map_or(0, |members| members.values().filter(|value| !value.is_null()).count());
+        if filter_count > 1 || !(filter.is_null() || filter.is_object()) {
+            return Err(malformed_xml());
         }
-        let both = if filter["And"].is_null() { filter } else { &filter["And"] };
+        let criteria = if filter["And"].is_null() { filter } else { &filter["And"] };
         let mut tags = BTreeMap::new();
-        for tag in list(&both["Tags"])?.iter().chain(Some(&filter["Tag"]).filter(|tag| !tag.is_null())) {
-            let name = text(&tag["Key"])?.ok_or_else(malformed)?;
+        for tag in list(&criteria["Tags"])?.iter().chain(Some(&filter["Tag"]).filter(|tag| !tag.is_null())) {
+            let name = text(&tag["Key"])?.ok_or_else(malformed_xml)?;
             tags.insert(name, text(&tag["Value"])?.unwrap_or_default());
         }
         Ok(Rule {
-            prefix: text(&value["Prefix"])?.or(text(&both["Prefix"])?).unwrap_or_default(),
+            prefix: text(&value["Prefix"])?.or(text(&criteria["Prefix"])?).unwrap_or_default(),
             tags,
-            larger_than: read(&both["ObjectSizeGreaterThan"], Value::as_u64)?,
-            smaller_than: read(&both["ObjectSizeLessThan"], Value::as_u64)?,
+            larger_than: read(&criteria["ObjectSizeGreaterThan"], Value::as_u64)?,
+            smaller_than: read(&criteria["ObjectSizeLessThan"], Value::as_u64)?,
             ..Rule::default()
         })
     }
@@ -170,34 +165,36 @@ impl Rule {
         rule.expiration = when(&value["Expiration"], false, "Days' for Expiration action")?;
         rule.removes_markers = value["Expiration"]["ExpiredObjectDeleteMarker"] == true;
         if rule.removes_markers && rule.expiration.is_some() {
-            return Err(malformed());
+            return Err(malformed_xml());
         }
         let uploads = &value["AbortIncompleteMultipartUpload"]["DaysAfterInitiation"];
         rule.uploads = days(uploads, "DaysAfterInitiation' for AbortIncompleteMultipartUpload action")?;
-        let earlier = &value["NoncurrentVersionExpiration"];
-        let noncurrent = days(&earlier["NoncurrentDays"], "NoncurrentDays' for NoncurrentVersionExpiration action")?;
-        let newer = count(&earlier["NewerNoncurrentVersions"])?;
+        let expiration = &value["NoncurrentVersionExpiration"];
+        let noncurrent = days(&expiration["NoncurrentDays"], "NoncurrentDays' for NoncurrentVersionExpiration action")?;
+        let newer = count(&expiration["NewerNoncurrentVersions"])?;
         rule.noncurrent = noncurrent.map(|days| (days, newer));
         for transition in list(&value["Transitions"])? {
-            let when = when(transition, true, "Days' for Transition action")?.ok_or_else(malformed)?;
+            let when = when(transition, true, "Days' for Transition action")?.ok_or_else(malformed_xml)?;
             rule.classes.push((when, class(transition)?));
         }
         for transition in list(&value["NoncurrentVersionTransitions"])? {
-            let days = transition["NoncurrentDays"].as_i64().filter(|days| *days >= 0).ok_or_else(malformed)?;
+            let days = transition["NoncurrentDays"].as_i64().filter(|days| *days >= 0).ok_or_else(malformed_xml)?;
             let newer = count(&transition["NewerNoncurrentVersions"])?;
             rule.noncurrent_classes.push((days, newer, class(transition)?));
         }
-        let acts = rule.expiration.is_some()
+        let has_action = rule.expiration.is_some()
             || rule.removes_markers
             || rule.noncurrent.is_some()
             || rule.uploads.is_some()
             || !rule.classes.is_empty()
             || !rule.noncurrent_classes.is_empty();
-        if !acts {
-            return Err(request("At least one action needs to be specified in a rule."));
+        if !has_action {
+            return Err(invalid_request("At least one action needs to be specified in a rule."));
         }
         if rule.uploads.is_some() && (!rule.tags.is_empty() || rule.has_size()) {
-            return Err(request("AbortIncompleteMultipartUpload cannot be specified with Tags or sizes of objects."));
+            return Err(invalid_request(
+                "AbortIncompleteMultipartUpload cannot be specified with Tags or sizes of objects.",
+            ));
         }
         Ok(rule)
     }
@@ -206,45 +203,45 @@ impl Rule {
         self.larger_than.or(self.smaller_than).is_some()
     }
 
-    fn is_about(&self, key: &str, object: &Object) -> bool {
+    fn applies_to(&self, key: &str, object: &Object) -> bool {
         key.starts_with(&self.prefix)
-            && self.tags.iter().all(|(name, value)| object.about.tags.get(name) == Some(value))
+            && self.tags.iter().all(|(name, value)| object.attributes.tags.get(name) == Some(value))
             && self.larger_than.is_none_or(|bytes| object.bytes > bytes)
             && self.smaller_than.is_none_or(|bytes| object.bytes < bytes)
     }
 
-    /// Small objects keep their class, unless a rule speaks of sizes.
+    /// Small objects keep their class, unless the rule filters by size.
     fn changes_class(&self, object: &Object) -> bool {
         self.has_size() || object.bytes >= CLASS_BYTES_MIN
     }
 }
 
-/// Stacks bring dates as texts, of which some have no time.
-fn dated(value: &mut Value) -> Result<(), AwsError> {
+/// Converts dates to timestamps. CloudFormation sends them as strings, some without a time.
+fn convert_dates(value: &mut Value) -> Result<(), AwsError> {
     match value {
         Value::Object(members) => {
             for (name, value) in members {
                 let Some(date) = value.as_str().filter(|_| name == "Date") else {
-                    dated(value)?;
+                    convert_dates(value)?;
                     continue;
                 };
-                let whole = if date.contains('T') { date.to_owned() } else { format!("{date}T00:00:00Z") };
-                let date = OffsetDateTime::parse(&whole, &Rfc3339).map_err(|_| malformed())?;
+                let complete = if date.contains('T') { date.to_owned() } else { format!("{date}T00:00:00Z") };
+                let date = OffsetDateTime::parse(&complete, &Rfc3339).map_err(|_| malformed_xml())?;
                 *value = json!(date.unix_timestamp());
             }
             Ok(())
         }
-        Value::Array(all) => all.iter_mut().try_for_each(dated),
+        Value::Array(all) => all.iter_mut().try_for_each(convert_dates),
         _ => Ok(()),
     }
 }
 
-/// What a request wants kept: each rule gets an id.
-pub fn checked(wanted: &Value, size: Option<&Value>) -> Result<Value, AwsError> {
-    let mut rules = wanted["Rules"].as_array().cloned().unwrap_or_default();
-    rules.iter_mut().try_for_each(dated)?;
+/// Validates a lifecycle configuration, and returns it for storing, with an id for each rule.
+pub fn validate(configuration: &Value, size: Option<&Value>) -> Result<Value, AwsError> {
+    let mut rules = configuration["Rules"].as_array().cloned().unwrap_or_default();
+    rules.iter_mut().try_for_each(convert_dates)?;
     if rules.is_empty() || rules.len() > RULES_MAX {
-        return Err(malformed());
+        return Err(malformed_xml());
     }
     let mut ids = BTreeSet::new();
     for value in &mut rules {
@@ -253,104 +250,108 @@ pub fn checked(wanted: &Value, size: Option<&Value>) -> Result<Value, AwsError> 
         }
         let rule = Rule::read(value)?;
         if !matches!(value["Status"].as_str(), Some("Enabled" | "Disabled")) {
-            return Err(malformed());
+            return Err(malformed_xml());
         }
         if rule.id.chars().count() > ID_CHARS_MAX {
-            return Err(argument("ID length should not exceed allowed limit of 255"));
+            return Err(invalid_argument("ID length should not exceed allowed limit of 255"));
         }
         if !ids.insert(rule.id) {
-            return Err(argument("Rule ID must be unique. Found same ID for more than one rule"));
+            return Err(invalid_argument("Rule ID must be unique. Found same ID for more than one rule"));
         }
     }
     let size = size.and_then(Value::as_str).unwrap_or(SIZES[0]);
     if !SIZES.contains(&size) {
-        return Err(argument("TransitionDefaultMinimumObjectSize is not valid"));
+        return Err(invalid_argument("TransitionDefaultMinimumObjectSize is not valid"));
     }
     Ok(json!({"Rules": rules, SIZE: size}))
 }
 
 impl Rules {
     pub fn of(bucket: &Bucket) -> Rules {
-        let kept = bucket.settings.get(LIFECYCLE).and_then(|text| serde_json::from_str::<Value>(text).ok());
-        let kept = kept.unwrap_or_default();
-        let rules = kept["Rules"].as_array().into_iter().flatten();
+        let stored = bucket.settings.get(LIFECYCLE).and_then(|text| serde_json::from_str::<Value>(text).ok());
+        let stored = stored.unwrap_or_default();
+        let rules = stored["Rules"].as_array().into_iter().flatten();
         let enabled = rules.filter(|rule| rule["Status"] == "Enabled");
         Rules(enabled.filter_map(|rule| Rule::read(rule).ok()).collect())
     }
 
-    /// The last of the classes that a version should have by now.
-    fn class<'r>(object: &Object, due: impl Iterator<Item = (i64, &'r String)>) -> Due {
-        let usual = |class: &str| if class == "STANDARD" { "" } else { class }.to_owned();
+    /// Chooses the latest of the transitions that are due.
+    fn class<'r>(object: &Object, due: impl Iterator<Item = (i64, &'r String)>) -> LifecycleAction {
+        let stored_name = |class: &str| if class == "STANDARD" { "" } else { class }.to_owned();
         match due.max_by_key(|(at, _)| *at) {
-            Some((_, class)) if usual(class) != object.about.storage_class => Due::Class(usual(class)),
-            _ => Due::Nothing,
+            Some((_, class)) if stored_name(class) != object.attributes.storage_class => {
+                LifecycleAction::Transition(stored_name(class))
+            }
+            _ => LifecycleAction::None,
         }
     }
 
-    pub fn current(&self, key: &str, object: &Object, now_unix_ms: i64) -> Due {
-        let mine = || self.0.iter().filter(|rule| rule.is_about(key, object));
+    pub fn current(&self, key: &str, object: &Object, now_unix_ms: i64) -> LifecycleAction {
+        let matching = || self.0.iter().filter(|rule| rule.applies_to(key, object));
         let written = object.written_unix_ms;
-        if mine().filter_map(|rule| rule.expiration).any(|when| when.is_over(written, now_unix_ms)) {
-            return Due::End;
+        if matching().filter_map(|rule| rule.expiration).any(|when| when.is_reached(written, now_unix_ms)) {
+            return LifecycleAction::Expire;
         }
-        let changing = mine().filter(|rule| rule.changes_class(object));
-        let due = changing.flat_map(|rule| &rule.classes).filter(|(when, _)| when.is_over(written, now_unix_ms));
+        let changing = matching().filter(|rule| rule.changes_class(object));
+        let due = changing.flat_map(|rule| &rule.classes).filter(|(when, _)| when.is_reached(written, now_unix_ms));
         Self::class(object, due.map(|(when, class)| (when.at(written), class)))
     }
 
-    /// Whether a marker that stands for nothing any more is removed.
-    pub fn ends_marker(&self, key: &str, marker: &Object, now_unix_ms: i64) -> bool {
-        let is_over = |when: When| when.is_over(marker.written_unix_ms, now_unix_ms);
-        let mut mine = self.0.iter().filter(|rule| rule.is_about(key, marker));
-        mine.any(|rule| rule.removes_markers || rule.expiration.is_some_and(is_over))
+    /// Whether a delete marker expires once its key has no other versions.
+    pub fn expires_marker(&self, key: &str, marker: &Object, now_unix_ms: i64) -> bool {
+        let is_reached = |when: Schedule| when.is_reached(marker.written_unix_ms, now_unix_ms);
+        let mut matching = self.0.iter().filter(|rule| rule.applies_to(key, marker));
+        matching.any(|rule| rule.removes_markers || rule.expiration.is_some_and(is_reached))
     }
 
-    pub fn earlier(&self, key: &str, earlier: &Earlier<'_>, now_unix_ms: i64) -> Due {
-        let mine = || self.0.iter().filter(|rule| rule.is_about(key, earlier.object));
+    pub fn noncurrent(&self, key: &str, version: &NoncurrentVersion<'_>, now_unix_ms: i64) -> LifecycleAction {
+        let matching = || self.0.iter().filter(|rule| rule.applies_to(key, version.object));
         let is_due = |days: i64, newer: usize| {
-            earlier.newer >= newer && When::Days(days).is_over(earlier.since_unix_ms, now_unix_ms)
+            version.newer >= newer && Schedule::Days(days).is_reached(version.since_unix_ms, now_unix_ms)
         };
-        if mine().filter_map(|rule| rule.noncurrent).any(|(days, newer)| is_due(days, newer)) {
-            return Due::End;
+        if matching().filter_map(|rule| rule.noncurrent).any(|(days, newer)| is_due(days, newer)) {
+            return LifecycleAction::Expire;
         }
-        let changing = mine().filter(|rule| rule.changes_class(earlier.object));
+        let changing = matching().filter(|rule| rule.changes_class(version.object));
         let due = changing.flat_map(|rule| &rule.noncurrent_classes).filter(|(days, newer, _)| is_due(*days, *newer));
-        Self::class(earlier.object, due.map(|(days, _, class)| (*days, class)))
+        Self::class(version.object, due.map(|(days, _, class)| (*days, class)))
     }
 
-    pub fn ends_upload(&self, key: &str, begun_unix_ms: i64, now_unix_ms: i64) -> bool {
-        let mine = self.0.iter().filter(|rule| key.starts_with(&rule.prefix));
-        mine.filter_map(|rule| rule.uploads).any(|days| When::Days(days).is_over(begun_unix_ms, now_unix_ms))
+    pub fn aborts_upload(&self, key: &str, initiated_unix_ms: i64, now_unix_ms: i64) -> bool {
+        let matching = self.0.iter().filter(|rule| key.starts_with(&rule.prefix));
+        matching
+            .filter_map(|rule| rule.uploads)
+            .any(|days| Schedule::Days(days).is_reached(initiated_unix_ms, now_unix_ms))
     }
 
-    /// As the header `x-amz-expiration` has it.
-    fn told(&self, key: &str, object: &Object) -> Option<String> {
-        let mine = self.0.iter().filter(|rule| rule.is_about(key, object));
-        let ends = mine.filter_map(|rule| Some((rule.expiration?.at(object.written_unix_ms), &rule.id)));
-        let (at, id) = ends.min()?;
-        Some(format!("expiry-date=\"{}\", rule-id=\"{}\"", http_date(at)?, percent(id)))
+    /// Returns the value of the `x-amz-expiration` header.
+    fn expiration_header(&self, key: &str, object: &Object) -> Option<String> {
+        let matching = self.0.iter().filter(|rule| rule.applies_to(key, object));
+        let expirations = matching.filter_map(|rule| Some((rule.expiration?.at(object.written_unix_ms), &rule.id)));
+        let (at, id) = expirations.min()?;
+        Some(format!("expiry-date=\"{}\", rule-id=\"{}\"", http_date(at)?, percent_encode(id)))
     }
 }
 
-/// Ids may have what a header can't hold.
-fn percent(id: &str) -> String {
+/// Percent-encodes a rule's id, which can contain characters that a header can't.
+fn percent_encode(id: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.~ ".contains(&byte);
     id.bytes().map(|byte| if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }).collect()
 }
 
-/// Adds to an answer about an object when it ends.
-pub fn add_end(answer: &mut Value, bucket: &Bucket, key: &str, object: &Object) {
+/// Adds the object's expiry date to a response.
+pub fn add_expiration(response: &mut Value, bucket: &Bucket, key: &str, object: &Object) {
     if bucket.settings.contains_key(LIFECYCLE)
-        && let Some(told) = Rules::of(bucket).told(key, object)
+        && let Some(header) = Rules::of(bucket).expiration_header(key, object)
     {
-        answer["Expiration"] = json!(told);
+        response["Expiration"] = json!(header);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::About;
+    use crate::record::Attributes;
     use proptest::prelude::*;
 
     const NOON: i64 = 1_000 * DAY_MS + DAY_MS / 2;
@@ -361,18 +362,18 @@ mod tests {
 
     fn object(bytes: u64, tags: &[(&str, &str)]) -> Object {
         let tags = tags.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-        Object { bytes, written_unix_ms: NOON, ..Object::new(About { tags, ..About::default() }) }
+        Object { bytes, written_unix_ms: NOON, ..Object::new(Attributes { tags, ..Attributes::default() }) }
     }
 
     #[test]
-    fn objects_end_at_the_midnight_after_their_days() {
+    fn objects_expire_at_the_next_midnight() {
         let rules = rules(json!({"ID": "r", "Filter": {"Prefix": "logs/"}, "Expiration": {"Days": 3}}));
         let (end, object) = (1_004 * DAY_MS, object(1, &[]));
-        assert_eq!(rules.current("logs/a", &object, end - 1), Due::Nothing);
-        assert_eq!(rules.current("logs/a", &object, end), Due::End);
-        assert_eq!(rules.current("log", &object, end), Due::Nothing);
-        let told = "expiry-date=\"Sun, 01 Oct 1972 00:00:00 GMT\", rule-id=\"r\"";
-        assert_eq!(rules.told("logs/a", &object).as_deref(), Some(told));
+        assert_eq!(rules.current("logs/a", &object, end - 1), LifecycleAction::None);
+        assert_eq!(rules.current("logs/a", &object, end), LifecycleAction::Expire);
+        assert_eq!(rules.current("log", &object, end), LifecycleAction::None);
+        let header = "expiry-date=\"Sun, 01 Oct 1972 00:00:00 GMT\", rule-id=\"r\"";
+        assert_eq!(rules.expiration_header("logs/a", &object).as_deref(), Some(header));
     }
 
     #[test]
@@ -380,21 +381,22 @@ mod tests {
         let filter = json!({"And": {"Prefix": "a", "Tags": [{"Key": "k", "Value": "v"}], "ObjectSizeGreaterThan": 10}});
         let rules = rules(json!({"Filter": filter, "Expiration": {"Date": 0}}));
         let due = |key: &str, object: Object| rules.current(key, &object, NOON);
-        assert_eq!(due("ab", object(11, &[("k", "v"), ("l", "w")])), Due::End);
-        assert_eq!(due("b", object(11, &[("k", "v")])), Due::Nothing);
-        assert_eq!(due("ab", object(10, &[("k", "v")])), Due::Nothing);
-        assert_eq!(due("ab", object(11, &[("k", "w")])), Due::Nothing);
+        assert_eq!(due("ab", object(11, &[("k", "v"), ("l", "w")])), LifecycleAction::Expire);
+        assert_eq!(due("b", object(11, &[("k", "v")])), LifecycleAction::None);
+        assert_eq!(due("ab", object(10, &[("k", "v")])), LifecycleAction::None);
+        assert_eq!(due("ab", object(11, &[("k", "w")])), LifecycleAction::None);
     }
 
     #[test]
-    fn the_newest_earlier_versions_may_stay() {
+    fn the_newest_noncurrent_versions_are_retained() {
         let rules = rules(
             json!({"Prefix": "", "NoncurrentVersionExpiration": {"NoncurrentDays": 1, "NewerNoncurrentVersions": 2}}),
         );
         let object = object(1, &[]);
-        let due =
-            |newer| rules.earlier("a", &Earlier { object: &object, since_unix_ms: NOON, newer }, NOON + 2 * DAY_MS);
-        assert_eq!((due(1), due(2)), (Due::Nothing, Due::End));
+        let due = |newer| {
+            rules.noncurrent("a", &NoncurrentVersion { object: &object, since_unix_ms: NOON, newer }, NOON + 2 * DAY_MS)
+        };
+        assert_eq!((due(1), due(2)), (LifecycleAction::None, LifecycleAction::Expire));
     }
 
     #[test]
@@ -402,12 +404,15 @@ mod tests {
         let transitions =
             json!([{"Days": 60, "StorageClass": "GLACIER_IR"}, {"Days": 0, "StorageClass": "STANDARD_IA"}]);
         let rules = rules(json!({"Prefix": "", "Transitions": transitions}));
-        assert_eq!(rules.current("a", &object(1, &[]), NOON + DAY_MS), Due::Nothing);
+        assert_eq!(rules.current("a", &object(1, &[]), NOON + DAY_MS), LifecycleAction::None);
         let mut object = object(1 << 20, &[]);
-        assert_eq!(rules.current("a", &object, NOON + DAY_MS), Due::Class("STANDARD_IA".to_owned()));
-        assert_eq!(rules.current("a", &object, NOON + 61 * DAY_MS), Due::Class("GLACIER_IR".to_owned()));
-        object.about.storage_class = "GLACIER_IR".to_owned();
-        assert_eq!(rules.current("a", &object, NOON + 61 * DAY_MS), Due::Nothing);
+        assert_eq!(rules.current("a", &object, NOON + DAY_MS), LifecycleAction::Transition("STANDARD_IA".to_owned()));
+        assert_eq!(
+            rules.current("a", &object, NOON + 61 * DAY_MS),
+            LifecycleAction::Transition("GLACIER_IR".to_owned())
+        );
+        object.attributes.storage_class = "GLACIER_IR".to_owned();
+        assert_eq!(rules.current("a", &object, NOON + 61 * DAY_MS), LifecycleAction::None);
     }
 
     proptest! {
@@ -416,22 +421,22 @@ mod tests {
             let rule = json!({"Status": "Enabled", "Filter": {"ObjectSizeLessThan": size}, "Expiration": {"Days": days},
                 "NoncurrentVersionExpiration": {"NoncurrentDays": days, "NewerNoncurrentVersions": newer},
                 "Transitions": [{"Date": seconds, "StorageClass": "STANDARD_IA"}, {"Days": days, "StorageClass": "GLACIER_IR"}]});
-            let whole = json!({"Status": "Enabled", "Prefix": "", "Expiration": {"Date": (seconds / 86_400.0).floor() * 86_400.0}});
-            for rule in [rule, whole] {
+            let complete = json!({"Status": "Enabled", "Prefix": "", "Expiration": {"Date": (seconds / 86_400.0).floor() * 86_400.0}});
+            for rule in [rule, complete] {
                 if let Ok(rule) = Rule::read(&rule) {
                     let (rules, object) = (Rules(vec![rule]), object(1, &[]));
                     rules.current("a", &object, NOON);
-                    rules.told("a", &object);
-                    rules.earlier("a", &Earlier { object: &object, since_unix_ms: NOON, newer: 1 }, NOON);
+                    rules.expiration_header("a", &object);
+                    rules.noncurrent("a", &NoncurrentVersion { object: &object, since_unix_ms: NOON, newer: 1 }, NOON);
                 }
             }
         }
     }
 
     #[test]
-    fn what_rules_cannot_say_is_refused() {
+    fn invalid_rules_are_rejected() {
         let rule = |rule: Value| {
-            let refused = checked(&json!({"Rules": [rule]}), None).err();
+            let refused = validate(&json!({"Rules": [rule]}), None).err();
             refused.map(|e| e.code.into_owned()).unwrap_or_default()
         };
         let with = |name: &str, value: Value| json!({"Status": "Enabled", "Filter": {}, name: value});
@@ -443,8 +448,8 @@ mod tests {
         assert_eq!(rule(json!({"Status": "On", "Filter": {}, "Expiration": {"Days": 1}})), "MalformedXML");
         assert_eq!(rule(json!({"Status": "Enabled", "Expiration": {"Days": 1}})), "MalformedXML");
         let named = json!({"ID": "a", "Status": "Enabled", "Filter": {}, "Expiration": {"Days": 1}});
-        assert_eq!(checked(&json!({"Rules": [named, named]}), None).unwrap_err().code, "InvalidArgument");
-        // A filter that can't be read is none that fits everything.
+        assert_eq!(validate(&json!({"Rules": [named, named]}), None).unwrap_err().code, "InvalidArgument");
+        // A malformed filter must not be read as one that matches everything.
         let filtered = |filter: Value| rule(json!({"Status": "Enabled", "Filter": filter, "Expiration": {"Days": 1}}));
         for filter in [
             json!({"Prefix": "", "And": {"Prefix": "a"}}),
@@ -457,7 +462,7 @@ mod tests {
         assert_eq!(rule(with("Prefix", json!("a"))), "MalformedXML");
         assert_eq!(rule(with("Expiration", json!({"Days": 5, "Date": 0}))), "MalformedXML");
         assert_eq!(rule(with("Expiration", json!({"Date": "2030-01-01"}))), "");
-        let earlier = json!({"NoncurrentDays": 1, "NewerNoncurrentVersions": -1});
-        assert_eq!(rule(with("NoncurrentVersionExpiration", earlier)), "MalformedXML");
+        let version = json!({"NoncurrentDays": 1, "NewerNoncurrentVersions": -1});
+        assert_eq!(rule(with("NoncurrentVersionExpiration", version)), "MalformedXML");
     }
 }

@@ -1,25 +1,16 @@
-//! Operations on a bucket or on an object in it: the bucket is looked up first, since its policy and its owner decide who may.
+//! The adapter for operations on a bucket or an object. It loads the bucket, and the object if there is one, before
+//! authorization, because their owner, policy and tags decide the result.
 
-use crate::errors::{no_bucket, request};
+use crate::errors::{invalid_request, no_bucket};
 use crate::prelude::*;
-use crate::{checksums, options, policies};
-use breakwater_aws::{ConditionKeys, Decisions, Part, ResourcePolicy};
+use crate::{checksums, conditions, members, policies};
+use breakwater_aws::{ConditionKeys, Decisions, OperationEntry, Part, ResourcePolicy};
+use breakwater_resources::Names;
 use serde::de::{DeserializeOwned, Deserializer};
 use std::future::Future;
 use std::marker::PhantomData;
 
-const CONDITION_KEYS: &[&str] = &{
-    let mut names = [""; policies::KEYS.len()];
-    let mut at = 0;
-    while at < names.len() {
-        names[at] = policies::KEYS[at].0;
-        at += 1;
-    }
-    names
-};
 const KEY_BYTES_MAX: usize = 1_024;
-const LIST: &str = "s3:ListBucket";
-const TAG: &str = "s3:PutObjectTagging";
 
 pub trait OnBucket: 'static {
     type Request: DeserializeOwned + Send + Sync + 'static;
@@ -27,17 +18,21 @@ pub trait OnBucket: 'static {
     const ACTION: &'static str;
     const ACCESS: Access;
     const PLANE: Plane;
-    /// In place of the action where the request names a version.
-    const OF_VERSION: Option<&'static str> = None;
-    /// Further actions: those of [`OnBucket::OF_VERSION`], and those that copies and reads need.
-    const FURTHER: &'static [&'static str] = &[];
-    /// Whether who may not list the bucket isn't told that an object is missing.
-    const HIDES: bool = false;
-    /// Whether tags in the request are those of a new object, which takes a right of its own.
-    const TAGS: bool = false;
+    const MEMBERS: &'static Members = &Members::BUCKET;
+    /// Replaces the action if the request names a version.
+    const VERSION_ACTION: Option<&'static str> = None;
+    /// The other actions that a request may need, including [`OnBucket::VERSION_ACTION`].
+    const FURTHER_ACTIONS: &'static [&'static str] = &[];
+    /// Whether it acts on an existing object, whose tags are then `s3:ExistingObjectTag`. As at AWS, overwrites and
+    /// deletions don't have that key.
+    const LOADS_OBJECT: bool = false;
+    /// Whether a missing object is reported as AccessDenied to a caller who may not list the bucket.
+    const HIDES_MISSING_OBJECT: bool = false;
+    /// Whether the request's tags go on a new object, which requires `s3:PutObjectTagging`.
+    const TAGS_NEW_OBJECT: bool = false;
 
-    /// Keys in the request's body: each is allowed or refused by itself.
-    fn keys(_request: &Self::Request) -> Vec<(&str, Option<&str>)> {
+    /// The objects that the request's body names. Each is authorized separately.
+    fn objects(_request: &Self::Request) -> Vec<ObjectName<'_>> {
         Vec::new()
     }
 
@@ -45,11 +40,30 @@ pub trait OnBucket: 'static {
         ctx: &Arc<Context>,
         call: &Call,
         bucket: Bucket,
-        asked: Asked<Self::Request>,
+        input: Input<Self::Request>,
     ) -> impl Future<Output = Result<Value, AwsError>> + Send;
 }
 
-/// Where a copy comes from.
+/// Returns the operation's line in the service's list.
+pub const fn bucket_entry<T: OnBucket>() -> OperationEntry<Context> {
+    let mut entry = breakwater_aws::entry::<Adapter<T>>();
+    entry.other_members = T::MEMBERS.listed();
+    entry
+}
+
+#[derive(Clone, Copy)]
+pub struct ObjectName<'r> {
+    pub key: &'r str,
+    pub version: Option<&'r str>,
+    /// The ETag that an entry of a batch requires.
+    pub if_match: Option<&'r str>,
+}
+
+/// The request type of operations that read all their members from [`Input::members`].
+#[derive(Deserialize)]
+pub struct NoFields {}
+
+/// The source of a copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Source {
     pub bucket: String,
@@ -58,7 +72,7 @@ pub struct Source {
 }
 
 impl Source {
-    /// As `bucket/key%20of%20it?versionId=x`, with or without a slash before it.
+    /// Parses `bucket/key%20of%20it?versionId=x`, with or without a leading slash.
     fn parse(text: &str) -> Option<Source> {
         let (path, version) = match text.rsplit_once("?versionId=") {
             Some((path, version)) => (path, Some(version.to_owned())),
@@ -87,48 +101,91 @@ pub fn decoded(text: &str) -> Option<String> {
     String::from_utf8(bytes).ok()
 }
 
-/// A request, with what had to be looked up to weigh the caller's rights.
-pub struct Asked<R> {
-    name: String,
-    owner: Option<String>,
-    bucket: Option<Bucket>,
-    /// The policy of the bucket, and that of the source's.
-    policies: [Option<ResourcePolicy>; 2],
-    limits: BTreeMap<&'static str, String>,
-    /// Empty where the bucket is meant.
+/// A bucket and one of its objects, as they were stored when the request arrived.
+struct Target {
+    bucket: Bucket,
+    policy: Option<ResourcePolicy>,
+    /// None if the operation loads no object. An error is returned only after authorization.
+    object: Option<Result<Object, AwsError>>,
+}
+
+impl Target {
+    #[breakwater_build::boxed]
+    async fn load(
+        ctx: &Context,
+        call: &Call,
+        operation: &'static str,
+        name: &str,
+        expected_owner: Option<&Value>,
+        object: Option<(&str, Option<&str>)>,
+    ) -> Result<Target, AwsError> {
+        let bucket = ctx.find_bucket(call, name).await?.ok_or_else(|| no_bucket(name))?.record;
+        members::check_owner(expected_owner.and_then(Value::as_str), &bucket)?;
+        let object = match object {
+            Some(object) => Some(ctx.version(call, &bucket, object).await),
+            None => None,
+        };
+        Ok(Target { policy: policies::for_caller(call, &bucket, operation), bucket, object })
+    }
+
+    fn object(&self) -> Result<Object, AwsError> {
+        self.object.clone().unwrap_or_else(|| Err(AwsError::internal("the operation loads no object")))
+    }
+}
+
+/// A request, with the records that were loaded to authorize it.
+pub struct Input<R> {
+    target: Option<Target>,
+    source_target: Option<Target>,
+    may_list: bool,
+    /// Empty for an operation on the bucket.
     pub key: String,
     pub version: Option<String>,
     pub source: Option<Source>,
-    pub source_bucket: Option<Bucket>,
-    pub may_list: bool,
-    /// In the order of [`OnBucket::keys`].
+    /// In the order of [`OnBucket::objects`].
     pub decisions: Decisions,
     pub members: Map<String, Value>,
     pub request: R,
 }
 
-impl<'de, R: DeserializeOwned> Deserialize<'de> for Asked<R> {
+impl<R> Input<R> {
+    /// Returns the version that the request was authorized for. Reading it again could find one with other tags.
+    pub fn object(&self) -> Result<Object, AwsError> {
+        let target = self.target.as_ref().ok_or_else(|| AwsError::internal("the bucket wasn't loaded"))?;
+        target.object().map_err(|e| if self.may_list || e.status != 404 { e } else { errors::denied() })
+    }
+
+    /// Like [`Input::object`], for the source of a copy.
+    pub fn source_object(&self) -> Result<(Bucket, Object), AwsError> {
+        let target = self.source_target.as_ref().ok_or_else(|| invalid_request("The request has no copy source."))?;
+        Ok((target.bucket.clone(), target.object()?))
+    }
+
+    fn object_name(&self) -> Option<ObjectName<'_>> {
+        (!self.key.is_empty()).then(|| ObjectName { key: &self.key, version: self.version.as_deref(), if_match: None })
+    }
+
+    fn source_name(&self) -> Option<ObjectName<'_>> {
+        let source = self.source.as_ref()?;
+        Some(ObjectName { key: &source.key, version: source.version.as_deref(), if_match: None })
+    }
+}
+
+impl<'de, R: DeserializeOwned> Deserialize<'de> for Input<R> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let members = Map::deserialize(deserializer)?;
         let text = |name: &str| members.get(name).and_then(Value::as_str).map(str::to_owned);
-        let told = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        let limits = policies::KEYS.iter().filter_map(|(key, member)| Some((*key, told(members.get(*member)?))));
-        let limits = limits.collect();
         let source = text("CopySource").map(|source| {
-            Source::parse(&source).ok_or_else(|| serde::de::Error::custom("CopySource is no bucket and key"))
+            Source::parse(&source).ok_or_else(|| serde::de::Error::custom("CopySource must name a bucket and a key"))
         });
         let request = serde_json::from_value(Value::Object(members.clone())).map_err(serde::de::Error::custom)?;
-        Ok(Asked {
-            name: text("Bucket").unwrap_or_default(),
-            owner: text("ExpectedBucketOwner"),
-            bucket: None,
-            policies: [None, None],
-            limits,
+        Ok(Input {
+            target: None,
+            source_target: None,
+            may_list: true,
             key: text("Key").unwrap_or_default(),
             version: text("VersionId"),
             source: source.transpose()?,
-            source_bucket: None,
-            may_list: true,
             decisions: Vec::new(),
             members,
             request,
@@ -136,116 +193,132 @@ impl<'de, R: DeserializeOwned> Deserialize<'de> for Asked<R> {
     }
 }
 
-pub struct On<T>(PhantomData<T>);
+struct Adapter<T>(PhantomData<T>);
 
-fn part<'r, R>(
-    asked: &'r Asked<R>,
-    action: &'static str,
-    bucket: &Bucket,
-    policy: usize,
-    key: Option<&str>,
-) -> Part<'r> {
-    let conditions = move |keys: &mut ConditionKeys| {
-        for (name, value) in &asked.limits {
-            keys.set(*name, value.as_str());
+impl<T: OnBucket> Adapter<T> {
+    const KEYS: &'static Names = &conditions::keys_of::<T>();
+
+    /// Builds the permission for an action on an object, or on the bucket if `object` is None.
+    fn part<'r>(
+        call: &Call,
+        input: &'r Input<T::Request>,
+        action: &'static str,
+        target: &'r Target,
+        object: Option<ObjectName<'r>>,
+    ) -> Part<'r> {
+        let (content, received_unix_ms) = (call.content.clone(), call.received_unix_ms);
+        let conditions = move |keys: &mut ConditionKeys| {
+            let listed = Self::KEYS.as_slice();
+            conditions::set_request_keys(keys, content.as_deref(), received_unix_ms, &target.bucket.account);
+            conditions::set_member_keys(keys, T::NAME, listed, &input.members);
+            conditions::set_bucket_tags(keys, &target.bucket);
+            let Some(ObjectName { version, if_match, .. }) = object else { return };
+            for (key, value) in [(conditions::VERSION_ID, version), (conditions::IF_MATCH, if_match)] {
+                if let Some(value) = value.filter(|_| listed.contains(&key)) {
+                    keys.set(key, value);
+                }
+            }
+            if let Some(Ok(object)) = &target.object {
+                conditions::set_existing_object_tags(keys, &object.attributes.tags);
+            }
+        };
+        Part {
+            action,
+            resource: Arn::raw(target.bucket.arn(object.map(|object| object.key))),
+            conditions: Box::new(conditions),
+            policy: target.policy.clone(),
+            owner: Some(target.bucket.account.clone()),
         }
-    };
-    Part {
-        action,
-        resource: Arn::raw(bucket.arn(key)),
-        conditions: Box::new(conditions),
-        policy: asked.policies[policy].clone(),
-        owner: Some(bucket.account.clone()),
     }
 }
 
-impl<T: OnBucket> Operation for On<T> {
+impl<T: OnBucket> Operation for Adapter<T> {
     type Context = Context;
-    type Request = Asked<T::Request>;
+    type Request = Input<T::Request>;
     type Response = Value;
     const NAME: &'static str = T::NAME;
     const ACTION: &'static str = T::ACTION;
     const ACCESS: Access = T::ACCESS;
     const PLANE: Plane = T::PLANE;
-    const RESOURCE_TYPE: &'static str = "bucket, object";
-    const CONDITION_KEYS: &'static [&'static str] = CONDITION_KEYS;
-    const FURTHER_ACTIONS: &'static [&'static str] = T::FURTHER;
+    const RESOURCE_TYPE: &'static str =
+        if T::MEMBERS.has("Key") || T::MEMBERS.has("Delete") { "object" } else { "bucket" };
+    const CONDITION_KEYS: &'static [&'static str] = Self::KEYS.as_slice();
+    const FURTHER_ACTIONS: &'static [&'static str] = T::FURTHER_ACTIONS;
 
-    fn validate(_call: &Call, asked: &Self::Request) -> Result<(), AwsError> {
-        let keys = T::keys(&asked.request).into_iter().map(|(key, _)| key);
-        for key in keys.chain([&*asked.key]) {
+    fn validate(_call: &Call, input: &Self::Request) -> Result<(), AwsError> {
+        let keys = T::objects(&input.request).into_iter().map(|object| object.key);
+        for key in keys.chain([&*input.key]) {
             if key.len() > KEY_BYTES_MAX {
                 return Err(AwsError::client("KeyTooLongError", "Your key is too long"));
             }
             if key.contains('\0') {
-                return Err(request("A key can't contain the character NUL."));
+                return Err(invalid_request("A key can't contain the character NUL."));
             }
         }
         Ok(())
     }
 
-    async fn prepare(ctx: &Arc<Context>, call: &Call, asked: &mut Self::Request) -> Result<(), AwsError> {
-        let found = ctx.find_bucket(call, &asked.name).await?.ok_or_else(|| no_bucket(&asked.name))?.record;
-        options::check_owner(asked.owner.as_deref(), &found)?;
-        if let Some(source) = &asked.source {
-            let found = ctx.find_bucket(call, &source.bucket).await?.ok_or_else(|| no_bucket(&source.bucket))?.record;
-            asked.policies[1] = policies::of(call, &found, T::NAME);
-            let owner = asked.members.get("ExpectedSourceBucketOwner").and_then(Value::as_str);
-            options::check_owner(owner, &found)?;
-            asked.source_bucket = Some(found);
+    async fn prepare(ctx: &Arc<Context>, call: &Call, input: &mut Self::Request) -> Result<(), AwsError> {
+        let name = input.members.get("Bucket").and_then(Value::as_str).unwrap_or_default();
+        let object = T::LOADS_OBJECT.then(|| (&*input.key, input.version.as_deref()));
+        let owner = input.members.get("ExpectedBucketOwner");
+        input.target = Some(Target::load(ctx, call, T::NAME, name, owner, object).await?);
+        if let Some(Source { bucket, key, version }) = input.source.as_ref().filter(|_| T::MEMBERS.has("CopySource")) {
+            let (owner, object) = (input.members.get("ExpectedSourceBucketOwner"), Some((&**key, version.as_deref())));
+            input.source_target = Some(Target::load(ctx, call, T::NAME, bucket, owner, object).await?);
         }
-        asked.policies[0] = policies::of(call, &found, T::NAME);
-        asked.bucket = Some(found);
         Ok(())
     }
 
-    fn parts<'r>(_ctx: &Context, _call: &Call, asked: &'r Self::Request) -> Vec<Part<'r>> {
-        let Some(bucket) = &asked.bucket else { return Vec::new() };
-        let action = |version: Option<&str>| T::OF_VERSION.filter(|_| version.is_some()).unwrap_or(T::ACTION);
-        let keys = T::keys(&asked.request);
-        if !keys.is_empty() {
-            let of = |(key, version): (&str, _)| part(asked, action(version), bucket, 0, Some(key));
-            return keys.into_iter().map(of).collect();
+    fn parts<'r>(_ctx: &Context, call: &Call, input: &'r Self::Request) -> Vec<Part<'r>> {
+        let Some(target) = &input.target else { return Vec::new() };
+        let own_part = |object: Option<ObjectName<'r>>| {
+            let has_version = object.is_some_and(|object| object.version.is_some());
+            Self::part(call, input, T::VERSION_ACTION.filter(|_| has_version).unwrap_or(T::ACTION), target, object)
+        };
+        let objects = T::objects(&input.request);
+        if !objects.is_empty() {
+            return objects.into_iter().map(Some).map(own_part).collect();
         }
-        let key = Some(&*asked.key).filter(|key| !key.is_empty());
-        let mut all = vec![part(asked, action(asked.version.as_deref()), bucket, 0, key)];
-        if let (Some(source), Some(bucket)) = (&asked.source, &asked.source_bucket) {
-            let read = if source.version.is_some() { "s3:GetObjectVersion" } else { "s3:GetObject" };
-            all.push(part(asked, read, bucket, 1, Some(&source.key)));
+        let mut parts = vec![own_part(input.object_name())];
+        if let Some((source, object)) = input.source_target.as_ref().zip(input.source_name()) {
+            let action = if object.version.is_some() { "s3:GetObjectVersion" } else { "s3:GetObject" };
+            parts.push(Self::part(call, input, action, source, Some(object)));
         }
-        if T::TAGS && asked.members.contains_key("Tagging") {
-            all.push(part(asked, TAG, bucket, 0, key));
+        if T::TAGS_NEW_OBJECT && input.members.contains_key("Tagging") {
+            parts.push(Self::part(call, input, "s3:PutObjectTagging", target, input.object_name()));
         }
-        if T::HIDES {
-            all.push(part(asked, LIST, bucket, 0, None));
+        if T::HIDES_MISSING_OBJECT {
+            parts.push(Self::part(call, input, "s3:ListBucket", target, None));
         }
-        all
+        parts
     }
 
-    fn decided(asked: &mut Self::Request, mut decisions: Decisions) -> Result<(), AwsError> {
+    fn decided(input: &mut Self::Request, mut decisions: Decisions) -> Result<(), AwsError> {
         if decisions.is_empty() {
-            return Err(AwsError::internal("nothing was asked of the authorizer"));
+            return Err(AwsError::internal("the request wasn't authorized for any resource"));
         }
-        if !T::keys(&asked.request).is_empty() {
-            asked.decisions = decisions;
+        if !T::objects(&input.request).is_empty() {
+            input.decisions = decisions;
             return Ok(());
         }
-        if T::HIDES {
-            asked.may_list = decisions.pop().is_some_and(|decision| decision.is_ok());
+        if T::HIDES_MISSING_OBJECT {
+            input.may_list = decisions.pop().is_some_and(|decision| decision.is_ok());
         }
         decisions.into_iter().collect()
     }
 
-    fn resources(_ctx: &Context, _call: &Call, _asked: &Self::Request) -> Vec<Arn> {
-        // All that is asked for stands in the parts.
+    /// Every resource is a part, because each has its own owner, policy and tags.
+    fn resources(_ctx: &Context, _call: &Call, _input: &Self::Request) -> Vec<Arn> {
         Vec::new()
     }
 
-    async fn handle(ctx: &Arc<Context>, call: &Call, mut asked: Self::Request) -> Result<Value, AwsError> {
-        let bucket = asked.bucket.take().ok_or_else(|| AwsError::internal("a bucket that wasn't looked up"))?;
-        options::check(&asked.members)?;
+    async fn handle(ctx: &Arc<Context>, call: &Call, mut input: Self::Request) -> Result<Value, AwsError> {
+        let bucket =
+            input.target.as_ref().ok_or_else(|| AwsError::internal("the bucket wasn't loaded"))?.bucket.clone();
+        T::MEMBERS.apply(&mut input.members)?;
         checksums::check_document(call, T::NAME == "CompleteMultipartUpload").await?;
-        T::handle(ctx, call, bucket, asked).await
+        T::handle(ctx, call, bucket, input).await
     }
 }
 
@@ -260,8 +333,8 @@ mod tests {
         assert_eq!(parse("/b/a/c%20d%2B+"), is("b", "a/c d++", ""));
         assert_eq!(parse("b/k?versionId=3"), is("b", "k", "3"));
         assert_eq!(parse("b%2Fk%3FversionId=3"), is("b", "k?versionId=3", ""));
-        for wrong in ["", "b", "/b/", "//k", "b/%ff"] {
-            assert_eq!(parse(wrong), None, "{wrong}");
+        for invalid in ["", "b", "/b/", "//k", "b/%ff"] {
+            assert_eq!(parse(invalid), None, "{invalid}");
         }
     }
 }

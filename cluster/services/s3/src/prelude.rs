@@ -1,8 +1,9 @@
-//! What the files of the operations need.
+//! The imports that the operations share.
 
 pub use crate::context::Context;
 pub(crate) use crate::errors;
-pub use crate::on_bucket::{Asked, OnBucket};
+pub use crate::members::Members;
+pub use crate::on_bucket::{Input, NoFields, OnBucket};
 pub use crate::record::{Bucket, Object, Versioning};
 pub use breakwater_aws::{Access, Arn, AwsError, Call, Operation, Plane};
 pub use breakwater_meta::{Compare, Op};
@@ -12,7 +13,8 @@ pub use serde_json::{Map, Value, json};
 pub use std::collections::BTreeMap;
 pub use std::sync::Arc;
 
-/// What an operation on a bucket or on one of its objects is. `$action` is IAM's, where it isn't the operation's name.
+/// Declares the required constants of an [`OnBucket`] operation. `$action` is the IAM action, if it differs from the
+/// operation's name.
 macro_rules! on_bucket {
     ($name:ident, $access:expr, $plane:expr) => {
         on_bucket!($name, $access, $plane, stringify!($name));

@@ -1,24 +1,25 @@
-//! What is kept of buckets and objects, and where.
+//! The records of buckets and objects, and their keys in the control store.
 //!
-//! | key | what |
+//! | key | record |
 //! | --- | --- |
-//! | `s3/bucket/.NAME` | [`Bucket`]. The dot keeps names apart from accounts' numbers |
-//! | `s3/ACCOUNT/open/BUCKET` | the bucket takes objects: absent while it is being deleted |
-//! | `s3/ACCOUNT/object/BUCKET/KEY` | [`Object`]: the current version, or the marker that it is deleted |
-//! | `s3/ACCOUNT/version/BUCKET/KEY\0ORDER` | earlier versions, the newest first |
+//! | `s3/bucket/.NAME` | [`Bucket`]. The dot separates bucket names from account ids |
+//! | `s3/ACCOUNT/open/BUCKET` | exists while the bucket accepts objects; removed when its deletion starts |
+//! | `s3/ACCOUNT/object/BUCKET/KEY` | [`Object`]: the current version or delete marker |
+//! | `s3/ACCOUNT/version/BUCKET/KEY\0ORDER` | [`Object`]: noncurrent versions, newest first |
 //! | `s3/ACCOUNT/upload/BUCKET/KEY\0ID` | [`Upload`] |
 //! | `s3/ACCOUNT/part/ID/NUMBER` | [`UploadedPart`] |
-//! | `s3/pending/ACCOUNT/ID` | [`Pending`]: what is left to remove |
+//! | `s3/pending/ACCOUNT/ID` | [`PendingDeletion`] |
 //!
-//! `BUCKET` is the bucket's id, so that a new bucket of the same name has nothing of the former one. Contents are in blobs.
+//! `BUCKET` is the bucket's id, so that a new bucket inherits nothing from a deleted one of the same name.
 
+use breakwater_resources::resource_policies::PrincipalIds;
 use breakwater_types::AccountId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 pub const BUCKETS: &str = "s3/bucket/.";
 pub const PENDING: &str = "s3/pending/";
-/// S3's names for versions of buckets that don't keep any.
+/// The version id of objects that were written while versioning wasn't enabled.
 pub const NULL: &str = "null";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,7 +29,6 @@ pub enum Versioning {
     Suspended,
 }
 
-/// Stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bucket {
     pub id: String,
@@ -38,9 +38,11 @@ pub struct Bucket {
     pub versioning: Versioning,
     pub tags: BTreeMap<String, String>,
     pub policy: Option<String>,
-    /// As requests bring them, in JSON, by the name of the member.
+    /// Configurations as JSON, by the name of the request member that sets them.
     pub settings: BTreeMap<String, String>,
-    /// Of the record that this was read from.
+    /// The users and roles that the policy named when it was written.
+    pub principal_ids: PrincipalIds,
+    /// The revision of the record when it was read.
     #[serde(skip)]
     pub revision: u64,
 }
@@ -50,16 +52,16 @@ pub fn bucket_key(name: &str) -> Vec<u8> {
 }
 
 impl Bucket {
-    fn place(&self, kind: &str) -> String {
+    fn key_prefix(&self, kind: &str) -> String {
         format!("s3/{}/{kind}/{}", self.account, self.id)
     }
 
     pub fn open_key(&self) -> Vec<u8> {
-        self.place("open").into_bytes()
+        self.key_prefix("open").into_bytes()
     }
 
     pub fn objects(&self) -> Vec<u8> {
-        format!("{}/", self.place("object")).into_bytes()
+        format!("{}/", self.key_prefix("object")).into_bytes()
     }
 
     pub fn object(&self, key: &str) -> Vec<u8> {
@@ -67,7 +69,7 @@ impl Bucket {
     }
 
     pub fn all_versions(&self) -> Vec<u8> {
-        format!("{}/", self.place("version")).into_bytes()
+        format!("{}/", self.key_prefix("version")).into_bytes()
     }
 
     pub fn versions(&self, key: &str) -> Vec<u8> {
@@ -79,7 +81,7 @@ impl Bucket {
     }
 
     pub fn uploads(&self) -> Vec<u8> {
-        format!("{}/", self.place("upload")).into_bytes()
+        format!("{}/", self.key_prefix("upload")).into_bytes()
     }
 
     pub fn upload(&self, key: &str, id: &str) -> Vec<u8> {
@@ -110,7 +112,7 @@ pub fn random_id() -> String {
     format!("{:032x}", rand::random::<u128>())
 }
 
-/// A blob of an object's.
+/// One blob of an object's contents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Piece {
     pub id: [u8; 16],
@@ -125,28 +127,28 @@ impl Piece {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checksum {
-    /// As `ChecksumCRC32`.
+    /// The name of the request member, as `ChecksumCRC32`.
     pub member: String,
     pub value: String,
-    /// Of the whole object, and not of its parts' checksums.
-    pub is_whole: bool,
+    /// Whether it covers the object's contents rather than the checksums of its parts.
+    pub is_full_object: bool,
 }
 
-/// What an object has beside its contents.
+/// The headers, metadata, tags and storage class of an object.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct About {
-    /// As `ContentType`, in JSON.
+pub struct Attributes {
+    /// JSON values by member name, as `ContentType`.
     pub headers: BTreeMap<String, String>,
     pub metadata: BTreeMap<String, String>,
     pub tags: BTreeMap<String, String>,
-    /// Empty for the usual one.
+    /// Empty for STANDARD.
     pub storage_class: String,
 }
 
-/// A version of an object, or the marker that it is deleted. Stored.
+/// A version of an object, or a delete marker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Object {
-    /// Newer ones come first. Clients know it as the version's id, unless that is `null`.
+    /// Sorts newer versions first. It is also the version id, unless that is `null`.
     pub order: String,
     pub is_null: bool,
     pub is_marker: bool,
@@ -154,15 +156,15 @@ pub struct Object {
     pub bytes: u64,
     pub etag: String,
     pub checksum: Option<Checksum>,
-    pub about: About,
-    /// One for each part that it was uploaded in.
+    pub attributes: Attributes,
+    /// An object has one piece for each part that it was uploaded in.
     pub pieces: Vec<Piece>,
-    /// In place of pieces: the blob of another service, which stays when the object goes.
-    pub borrowed: Option<String>,
+    /// Replaces the pieces by another service's blob, which isn't deleted with the object.
+    pub external_blob: Option<String>,
 }
 
 impl Object {
-    pub fn new(about: About) -> Self {
+    pub fn new(attributes: Attributes) -> Self {
         Object {
             order: String::new(),
             is_null: true,
@@ -171,38 +173,36 @@ impl Object {
             bytes: 0,
             etag: String::new(),
             checksum: None,
-            about,
+            attributes,
             pieces: Vec::new(),
-            borrowed: None,
+            external_blob: None,
         }
     }
 
     pub fn marker() -> Self {
-        Object { is_marker: true, ..Object::new(About::default()) }
+        Object { is_marker: true, ..Object::new(Attributes::default()) }
     }
 
     pub fn id(&self) -> &str {
         if self.is_null { NULL } else { &self.order }
     }
 
-    pub fn write_at(&mut self, unix_ms: i64) {
+    pub fn set_write_time(&mut self, unix_ms: i64) {
         self.written_unix_ms = unix_ms;
         self.order = format!("{:016x}{:016x}", u64::MAX - unix_ms.unsigned_abs(), rand::random::<u64>());
     }
 }
 
-/// Stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Upload {
     pub id: String,
-    pub begun_unix_ms: i64,
-    pub about: About,
-    /// The member that its parts' checksums have; empty where they need none.
+    pub initiated_unix_ms: i64,
+    pub attributes: Attributes,
+    /// The member name of the parts' checksums. Empty if the client chose no algorithm.
     pub checksum: String,
-    pub is_whole: bool,
+    pub is_full_object: bool,
 }
 
-/// Stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UploadedPart {
     pub number: u16,
@@ -212,22 +212,22 @@ pub struct UploadedPart {
     pub checksum: Option<Checksum>,
 }
 
-/// Stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Left {
-    /// Blobs that no object names.
+pub enum Garbage {
+    /// Blobs that no object refers to.
     Blobs(Vec<Piece>),
-    /// The parts of an upload that has ended, but for the contents of those that became the object.
-    Parts { upload: String, used: Vec<u16>, answer: String },
-    /// The uploads to a bucket that is gone.
+    /// The parts of a finished upload. The blobs of the `used` parts now belong to the object. `response` is returned
+    /// to a repeated completion, and is empty after an abort.
+    Parts { upload: String, used: Vec<u16>, response: String },
+    /// The uploads to a deleted bucket.
     Uploads { bucket: String },
 }
 
-/// What is left to remove. Stored.
+/// Work for garbage collection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Pending {
+pub struct PendingDeletion {
     pub not_before_unix_ms: i64,
-    pub left: Left,
+    pub garbage: Garbage,
 }
 
 #[cfg(test)]
@@ -238,7 +238,7 @@ mod tests {
     fn newer_versions_come_first() {
         let at = |ms| {
             let mut object = Object::marker();
-            object.write_at(ms);
+            object.set_write_time(ms);
             object.order
         };
         assert!(at(2_000) < at(1_999) && at(1_999) < at(5));

@@ -1,18 +1,21 @@
-//! What a bucket can be set to.
+//! Operations that read and change a bucket's configuration.
 
-use crate::about::{BUCKET_TAGS_MAX, tag_set, told_tags};
-use crate::errors::absent;
+use crate::attributes::{BUCKET_TAGS_MAX, describe_tags, tag_set};
+use crate::errors::not_implemented;
 use crate::lifecycle::{self, LIFECYCLE, SIZE};
-use crate::objects::{Nothing, owners};
+use crate::objects::owner_acl;
 use crate::policies;
 use crate::prelude::*;
+use breakwater_resources::resource_policies;
 
 pub const PUBLIC_ACCESS: &str = "PublicAccessBlockConfiguration";
+/// This setting exists only while attribute-based access control is enabled.
+pub const ABAC: &str = "AbacStatus";
 pub const OWNERSHIP: &str = "OwnershipControls";
 const ENCRYPTION: &str = "ServerSideEncryptionConfiguration";
 
-/// What new buckets have.
-pub fn closed() -> Value {
+/// The Block Public Access settings of new buckets.
+pub fn block_all_public_access() -> Value {
     json!({"BlockPublicAcls": true, "IgnorePublicAcls": true, "BlockPublicPolicy": true, "RestrictPublicBuckets": true})
 }
 
@@ -20,12 +23,12 @@ fn not_set(code: &'static str, message: &'static str, bucket: &Bucket) -> AwsErr
     AwsError::new(code, 404, message).with_extra("BucketName", json!(bucket.name))
 }
 
-fn told(bucket: &Bucket, member: &'static str) -> Result<Option<Value>, AwsError> {
-    let told = bucket.settings.get(member).map(|value| serde_json::from_str::<Value>(value)).transpose();
-    Ok(told.map_err(AwsError::internal)?.map(|value| json!({ member: value })))
+fn stored_setting(bucket: &Bucket, member: &'static str) -> Result<Option<Value>, AwsError> {
+    let stored = bucket.settings.get(member).map(|value| serde_json::from_str::<Value>(value)).transpose();
+    Ok(stored.map_err(AwsError::internal)?.map(|value| json!({ member: value })))
 }
 
-async fn keep(
+async fn store_setting(
     ctx: &Context,
     call: &Call,
     bucket: &Bucket,
@@ -40,7 +43,7 @@ async fn keep(
     .await
 }
 
-async fn remove(ctx: &Context, call: &Call, bucket: &Bucket, member: &'static str) -> Result<Value, AwsError> {
+async fn remove_setting(ctx: &Context, call: &Call, bucket: &Bucket, member: &'static str) -> Result<Value, AwsError> {
     ctx.change_bucket(call, bucket, &|bucket| {
         bucket.settings.remove(member);
         Ok(())
@@ -48,7 +51,7 @@ async fn remove(ctx: &Context, call: &Call, bucket: &Bucket, member: &'static st
     .await
 }
 
-/// What an operation without members of its own looks at.
+/// The arguments of an operation on a setting.
 struct Setting<'a> {
     ctx: &'a Context,
     call: &'a Call,
@@ -56,22 +59,23 @@ struct Setting<'a> {
     members: &'a Map<String, Value>,
 }
 
-/// Such an operation, as a function of it.
+/// Declares an operation on a setting, with a closure as its handler.
 macro_rules! setting {
-    ($name:ident, $access:expr, $action:literal, |$it:ident| $body:expr) => {
+    ($name:ident, $access:expr, $action:literal, $(members = $members:expr,)? |$it:ident| $body:expr) => {
         pub struct $name;
 
         impl OnBucket for $name {
-            type Request = Nothing;
+            type Request = NoFields;
             on_bucket!($name, $access, Plane::Control, $action);
+            $(const MEMBERS: &'static Members = &$members;)?
 
             async fn handle(
                 ctx: &Arc<Context>,
                 call: &Call,
                 bucket: Bucket,
-                asked: Asked<Nothing>,
+                input: Input<NoFields>,
             ) -> Result<Value, AwsError> {
-                let $it = Setting { ctx, call, bucket: &bucket, members: &asked.members };
+                let $it = Setting { ctx, call, bucket: &bucket, members: &input.members };
                 $body
             }
         }
@@ -84,45 +88,81 @@ setting!(GetBucketVersioning, Access::Read, "GetBucketVersioning", |it| Ok(match
     Versioning::Suspended => json!({"Status": "Suspended"}),
 }));
 
-setting!(PutBucketVersioning, Access::Write, "PutBucketVersioning", |it| {
-    let wanted = it.members.get("VersioningConfiguration").unwrap_or(&Value::Null);
-    let versioning = match wanted["Status"].as_str() {
-        Some("Enabled") => Versioning::Enabled,
-        Some("Suspended") => Versioning::Suspended,
-        _ => {
-            let message = "The Versioning element must be specified";
-            return Err(AwsError::client("IllegalVersioningConfigurationException", message));
+setting!(
+    PutBucketVersioning,
+    Access::Write,
+    "PutBucketVersioning",
+    members = Members::DOCUMENT.reads(&["VersioningConfiguration"]).ignores(&["MFA"]),
+    |it| {
+        let requested = it.members.get("VersioningConfiguration").unwrap_or(&Value::Null);
+        let versioning = match requested["Status"].as_str() {
+            Some("Enabled") => Versioning::Enabled,
+            Some("Suspended") => Versioning::Suspended,
+            _ => {
+                let message = "The Versioning element must be specified";
+                return Err(AwsError::client("IllegalVersioningConfigurationException", message));
+            }
+        };
+        if requested["MFADelete"] == "Enabled" {
+            return Err(not_implemented("MFA delete"));
         }
-    };
-    if wanted["MFADelete"] == "Enabled" {
-        return Err(absent("Deletion with an MFA device"));
+        it.ctx
+            .change_bucket(it.call, it.bucket, &|changed| {
+                changed.versioning = versioning;
+                Ok(())
+            })
+            .await
     }
-    it.ctx
-        .change_bucket(it.call, it.bucket, &|changed| {
-            changed.versioning = versioning;
-            Ok(())
-        })
-        .await
+);
+
+setting!(GetBucketAbac, Access::Read, "GetBucketAbac", |it| {
+    Ok(stored_setting(it.bucket, ABAC)?.unwrap_or_else(|| json!({ABAC: {"Status": "Disabled"}})))
 });
+
+setting!(PutBucketAbac, Access::Write, "PutBucketAbac", members = Members::DOCUMENT.reads(&[ABAC]), |it| {
+    match it.members.get(ABAC).and_then(|abac| abac["Status"].as_str()) {
+        Some("Enabled") if !it.ctx.is_upgraded() => Err(AwsError::unavailable("the region still has older nodes")),
+        Some("Enabled") => store_setting(it.ctx, it.call, it.bucket, it.members, ABAC).await,
+        Some("Disabled") => remove_setting(it.ctx, it.call, it.bucket, ABAC).await,
+        _ => Err(errors::malformed_xml()),
+    }
+});
+
+/// As at AWS, the permission `s3:PutBucketTagging` doesn't extend to tags that control access.
+fn check_tags_are_unlocked(bucket: &Bucket) -> Result<(), AwsError> {
+    if bucket.settings.contains_key(ABAC) {
+        let message = "The bucket has attribute-based access control (ABAC) enabled. Disable it to change the tags.";
+        return Err(AwsError::client("BadRequest", message));
+    }
+    Ok(())
+}
 
 setting!(GetBucketTagging, Access::Read, "GetBucketTagging", |it| match it.bucket.tags.is_empty() {
     true => Err(not_set("NoSuchTagSet", "The TagSet does not exist", it.bucket)),
-    false => Ok(json!({"TagSet": told_tags(&it.bucket.tags)})),
+    false => Ok(json!({"TagSet": describe_tags(&it.bucket.tags)})),
 });
 
-setting!(PutBucketTagging, Access::Tagging, "PutBucketTagging", |it| {
-    let tags = tag_set(it.members.get("Tagging").unwrap_or(&Value::Null), BUCKET_TAGS_MAX)?;
-    it.ctx
-        .change_bucket(it.call, it.bucket, &|changed| {
-            changed.tags = tags.clone();
-            Ok(())
-        })
-        .await
-});
+setting!(
+    PutBucketTagging,
+    Access::Tagging,
+    "PutBucketTagging",
+    members = Members::DOCUMENT.reads(&["Tagging"]),
+    |it| {
+        let tags = tag_set(it.members.get("Tagging").unwrap_or(&Value::Null), BUCKET_TAGS_MAX)?;
+        it.ctx
+            .change_bucket(it.call, it.bucket, &|changed| {
+                check_tags_are_unlocked(changed)?;
+                changed.tags = tags.clone();
+                Ok(())
+            })
+            .await
+    }
+);
 
 setting!(DeleteBucketTagging, Access::Tagging, "PutBucketTagging", |it| {
     it.ctx
         .change_bucket(it.call, it.bucket, &|changed| {
+            check_tags_are_unlocked(changed)?;
             changed.tags.clear();
             Ok(())
         })
@@ -130,117 +170,161 @@ setting!(DeleteBucketTagging, Access::Tagging, "PutBucketTagging", |it| {
 });
 
 setting!(GetBucketPolicy, Access::Read, "GetBucketPolicy", |it| match &it.bucket.policy {
-    Some(policy) => Ok(json!({"Policy": policy})),
+    Some(policy) => {
+        let policy = resource_policies::describe(&it.ctx.meta, it.call, policy, &it.bucket.principal_ids).await?;
+        Ok(json!({"Policy": policy}))
+    }
     None => Err(not_set("NoSuchBucketPolicy", "The bucket policy does not exist", it.bucket)),
 });
 
 setting!(GetBucketPolicyStatus, Access::Read, "GetBucketPolicyStatus", |it| match &it.bucket.policy {
-    Some(policy) => Ok(json!({"PolicyStatus": {"IsPublic": policies::is_public(policy)}})),
+    Some(policy) => Ok(json!({"PolicyStatus": {"IsPublic": resource_policies::is_public(policy)}})),
     None => Err(not_set("NoSuchBucketPolicy", "The bucket policy does not exist", it.bucket)),
 });
 
-setting!(PutBucketPolicy, Access::PermissionsManagement, "PutBucketPolicy", |it| {
-    let policy = it.members.get("Policy").and_then(Value::as_str).unwrap_or_default();
-    policies::check(policy, it.bucket)?;
-    it.ctx
-        .change_bucket(it.call, it.bucket, &|changed| {
-            changed.policy = Some(policy.to_owned());
-            Ok(())
-        })
-        .await
-});
+setting!(
+    PutBucketPolicy,
+    Access::PermissionsManagement,
+    "PutBucketPolicy",
+    members = Members::DOCUMENT.reads(&["Policy"]).ignores(&["ConfirmRemoveSelfBucketAccess"]),
+    |it| {
+        let policy = it.members.get("Policy").and_then(Value::as_str).unwrap_or_default();
+        policies::check(policy, it.bucket, it.ctx.is_upgraded())?;
+        let invalid = |arn: String| {
+            AwsError::client("MalformedPolicy", "Invalid principal in policy").with_extra("Detail", json!(arn))
+        };
+        let principal_ids = resource_policies::resolve(&it.ctx.meta, &it.ctx.formats, it.call, policy, invalid).await?;
+        it.ctx
+            .change_bucket(it.call, it.bucket, &|changed| {
+                // Block Public Access may have been enabled since the first check.
+                policies::check(policy, changed, it.ctx.is_upgraded())?;
+                changed.policy = Some(policy.to_owned());
+                changed.principal_ids = principal_ids.clone();
+                Ok(())
+            })
+            .await
+    }
+);
 
 setting!(DeleteBucketPolicy, Access::PermissionsManagement, "DeleteBucketPolicy", |it| {
     it.ctx
         .change_bucket(it.call, it.bucket, &|changed| {
             changed.policy = None;
+            changed.principal_ids.clear();
             Ok(())
         })
         .await
 });
 
 setting!(GetBucketEncryption, Access::Read, "GetEncryptionConfiguration", |it| {
-    let usual = json!({ENCRYPTION: {"Rules": [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}, "BucketKeyEnabled": false}]}});
-    Ok(told(it.bucket, ENCRYPTION)?.unwrap_or(usual))
+    let rule = json!({"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}, "BucketKeyEnabled": false});
+    Ok(stored_setting(it.bucket, ENCRYPTION)?.unwrap_or(json!({ENCRYPTION: {"Rules": [rule]}})))
 });
 
-setting!(PutBucketEncryption, Access::Write, "PutEncryptionConfiguration", |it| {
-    let rules = it.members.get(ENCRYPTION).and_then(|wanted| wanted["Rules"].as_array()).cloned().unwrap_or_default();
-    let is_usual = |rule: &Value| rule["ApplyServerSideEncryptionByDefault"]["SSEAlgorithm"] == "AES256";
-    if !rules.iter().all(is_usual) {
-        return Err(absent("Encryption of objects under KMS keys"));
+setting!(
+    PutBucketEncryption,
+    Access::Write,
+    "PutEncryptionConfiguration",
+    members = Members::DOCUMENT.reads(&[ENCRYPTION]),
+    |it| {
+        let rules =
+            it.members.get(ENCRYPTION).and_then(|requested| requested["Rules"].as_array()).cloned().unwrap_or_default();
+        let is_sse_s3 = |rule: &Value| rule["ApplyServerSideEncryptionByDefault"]["SSEAlgorithm"] == "AES256";
+        if !rules.iter().all(is_sse_s3) {
+            return Err(not_implemented("Encryption of objects under KMS keys"));
+        }
+        let has_key = |rule: &Value| {
+            rule["ApplyServerSideEncryptionByDefault"]["KMSMasterKeyID"].as_str().is_some_and(|key| !key.is_empty())
+        };
+        if rules.iter().any(has_key) {
+            let message =
+                "a KMSMasterKeyID is not applicable if the default sse algorithm is not aws:kms or aws:kms:dsse";
+            return Err(errors::invalid_argument(message));
+        }
+        store_setting(it.ctx, it.call, it.bucket, it.members, ENCRYPTION).await
     }
-    let has_key = |rule: &Value| {
-        rule["ApplyServerSideEncryptionByDefault"]["KMSMasterKeyID"].as_str().is_some_and(|key| !key.is_empty())
-    };
-    if rules.iter().any(has_key) {
-        let message = "a KMSMasterKeyID is not applicable if the default sse algorithm is not aws:kms or aws:kms:dsse";
-        return Err(errors::argument(message));
-    }
-    keep(it.ctx, it.call, it.bucket, it.members, ENCRYPTION).await
-});
+);
 
 setting!(DeleteBucketEncryption, Access::Write, "PutEncryptionConfiguration", |it| {
-    remove(it.ctx, it.call, it.bucket, ENCRYPTION).await
+    remove_setting(it.ctx, it.call, it.bucket, ENCRYPTION).await
 });
 
 setting!(GetPublicAccessBlock, Access::Read, "GetBucketPublicAccessBlock", |it| {
     let message = "The public access block configuration was not found";
-    told(it.bucket, PUBLIC_ACCESS)?.ok_or_else(|| not_set("NoSuchPublicAccessBlockConfiguration", message, it.bucket))
+    stored_setting(it.bucket, PUBLIC_ACCESS)?
+        .ok_or_else(|| not_set("NoSuchPublicAccessBlockConfiguration", message, it.bucket))
 });
 
-setting!(PutPublicAccessBlock, Access::PermissionsManagement, "PutBucketPublicAccessBlock", |it| {
-    keep(it.ctx, it.call, it.bucket, it.members, PUBLIC_ACCESS).await
-});
+setting!(
+    PutPublicAccessBlock,
+    Access::PermissionsManagement,
+    "PutBucketPublicAccessBlock",
+    members = Members::DOCUMENT.reads(&[PUBLIC_ACCESS]),
+    |it| store_setting(it.ctx, it.call, it.bucket, it.members, PUBLIC_ACCESS).await
+);
 
 setting!(DeletePublicAccessBlock, Access::PermissionsManagement, "PutBucketPublicAccessBlock", |it| {
-    remove(it.ctx, it.call, it.bucket, PUBLIC_ACCESS).await
+    remove_setting(it.ctx, it.call, it.bucket, PUBLIC_ACCESS).await
 });
 
 setting!(GetBucketOwnershipControls, Access::Read, "GetBucketOwnershipControls", |it| {
     let message = "The bucket ownership controls were not found";
-    told(it.bucket, OWNERSHIP)?.ok_or_else(|| not_set("OwnershipControlsNotFoundError", message, it.bucket))
+    stored_setting(it.bucket, OWNERSHIP)?.ok_or_else(|| not_set("OwnershipControlsNotFoundError", message, it.bucket))
 });
 
-setting!(PutBucketOwnershipControls, Access::Write, "PutBucketOwnershipControls", |it| {
-    let rule = it.members.get(OWNERSHIP).map_or(&Value::Null, |wanted| &wanted["Rules"][0]["ObjectOwnership"]);
-    if rule != "BucketOwnerEnforced" {
-        return Err(absent("Access control lists (any other setting than BucketOwnerEnforced)"));
+setting!(
+    PutBucketOwnershipControls,
+    Access::Write,
+    "PutBucketOwnershipControls",
+    members = Members::DOCUMENT.reads(&[OWNERSHIP]),
+    |it| {
+        let rule =
+            it.members.get(OWNERSHIP).map_or(&Value::Null, |requested| &requested["Rules"][0]["ObjectOwnership"]);
+        if rule != "BucketOwnerEnforced" {
+            return Err(not_implemented("Object ownership other than BucketOwnerEnforced"));
+        }
+        store_setting(it.ctx, it.call, it.bucket, it.members, OWNERSHIP).await
     }
-    keep(it.ctx, it.call, it.bucket, it.members, OWNERSHIP).await
-});
+);
 
 setting!(DeleteBucketOwnershipControls, Access::Write, "PutBucketOwnershipControls", |it| {
-    remove(it.ctx, it.call, it.bucket, OWNERSHIP).await
+    remove_setting(it.ctx, it.call, it.bucket, OWNERSHIP).await
 });
 
 setting!(GetBucketLifecycleConfiguration, Access::Read, "GetLifecycleConfiguration", |it| {
     let message = "The lifecycle configuration does not exist";
-    let told =
-        told(it.bucket, LIFECYCLE)?.ok_or_else(|| not_set("NoSuchLifecycleConfiguration", message, it.bucket))?;
-    Ok(told[LIFECYCLE].clone())
+    let stored = stored_setting(it.bucket, LIFECYCLE)?
+        .ok_or_else(|| not_set("NoSuchLifecycleConfiguration", message, it.bucket))?;
+    Ok(stored[LIFECYCLE].clone())
 });
 
-setting!(PutBucketLifecycleConfiguration, Access::Write, "PutLifecycleConfiguration", |it| {
-    let wanted = lifecycle::checked(it.members.get(LIFECYCLE).unwrap_or(&Value::Null), it.members.get(SIZE))?;
-    let size = json!({SIZE: wanted[SIZE]});
-    let members = Map::from_iter([(LIFECYCLE.to_owned(), wanted)]);
-    keep(it.ctx, it.call, it.bucket, &members, LIFECYCLE).await.map(|_| size)
-});
+setting!(
+    PutBucketLifecycleConfiguration,
+    Access::Write,
+    "PutLifecycleConfiguration",
+    members = Members::BUCKET.reads(&[LIFECYCLE, SIZE]).ignores(&["ChecksumAlgorithm"]),
+    |it| {
+        let requested = lifecycle::validate(it.members.get(LIFECYCLE).unwrap_or(&Value::Null), it.members.get(SIZE))?;
+        let size = json!({SIZE: requested[SIZE]});
+        let members = Map::from_iter([(LIFECYCLE.to_owned(), requested)]);
+        store_setting(it.ctx, it.call, it.bucket, &members, LIFECYCLE).await.map(|_| size)
+    }
+);
 
 setting!(DeleteBucketLifecycle, Access::Write, "PutLifecycleConfiguration", |it| {
-    remove(it.ctx, it.call, it.bucket, LIFECYCLE).await
+    remove_setting(it.ctx, it.call, it.bucket, LIFECYCLE).await
 });
 
-setting!(GetBucketAcl, Access::Read, "GetBucketAcl", |it| Ok(owners(it.bucket)));
-setting!(GetObjectAcl, Access::Read, "GetObjectAcl", |it| {
-    let text = |name: &str| it.members.get(name).and_then(Value::as_str);
-    it.ctx.version(it.call, it.bucket, (text("Key").unwrap_or_default(), text("VersionId"))).await?;
-    Ok(owners(it.bucket))
-});
+setting!(GetBucketAcl, Access::Read, "GetBucketAcl", |it| Ok(owner_acl(it.bucket)));
 
-// What the region doesn't have. Terraform's provider asks for all of it with every bucket.
-setting!(GetBucketAccelerateConfiguration, Access::Read, "GetAccelerateConfiguration", |_it| Ok(json!({})));
+// The region lacks these features, so none is ever configured. Terraform's provider reads them for every bucket.
+setting!(
+    GetBucketAccelerateConfiguration,
+    Access::Read,
+    "GetAccelerateConfiguration",
+    members = Members::BUCKET.ignores(&["RequestPayer"]),
+    |_it| Ok(json!({}))
+);
 setting!(GetBucketLogging, Access::Read, "GetBucketLogging", |_it| Ok(json!({})));
 setting!(GetBucketNotificationConfiguration, Access::Read, "GetBucketNotification", |_it| Ok(json!({})));
 setting!(GetBucketRequestPayment, Access::Read, "GetBucketRequestPayment", |_it| {

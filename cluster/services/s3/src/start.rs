@@ -1,5 +1,6 @@
 //! Starts S3 on a control node.
 
+use crate::tasks::{ApplyLifecycleRules, CollectGarbage};
 use crate::{COPIES_KIB_MAX, Context, SERVICE};
 use breakwater_resources::Platform;
 use std::sync::Arc;
@@ -11,10 +12,11 @@ pub fn start(platform: &Platform) -> Arc<Context> {
         blobs: platform.blobs.clone(),
         clock: platform.clock.clone(),
         region: platform.region.clone(),
+        formats: platform.formats.clone(),
         copies: Arc::new(Semaphore::new(COPIES_KIB_MAX)),
     });
-    tokio::spawn(crate::keeper::keep(context.clone(), platform.leads()));
-    tokio::spawn(crate::expirer::expire(context.clone(), platform.leads()));
+    platform.tasks.spawn(CollectGarbage(context.clone()));
+    platform.tasks.spawn(ApplyLifecycleRules(context.clone()));
     platform.mount(&SERVICE, &context);
     context
 }

@@ -1,21 +1,21 @@
-//! What is under a key: its current version, and earlier ones where the bucket keeps them.
+//! The versions of a key: the current one, and noncurrent ones if the bucket is versioned.
 //!
 //! Each change is one transaction. It fails if the key was changed meanwhile, and also deletes contents that are no longer
 //! referenced.
 
-use crate::errors::{conflict, no_bucket, no_key, no_version, of_blobs, precondition};
+use crate::errors::{conflict, from_blobs, no_bucket, no_key, no_version, precondition};
 use crate::prelude::*;
-use crate::record::{Left, NULL, Pending, Piece, Versioning, bucket_key, pending_key, random_id};
+use crate::record::{Garbage, NULL, PendingDeletion, Piece, Versioning, bucket_key, pending_key, random_id};
 use breakwater_blobs::{Also, BlobError, deletion};
 use breakwater_build::boxed;
 use breakwater_meta::{Entry, RangeRequest};
 use bytes::Bytes;
 
-/// The time in which a request that has just read an object opens its blobs.
-const OPEN_MS: i64 = 5_000;
-const ATTEMPTS: usize = 20;
+/// How long released blobs remain, so that a request that has just read the object's record can open them.
+const DELETION_DELAY_MS: i64 = 5_000;
+const ATTEMPTS_MAX: usize = 20;
 
-/// What has to be so for a write.
+/// The preconditions of a write.
 #[derive(Clone, Debug, Default)]
 pub struct Condition {
     pub matches: Option<String>,
@@ -26,7 +26,7 @@ impl Condition {
     pub fn of(members: &Map<String, Value>) -> Result<Self, AwsError> {
         let text = |name: &str| members.get(name).and_then(Value::as_str);
         if text("IfNoneMatch").is_some_and(|none| none != "*") {
-            return Err(errors::absent("An If-None-Match other than * on a write"));
+            return Err(errors::not_implemented("An If-None-Match other than * on a write"));
         }
         let matches = text("IfMatch").map(|etag| etag.trim_matches('"').to_owned());
         Ok(Condition { matches, is_new: text("IfNoneMatch").is_some() })
@@ -55,29 +55,30 @@ pub struct Plan {
     pub ops: Vec<Op>,
 }
 
-/// What a deletion did.
+/// The result of a deletion.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Deleted {
-    /// Of the version that is gone, or of the marker that was made.
+    /// The id of the deleted version, or of the new delete marker.
     pub version: Option<String>,
     pub is_marker: bool,
 }
 
 impl Bucket {
-    /// It still takes objects, and keeps versions as before.
+    /// Returns comparisons that hold while the bucket accepts objects and its record is unchanged.
     pub fn unchanged(&self) -> [Compare; 2] {
         [Compare::Exists(self.open_key()), Compare::ModRevision(bucket_key(&self.name), self.revision)]
     }
 }
 
 impl Context {
-    /// Removes blobs that no object names any more. Several are removed in the background, since they may not fit into one transaction.
-    pub fn forget(&self, bucket: &Bucket, pieces: &[Piece]) -> Result<Vec<Op>, AwsError> {
+    /// Returns the writes that delete unreferenced blobs. Several are left to garbage collection, because they may not
+    /// fit into one transaction.
+    pub fn release_pieces(&self, bucket: &Bucket, pieces: &[Piece]) -> Result<Vec<Op>, AwsError> {
         if let [] | [_] = pieces {
             return Ok(pieces.iter().map(|piece| deletion(&piece.blob(&bucket.account))).collect());
         }
-        let left = Left::Blobs(pieces.to_vec());
-        let pending = Pending { not_before_unix_ms: self.clock.unix_ms() + OPEN_MS, left };
+        let garbage = Garbage::Blobs(pieces.to_vec());
+        let pending = PendingDeletion { not_before_unix_ms: self.clock.unix_ms() + DELETION_DELAY_MS, garbage };
         Ok(vec![put(pending_key(&bucket.account, &random_id()), &pending)?])
     }
 
@@ -90,7 +91,7 @@ impl Context {
         self.store().find(call, bucket.object(key)).await
     }
 
-    /// The version that a request means. An error where there is none, or only the marker that it is deleted.
+    /// Returns the requested version, or the current one. Fails if it is missing or a delete marker.
     pub async fn version(
         &self,
         call: &Call,
@@ -106,7 +107,7 @@ impl Context {
         if found.is_marker { Err(errors::is_marker(key, &found)) } else { Ok(found) }
     }
 
-    /// The current version, or an earlier one. It may move from there to here between two looks.
+    /// Finds a version by id. It can change between current and noncurrent from one read to the next.
     async fn any_version(
         &self,
         call: &Call,
@@ -115,7 +116,7 @@ impl Context {
         version: &str,
     ) -> Result<Option<Versioned<Object>>, AwsError> {
         let mut before = None;
-        for _ in 0..ATTEMPTS {
+        for _ in 0..ATTEMPTS_MAX {
             let current = self.current(call, bucket, key).await?;
             let revision = current.as_ref().map_or(0, |found| found.revision);
             if let Some(current) = current.filter(|found| found.record.id() == version) {
@@ -124,15 +125,15 @@ impl Context {
             if before == Some(revision) {
                 return Ok(None);
             }
-            if let Some(earlier) = self.earlier(call, bucket, key, version).await? {
-                return Ok(Some(earlier));
+            if let Some(noncurrent) = self.find_noncurrent(call, bucket, key, version).await? {
+                return Ok(Some(noncurrent));
             }
             before = Some(revision);
         }
         Err(conflict())
     }
 
-    async fn earlier(
+    async fn find_noncurrent(
         &self,
         call: &Call,
         bucket: &Bucket,
@@ -148,20 +149,20 @@ impl Context {
         self.store().find(call, bucket.version(key, &order)).await
     }
 
-    async fn newest_earlier(
+    async fn newest_noncurrent(
         &self,
         call: &Call,
         bucket: &Bucket,
         key: &str,
     ) -> Result<Option<Versioned<Object>>, AwsError> {
         let range = RangeRequest::prefix(&bucket.versions(key), 1);
-        let page = self.meta.range(range, call.deadline).await.map_err(|e| errors::of_store(&e))?;
+        let page = self.meta.range(range, call.deadline).await.map_err(|e| errors::from_store(&e))?;
         let Some(Entry { key, value, mod_revision, .. }) = page.entries.into_iter().next() else { return Ok(None) };
         let record = breakwater_meta::records::from_stored(&value).map_err(AwsError::internal)?;
         Ok(Some(Versioned { key: key.to_vec(), revision: mod_revision, record }))
     }
 
-    /// Makes an object, or a marker, the key's current version. Its time and its id are set here.
+    /// Plans to make an object or a delete marker the key's current version, and sets its time and id.
     pub async fn plan_write(
         &self,
         call: &Call,
@@ -170,43 +171,46 @@ impl Context {
         new: &mut Object,
     ) -> Result<Plan, AwsError> {
         let current = self.current(call, bucket, key).await?;
-        let former = current.as_ref().map(|found| &found.record);
-        condition.check(key, former)?;
-        // Newer than what it replaces, whatever the clock says.
-        let earliest = former.map_or(0, |former| former.written_unix_ms + 1);
-        new.write_at(self.clock.unix_ms().max(earliest));
+        let previous = current.as_ref().map(|found| &found.record);
+        condition.check(key, previous)?;
+        // The new version must sort as newer, even if the clock went back.
+        let earliest = previous.map_or(0, |previous| previous.written_unix_ms + 1);
+        new.set_write_time(self.clock.unix_ms().max(earliest));
         new.is_null = bucket.versioning != Versioning::Enabled;
-        let place = bucket.object(key);
+        let record_key = bucket.object(key);
         let revision = current.as_ref().map_or(0, |found| found.revision);
         let mut plan = Plan::default();
         plan.compares.extend(bucket.unchanged());
         plan.compares.push(match revision {
-            0 => Compare::Absent(place.clone()),
-            revision => Compare::ModRevision(place.clone(), revision),
+            0 => Compare::Absent(record_key.clone()),
+            revision => Compare::ModRevision(record_key.clone(), revision),
         });
-        plan.ops.push(put(place, new)?);
-        match former {
-            Some(former) if new.is_null && former.is_null => plan.ops.extend(self.forget(bucket, &former.pieces)?),
-            Some(former) => plan.ops.push(put(bucket.version(key, &former.order), former)?),
+        plan.ops.push(put(record_key, new)?);
+        match previous {
+            Some(previous) if new.is_null && previous.is_null => {
+                plan.ops.extend(self.release_pieces(bucket, &previous.pieces)?)
+            }
+            Some(previous) => plan.ops.push(put(bucket.version(key, &previous.order), previous)?),
             None => {}
         }
         if bucket.versioning == Versioning::Suspended
-            && former.is_some_and(|former| !former.is_null)
-            && let Some(null) = self.earlier(call, bucket, key, NULL).await?
+            && previous.is_some_and(|previous| !previous.is_null)
+            && let Some(null) = self.find_noncurrent(call, bucket, key, NULL).await?
         {
             plan.compares.push(null.unchanged());
             plan.ops.push(null.delete());
-            plan.ops.extend(self.forget(bucket, &null.record.pieces)?);
+            plan.ops.extend(self.release_pieces(bucket, &null.record.pieces)?);
         }
         Ok(plan)
     }
 
-    /// The same bucket as it is now, after a comparison failed.
-    pub async fn again(&self, call: &Call, bucket: &Bucket, attempt: usize) -> Result<Bucket, AwsError> {
+    /// Reads the bucket again after a comparison failed, and backs off.
+    pub async fn reload_bucket(&self, call: &Call, bucket: &Bucket, attempt: usize) -> Result<Bucket, AwsError> {
         let found = self.find_bucket(call, &bucket.name).await?.filter(|found| found.record.id == bucket.id);
         let found = found.ok_or_else(|| no_bucket(&bucket.name))?;
-        if attempt == ATTEMPTS / 2 {
-            // Its deletion was begun, and cut off. One that still goes on notices.
+        if attempt == ATTEMPTS_MAX / 2 {
+            // An interrupted DeleteBucket may have left the bucket closed. One that is still running detects the
+            // reopening.
             let open = put(bucket.open_key(), &())?;
             let compares = vec![found.unchanged(), Compare::Absent(bucket.open_key())];
             self.write(call, compares, vec![open]).await?;
@@ -217,7 +221,7 @@ impl Context {
         Ok(found.record)
     }
 
-    /// Keeps an object whose contents are `content`, or the pieces that it has already.
+    /// Stores an object with `content`, or with the pieces that it already has.
     #[boxed]
     pub async fn write_object(
         &self,
@@ -231,19 +235,19 @@ impl Context {
         if !content.is_empty() {
             new.pieces = vec![Piece { id: rand::random(), bytes: content.len() as u64 }];
         }
-        for attempt in 0..ATTEMPTS {
+        for attempt in 0..ATTEMPTS_MAX {
             let plan = self.plan_write(call, &bucket, (key, condition), &mut new).await?;
-            if self.carry_out(call, &bucket, plan, &new.pieces, &content).await? {
+            if self.commit_with_contents(call, &bucket, plan, &new.pieces, &content).await? {
                 return Ok(new);
             }
-            bucket = self.again(call, &bucket, attempt).await?;
+            bucket = self.reload_bucket(call, &bucket, attempt).await?;
         }
         Err(conflict())
     }
 
-    /// False where a comparison failed.
+    /// Commits a plan together with the blob of `content`. Returns false if a comparison failed.
     #[boxed]
-    pub async fn carry_out(
+    pub async fn commit_with_contents(
         &self,
         call: &Call,
         bucket: &Bucket,
@@ -258,11 +262,11 @@ impl Context {
         match self.blobs.put(&name, content.clone(), BTreeMap::new(), also, call.deadline).await {
             Ok(_) => Ok(true),
             Err(BlobError::CompareFailed) => Ok(false),
-            Err(e) => Err(of_blobs(&e)),
+            Err(e) => Err(from_blobs(&e)),
         }
     }
 
-    /// Deletes what is under a key, or one version of it.
+    /// Deletes a key, or one of its versions.
     #[boxed]
     pub async fn delete_object(
         &self,
@@ -273,7 +277,7 @@ impl Context {
         condition: &Condition,
     ) -> Result<Deleted, AwsError> {
         let mut bucket = bucket.clone();
-        for attempt in 0..ATTEMPTS {
+        for attempt in 0..ATTEMPTS_MAX {
             let (plan, deleted) = match version {
                 Some(version) => self.plan_removal(call, &bucket, key, version, condition).await?,
                 None if bucket.versioning == Versioning::Never => {
@@ -281,7 +285,7 @@ impl Context {
                     condition.check(key, found.as_ref().map(|found| &found.record))?;
                     let Some(found) = found else { return Ok(Deleted::default()) };
                     let mut ops = vec![found.delete()];
-                    ops.extend(self.forget(&bucket, &found.record.pieces)?);
+                    ops.extend(self.release_pieces(&bucket, &found.record.pieces)?);
                     let mut compares = bucket.unchanged().to_vec();
                     compares.push(found.unchanged());
                     (Plan { compares, ops }, Deleted::default())
@@ -295,12 +299,12 @@ impl Context {
             if plan.ops.is_empty() || self.write(call, plan.compares, plan.ops).await? {
                 return Ok(deleted);
             }
-            bucket = self.again(call, &bucket, attempt).await?;
+            bucket = self.reload_bucket(call, &bucket, attempt).await?;
         }
         Err(conflict())
     }
 
-    /// The version before takes the place of the current one.
+    /// Plans the deletion of a version. If that is the current one, the next newest replaces it.
     async fn plan_removal(
         &self,
         call: &Call,
@@ -311,25 +315,25 @@ impl Context {
     ) -> Result<(Plan, Deleted), AwsError> {
         let mut deleted = Deleted { version: Some(version.to_owned()), is_marker: false };
         let mut plan = Plan::default();
-        let gone = self.any_version(call, bucket, key, version).await?;
-        condition.check(key, gone.as_ref().map(|found| &found.record))?;
-        let Some(gone) = gone else { return Ok((plan, deleted)) };
-        plan.compares.push(gone.unchanged());
-        let next = match gone.key == bucket.object(key) {
-            true => self.newest_earlier(call, bucket, key).await?,
+        let removed = self.any_version(call, bucket, key, version).await?;
+        condition.check(key, removed.as_ref().map(|found| &found.record))?;
+        let Some(removed) = removed else { return Ok((plan, deleted)) };
+        plan.compares.push(removed.unchanged());
+        let next = match removed.key == bucket.object(key) {
+            true => self.newest_noncurrent(call, bucket, key).await?,
             false => None,
         };
         match next {
             Some(next) => {
                 plan.compares.push(next.unchanged());
                 plan.ops.push(next.delete());
-                plan.ops.push(put(gone.key.clone(), &next.record)?);
+                plan.ops.push(put(removed.key.clone(), &next.record)?);
             }
-            None => plan.ops.push(gone.delete()),
+            None => plan.ops.push(removed.delete()),
         }
-        let gone = gone.record;
-        deleted.is_marker = gone.is_marker;
-        plan.ops.extend(self.forget(bucket, &gone.pieces)?);
+        let removed = removed.record;
+        deleted.is_marker = removed.is_marker;
+        plan.ops.extend(self.release_pieces(bucket, &removed.pieces)?);
         Ok((plan, deleted))
     }
 }
@@ -337,11 +341,11 @@ impl Context {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::About;
+    use crate::record::Attributes;
 
     #[test]
-    fn writes_may_depend_on_what_is_there() {
-        let object = Object { etag: "abc".to_owned(), ..Object::new(About::default()) };
+    fn writes_check_their_preconditions() {
+        let object = Object { etag: "abc".to_owned(), ..Object::new(Attributes::default()) };
         let code = |members: Value, current: Option<&Object>| {
             let Value::Object(members) = members else { unreachable!() };
             let checked = Condition::of(&members).and_then(|condition| condition.check("k", current));

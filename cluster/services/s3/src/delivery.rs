@@ -1,9 +1,9 @@
-//! Files that other services of the region keep, as objects of the buckets that they are meant for.
+//! Delivers the files of other services, such as CloudTrail and Config, as objects.
 
 use crate::checksums::md5;
 use crate::policies;
 use crate::prelude::*;
-use crate::record::About;
+use crate::record::Attributes;
 use crate::versions::{Condition, Plan};
 use breakwater_aws::{Identity, Principal, RequestId};
 use breakwater_types::{AccountId, Scope};
@@ -13,37 +13,37 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 use tokio::time::Instant;
 
-const PATIENCE: Duration = Duration::from_secs(10);
-const METADATA: &str = "x-amz-meta-";
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+const METADATA_PREFIX: &str = "x-amz-meta-";
 
-/// A file, whose contents are in a blob of their own.
+/// A file whose contents the delivering service stores as a blob.
 #[derive(Clone, Copy)]
 pub struct File<'a> {
     pub key: &'a str,
     pub blob: &'a str,
     pub contents: &'a [u8],
-    /// Headers in lower case.
-    pub described: &'a BTreeMap<String, String>,
+    /// Header names are in lower case.
+    pub headers: &'a BTreeMap<String, String>,
 }
 
-fn about(described: &BTreeMap<String, String>) -> About {
-    let mut about = About::default();
-    for (name, value) in described {
-        match (&**name, name.strip_prefix(METADATA)) {
-            (_, Some(name)) => drop(about.metadata.insert(name.to_owned(), value.clone())),
-            ("content-type", _) => drop(about.headers.insert("ContentType".to_owned(), json!(value).to_string())),
+fn attributes_from(headers: &BTreeMap<String, String>) -> Attributes {
+    let mut attributes = Attributes::default();
+    for (name, value) in headers {
+        match (&**name, name.strip_prefix(METADATA_PREFIX)) {
+            (_, Some(name)) => drop(attributes.metadata.insert(name.to_owned(), value.clone())),
+            ("content-type", _) => drop(attributes.headers.insert("ContentType".to_owned(), json!(value).to_string())),
             ("content-encoding", _) => {
-                drop(about.headers.insert("ContentEncoding".to_owned(), json!(value).to_string()))
+                drop(attributes.headers.insert("ContentEncoding".to_owned(), json!(value).to_string()))
             }
             _ => {}
         }
     }
-    about
+    attributes
 }
 
 impl Context {
-    /// What the region does without anybody's request.
-    pub fn own_call(&self, account: &AccountId) -> Call {
+    /// Returns a call for work that no client requested.
+    pub fn internal_call(&self, account: &AccountId) -> Call {
         let principal = Principal {
             access_key_id: String::new(),
             account: account.clone(),
@@ -55,7 +55,7 @@ impl Context {
             request_id: RequestId::random(),
             scope: Arc::new(Scope::new(account.clone(), self.region.clone())),
             principal: Arc::new(principal),
-            deadline: Instant::now() + PATIENCE,
+            deadline: Instant::now() + CALL_TIMEOUT,
             source: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
             secure: true,
             user_agent: None,
@@ -68,26 +68,27 @@ impl Context {
         }
     }
 
-    /// What makes a file an object, for the transaction that keeps its blob. Nothing where the account has no such bucket.
-    pub fn delivery<'a>(
+    /// Plans the writes that add a file to a bucket, for the transaction that stores its blob. The plan is empty if the
+    /// account has no such bucket.
+    pub fn plan_delivery<'a>(
         &'a self,
         account: &'a AccountId,
         bucket: &'a str,
         file: File<'a>,
     ) -> BoxFuture<'a, Result<Plan, AwsError>> {
         Box::pin(async move {
-            let call = self.own_call(account);
+            let call = self.internal_call(account);
             let found = self.find_bucket(&call, bucket).await?.map(|found| found.record);
             let Some(bucket) = found.filter(|bucket| bucket.account == *account) else { return Ok(Plan::default()) };
-            let mut object = Object::new(about(file.described));
+            let mut object = Object::new(attributes_from(file.headers));
             (object.bytes, object.etag) = (file.contents.len() as u64, hex::encode(md5(file.contents)));
-            object.borrowed = Some(file.blob.to_owned());
+            object.external_blob = Some(file.blob.to_owned());
             self.plan_write(&call, &bucket, (file.key, &Condition::default()), &mut object).await
         })
     }
 }
 
-/// A service of the region that has something to put into a bucket for an account.
+/// A service that delivers to a bucket on behalf of an account.
 #[derive(Clone, Copy)]
 pub struct Sender<'a> {
     /// As `config.amazonaws.com`.
@@ -96,21 +97,21 @@ pub struct Sender<'a> {
 }
 
 impl Context {
-    /// Puts an object if the bucket's policy lets the service do that.
+    /// Writes an object if the bucket's policy allows the service to.
     pub fn put_for<'a>(
         &'a self,
         sender: Sender<'a>,
         (bucket, key): (&'a str, &'a str),
-        described: &'a BTreeMap<String, String>,
+        headers: &'a BTreeMap<String, String>,
         contents: Bytes,
     ) -> BoxFuture<'a, Result<(), AwsError>> {
         Box::pin(async move {
-            let call = self.own_call(sender.account);
+            let call = self.internal_call(sender.account);
             let found = self.find_bucket(&call, bucket).await?.ok_or_else(|| errors::no_bucket(bucket))?.record;
-            if !policies::lets(sender, &found, key) {
+            if !policies::allows_delivery(sender, &found, key) {
                 return Err(errors::denied());
             }
-            let mut object = Object::new(about(described));
+            let mut object = Object::new(attributes_from(headers));
             (object.bytes, object.etag) = (contents.len() as u64, hex::encode(md5(&contents)));
             self.write_object(&call, &found, (key, &Condition::default()), object, contents).await.map(|_| ())
         })
@@ -122,10 +123,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn headers_are_told_as_those_of_objects() {
-        let described = [("content-type", "a/b"), ("x-amz-meta-signature", "ab"), ("x-other", "1")];
-        let about = about(&described.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
-        assert_eq!(about.headers, BTreeMap::from([("ContentType".to_owned(), "\"a/b\"".to_owned())]));
-        assert_eq!(about.metadata, BTreeMap::from([("signature".to_owned(), "ab".to_owned())]));
+    fn http_headers_become_object_attributes() {
+        let headers = [("content-type", "a/b"), ("x-amz-meta-signature", "ab"), ("x-other", "1")];
+        let attributes = attributes_from(&headers.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
+        assert_eq!(attributes.headers, BTreeMap::from([("ContentType".to_owned(), "\"a/b\"".to_owned())]));
+        assert_eq!(attributes.metadata, BTreeMap::from([("signature".to_owned(), "ab".to_owned())]));
     }
 }

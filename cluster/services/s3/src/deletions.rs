@@ -1,0 +1,146 @@
+//! DeleteObject and DeleteObjects. No bucket can enable MFA delete, so their `MFA` member has no effect.
+
+use crate::errors::denied;
+use crate::on_bucket::ObjectName;
+use crate::prelude::*;
+use crate::versions::{Condition, Deleted};
+use futures::StreamExt;
+use futures::future::BoxFuture;
+
+const OBJECTS_MAX: usize = 1_000;
+/// How many deletions of one request run at the same time.
+const CONCURRENCY_MAX: usize = 16;
+
+pub struct DeleteObject;
+
+impl OnBucket for DeleteObject {
+    type Request = NoFields;
+    on_bucket!(DeleteObject, Access::Write, Plane::Data);
+    const MEMBERS: &'static Members = &Members::OBJECT
+        .reads(&["IfMatch", "VersionId"])
+        .refuses(&["BypassGovernanceRetention", "IfMatchLastModifiedTime", "IfMatchSize"])
+        .ignores(&["MFA"]);
+    const VERSION_ACTION: Option<&'static str> = Some("s3:DeleteObjectVersion");
+    const FURTHER_ACTIONS: &'static [&'static str] = &["s3:DeleteObjectVersion"];
+
+    async fn handle(
+        ctx: &Arc<Context>,
+        call: &Call,
+        bucket: Bucket,
+        input: Input<NoFields>,
+    ) -> Result<Value, AwsError> {
+        let condition = Condition::of(&input.members)?;
+        let deleted = ctx.delete_object(call, &bucket, &input.key, input.version.as_deref(), &condition).await?;
+        let mut response = json!({});
+        if let Some(version) = deleted.version.filter(|_| bucket.versioning != Versioning::Never) {
+            response["VersionId"] = json!(version);
+        }
+        if deleted.is_marker {
+            response["DeleteMarker"] = json!(true);
+        }
+        Ok(response)
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ObjectIdentifier {
+    key: String,
+    version_id: Option<String>,
+    #[serde(rename = "ETag")]
+    etag: Option<String>,
+    /// Conditions that AWS implements only for directory buckets.
+    last_modified_time: Option<Value>,
+    size: Option<Value>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Delete {
+    #[serde(default)]
+    objects: Vec<ObjectIdentifier>,
+    #[serde(default)]
+    quiet: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct DeleteRequest {
+    delete: Delete,
+}
+
+pub struct DeleteObjects;
+
+impl OnBucket for DeleteObjects {
+    type Request = DeleteRequest;
+    on_bucket!(DeleteObjects, Access::Write, Plane::Data, "DeleteObject");
+    const MEMBERS: &'static Members = &Members::BUCKET
+        .reads(&["Delete"])
+        .refuses(&["BypassGovernanceRetention"])
+        .ignores(&["ChecksumAlgorithm", "MFA", "RequestPayer"]);
+    const VERSION_ACTION: Option<&'static str> = Some("s3:DeleteObjectVersion");
+    const FURTHER_ACTIONS: &'static [&'static str] = &["s3:DeleteObjectVersion"];
+
+    fn objects(request: &DeleteRequest) -> Vec<ObjectName<'_>> {
+        let objects = request.delete.objects.iter();
+        objects
+            .map(|one| ObjectName { key: &one.key, version: one.version_id.as_deref(), if_match: one.etag.as_deref() })
+            .collect()
+    }
+
+    async fn handle(
+        ctx: &Arc<Context>,
+        call: &Call,
+        bucket: Bucket,
+        input: Input<DeleteRequest>,
+    ) -> Result<Value, AwsError> {
+        let Delete { objects, quiet } = &input.request.delete;
+        if objects.is_empty() || objects.len() > OBJECTS_MAX {
+            return Err(errors::malformed_xml());
+        }
+        let conditions: Vec<Condition> = objects.iter().map(|one| Condition::matching(one.etag.as_deref())).collect();
+        let mut deletions: Vec<BoxFuture<'_, Result<Deleted, AwsError>>> = Vec::with_capacity(objects.len());
+        for ((one, condition), decision) in objects.iter().zip(&conditions).zip(&input.decisions) {
+            deletions.push(match decision {
+                Ok(()) if one.last_modified_time.is_some() || one.size.is_some() => {
+                    let message = "A form field you provided implies functionality that is not implemented";
+                    Box::pin(std::future::ready(Err(AwsError::new("NotImplemented", 501, message))))
+                }
+                Ok(()) => {
+                    let version = one.version_id.as_deref();
+                    Box::pin(ctx.delete_object(call, &bucket, &one.key, version, condition))
+                }
+                Err(_) => Box::pin(std::future::ready(Err(denied()))),
+            });
+        }
+        let results: Vec<_> = futures::stream::iter(deletions).buffered(CONCURRENCY_MAX).collect().await;
+        let (mut deleted, mut errors) = (Vec::new(), Vec::new());
+        for (one, result) in objects.iter().zip(results) {
+            let mut entry = json!({"Key": one.key});
+            if let Some(version) = &one.version_id {
+                entry["VersionId"] = json!(version);
+            }
+            match result {
+                Ok(done) => {
+                    if done.is_marker {
+                        entry["DeleteMarker"] = json!(true);
+                        entry["DeleteMarkerVersionId"] = json!(done.version);
+                    }
+                    deleted.push(entry);
+                }
+                Err(e) => {
+                    (entry["Code"], entry["Message"]) = (json!(e.code), json!(e.message));
+                    errors.push(entry);
+                }
+            }
+        }
+        let mut response = json!({});
+        if !quiet {
+            response["Deleted"] = deleted.into();
+        }
+        if !errors.is_empty() {
+            response["Errors"] = errors.into();
+        }
+        Ok(response)
+    }
+}
