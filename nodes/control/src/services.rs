@@ -7,7 +7,7 @@ use crate::settings::Settings;
 use anyhow::{Context, Result};
 use breakwater_audit::AuditService;
 use breakwater_aws::coverage::Covered;
-use breakwater_cloudtrail::delivery::{Delivery, Periods};
+use breakwater_cloudtrail::delivery::Periods;
 use breakwater_dynamodb as dynamodb;
 use breakwater_guard::Guard;
 use breakwater_kms_contract::Keys;
@@ -74,7 +74,12 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts) -> 
     let cloudwatch = breakwater_cloudwatch::start(platform, node.series, control, sns);
     breakwater_autoscaling::start(platform, Box::new(move |scope, alarm| cloudwatch.firing_revision(scope, alarm)));
     breakwater_cloudformation::start(platform);
-    start_cloudtrail(platform, settings, node.audit, s3);
+    let periods = Periods {
+        files: settings.trail_files_every,
+        digests: settings.trail_digests_every,
+        stragglers: settings.trail_stragglers,
+    };
+    breakwater_cloudtrail::start(platform, node.audit, periods, Arc::new(Buckets(s3)));
 
     let kinds = &["rds/event/", "elasticache/event/", "dax/event/"];
     platform.tasks.spawn(ExpireEvents { meta: platform.meta.clone(), clock: platform.clock.clone(), kinds });
@@ -105,22 +110,4 @@ fn start_table_tasks(
     let interval = settings.table_keys_every;
     platform.tasks.spawn(dynamodb::node::KeyStateTask { context: tables.clone(), keys: keys.clone(), interval });
     platform.tasks.spawn(dynamodb::backups::BackupTask { context: tables.clone(), blobs: platform.blobs.clone() });
-}
-
-fn start_cloudtrail(
-    platform: &Platform,
-    settings: &Settings,
-    audit: Arc<AuditService>,
-    s3: Arc<breakwater_s3::Context>,
-) {
-    let periods = Periods {
-        files: settings.trail_files_every,
-        digests: settings.trail_digests_every,
-        stragglers: settings.trail_stragglers,
-    };
-    let (meta, clock, blobs) = (platform.meta.clone(), platform.clock.clone(), platform.blobs.clone());
-    let (region, buckets) = (platform.region.clone(), Arc::new(Buckets(s3)));
-    tokio::spawn(Delivery::new(audit.clone(), blobs, meta.clone(), clock.clone(), region, periods, buckets).run());
-    let context = breakwater_cloudtrail::Context { audit, clock, meta, formats: platform.formats.clone() };
-    platform.mount(&breakwater_cloudtrail::SERVICE, &Arc::new(context));
 }

@@ -9,13 +9,17 @@ mod lookup_events;
 mod prelude;
 mod selectors;
 mod shapes;
+mod start;
+mod tagged;
 mod tags;
 mod trails;
 
 pub use context::Context;
+pub use start::start;
 
 use breakwater_aws::{OperationEntry, Protocol, Service, entry};
 use context::resource;
+use tagged::WithTrailTags;
 
 pub static SERVICE: Service<Context> = Service {
     name: "cloudtrail",
@@ -29,22 +33,23 @@ pub static SERVICE: Service<Context> = Service {
 
 static OPERATIONS: &[OperationEntry<Context>] = &[
     entry::<lookup_events::LookupEvents>(),
-    entry::<tags::AddTags>(),
-    entry::<tags::ListTags>(),
-    entry::<tags::RemoveTags>(),
-    entry::<selectors::GetEventSelectors>(),
-    entry::<selectors::PutEventSelectors>(),
+    entry::<WithTrailTags<tags::AddTags>>(),
+    entry::<WithTrailTags<tags::ListTags>>(),
+    entry::<WithTrailTags<tags::RemoveTags>>(),
+    entry::<WithTrailTags<selectors::GetEventSelectors>>(),
+    entry::<WithTrailTags<selectors::PutEventSelectors>>(),
     entry::<trails::CreateTrail>(),
-    entry::<trails::DeleteTrail>(),
-    entry::<trails::DescribeTrails>(),
-    entry::<trails::GetInsightSelectors>(),
-    entry::<trails::GetTrail>(),
-    entry::<trails::GetTrailStatus>(),
+    entry::<WithTrailTags<trails::DeleteTrail>>(),
+    // Shadow trails are copies from other Regions, of which there are none.
+    entry::<trails::DescribeTrails>().ignores(&["includeShadowTrails"]),
+    entry::<WithTrailTags<trails::GetInsightSelectors>>(),
+    entry::<WithTrailTags<trails::GetTrail>>(),
+    entry::<WithTrailTags<trails::GetTrailStatus>>(),
     entry::<trails::ListPublicKeys>(),
     entry::<trails::ListTrails>(),
-    entry::<trails::StartLogging>(),
-    entry::<trails::StopLogging>(),
-    entry::<trails::UpdateTrail>(),
+    entry::<WithTrailTags<trails::StartLogging>>(),
+    entry::<WithTrailTags<trails::StopLogging>>(),
+    entry::<WithTrailTags<trails::UpdateTrail>>(),
 ];
 
 /// What AWS has and we lack. This list may only shrink.

@@ -10,6 +10,9 @@ pub mod keys;
 mod place;
 mod round;
 mod state;
+mod task;
+
+pub(crate) use task::DeliveryTask;
 
 use breakwater_audit::AuditService;
 use breakwater_blobs::{Also, Blobs};
@@ -21,9 +24,6 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
-
-/// How often it is looked whether something is due.
-const LOOK_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug)]
 pub struct Periods {
@@ -91,40 +91,6 @@ impl Delivery {
             seen: HashMap::new(),
             key: None,
             led_since: None,
-        }
-    }
-
-    /// For ever.
-    pub async fn run(mut self) {
-        let look = self.periods.files.min(self.periods.digests).min(LOOK_MAX);
-        let mut last: Option<Instant> = None;
-        loop {
-            tokio::time::sleep(look).await;
-            let Some(group) = self.audit.group().filter(|group| self.audit.knows_order() && group.is_leader()) else {
-                (last, self.led_since) = (None, None);
-                self.audit.set_delivered(0);
-                continue;
-            };
-            let known = match self.all().await {
-                Ok(known) => known,
-                Err(why) => {
-                    tracing::warn!(why, "failed to list trails, will retry");
-                    continue;
-                }
-            };
-            // `lead` counts as use and keeps the group awake, so it isn't called without trails. Once it succeeds, this
-            // node's replica has all events that were acknowledged before.
-            if known.is_empty() || group.lead().await.is_err() {
-                (last, self.led_since) = (None, None);
-                self.audit.set_delivered(if known.is_empty() { u64::MAX } else { 0 });
-                continue;
-            }
-            self.led_since.get_or_insert_with(Instant::now);
-            let with_files = last.is_none_or(|last| last.elapsed() + look / 2 >= self.periods.files);
-            if with_files {
-                last = Some(Instant::now());
-            }
-            self.round(known, with_files).await;
         }
     }
 }

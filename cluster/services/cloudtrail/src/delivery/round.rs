@@ -9,6 +9,7 @@ use breakwater_aws::Event;
 use breakwater_blobs::{BlobError, BlobInfo};
 use breakwater_meta::Op;
 use breakwater_meta::records::to_stored;
+use breakwater_resources::{Pass, TaskError};
 use rand::Rng;
 use rand::distr::Alphanumeric;
 use std::collections::BTreeMap;
@@ -34,22 +35,21 @@ pub(super) fn error_code(e: &BlobError) -> Option<&'static str> {
 }
 
 impl Delivery {
-    pub(super) async fn round(&mut self, known: Known, with_files: bool) {
+    pub(super) async fn round(&mut self, pass: &Pass, known: Known, with_files: bool) {
         let Known { states, stuck } = known;
         self.seen.retain(|id, _| states.iter().any(|state| state.trail.id == *id));
         let waits_after = states.iter().filter_map(|state| self.waits_after(state)).chain(stuck).min();
         self.audit.set_delivered(waits_after.unwrap_or(u64::MAX));
-        for state in states {
-            let (account, name) = (state.trail.account.clone(), state.trail.name.clone());
+        for state in states.into_iter().filter(|state| !state.trail.spells.is_empty()) {
+            let (key, revision) = (state.key.clone(), state.trail_revision);
             // One that can't be delivered doesn't hold up the others.
-            if let Err(why) = self.trail(state, with_files).await {
-                tracing::warn!(%account, name, why, "a trail is not delivered for now");
-            }
+            let work = async { self.trail(state, with_files).await.map_err(TaskError::Other) };
+            pass.process("task.trail", (&key, revision), work).await;
         }
     }
 
     async fn trail(&mut self, mut state: State, with_files: bool) -> Result<(), String> {
-        if state.trail.spells.is_empty() || !self.begin_chain(&mut state).await? {
+        if !self.begin_chain(&mut state).await? {
             return Ok(());
         }
         if with_files {

@@ -4,6 +4,7 @@ use super::Delivery;
 use breakwater_audit::trails::{self, Delivery as Progress, Trail};
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Compare, Entry, Op, RangeRequest, Txn};
+use breakwater_resources::Pass;
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -87,8 +88,7 @@ fn read(trails: &[Entry], progress: &[Entry]) -> Known {
     for entry in trails {
         match State::read(entry, |trail| by_key.get(&trails::delivery_key(trail)[..]).copied()) {
             Ok(state) => states.push(state),
-            Err(why) => {
-                tracing::error!(key = %entry.key.escape_ascii(), why, "a trail can't be read, and isn't delivered");
+            Err(_) => {
                 unreadable.insert(account(&entry.key));
             }
         }
@@ -114,10 +114,14 @@ impl Delivery {
     }
 
     /// All trails of the region, those that were deleted too.
-    pub(super) async fn all(&self) -> Result<Known, String> {
+    pub(super) async fn all(&self, pass: &Pass) -> Result<Known, String> {
         let mut trails = self.entries(trails::PREFIX).await?;
         trails.extend(self.entries(&trails::all_deleted()).await?);
-        Ok(read(&trails, &self.entries(&trails::all_deliveries()).await?))
+        let progress = self.entries(&trails::all_deliveries()).await?;
+        // `read` skips unreadable records. Decoding them through the pass logs them and lists them in the task's status.
+        trails.iter().for_each(|entry| drop(pass.decode::<Trail>(entry)));
+        progress.iter().for_each(|entry| drop(pass.decode::<Progress>(entry)));
+        Ok(read(&trails, &progress))
     }
 
     /// The same as it is now; none where it is gone, or was deleted meanwhile.
