@@ -417,7 +417,10 @@ fn a_region_refuses_options_that_it_was_not_made_with() {
     ] {
         let done = machine.run(&["up", option, asked]);
         assert!(
-            !done.status.success() && said(&done).contains(&format!("with {option} {own}: `breakwater down --wipe`")),
+            !done.status.success()
+                && said(&done).contains(&format!(
+                    "with {option} {own}: to change that, remove it and its data with `breakwater down --wipe`"
+                )),
             "{done:?}"
         );
     }
