@@ -166,7 +166,8 @@ pub fn recovery_event(kind: FaultKind) -> Option<Event> {
 
 /// `StatusInfos` of an instance's description. AWS has only the type "read replication".
 pub fn status_infos(record: &DatabaseRecord) -> Vec<Value> {
-    let error = |kind: &str, message: String| json!({"StatusType": kind, "Normal": false, "Status": "error", "Message": message});
+    let error =
+        |kind: &str, text: String| json!({"StatusType": kind, "Normal": false, "Status": "error", "Message": text});
     let is_replica = record.source.is_some();
     match &record.fault {
         _ if record.is_stopped || record.is_deleted => vec![],
@@ -201,7 +202,7 @@ fn degradation(record: &DatabaseRecord) -> Option<String> {
     })
 }
 
-/// Returns a sentence for each database that is down, lacks its standby, or doesn't replicate. It reads only the mirror.
+/// Returns a sentence for each database that is down, lacks its standby, or doesn't replicate, from the mirror.
 pub fn degraded(ctx: &Context) -> Vec<String> {
     let entries = ctx.hosts.databases.scan_prefix(PREFIX);
     let sentences = entries.iter().filter_map(|entry| {

@@ -67,8 +67,8 @@ fn no_capacity(hosts: &[Host], version: Option<&str>, count: usize) -> AwsError 
     }
     let zones: BTreeSet<_> = hosts.iter().filter(|host| !host.versions.is_empty()).map(|host| &host.zone).collect();
     let message = format!(
-        "The request needs {count} Availability Zones with PostgreSQL installed, but there are {}. On Debian, install it \
-         with `apt-get install postgresql`.",
+        "The request needs {count} Availability Zones with PostgreSQL installed, but there are {}. On Debian, install \
+         it with `apt-get install postgresql`.",
         zones.len()
     );
     AwsError::client("InsufficientDBInstanceCapacity", message)
@@ -128,9 +128,9 @@ impl Hosts {
         newest(&hosts, Some(requested)).and_then(host_with).ok_or_else(|| no_capacity(&hosts, Some(requested), 1))
     }
 
-    /// Chooses hosts in different zones for the copies of a database, and the version that they all have. The first host
-    /// is in `first_zone` if that is given; otherwise hosts with fewer databases come first. The zones of `existing`
-    /// copies are avoided.
+    /// Chooses hosts in different zones for the copies of a database, and the version that they all have. The first
+    /// host is in `first_zone` if that is given; otherwise hosts with fewer databases come first. The zones of
+    /// `existing` copies are avoided.
     pub async fn choose(
         &self,
         version: Option<&str>,

@@ -36,7 +36,8 @@ pub fn name(parameter: &str, name: &str) -> Result<String, AwsError> {
         true => Ok(name.to_lowercase()),
         false => Err(invalid_parameter(format!(
             "The parameter {parameter} is not a valid identifier. Identifiers must begin with a letter; must contain \
-             only ASCII letters, digits, and hyphens; and must not end with a hyphen or contain two consecutive hyphens."
+             only ASCII letters, digits, and hyphens; and must not end with a hyphen or contain two consecutive \
+             hyphens."
         ))),
     }
 }

@@ -127,6 +127,11 @@ pub struct CreateRequest {
 }
 
 impl CreateRequest {
+    /// Terraform sends an empty name if its configuration has none.
+    fn database(&self) -> Option<&str> {
+        self.database.as_deref().filter(|name| !name.is_empty())
+    }
+
     /// Returns the name of the master user.
     fn check(&self) -> Result<&str, AwsError> {
         let options = &self.new.options;
@@ -142,7 +147,7 @@ impl CreateRequest {
         if options.master_user_password.is_none() && options.manages_password != Some(true) {
             return Err(missing("MasterUserPassword"));
         }
-        self.database.as_deref().map_or(Ok(()), |name| validation::sql_name("DBName", name, DATABASE_CHARS_MAX))?;
+        self.database().map_or(Ok(()), |name| validation::sql_name("DBName", name, DATABASE_CHARS_MAX))?;
         if options.multi_az == Some(true) && self.new.availability_zone.is_some() {
             let message = "Requesting a specific availability zone is not valid for Multi-AZ instances.";
             return Err(invalid_combination(message));
@@ -168,7 +173,7 @@ impl ResourceOperation for CreateDBInstance {
         request.new.options.creation_conditions(keys);
         keys.set(ENGINE, request.engine.as_str());
         keys.set(MANAGES_PASSWORD, request.new.options.manages_password.unwrap_or(false).to_string());
-        set_key(keys, DATABASE_NAME, request.database.as_ref());
+        set_key(keys, DATABASE_NAME, request.database());
     }
 
     fn further_grants(call: &Call, request: &CreateRequest) -> Vec<(&'static str, Arn)> {
@@ -180,7 +185,7 @@ impl ResourceOperation for CreateDBInstance {
         let mut instance = InstanceRecord::new(&request.name, ctx.clock.unix_ms());
         let mut database =
             request.new.plan(ctx, call, &mut instance, request.engine_version.as_deref(), master).await?;
-        database.database = request.database;
+        database.database = request.database().map(str::to_owned);
         let mut secret_ops = Vec::new();
         match &request.new.options.master_user_password {
             Some(password) => database.master.verifier = verifier(password),

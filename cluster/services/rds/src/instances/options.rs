@@ -135,8 +135,8 @@ impl InstanceOptions {
         self.check()?;
         match self.manages_password == Some(true) || self.master_user_password.is_some() {
             true => Err(invalid_combination(
-                "The new instance inherits its master password. Use ModifyDBInstance afterwards to change it or to turn \
-                 on ManageMasterUserPassword.",
+                "The new instance inherits its master password. Use ModifyDBInstance afterwards to change it or to \
+                 turn on ManageMasterUserPassword.",
             )),
             false => Ok(()),
         }
@@ -174,8 +174,8 @@ impl InstanceOptions {
             let (group, family) = (ctx.parameter_group(call, name).await?, family_of(version));
             if group.family != family {
                 return Err(invalid_combination(format!(
-                    "The Parameter Group {} with DBParameterGroupFamily {} cannot be used for this instance. Please use \
-                     a Parameter Group with DBParameterGroupFamily {family}",
+                    "The Parameter Group {} with DBParameterGroupFamily {} cannot be used for this instance. Please \
+                     use a Parameter Group with DBParameterGroupFamily {family}",
                     group.name, group.family
                 )));
             }

@@ -1,8 +1,8 @@
 //! Gives a manual snapshot the state that its database had during the call.
 //!
 //! A copy of a running server has the state at the copy's end, which may be minutes later. So the call only marks a
-//! time, and the primary's host builds the snapshot from an automated backup and the archived WAL. Without such a backup
-//! the running server is copied, and the call waits for that as long as its deadline allows.
+//! time, and the primary's host builds the snapshot from an automated backup and the archived WAL. Without such a
+//! backup the running server is copied, and the call waits for that as long as its deadline allows.
 
 use super::{SnapshotRecord, base_snapshot};
 use crate::listing::POLL_INTERVAL;
