@@ -8,7 +8,7 @@ use breakwater_dax_contract::{ACTIONS, ClusterRecord, ControlRequest, ControlRes
 use breakwater_guard::Guard;
 use breakwater_guard::records::{self, Kind, Role};
 use breakwater_meta::records::{from_message, from_stored, to_stored};
-use breakwater_resources::Platform;
+use breakwater_resources::{Platform, Tags, resource_tags};
 use breakwater_signatures::{Credentials as _, Verifier};
 use breakwater_transport::{Handler, Inbound, Refusal};
 use breakwater_types::Scope;
@@ -22,27 +22,27 @@ const SERVICE: &str = "dax.amazonaws.com";
 const SESSION_S: i64 = 3_600;
 
 pub struct DaxHandler {
-    hosts: Arc<dax::Hosts>,
+    dax: Arc<dax::Context>,
     verifier: Verifier,
     platform: Arc<Platform>,
     guard: Arc<Guard>,
 }
 
 impl DaxHandler {
-    pub fn new(platform: Arc<Platform>, guard: Arc<Guard>, hosts: Arc<dax::Hosts>) -> DaxHandler {
+    pub fn new(platform: Arc<Platform>, guard: Arc<Guard>, dax: Arc<dax::Context>) -> DaxHandler {
         let verifier = Verifier::new(platform.region.as_str(), platform.secret_keys.clone(), platform.clock.clone());
-        DaxHandler { hosts, verifier, platform, guard }
+        DaxHandler { dax, verifier, platform, guard }
     }
 
     fn cluster(&self, id: &str) -> Result<ClusterRecord, String> {
-        let entry = self.hosts.clusters.get(&key(id)).ok_or("there is no such cluster")?;
+        let entry = self.dax.hosts.clusters.get(&key(id)).ok_or("there is no such cluster")?;
         from_stored(&entry.value)
     }
 
-    /// Verifies a signed text, and returns the actions that its signer is_allowed perform on the cluster.
+    /// Verifies a signed text, and returns the actions that its signer may perform on the cluster.
     fn permissions(
         &self,
-        cluster: &ClusterRecord,
+        (cluster, tags): (&ClusterRecord, &Tags),
         source: SocketAddr,
         signer: (&str, Option<&str>),
         (text, signature): (&str, &str),
@@ -68,7 +68,8 @@ impl DaxHandler {
             audit: None,
             content: None,
         };
-        let about = About { conditions: &|_| {}, policy: None, caller: None, owner: None };
+        let about =
+            About { conditions: &|keys| resource_tags(keys, tags, None), policy: None, caller: None, owner: None };
         let is_allowed = |action: &&&'static str| self.guard.authorize(&call, action, &resource, &about).is_ok();
         ControlResponse::Permissions(ACTIONS.iter().filter(is_allowed).map(|action| (*action).to_owned()).collect())
     }
@@ -107,7 +108,8 @@ impl DaxHandler {
         match request {
             ControlRequest::Permissions { cluster, source, access_key_id, token, text, signature } => {
                 let cluster = self.cluster(&cluster)?;
-                Ok(self.permissions(&cluster, source, (&access_key_id, token.as_deref()), (&text, &signature)))
+                let tags = self.dax.cluster_tags(&cluster).await.map_err(|e| e.to_string())?;
+                Ok(self.permissions((&cluster, &tags), source, (&access_key_id, token.as_deref()), (&text, &signature)))
             }
             ControlRequest::Role { cluster } => self.role(&self.cluster(&cluster)?, deadline).await,
         }

@@ -83,7 +83,7 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts) -> 
 
     let kinds = &["rds/event/", "elasticache/event/", "dax/event/"];
     platform.tasks.spawn(ExpireEvents { meta: platform.meta.clone(), clock: platform.clock.clone(), kinds });
-    let dax_handler = Arc::new(DaxHandler::new(platform.clone(), node.guard, dax.hosts.clone()));
+    let dax_handler = Arc::new(DaxHandler::new(platform.clone(), node.guard, dax.clone()));
     let engines = EnginesHandler { sql: sql_handler, dax: dax_handler, caches: cache_handler };
     platform.transport.register(Kind::Engines, &engines::CALLERS, Arc::new(engines));
     for name in &platform.mounts.lock().service_names {

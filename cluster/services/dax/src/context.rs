@@ -5,9 +5,10 @@ use crate::prelude::*;
 use breakwater_build::boxed;
 use breakwater_dax_contract::{self as dax, CLUSTERS_MAX, number_key};
 use breakwater_meta::MetaClient;
-use breakwater_resources::{Api, ResourceKind, seconds, zones};
+use breakwater_resources::{Api, ResourceKind, Tags, seconds, zones};
 use breakwater_types::formats::RECOVERY;
 use breakwater_types::{Formats, NodeName, Scope, SharedClock};
+use parking_lot::Mutex;
 
 /// The edge polls for new endpoints every second, so a new cluster is reachable after this time.
 const PUBLISH_DELAY_MS: i64 = 2_000;
@@ -19,6 +20,8 @@ pub struct Context {
     pub hosts: Arc<Hosts>,
     /// The address of the cluster endpoints, and the port of the first one.
     pub endpoint: (String, u16),
+    /// The last tags that this node has read, by the cluster's id.
+    pub(crate) cached_tags: Mutex<BTreeMap<String, Tags>>,
 }
 
 /// Both records of a cluster.

@@ -1,6 +1,6 @@
 //! Starts DAX's control plane on a control node.
 
-use crate::tasks::{CollectOrphans, PollHosts, ReportFaults};
+use crate::tasks::{CacheTags, CollectOrphans, PollHosts, ReportFaults};
 use crate::{Context, Hosts, SERVICE};
 use breakwater_dax_contract::CLUSTERS;
 use breakwater_resources::Platform;
@@ -22,10 +22,12 @@ pub fn start(platform: &Platform, first_endpoint: SocketAddr) -> Arc<Context> {
         formats: platform.formats.clone(),
         hosts,
         endpoint,
+        cached_tags: Default::default(),
     });
     platform.tasks.spawn(PollHosts(context.clone()));
     platform.tasks.spawn(ReportFaults(context.clone()));
     platform.tasks.spawn(CollectOrphans(context.clone()));
+    platform.tasks.spawn(CacheTags(context.clone()));
     platform.mount(&SERVICE, &context);
     context
 }
