@@ -8,29 +8,11 @@ use crate::get_metric_data::Queries;
 use crate::period::check;
 use crate::prelude::*;
 use crate::statistic::Statistic;
-use serde::de::{Deserializer, Error as _};
 
 const ALARMS_MAX: usize = 5_000;
 const METRICS_MAX: usize = 10;
 const ALARM_ACTIONS_KEY: &str = "cloudwatch:AlarmActions";
 const DAY_S: i64 = 86_400;
-
-/// The request of both operations. `flatten` can't be used, because it fails on numbers of arbitrary precision.
-pub struct Request {
-    definition: Definition,
-    tags: Vec<Tag>,
-}
-
-impl<'de> Deserialize<'de> for Request {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let value = Value::deserialize(deserializer)?;
-        let tags = value.get("Tags").filter(|tags| !tags.is_null()).map(Vec::deserialize).transpose();
-        Ok(Request {
-            tags: tags.map_err(D::Error::custom)?.unwrap_or_default(),
-            definition: Definition::deserialize(&value).map_err(D::Error::custom)?,
-        })
-    }
-}
 
 fn invalid_alarm(message: impl Into<String>) -> AwsError {
     AwsError::validation(message.into())
@@ -123,8 +105,7 @@ fn check_metric(call: &Call, definition: &Definition) -> Result<(), AwsError> {
     }
 }
 
-async fn put_alarm(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-    let definition = &request.definition;
+async fn put_alarm(ctx: &Arc<Context>, call: &Call, definition: &Definition) -> Result<Value, AwsError> {
     if definition.alarm_name.chars().any(char::is_control) {
         return Err(invalid_alarm("AlarmName must not contain control characters."));
     }
@@ -153,7 +134,7 @@ async fn put_alarm(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<
                         "The quota for alarms for this customer has already been reached.",
                     ));
                 }
-                alarm.tags = API.new_tags(&request.tags)?;
+                alarm.tags = API.new_tags(definition.request_tags())?;
                 (breakwater_meta::Compare::Absent(key.clone()), "created")
             }
         };
@@ -190,41 +171,41 @@ async fn check_composite(ctx: &Context, call: &Call, definition: &Definition) ->
 pub struct PutMetricAlarm;
 
 impl ResourceOperation for PutMetricAlarm {
-    operation!(PutMetricAlarm, Request, Access::Write, ALARM);
-    const TAGS: RequestTags<Request> = RequestTags::Adds(|request| &request.tags);
+    operation!(PutMetricAlarm, Definition, Access::Write, ALARM);
+    const TAGS: RequestTags<Definition> = RequestTags::Adds(Definition::request_tags);
     const CONDITION_KEYS: &'static [&'static str] = &[ALARM_ACTIONS_KEY];
 
-    fn name(request: &Request) -> &str {
-        &request.definition.alarm_name
+    fn name(request: &Definition) -> &str {
+        &request.alarm_name
     }
 
-    fn conditions(request: &Request, keys: &mut ConditionKeys) {
-        keys.set_many(ALARM_ACTIONS_KEY, request.definition.alarm_actions.clone());
+    fn conditions(request: &Definition, keys: &mut ConditionKeys) {
+        keys.set_many(ALARM_ACTIONS_KEY, request.alarm_actions.clone());
     }
 
-    async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-        check_metric(call, &request.definition)?;
-        put_alarm(ctx, call, request).await
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: Definition) -> Result<Value, AwsError> {
+        check_metric(call, &request)?;
+        put_alarm(ctx, call, &request).await
     }
 }
 
 pub struct PutCompositeAlarm;
 
 impl ResourceOperation for PutCompositeAlarm {
-    operation!(PutCompositeAlarm, Request, Access::Write, ALARM);
-    const TAGS: RequestTags<Request> = RequestTags::Adds(|request| &request.tags);
+    operation!(PutCompositeAlarm, Definition, Access::Write, ALARM);
+    const TAGS: RequestTags<Definition> = RequestTags::Adds(Definition::request_tags);
     const CONDITION_KEYS: &'static [&'static str] = &[ALARM_ACTIONS_KEY];
 
-    fn name(request: &Request) -> &str {
-        &request.definition.alarm_name
+    fn name(request: &Definition) -> &str {
+        &request.alarm_name
     }
 
-    fn conditions(request: &Request, keys: &mut ConditionKeys) {
-        keys.set_many(ALARM_ACTIONS_KEY, request.definition.alarm_actions.clone());
+    fn conditions(request: &Definition, keys: &mut ConditionKeys) {
+        keys.set_many(ALARM_ACTIONS_KEY, request.alarm_actions.clone());
     }
 
-    async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-        check_composite(ctx, call, &request.definition).await?;
-        put_alarm(ctx, call, request).await
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: Definition) -> Result<Value, AwsError> {
+        check_composite(ctx, call, &request).await?;
+        put_alarm(ctx, call, &request).await
     }
 }

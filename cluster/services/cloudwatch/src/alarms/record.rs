@@ -33,7 +33,7 @@ impl State {
 
 /// The configuration of an alarm. A composite alarm has `AlarmRule`, and a metric alarm the members from `MetricName`
 /// on. It is stored as JSON with these names.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Definition {
     pub alarm_name: String,
@@ -83,6 +83,9 @@ pub struct Definition {
     pub evaluate_low_sample_count_percentile: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub metrics: Vec<Query>,
+    /// Only a request has them. They are stored in [`Alarm::tags`].
+    #[serde(skip_serializing)]
+    pub tags: Option<Vec<Tag>>,
 }
 
 fn enabled() -> bool {
@@ -90,6 +93,10 @@ fn enabled() -> bool {
 }
 
 impl Definition {
+    pub fn request_tags(&self) -> &[Tag] {
+        self.tags.as_deref().unwrap_or_default()
+    }
+
     /// The period of a metric alarm. All metrics of one alarm have the same.
     pub fn period_s(&self) -> Option<i64> {
         let of_metrics = self.metrics.iter().find_map(|query| Some(query.metric_stat.as_ref()?.period));
