@@ -248,10 +248,11 @@ impl Operation for ListBuckets {
         let is_truncated = all.len() > limit;
         all.truncate(limit);
         let descriptions = all.iter().map(|bucket| {
-            json!({"Name": bucket.name, "CreationDate": seconds(bucket.created_unix_ms), "BucketRegion": ctx.region.as_str(),
-                   "BucketArn": bucket.arn(None)})
+            json!({"Name": bucket.name, "CreationDate": seconds(bucket.created_unix_ms),
+                   "BucketRegion": ctx.region.as_str(), "BucketArn": bucket.arn(None)})
         });
-        let mut response = json!({"Buckets": descriptions.collect::<Value>(), "Owner": {"ID": canonical_id(call.scope.account.as_str())}});
+        let owner = json!({"ID": canonical_id(call.scope.account.as_str())});
+        let mut response = json!({"Buckets": descriptions.collect::<Value>(), "Owner": owner});
         if !request.prefix.is_empty() {
             response["Prefix"] = json!(request.prefix);
         }

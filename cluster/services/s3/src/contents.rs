@@ -114,7 +114,8 @@ impl Context {
         let (ctx, ranges) = (self.clone(), blob_ranges(account, object, range));
         tokio::spawn(async move {
             if let Err(e) = ctx.read(ranges, &sender).await {
-                tracing::warn!(error = %e, cause = e.cause.as_deref().unwrap_or_default(), "failed to read object, aborting the response");
+                let cause = e.cause.as_deref().unwrap_or_default();
+                tracing::warn!(error = %e, cause, "failed to read object, aborting the response");
                 // Sending fails if the client has disconnected.
                 let _ = sender.send(Err(Box::new(e))).await;
             }

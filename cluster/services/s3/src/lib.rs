@@ -1,5 +1,5 @@
-//! S3. The contents of objects are encrypted blobs (`breakwater_blobs`) in at least two zones. Everything else is in the
-//! control store.
+//! S3. The contents of objects are encrypted blobs (`breakwater_blobs`) in at least two zones. Everything else is in
+//! the control store.
 //!
 //! Start reading at [`record`], then `versions` and `on_bucket`.
 

@@ -81,7 +81,9 @@ impl OnBucket for CreateMultipartUpload {
         let record = put(bucket.upload(&input.key, &upload.id), &upload)?;
         for attempt in 0..ATTEMPTS_MAX {
             if ctx.write(call, vec![Compare::Exists(bucket.open_key())], vec![record.clone()]).await? {
-                let mut response = json!({"Bucket": bucket.name, "Key": input.key, "UploadId": upload.id, "ServerSideEncryption": "AES256"});
+                let mut response = json!({
+                    "Bucket": bucket.name, "Key": input.key, "UploadId": upload.id, "ServerSideEncryption": "AES256",
+                });
                 if !algorithm.is_empty() {
                     response["ChecksumAlgorithm"] = json!(algorithm);
                     response["ChecksumType"] = json!(if is_full_object { "FULL_OBJECT" } else { "COMPOSITE" });
@@ -194,11 +196,11 @@ impl OnBucket for UploadPartCopy {
     ) -> Result<Value, AwsError> {
         find(ctx, call, &bucket, &input).await?;
         let (from, object) = copy_source(&input)?;
-        let expected = match text(&input.members, "CopySourceRange") {
+        let range = match text(&input.members, "CopySourceRange") {
             "" => 0..object.bytes,
             header => copy_range(header, object.bytes)?,
         };
-        let (content, _room) = ctx.read_for_copy(call, &from.account, &object, expected).await?;
+        let (content, _permit) = ctx.read_for_copy(call, &from.account, &object, range).await?;
         let part = store_part(ctx, call, &bucket, &input, content).await?;
         let mut result = json!({"ETag": quoted(&part.etag), "LastModified": seconds(part.written_unix_ms)});
         if let Some(Checksum { member, value, .. }) = &part.checksum {
@@ -442,16 +444,17 @@ impl OnBucket for ListParts {
         all.truncate(limit);
         let descriptions = all.iter().map(|part| {
             let (etag, written) = (quoted(&part.etag), seconds(part.written_unix_ms));
-            let mut descriptions =
+            let mut description =
                 json!({"PartNumber": part.number, "ETag": etag, "Size": part.piece.bytes, "LastModified": written});
             if let Some(Checksum { member, value, .. }) = &part.checksum {
-                descriptions[member] = json!(value);
+                description[member] = json!(value);
             }
-            descriptions
+            description
         });
         let mut response = json!({
-            "Bucket": bucket.name, "Key": input.key, "UploadId": upload.id, "MaxParts": limit, "IsTruncated": is_truncated,
-            "Parts": descriptions.collect::<Value>(), "Owner": {"ID": owner_id(&bucket)}, "Initiator": {"ID": owner_id(&bucket)},
+            "Bucket": bucket.name, "Key": input.key, "UploadId": upload.id, "MaxParts": limit,
+            "IsTruncated": is_truncated, "Parts": descriptions.collect::<Value>(),
+            "Owner": {"ID": owner_id(&bucket)}, "Initiator": {"ID": owner_id(&bucket)},
             "StorageClass": "STANDARD", "PartNumberMarker": after,
         });
         if let Some(last) = all.last() {
@@ -516,7 +519,8 @@ impl OnBucket for ListMultipartUploads {
         let mut response = json!({
             "Bucket": bucket.name, "Prefix": encoded(member("Prefix")), "KeyMarker": encoded(member("KeyMarker")),
             "UploadIdMarker": member("UploadIdMarker"), "MaxUploads": limit, "IsTruncated": is_truncated,
-            "Uploads": descriptions.collect::<Value>(), "NextKeyMarker": encoded(&next_key), "NextUploadIdMarker": next_id,
+            "Uploads": descriptions.collect::<Value>(),
+            "NextKeyMarker": encoded(&next_key), "NextUploadIdMarker": next_id,
         });
         if let Some(encoding) = encoding {
             response["EncodingType"] = json!(encoding);

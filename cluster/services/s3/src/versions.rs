@@ -1,7 +1,7 @@
 //! The versions of a key: the current one, and noncurrent ones if the bucket is versioned.
 //!
-//! Each change is one transaction. It fails if the key was changed meanwhile, and also deletes contents that are no longer
-//! referenced.
+//! Each change is one transaction. It fails if the key was changed concurrently, and also deletes contents that are no
+//! longer referenced.
 
 use crate::errors::{conflict, from_blobs, no_bucket, no_key, no_version, precondition};
 use crate::prelude::*;

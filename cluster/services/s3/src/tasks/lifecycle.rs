@@ -213,7 +213,8 @@ impl BucketScan<'_> {
         Ok(current.map_or(self.now_unix_ms, |current| current.record.written_unix_ms))
     }
 
-    /// The versions of a key are sorted newest first. Skipping an unreadable one can only delay the expiry of older ones.
+    /// The versions of a key are sorted newest first. Skipping an unreadable one can only delay the expiry of older
+    /// ones.
     async fn noncurrent_versions(&mut self) -> Result<(), Interruption> {
         let prefix = self.bucket.all_versions();
         let (mut range, mut previous) = (RangeRequest::prefix(&prefix, PAGE_MAX), None::<(String, i64, usize)>);
