@@ -261,7 +261,7 @@ impl Operation for TransactWriteItems {
                     .expression(member.update_expression.as_deref(), names)
                     .set(keys);
                 keys.set("dynamodb:EnclosingOperation", Self::NAME);
-                returns(None, consumed, keys);
+                returns(member.return_values_on_condition_check_failure.as_deref(), consumed, keys);
             };
             let resource = table_arn(&call.scope, table).pop()?;
             Some(Part { action: kind.action(), resource, conditions: Box::new(conditions), policy: None, owner: None })
