@@ -4,8 +4,8 @@
 //! not the work in between. This matcher charges all of its work to a [`Budget`]. Unless a pattern has back references,
 //! it never tries an alternative twice at one position, so patterns such as `(a+)+b` take linear time.
 //!
-//! The syntax is that of `java.util.regex.Pattern`, without `\X`, `\N{…}`, `\b{g}` and Unicode blocks. `(?P<name>…)` and
-//! `[[:alpha:]]` have their usual meaning, because earlier releases accepted them.
+//! The syntax is that of `java.util.regex.Pattern`, without `\X`, `\N{…}`, `\b{g}` and Unicode blocks. `(?P<name>…)`
+//! and `[[:alpha:]]` have their usual meaning, because earlier releases accepted them.
 //!
 //! This crate must not: do I/O. Start reading at [`Pattern`].
 
