@@ -90,11 +90,11 @@ const ALGORITHMS: [(Algorithm, &str); 16] = [
 ];
 
 fn name_of<T: PartialEq>(all: &[(T, &'static str)], one: &T) -> &'static str {
-    all.iter().find(|(known, _)| known == one).map_or("", |(_, name)| name)
+    all.iter().find(|(candidate, _)| candidate == one).map_or("", |(_, name)| name)
 }
 
 fn named<T: Copy>(all: &[(T, &str)], name: &str) -> Option<T> {
-    all.iter().find(|(_, known)| *known == name).map(|(one, _)| *one)
+    all.iter().find(|(_, candidate)| *candidate == name).map(|(one, _)| *one)
 }
 
 impl KeySpec {

@@ -27,9 +27,9 @@ impl OnKey for GetKeyRotationStatus {
     async fn handle(_: &Arc<Context>, _: &Call, key: Arc<Key>, _: KeyRequest) -> Result<Value, AwsError> {
         must_support_rotation(&key)?;
         let record = &key.record;
-        let is_on = record.rotation_days > 0 && record.deletion_unix_s.is_none();
-        let mut response = json!({"KeyId": record.id, "KeyRotationEnabled": is_on});
-        if is_on {
+        let is_enabled = record.rotation_days > 0 && record.deletion_unix_s.is_none();
+        let mut response = json!({"KeyId": record.id, "KeyRotationEnabled": is_enabled});
+        if is_enabled {
             response["RotationPeriodInDays"] = record.rotation_days.into();
             response["NextRotationDate"] = record.next_rotation_unix_s.into();
         }

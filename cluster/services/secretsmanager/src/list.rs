@@ -16,29 +16,31 @@ pub struct Filter {
 impl Filter {
     /// Whether any of the values matches. A leading `!` negates a value.
     pub fn matches(&self, secret: &SecretRecord) -> bool {
-        let words = |text: &str, value: &str| {
+        let has_word = |text: &str, value: &str| {
             let value = value.to_lowercase();
             let begins = |text: &str| text.to_lowercase().starts_with(&value);
             text.split(|c: char| !c.is_alphanumeric()).any(begins) || begins(text)
         };
-        let has = |value: &str| {
+        let matches_value = |value: &str| {
             let description = secret.description.as_deref().unwrap_or_default();
             let tag_key = || secret.tags.keys().any(|key| key.starts_with(value));
             let tag_value = || secret.tags.values().any(|tag| tag.starts_with(value));
             match self.key.as_deref() {
                 Some("name") => secret.name.starts_with(value),
-                Some("description") => words(description, value),
+                Some("description") => has_word(description, value),
                 Some("tag-key") => tag_key(),
                 Some("tag-value") => tag_value(),
                 Some("owning-service") => secret.owner.as_ref().is_some_and(|owner| owner.starts_with(value)),
-                Some("all") => words(&secret.name, value) || words(description, value) || tag_key() || tag_value(),
+                Some("all") => {
+                    has_word(&secret.name, value) || has_word(description, value) || tag_key() || tag_value()
+                }
                 _ => false,
             }
         };
         let values = self.values.as_deref().unwrap_or_default();
         values.iter().any(|value| match value.strip_prefix('!') {
-            Some(value) => !has(value),
-            None => has(value),
+            Some(value) => !matches_value(value),
+            None => matches_value(value),
         })
     }
 }

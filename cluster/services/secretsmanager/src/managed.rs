@@ -43,10 +43,10 @@ impl Context {
         };
         let (arn, password) = (record.arn(scope), random());
         let text = json!({"username": user, "password": password}).to_string();
-        let plain = RequestValue { text: Some(text), binary: None }.encoded()?;
-        let plain = plain.ok_or_else(|| AwsError::internal("a secret without a value"))?;
+        let plaintext = RequestValue { text: Some(text), binary: None }.encoded()?;
+        let plaintext = plaintext.ok_or_else(|| AwsError::internal("a secret without a value"))?;
         let version = Uuid::new_v4().to_string();
-        let sealed = self.seal(call, (scope, &record.id, &arn), None, version, &plain).await?;
+        let sealed = self.seal(call, (scope, &record.id, &arn), None, version, &plaintext).await?;
         let mut ops = record.add(scope, &sealed, &[CURRENT.to_owned()])?;
         let rotation = RotationRecord {
             secret: record.id,

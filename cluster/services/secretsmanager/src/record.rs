@@ -130,9 +130,10 @@ impl SecretRecord {
 
     /// Selects a version by id, by label, or by both. Without either, it selects the current version.
     pub fn selected(&self, id: Option<&str>, stage: Option<&str>) -> Option<&VersionRecord> {
-        let has = |version: &&VersionRecord| stage.is_none_or(|stage| version.stages.iter().any(|one| one == stage));
+        let has_stage =
+            |version: &&VersionRecord| stage.is_none_or(|stage| version.stages.iter().any(|one| one == stage));
         match id {
-            Some(id) => self.version(id).filter(has),
+            Some(id) => self.version(id).filter(has_stage),
             None => self.staged(stage.unwrap_or(crate::versions::CURRENT)),
         }
     }

@@ -134,20 +134,21 @@ impl Operation for CreateSecret {
         };
         let arn = record.arn(scope);
         let mut response = json!({"ARN": arn, "Name": record.name});
-        let plain = RequestValue { text: request.secret_string, binary: request.secret_binary }.encoded()?;
+        let plaintext = RequestValue { text: request.secret_string, binary: request.secret_binary }.encoded()?;
         // A repeated request returns the secret that it created.
-        if let (Some(secret), Some(plain), Some(token)) = (&request.existing, &plain, &request.client_request_token)
+        if let (Some(secret), Some(plaintext), Some(token)) =
+            (&request.existing, &plaintext, &request.client_request_token)
             && secret.record.deleted_unix_ms.is_none()
-            && ctx.is_repeated(call, secret, token, plain).await?
+            && ctx.is_repeated(call, secret, token, plaintext).await?
         {
             return Ok(json!({"ARN": secret.arn, "Name": secret.record.name, "VersionId": token}));
         }
         let mut ops = Vec::new();
-        if let Some(plain) = &plain {
+        if let Some(plaintext) = &plaintext {
             let version = version_id(request.client_request_token);
             response["VersionId"] = version.as_str().into();
             let of = (scope, &record.id, arn.as_str());
-            let sealed = ctx.seal(call, of, record.kms_key.as_deref(), version, plain).await?;
+            let sealed = ctx.seal(call, of, record.kms_key.as_deref(), version, plaintext).await?;
             ops = record.add(scope, &sealed, &[])?;
         }
         ops.push(put(store_key.clone(), &record)?);
@@ -266,14 +267,14 @@ impl OnSecret for UpdateSecret {
         secret.must_be_customer_managed()?;
         let key = request.kms_key_id.as_deref().or(secret.record.kms_key.as_deref());
         let mut response = secret.response();
-        let plain = RequestValue { text: request.secret_string, binary: request.secret_binary }.encoded()?;
+        let plaintext = RequestValue { text: request.secret_string, binary: request.secret_binary }.encoded()?;
         let mut sealed = None;
-        if let Some(plain) = &plain {
+        if let Some(plaintext) = &plaintext {
             let version = version_id(request.client_request_token);
             response["VersionId"] = version.as_str().into();
-            if !ctx.is_repeated(call, &secret, &version, plain).await? {
+            if !ctx.is_repeated(call, &secret, &version, plaintext).await? {
                 let of = (&secret.scope, &secret.record.id, secret.arn.as_str());
-                sealed = Some(ctx.seal(call, of, key, version, plain).await?);
+                sealed = Some(ctx.seal(call, of, key, version, plaintext).await?);
             }
         }
         let (now, kind) = (ctx.clock.unix_ms(), storable_type(ctx, request.r#type));

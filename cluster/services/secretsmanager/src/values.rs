@@ -31,12 +31,12 @@ impl Context {
             let message = format!("Secrets Manager can't find the specified secret value for {which}");
             AwsError::client("ResourceNotFoundException", message)
         })?;
-        let plain = self.open(call, secret, version).await?;
+        let plaintext = self.open(call, secret, version).await?;
         let mut response = secret.response();
         response["VersionId"] = version.id.as_str().into();
         response["VersionStages"] = json!(version.stages);
         response["CreatedDate"] = seconds(version.created_unix_ms);
-        add_value(&plain, &mut response)?;
+        add_value(&plaintext, &mut response)?;
         self.record_access(call, secret).await;
         Ok(response)
     }
@@ -98,18 +98,19 @@ impl OnSecret for PutSecretValue {
     async fn handle(ctx: &Arc<Context>, call: &Call, secret: Secret, request: PutRequest) -> Result<Value, AwsError> {
         secret.must_not_be_deleted()?;
         secret.must_be_customer_managed()?;
-        let plain = RequestValue { text: request.secret_string, binary: request.secret_binary }.encoded()?;
-        let plain = plain.ok_or_else(|| invalid_request("You must provide either SecretString or SecretBinary."))?;
+        let plaintext = RequestValue { text: request.secret_string, binary: request.secret_binary }.encoded()?;
+        let plaintext =
+            plaintext.ok_or_else(|| invalid_request("You must provide either SecretString or SecretBinary."))?;
         let version = version_id(request.client_request_token);
         let stages = request.version_stages.unwrap_or_else(|| vec![CURRENT.to_owned()]);
         let mut response = secret.response();
         response["VersionId"] = version.as_str().into();
-        if ctx.is_repeated(call, &secret, &version, &plain).await? {
+        if ctx.is_repeated(call, &secret, &version, &plaintext).await? {
             response["VersionStages"] = json!(secret.record.version(&version).map(|version| &version.stages));
             return Ok(response);
         }
         let of = (&secret.scope, &secret.record.id, secret.arn.as_str());
-        let sealed = ctx.seal(call, of, secret.record.kms_key.as_deref(), version.clone(), &plain).await?;
+        let sealed = ctx.seal(call, of, secret.record.kms_key.as_deref(), version.clone(), &plaintext).await?;
         let now = ctx.clock.unix_ms();
         ctx.change(call, &secret, |record| {
             record.changed_unix_ms = now;

@@ -4,7 +4,7 @@ use crate::errors::decryption_failure;
 use crate::prelude::*;
 use crate::record::{ValueRecord, value_key};
 use breakwater_kms_contract::EncryptionContext;
-use breakwater_kms_contract::message::Secret as Plain;
+use breakwater_kms_contract::message::Secret as Plaintext;
 use breakwater_meta::Op;
 use breakwater_types::Scope;
 use uuid::Uuid;
@@ -27,7 +27,7 @@ pub struct RequestValue {
 
 impl RequestValue {
     /// Returns the plaintext to store: one byte for text or binary, and the value.
-    pub fn encoded(&self) -> Result<Option<Plain>, AwsError> {
+    pub fn encoded(&self) -> Result<Option<Plaintext>, AwsError> {
         let (kind, value) = match (&self.text, &self.binary) {
             (None, None) => return Ok(None),
             (Some(text), None) => (b't', text.as_bytes()),
@@ -39,13 +39,13 @@ impl RequestValue {
         if value.len() > VALUE_MAX {
             return Err(invalid_parameter(format!("The secret value can't exceed {VALUE_MAX} bytes.")));
         }
-        Ok(Some(Plain([&[kind], value].concat())))
+        Ok(Some(Plaintext([&[kind], value].concat())))
     }
 }
 
 /// Adds a value to a response, as text or as binary.
-pub fn add_value(plain: &Plain, response: &mut Value) -> Result<(), AwsError> {
-    match plain.0.split_first() {
+pub fn add_value(plaintext: &Plaintext, response: &mut Value) -> Result<(), AwsError> {
+    match plaintext.0.split_first() {
         Some((b't', text)) => {
             response["SecretString"] = std::str::from_utf8(text).map_err(AwsError::internal)?.into();
             Ok(())
@@ -86,7 +86,7 @@ impl Context {
         of: (&Scope, &Uuid, &str),
         kms_key: Option<&str>,
         version: String,
-        plain: &Plain,
+        plaintext: &Plaintext,
     ) -> Result<Sealed, AwsError> {
         let (scope, id, arn) = of;
         let key = self.key(call, &scope.account, kms_key).await?;
@@ -100,7 +100,7 @@ impl Context {
                 .with_cause(e)
             },
         )?;
-        let sealed = self.keys.seal(&key, &context(arn, &version), &plain.0, call.deadline).await?;
+        let sealed = self.keys.seal(&key, &context(arn, &version), &plaintext.0, call.deadline).await?;
         let op = put(value_key(scope, id, &version), &ValueRecord { sealed })?;
         let created_unix_ms = self.clock.unix_ms();
         let has_default_key = key.record.service.is_some();
@@ -109,7 +109,7 @@ impl Context {
         Ok(Sealed { version, op })
     }
 
-    pub async fn open(&self, call: &Call, secret: &Secret, version: &VersionRecord) -> Result<Plain, AwsError> {
+    pub async fn open(&self, call: &Call, secret: &Secret, version: &VersionRecord) -> Result<Plaintext, AwsError> {
         let store_key = value_key(&secret.scope, &secret.record.id, &version.id);
         let stored = self.store().find::<ValueRecord>(call, store_key).await?.ok_or_else(not_found)?;
         let key =
@@ -125,11 +125,11 @@ impl Context {
         call: &Call,
         secret: &Secret,
         version: &str,
-        plain: &Plain,
+        plaintext: &Plaintext,
     ) -> Result<bool, AwsError> {
         let existing = secret.record.version(version).filter(|existing| !existing.is_empty());
         let Some(existing) = existing else { return Ok(false) };
-        if self.open(call, secret, existing).await? == *plain {
+        if self.open(call, secret, existing).await? == *plaintext {
             return Ok(true);
         }
         let message = "You can't use ClientRequestToken on a secret version that already exists with another value.";

@@ -40,12 +40,12 @@ pub trait Databases: Send + Sync {
 fn login(secret: &Secret, value: &Value) -> Result<Login, String> {
     let text = |member: &str| value[member].as_str().map(str::to_owned);
     let port = value["port"].as_u64().or_else(|| value["port"].as_str()?.parse().ok());
-    let lacks = || "the secret's value lacks username or password".to_owned();
+    let missing = || "the secret's value lacks username or password".to_owned();
     Ok(Login {
         owned: secret.record.owner.as_ref().map(|_| secret.arn.clone()),
         port: port.and_then(|port| port.try_into().ok()),
-        user: text("username").ok_or_else(lacks)?,
-        password: text("password").ok_or_else(lacks)?,
+        user: text("username").ok_or_else(missing)?,
+        password: text("password").ok_or_else(missing)?,
     })
 }
 

@@ -65,9 +65,9 @@ impl<'r> Rotation<'r> {
 
     /// Decrypts a version's value and parses it as JSON.
     async fn value(&self, version: &VersionRecord) -> Result<Value, String> {
-        let plain = self.ctx.open(&self.call, &self.secret, version).await.map_err(|e| e.to_string())?;
+        let plaintext = self.ctx.open(&self.call, &self.secret, version).await.map_err(|e| e.to_string())?;
         let mut response = json!({});
-        add_value(&plain, &mut response).map_err(|e| e.to_string())?;
+        add_value(&plaintext, &mut response).map_err(|e| e.to_string())?;
         let text = response["SecretString"].as_str().ok_or("the secret's value isn't text")?;
         serde_json::from_str(text).map_err(|_| "the secret's value isn't JSON".to_owned())
     }
@@ -83,10 +83,10 @@ impl<'r> Rotation<'r> {
     /// Stores the new version's value.
     pub async fn store(&self, next: &Value) -> Result<(), String> {
         let value = RequestValue { text: Some(next.to_string()), binary: None };
-        let plain = value.encoded().map_err(|e| e.to_string())?.ok_or("no value")?;
+        let plaintext = value.encoded().map_err(|e| e.to_string())?.ok_or("no value")?;
         let (scope, record) = (&self.secret.scope, &self.secret.record);
         let (of, key) = ((scope, &record.id, self.secret.arn.as_str()), record.kms_key.as_deref());
-        let sealed = self.ctx.seal(&self.call, of, key, self.version.to_owned(), &plain).await;
+        let sealed = self.ctx.seal(&self.call, of, key, self.version.to_owned(), &plaintext).await;
         let sealed = sealed.map_err(|e| e.to_string())?;
         let add = |record: &mut SecretRecord| Ok((json!({}), record.add(scope, &sealed, &[])?));
         self.ctx.change(&self.call, &self.secret, add).await.map(|_| ()).map_err(|e| e.to_string())

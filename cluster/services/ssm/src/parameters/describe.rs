@@ -68,7 +68,7 @@ impl Filter {
     pub fn matches(&self, record: &ParameterRecord) -> bool {
         let values = self.values.as_deref().unwrap_or_default();
         let option = self.option.as_deref().unwrap_or("Equals");
-        let fits = |text: &str| {
+        let matches_value = |text: &str| {
             values.iter().any(|value| match option {
                 "BeginsWith" => text.starts_with(value.as_str()),
                 "Contains" => text.contains(value.as_str()),
@@ -77,18 +77,18 @@ impl Filter {
         };
         match self.key.as_str() {
             "Name" => {
-                fits(&record.name)
-                    || fits(record.name.trim_start_matches('/'))
-                    || alternate(&record.name).is_some_and(|name| fits(&name))
+                matches_value(&record.name)
+                    || matches_value(record.name.trim_start_matches('/'))
+                    || alternate(&record.name).is_some_and(|name| matches_value(&name))
             }
-            "Type" => fits(&record.newest.kind),
-            "KeyId" => record.newest.key_name.as_deref().is_some_and(fits),
-            "Tier" => fits(&record.newest.tier),
-            "DataType" => fits(&record.newest.data_type),
-            "Label" => record.labels.keys().any(|label| fits(label)),
+            "Type" => matches_value(&record.newest.kind),
+            "KeyId" => record.newest.key_name.as_deref().is_some_and(matches_value),
+            "Tier" => matches_value(&record.newest.tier),
+            "DataType" => matches_value(&record.newest.data_type),
+            "Label" => record.labels.keys().any(|label| matches_value(label)),
             "Path" => values.iter().any(|path| record.is_under(path, option == "Recursive")),
             key => match key.strip_prefix("tag:") {
-                Some(tag) => record.tags.get(tag).is_some_and(|value| values.is_empty() || fits(value)),
+                Some(tag) => record.tags.get(tag).is_some_and(|value| values.is_empty() || matches_value(value)),
                 None => false,
             },
         }

@@ -82,15 +82,15 @@ fn expiration(policies: &str) -> Result<Option<i64>, AwsError> {
     let invalid = |code: &'static str, message: String| AwsError::client(code, message);
     let all: Vec<Value> = serde_json::from_str(policies)
         .map_err(|e| invalid("InvalidPolicyAttributeException", format!("The policies are not a JSON list: {e}")))?;
-    let mut end = None;
+    let mut expires_unix_s = None;
     for policy in &all {
         match policy["Type"].as_str() {
             Some("Expiration") => {
                 let text = policy["Attributes"]["Timestamp"].as_str().unwrap_or_default();
                 let time = OffsetDateTime::parse(text, &Iso8601::DEFAULT);
-                let wrong =
+                let invalid_timestamp =
                     |_| invalid("InvalidPolicyAttributeException", format!("The timestamp {text:?} is not valid."));
-                end = Some(time.map_err(wrong)?.unix_timestamp());
+                expires_unix_s = Some(time.map_err(invalid_timestamp)?.unix_timestamp());
             }
             Some("ExpirationNotification" | "NoChangeNotification") => {}
             other => {
@@ -99,7 +99,7 @@ fn expiration(policies: &str) -> Result<Option<i64>, AwsError> {
             }
         }
     }
-    Ok(end)
+    Ok(expires_unix_s)
 }
 
 /// Checks a value against an AllowedPattern, which has Java's syntax. The matcher's work is bounded.
