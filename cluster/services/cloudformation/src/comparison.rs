@@ -91,6 +91,18 @@ mod tests {
     }
 
     #[test]
+    fn the_other_name_of_a_zone_is_no_change() {
+        for (kind, property) in [
+            ("AWS::ElastiCache::ReplicationGroup", "PreferredCacheClusterAZs"),
+            ("AWS::DAX::Cluster", "AvailabilityZones"),
+        ] {
+            let is_refused =
+                |zone| effects(kind, json!({property: ["az-a"]}), json!({property: [zone]})).contains(&Effect::Refused);
+            assert_eq!(["us-east-1a", "us-east-1b"].map(is_refused), [false, true], "{kind}");
+        }
+    }
+
+    #[test]
     fn spelling_defaults_and_order_are_no_change() {
         let index = |name: &str, attributes: [&str; 2]| json!({"IndexName": name, "Projection": {"NonKeyAttributes": attributes}});
         let cases = [

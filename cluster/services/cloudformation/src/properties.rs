@@ -184,6 +184,9 @@ impl Interpreted {
                 values.into()
             }
             _ => match typed(value, shape.kind).unwrap_or_else(|| value.clone()) {
+                Value::String(text) if path.contains("AvailabilityZone") || path.ends_with("AZs") => {
+                    canonical_zone(text).into()
+                }
                 // The name in a dynamic reference is case-sensitive.
                 Value::String(text) if shape.ignores_case && !is_reference(&text) => text.to_lowercase().into(),
                 mut value if shape.kind == Type::Document => {
@@ -197,6 +200,14 @@ impl Interpreted {
                 value => value,
             },
         }
+    }
+}
+
+/// `us-east-1a` and `az-a` are two names of one zone.
+fn canonical_zone(name: String) -> String {
+    match name.as_bytes() {
+        [.., b'-', b'1'..=b'9', letter @ b'a'..=b'z'] => format!("az-{}", char::from(*letter)),
+        _ => name,
     }
 }
 
