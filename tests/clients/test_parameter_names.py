@@ -47,3 +47,11 @@ def test_an_allowed_pattern_has_the_syntax_of_java(ssm, new_parameter):
     for pattern, good, bad in [("^(?!.*--)[a-z-]+$", "a-b", "a--b"), (r"^\p{Alnum}+$", "a1", "a_1"), (r"^[\w-.]+$", "a-b.c", "a b")]:
         outcomes = [outcome(ssm.put_parameter, Name=parameter, Value=value, Overwrite=True, AllowedPattern=pattern) for value in (good, bad)]
         assert outcomes == ["OK", "ParameterPatternMismatchException"], pattern
+
+
+def test_naming_one_version_does_not_delete_the_parameter(ssm, new_parameter):
+    parameter, other = new_parameter(name("versions")), new_parameter(name("other"))
+    ssm.put_parameter(Name=parameter, Value="second", Overwrite=True)
+    assert outcome(ssm.delete_parameter, Name=f"{parameter}:1") == "ValidationException"
+    assert outcome(ssm.delete_parameters, Names=[other, f"{parameter}:1"]) == "ValidationException"
+    assert [one["Value"] for one in ssm.get_parameters(Names=[parameter, other])["Parameters"]] == ["second", "first"]

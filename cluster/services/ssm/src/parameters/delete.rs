@@ -1,6 +1,17 @@
 //! DeleteParameter, DeleteParameters.
 
+use super::names;
 use crate::prelude::*;
+
+/// A request that names one version must not delete the parameter with all its versions.
+fn must_have_no_selector(call: &Call, name: &str) -> Result<(), AwsError> {
+    match names::parse(&call.scope, name) {
+        (_, None) => Ok(()),
+        (_, Some(_)) => Err(AwsError::validation(
+            "A single version can't be deleted. To delete the parameter, name it without a version or a label.",
+        )),
+    }
+}
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -18,6 +29,7 @@ impl ResourceOperation for DeleteParameter {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: OneRequest) -> Result<Value, AwsError> {
+        must_have_no_selector(call, &request.name)?;
         ctx.commit(call, || async {
             let stored = ctx.find_stored(call, &request.name).await?.ok_or_else(not_found)?;
             let ops = vec![stored.delete(), stored.record.delete_versions(&call.scope)];
@@ -43,6 +55,7 @@ impl ResourceOperation for DeleteParameters {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ManyRequest) -> Result<Value, AwsError> {
+        request.names.iter().try_for_each(|name| must_have_no_selector(call, name))?;
         ctx.commit(call, || async {
             let (mut compares, mut ops) = (Vec::new(), Vec::new());
             let (mut deleted, mut invalid) = (Vec::new(), Vec::new());
