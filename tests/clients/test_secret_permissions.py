@@ -1,9 +1,9 @@
-"""A Deny by tag on secrets and parameters, and which policies of secrets are public."""
+"""Who may use secrets and parameters: tags, staging labels, keys, and which policies are public."""
 
 import pytest
 from calls import outcome
 from identities import allow, name, policy
-from key_users import DENIED, LIVE, deny, new_parameter, new_secret, new_user, secrets, ssm
+from key_users import DENIED, LIVE, deny, kms, new_key, new_parameter, new_secret, new_user, secrets, ssm
 
 
 def all_but_live(key):
@@ -58,3 +58,26 @@ def test_a_syntax_error_names_its_place(secrets):
     statement = allow("*", "*", Principal="*")
     assert 'Syntax errors in policy. Statement 2: Unknown element "Efect"' in error_of(policy(statement, {"Efect": "Deny"}))
     assert "line 2 column 3" in error_of("{\n  ,")
+
+
+def test_a_version_id_does_not_bypass_a_condition_on_the_stage(secrets, new_secret, new_user):
+    secret = new_secret()
+    deprecated, previous, current = (secrets.put_secret_value(SecretId=secret, SecretString=text)["VersionId"] for text in "abc")
+
+    def reads(*statements):
+        own = new_user(*statements).client("secretsmanager")
+        requests = {}, {"VersionId": current}, {"VersionId": previous}, {"VersionId": deprecated}
+        return [outcome(own.get_secret_value, SecretId=secret, **request) for request in requests]
+
+    stage_is = lambda stage: {"StringEquals": {"secretsmanager:VersionStage": stage}}
+    assert reads(allow("secretsmanager:GetSecretValue", "*", Condition=stage_is("AWSCURRENT"))) == ["OK", "OK", DENIED, DENIED]
+    assert reads(allow("*", "*"), deny("*", stage_is("AWSPREVIOUS"))) == ["OK", "OK", DENIED, "OK"]
+
+
+def test_an_empty_key_id_selects_the_default_key(secrets, new_key, new_secret):
+    created, updated = new_secret(KmsKeyId=""), new_secret(KmsKeyId=new_key())
+    secrets.update_secret(SecretId=updated, KmsKeyId="", SecretString="second")
+    for secret in (created, updated):
+        assert "KmsKeyId" not in secrets.describe_secret(SecretId=secret)
+        versions = secrets.list_secret_version_ids(SecretId=secret)["Versions"]
+        assert [one["KmsKeyIds"] for one in versions if "AWSCURRENT" in one["VersionStages"]] == [["DefaultEncryptionKey"]]

@@ -22,6 +22,9 @@ pub const API: Api = Api {
     ..Api::new("secretsmanager")
 };
 
+/// The values of `KmsKeyId` that select the AWS managed key, which is created on first use.
+pub const DEFAULT_KEY_IDS: [&str; 2] = ["", "alias/aws/secretsmanager"];
+
 pub struct Context {
     pub keys: Arc<Keys>,
     pub meta: MetaClient,
@@ -102,6 +105,9 @@ impl Context {
         key_id: Option<&str>,
     ) -> Result<Option<Arc<Key>>, AwsError> {
         match key_id {
+            Some(key_id) if DEFAULT_KEY_IDS.contains(&key_id) => {
+                self.keys.of_service(account, API.name, call.deadline).await.map(Some)
+            }
             Some(key_id) => self.keys.find(account, key_id, call.deadline).await.map(Some),
             None => Ok(None),
         }

@@ -29,7 +29,7 @@ pub trait OnSecret: 'static {
     const ACTION: &'static str;
     const ACCESS: Access;
     const KEY_USE: KeyUse = KeyUse::None;
-    /// The keys that [`Self::conditions`] sets.
+    /// The keys that [`Self::conditions`] and [`Self::stored_conditions`] set.
     const CONDITION_KEYS: &'static [&'static str] = &[];
 
     fn id(request: &Self::Request) -> &str;
@@ -46,6 +46,9 @@ pub trait OnSecret: 'static {
 
     /// `key` is the key that the operation uses, unless that is the default one.
     fn conditions(_request: &Self::Request, _key: Option<&Key>, _keys: &mut ConditionKeys) {}
+
+    /// Sets the keys that depend on the stored secret too.
+    fn stored_conditions(_request: &Self::Request, _secret: &SecretRecord, _keys: &mut ConditionKeys) {}
 
     /// The response for a secret that doesn't exist, if that is no error.
     fn if_missing(_ctx: &Context, _call: &Call, _request: &Self::Request) -> Option<Value> {
@@ -138,7 +141,10 @@ impl<T: OnSecret> Operation for On<T> {
 
     fn parts<'r>(_ctx: &Context, call: &Call, Prepared { secret, key, request }: &'r Self::Request) -> Vec<Part<'r>> {
         let Some(secret) = secret else { return Vec::new() };
-        let on_secret = secret.permission(T::ACTION, |keys| T::conditions(request, key.as_deref(), keys));
+        let on_secret = secret.permission(T::ACTION, |keys| {
+            T::conditions(request, key.as_deref(), keys);
+            T::stored_conditions(request, &secret.record, keys);
+        });
         let key_actions = key.iter().zip(Self::FURTHER_ACTIONS);
         let on_key = key_actions.filter_map(|(key, action)| key_permission(call, action, key, Some(&secret.arn)));
         [on_secret].into_iter().chain(on_key).collect()

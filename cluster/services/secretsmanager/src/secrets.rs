@@ -1,5 +1,6 @@
 //! CreateSecret, DescribeSecret, UpdateSecret.
 
+use crate::context::DEFAULT_KEY_IDS;
 use crate::prelude::*;
 use crate::record::secret_key;
 use crate::secret::{key_permission, placeholder_arn};
@@ -127,7 +128,7 @@ impl Operation for CreateSecret {
         let (scope, store_key) = (&*call.scope, secret_key(&call.scope, &request.name));
         let mut record = SecretRecord {
             description: request.description,
-            kms_key: request.kms_key_id,
+            kms_key: request.kms_key_id.filter(|key| !key.is_empty()),
             tags: API.new_tags(request.tags.as_deref().unwrap_or_default())?,
             kind: storable_type(ctx, request.r#type),
             ..SecretRecord::new(request.name, ctx.clock.unix_ms())
@@ -283,7 +284,7 @@ impl OnSecret for UpdateSecret {
                 record.description = Some(description.clone());
             }
             if let Some(key) = &request.kms_key_id {
-                record.kms_key = Some(key.clone()).filter(|key| key != "alias/aws/secretsmanager");
+                record.kms_key = Some(key.clone()).filter(|key| !DEFAULT_KEY_IDS.contains(&key.as_str()));
             }
             record.kind = kind.clone().or(record.kind.take());
             record.changed_unix_ms = now;

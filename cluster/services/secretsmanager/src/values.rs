@@ -71,7 +71,21 @@ impl OnSecret for GetSecretValue {
         if let Some(id) = &request.version_id {
             keys.set("secretsmanager:VersionId", id.as_str());
         }
-        keys.set("secretsmanager:VersionStage", request.version_stage.as_deref().unwrap_or(CURRENT));
+    }
+
+    /// A version that is requested only by its id counts under its own label. If it counted as current, a policy that
+    /// allows only the current version would allow them all.
+    fn stored_conditions(request: &GetRequest, secret: &SecretRecord, keys: &mut ConditionKeys) {
+        let stage = match (&request.version_stage, &request.version_id) {
+            (Some(stage), _) => Some(stage.as_str()),
+            (None, None) => Some(CURRENT),
+            (None, Some(id)) => secret.version(id).and_then(|version| {
+                version.stages.iter().find(|stage| *stage == CURRENT).or(version.stages.first()).map(String::as_str)
+            }),
+        };
+        if let Some(stage) = stage {
+            keys.set("secretsmanager:VersionStage", stage);
+        }
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, secret: Secret, request: GetRequest) -> Result<Value, AwsError> {
