@@ -214,7 +214,7 @@ def test_parameters_reach_the_servers(elasticache):
         return elasticache.describe_cache_clusters(CacheClusterId=cluster, ShowCacheNodeInfo=True)["CacheClusters"][0]
     wait_for("a cluster", lambda: shown()["CacheClusterStatus"] == "available")
     endpoint = shown()["CacheNodes"][0]["Endpoint"]
-    assert endpoint["Port"] == 7001, "a node is beside the endpoint of its cache"
+    assert endpoint["Port"] == 7000, "the only node has the port of its cluster"
     cache = redis.Redis(endpoint["Address"], endpoint["Port"], decode_responses=True)
     assert cache.info("memory")["maxmemory_policy"] == "volatile-lru"
 
