@@ -21,3 +21,10 @@ def make(elasticache: Any, **more: Any) -> str:
     elasticache.create_replication_group(ReplicationGroupId=group, ReplicationGroupDescription="of a test", **{**SMALL, **more})
     available(elasticache, group)
     return group
+
+
+def delete_snapshot(elasticache: Any, snapshot: str) -> None:
+    """A snapshot can be deleted only when it is complete."""
+    wait_for("a snapshot", lambda: [s for s in elasticache.describe_snapshots(SnapshotName=snapshot)["Snapshots"]
+                                    if s["SnapshotStatus"] == "available"])
+    elasticache.delete_snapshot(SnapshotName=snapshot)

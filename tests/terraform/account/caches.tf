@@ -36,6 +36,27 @@ resource "aws_elasticache_replication_group" "pages" {
   subnet_group_name          = aws_elasticache_subnet_group.inner[0].name
   apply_immediately          = true
   tags                       = { purpose = var.changed ? "changed" : "first" }
+
+  multi_az_enabled            = true
+  preferred_cache_cluster_azs = ["${var.region}a", "${var.region}b"]
+  transit_encryption_mode     = "required"
+  maintenance_window          = "tue:06:00-tue:07:00"
+  snapshot_window             = "01:00-02:00"
+  snapshot_retention_limit    = var.changed ? 3 : 0
+  auto_minor_version_upgrade  = false
+  notification_topic_arn      = aws_sns_topic.caches[0].arn
+
+  log_delivery_configuration {
+    destination      = "${var.name}-slow"
+    destination_type = "cloudwatch-logs"
+    log_format       = var.changed ? "text" : "json"
+    log_type         = "slow-log"
+  }
+}
+
+resource "aws_sns_topic" "caches" {
+  count = var.caches ? 1 : 0
+  name  = "${var.name}-caches"
 }
 
 resource "aws_elasticache_replication_group" "carts" {
@@ -87,7 +108,22 @@ resource "aws_elasticache_cluster" "sessions" {
   engine          = "memcached"
   node_type       = "cache.t3.micro"
   num_cache_nodes = var.changed ? 2 : 1
+  az_mode         = "single-az"
   tags            = { purpose = var.changed ? "changed" : "first" }
+}
+
+resource "aws_elasticache_cluster" "single" {
+  count                  = var.caches ? 1 : 0
+  cluster_id             = "${var.name}-single"
+  engine                 = "redis"
+  engine_version         = "7.0"
+  node_type              = "cache.t3.micro"
+  num_cache_nodes        = 1
+  port                   = 6379
+  parameter_group_name   = "default.redis7"
+  availability_zone      = "${var.region}b"
+  notification_topic_arn = aws_sns_topic.caches[0].arn
+  apply_immediately      = true
 }
 
 resource "aws_iam_role" "dax" {
@@ -106,4 +142,13 @@ resource "aws_dax_cluster" "items" {
   node_type          = "dax.r5.large"
   replication_factor = var.changed ? 2 : 1
   tags               = { purpose = var.changed ? "changed" : "first" }
+
+  description            = var.changed ? "changed" : "first"
+  availability_zones     = ["${var.region}c"]
+  maintenance_window     = "tue:06:00-tue:07:00"
+  notification_topic_arn = aws_sns_topic.caches[0].arn
+
+  server_side_encryption {
+    enabled = true
+  }
 }
