@@ -72,6 +72,19 @@ fn segment(name: &str) -> Option<&str> {
     name.get(8..24).filter(|number| number.bytes().all(|b| b.is_ascii_hexdigit()))
 }
 
+/// Returns the first WAL segment of a database's oldest automated backup, or None if any segment may be needed.
+fn first_needed_segment<'i>(inventory: &'i Inventory, database: &str) -> Option<&'i str> {
+    let mut starts = Vec::new();
+    for (_, Versioned { record: snapshot, .. }) in &inventory.snapshots {
+        if snapshot.is_automated && snapshot.database_id == database {
+            // The inventory lacks an unreadable backup, which may be the oldest one.
+            let backup = &inventory.backups.get(&snapshot.backup)?.record;
+            starts.extend(backup.completed().map(|backup| segment(&backup.wal_start)));
+        }
+    }
+    starts.into_iter().min().flatten()
+}
+
 impl ExpireBackups {
     /// Returns the ids of the backups, and of the databases' WAL archives, that restores are reading now.
     async fn in_use(&self, pass: &Pass) -> Result<BTreeSet<String>, TaskError> {
@@ -163,10 +176,7 @@ impl ExpireBackups {
             ctx.write(vec![], vec![Op::Delete { key: archive_key(id) }]).await?;
             return archive::remove(&ctx.blobs, &prefix, |_| true).await.map(drop);
         }
-        // A restore starts from an automated backup, so no segment before the oldest one is needed.
-        let automated = inventory.automated(id);
-        let starts = automated.iter().filter_map(|(_, backup)| Some(segment(&backup.completed()?.wal_start)));
-        if let Some(first) = starts.min().flatten().filter(|_| trims) {
+        if let Some(first) = first_needed_segment(inventory, id).filter(|_| trims) {
             archive::remove(&ctx.blobs, &prefix, |name| segment(name).is_some_and(|number| number < first)).await?;
         }
         Ok(())
@@ -178,6 +188,7 @@ mod tests {
     use super::*;
     use crate::instances::test_database;
     use crate::snapshots::new_snapshot;
+    use breakwater_sql_contract::CompleteBackup;
 
     #[test]
     fn only_the_newest_backup_before_the_retention_period_is_retained() {
@@ -199,5 +210,27 @@ mod tests {
         assert!(is_expired(&inventory, &scope, &snapshot, 0));
         inventory.unreadable.insert(INSTANCE.key(&scope, "orders"));
         assert!(!is_expired(&inventory, &scope, &snapshot, 0));
+    }
+
+    #[test]
+    fn wal_is_not_trimmed_while_an_automated_backup_is_unreadable() {
+        let scope = Scope::new("111122223333".parse().unwrap(), "us-east-1".parse().unwrap());
+        let (instance, database) = (InstanceRecord::new("orders", 0), test_database());
+        let mut inventory = Inventory::default();
+        for number in [3, 9] {
+            let (snapshot, mut backup) = new_snapshot(&scope, format!("rds:orders-{number}"), 0, &instance, &database);
+            backup.state = BackupState::Complete(CompleteBackup {
+                pieces: String::new(),
+                count: 1,
+                bytes: 1,
+                wal_start: format!("00000001{number:016X}"),
+                completed_unix_ms: number,
+            });
+            inventory.snapshots.push((scope.clone(), Versioned { key: vec![], revision: 1, record: snapshot }));
+            inventory.backups.insert(backup.id.clone(), Versioned { key: vec![], revision: 1, record: backup });
+        }
+        assert_eq!(first_needed_segment(&inventory, &database.id), Some("0000000000000003"));
+        inventory.backups.remove(&inventory.snapshots[0].1.record.backup);
+        assert_eq!(first_needed_segment(&inventory, &database.id), None);
     }
 }
