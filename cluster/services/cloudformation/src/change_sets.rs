@@ -100,6 +100,7 @@ impl ResourceOperation for CreateChangeSet {
                 }
             };
             let (plan, template) = request.input.plan(ctx, call, Some(&stack.plan)).await?;
+            ctx.authorize_tag_removal(call, Self::NAME, &stack, &plan)?;
             let options = request.input.options(ctx, &stack.options);
             let forecast = forecast(ctx, call, &stack, &plan, &options, &template).await?;
             let has_changes = forecast.has_changes();

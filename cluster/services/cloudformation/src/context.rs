@@ -2,10 +2,11 @@
 
 use crate::change_sets;
 use crate::prelude::*;
-use crate::record::{ChangeSet, PREFIX, deleted_key, stack_key, stacks_prefix};
-use breakwater_aws::{Arn, Principal};
+use crate::record::{ChangeSet, PREFIX, Plan, deleted_key, stack_key, stacks_prefix};
+use crate::request::CREATE_ACTION;
+use breakwater_aws::{About, Arn, Authorizer, Principal};
 use breakwater_meta::{MetaClient, Mirror};
-use breakwater_resources::{Api, Clients, Location, Platform, Record, Tagged, Tags};
+use breakwater_resources::{Api, Clients, Location, Platform, Record, Tagged, Tags, resource_tags};
 use breakwater_templates::TemplateError;
 use breakwater_types::{Formats, SharedClock, formats};
 use futures::future::BoxFuture;
@@ -68,6 +69,7 @@ pub struct Context {
     pub nodes: Arc<Mirror>,
     formats: Arc<Formats>,
     clients: Clients,
+    authorizer: Arc<dyn Authorizer>,
 }
 
 pub fn invalid(message: impl Into<String>) -> AwsError {
@@ -137,12 +139,36 @@ impl Context {
             nodes: platform.nodes.clone(),
             formats: platform.formats.clone(),
             clients: platform.clients("cloudformation.amazonaws.com"),
+            authorizer: platform.authorizer.clone(),
         }
+    }
+
+    /// Requires `UntagResource` if a plan drops tags of the stack. A request's tags replace the stack's, so the request
+    /// alone doesn't show what it removes.
+    pub fn authorize_tag_removal(
+        &self,
+        call: &Call,
+        operation: &'static str,
+        stack: &Stack,
+        plan: &Plan,
+    ) -> Result<(), AwsError> {
+        let removed: Vec<String> =
+            stack.plan.tags.keys().filter(|key| !plan.tags.contains_key(*key)).cloned().collect();
+        if removed.is_empty() {
+            return Ok(());
+        }
+        let conditions = |keys: &mut ConditionKeys| {
+            resource_tags(keys, &stack.plan.tags, None);
+            keys.set_many("aws:TagKeys", removed.clone());
+            keys.set(CREATE_ACTION, operation);
+        };
+        let about = About { conditions: &conditions, policy: None, caller: None, owner: None };
+        self.authorizer.authorize(call, "cloudformation:UntagResource", &Arn::raw(stack.arn()), &about)
     }
 
     /// Returns a client with the permissions of the principal that changes a stack.
     pub fn client(&self, principal: Arc<Principal>) -> Client {
-        self.clients.as_caller(principal).with_attempts(CALL_ATTEMPTS_MAX)
+        self.clients.as_stored_caller(principal).with_attempts(CALL_ATTEMPTS_MAX)
     }
 
     /// Returns the value for a field that format 7 lacks, or its default while older nodes may still drop the field.

@@ -186,6 +186,7 @@ impl ResourceOperation for UpdateStack {
             let missing = || invalid(format!("Stack [{}] does not exist", request.stack_name));
             let mut stored = ctx.find_stack(call, &request.stack_name).await?.ok_or_else(missing)?;
             let (plan, template) = request.input.plan(ctx, call, Some(&stored.record.plan)).await?;
+            ctx.authorize_tag_removal(call, Self::NAME, &stored.record, &plan)?;
             let (stack, response) = (&stored.record, json!({"StackId": stored.record.arn()}));
             let options = request.input.options(ctx, &stack.options);
             let refusal = match check_updatable(stack) {

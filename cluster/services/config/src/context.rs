@@ -2,6 +2,7 @@
 
 use crate::prelude::*;
 use crate::record::{Channel, Recorder, Rule};
+use breakwater_aws::Authorizer;
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{Entry, MetaClient, MetaError, RangeRequest, Txn};
 use breakwater_resources::{Api, Client, Clients, Location, Page, Paging, Record, RoleRequest, Tagged, Tagging, Tags};
@@ -81,6 +82,7 @@ pub struct Context {
     pub meta: MetaClient,
     pub clock: SharedClock,
     pub clients: Clients,
+    pub authorizer: Arc<dyn Authorizer>,
     /// For deliveries that a bucket's policy allows to the service, not to the recorder's role.
     pub buckets: Arc<breakwater_s3::Context>,
 }

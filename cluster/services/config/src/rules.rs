@@ -4,7 +4,8 @@ use crate::context::{RULE, RULE_BY_ID};
 use crate::managed_rules;
 use crate::prelude::*;
 use crate::record::Rule;
-use breakwater_resources::Page;
+use breakwater_aws::About;
+use breakwater_resources::{Page, resource_tags};
 
 const RULES_MAX: usize = 1_000;
 /// DescribeConfigRules has no member for the size of a page.
@@ -281,6 +282,15 @@ impl ResourceOperation for DeleteEvaluationResults {
     }
 }
 
+/// Authorizes the evaluation of a rule that the request doesn't name.
+fn authorize_evaluation(ctx: &Context, call: &Call, rule: &Rule) -> Result<(), AwsError> {
+    let conditions = |keys: &mut ConditionKeys| resource_tags(keys, &rule.tags, None);
+    let about = About { conditions: &conditions, policy: None, caller: None, owner: None };
+    let arn = Arn::raw(Keys(&call.scope).rule_arn(&rule.id));
+    ctx.authorizer.authorize(call, "config:StartConfigRulesEvaluation", &arn, &about)
+}
+
+/// Without names it evaluates every rule, and the caller needs the permission on each.
 pub struct StartConfigRulesEvaluation;
 
 impl ResourceOperation for StartConfigRulesEvaluation {
@@ -291,12 +301,14 @@ impl ResourceOperation for StartConfigRulesEvaluation {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: RulesRequest) -> Result<Value, AwsError> {
-        let names: Vec<String> =
-            ctx.rules(call, &request.config_rule_names).await?.into_iter().map(|rule| rule.name).collect();
+        let rules = ctx.rules(call, &request.config_rule_names).await?;
+        if request.config_rule_names.is_empty() {
+            rules.iter().try_for_each(|rule| authorize_evaluation(ctx, call, rule))?;
+        }
         let plan = || async {
             let (mut compares, mut ops) = (Vec::new(), Vec::new());
-            for name in &names {
-                let mut stored = ctx.get::<Rule>(call, name).await?;
+            for rule in &rules {
+                let mut stored = ctx.get::<Rule>(call, &rule.name).await?;
                 stored.record.evaluations_requested += 1;
                 compares.push(stored.unchanged());
                 ops.push(stored.put()?);

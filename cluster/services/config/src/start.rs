@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 pub fn start(platform: &Platform, audit: Arc<AuditService>, buckets: Arc<breakwater_s3::Context>) {
     let (meta, clock, clients) = (platform.meta.clone(), platform.clock.clone(), platform.clients(PRINCIPAL));
-    let context = Arc::new(Context { meta, clock, clients, buckets });
+    let context = Arc::new(Context { meta, clock, clients, authorizer: platform.authorizer.clone(), buckets });
     platform.tasks.spawn(RecordResources { ctx: context.clone(), audit });
     platform.tasks.spawn(DeliverSnapshots(context.clone()));
     platform.mount(&SERVICE, &context);

@@ -1,6 +1,7 @@
 //! The state that operations and tasks share, and reading a cache together with its servers.
 
 use crate::hosts::Hosts;
+use crate::kinds::OWNING_GROUP;
 use crate::prelude::*;
 use breakwater_blobs::Blobs;
 use breakwater_build::boxed;
@@ -42,9 +43,15 @@ impl ServiceContext for Context {
         name: &'c str,
     ) -> BoxFuture<'c, Result<Location, AwsError>> {
         Box::pin(async move {
-            let group = if kind == CLUSTER { self.owning_group(call, name).await? } else { None };
-            let key = group.map_or_else(|| kind.key(&call.scope, name), |(group, ..)| group.config.key);
-            Ok(Location { key, arn: kind.arn(&call.scope, name) })
+            let (scope, named) = (&call.scope, if kind == OWNING_GROUP { CLUSTER } else { kind });
+            let member = if named == CLUSTER { self.owning_group(call, name).await? } else { None };
+            Ok(match member.map(|(group, ..)| group.config) {
+                Some(group) if kind == OWNING_GROUP => {
+                    Location { arn: GROUP.arn(scope, &group.record.name), key: group.key }
+                }
+                Some(group) => Location { key: group.key, arn: named.arn(scope, name) },
+                None => Location { key: named.key(scope, name), arn: named.arn(scope, name) },
+            })
         })
     }
 }

@@ -53,6 +53,8 @@ pub const CLUSTER: ResourceKind = kind::<CacheConfig>(
     |name| not_found("CacheClusterNotFound", "CacheCluster", name),
     |name| exists("CacheClusterAlreadyExists", "Cache cluster", name),
 );
+/// Takes the name of a cluster, and stands for its replication group if it is a member of one.
+pub const OWNING_GROUP: ResourceKind = ResourceKind { word: "owning group", ..CLUSTER };
 pub const PARAMETER_GROUP: ResourceKind = kind::<ParameterGroupRecord>(
     "parametergroup",
     |name| not_found("CacheParameterGroupNotFound", "CacheParameterGroup", name),

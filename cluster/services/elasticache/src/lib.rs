@@ -34,6 +34,7 @@ mod shards;
 mod snapshots;
 mod start;
 mod subnet_groups;
+mod tags;
 mod tasks;
 #[cfg(test)]
 mod tests;
@@ -61,7 +62,7 @@ pub static SERVICE: Service<Context> = Service {
 };
 
 static OPERATIONS: &[OperationEntry<Context>] = &[
-    resource_entry::<AddTags<Context>>(),
+    resource_entry::<tags::WithOwningGroup<AddTags<Context>>>(),
     resource_entry::<snapshots::CopySnapshot>(),
     resource_entry::<clusters::CreateCacheCluster>().ignores(&[
         "OutpostMode",
@@ -108,7 +109,7 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<users::ModifyUser>(),
     resource_entry::<user_groups::ModifyUserGroup>(),
     resource_entry::<failover::RebootCacheCluster>(),
-    resource_entry::<RemoveTags<Context>>(),
+    resource_entry::<tags::WithOwningGroup<RemoveTags<Context>>>(),
     resource_entry::<parameter_groups::ResetCacheParameterGroup>(),
     resource_entry::<failover::TestFailover>(),
 ];
