@@ -42,6 +42,15 @@ def test_a_reference_reads_a_secret_with_the_callers_permissions(ssm, secrets, n
         assert outcome(new_user(allow(action, "*")).client("ssm").get_parameter, Name=reference, WithDecryption=True) == DENIED
 
 
+def test_a_reference_is_no_way_around_a_secrets_demand_for_tls(ssm, secrets, new_secret):
+    secret = name("secret")
+    new_secret(Name=secret)
+    deny = {"Effect": "Deny", "Principal": "*", "Action": "secretsmanager:GetSecretValue", "Resource": "*",
+            "Condition": {"Bool": {"aws:SecureTransport": "false"}}}
+    secrets.put_resource_policy(SecretId=secret, ResourcePolicy=json.dumps({"Version": "2012-10-17", "Statement": [deny]}))
+    assert outcome(ssm.get_parameter, Name=REFERENCE + secret, WithDecryption=True) == DENIED
+
+
 def test_an_allowed_pattern_has_the_syntax_of_java(ssm, new_parameter):
     parameter = new_parameter(name("pattern"))
     for pattern, good, bad in [("^(?!.*--)[a-z-]+$", "a-b", "a--b"), (r"^\p{Alnum}+$", "a1", "a_1"), (r"^[\w-.]+$", "a-b.c", "a b")]:

@@ -1,16 +1,24 @@
 //! Calls from one service to another. They go through the front door, so they are authorized and audited like a
 //! client's.
 
-use breakwater_aws::{AwsError, Principal};
+use breakwater_aws::{AwsError, Call, Principal};
 use breakwater_build::boxed;
 use breakwater_types::Scope;
 use futures::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 const RETRY_DELAY: Duration = Duration::from_millis(500);
+
+/// The connection of the client on whose behalf a service calls.
+#[derive(Clone, Copy)]
+pub struct Connection {
+    pub source: SocketAddr,
+    pub secure: bool,
+}
 
 /// One attempt of a call.
 #[derive(Clone)]
@@ -20,6 +28,8 @@ pub struct ServiceRequest {
     pub principal: Arc<Principal>,
     /// Whether the principal is the one that called the calling service. That sets `aws:CalledVia`.
     pub is_forwarded: bool,
+    /// None if no client is waiting for the call.
+    pub connection: Option<Connection>,
     /// The called service, as requests are signed for it.
     pub service: &'static str,
     pub operation: &'static str,
@@ -62,16 +72,22 @@ impl Clients {
         Clients { gateway, caller }
     }
 
-    /// Acts with the permissions of the principal that called this service, now or earlier.
-    pub fn as_caller(&self, principal: Arc<Principal>) -> Client {
-        Client { clients: self.clone(), principal, is_forwarded: true, attempts_max: 1 }
+    /// Acts with the permissions of a call's principal. Policies see that call's address, and whether it used TLS.
+    pub fn as_caller(&self, call: &Call) -> Client {
+        let connection = Some(Connection { source: call.source, secure: call.secure });
+        Client { connection, ..self.as_stored_caller(call.principal.clone()) }
+    }
+
+    /// Acts with the permissions of a principal that called this service earlier.
+    pub fn as_stored_caller(&self, principal: Arc<Principal>) -> Client {
+        Client { clients: self.clone(), principal, is_forwarded: true, connection: None, attempts_max: 1 }
     }
 
     /// Acts with the permissions of a role. Sessions are cached, but the trust policy is checked each time.
     #[boxed]
     pub async fn as_role(&self, role: RoleRequest) -> Result<Client, AwsError> {
         let principal = self.gateway.assume(self.caller, role).await?;
-        Ok(Client { clients: self.clone(), principal, is_forwarded: false, attempts_max: 1 })
+        Ok(Client { clients: self.clone(), principal, is_forwarded: false, connection: None, attempts_max: 1 })
     }
 }
 
@@ -88,6 +104,7 @@ pub struct Client {
     clients: Clients,
     principal: Arc<Principal>,
     is_forwarded: bool,
+    connection: Option<Connection>,
     attempts_max: usize,
 }
 
@@ -143,6 +160,6 @@ impl Client {
 
     fn request(&self, service: &'static str, operation: &'static str, input: Value) -> ServiceRequest {
         let (caller, principal, is_forwarded) = (self.clients.caller, self.principal.clone(), self.is_forwarded);
-        ServiceRequest { caller, principal, is_forwarded, service, operation, input }
+        ServiceRequest { caller, principal, is_forwarded, connection: self.connection, service, operation, input }
     }
 }

@@ -70,10 +70,4 @@ impl Platform {
     pub fn clients(&self, caller: &'static str) -> Clients {
         Clients::new(self.gateway.clone(), caller)
     }
-
-    /// Whether this node leads the control store.
-    pub fn leads(&self) -> Arc<dyn Fn() -> bool + Send + Sync> {
-        let leadership = self.tasks.leadership().clone();
-        Arc::new(move || leadership.is_leader())
-    }
 }

@@ -6,7 +6,7 @@ use breakwater_aws::{AwsError, HeaderValue, Identity, Principal, Provenance, Rec
 use breakwater_front::{Front, Origin};
 use breakwater_guard::records::{self, Kind, Role};
 use breakwater_meta::{Entry, MetaClient, Mirror};
-use breakwater_resources::{Gateway, RoleRequest, ServiceRequest};
+use breakwater_resources::{Connection, Gateway, RoleRequest, ServiceRequest};
 use breakwater_types::{AccountId, SharedClock};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -37,11 +37,13 @@ pub struct FrontGateway {
 }
 
 fn origin(request: &ServiceRequest) -> Origin {
+    // Without a client, the call stays within this process, so `aws:SecureTransport` is true.
+    let local = Connection { source: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), secure: true };
+    let Connection { source, secure } = request.connection.unwrap_or(local);
     Origin {
         request_id: RequestId::random(),
-        source: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
-        // The call stays within this process, so `aws:SecureTransport` is true.
-        tls: Some(Tls { version: "TLSv1.3".to_owned(), cipher: "TLS_AES_256_GCM_SHA384".to_owned() }),
+        source,
+        tls: secure.then(|| Tls { version: "TLSv1.3".to_owned(), cipher: "TLS_AES_256_GCM_SHA384".to_owned() }),
         host: None,
         user_agent: Some(HeaderValue::from_static(request.caller)),
         provenance: Provenance { referer: None, called_via: request.is_forwarded.then_some(request.caller) },
@@ -74,6 +76,7 @@ impl FrontGateway {
             caller: service,
             principal: Arc::new(root),
             is_forwarded: true,
+            connection: None,
             service: "iam",
             operation: "CreateServiceLinkedRole",
             input: json!({"AWSServiceName": service}),

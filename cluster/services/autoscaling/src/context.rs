@@ -161,7 +161,7 @@ impl Context {
     }
 
     pub fn as_caller(&self, call: &Call, resource: &ScalableResource) -> Client {
-        self.clients(resource).as_caller(call.principal.clone())
+        self.clients(resource).as_caller(call)
     }
 
     /// Assumes the service-linked role, and creates it first if the account lacks it.

@@ -168,7 +168,7 @@ impl Context {
 
     /// Returns a client with the permissions of the principal that changes a stack.
     pub fn client(&self, principal: Arc<Principal>) -> Client {
-        self.clients.as_caller(principal).with_attempts(CALL_ATTEMPTS_MAX)
+        self.clients.as_stored_caller(principal).with_attempts(CALL_ATTEMPTS_MAX)
     }
 
     /// Returns the value for a field that format 7 lacks, or its default while older nodes may still drop the field.

@@ -52,7 +52,7 @@ impl SecretReference<'_> {
         if let Some(selector) = self.selector {
             request[if Uuid::try_parse(selector).is_ok() { "VersionId" } else { "VersionStage" }] = selector.into();
         }
-        let client = ctx.clients.as_caller(call.principal.clone());
+        let client = ctx.clients.as_caller(call);
         let secret: SecretValue = match client.call("secretsmanager", "GetSecretValue", request).await {
             Ok(secret) => secret,
             Err(e) if e.code == "ResourceNotFoundException" => return Ok(None),
