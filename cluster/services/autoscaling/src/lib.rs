@@ -25,7 +25,7 @@ pub use context::{Context, FiringAlarms};
 pub use schedule::Schedule;
 pub use start::start;
 
-use breakwater_aws::{AwsError, OperationEntry, Protocol, Service};
+use breakwater_aws::{OperationEntry, Protocol, Service};
 use breakwater_resources::{AddTags, ListTags, RemoveTags, resource_entry};
 
 pub static SERVICE: Service<Context> = Service {
@@ -47,8 +47,9 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<policies::DescribeScalingPolicies>(),
     resource_entry::<scheduled_actions::DescribeScheduledActions>(),
     resource_entry::<ListTags<Context>>(),
+    // Policies of those types are refused by their `PolicyType`.
     resource_entry::<policies::PutScalingPolicy>()
-        .refuses(&["PredictiveScalingPolicyConfiguration", "StepScalingPolicyConfiguration"], AwsError::validation),
+        .ignores(&["PredictiveScalingPolicyConfiguration", "StepScalingPolicyConfiguration"]),
     resource_entry::<scheduled_actions::PutScheduledAction>(),
     // As at AWS, tables and databases are always scaled by the service-linked role.
     resource_entry::<targets::RegisterScalableTarget>().ignores(&["RoleARN"]),
