@@ -148,10 +148,12 @@ def test_descriptive_members_are_stored_and_returned(rds, instance):
     assert before["EnabledCloudwatchLogsExports"] == ["postgresql"]
     rds.modify_db_instance(
         DBInstanceIdentifier=instance, MaxAllocatedStorage=before["AllocatedStorage"], MonitoringInterval=0,
+        PreferredMaintenanceWindow="Mon:03:00-Mon:04:00",
         CloudwatchLogsExportConfiguration={"EnableLogTypes": ["upgrade"], "DisableLogTypes": ["postgresql"]})
     after = describe(rds, instance)
     assert (after["EnabledCloudwatchLogsExports"], after["MonitoringInterval"], after["Iops"]) == (["upgrade"], 0, 3000)
     assert "MaxAllocatedStorage" not in after and "MonitoringRoleArn" not in after
+    assert after["PreferredMaintenanceWindow"] == "mon:03:00-mon:04:00"
 
 
 @pytest.mark.parametrize("member", [

@@ -41,6 +41,14 @@ resource "aws_db_instance" "orders" {
   skip_final_snapshot     = true
   tags                    = { purpose = var.changed ? "changed" : "first" }
 
+  # These are only stored and returned.
+  storage_type                    = "gp3"
+  max_allocated_storage           = var.changed ? 0 : 100
+  enabled_cloudwatch_logs_exports = var.changed ? ["upgrade"] : ["postgresql", "upgrade"]
+  ca_cert_identifier              = "rds-ca-ecc384-g1"
+  engine_lifecycle_support        = "open-source-rds-extended-support-disabled"
+  availability_zone               = "${var.region}b"
+
   # In a secret.
   manage_master_user_password = true
 }

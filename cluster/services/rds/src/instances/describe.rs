@@ -65,7 +65,7 @@ fn describe(
         "StorageEncrypted": false,
         "InstanceCreateTime": seconds(instance.created_unix_ms),
         "PreferredBackupWindow": instance.backup_window,
-        "PreferredMaintenanceWindow": instance.maintenance_window,
+        "PreferredMaintenanceWindow": instance.maintenance_window.to_lowercase(),
         "BackupRetentionPeriod": instance.backup_days,
         "BackupTarget": "region",
         "DBSecurityGroups": [],
