@@ -1,0 +1,56 @@
+"""Everything that the derived tests leave out, with the reason."""
+
+from dataclasses import dataclass
+
+from derived.coverage_table import Row
+
+# These calls are unsigned, so only the role's trust policy applies. They have a test of their own.
+UNSIGNED = ("AssumeRoleWithSAML", "AssumeRoleWithWebIdentity")
+
+# Resource types whose tags no policy can test, by service and type.
+RESOURCE_TYPES = {
+    ("iam", "group"): "Groups have no tags.",
+    ("kms", "alias"): "Aliases have no tags.",
+    ("sts", "federated-user"): "The session doesn't exist before the call.",
+}
+
+# Claimed condition keys that no member of a request sets.
+KEYS = {
+    "kms:ViaService": "It is set only when another service uses the key for the caller.",
+}
+
+
+@dataclass
+class Operations:
+    """Operations that a Deny by tag doesn't stop. The keys that their rows claim are still tested."""
+
+    service: str
+    names: str
+    reason: str
+    # If set, the exemption applies only to resources of this type.
+    resource_type: str | None = None
+
+
+CREATES = "The resource doesn't exist yet."
+NAMES_NONE = "The request names no resource."
+OPERATIONS = [
+    Operations("iam", "CreateInstanceProfile CreateOpenIDConnectProvider CreatePolicy CreateRole CreateSAMLProvider "
+               "CreateServiceLinkedRole CreateUser CreateVirtualMFADevice UploadServerCertificate", CREATES),
+    Operations("iam", "ListInstanceProfiles ListOpenIDConnectProviders ListSAMLProviders", NAMES_NONE),
+    Operations("iam", "GetServiceLinkedRoleDeletionStatus", "The role has been deleted."),
+    Operations("iam", "ChangePassword", "It acts on the caller, and has a test of its own."),
+    Operations("cloudtrail", "CreateTrail", CREATES),
+    Operations("cloudwatch", "DescribeAlarmsForMetric ListDashboards", NAMES_NONE),
+    Operations("elasticache", "DescribeEngineDefaultParameters", NAMES_NONE),
+    Operations("dynamodb", "RestoreTableFromBackup", CREATES, resource_type="table"),
+    Operations("s3", "AbortMultipartUpload CompleteMultipartUpload CreateMultipartUpload DeleteObject DeleteObjects ListParts "
+               "PutObject UploadPart", "AWS doesn't set s3:ExistingObjectTag for writes, deletions and uploads.",
+               resource_type="object"),
+    Operations("s3", "CreateBucket", CREATES),
+]
+
+
+def from_deny_by_tag(row: Row, resource_type: str) -> bool:
+    return any(
+        exempt.service == row.service and row.operation in exempt.names.split() and exempt.resource_type in (None, resource_type)
+        for exempt in OPERATIONS)

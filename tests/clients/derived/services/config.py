@@ -1,0 +1,22 @@
+from derived.account import Account
+from derived.fixtures import TAGS, Fixtures, Resource
+
+NAME = "tagged"
+
+
+def create(account: Account) -> Fixtures:
+    config = account.client("config")
+    recorder = {"name": NAME, "roleARN": account.create_service_role("config")}
+    config.put_configuration_recorder(ConfigurationRecorder=recorder, Tags=TAGS)
+    recorder_arn = config.describe_configuration_recorders()["ConfigurationRecorders"][0]["arn"]
+    rule = {"ConfigRuleName": NAME, "Source": {"Owner": "AWS", "SourceIdentifier": "S3_BUCKET_VERSIONING_ENABLED"}}
+    config.put_config_rule(ConfigRule=rule, Tags=TAGS)
+    rule_arn = config.describe_config_rules()["ConfigRules"][0]["ConfigRuleArn"]
+    return Fixtures(
+        [
+            Resource("config-rule", rule_arn, {"ConfigRuleName": NAME, "ConfigRuleNames": [NAME], "ConfigRule": rule}),
+            Resource("configuration-recorder", recorder_arn, {
+                "ConfigurationRecorderName": NAME, "ConfigurationRecorderNames": [NAME], "ConfigurationRecorder": recorder}),
+        ],
+        key_members={"config:ConfigurationRecorderServicePrincipal": {"ServicePrincipal": "config.amazonaws.com"}},
+    )

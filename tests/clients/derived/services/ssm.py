@@ -1,0 +1,15 @@
+from derived.account import Account
+from derived.fixtures import RESOURCE_TAG, TAGS, Fixtures, Resource
+
+NAME = "/shop/tagged"
+
+
+def create(account: Account) -> Fixtures:
+    account.client("ssm").put_parameter(Name=NAME, Value="a", Type="String", Tags=TAGS)
+    names = {"Name": NAME, "Names": [NAME], "ResourceId": NAME, "Path": "/shop"}
+    return Fixtures(
+        [Resource(
+            "parameter", account.arn("ssm", f"parameter{NAME}"), names, tag_keys=(RESOURCE_TAG, "ssm:resourceTag/${TagKey}"),
+            denied_as={"GetParametersByPath": account.arn("ssm", "parameter/shop")})],
+        values={"ResourceType": "Parameter", "Policies": "[]"},
+    )
