@@ -5,8 +5,9 @@ import uuid
 
 import boto3
 import pytest
-from calls import make_table
-from identities import NOBODY, ONCE, Person
+from calls import make_table, outcome
+from identities import NOBODY, ONCE, Person, name
+from key_users import wait_for_policy
 
 PROFILE = os.environ.get("AWS_PROFILE", "breakwater")
 
@@ -101,3 +102,68 @@ def table(dynamodb):
         dynamodb.put_item(TableName=table, Item={"pk": {"S": key}})
     yield table
     dynamodb.delete_table(TableName=table)
+
+
+@pytest.fixture(scope="module")
+def kms(session):
+    return session.client("kms", config=ONCE)
+
+
+@pytest.fixture(scope="module")
+def secrets(session):
+    return session.client("secretsmanager", config=ONCE)
+
+
+@pytest.fixture(scope="module")
+def ssm(session):
+    return session.client("ssm", config=ONCE)
+
+
+@pytest.fixture
+def new_key(kms):
+    keys = []
+
+    def create(**members):
+        keys.append(kms.create_key(**members)["KeyMetadata"]["Arn"])
+        return keys[-1]
+    yield create
+    for key in keys:
+        outcome(kms.schedule_key_deletion, KeyId=key, PendingWindowInDays=7)
+
+
+@pytest.fixture
+def new_secret(secrets):
+    arns = []
+
+    def create(**members):
+        arns.append(secrets.create_secret(**{"Name": name("secret"), "SecretString": "first", **members})["ARN"])
+        return arns[-1]
+    yield create
+    for arn in arns:
+        outcome(secrets.delete_secret, SecretId=arn, ForceDeleteWithoutRecovery=True)
+
+
+@pytest.fixture
+def new_parameter(ssm):
+    names = []
+
+    def create(parameter, **members):
+        ssm.put_parameter(**{"Name": parameter, "Value": "first", "Type": "String", **members})
+        names.append(parameter)
+        return parameter
+    yield create
+    for parameter in names:
+        outcome(ssm.delete_parameter, Name=parameter)
+
+
+@pytest.fixture
+def new_user(iam, session):
+    users = []
+
+    def create(*statements):
+        users.append(Person(iam, session))
+        wait_for_policy(iam, users[-1], statements)
+        return users[-1]
+    yield create
+    for user in users:
+        user.remove()

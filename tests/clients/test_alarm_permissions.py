@@ -16,7 +16,8 @@ def test_a_deny_by_tag_stops_requests_that_name_a_tagged_resource(iam, session):
         cloudwatch.put_metric_alarm(AlarmName=resource, Tags=tags, **METRIC)
         cloudwatch.put_dashboard(DashboardName=resource, DashboardBody=BODY, Tags=tags)
     try:
-        deny = {"Effect": "Deny", "Action": "*", "Resource": "*", "Condition": {"StringEquals": {"aws:ResourceTag/stage": "live"}}}
+        deny = {"Effect": "Deny", "Action": "*", "Resource": "*",
+                "Condition": {"StringEquals": {"aws:ResourceTag/stage": "live"}}}
         iam.put_user_policy(UserName=person.name, PolicyName="p", PolicyDocument=policy(allow("cloudwatch:*", "*"), deny))
         client = person.client("cloudwatch")
         settles(client.disable_alarm_actions, "OK", AlarmNames=[free])
@@ -27,10 +28,12 @@ def test_a_deny_by_tag_stops_requests_that_name_a_tagged_resource(iam, session):
             (client.describe_alarms, both), (client.disable_alarm_actions, both), (client.enable_alarm_actions, both),
             (client.describe_alarm_history, {"AlarmName": live}), (client.put_metric_alarm, {"AlarmName": live, **METRIC}),
             (client.set_alarm_state, {"AlarmName": live, "StateValue": "OK", "StateReason": "a test"}),
-            (client.get_dashboard, {"DashboardName": live}), (client.put_dashboard, {"DashboardName": live, "DashboardBody": BODY}),
+            (client.get_dashboard, {"DashboardName": live}),
+            (client.put_dashboard, {"DashboardName": live, "DashboardBody": BODY}),
             (client.delete_alarms, both), (client.delete_dashboards, {"DashboardNames": [free, live]})]
         for arn in arns:
-            calls += [(client.list_tags_for_resource, {"ResourceARN": arn}), (client.tag_resource, {"ResourceARN": arn, "Tags": LIVE}),
+            calls += [(client.list_tags_for_resource, {"ResourceARN": arn}),
+                      (client.tag_resource, {"ResourceARN": arn, "Tags": LIVE}),
                       (client.untag_resource, {"ResourceARN": arn, "TagKeys": ["stage"]})]
         for call, request in calls:
             assert outcome(call, **request).startswith("AccessDenied"), call

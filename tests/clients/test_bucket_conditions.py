@@ -49,7 +49,8 @@ def test_a_deny_by_an_objects_tag_stops_reads_tagging_and_copies(s3, user, bucke
     s3.put_object(Bucket=bucket, Key="live", Tagging="stage=live")
     target = {"Bucket": bucket, "Key": "copy"}
     part = target | {"UploadId": s3.create_multipart_upload(**target)["UploadId"], "PartNumber": 1}
-    for source, expected in [({"Key": "live"}, DENIED), ({"Key": "was-live", "VersionId": old}, DENIED), ({"Key": "was-live"}, "OK")]:
+    for source, expected in [({"Key": "live"}, DENIED), ({"Key": "was-live", "VersionId": old}, DENIED),
+                             ({"Key": "was-live"}, "OK")]:
         source["Bucket"] = bucket
         assert outcome(user.head_object, **source) == {DENIED: "403", "OK": "OK"}[expected], source
         outcomes = [
@@ -108,7 +109,8 @@ def presigned(session, bucket, version):
 def test_a_deny_by_referer(session, s3, bucket):
     deny(s3, bucket, {"StringLike": {"aws:Referer": "https://other.example/*"}})
     url = presigned(session, bucket, "s3v4")
-    assert [status(url, Referer="https://other.example/page"), status(url, Referer="https://shop.example/"), status(url)] == [403, 200, 200]
+    assert [status(url, Referer="https://other.example/page"), status(url, Referer="https://shop.example/"),
+            status(url)] == [403, 200, 200]
 
 
 def test_a_deny_by_how_a_request_is_signed(session, s3, bucket, account):

@@ -50,11 +50,13 @@ def test_a_deny_by_tag_stops_every_operation_on_a_rule_or_recorder(session, iam,
         calls += [("untag_resource", {"ResourceArn": arn, "TagKeys": ["other"]})]
     calls += [("describe_configuration_recorders", {})]
     calls += [("describe_configuration_recorder_status", {"ConfigurationRecorderNames": ["default"]})]
-    calls += [(f"{verb}_configuration_recorder", {"ConfigurationRecorderName": "default"}) for verb in ("start", "stop", "delete")]
+    calls += [(f"{verb}_configuration_recorder", {"ConfigurationRecorderName": "default"})
+              for verb in ("start", "stop", "delete")]
     calls += [("put_configuration_recorder", {"ConfigurationRecorder": recorder})]
     user = Person(iam, session)
     try:
-        deny = {"Effect": "Deny", "Action": "*", "Resource": "*", "Condition": {"StringEquals": {"aws:ResourceTag/stage": "live"}}}
+        deny = {"Effect": "Deny", "Action": "*", "Resource": "*",
+                "Condition": {"StringEquals": {"aws:ResourceTag/stage": "live"}}}
         iam.put_user_policy(UserName=user.name, PolicyName="test", PolicyDocument=policy(allow("*", "*"), deny))
         client = user.client("config")
         settles(client.describe_config_rules, "OK")
@@ -65,7 +67,8 @@ def test_a_deny_by_tag_stops_every_operation_on_a_rule_or_recorder(session, iam,
 
 def test_filters_select_rules_and_recorders(config, recorder, rule):
     def rules(mode):
-        return config.describe_config_rules(ConfigRuleNames=[rule["ConfigRuleName"]], Filters={"EvaluationMode": mode})["ConfigRules"]
+        return config.describe_config_rules(ConfigRuleNames=[rule["ConfigRuleName"]],
+                                            Filters={"EvaluationMode": mode})["ConfigRules"]
 
     assert (len(rules("DETECTIVE")), rules("PROACTIVE")) == (1, [])
     describe = config.describe_configuration_recorders

@@ -7,7 +7,7 @@ import boto3
 import pytest
 from calls import outcome
 from identities import ONCE, allow, name, policy, remove_role, role_for, session_of, settles, trust
-from key_users import DENIED, deny, key_policy, kms, new_key, new_secret, new_user, recreate, secrets
+from key_users import DENIED, deny, key_policy, recreate
 from own_region import BREAKWATER
 
 LIVE_KEY = [{"TagKey": "stage", "TagValue": "live"}]
@@ -62,15 +62,18 @@ def test_a_child_grant_has_at_most_its_parents_operations_and_constraints(kms, n
     def children_of(**constraints):
         grant = {"KeyId": new_key(), "GranteePrincipal": user.arn}
         kms.create_grant(Operations=["Encrypt", "CreateGrant"], Constraints=constraints, **grant)
-        return lambda operation, **constraints: outcome(own.create_grant, Operations=[operation], Constraints=constraints, **grant)
+        return lambda operation, **constraints: outcome(own.create_grant, Operations=[operation],
+                                                        Constraints=constraints, **grant)
 
     child = children_of()
     assert (child("Decrypt"), child("Encrypt")) == (DENIED, "OK")
     child = children_of(EncryptionContextSubset=pairs)
     assert child("Encrypt") == child("Encrypt", EncryptionContextSubset={"team": "red"}) == DENIED
-    assert child("Encrypt", EncryptionContextSubset={**pairs, "more": "1"}) == child("Encrypt", EncryptionContextEquals=pairs) == "OK"
+    assert (child("Encrypt", EncryptionContextSubset={**pairs, "more": "1"})
+            == child("Encrypt", EncryptionContextEquals=pairs) == "OK")
     child = children_of(EncryptionContextEquals=pairs)
-    assert child("Encrypt", EncryptionContextSubset=pairs) == child("Encrypt", EncryptionContextEquals={**pairs, "more": "1"}) == DENIED
+    assert (child("Encrypt", EncryptionContextSubset=pairs)
+            == child("Encrypt", EncryptionContextEquals={**pairs, "more": "1"}) == DENIED)
     assert child("Encrypt", EncryptionContextEquals=pairs) == "OK"
 
 
@@ -80,7 +83,8 @@ def test_a_recreated_user_gains_nothing_from_policies_and_grants(kms, secrets, i
     by_policy = new_key(Policy=key_policy(account, allow("kms:DescribeKey", "*", Principal={"AWS": user.arn})))
     by_grant, secret = new_key(), new_secret()
     kms.create_grant(KeyId=by_grant, GranteePrincipal=user.arn, Operations=["DescribeKey"])
-    secrets.put_resource_policy(SecretId=secret, ResourcePolicy=policy(allow("secretsmanager:*", "*", Principal={"AWS": user.arn})))
+    secrets.put_resource_policy(SecretId=secret,
+                                ResourcePolicy=policy(allow("secretsmanager:*", "*", Principal={"AWS": user.arn})))
 
     def outcomes():
         keys = [outcome(user.client("kms").describe_key, KeyId=key) for key in (by_policy, by_grant)]
@@ -111,7 +115,8 @@ def test_a_principal_that_does_not_exist_is_refused(kms, secrets, account, new_k
     key, missing = new_key(), f"arn:aws:iam::{account}:role/{name('missing')}"
     document = key_policy(account, allow("*", "*", Principal={"AWS": missing}))
     assert outcome(kms.put_key_policy, KeyId=key, Policy=document) == "MalformedPolicyDocumentException"
-    assert outcome(secrets.put_resource_policy, SecretId=new_secret(), ResourcePolicy=document) == "MalformedPolicyDocumentException"
+    assert outcome(secrets.put_resource_policy, SecretId=new_secret(),
+                   ResourcePolicy=document) == "MalformedPolicyDocumentException"
     assert outcome(kms.create_grant, KeyId=key, GranteePrincipal=missing, Operations=["Decrypt"]) == "InvalidArnException"
 
 

@@ -2,7 +2,6 @@
 
 from calls import outcome
 from identities import name
-from key_users import kms, new_key, new_secret, secrets
 
 
 def test_a_request_for_an_enclave_never_gets_the_plaintext(kms, new_key):

@@ -18,7 +18,8 @@ def test_alarm_history_is_paged_in_both_directions_and_filtered_by_contributor(c
     request = {"AlarmName": alarm, "HistoryItemType": "ConfigurationUpdate"}
     expected = ["created", "updated", "updated", "updated", "deleted"]
     for order, step in ("TimestampAscending", 1), ("TimestampDescending", -1):
-        pages = cloudwatch.get_paginator("describe_alarm_history").paginate(**request, ScanBy=order, PaginationConfig={"PageSize": 2})
+        pages = cloudwatch.get_paginator("describe_alarm_history").paginate(**request, ScanBy=order,
+                                                                            PaginationConfig={"PageSize": 2})
         actions = [[item["HistorySummary"].split()[-1] for item in page["AlarmHistoryItems"]] for page in pages]
         assert actions == [expected[::step][n:n + 2] for n in (0, 2, 4)]
     assert cloudwatch.describe_alarm_history(**request, AlarmContributorId="1")["AlarmHistoryItems"] == []
@@ -35,7 +36,8 @@ def test_metrics_are_filtered_by_their_owner(cloudwatch, account):
 
 def test_scalable_targets_are_paged(session, dynamodb):
     scaling = session.client("application-autoscaling", config=ONCE)
-    table = make_table(dynamodb, BillingMode="PROVISIONED", ProvisionedThroughput={"ReadCapacityUnits": 1, "WriteCapacityUnits": 1})
+    table = make_table(dynamodb, BillingMode="PROVISIONED",
+                       ProvisionedThroughput={"ReadCapacityUnits": 1, "WriteCapacityUnits": 1})
     dimensions = [f"dynamodb:table:{kind}CapacityUnits" for kind in ("Read", "Write")]
     targets = [{"ServiceNamespace": "dynamodb", "ResourceId": f"table/{table}", "ScalableDimension": one} for one in dimensions]
     for target in targets:

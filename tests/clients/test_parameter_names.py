@@ -4,7 +4,7 @@ import json
 
 from calls import outcome
 from identities import allow, name
-from key_users import DENIED, new_parameter, new_secret, new_user, secrets, ssm
+from key_users import DENIED
 
 REFERENCE = "/aws/reference/secretsmanager/"
 
@@ -34,9 +34,11 @@ def test_a_reference_reads_a_secret_with_the_callers_permissions(ssm, secrets, n
     arn, reference = new_secret(Name=secret), REFERENCE + secret
     secrets.put_secret_value(SecretId=secret, SecretString="second")
     parameter = ssm.get_parameter(Name=reference, WithDecryption=True)["Parameter"]
-    assert (parameter["Value"], parameter["Type"], json.loads(parameter["SourceResult"])["ARN"]) == ("second", "SecureString", arn)
+    assert (parameter["Value"], parameter["Type"], json.loads(parameter["SourceResult"])["ARN"]) == (
+        "second", "SecureString", arn)
     several = ssm.get_parameters(Names=[f"{reference}:AWSPREVIOUS", f"{reference}-missing"], WithDecryption=True)
-    assert ([one["Value"] for one in several["Parameters"]], several["InvalidParameters"]) == (["first"], [f"{reference}-missing"])
+    assert ([one["Value"] for one in several["Parameters"]], several["InvalidParameters"]) == (
+        ["first"], [f"{reference}-missing"])
     assert outcome(ssm.get_parameter, Name=reference) == "ValidationException"
     for action in ("ssm:*", "secretsmanager:*"):
         assert outcome(new_user(allow(action, "*")).client("ssm").get_parameter, Name=reference, WithDecryption=True) == DENIED
@@ -53,8 +55,10 @@ def test_a_reference_is_no_way_around_a_secrets_demand_for_tls(ssm, secrets, new
 
 def test_an_allowed_pattern_has_the_syntax_of_java(ssm, new_parameter):
     parameter = new_parameter(name("pattern"))
-    for pattern, good, bad in [("^(?!.*--)[a-z-]+$", "a-b", "a--b"), (r"^\p{Alnum}+$", "a1", "a_1"), (r"^[\w-.]+$", "a-b.c", "a b")]:
-        outcomes = [outcome(ssm.put_parameter, Name=parameter, Value=value, Overwrite=True, AllowedPattern=pattern) for value in (good, bad)]
+    for pattern, good, bad in [("^(?!.*--)[a-z-]+$", "a-b", "a--b"), (r"^\p{Alnum}+$", "a1", "a_1"),
+                               (r"^[\w-.]+$", "a-b.c", "a b")]:
+        outcomes = [outcome(ssm.put_parameter, Name=parameter, Value=value, Overwrite=True, AllowedPattern=pattern)
+                    for value in (good, bad)]
         assert outcomes == ["OK", "ParameterPatternMismatchException"], pattern
 
 

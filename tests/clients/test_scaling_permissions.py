@@ -84,7 +84,8 @@ def test_a_table_is_scaled_by_the_service_linked_role(session, iam, scaling, tab
     [event] = until(updates, bool, seconds=60)
     role = "AWSServiceRoleForApplicationAutoScaling_DynamoDBTable"
     assert f":assumed-role/{role}/" in event["userIdentity"]["arn"]
-    [described] = scaling.describe_scalable_targets(ServiceNamespace="dynamodb", ResourceIds=[f"table/{table}"])["ScalableTargets"]
+    [described] = scaling.describe_scalable_targets(ServiceNamespace="dynamodb",
+                                                    ResourceIds=[f"table/{table}"])["ScalableTargets"]
     assert described["RoleARN"] == iam.get_role(RoleName=role)["Role"]["Arn"]
 
 
@@ -117,9 +118,12 @@ def test_policies_see_the_tags_and_the_dimension_of_a_target(iam, person, scalin
     arn = scaling.register_scalable_target(**target, MinCapacity=1, MaxCapacity=9, Tags={"stage": "live"})["ScalableTargetARN"]
     client = person.client("application-autoscaling")
     calls = [(client.register_scalable_target, target), (client.put_scaling_policy, {**target, **TRACKING}),
-             (client.put_scheduled_action, {**target, **SCHEDULE}), (client.delete_scaling_policy, {**target, "PolicyName": "busy"}),
-             (client.delete_scheduled_action, {**target, "ScheduledActionName": "night"}), (client.deregister_scalable_target, target)]
-    tagging = [(client.list_tags_for_resource, {"ResourceARN": arn}), (client.tag_resource, {"ResourceARN": arn, "Tags": {"a": "1"}}),
+             (client.put_scheduled_action, {**target, **SCHEDULE}),
+             (client.delete_scaling_policy, {**target, "PolicyName": "busy"}),
+             (client.delete_scheduled_action, {**target, "ScheduledActionName": "night"}),
+             (client.deregister_scalable_target, target)]
+    tagging = [(client.list_tags_for_resource, {"ResourceARN": arn}),
+               (client.tag_resource, {"ResourceARN": arn, "Tags": {"a": "1"}}),
                (client.untag_resource, {"ResourceARN": arn, "TagKeys": ["stage"]})]
     dimension = {"StringEquals": {"application-autoscaling:service-namespace": "dynamodb",
                                   "application-autoscaling:scalable-dimension": target["ScalableDimension"]}}

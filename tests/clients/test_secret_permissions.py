@@ -3,7 +3,7 @@
 import pytest
 from calls import outcome
 from identities import allow, name, policy
-from key_users import DENIED, LIVE, deny, kms, new_key, new_parameter, new_secret, new_user, secrets, ssm
+from key_users import DENIED, LIVE, deny
 
 
 def all_but_live(key):

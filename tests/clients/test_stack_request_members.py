@@ -33,7 +33,8 @@ def test_allowed_patterns_have_the_syntax_of_java(stack):
     body = template(Parameters={key: {"Type": "String", "AllowedPattern": pattern} for key, pattern in patterns.items()})
 
     def values(**changes):
-        return [{"ParameterKey": key, "ParameterValue": value} for key, value in ({"A": "a-b", "B": "a1", "C": "a-b.c"} | changes).items()]
+        return [{"ParameterKey": key, "ParameterValue": value}
+                for key, value in ({"A": "a-b", "B": "a1", "C": "a-b.c"} | changes).items()]
 
     assert stack.create(body, Parameters=values()) == "CREATE_COMPLETE"
     for key, value in {"A": "a--b", "B": "é", "C": "a/b"}.items():
@@ -96,7 +97,8 @@ def test_a_role_and_resources_to_import_are_refused(stack):
     imported = [{"ResourceType": "AWS::SSM::Parameter", "LogicalResourceId": "A", "ResourceIdentifier": {"Name": "a"}}]
     change_set = stack.request(template("2"), ChangeSetName="next", ResourcesToImport=imported)
     assert outcome(stack.client.create_change_set, **change_set) == "ValidationError"
-    assert outcome(stack.client.delete_stack, StackName=stack.name, RoleARN="arn:aws:iam::111122223333:role/a") == "ValidationError"
+    assert outcome(stack.client.delete_stack, StackName=stack.name,
+                   RoleARN="arn:aws:iam::111122223333:role/a") == "ValidationError"
     assert stack.describe()["StackStatus"] == "CREATE_COMPLETE"
 
 

@@ -41,7 +41,8 @@ def test_add_permission_lets_another_account_publish(sns, topic, other_account):
     subscribe(sns, topic, subscriber, "/all")
     settles(sts.get_caller_identity, "OK")
     assert outcome(client.publish, TopicArn=topic, Message="early") in DENIED
-    sns.add_permission(TopicArn=topic, Label="partner", AWSAccountId=[sts.get_caller_identity()["Account"]], ActionName=["Publish"])
+    sns.add_permission(TopicArn=topic, Label="partner", AWSAccountId=[sts.get_caller_identity()["Account"]],
+                       ActionName=["Publish"])
     client.publish(TopicArn=topic, Message="allowed")
     [message] = wait_for("the message", lambda: subscriber.messages("/all"))
     assert (message["Message"], message["TopicArn"]) == ("allowed", topic)
@@ -70,7 +71,8 @@ def test_a_new_user_of_the_same_name_is_not_the_principal_of_a_policy(iam, sessi
         assert stored["Statement"][0]["Principal"] == {"AWS": user_id}
     finally:
         person.remove()
-    assert outcome(sns.set_topic_attributes, TopicArn=topic, AttributeName="Policy", AttributeValue=document) == "InvalidParameter"
+    assert outcome(sns.set_topic_attributes, TopicArn=topic, AttributeName="Policy",
+                   AttributeValue=document) == "InvalidParameter"
 
 
 def test_an_unsigned_request_cannot_unsubscribe_a_queue(sns, topic):
