@@ -40,6 +40,22 @@ def test_evaluating_all_rules_needs_the_permission_on_each(session, client_denie
         config.delete_config_rule(ConfigRuleName=rule)
 
 
+def test_a_stacks_tags_need_no_allow_of_the_tagging_actions(session, iam):
+    stack, user = Stack(session), Person(iam, session)
+    try:
+        allowed = [allow(f"cloudformation:{action}", "*") for action in ("UpdateStack", "ListStacks")]
+        iam.put_user_policy(UserName=user.name, PolicyName="test", PolicyDocument=policy(*allowed, allow("ssm:*", "*")))
+        template = {"Resources": {"A": resource("SSM::Parameter", Type="String", Value="1")}}
+        assert stack.create(template, Tags=[LIVE]) == "CREATE_COMPLETE"
+        client = user.client("cloudformation")
+        settles(client.list_stacks, "OK")
+        client.update_stack(StackName=stack.name, UsePreviousTemplate=True, Tags=[TEAM])
+        assert (stack.wait(), stack.describe()["Tags"]) == ("UPDATE_COMPLETE", [TEAM])
+    finally:
+        stack.remove()
+        user.remove()
+
+
 def test_dropping_a_stacks_tag_needs_untag_resource(session, client_denied):
     stack = Stack(session)
     client = client_denied("cloudformation:UntagResource", "*", "list_stacks",

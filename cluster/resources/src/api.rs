@@ -38,6 +38,8 @@ pub struct Tagging {
     pub condition_key: Option<&'static str>,
     /// The service's own spelling of `aws:RequestTag/${TagKey}`, as `rds:req-tag/${TagKey}`.
     pub request_key: Option<&'static str>,
+    /// Whether a request that brings tags needs an Allow of the tagging action. If not, only a Deny of it stops the request.
+    pub needs_allow: bool,
     pub tags_max: usize,
     /// The error code for more tags than that, if it isn't [`Api::invalid`].
     pub too_many_code: Option<&'static str>,
@@ -53,9 +55,17 @@ impl Tagging {
         returns_tags: false,
         condition_key: None,
         request_key: None,
+        needs_allow: true,
         tags_max: 50,
         too_many_code: None,
     };
+
+    /// Applies [`Tagging::needs_allow`] to the authorizer's decision about the tagging action.
+    pub fn decide(&self, decision: Result<(), AwsError>) -> Result<(), AwsError> {
+        // This is how AWS's message ends if no statement matches.
+        let lacks_only_an_allow = |e: &AwsError| e.message.ends_with(" action");
+        decision.or_else(|e| if !self.needs_allow && lacks_only_an_allow(&e) { Ok(()) } else { Err(e) })
+    }
 }
 
 /// How a service's lists are paged.

@@ -12,7 +12,7 @@ use crate::resource_policies::{PrincipalIds, for_authorization};
 use crate::store::Store;
 use crate::tags::{Tag, Tags, request_tags, resource_tags};
 use breakwater_aws::{
-    Access, Arn, AwsError, Call, ConditionKeys, Operation, OperationEntry, Part, Plane, ResourcePolicy,
+    Access, Arn, AwsError, Call, ConditionKeys, Decisions, Operation, OperationEntry, Part, Plane, ResourcePolicy,
 };
 use breakwater_build::boxed;
 use names::{Action, Names};
@@ -254,6 +254,12 @@ impl<T: ResourceOperation> Operation for Adapter<T> {
             parts.extend(tagged.map(|target| Self::part(Self::TAGGING_ACTION.as_str(), request, target)));
         }
         parts
+    }
+
+    fn decided(prepared: &mut Self::Request, mut decisions: Decisions) -> Result<(), AwsError> {
+        let tagging = decisions.split_off(prepared.targets.len().min(decisions.len()));
+        let tagging = tagging.into_iter().map(|decision| T::Context::API.tagging.decide(decision));
+        decisions.into_iter().chain(tagging).collect()
     }
 
     fn further_grants(_ctx: &T::Context, call: &Call, prepared: &Self::Request) -> Vec<(&'static str, Arn)> {

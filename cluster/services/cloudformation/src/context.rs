@@ -6,7 +6,7 @@ use crate::record::{ChangeSet, PREFIX, Plan, deleted_key, stack_key, stacks_pref
 use crate::request::CREATE_ACTION;
 use breakwater_aws::{About, Arn, Authorizer, Principal};
 use breakwater_meta::{MetaClient, Mirror};
-use breakwater_resources::{Api, Clients, Location, Platform, Record, Tagged, Tags, resource_tags};
+use breakwater_resources::{Api, Clients, Location, Platform, Record, Tagged, Tagging, Tags, resource_tags};
 use breakwater_templates::TemplateError;
 use breakwater_types::{Formats, SharedClock, formats};
 use futures::future::BoxFuture;
@@ -18,6 +18,8 @@ const CALL_ATTEMPTS_MAX: usize = 20;
 
 pub const API: Api = Api {
     invalid,
+    // The roles that the CDK deploys with tag stacks, and are allowed neither tagging action.
+    tagging: Tagging { needs_allow: false, ..Tagging::DEFAULT },
     conflict: || {
         AwsError::client("OperationInProgressException", "The stack was modified concurrently. Retry the request.")
     },
@@ -143,7 +145,7 @@ impl Context {
         }
     }
 
-    /// Requires `UntagResource` if a plan drops tags of the stack. A request's tags replace the stack's, so the request
+    /// Authorizes `UntagResource` if a plan drops tags of the stack. A request's tags replace the stack's, so the request
     /// alone doesn't show what it removes.
     pub fn authorize_tag_removal(
         &self,
@@ -163,7 +165,12 @@ impl Context {
             keys.set(CREATE_ACTION, operation);
         };
         let about = About { conditions: &conditions, policy: None, caller: None, owner: None };
-        self.authorizer.authorize(call, "cloudformation:UntagResource", &Arn::raw(stack.arn()), &about)
+        API.tagging.decide(self.authorizer.authorize(
+            call,
+            "cloudformation:UntagResource",
+            &Arn::raw(stack.arn()),
+            &about,
+        ))
     }
 
     /// Returns a client with the permissions of the principal that changes a stack.
