@@ -1,7 +1,7 @@
 //! Reading events in the order of their arrival.
 
 use crate::segments::{self, Segments};
-use crate::{Category, parcel};
+use crate::{Category, block};
 use breakwater_aws::Event;
 use breakwater_consensus::{Group, KeyPrefix};
 use breakwater_meta::records::from_stored;
@@ -78,9 +78,9 @@ fn page(
             break;
         }
         let number = stored.last_chunk::<8>().copied().map(u64::from_be_bytes).ok_or_else(|| corrupt("a key"))?;
-        if parcel::is_parcel(&value) {
-            let head = parcel::head(&value).map_err(|e| corrupt(&e))?;
-            let first = (number + 1).checked_sub(head.events()).ok_or_else(|| corrupt("a parcel's number"))?;
+        if block::is_block(&value) {
+            let head = block::head(&value).map_err(|e| corrupt(&e))?;
+            let first = (number + 1).checked_sub(head.events()).ok_or_else(|| corrupt("a block's number"))?;
             page.lost |= first > page.up_to + 1 && page.up_to != 0;
             // A page may have ended within it.
             let seen = (page.up_to + 1).saturating_sub(first);
@@ -89,7 +89,7 @@ fn page(
                 looked_at += 1;
                 continue;
             }
-            let events = parcel::open(&value).map_err(|e| corrupt(&e))?;
+            let events = block::open(&value).map_err(|e| corrupt(&e))?;
             for (event, number) in events.into_iter().zip(first..).skip(usize::try_from(seen).unwrap_or(usize::MAX)) {
                 if bytes >= bytes_max {
                     (page.up_to, page.more) = (number - 1, true);
@@ -126,13 +126,13 @@ fn page(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::machine::tests::{Replica, event, keep, parcel_of};
+    use crate::machine::tests::{Replica, block_of, event, keep};
 
     #[test]
-    fn pages_end_within_parcels_and_nothing_is_told_twice() {
+    fn pages_end_within_blocks_and_nothing_is_told_twice() {
         let replica = Replica::new();
         let of = |ids: std::ops::Range<u128>| ids.map(|id| event(id as i64, id, true)).collect::<Vec<_>>();
-        replica.tell(&[parcel_of(1, 1, &of(0..10)), keep(0, &of(10..12)), parcel_of(1, 11, &of(12..40))]);
+        replica.tell(&[block_of(1, 1, &of(0..10)), keep(0, &of(10..12)), block_of(1, 11, &of(12..40))]);
         let view = replica.store.snapshot().unwrap();
         let account = event(0, 0, true).account;
         for bytes_max in [1, 5, 11, 1_000] {
@@ -152,9 +152,9 @@ mod tests {
     }
 
     #[test]
-    fn an_error_in_a_parcel_says_nothing_where_the_change_took_place() {
+    fn an_error_in_a_block_says_nothing_where_the_change_took_place() {
         let replica = Replica::new();
-        replica.tell(&[keep(0, &[event(5, 1, true)]), parcel_of(1, 1, &[event(5, 1, false), event(5, 2, false)])]);
+        replica.tell(&[keep(0, &[event(5, 1, true)]), block_of(1, 1, &[event(5, 1, false), event(5, 2, false)])]);
         let view = replica.store.snapshot().unwrap();
         let account = event(0, 0, true).account;
         let read = page(&*view, &replica.prefix, &replica.machine.segments, &account, 0, 1_000).unwrap();

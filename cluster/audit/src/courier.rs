@@ -45,9 +45,9 @@ impl Courier {
         self.ask(payload.into()).await.map(|_| ())
     }
 
-    /// One attempt with a parcel. Returns the number of the last event of its source that the group has.
-    pub(crate) async fn bring_parcel(&mut self, parcel: Bytes) -> Result<u64, String> {
-        self.ask(parcel).await?.ok_or_else(|| "the answer to a parcel names no event".to_owned())
+    /// One attempt with a block. Returns the number of the last event of its source that the group has.
+    pub(crate) async fn bring_block(&mut self, block: Bytes) -> Result<u64, String> {
+        self.ask(block).await?.ok_or_else(|| "the answer to a block names no event".to_owned())
     }
 
     /// Which node is asked next it remembers.

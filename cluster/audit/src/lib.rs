@@ -2,8 +2,8 @@
 //!
 //! A change of the control plane puts its event into the control store's outbox, in the same transaction ([`outbox`]);
 //! the event of any other management call is written to its node's own disk ([`Spool`]) before the call is answered.
-//! From both, events move to the group as soon as it can be reached. Spools send theirs in parcels, which are not
-//! decompressed until they are read. Parcels have numbers and single events keys of their own, so that what is sent twice is kept once.
+//! From both, events move to the group as soon as it can be reached. Spools send theirs in blocks, which are not
+//! decompressed until they are read. Blocks have numbers and single events keys of their own, so that what is sent twice is kept once.
 //!
 //! The group numbers events in the order of their arrival; trails are delivered by it. What a trail selects is in
 //! [`trails`]. Data calls leave events where a trail's selector names them ([`DataEvents`]): those wait for nothing.
@@ -15,12 +15,12 @@
 //! again, and the event of a data call is counted and dropped.
 
 mod arrivals;
+mod block;
 mod courier;
 mod data_events;
 mod lookup;
 mod machine;
 pub mod outbox;
-mod parcel;
 mod segments;
 mod service;
 mod spool;

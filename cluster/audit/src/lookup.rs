@@ -1,17 +1,17 @@
 //! Finding events: by account and time, newest first, and by one attribute.
 
-mod parcels;
+mod blocks;
 
 use crate::Category;
 use crate::machine::{day, place};
 use crate::segments::{self, Segments, end_of};
+use blocks::Blocks;
 use breakwater_aws::{Event, audit};
 use breakwater_consensus::{Group, KeyPrefix};
 use breakwater_meta::records::from_stored;
 use breakwater_storage::{Direction, KeyRange, KeyValue, SnapshotView, StorageError};
 use breakwater_types::AccountId;
 use bytes::Bytes;
-use parcels::Parcels;
 use parking_lot::RwLock;
 use serde_json::Value;
 
@@ -194,8 +194,8 @@ impl Lookup {
                 let end = segments::place(number, Category::Management, &self.account, end_ms, end_id);
                 let found = view.scan(KeyRange::new(prefix.key(&start), prefix.key(&end)), Direction::Backward)?;
                 sources.push(Source::new(Box::new(found.map(single)))?);
-                let parcels = Parcels::new(view, *prefix, number, &self.account, self.from_ms..=to_ms, self.after)?;
-                sources.push(Source::new(Box::new(parcels))?);
+                let blocks = Blocks::new(view, *prefix, number, &self.account, self.from_ms..=to_ms, self.after)?;
+                sources.push(Source::new(Box::new(blocks))?);
                 continue;
             }
             let Some(newest) = newest else { return Ok(page) };
@@ -241,14 +241,14 @@ impl Lookup {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::machine::tests::{Replica, event, keep, parcel_of};
+    use crate::machine::tests::{Replica, block_of, event, keep};
     use crate::machine::{AuditMachine, Command, to_format_4};
     use breakwater_consensus::{Applying, StateMachine};
     use breakwater_storage::{Batch, Engine, MemoryEngine};
     use breakwater_types::GroupId;
     use std::sync::Arc;
 
-    /// In single events and in parcels that overlap, with some errors of calls that succeeded after all.
+    /// In single events and in blocks that overlap, with some errors of calls that succeeded after all.
     #[test]
     fn events_come_newest_first_however_they_lie() {
         let replica = Replica::new();
@@ -266,7 +266,7 @@ mod tests {
                 let failed = event(start / 60 * 60, false);
                 let fits = (failed.unix_ms >= 10_000) == (source == 0);
                 let events: Vec<Event> = events.into_iter().chain(fits.then_some(failed)).collect();
-                replica.tell(&[parcel_of(source as u8, next[source], &events)]);
+                replica.tell(&[block_of(source as u8, next[source], &events)]);
                 next[source] += events.len() as u64;
             }
         }

@@ -1,8 +1,8 @@
 //! The audit group's state. Since format 4 it knows the order in which events came ([`crate::segments`]); those of
-//! before lie by day, account, time and id. Since format 7 spools send parcels, which are kept as they are.
+//! before lie by day, account, time and id. Since format 7 spools send blocks, which are kept as they are.
 
 use crate::segments::{self, Segment, Segments, Source, segment_key};
-use crate::{Category, parcel};
+use crate::{Category, block};
 use breakwater_aws::Event;
 use breakwater_consensus::{Applying, KeyPrefix, StateMachine};
 use breakwater_meta::records::{from_stored, to_stored};
@@ -47,9 +47,9 @@ pub(crate) fn from_format_4<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Res
     }
 }
 
-/// `7 | time (8, little-endian) | parcel`.
-pub(crate) fn keep_parcel(now_ms: i64, parcel: &[u8]) -> Bytes {
-    [&[parcel::FORMAT], &now_ms.to_le_bytes()[..], parcel].concat().into()
+/// `7 | time (8, little-endian) | block`.
+pub(crate) fn keep_block(now_ms: i64, block: &[u8]) -> Bytes {
+    [&[block::FORMAT], &now_ms.to_le_bytes()[..], block].concat().into()
 }
 
 pub struct AuditMachine {
@@ -160,13 +160,13 @@ impl AuditMachine {
         Ok(())
     }
 
-    /// Keeps a parcel as it is, and returns the number of the last event that its spool needn't send again. A parcel that
+    /// Keeps a block as it is, and returns the number of the last event that its spool needn't send again. A block that
     /// begins with known events is not stored: the spool sends the others again.
-    fn keep_parcel(&self, command: &Bytes, prefix: &KeyPrefix, batch: &mut Batch) -> Result<u64, String> {
-        let (now_ms, _) = command[1..].split_first_chunk::<8>().ok_or("a parcel without its time")?;
+    fn keep_block(&self, command: &Bytes, prefix: &KeyPrefix, batch: &mut Batch) -> Result<u64, String> {
+        let (now_ms, _) = command[1..].split_first_chunk::<8>().ok_or("a block without its time")?;
         let now_ms = i64::from_le_bytes(*now_ms);
-        let parcel = command.slice(1 + 8..);
-        let head = parcel::head(&parcel)?;
+        let block = command.slice(1 + 8..);
+        let head = block::head(&block)?;
         let mut all = self.segments.write();
         match all.sources.get(&head.source) {
             Some(source) if source.last >= head.first => return Ok(source.last),
@@ -182,16 +182,16 @@ impl AuditMachine {
         all.sources.insert(head.source, source);
         batch.put(prefix.key(&segments::source_key(&head.source)), to_stored(&source)?);
         let segment = all.current(now_ms);
-        let bytes = parcel.len() + OVERHEAD_BYTES;
+        let bytes = block.len() + OVERHEAD_BYTES;
         let taken = all.take_all(segment, head.events(), head.times_ms(), bytes);
         let arrival = taken.ok_or("a segment that isn't there")?;
         if head.category == Category::Management {
             for part in &head.accounts {
-                let key = segments::parcel_key(segment, &part.account, part.to_ms, arrival);
+                let key = segments::block_key(segment, &part.account, part.to_ms, arrival);
                 batch.put(prefix.key(&key), part.from_ms.to_be_bytes().to_vec());
             }
         }
-        batch.put(prefix.key(&segments::arrival_key(arrival)), parcel);
+        batch.put(prefix.key(&segments::arrival_key(arrival)), block);
         let now = all.all.get(&segment).ok_or("a segment that isn't there")?;
         batch.put(prefix.key(&segment_key(segment)), to_stored(now)?);
         Ok(head.last)
@@ -226,8 +226,8 @@ impl StateMachine for AuditMachine {
     }
 
     fn apply(&self, _at: Applying, command: &Bytes, prefix: &KeyPrefix, batch: &mut Batch) -> Result<Bytes, String> {
-        if parcel::is_parcel(command) {
-            let last = self.keep_parcel(command, prefix, batch)?;
+        if block::is_block(command) {
+            let last = self.keep_block(command, prefix, batch)?;
             return Ok(last.to_be_bytes().to_vec().into());
         }
         match from_format_4(command)? {
@@ -318,12 +318,12 @@ pub(crate) mod tests {
     }
 
     /// Of a spool, with events from this number on.
-    pub(crate) fn parcel_of(source: u8, first: u64, events: &[Event]) -> Vec<u8> {
+    pub(crate) fn block_of(source: u8, first: u64, events: &[Event]) -> Vec<u8> {
         let (last, category) = (first + events.len() as u64 - 1, Category::Management);
-        let mut head = parcel::Head { source: [source; 16], first, last, category, accounts: vec![] };
+        let mut head = block::Head { source: [source; 16], first, last, category, accounts: vec![] };
         assert!(events.iter().all(|event| head.add(&event.account, event.unix_ms)));
         let records: Vec<Bytes> = events.iter().map(|event| to_stored(event).unwrap().into()).collect();
-        keep_parcel(0, &parcel::pack(&head, records.iter()).unwrap()).to_vec()
+        keep_block(0, &block::pack(&head, records.iter()).unwrap()).to_vec()
     }
 
     #[test]
@@ -331,16 +331,16 @@ pub(crate) mod tests {
         let replica = Replica::new();
         let events: Vec<Event> = (0..6).map(|n| event(n, n as u128, true)).collect();
         let answered = |answer: Bytes| u64::from_be_bytes(answer[..].try_into().unwrap());
-        assert_eq!(answered(replica.tell(&[parcel_of(1, 5, &events[..3])])), 7);
+        assert_eq!(answered(replica.tell(&[block_of(1, 5, &events[..3])])), 7);
         for _ in 0..2 {
             // The same again, and with more: the spool has to send the rest by itself.
-            assert_eq!(answered(replica.tell(&[parcel_of(1, 5, &events[..3])])), 7);
-            assert_eq!(answered(replica.tell(&[parcel_of(1, 5, &events)])), 7);
+            assert_eq!(answered(replica.tell(&[block_of(1, 5, &events[..3])])), 7);
+            assert_eq!(answered(replica.tell(&[block_of(1, 5, &events)])), 7);
             assert_eq!(replica.next(), 4);
             replica.machine.open(&*replica.store, &replica.prefix).unwrap();
         }
-        assert_eq!(answered(replica.tell(&[parcel_of(1, 8, &events[3..])])), 10);
-        assert_eq!(answered(replica.tell(&[parcel_of(2, 1, &events[..1])])), 1);
+        assert_eq!(answered(replica.tell(&[block_of(1, 8, &events[3..])])), 10);
+        assert_eq!(answered(replica.tell(&[block_of(2, 1, &events[..1])])), 1);
         assert_eq!(replica.next(), 8);
     }
 

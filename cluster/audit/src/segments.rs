@@ -1,7 +1,7 @@
 //! How events lie in the group's state since format 4: in the order of their arrival, cut into segments, and within a
 //! segment by category, account and time.
 //!
-//! Since format 7 most come in parcels. A parcel lies under the arrival number of its last event, and each account of whose
+//! Since format 7 most come in blocks. A block lies under the arrival number of its last event, and each account of whose
 //! management it tells has an entry that names it. Single events, as those of the outbox, go on to lie by themselves.
 //!
 //! A segment ends when it is full or a day old. What is too old, or too much, goes by whole segments: nobody looks at
@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 pub(crate) const KIND_SEGMENT: u8 = 2;
 const KIND_PLACED: u8 = 3;
 const KIND_ARRIVAL: u8 = 4;
-const KIND_PARCEL: u8 = 5;
+const KIND_BLOCK: u8 = 5;
 pub(crate) const KIND_SOURCE: u8 = 6;
 
 /// `kind | segment (8) | category | account (12) | ms (8) | id (16) | done`.
@@ -45,7 +45,7 @@ impl Segment {
     }
 }
 
-/// What is known of a spool whose parcels come.
+/// What is known of a spool whose blocks come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Source {
     /// The number of the last event that was taken from it.
@@ -89,15 +89,15 @@ pub(crate) fn source_key(source: &[u8; 16]) -> Vec<u8> {
     [&[KIND_SOURCE], &source[..]].concat()
 }
 
-/// Of an account's events, those in a parcel whose last one is of this time: `kind | segment (8) | account (12) | ms (8) |
-/// arrival number of the parcel (8)`.
-pub(crate) fn parcel_key(segment: u64, account: &AccountId, to_ms: i64, arrival: u64) -> Vec<u8> {
+/// Of an account's events, those in a block whose last one is of this time: `kind | segment (8) | account (12) | ms (8) |
+/// arrival number of the block (8)`.
+pub(crate) fn block_key(segment: u64, account: &AccountId, to_ms: i64, arrival: u64) -> Vec<u8> {
     let numbers = [&to_ms.to_be_bytes()[..], &arrival.to_be_bytes()].concat();
-    [&[KIND_PARCEL], &segment.to_be_bytes()[..], account.as_str().as_bytes(), &numbers].concat()
+    [&[KIND_BLOCK], &segment.to_be_bytes()[..], account.as_str().as_bytes(), &numbers].concat()
 }
 
-/// The time and the arrival number in a parcel's key.
-pub(crate) fn end_of_parcel(key: &[u8]) -> Option<(i64, u64)> {
+/// The time and the arrival number in a block's key.
+pub(crate) fn end_of_block(key: &[u8]) -> Option<(i64, u64)> {
     let (rest, arrival) = key.split_last_chunk::<8>()?;
     Some((i64::from_be_bytes(*rest.last_chunk::<8>()?), u64::from_be_bytes(*arrival)))
 }
@@ -224,7 +224,7 @@ pub(crate) fn before(number: u64, segment: &Segment) -> [(Vec<u8>, Vec<u8>); 3] 
     [
         (vec![KIND_PLACED], first_of(KIND_PLACED)),
         (vec![KIND_ARRIVAL], arrival_key(segment.first)),
-        (vec![KIND_PARCEL], first_of(KIND_PARCEL)),
+        (vec![KIND_BLOCK], first_of(KIND_BLOCK)),
     ]
 }
 

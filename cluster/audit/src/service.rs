@@ -2,10 +2,10 @@
 
 use crate::arrivals::{self, Arrivals};
 use crate::lookup::{Lookup, Page, RETENTION_MS};
-use crate::machine::{AuditMachine, Command, before_day, day, from_format_4, keep_parcel, to_format_4};
+use crate::machine::{AuditMachine, Command, before_day, day, from_format_4, keep_block, to_format_4};
 use crate::segments::{self, Segments};
 use crate::steady::Steadiness;
-use crate::{Category, EVENTS_MAX, outbox, parcel, some_of};
+use crate::{Category, EVENTS_MAX, block, outbox, some_of};
 use breakwater_aws::Event;
 use breakwater_build::boxed;
 use breakwater_consensus::{Group, Groups, ProposeError, ReadError, StartError};
@@ -43,7 +43,7 @@ pub(crate) enum Reply {
     Kept,
     NotLeader(Option<NodeName>),
     Busy(String),
-    /// Of a parcel's source all events up to this number are kept.
+    /// Of a block's source all events up to this number are kept.
     KeptUpTo(u64),
 }
 
@@ -156,9 +156,9 @@ impl AuditService {
     }
 
     /// Its head has been read: what can't be applied must not get into the log.
-    async fn keep_parcel(&self, parcel: &[u8]) -> Reply {
+    async fn keep_block(&self, block: &[u8]) -> Reply {
         let Ok(_permit) = self.proposals.try_acquire() else { return Reply::Busy("too many events wait".to_owned()) };
-        self.tell(keep_parcel(self.clock.unix_ms(), parcel)).await
+        self.tell(keep_block(self.clock.unix_ms(), block)).await
     }
 
     async fn tell(&self, command: Bytes) -> Reply {
@@ -293,9 +293,9 @@ impl Handler for AuditService {
         Box::pin(async move {
             let malformed = |e| (Refusal::Malformed, e);
             let answer = |reply: Reply| Ok(to_stored(&reply).map_err(|e| (Refusal::Failed, e))?.into());
-            if parcel::is_parcel(&call.payload) {
-                parcel::head(&call.payload).map_err(malformed)?;
-                return answer(self.keep_parcel(&call.payload).await);
+            if block::is_block(&call.payload) {
+                block::head(&call.payload).map_err(malformed)?;
+                return answer(self.keep_block(&call.payload).await);
             }
             let (category, events): (Category, Vec<Event>) = match from_format_4(&call.payload).map_err(malformed)? {
                 Some(brought) => brought,

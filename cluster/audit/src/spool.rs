@@ -120,7 +120,7 @@ impl Spool {
         let _ = self.outbox_is_full.set(outbox_is_full);
     }
 
-    fn in_parcels(&self) -> bool {
+    fn in_blocks(&self) -> bool {
         self.formats.active() >= PARCELS
     }
 }
@@ -144,7 +144,7 @@ impl Recorder for Spool {
         if count == 0 {
             return;
         }
-        let taken = if self.in_parcels() { self.data.now.offer(events) } else { self.data.earlier.offer(events) };
+        let taken = if self.in_blocks() { self.data.now.offer(events) } else { self.data.earlier.offer(events) };
         if !taken {
             self.dropped.fetch_add(count, Ordering::Relaxed);
         }
@@ -157,7 +157,7 @@ impl Recorder for Spool {
     ) -> Pin<Box<dyn Future<Output = Result<(), AwsError>> + Send + 'a>> {
         Box::pin(async move {
             let keep = async {
-                match self.in_parcels() {
+                match self.in_blocks() {
                     true => self.management.now.keep(events).await,
                     false => self.management.earlier.keep(events).await,
                 }

@@ -1,6 +1,6 @@
 //! The spool lane used before format 7. It is stored in the node's encrypted store under the reserved group number 0:
 //! `0 (8) | "audit/spool/" | number (8)`, or `audit/data-spool/` for data events. It takes new events until all nodes
-//! support parcels, and then only drains.
+//! support blocks, and then only drains.
 
 use super::{GATHERING, PAUSE_MAX, PAUSE_MIN, Room, stopped, units};
 use crate::courier::Courier;

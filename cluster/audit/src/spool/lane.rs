@@ -4,8 +4,8 @@
 //! indexes, so a spool that starts empty takes a new source id.
 
 use super::{GATHERING, PAUSE_MAX, PAUSE_MIN, Room, stopped, units};
+use crate::block::{self, Head};
 use crate::courier::Courier;
-use crate::parcel::{self, Head};
 use crate::{BYTES_MAX, Category, EVENTS_MAX};
 use breakwater_aws::{AwsError, Event};
 use breakwater_meta::records::{from_stored, to_stored};
@@ -171,7 +171,7 @@ impl Shared {
         written
     }
 
-    /// Packs the oldest events into one parcel. Returns their count and the parcel.
+    /// Packs the oldest events into one block. Returns their count and the block.
     fn oldest(&self) -> Result<Option<(usize, Bytes)>, String> {
         let (mut head, records) = {
             let queue = self.queue.lock();
@@ -189,7 +189,7 @@ impl Shared {
             (head, records)
         };
         head.last = head.first + records.len() as u64 - 1;
-        Ok(Some((records.len(), parcel::pack(&head, records.iter())?)))
+        Ok(Some((records.len(), block::pack(&head, records.iter())?)))
     }
 
     /// Removes the delivered events up to this sequence number. Returns how many remain.
@@ -213,7 +213,7 @@ async fn send(shared: Arc<Shared>, mut courier: Courier) {
                 tokio::time::sleep(GATHERING).await;
                 continue;
             }
-            Ok(Some((count, parcel))) => courier.bring_parcel(parcel).await.map(|up_to| (count, up_to)),
+            Ok(Some((count, block))) => courier.bring_block(block).await.map(|up_to| (count, up_to)),
             Err(e) => Err(e),
         };
         match sent {
@@ -258,9 +258,9 @@ mod tests {
             }
         };
         let oldest = |shared: &Arc<Shared>| {
-            let (_, parcel) = shared.oldest().unwrap()?;
-            let head = parcel::head(&parcel).unwrap();
-            let ids: Vec<u128> = parcel::open(&parcel).unwrap().iter().map(|event| event.id).collect();
+            let (_, block) = shared.oldest().unwrap()?;
+            let head = block::head(&block).unwrap();
+            let ids: Vec<u128> = block::open(&block).unwrap().iter().map(|event| event.id).collect();
             Some((head.source, head.first, ids))
         };
         let shared = open();

@@ -1,4 +1,4 @@
-//! A parcel is a compressed batch of events, sent and stored as a unit. Only lookups decompress it: the header is
+//! A block is a compressed batch of events, sent and stored as a unit. Only lookups decompress it: the header is
 //! enough to index and number the events.
 //!
 //! `7 | header length (4, little-endian) | header | LZ4-compressed events`. Each event is `length (4, little-endian) |
@@ -11,9 +11,9 @@ use breakwater_types::AccountId;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// The first byte of a parcel. No other message or record of the audit group starts with it.
+/// The first byte of a block. No other message or record of the audit group starts with it.
 pub(crate) const FORMAT: u8 = 7;
-/// The maximum time between a parcel's first and last event. It bounds the parcels that a lookup must open.
+/// The maximum time between a block's first and last event. It bounds the blocks that a lookup must open.
 pub(crate) const SPAN_MS_MAX: i64 = 10_000;
 /// The maximum decompressed size: the limit of one message plus the largest event.
 const DECOMPRESSED_BYTES_MAX: usize = 4 << 20;
@@ -27,11 +27,11 @@ pub(crate) struct Head {
     pub(crate) first: u64,
     pub(crate) last: u64,
     pub(crate) category: Category,
-    /// The accounts that have events in the parcel.
+    /// The accounts that have events in the block.
     pub(crate) accounts: Vec<Part>,
 }
 
-/// The time range of one account's events in a parcel.
+/// The time range of one account's events in a block.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Part {
     pub(crate) account: AccountId,
@@ -50,7 +50,7 @@ impl Head {
         (from.unwrap_or_default(), to.unwrap_or_default())
     }
 
-    /// Adds an event to the header. Returns false if the parcel would then span more than [`SPAN_MS_MAX`].
+    /// Adds an event to the header. Returns false if the block would then span more than [`SPAN_MS_MAX`].
     pub(crate) fn add(&mut self, account: &AccountId, unix_ms: i64) -> bool {
         let unix_ms = unix_ms.max(0);
         let (from_ms, to_ms) = self.times_ms();
@@ -72,7 +72,7 @@ impl Head {
     }
 }
 
-/// Builds a parcel from encoded events, which must be in sequence order.
+/// Builds a block from encoded events, which must be in sequence order.
 pub(crate) fn pack<'a>(head: &Head, events: impl Iterator<Item = &'a Bytes>) -> Result<Bytes, String> {
     let mut plain = Vec::new();
     for event in events {
@@ -81,15 +81,15 @@ pub(crate) fn pack<'a>(head: &Head, events: impl Iterator<Item = &'a Bytes>) -> 
     }
     let head = to_stored(head)?;
     let packed = lz4_flex::compress_prepend_size(&plain);
-    let mut parcel = Vec::with_capacity(1 + LENGTH_BYTES + head.len() + packed.len());
-    parcel.push(FORMAT);
-    parcel.extend_from_slice(&(head.len() as u32).to_le_bytes());
-    parcel.extend_from_slice(&head);
-    parcel.extend_from_slice(&packed);
-    Ok(parcel.into())
+    let mut block = Vec::with_capacity(1 + LENGTH_BYTES + head.len() + packed.len());
+    block.push(FORMAT);
+    block.extend_from_slice(&(head.len() as u32).to_le_bytes());
+    block.extend_from_slice(&head);
+    block.extend_from_slice(&packed);
+    Ok(block.into())
 }
 
-pub(crate) fn is_parcel(bytes: &[u8]) -> bool {
+pub(crate) fn is_block(bytes: &[u8]) -> bool {
     bytes.first() == Some(&FORMAT)
 }
 
@@ -99,38 +99,38 @@ fn split_field(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     rest.split_at_checked(usize::try_from(u32::from_le_bytes(*length)).ok()?)
 }
 
-fn parts(parcel: &[u8]) -> Result<(Head, &[u8]), String> {
-    let rest = parcel.strip_prefix(&[FORMAT]).ok_or("not a parcel")?;
-    let (head, packed) = split_field(rest).ok_or("parcel header is truncated")?;
+fn parts(block: &[u8]) -> Result<(Head, &[u8]), String> {
+    let rest = block.strip_prefix(&[FORMAT]).ok_or("not a block")?;
+    let (head, packed) = split_field(rest).ok_or("block header is truncated")?;
     let head: Head = from_stored(head)?;
     if !head.is_valid() {
-        return Err("parcel header is inconsistent".to_owned());
+        return Err("block header is inconsistent".to_owned());
     }
     Ok((head, packed))
 }
 
-pub(crate) fn head(parcel: &[u8]) -> Result<Head, String> {
-    Ok(parts(parcel)?.0)
+pub(crate) fn head(block: &[u8]) -> Result<Head, String> {
+    Ok(parts(block)?.0)
 }
 
 /// Decompresses the events, in sequence order.
-pub(crate) fn open(parcel: &[u8]) -> Result<Vec<Event>, String> {
-    let (head, packed) = parts(parcel)?;
+pub(crate) fn open(block: &[u8]) -> Result<Vec<Event>, String> {
+    let (head, packed) = parts(block)?;
     let (size, packed) = lz4_flex::block::uncompressed_size(packed).map_err(|e| e.to_string())?;
     if size > DECOMPRESSED_BYTES_MAX {
-        return Err(format!("parcel is too large: {size} bytes"));
+        return Err(format!("block is too large: {size} bytes"));
     }
     let plain = lz4_flex::decompress(packed, size).map_err(|e| e.to_string())?;
     let mut rest = plain.as_slice();
     let mut events = Vec::new();
     while !rest.is_empty() {
-        let (event, after) = split_field(rest).ok_or("parcel contains a truncated event")?;
+        let (event, after) = split_field(rest).ok_or("block contains a truncated event")?;
         events.push(from_stored(event)?);
         rest = after;
     }
     match events.len() as u64 == head.events() {
         true => Ok(events),
-        false => Err("parcel's event count does not match its header".to_owned()),
+        false => Err("block's event count does not match its header".to_owned()),
     }
 }
 
@@ -162,19 +162,19 @@ mod tests {
         let mut of = empty(5, 54);
         assert!(events.iter().all(|event| of.add(&event.account, event.unix_ms)));
         let stored: Vec<Bytes> = events.iter().map(|event| to_stored(event).unwrap().into()).collect();
-        let parcel = pack(&of, stored.iter()).unwrap();
-        assert!(is_parcel(&parcel) && parcel.len() * 3 < stored.iter().map(Bytes::len).sum());
-        assert_eq!((head(&parcel).unwrap(), open(&parcel).unwrap()), (of.clone(), events));
+        let block = pack(&of, stored.iter()).unwrap();
+        assert!(is_block(&block) && block.len() * 3 < stored.iter().map(Bytes::len).sum());
+        assert_eq!((head(&block).unwrap(), open(&block).unwrap()), (of.clone(), events));
         assert_eq!((of.times_ms(), of.events()), ((1_000, 1_049), 50));
-        for end in 0..parcel.len() {
-            assert!(open(&parcel[..end]).is_err(), "{end}");
+        for end in 0..block.len() {
+            assert!(open(&block[..end]).is_err(), "{end}");
         }
         assert!(open(&pack(&empty(5, 55), stored.iter()).unwrap()).is_err());
         assert!(head(&pack(&empty(5, 4), [].iter()).unwrap()).is_err());
     }
 
     #[test]
-    fn a_parcel_spans_a_bounded_time() {
+    fn a_block_spans_a_bounded_time() {
         let account = AccountId::new("111122223333").unwrap();
         let mut head = empty(1, 1);
         assert!(head.add(&account, 50_000) && head.add(&account, 50_000 + SPAN_MS_MAX));

@@ -1,7 +1,7 @@
-//! Iterates over an account's events in one segment's parcels, newest first, decompressing each parcel on demand.
+//! Iterates over an account's events in one segment's blocks, newest first, decompressing each block on demand.
 
 use super::{Found, Place, corrupt};
-use crate::parcel::{self, SPAN_MS_MAX};
+use crate::block::{self, SPAN_MS_MAX};
 use crate::segments;
 use breakwater_aws::Event;
 use breakwater_consensus::KeyPrefix;
@@ -10,27 +10,27 @@ use breakwater_types::AccountId;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-/// A parcel that has not been decompressed yet.
-struct PendingParcel {
+/// A block that has not been decompressed yet.
+struct PendingBlock {
     to_ms: i64,
     arrival: u64,
 }
 
-pub(super) struct Parcels<'a> {
+pub(super) struct Blocks<'a> {
     view: &'a dyn SnapshotView,
     prefix: KeyPrefix,
     account: AccountId,
     times_ms: RangeInclusive<i64>,
     /// Only events before this time and id are returned.
     before: Option<(i64, u128)>,
-    /// The parcel index, in descending order of each parcel's last event time.
+    /// The block index, in descending order of each block's last event time.
     index: Scan,
-    next: Option<PendingParcel>,
-    /// Events from decompressed parcels. The arrival number separates events that were sent twice with one id.
+    next: Option<PendingBlock>,
+    /// Events from decompressed blocks. The arrival number separates events that were sent twice with one id.
     events: BTreeMap<(Place, u64), Event>,
 }
 
-impl<'a> Parcels<'a> {
+impl<'a> Blocks<'a> {
     pub(super) fn new(
         view: &'a dyn SnapshotView,
         prefix: KeyPrefix,
@@ -39,25 +39,25 @@ impl<'a> Parcels<'a> {
         times_ms: RangeInclusive<i64>,
         before: Option<(i64, u128)>,
     ) -> Result<Self, StorageError> {
-        let key = |ms: i64| prefix.key(&segments::parcel_key(segment, account, ms.max(0), 0));
-        // A parcel that ends after the range may still contain events inside it.
+        let key = |ms: i64| prefix.key(&segments::block_key(segment, account, ms.max(0), 0));
+        // A block that ends after the range may still contain events inside it.
         let end_ms = times_ms.end().saturating_add(SPAN_MS_MAX + 1);
         let index = view.scan(KeyRange::new(key(*times_ms.start()), key(end_ms)), Direction::Backward)?;
         let (account, events) = (account.clone(), BTreeMap::new());
-        let mut parcels = Parcels { view, prefix, account, times_ms, before, index, next: None, events };
-        parcels.find_next()?;
-        Ok(parcels)
+        let mut blocks = Blocks { view, prefix, account, times_ms, before, index, next: None, events };
+        blocks.find_next()?;
+        Ok(blocks)
     }
 
     fn find_next(&mut self) -> Result<(), StorageError> {
         self.next = None;
         for found in self.index.by_ref() {
             let (key, from_ms) = found?;
-            let damaged = || corrupt("invalid parcel index entry".to_owned());
-            let (to_ms, arrival) = segments::end_of_parcel(&key).ok_or_else(damaged)?;
+            let damaged = || corrupt("invalid block index entry".to_owned());
+            let (to_ms, arrival) = segments::end_of_block(&key).ok_or_else(damaged)?;
             let from_ms = <[u8; 8]>::try_from(&from_ms[..]).map_err(|_| damaged())?;
             if i64::from_be_bytes(from_ms) <= *self.times_ms.end() {
-                self.next = Some(PendingParcel { to_ms, arrival });
+                self.next = Some(PendingBlock { to_ms, arrival });
                 break;
             }
         }
@@ -66,8 +66,8 @@ impl<'a> Parcels<'a> {
 
     fn open(&mut self, arrival: u64) -> Result<(), StorageError> {
         let key = self.prefix.key(&segments::arrival_key(arrival));
-        let parcel = self.view.get(&key)?.ok_or_else(|| corrupt("indexed parcel is missing".to_owned()))?;
-        for (event, number) in parcel::open(&parcel).map_err(corrupt)?.into_iter().rev().zip(0..) {
+        let block = self.view.get(&key)?.ok_or_else(|| corrupt("indexed block is missing".to_owned()))?;
+        for (event, number) in block::open(&block).map_err(corrupt)?.into_iter().rev().zip(0..) {
             let unix_ms = event.unix_ms.max(0);
             let is_next = self.before.is_none_or(|before| (unix_ms, event.id) < before);
             if event.account == self.account && self.times_ms.contains(&unix_ms) && is_next {
@@ -78,7 +78,7 @@ impl<'a> Parcels<'a> {
     }
 
     fn advance(&mut self) -> Result<Option<(Place, Found)>, StorageError> {
-        while let Some(PendingParcel { to_ms, arrival }) = self.next {
+        while let Some(PendingBlock { to_ms, arrival }) = self.next {
             let newest = self.events.last_key_value();
             if newest.is_some_and(|(((ms, ..), _), _)| *ms > to_ms) {
                 break;
@@ -90,7 +90,7 @@ impl<'a> Parcels<'a> {
     }
 }
 
-impl Iterator for Parcels<'_> {
+impl Iterator for Blocks<'_> {
     type Item = Result<(Place, Found), StorageError>;
 
     fn next(&mut self) -> Option<Self::Item> {
