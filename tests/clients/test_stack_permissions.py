@@ -59,7 +59,8 @@ def test_a_deny_by_tag_stops_every_operation_on_a_stack(stack, client_with):
         "create_change_set": {"ChangeSetName": "other", "UsePreviousTemplate": True},
         "update_stack": {"UsePreviousTemplate": True}, "delete_stack": {},
     }
-    calls += [(operation, {"StackName": key, **more}) for operation, more in operations.items() for key in (stack.name, stack.arn)]
+    calls += [(operation, {"StackName": key, **more}) for operation, more in operations.items()
+              for key in (stack.name, stack.arn)]
     assert [call for call in calls if outcome(getattr(client, call[0]), **call[1]) != DENIED] == []
     assert stack.delete() == "DELETE_COMPLETE"
     assert outcome(client.get_template, StackName=stack.arn) == DENIED
@@ -90,7 +91,8 @@ def test_the_members_of_a_request_set_condition_keys(stack, client_with):
     )
     named, team = {"StackName": stack.name}, [{"Key": "team", "Value": "shop"}]
     members = [{"TemplateURL": url}, {"RoleARN": role}, {"ResourceTypes": ["AWS::S3::Bucket", "AWS::IAM::Role"]}, {"Tags": LIVE}]
-    calls = [(operation, named | more) for operation in ("create_stack", "update_stack") for more in [*members, {"StackPolicyURL": url}]]
+    calls = [(operation, named | more) for operation in ("create_stack", "update_stack")
+             for more in [*members, {"StackPolicyURL": url}]]
     calls += [("create_change_set", named | {"ChangeSetName": "next"} | more) for more in [*members, {"ChangeSetName": "denied"}]]
     calls += [(f"{verb}_change_set", named | {"ChangeSetName": "denied"}) for verb in ("describe", "execute", "delete")]
     calls += [(operation, {"TemplateURL": url}) for operation in ("validate_template", "get_template_summary")]
