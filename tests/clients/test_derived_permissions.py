@@ -67,6 +67,11 @@ def test_each_resource_type_has_a_tagged_fixture(service, fixtures, rows):
         "`Resource`. List a type that can't be tagged in RESOURCE_TYPES of tests/clients/derived/exemptions.py.")
     tagging = [row.operation for row in rows if row.access_level == "Tagging" and not row.resource_types]
     assert not tagging, f"{service} has tags, so {tagging} must declare a resource type."
+    exempt = exemptions.WITHOUT_RESOURCE.get(service, "").split()
+    untyped = [row for row in rows if not row.resource_types and row.operation not in exempt]
+    naming = [row.operation for row in untyped for resource in fixtures.resources
+              if row.operation not in resource.names_in and names_of(resource, row)]
+    assert not naming, f"Requests of {naming} name a tagged resource: declare its kind, or list them in WITHOUT_RESOURCE."
 
 
 def test_a_deny_by_tag_stops_each_operation(service, fixtures, rows, callers):

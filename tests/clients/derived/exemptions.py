@@ -14,6 +14,14 @@ RESOURCE_TYPES = {
     ("sts", "federated-user"): "The session doesn't exist before the call.",
 }
 
+# Operations whose request can name a tagged resource, but that AWS authorizes on `*`.
+WITHOUT_RESOURCE = {
+    "application-autoscaling": "DescribeScalableTargets DescribeScalingActivities DescribeScalingPolicies "
+                               "DescribeScheduledActions",
+    "dynamodb": "ListBackups ListStreams",
+    "kms": "ListAliases",
+}
+
 # Claimed condition keys that no member of a request sets.
 KEYS = {
     "kms:ViaService": "It is set only when another service uses the key for the caller.",
