@@ -109,7 +109,7 @@ impl Guard {
 }
 
 /// Lets tests crash the process, or panic, inside a task.
-fn fault_point(name: &'static str) {
+pub(crate) fn fault_point(name: &'static str) {
     if let Err(injected) = faults::point(name) {
         panic!("{injected}");
     }

@@ -9,9 +9,9 @@ mod status;
 pub use pass::{Pass, RecordScan};
 pub use status::{TaskMetrics, TaskStatus};
 
+use crate::crash_guard;
 use breakwater_aws::AwsError;
 use breakwater_meta::{MetaClient, MetaError, Mirror};
-use breakwater_types::faults;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -231,9 +231,7 @@ impl Schedule {
     async fn supervise(&self, task: &mut dyn Runnable, pass: &Pass, shared: &Shared) -> bool {
         let started = Instant::now();
         let work = AssertUnwindSafe(async {
-            if let Err(injected) = faults::point("task.pass") {
-                panic!("{injected}");
-            }
+            crash_guard::fault_point("task.pass");
             task.run(pass).await
         });
         let outcome = tokio::time::timeout(self.timeout, work.catch_unwind()).await;

@@ -18,6 +18,8 @@ use tokio::time::Instant;
 
 /// The status lists at most this many unreadable records, and as many failed ones.
 const REPORTED_MAX: usize = 100;
+/// Like the other fault points of tasks, it isn't among those that seeded tests choose from.
+const DECODE_POINT: &str = "task.decode";
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What a task's passes, workers and status share.
@@ -132,7 +134,7 @@ impl Pass {
 
     /// Decodes a record. If that fails, it is logged and reported, and the task should skip it.
     pub fn decode<T: DeserializeOwned>(&self, entry: &Entry) -> Option<Versioned<T>> {
-        let decoded = faults::point("task.decode").map_err(|e| e.to_string()).and_then(|()| from_stored(&entry.value));
+        let decoded = faults::point(DECODE_POINT).map_err(|e| e.to_string()).and_then(|()| from_stored(&entry.value));
         let record = decoded.inspect_err(|error| self.report_unreadable(&entry.key, error)).ok()?;
         Some(Versioned { key: entry.key.to_vec(), revision: entry.mod_revision, record })
     }
