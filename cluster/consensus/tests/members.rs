@@ -184,7 +184,16 @@ async fn a_log_stays_short_where_the_same_is_written_again_and_again() {
     for _ in 0..100 {
         cluster.put("same", &value).await;
     }
-    until("short logs", async || cluster.nodes.iter().all(|node| node.log_bytes() < 40 << 20).then_some(())).await;
+    for node in &cluster.nodes {
+        // A log is cut to 32 MiB when it passes 64. If that happened during the writes, it must pass 64 again.
+        until("short logs", async || {
+            if (40 << 20..66 << 20).contains(&node.log_bytes()) {
+                cluster.put("same", &value).await;
+            }
+            (node.log_bytes() < 40 << 20).then_some(())
+        })
+        .await;
+    }
     // Who lacks what is gone gets the state.
     cluster.wipe(2).await;
     cluster.settle(&[0, 1, 2]).await;
