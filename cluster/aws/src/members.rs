@@ -30,6 +30,12 @@ impl OtherMembers {
         if self.refused.is_empty() || self.is_refused_by_handler {
             return Ok(());
         }
+        // Requests such as KMS's Decrypt are frequent and seldom have such a member, so they aren't parsed twice. A name
+        // may also be spelt with escapes.
+        let text = String::from_utf8_lossy(body);
+        if !text.contains("\\u") && !self.refused.iter().any(|name| text.contains(name)) {
+            return Ok(());
+        }
         let request: Value = serde_json::from_slice(body).unwrap_or_default();
         match self.refused.iter().find(|name| is_set(&request[**name])) {
             Some(name) => Err((self.refusal)(format!("The parameter {name} is not supported in this Region."))),
@@ -136,6 +142,8 @@ mod tests {
         let passes = |value: Value| members.check(json!({"Recipient": value}).to_string().as_bytes()).is_ok();
         assert_eq!([json!(null), json!(false), json!(""), json!([]), json!({"On": false})].map(passes), [true; 5]);
         assert_eq!([json!(true), json!(0), json!("x"), json!([{}]), json!({"On": true})].map(passes), [false; 5]);
+        assert!(members.check(br#"{"\u0052ecipient": 1}"#).is_err());
+        assert!(members.check(br#"{"KeyId": "Recipient"}"#).is_ok() && members.check(b"{}").is_ok());
     }
 
     #[test]
