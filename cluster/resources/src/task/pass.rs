@@ -205,11 +205,6 @@ impl Pass {
             Ok(())
         })
     }
-
-    /// The number of workers that are running, for tasks that limit it.
-    pub fn worker_count(&self) -> usize {
-        self.shared.workers.borrow().len()
-    }
 }
 
 /// See [`Pass::scan`].

@@ -224,7 +224,7 @@ async fn a_pass_goes_on_after_an_unreadable_record_an_error_and_a_panic() -> Res
     Ok(())
 }
 
-/// Sends the number of passes that its state has counted, then does what it is told.
+/// Sends the number of passes that its state has counted, then panics or hangs if `next` says so.
 struct Scripted {
     counts: tokio::sync::mpsc::UnboundedSender<u32>,
     next: Arc<Mutex<&'static str>>,
