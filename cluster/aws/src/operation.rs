@@ -224,6 +224,14 @@ impl<C> OperationEntry<C> {
     }
 }
 
+impl<C> Clone for OperationEntry<C> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<C> Copy for OperationEntry<C> {}
+
 impl<C> std::fmt::Debug for OperationEntry<C> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("OperationEntry").field("name", &self.name).field("action", &self.action).finish_non_exhaustive()

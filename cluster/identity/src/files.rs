@@ -246,7 +246,7 @@ pub fn init(root: &Path, region: &Region, hosts: &[HostPlan], clock: SharedClock
                 fs::create_dir_all(&dir).map_err(file_error(&dir))?;
                 write_secret(&dir.join("ca.pem"), ca_pem)?;
             }
-            NodeKind::Dynamo | NodeKind::Dax | NodeKind::Cache | NodeKind::Sql | NodeKind::Kms => {
+            NodeKind::Dynamo | NodeKind::Dax | NodeKind::Cache | NodeKind::Sql | NodeKind::Kms | NodeKind::Compute => {
                 known.push(equip(&dir, host, ca_pem, 0)?);
             }
         }

@@ -42,6 +42,9 @@ const CACHE: &[Rule] = &[("cluster/", Permission::Write), ("engines/cache/", Per
 /// DAX clusters and the attribute name lists that their clients use.
 const DAX: &[Rule] = &[("cluster/", Permission::Write), ("engines/dax/", Permission::Write)];
 
+/// EC2's records, which only control nodes change.
+const COMPUTE: &[Rule] = &[("cluster/", Permission::Write), ("ec2/", Permission::Read)];
+
 /// Audit events that were committed together with what they record.
 pub const OUTBOX: &str = "audit/outbox/";
 
@@ -52,6 +55,7 @@ fn rules(kind: NodeKind) -> &'static [Rule] {
         NodeKind::Sql => SQL,
         NodeKind::Cache => CACHE,
         NodeKind::Dax => DAX,
+        NodeKind::Compute => COMPUTE,
         NodeKind::Edge | NodeKind::Control | NodeKind::Agent | NodeKind::Operator => &[],
     }
 }

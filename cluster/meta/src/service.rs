@@ -51,8 +51,15 @@ impl MetaService {
             proposals: Semaphore::new(PROPOSALS_MAX),
             renewed: Mutex::default(),
         });
-        let callers =
-            [NodeKind::Control, NodeKind::Dynamo, NodeKind::Kms, NodeKind::Sql, NodeKind::Cache, NodeKind::Dax];
+        let callers = [
+            NodeKind::Control,
+            NodeKind::Dynamo,
+            NodeKind::Kms,
+            NodeKind::Sql,
+            NodeKind::Cache,
+            NodeKind::Dax,
+            NodeKind::Compute,
+        ];
         transport.register(Kind::Meta, &callers, service.clone());
         tokio::spawn(end_leases(Arc::downgrade(&service)));
         service

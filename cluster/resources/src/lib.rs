@@ -35,7 +35,7 @@ pub use client::{Attempted, Client, Clients, Connection, Gateway, RoleRequest, S
 pub use context::{Location, ServiceContext};
 pub use events::{EventRecord, ExpireEvents, Period, event};
 pub use list::{ListQuery, list};
-pub use operation::names::Names;
+pub use operation::names::{Action, Names};
 pub use operation::tagging::{AddTags, ListTags, RemoveTags};
 pub use operation::{RequestTags, ResourceOperation, resource_entry, resource_policy};
 pub use page::Page;

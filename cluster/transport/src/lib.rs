@@ -61,10 +61,12 @@ pub enum Kind {
     Metrics = 21,
     /// Which items were written, for caches before tables.
     Written = 22,
+    /// IP packets between instances on different hosts.
+    Packets = 23,
 }
 
 impl Kind {
-    pub const ALL: [Kind; 17] = [
+    pub const ALL: [Kind; 18] = [
         Kind::Raft,
         Kind::Meta,
         Kind::Item,
@@ -82,6 +84,7 @@ impl Kind {
         Kind::Engines,
         Kind::Metrics,
         Kind::Written,
+        Kind::Packets,
     ];
 
     pub fn from_wire(n: u32) -> Option<Kind> {

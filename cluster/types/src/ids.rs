@@ -54,10 +54,11 @@ pub enum NodeKind {
     Agent,
     /// The person's own tools: `scripts/chaos`, `scripts/status`.
     Operator,
+    Compute,
 }
 
 impl NodeKind {
-    pub const ALL: [NodeKind; 9] = [
+    pub const ALL: [NodeKind; 10] = [
         NodeKind::Edge,
         NodeKind::Control,
         NodeKind::Dynamo,
@@ -67,6 +68,7 @@ impl NodeKind {
         NodeKind::Kms,
         NodeKind::Agent,
         NodeKind::Operator,
+        NodeKind::Compute,
     ];
 
     /// The word in certificates and configuration.
@@ -81,6 +83,7 @@ impl NodeKind {
             NodeKind::Kms => "kms",
             NodeKind::Agent => "agent",
             NodeKind::Operator => "operator",
+            NodeKind::Compute => "compute",
         }
     }
 
@@ -96,6 +99,7 @@ impl NodeKind {
             NodeKind::Kms => "kms-node",
             NodeKind::Agent => "host-agent",
             NodeKind::Operator => "breakwater",
+            NodeKind::Compute => "compute-node",
         }
     }
 }

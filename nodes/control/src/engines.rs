@@ -10,16 +10,18 @@ pub struct EnginesHandler {
     pub sql: Arc<dyn Handler>,
     pub dax: Arc<dyn Handler>,
     pub caches: Arc<dyn Handler>,
+    pub compute: Arc<dyn Handler>,
 }
 
 /// The kinds of node that may call this handler.
-pub const CALLERS: [NodeKind; 3] = [NodeKind::Sql, NodeKind::Dax, NodeKind::Cache];
+pub const CALLERS: [NodeKind; 4] = [NodeKind::Sql, NodeKind::Dax, NodeKind::Cache, NodeKind::Compute];
 
 impl Handler for EnginesHandler {
     fn handle(self: Arc<Self>, call: Inbound) -> BoxFuture<'static, Result<Bytes, (Refusal, String)>> {
         let handler = match call.from.kind {
             NodeKind::Dax => &self.dax,
             NodeKind::Cache => &self.caches,
+            NodeKind::Compute => &self.compute,
             _ => &self.sql,
         };
         handler.clone().handle(call)

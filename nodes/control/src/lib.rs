@@ -8,6 +8,7 @@ mod dax;
 mod engines;
 mod gateway;
 mod health;
+mod instance_roles;
 mod instances;
 mod join;
 mod members;

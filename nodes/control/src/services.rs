@@ -2,6 +2,7 @@
 
 use crate::dax::DaxHandler;
 use crate::engines::{self, EnginesHandler};
+use crate::instance_roles::InstanceRoles;
 use crate::objects::Buckets;
 use crate::settings::Settings;
 use anyhow::{Context, Result};
@@ -29,6 +30,7 @@ pub static SERVICES: &[&dyn Covered] = &[
     &breakwater_rds::SERVICE,
     &breakwater_elasticache::SERVICE,
     &breakwater_dax::SERVICE,
+    &breakwater_ec2::SERVICE,
     &breakwater_sns::SERVICE,
     &breakwater_s3::SERVICE,
     &breakwater_config::SERVICE,
@@ -63,7 +65,10 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts) -> 
     start_table_tasks(platform, settings, &node.tables, &keys);
     let front = common.at(settings.front_port);
     let secrets = breakwater_secretsmanager::start(platform, keys.clone(), settings.functions.clone(), front);
-    breakwater_ssm::start(platform, keys);
+    breakwater_ssm::start(platform, keys.clone());
+    let roles = Arc::new(InstanceRoles { platform: platform.clone(), iam: node.guard.mirror().clone() });
+    let parts = breakwater_ec2::Parts { keys, iam: node.guard.mirror().clone(), roles };
+    let compute = breakwater_ec2::start(platform, settings.ec2.clone(), parts);
     let sns = breakwater_sns::start(platform, sns_settings(settings)?).map_err(anyhow::Error::msg)?;
     let (rds, sql_handler) = breakwater_rds::start(platform, settings.databases, sns.clone(), secrets);
     let dax = breakwater_dax::start(platform, settings.dax);
@@ -84,7 +89,7 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts) -> 
     let kinds = &["rds/event/", "elasticache/event/", "dax/event/"];
     platform.tasks.spawn(ExpireEvents { meta: platform.meta.clone(), clock: platform.clock.clone(), kinds });
     let dax_handler = Arc::new(DaxHandler::new(platform.clone(), node.guard, dax.clone()));
-    let engines = EnginesHandler { sql: sql_handler, dax: dax_handler, caches: cache_handler };
+    let engines = EnginesHandler { sql: sql_handler, dax: dax_handler, caches: cache_handler, compute };
     platform.transport.register(Kind::Engines, &engines::CALLERS, Arc::new(engines));
     for name in &platform.mounts.lock().service_names {
         anyhow::ensure!(SERVICES.iter().any(|service| service.name() == *name), "{name} is missing from SERVICES");

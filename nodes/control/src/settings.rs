@@ -21,6 +21,7 @@ pub struct Settings {
     pub dax: SocketAddr,
     /// And of caches.
     pub caches: Published,
+    pub ec2: breakwater_ec2::Settings,
     /// Where clients reach the region's services.
     pub url: String,
     /// The mail server for messages of SNS.
@@ -91,6 +92,14 @@ impl Settings {
             caches: Published {
                 first: source.or("caches", caches, "where clients reach the first cache of ElastiCache; others follow"),
                 own: source.optional("cache_addresses", "the first of the addresses that caches have of their own"),
+            },
+            ec2: breakwater_ec2::Settings {
+                public_addresses: source.or(
+                    "public_addresses",
+                    Ipv4Addr::new(127, 77, 128, 1),
+                    "the first public address of instances",
+                ),
+                allows_unknown_images: source.or("unknown_images", true, "an unknown image id starts the base image"),
             },
             dax: source.or("dax", dax, "where clients reach the first cluster of DAX; others follow"),
             databases: source.or("databases", databases, "where clients reach the first database; others follow"),

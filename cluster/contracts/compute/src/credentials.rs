@@ -1,0 +1,38 @@
+//! The credentials that the instance metadata service hands out.
+
+use breakwater_types::AccountId;
+use serde::{Deserialize, Serialize};
+
+/// The response is a [`RoleCredentials`], or None if the instance has no profile with a role.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct CredentialsRequest {
+    pub account: AccountId,
+    pub instance_id: String,
+    /// The [`RoleCredentials::role_id`] of the credentials that the caller holds, unless they need renewing.
+    pub held_role_id: Option<String>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub struct RoleCredentials {
+    pub role_name: String,
+    pub role_id: String,
+    pub outcome: Outcome,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub enum Outcome {
+    Issued(Session),
+    /// The caller's credentials are still those of the instance's role.
+    Unchanged,
+    /// The role doesn't trust EC2.
+    Untrusted,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Session {
+    pub access_key_id: String,
+    pub secret: String,
+    pub token: String,
+    pub issued_unix_s: i64,
+    pub expires_unix_s: i64,
+}

@@ -1,0 +1,1 @@
+//! Decides by security groups and routes whether a connection is allowed.

@@ -1,0 +1,179 @@
+//! The `Filters` of Describe operations, evaluated on the descriptions that they return.
+
+use crate::errors::invalid_value;
+use breakwater_aws::AwsError;
+use serde::Deserialize;
+use serde_json::Value;
+
+const FILTERS_MAX: usize = 50;
+const VALUES_MAX: usize = 200;
+const VALUE_CHARS_MAX: usize = 255;
+
+/// A filter's name, and the members that lead to its values in a description, as
+/// `("attachment.instance-id", "Attachments.InstanceId")`. A list on the way matches if any item does.
+pub type FilterPaths = &'static [(&'static str, &'static str)];
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Filter {
+    #[serde(default)]
+    pub name: String,
+    #[serde(default)]
+    pub values: Vec<String>,
+}
+
+enum Subject<'a> {
+    Path(&'static str),
+    Tag(&'a str),
+    TagKey,
+    TagValue,
+}
+
+enum Symbol {
+    Literal(char),
+    AnyOne,
+    AnyMany,
+}
+
+/// A description must match every filter, each with any of its values.
+pub struct Filters<'a>(Vec<(Subject<'a>, Vec<Vec<Symbol>>)>);
+
+impl<'a> Filters<'a> {
+    pub fn new(filters: &'a [Filter], paths: FilterPaths) -> Result<Filters<'a>, AwsError> {
+        let values = || filters.iter().flat_map(|filter| &filter.values);
+        if filters.len() > FILTERS_MAX || values().count() > VALUES_MAX {
+            let message = format!("A request has at most {FILTERS_MAX} filters and {VALUES_MAX} filter values.");
+            return Err(AwsError::client("FilterLimitExceeded", message));
+        }
+        if values().any(|value| value.chars().count() > VALUE_CHARS_MAX) {
+            let message = format!("The maximum length for a filter value is {VALUE_CHARS_MAX} characters");
+            return Err(AwsError::client("FilterLimitExceeded", message));
+        }
+        let compile = |filter: &'a Filter| {
+            let path = paths.iter().find(|(name, _)| *name == filter.name).map(|(_, path)| Subject::Path(path));
+            let subject = path.or_else(|| match filter.name.as_str() {
+                "tag-key" => Some(Subject::TagKey),
+                "tag-value" => Some(Subject::TagValue),
+                name => name.strip_prefix("tag:").map(Subject::Tag),
+            });
+            let name: String = filter.name.chars().take(VALUE_CHARS_MAX).collect();
+            let subject = subject.ok_or_else(|| invalid_value(format!("The filter '{name}' is invalid")))?;
+            Ok((subject, filter.values.iter().map(|value| parse(value)).collect()))
+        };
+        filters.iter().map(compile).collect::<Result<_, _>>().map(Filters)
+    }
+
+    pub fn accept(&self, description: &Value) -> bool {
+        let tags = || ["Tags", "TagSet"].into_iter().filter_map(|name| description[name].as_array()).flatten();
+        self.0.iter().all(|(subject, patterns)| {
+            let matches = |text: &str| patterns.iter().any(|pattern| matches(pattern, text));
+            match subject {
+                Subject::Path(path) => any_at(description, path, &matches),
+                Subject::Tag(key) => tags().any(|tag| tag["Key"] == *key && any_at(tag, "Value", &matches)),
+                Subject::TagKey => tags().any(|tag| any_at(tag, "Key", &matches)),
+                Subject::TagValue => tags().any(|tag| any_at(tag, "Value", &matches)),
+            }
+        })
+    }
+}
+
+fn any_at(value: &Value, path: &str, matches: &dyn Fn(&str) -> bool) -> bool {
+    match value {
+        Value::Null => false,
+        Value::Array(items) => items.iter().any(|item| any_at(item, path, matches)),
+        Value::Object(members) => {
+            let (member, rest) = path.split_once('.').unwrap_or((path, ""));
+            members.get(member).is_some_and(|inner| any_at(inner, rest, matches))
+        }
+        Value::String(text) => matches(text),
+        Value::Bool(_) | Value::Number(_) => matches(&value.to_string()),
+    }
+}
+
+/// `*` and `?` are wildcards unless a backslash precedes them.
+fn parse(value: &str) -> Vec<Symbol> {
+    let (mut symbols, mut characters) = (Vec::new(), value.chars());
+    while let Some(character) = characters.next() {
+        symbols.push(match character {
+            '*' => Symbol::AnyMany,
+            '?' => Symbol::AnyOne,
+            '\\' => Symbol::Literal(characters.next().unwrap_or('\\')),
+            literal => Symbol::Literal(literal),
+        });
+    }
+    symbols
+}
+
+/// Only the last `*` is retried, so the work is at most the product of both lengths.
+fn matches(mut pattern: &[Symbol], text: &str) -> bool {
+    let (mut text, mut retry) = (text.chars(), None);
+    loop {
+        if let [Symbol::AnyMany, rest @ ..] = pattern {
+            (pattern, retry) = (rest, Some((rest, text.clone())));
+            continue;
+        }
+        match (pattern, text.next()) {
+            (_, None) => return pattern.is_empty(),
+            ([Symbol::AnyOne, rest @ ..], Some(_)) => pattern = rest,
+            ([Symbol::Literal(expected), rest @ ..], Some(actual)) if *expected == actual => pattern = rest,
+            _ => {
+                let Some((after_wildcard, start)) = &mut retry else { return false };
+                start.next();
+                (pattern, text) = (after_wildcard, start.clone());
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rand::{Rng, SeedableRng};
+    use serde_json::json;
+
+    fn reference(pattern: &[u8], text: &[u8]) -> bool {
+        match (pattern, text) {
+            ([], _) => text.is_empty(),
+            ([b'*', rest @ ..], _) => (0..=text.len()).any(|skipped| reference(rest, &text[skipped..])),
+            ([symbol, rest @ ..], [first, others @ ..]) => [b'?', *first].contains(symbol) && reference(rest, others),
+            (_, []) => false,
+        }
+    }
+
+    #[test]
+    fn wildcards_agree_with_a_recursive_matcher() {
+        let mut random = rand::rngs::StdRng::seed_from_u64(34);
+        let mut word = |alphabet: &[u8]| -> String {
+            (0..random.random_range(0..7))
+                .map(|_| char::from(alphabet[random.random_range(0..alphabet.len())]))
+                .collect()
+        };
+        for _ in 0..20_000 {
+            let (pattern, text) = (word(b"ab*?"), word(b"ab"));
+            assert_eq!(
+                matches(&parse(&pattern), &text),
+                reference(pattern.as_bytes(), text.as_bytes()),
+                "{pattern} {text}"
+            );
+        }
+        assert!(matches(&parse(r"a\*ü"), "a*ü") && !matches(&parse(r"a\*"), "ab"));
+    }
+
+    #[test]
+    fn all_filters_must_match_with_any_of_their_values() {
+        let volume =
+            json!({"Size": 8, "Attachments": [{"InstanceId": "i-1"}], "Tags": [{"Key": "team", "Value": "shop"}]});
+        let accepts = |filters: Value| {
+            let filters: Vec<Filter> = serde_json::from_value(filters).unwrap();
+            Filters::new(&filters, &[("size", "Size"), ("instance", "Attachments.InstanceId")])
+                .map(|f| f.accept(&volume))
+        };
+        let filter = |name: &str, values: &[&str]| json!({"Name": name, "Values": values});
+        assert!(
+            accepts(json!([filter("size", &["4", "8"]), filter("instance", &["i-*"]), filter("tag:team", &["shop"])]))
+                .unwrap()
+        );
+        assert!(!accepts(json!([filter("size", &["8"]), filter("tag-key", &["owner"])])).unwrap());
+        assert_eq!(accepts(json!([filter("colour", &["red"])])).unwrap_err().code, "InvalidParameterValue");
+    }
+}

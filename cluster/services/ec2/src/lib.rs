@@ -1,0 +1,87 @@
+//! EC2: instances, networks, volumes and images.
+//!
+//! Operations change records, and compute-nodes make them real and report back (`breakwater-compute-contract`). EC2's
+//! resources depend on each other in many ways, so all changes in the region are serialized: see [`store`].
+//!
+//! This crate must not: know how a host runs an instance.
+//!
+//! Start reading at [`operation`].
+
+mod client_tokens;
+mod context;
+mod errors;
+mod filters;
+mod handler;
+mod images;
+mod instances;
+mod kinds;
+mod networks;
+mod operation;
+mod snapshots;
+mod store;
+mod tags;
+mod volumes;
+
+pub use context::{Context, Parts, Roles, Settings};
+
+use breakwater_aws::{OperationEntry, Protocol, Service};
+use breakwater_resources::{Api, Platform, Tagging};
+use breakwater_transport::Handler;
+use std::sync::Arc;
+
+const API: Api = Api {
+    invalid: errors::invalid_value,
+    conflict: errors::request_limit_exceeded,
+    tagging: Tagging { too_many_code: Some("TagLimitExceeded"), ..Tagging::DEFAULT },
+    ..Api::new("ec2")
+};
+
+type Operations = &'static [OperationEntry<Context>];
+
+const GROUPS: &[Operations] = &[
+    tags::OPERATIONS,
+    instances::OPERATIONS,
+    networks::OPERATIONS,
+    volumes::OPERATIONS,
+    snapshots::OPERATIONS,
+    images::OPERATIONS,
+];
+
+const fn count(groups: &[Operations]) -> usize {
+    match groups {
+        [] => 0,
+        [first, rest @ ..] => first.len() + count(rest),
+    }
+}
+
+const OPERATIONS: [OperationEntry<Context>; count(GROUPS)] = {
+    let (mut all, mut filled, mut groups) = ([GROUPS[0][0]; count(GROUPS)], 0, GROUPS);
+    while let [group, rest @ ..] = groups {
+        all.split_at_mut(filled).1.split_at_mut(group.len()).0.copy_from_slice(group);
+        (filled, groups) = (filled + group.len(), rest);
+    }
+    all
+};
+
+pub static SERVICE: Service<Context> = Service {
+    name: "ec2",
+    global: false,
+    target_prefix: "",
+    model_namespace: "",
+    protocol: Protocol::Model("ec2"),
+    operations: &OPERATIONS,
+    missing: &[],
+};
+
+/// Returns the handler for requests from compute-nodes.
+pub fn start(platform: &Arc<Platform>, settings: Settings, parts: Parts) -> Arc<dyn Handler> {
+    let ctx = Arc::new(Context::new(platform.clone(), settings, parts));
+    platform.tasks.spawn(client_tokens::ExpireClientTokens { clock: platform.clock.clone() });
+    instances::start(&ctx);
+    networks::start(&ctx);
+    volumes::start(&ctx);
+    snapshots::start(&ctx);
+    images::start(&ctx);
+    platform.mount(&SERVICE, &ctx);
+    Arc::new(handler::NodeHandler(ctx))
+}

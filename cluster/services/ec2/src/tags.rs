@@ -1,0 +1,162 @@
+//! CreateTags, DeleteTags and DescribeTags.
+
+use crate::errors::missing;
+use crate::kinds::{self, Kind};
+use crate::operation::{Ec2Operation, Invocation, Target, done, entry};
+use crate::store::Store;
+use crate::{API, Operations, ec2_operation, images, instances, networks};
+use breakwater_aws::AwsError;
+use breakwater_compute_contract::instances::Tags;
+use breakwater_resources::Tag;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+pub const OPERATIONS: Operations = &[entry::<CreateTags>(), entry::<DeleteTags>(), entry::<DescribeTags>()];
+
+const TAG_KEYS: &[&str] = &["aws:RequestTag/${TagKey}", "aws:TagKeys"];
+
+fn kind_of(id: &str) -> Result<Kind, AwsError> {
+    let shown: String = id.chars().take(255).collect();
+    Kind::of_id(id).ok_or_else(|| AwsError::client("InvalidID", format!("The ID '{shown}' is not valid")))
+}
+
+fn check_exists(store: &Store<'_>, id: &str) -> Result<(), AwsError> {
+    let kind = kind_of(id)?;
+    let exists = match kind {
+        kinds::SECURITY_GROUP_RULE => networks::has_rule(store, id)?,
+        kinds::IMAGE => images::exists(store, id)?,
+        _ => store.exists(kind, id),
+    };
+    if exists { Ok(()) } else { Err(kind.not_found(id)) }
+}
+
+/// A tag without a value in DeleteTags matches every value.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct RequestTag {
+    #[serde(default)]
+    key: String,
+    value: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ChangeRequest {
+    #[serde(default)]
+    resources: Vec<String>,
+    #[serde(default)]
+    tags: Vec<RequestTag>,
+}
+
+impl ChangeRequest {
+    /// `all_keys` applies to a request without tags, which deletes those that the resource has.
+    fn targets(&self, store: &Store<'_>, all_keys: bool) -> Result<Vec<Target>, AwsError> {
+        if self.resources.is_empty() {
+            return Err(missing("resourceIdSet"));
+        }
+        if self.tags.len() > API.tagging.tags_max {
+            return Err(AwsError::client("TagLimitExceeded", "A request has too many tags."));
+        }
+        let target = |id: &String| {
+            let mut target = match kind_of(id)? {
+                kinds::KEY_PAIR => Target::named(kinds::KEY_PAIR, id, &instances::key_pair_name(store, id)?),
+                kind => Target::of(kind, id),
+            };
+            let mut keys: Vec<String> = self.tags.iter().map(|tag| tag.key.clone()).collect();
+            if keys.is_empty() && all_keys {
+                keys = store.tags(id)?.into_keys().collect();
+            }
+            for tag in &self.tags {
+                target = target.with(format!("aws:RequestTag/{}", tag.key), tag.value.as_deref().unwrap_or_default());
+            }
+            Ok(if keys.is_empty() { target } else { target.with_many("aws:TagKeys", keys) })
+        };
+        self.resources.iter().map(target).collect()
+    }
+}
+
+pub struct CreateTags;
+
+impl Ec2Operation for CreateTags {
+    ec2_operation!(CreateTags, ChangeRequest, Tagging, kinds::VPC);
+    const CONDITION_KEYS: &'static [&'static str] = TAG_KEYS;
+
+    fn targets(store: &Store<'_>, request: &ChangeRequest) -> Result<Vec<Target>, AwsError> {
+        request.targets(store, false)
+    }
+
+    async fn handle(op: &Invocation<'_>, request: &ChangeRequest) -> Result<Value, AwsError> {
+        if request.tags.is_empty() {
+            return Err(missing("tagSet"));
+        }
+        let tag = |tag: &RequestTag| Tag { key: tag.key.clone(), value: tag.value.clone().unwrap_or_default() };
+        let added: Vec<Tag> = request.tags.iter().map(tag).collect();
+        op.transact(|store| {
+            for id in &request.resources {
+                check_exists(store, id)?;
+                let mut tags = store.tags(id)?;
+                API.add_tags(&mut tags, &added)?;
+                store.set_tags(id, tags)?;
+            }
+            Ok(done())
+        })
+        .await
+    }
+}
+
+pub struct DeleteTags;
+
+impl Ec2Operation for DeleteTags {
+    ec2_operation!(DeleteTags, ChangeRequest, Tagging, kinds::VPC);
+    const CONDITION_KEYS: &'static [&'static str] = TAG_KEYS;
+
+    fn targets(store: &Store<'_>, request: &ChangeRequest) -> Result<Vec<Target>, AwsError> {
+        request.targets(store, true)
+    }
+
+    async fn handle(op: &Invocation<'_>, request: &ChangeRequest) -> Result<Value, AwsError> {
+        let is_deleted = |key: &String, value: &String| {
+            let matches = |tag: &RequestTag| tag.key == *key && tag.value.as_ref().is_none_or(|only| only == value);
+            request.tags.is_empty() || request.tags.iter().any(matches)
+        };
+        op.transact(|store| {
+            for id in &request.resources {
+                check_exists(store, id)?;
+                let mut tags = store.tags(id)?;
+                tags.retain(|key, value| !is_deleted(key, value));
+                store.set_tags(id, tags)?;
+            }
+            Ok(done())
+        })
+        .await
+    }
+}
+
+#[derive(Deserialize)]
+pub struct DescribeRequest {}
+
+pub struct DescribeTags;
+
+impl Ec2Operation for DescribeTags {
+    ec2_operation!(DescribeTags, DescribeRequest, List);
+
+    async fn handle(op: &Invocation<'_>, _: &DescribeRequest) -> Result<Value, AwsError> {
+        let mut all = Vec::new();
+        for Tags { id, tags, .. } in op.read().await?.all()? {
+            let kind = Kind::of_id(&id).map(|kind| kind.word);
+            for (key, value) in tags {
+                // `Tags` is only there for the filter `tag:KEY`.
+                let tag = json!({"ResourceId": id, "ResourceType": kind, "Key": key, "Value": value,
+                                 "Tags": [{"Key": key, "Value": value}]});
+                all.push((format!("{id}/{key}"), tag));
+            }
+        }
+        let paths =
+            &[("key", "Key"), ("value", "Value"), ("resource-id", "ResourceId"), ("resource-type", "ResourceType")];
+        let mut response = op.page("Tags", all, paths)?;
+        for tag in response["Tags"].as_array_mut().into_iter().flatten().filter_map(Value::as_object_mut) {
+            tag.remove("Tags");
+        }
+        Ok(response)
+    }
+}

@@ -1,0 +1,167 @@
+//! Starts a compute-node and its parts. Instances keep running when it stops.
+
+use crate::host::{CALL_TIMEOUT, Control, Host};
+use crate::sandbox::Sandbox;
+use crate::settings::Settings;
+use crate::{images, instances, network, snapshots, volumes};
+use anyhow::{Context, Result, bail};
+use breakwater_bootstrap::JoiningNode;
+use breakwater_compute_contract::instances::HostReport;
+use breakwater_compute_contract::{ControlRequest, NodeRequest, PREFIX, Response, View};
+use breakwater_meta::Mirror;
+use breakwater_meta::records::{from_message, to_stored};
+use breakwater_metrics::{MetricSender, Minute, publish};
+use breakwater_node::{Pages, Shutdown};
+use breakwater_supervisor::Peers;
+use breakwater_transport::{Handler, Inbound, Kind, Refusal};
+use breakwater_types::NodeKind;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use serde_json::json;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+const START_TIMEOUT: Duration = Duration::from_secs(3_600);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// How often the node checks whether programs that were missing have been installed.
+const REQUIREMENTS_INTERVAL: Duration = Duration::from_secs(5);
+
+pub async fn run(settings: Settings, sandbox: Result<Sandbox>, shutdown: Shutdown) -> Result<()> {
+    let common = settings.common.clone();
+    let pages = Pages::new(json!({"name": common.name, "kind": "compute", "zone": common.zone}));
+    breakwater_net::set_source(common.address);
+    pages.serve(common.at(common.metrics_port)).await.context("metrics port")?;
+    pages.serve_admin(&common.run_dir.join("compute-node.sock")).context("admin socket")?;
+    let (stop, stopping) = watch::channel(false);
+    let result = tokio::select! {
+        result = serve(settings, sandbox, &pages, stopping) => result,
+        () = shutdown.asked() => Ok(()),
+    };
+    pages.not_ready("stopping");
+    stop.send_replace(true);
+    result
+}
+
+async fn serve(
+    settings: Settings,
+    sandbox: Result<Sandbox>,
+    pages: &Pages,
+    stopping: watch::Receiver<bool>,
+) -> Result<()> {
+    let joining = JoiningNode::with_certificate(&settings.common, NodeKind::Compute, &[], pages).await?;
+    joining.wait_for_control_store(pages).await?;
+    joining.serve(stopping).await?;
+    joining.announce().await?;
+    let control = Control { transport: joining.transport.clone(), nodes: joining.control.clone() };
+    let sandbox = wait_for_requirements(&settings, sandbox, &control, pages).await;
+    let host = new_host(settings, sandbox, control, &joining).await?;
+    instances::recover(&host, pages).await?;
+    let mut parts = JoinSet::new();
+    parts.spawn(instances::run(host.clone()));
+    parts.spawn(network::run(host.clone()));
+    parts.spawn(volumes::run(host.clone()));
+    parts.spawn(snapshots::run(host.clone()));
+    parts.spawn(images::run(host.clone()));
+    joining.transport.register(Kind::Engines, &[NodeKind::Control], Arc::new(ControlHandler(host.clone())));
+    pages.set_status({
+        let host = host.clone();
+        move || json!({"instances": host.running.borrow().keys().collect::<Vec<_>>(), "image": images::progress(&host)})
+    });
+    // A host that restarts while the control nodes are down must still run its instances.
+    let _ = tokio::time::timeout(CALL_TIMEOUT, report(&host.control, &host.settings, None)).await;
+    pages.ready();
+    tracing::info!("ready");
+    let reported = async {
+        report(&host.control, &host.settings, None).await;
+        std::future::pending().await
+    };
+    // The agent restarts the node.
+    tokio::select! {
+        Some(ended) = parts.join_next() => ended?.and_then(|()| bail!("a part of the node stopped")),
+        exited = host.sandbox.exited() => exited.and_then(|()| bail!("the sandbox was killed")),
+        never = reported => never,
+    }
+}
+
+/// On a machine that can't run instances the node is ready all the same, and RunInstances returns the reason.
+async fn wait_for_requirements(
+    settings: &Settings,
+    sandbox: Result<Sandbox>,
+    control: &Control,
+    pages: &Pages,
+) -> Sandbox {
+    let announce = async |problem: String| {
+        tracing::warn!(problem, "this host can't run instances");
+        let status = json!({"instances": [], "unavailable": problem});
+        pages.set_status(move || status.clone());
+        pages.ready();
+        report(control, settings, Some(problem)).await;
+    };
+    let sandbox = match sandbox {
+        Ok(sandbox) => sandbox,
+        Err(error) => {
+            announce(format!("{error:#}")).await;
+            return std::future::pending().await;
+        }
+    };
+    let mut announced = None;
+    loop {
+        let checks = [network::check, volumes::check, images::check, instances::check];
+        let Err(error) = checks.iter().try_for_each(|check| check(settings, &sandbox)) else { return sandbox };
+        let problem = format!("{error:#}");
+        if announced.replace(problem.clone()).as_ref() != Some(&problem) {
+            announce(problem).await;
+        }
+        tokio::time::sleep(REQUIREMENTS_INTERVAL).await;
+    }
+}
+
+async fn report(control: &Control, settings: &Settings, problem: Option<String>) {
+    let (memory_mib, vcpus) = (settings.instances.memory_mib, settings.instances.vcpus);
+    let request = ControlRequest::Host(HostReport { memory_mib, vcpus, problem });
+    while let Err(error) = control.call::<()>(&request, CALL_TIMEOUT).await {
+        tracing::debug!(%error, "failed to report the host's capacity, will retry");
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+}
+
+async fn new_host(settings: Settings, sandbox: Sandbox, control: Control, joining: &JoiningNode) -> Result<Arc<Host>> {
+    let mirror = Mirror::start(joining.meta.clone(), PREFIX.to_vec());
+    // With an empty mirror, every instance and volume would look deleted.
+    anyhow::ensure!(mirror.filled(Instant::now() + START_TIMEOUT).await, "failed to read EC2's records");
+    let (clock, metrics) = (settings.common.clock(), Arc::new(Minute::default()));
+    publish(MetricSender::new(joining.transport.clone(), joining.control.clone()), clock.clone(), metrics.clone());
+    Ok(Arc::new(Host {
+        name: settings.common.name.clone(),
+        settings,
+        clock,
+        sandbox,
+        view: View { mirror },
+        control,
+        peers: Peers::new(joining.transport.clone(), &joining.meta),
+        metrics,
+        running: watch::Sender::default(),
+        instances: Default::default(),
+        network: Default::default(),
+        volumes: Default::default(),
+        images: Default::default(),
+        packages: Default::default(),
+        metadata: Default::default(),
+    }))
+}
+
+struct ControlHandler(Arc<Host>);
+
+impl Handler for ControlHandler {
+    fn handle(self: Arc<Self>, call: Inbound) -> BoxFuture<'static, Result<Bytes, (Refusal, String)>> {
+        Box::pin(async move {
+            let response: Response = match from_message(&call.payload).map_err(|e| (Refusal::Malformed, e))? {
+                NodeRequest::Instance(query) => instances::answer(&self.0, query).await,
+            };
+            to_stored(&response).map(Bytes::from).map_err(|e| (Refusal::Failed, e))
+        })
+    }
+}

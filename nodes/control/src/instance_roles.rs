@@ -1,0 +1,80 @@
+//! Issues the credentials of an EC2 instance's role.
+
+use crate::service_roles::RoleAssumption;
+use breakwater_aws::audit::ROLE_DELIVERY;
+use breakwater_compute_contract::Failure;
+use breakwater_compute_contract::credentials::{Outcome, RoleCredentials, Session};
+use breakwater_compute_contract::instances::Instance;
+use breakwater_guard::records::{self, InstanceProfile, Kind, Role};
+use breakwater_meta::Mirror;
+use breakwater_resources::Platform;
+use breakwater_signatures::Credentials as _;
+use futures::future::BoxFuture;
+use std::sync::Arc;
+use tokio::time::Instant;
+
+const SESSION_S: i64 = 6 * 3_600;
+
+pub struct InstanceRoles {
+    pub platform: Arc<Platform>,
+    /// A mirror of IAM's records.
+    pub iam: Arc<Mirror>,
+}
+
+impl InstanceRoles {
+    fn role_of(&self, instance: &Instance) -> Option<Role> {
+        let association = instance.profile.as_ref()?;
+        let entry = self.iam.get(&records::key(&instance.account, Kind::InstanceProfile, &association.name))?;
+        let profile: InstanceProfile = records::read(&entry.value).ok()?;
+        let name = profile.role.filter(|_| profile.id == association.profile_id)?;
+        records::read(&self.iam.get(&records::key(&instance.account, Kind::Role, &name))?.value).ok()
+    }
+
+    async fn issue(&self, assumption: &RoleAssumption<'_>, deadline: Instant) -> Result<Session, Failure> {
+        let recorder = &*self.platform.recorder;
+        let mut session = assumption.session(recorder, SESSION_S, deadline).await.map_err(Failure::retryable)?;
+        session.more.keys = vec![
+            (ROLE_DELIVERY.to_owned(), "2.0".to_owned()),
+            ("ec2:SourceInstanceARN".to_owned(), assumption.source_arn.clone()),
+        ];
+        let token = self.platform.secret_keys.sessions().seal(&session);
+        Ok(Session {
+            token: token.ok_or_else(|| Failure::retryable("no session key is available"))?,
+            access_key_id: session.access_key_id,
+            secret: session.secret,
+            issued_unix_s: session.issued_unix_s,
+            expires_unix_s: session.expires_unix_s,
+        })
+    }
+}
+
+impl breakwater_ec2::Roles for InstanceRoles {
+    fn credentials<'a>(
+        &'a self,
+        instance: &'a Instance,
+        held_role_id: Option<&'a str>,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<Option<RoleCredentials>, Failure>> {
+        Box::pin(async move {
+            let Some(role) = self.role_of(instance) else { return Ok(None) };
+            let (region, account) = (&self.platform.region, &instance.account);
+            let assumption = RoleAssumption {
+                service: "ec2.amazonaws.com",
+                region,
+                account,
+                role: &role,
+                source_arn: format!("arn:aws:ec2:{region}:{account}:instance/{}", instance.id),
+                session_name: instance.id.clone(),
+                unix_ms: self.platform.clock.unix_ms(),
+            };
+            let outcome = if !assumption.is_trusted() {
+                Outcome::Untrusted
+            } else if held_role_id == Some(&role.id) {
+                Outcome::Unchanged
+            } else {
+                Outcome::Issued(self.issue(&assumption, deadline).await?)
+            };
+            Ok(Some(RoleCredentials { role_name: role.name, role_id: role.id, outcome }))
+        })
+    }
+}
