@@ -6,6 +6,7 @@ import uuid
 import boto3
 import pytest
 from calls import make_table, outcome
+from ec2_lab import Lab
 from identities import NOBODY, ONCE, Person, name
 from key_users import wait_for_policy
 
@@ -167,3 +168,9 @@ def new_user(iam, session):
     yield create
     for user in users:
         user.remove()
+
+
+@pytest.fixture(scope="module")
+def lab(session):
+    with Lab(session.client("ec2", config=ONCE)) as lab:
+        yield lab
