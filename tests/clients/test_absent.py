@@ -9,11 +9,10 @@ NOT_YET = "is not available in this region yet"
 
 
 @pytest.mark.parametrize("service, call, arguments, code", [
-    # awsJson, Query, EC2's Query, REST with XML, REST with JSON.
+    # awsJson, Query, REST with XML, REST with JSON.
     ("sqs", "list_queues", {}, "UnknownOperationException"),
     ("events", "list_rules", {}, "UnknownOperationException"),
     ("redshift", "describe_clusters", {}, "InvalidAction"),
-    ("ec2", "describe_instances", {}, "InvalidAction"),
     ("cloudfront", "list_distributions", {}, "NotImplemented"),
     ("route53", "list_hosted_zones", {}, "NotImplemented"),
     ("lambda", "list_functions", {}, "NotImplemented"),
@@ -31,6 +30,7 @@ def test_a_service_that_we_lack_is_named(session, service, call, arguments, code
     ("dynamodb", "list_global_tables", {}, "UnknownOperationException"),
     ("cloudtrail", "list_event_data_stores", {}, "UnknownOperationException"),
     ("iam", "list_organizations_features", {}, "InvalidAction"),
+    ("ec2", "describe_spot_fleet_requests", {}, "InvalidAction"),
     ("s3", "list_bucket_inventory_configurations", {"Bucket": "b"}, "NotImplemented"),
     ("s3", "put_bucket_website", {"Bucket": "b", "WebsiteConfiguration": {"IndexDocument": {"Suffix": "i"}}}, "NotImplemented"),
 ])

@@ -1,11 +1,8 @@
 //! Errors for the AWS operations and services that the region lacks. Each names what is missing, in the caller's
 //! protocol.
 
-use crate::answer::Answer;
-use breakwater_aws::call::RequestId;
 use breakwater_aws::error::AwsError;
 use breakwater_aws::query;
-use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use serde_json::json;
 use std::fmt::Display;
@@ -67,21 +64,6 @@ pub fn body(headers: &HeaderMap, service: &str, message: &str) -> (&'static str,
         return ("application/xml", format!("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n{root}\n").into_bytes());
     }
     ("application/json", json!({"code": CODE, "message": message}).to_string().into_bytes())
-}
-
-/// The signing name of EC2, whose variant of the Query protocol has its own error envelope.
-pub const EC2: &str = "ec2";
-
-/// Encodes an error in EC2's envelope. AWS's SDK for Go reads any other as `UnknownError`.
-pub fn ec2_error(e: &AwsError, request_id: &RequestId) -> Answer {
-    let ((code, status), mut message) = (query::spelled(e), String::new());
-    query::escape(&e.message, &mut message);
-    let body = format!(
-        "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<Response><Errors><Error><Code>{code}</Code>\
-         <Message>{message}</Message></Error></Errors><RequestID>{request_id}</RequestID></Response>\n"
-    );
-    let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    Answer::Body { content_type: "text/xml", status, body: body.into() }
 }
 
 /// Encodes a map of strings, each shorter than 64 KiB (RFC 8949, section 3).

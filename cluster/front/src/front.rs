@@ -460,10 +460,6 @@ impl Front {
         };
         let Target { mount, index, form } = match asked {
             Ok(found) => found,
-            Err(e) if format == Format::Xml && signed_for().is_some_and(|service| service == absent::EC2) => {
-                self.metrics.refused(self.mounts.first_service(), e.code.clone());
-                return absent::ec2_error(&e, &request_id);
-            }
             Err(e) => return self.refuse(None, e, format, &request_id),
         };
         let names = mount.names();

@@ -34,6 +34,10 @@ pub(crate) fn unmarked(service: &str) -> &'static [&'static str] {
             "RecordHandlerProgressInput.BearerToken",
             "UpdateStackInput.TemplateBody",
         ],
+        // User data often contains passwords, and the console shows what it prints.
+        "ec2" => {
+            &["GetConsoleOutputResult.Output", "InstanceAttribute.UserData", "ModifyInstanceAttributeRequest.UserData"]
+        }
         // Environment variables and the database's password.
         "elasticbeanstalk" => &["ConfigurationOptionSetting.Value"],
         "elasticache" => &[

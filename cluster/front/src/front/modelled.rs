@@ -13,7 +13,7 @@ use crate::objects;
 use breakwater_aws::call::{Principal, RequestId};
 use breakwater_aws::content::{Authentication, Content};
 use breakwater_aws::error::{AwsError, Namespace};
-use breakwater_protocols::{ErrorSource, Model, Operation, Protocol, Request, WireError};
+use breakwater_protocols::{ErrorSource, Model, Operation, Protocol, Request, Violations, WireError};
 use breakwater_signatures::{self as signatures, SignedObject, SignedRequest};
 use bytes::Bytes;
 use http::request::Parts;
@@ -43,6 +43,17 @@ fn aws_error(e: WireError) -> AwsError {
         ErrorSource::Availability => Namespace::Availability,
     };
     AwsError { namespace, extra: e.members, ..AwsError::new(e.code, e.status, e.message) }
+}
+
+/// EC2 has its own code for a missing member.
+fn constraint_error(service: &str, violations: Violations) -> AwsError {
+    match violations.0.iter().find(|violation| service == "ec2" && violation.is_missing) {
+        Some(missing) => {
+            let message = format!("The request must contain the parameter {}", missing.parameter);
+            AwsError::client("MissingParameter", message)
+        }
+        None => aws_error(violations.into()),
+    }
 }
 
 /// A request whose signature was verified.
@@ -152,7 +163,7 @@ impl Front {
         let VerifiedRequest { principal, parts, body, content } = verified.map_err(refused)?;
         let request = Request { parts: &parts, body: &body };
         let input = protocol.read(operation, &request).map_err(|e| refused(aws_error(e)))?;
-        operation.check(&input).map_err(|e| refused(aws_error(e.into())))?;
+        operation.check(&input).map_err(|e| refused(constraint_error(names.service, e)))?;
         let origin = Origin {
             request_id: came.request_id,
             source: came.source,

@@ -39,10 +39,12 @@ fn query(code: &str) -> Option<(&'static str, u16)> {
 fn ec2(code: &str) -> Option<(&'static str, u16)> {
     Some(match code {
         "AccessDeniedException" => ("UnauthorizedOperation", 403),
+        "ExpiredTokenException" => ("RequestExpired", 400),
         "InternalServerError" => ("InternalError", 500),
+        "SerializationException" => ("InvalidParameterValue", 400),
         "ServiceUnavailable" => ("Unavailable", 503),
         "ThrottlingException" => ("RequestLimitExceeded", 503),
-        "UnrecognizedClientException" => ("AuthFailure", 401),
+        "InvalidSignatureException" | "UnrecognizedClientException" => ("AuthFailure", 401),
         "ValidationException" => ("InvalidParameterValue", 400),
         _ => return None,
     })
