@@ -3,14 +3,25 @@
 use crate::host::*;
 use anyhow::Result;
 use breakwater_node::Source;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 #[derive(Clone, Debug)]
-pub struct Settings {}
+pub struct Settings {
+    pub api: SocketAddr,
+    pub api_reported: SocketAddr,
+    pub public_interface: Option<String>,
+}
 
 impl Settings {
-    pub fn read(_source: &mut Source) -> Settings {
-        Settings {}
+    pub fn read(source: &mut Source) -> Settings {
+        let default = SocketAddr::from(([127, 0, 0, 1], 4_566));
+        let api = source.or("api", default, "where this host reaches the region's AWS endpoint");
+        Settings {
+            api,
+            api_reported: source.or("api_reported", api, "the AWS endpoint as clients on the machine know it"),
+            public_interface: source.optional("public_interface", "the interface for public addresses, or auto"),
+        }
     }
 }
 
