@@ -37,6 +37,19 @@ x-host: &host
     - "cache-node-a1:172.29.1.61"
     - "cache-node-b1:172.29.2.61"
     - "cache-node-c1:172.29.3.61"
+    - "compute-node-a1:172.29.1.71"
+    - "compute-node-b1:172.29.2.71"
+    - "compute-node-c1:172.29.3.71"
+
+x-control-host: &control-host
+  <<: *host
+  environment:
+    # Public addresses of instances are on the backbone, which this machine reaches.
+    BREAKWATER_PUBLIC_ADDRESSES: 172.29.128.1
+
+x-compute-host: &compute-host
+  <<: *host
+  cap_add: [NET_ADMIN, SYS_ADMIN]
 
 services:
   init:
@@ -75,7 +88,7 @@ services:
       - "127.0.0.1:${BREAKWATER_DYNAMODB_PORT:-8000}:8000"
 
   control-node-a1:
-    <<: *host
+    <<: *control-host
     container_name: breakwater-control-node-a1
     hostname: control-node-a1
     volumes:
@@ -86,7 +99,7 @@ services:
       zone-a:
 
   control-node-b1:
-    <<: *host
+    <<: *control-host
     container_name: breakwater-control-node-b1
     hostname: control-node-b1
     volumes:
@@ -97,7 +110,7 @@ services:
       zone-b:
 
   control-node-c1:
-    <<: *host
+    <<: *control-host
     container_name: breakwater-control-node-c1
     hostname: control-node-c1
     volumes:
@@ -270,6 +283,42 @@ services:
     networks:
       backbone:
         ipv4_address: 172.29.3.61
+      zone-c:
+
+  compute-node-a1:
+    <<: *compute-host
+    container_name: breakwater-compute-node-a1
+    hostname: compute-node-a1
+    volumes:
+      - ${BREAKWATER_ROOT:-./.region}/breakwater/hosts/compute-node-a1:/var/lib/breakwater
+      - ${BREAKWATER_ROOT:-./.region}/cache:/var/cache/breakwater
+    networks:
+      backbone:
+        ipv4_address: 172.29.1.71
+      zone-a:
+
+  compute-node-b1:
+    <<: *compute-host
+    container_name: breakwater-compute-node-b1
+    hostname: compute-node-b1
+    volumes:
+      - ${BREAKWATER_ROOT:-./.region}/breakwater/hosts/compute-node-b1:/var/lib/breakwater
+      - ${BREAKWATER_ROOT:-./.region}/cache:/var/cache/breakwater
+    networks:
+      backbone:
+        ipv4_address: 172.29.2.71
+      zone-b:
+
+  compute-node-c1:
+    <<: *compute-host
+    container_name: breakwater-compute-node-c1
+    hostname: compute-node-c1
+    volumes:
+      - ${BREAKWATER_ROOT:-./.region}/breakwater/hosts/compute-node-c1:/var/lib/breakwater
+      - ${BREAKWATER_ROOT:-./.region}/cache:/var/cache/breakwater
+    networks:
+      backbone:
+        ipv4_address: 172.29.3.71
       zone-c:
 
   prometheus:

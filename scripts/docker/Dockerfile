@@ -9,7 +9,7 @@ RUN cargo build --release --locked --package=breakwater \
  && mkdir /out \
  && cp target/release/breakwater target/release/host-agent target/release/edge-node \
        target/release/control-node target/release/dynamo-node target/release/kms-node target/release/sql-node target/release/dax-node \
-       target/release/cache-node /out/
+       target/release/cache-node target/release/compute-node /out/
 
 FROM debian:bookworm-slim AS host
 COPY scripts/docker/bin /out

@@ -165,7 +165,8 @@ pub fn targets<'a>(region: &'a Region, target: &str) -> Result<Vec<&'a Host>> {
     if found.is_empty() {
         bail!(
             "no target {target:?}: a zone (az-a), a host (dynamo-node-a1), a kind (control-node), meta-leader, \
-             dynamodb-leader:TABLE, sql-primary:INSTANCE, sql-standby:INSTANCE, cache-primary:ID, cache-standby:ID or dax:CLUSTER"
+             dynamodb-leader:TABLE, sql-primary:INSTANCE, sql-standby:INSTANCE, cache-primary:ID, cache-standby:ID, \
+             dax:CLUSTER or instance:ID"
         );
     }
     Ok(found)
@@ -195,7 +196,8 @@ pub fn nothing_to_undo(region: &Region, action: Action, host: &Host) -> Option<&
 
 /// Those of the hosts to which the action does something, and those which it skips, as nothing of them runs.
 pub fn split_down<'a>(region: &Region, action: Action, hosts: &[&'a Host]) -> (Vec<&'a Host>, Vec<&'a Host>) {
-    let does = |host: &&Host| region.driver.bears_down(action) || !region.driver.is_down(host);
+    let kills_instances = |host: &Host| action == Action::Kill && region.driver.has_sandbox(host);
+    let does = |host: &&Host| region.driver.bears_down(action) || !region.driver.is_down(host) || kills_instances(host);
     hosts.iter().copied().partition(does)
 }
 

@@ -5,6 +5,7 @@ mod chaos;
 mod down;
 mod generate;
 mod host_profile;
+mod image;
 mod init;
 mod input;
 mod kms;
@@ -64,6 +65,9 @@ enum Command {
     Account(account::Account),
     /// Shows or sets the instance profile of a host, whose role's credentials the host's metadata service serves.
     HostProfile(host_profile::HostProfile),
+    /// Manages the base image of EC2 instances.
+    #[command(subcommand)]
+    Image(image::Image),
     /// Seals and unseals the root key of the kms-nodes.
     #[command(subcommand)]
     Kms(kms::Kms),
@@ -122,6 +126,7 @@ fn run(Cli { args, command }: Cli) -> Result<ExitCode> {
         Command::Chaos(command) => command.run(&args)?,
         Command::Account(command) => command.run(&args)?,
         Command::HostProfile(command) => command.run(&args)?,
+        Command::Image(command) => command.run(args.docker)?,
         Command::Kms(command) => command.run(&args)?,
         Command::TrailFiles(command) => return command.run(&args),
         Command::Generate(command) => command.run()?,

@@ -23,6 +23,10 @@ const CACHE_PORT: u16 = 16_379;
 const CACHE_PORTS: u16 = 800;
 /// Beside the zones, whose hosts have lower numbers in their addresses' third place.
 const CACHES_ZONE: u8 = 100;
+/// The third byte of the first public address of instances.
+const INSTANCES_ZONE: u8 = 128;
+/// Where docker-compose.yml mounts the volume that the compute-nodes share.
+const CONTAINERS_CACHE_DIR: &str = "/var/cache/breakwater";
 const DATABASES_MAX: u16 = 200;
 pub const METRICS_PORT: u16 = 9400;
 pub const AGENT_PORT: u16 = 9401;
@@ -181,7 +185,9 @@ pub fn hosts(settings: &Settings, place: Place) -> Result<Vec<Host>> {
             });
         }
     }
-    for (kind, n) in [(NodeKind::Kms, 31), (NodeKind::Sql, 41), (NodeKind::Dax, 51), (NodeKind::Cache, 61)] {
+    let kinds =
+        [(NodeKind::Kms, 31), (NodeKind::Sql, 41), (NodeKind::Dax, 51), (NodeKind::Cache, 61), (NodeKind::Compute, 71)];
+    for (kind, n) in kinds {
         for (z, letter) in ZONES.iter().enumerate() {
             hosts.push(Host {
                 name: format!("{}-{letter}1", kind.binary()).parse()?,
@@ -269,6 +275,11 @@ pub fn node_toml(settings: &Settings, hosts: &[Host], host: &Host, layout: &Layo
                 let _ = writeln!(out, "databases = \"{address}:{}\"", settings.database_port());
                 let _ = writeln!(out, "dax = \"{address}:{}\"", settings.dax_port());
                 out.push_str(&caches_toml(settings, hosts, layout));
+                // Containers get it from their environment: this file is rewritten while those of an older release
+                // still run, and their nodes would refuse it at a restart.
+                if layout.place == Place::Processes {
+                    let _ = writeln!(out, "public_addresses = \"127.{}.{INSTANCES_ZONE}.1\"", settings.network);
+                }
                 // Docker publishes this port at the machine's own address.
                 let _ = writeln!(
                     out,
@@ -304,6 +315,17 @@ pub fn node_toml(settings: &Settings, hosts: &[Host], host: &Host, layout: &Layo
             let _ = writeln!(out, "control = {}", list(hosts, NodeKind::Control, near, RPC_PORT));
             let _ = writeln!(out, "join = {}", list(hosts, NodeKind::Control, near, JOIN_PORT));
             out.push_str(&caches_toml(settings, hosts, layout));
+        }
+        NodeKind::Compute => {
+            let _ = writeln!(out, "rpc_port = {RPC_PORT}");
+            let _ = writeln!(out, "control = {}", list(hosts, NodeKind::Control, near, RPC_PORT));
+            let _ = writeln!(out, "join = {}", list(hosts, NodeKind::Control, near, JOIN_PORT));
+            let port = FRONT_PORT + settings.port_offset;
+            let _ = writeln!(out, "api = \"{}:{port}\"", endpoints(settings, hosts, layout));
+            let _ = writeln!(out, "api_reported = \"{}:{port}\"", settings.client_address());
+            if layout.place == Place::Containers {
+                let _ = writeln!(out, "public_interface = \"auto\"\ncache_dir = \"{CONTAINERS_CACHE_DIR}\"");
+            }
         }
         other => bail!("no {other} nodes yet"),
     }
@@ -355,7 +377,7 @@ mod tests {
         let settings = Settings { dynamo_nodes_per_zone: 2, ..Settings::new("breakwater") };
         for place in [Place::Processes, Place::Containers] {
             let hosts = hosts(&settings, place).unwrap();
-            assert_eq!(hosts.len(), 22);
+            assert_eq!(hosts.len(), 25);
             let addresses: std::collections::HashSet<_> = hosts.iter().map(|h| h.address).collect();
             assert_eq!(addresses.len(), hosts.len());
             let layout = Layout { dir: Path::new("/x"), place, binaries: Path::new("/b"), extra: "faults = \"\"\n" };

@@ -16,8 +16,16 @@ use toml::{Table, Value};
 
 const FILE: &str = "node-settings.toml";
 
-const KINDS: [NodeKind; 7] =
-    [NodeKind::Control, NodeKind::Dynamo, NodeKind::Kms, NodeKind::Sql, NodeKind::Dax, NodeKind::Cache, NodeKind::Edge];
+const KINDS: [NodeKind; 8] = [
+    NodeKind::Control,
+    NodeKind::Dynamo,
+    NodeKind::Kms,
+    NodeKind::Sql,
+    NodeKind::Dax,
+    NodeKind::Cache,
+    NodeKind::Compute,
+    NodeKind::Edge,
+];
 
 /// The generated settings that users may replace. The others describe the region's layout.
 const REPLACEABLE: [&str; 2] = ["url", "trusted_proxies"];
@@ -257,7 +265,7 @@ mod tests {
             assert_eq!(Change::unset(name).unwrap().kind, Some(NodeKind::Edge));
         }
         let error = Change::unset("egde:drain_ms").err().unwrap().to_string();
-        assert!(error.ends_with("cache-node, edge"), "{error}");
+        assert!(error.ends_with("compute-node, edge"), "{error}");
     }
 
     #[test]

@@ -50,9 +50,14 @@ pub enum AdminError {
 
 /// Calls an admin action of the process behind the socket.
 pub fn admin(socket: &Path, path: &str, body: &str) -> Result<String, AdminError> {
+    admin_within(socket, path, body, Duration::from_secs(5))
+}
+
+/// Like [`admin`], for an action that takes longer.
+pub fn admin_within(socket: &Path, path: &str, body: &str, timeout: Duration) -> Result<String, AdminError> {
     let ask = || {
         let stream = UnixStream::connect(socket)?;
-        stream.set_read_timeout(Some(Duration::from_secs(5)))?;
+        stream.set_read_timeout(Some(timeout))?;
         exchange(stream, &format!("POST {path} HTTP/1.1\r\nHost: node"), body)
     };
     match ask().map_err(AdminError::NoAnswer)? {

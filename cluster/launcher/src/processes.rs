@@ -9,7 +9,7 @@ use crate::node_settings::NodeSettings;
 use crate::pages::{self, AdminError};
 use crate::pid_file::{running, started, stat};
 use crate::region::{Condition, Driver, create_folder, write_private};
-use crate::{admin_key, pid_file, programs};
+use crate::{admin_key, pid_file, programs, sandbox};
 use anyhow::{Context, Result, bail};
 use breakwater_types::NodeKind;
 use rustix::process::{Pid, Signal};
@@ -26,6 +26,9 @@ const NODE_PID: &str = "node.pid";
 const NOTE: &str = "ended";
 /// Identifies the agent's process and the program files that it was started with.
 const BUILD: &str = "build";
+
+/// The kernel writes back the instances' file systems before the holder is gone.
+const SANDBOX_EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The launcher's variables, which nodes would read as settings of theirs.
 const OWN_VARIABLES: [&str; 4] = ["BREAKWATER_NAME", ROOT, "BREAKWATER_NODE_SETTINGS", SCRIPTS];
@@ -73,14 +76,6 @@ fn send(pid: u32, signal: Signal) -> Result<()> {
     }
 }
 
-fn send_group(group: u32, signal: Signal) -> Result<()> {
-    let raw = i32::try_from(group).ok().and_then(Pid::from_raw).context("not a process group")?;
-    match rustix::process::kill_process_group(raw, signal) {
-        Ok(()) | Err(rustix::io::Errno::SRCH) => Ok(()),
-        Err(e) => Err(e).with_context(|| format!("signal to the group {group}")),
-    }
-}
-
 fn wait_gone(pids: &[u32], limit: Duration) -> bool {
     let deadline = Instant::now() + limit;
     loop {
@@ -114,12 +109,37 @@ impl Processes {
     /// The engines that a host runs, as PostgreSQL and Redis, each with the processes that it has: sessions leave its process group.
     fn engines(&self, host: &Host) -> Vec<u32> {
         match host.kind {
-            NodeKind::Sql | NodeKind::Cache => descendants(&self.pids(host)),
+            NodeKind::Sql | NodeKind::Cache | NodeKind::Compute => descendants(&self.pids(host)),
             _ => Vec::new(),
         }
     }
 
-    /// Agents first, all signals before any waiting.
+    /// The holder of the host's sandbox, its instances and their helper programs, parents first.
+    fn sandboxed(&self, host: &Host) -> Vec<u32> {
+        let Some(holder) = sandbox::holder(&self.run_dir(host)) else { return Vec::new() };
+        [holder].into_iter().chain(descendants(&[holder])).collect()
+    }
+
+    /// Kills the hosts with their instances, as a loss of power does.
+    fn kill_hosts(&self, hosts: &[&Host]) -> Result<()> {
+        let holders = || hosts.iter().filter_map(|host| sandbox::holder(&self.run_dir(host))).collect::<Vec<_>>();
+        // A node must not see its instances die, or it would report them as stopped.
+        let with_sandbox = hosts.iter().filter(|host| self.has_sandbox(host));
+        with_sandbox.flat_map(|host| self.pids(host)).try_for_each(|pid| send(pid, Signal::STOP))?;
+        holders().into_iter().try_for_each(|pid| send(pid, Signal::KILL))?;
+        let killed = self.kill_pids(hosts, &[AGENT_PID, NODE_PID]);
+        // A node that was starting may have created its sandbox meanwhile.
+        let holders = holders();
+        holders.iter().try_for_each(|pid| send(*pid, Signal::KILL))?;
+        killed?;
+        if !wait_gone(&holders, SANDBOX_EXIT_TIMEOUT) {
+            let names = hosts.iter().filter(|host| self.has_sandbox(host)).map(|host| host.name.as_str());
+            bail!("the instances of {} could not be killed", names.collect::<Vec<_>>().join(", "));
+        }
+        hosts.iter().try_for_each(|host| sandbox::remove_cgroups(&self.run_dir(host)))
+    }
+
+    /// Leaves sandboxes running. Agents first, all signals before any waiting.
     fn kill_pids(&self, hosts: &[&Host], files: &[&str]) -> Result<()> {
         let named = || -> Vec<u32> {
             let of = |file: &&str| -> Vec<u32> {
@@ -143,8 +163,18 @@ impl Processes {
         // An agent may have started a node just before it died, whose pid nobody has noted yet.
         let deadline = Instant::now() + Duration::from_secs(5);
         let mut all_gone = true;
-        while let Some(group) = groups.iter().find(|group| !group_members(**group).is_empty()) {
-            send_group(*group, Signal::KILL)?;
+        loop {
+            let mut members: Vec<u32> = groups.iter().flat_map(|group| group_members(*group)).collect();
+            if members.is_empty() {
+                break;
+            }
+            // A sandbox is in the process group of the agent whose node created it.
+            let spared: Vec<u32> = hosts.iter().flat_map(|host| self.sandboxed(host)).collect();
+            members.retain(|pid| !spared.contains(pid));
+            if members.is_empty() {
+                break;
+            }
+            members.into_iter().try_for_each(|pid| send(pid, Signal::KILL))?;
             if Instant::now() > deadline {
                 all_gone = false;
                 break;
@@ -239,7 +269,15 @@ impl Processes {
 /// Without those of another kind: `control-node: key = value` is for control nodes alone. Of those for all other
 /// kinds get what they have too: their stores aren't the region's, but their certificates must suit the others' clocks.
 fn settings_of(lines: &str, kind: NodeKind) -> String {
-    let kinds = [NodeKind::Control, NodeKind::Dynamo, NodeKind::Kms, NodeKind::Sql, NodeKind::Dax, NodeKind::Cache];
+    let kinds = [
+        NodeKind::Control,
+        NodeKind::Dynamo,
+        NodeKind::Kms,
+        NodeKind::Sql,
+        NodeKind::Dax,
+        NodeKind::Cache,
+        NodeKind::Compute,
+    ];
     let named = |line: &str| {
         let setting = |of: NodeKind| line.trim().strip_prefix(of.binary())?.strip_prefix(": ").map(str::to_owned);
         kinds.iter().find_map(|of| Some((*of, setting(*of)?)))
@@ -305,7 +343,11 @@ impl Driver for Processes {
     }
 
     fn stop(&self, host: &Host) -> Result<()> {
-        let Some(agent) = running(&self.run_dir(host).join(AGENT_PID)) else { return self.kill(host) };
+        self.sandboxed(host).into_iter().try_for_each(|pid| send(pid, Signal::CONT))?;
+        let Some(agent) = running(&self.run_dir(host).join(AGENT_PID)) else {
+            self.note(host, "killed");
+            return self.kill_pids(&[host], &[AGENT_PID, NODE_PID]);
+        };
         self.note(host, "stopped");
         let pids = self.pids(host);
         for pid in &pids {
@@ -316,15 +358,23 @@ impl Driver for Processes {
         if wait_gone(&pids, Duration::from_secs(12)) { Ok(()) } else { self.kill_pids(&[host], &[AGENT_PID, NODE_PID]) }
     }
 
+    fn power_off(&self, host: &Host) -> Result<()> {
+        self.stop(host).and(self.kill_hosts(&[host]))
+    }
+
+    fn has_sandbox(&self, host: &Host) -> bool {
+        sandbox::holder(&self.run_dir(host)).is_some()
+    }
+
     /// The whole group that the agent leads: the node that it started just now too, whose pid nobody has noted yet.
     fn kill(&self, host: &Host) -> Result<()> {
         self.note(host, "killed");
-        self.kill_pids(&[host], &[AGENT_PID, NODE_PID])
+        self.kill_hosts(&[host])
     }
 
     fn kill_at_once(&self, hosts: &[&Host]) -> Result<()> {
         hosts.iter().for_each(|host| self.note(host, "killed"));
-        self.kill_pids(hosts, &[AGENT_PID, NODE_PID])
+        self.kill_hosts(hosts)
     }
 
     fn kill_node(&self, host: &Host) -> Result<()> {
@@ -339,25 +389,22 @@ impl Driver for Processes {
         if !self.pids(host).is_empty() {
             bail!("{} is running", host.name);
         }
-        let data = host.dir(&self.root).join("data");
-        match fs::remove_dir_all(&data) {
-            Err(e) if e.kind() != std::io::ErrorKind::NotFound => Err(e).with_context(|| data.display().to_string()),
-            _ => {
-                let _ = fs::write(self.run_dir(host).join(NOTE), "killed, and its disk wiped,");
-                Ok(())
-            }
-        }
+        sandbox::remove_all(&host.dir(&self.root).join("data"))?;
+        let _ = fs::write(self.run_dir(host).join(NOTE), "killed, and its disk wiped,");
+        Ok(())
     }
 
     fn pause(&self, host: &Host) -> Result<()> {
         // First our own programs, which would notice.
         self.pids(host).into_iter().try_for_each(|pid| send(pid, Signal::STOP))?;
         // Twice: an engine may have started a process meanwhile.
-        (0..2).flat_map(|_| self.engines(host)).try_for_each(|pid| send(pid, Signal::STOP))
+        (0..2)
+            .flat_map(|_| [self.engines(host), self.sandboxed(host)].concat())
+            .try_for_each(|pid| send(pid, Signal::STOP))
     }
 
     fn resume(&self, host: &Host) -> Result<()> {
-        let all = self.engines(host).into_iter().chain(self.pids(host));
+        let all = self.sandboxed(host).into_iter().chain(self.engines(host)).chain(self.pids(host));
         all.collect::<Vec<_>>().into_iter().try_for_each(|pid| send(pid, Signal::CONT))
     }
 

@@ -8,7 +8,7 @@ use crate::hosts::{DYNAMODB_PORT, FRONT_PORT, Host, METRICS_PORT, NETWORKS, Plac
 use crate::pages::AdminError;
 use crate::processes::Processes;
 use crate::profile::Endpoints;
-use crate::{Containers, pages, profile};
+use crate::{Containers, instances, pages, profile};
 use anyhow::{Context, Result, bail};
 use breakwater_identity::{HostPlan, add_hosts, identity_dir, init};
 use breakwater_types::{AccountId, NodeKind, SystemClock};
@@ -33,6 +33,14 @@ pub trait Driver: Send + Sync {
     }
     /// In order, within a bound; then by force.
     fn stop(&self, host: &Host) -> Result<()>;
+    /// Like [`Driver::stop`], which leaves a host's instances running, but kills those too.
+    fn power_off(&self, host: &Host) -> Result<()> {
+        self.stop(host)
+    }
+    /// Whether instances of the host may be running, even if its node and agent aren't.
+    fn has_sandbox(&self, _host: &Host) -> bool {
+        false
+    }
     fn kill(&self, host: &Host) -> Result<()>;
     /// All of them in one moment, as a loss of power does.
     fn kill_at_once(&self, hosts: &[&Host]) -> Result<()>;
@@ -304,7 +312,9 @@ impl Region {
 
     pub fn stop(&self, tell: &mut dyn FnMut(&str)) -> Result<()> {
         tell("stopping");
-        self.each(&self.hosts.iter().collect::<Vec<_>>(), |host| self.driver.stop(host))
+        // Instances may need the region's services while they shut down.
+        instances::shut_down(self)?;
+        self.each(&self.hosts.iter().collect::<Vec<_>>(), |host| self.driver.power_off(host))
     }
 
     /// Does something with several hosts at once; the first failure is the answer.

@@ -43,6 +43,15 @@ pub struct HostStatus {
     /// Its store was damaged, and it is still copying from its peers: another host must not be stopped now.
     #[serde(default)]
     pub rebuilding: bool,
+    /// The ids of the EC2 instances that run on a compute-node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub instances: Vec<String>,
+    /// The current step of building the base image of instances.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image: Option<String>,
+    /// Why a compute-node can't run instances. The rest of the region works, so this isn't a problem.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unavailable: Option<String>,
     /// What the node and its agent report of this host. [`Status::problems`] includes them.
     #[serde(skip)]
     problems: Vec<String>,
@@ -60,6 +69,7 @@ pub struct Status {
 }
 
 const ROWS_MAX: usize = 40;
+const INSTANCES_LISTED_MAX: usize = 8;
 const TIMEOUT: Duration = Duration::from_millis(700);
 
 impl Status {
@@ -143,6 +153,10 @@ impl Status {
                 let _ = writeln!(out, "… and {} more", groups.len() - ROWS_MAX);
             }
         }
+        let instances: String = self.hosts.iter().filter_map(HostStatus::instances_row).collect();
+        if !instances.is_empty() {
+            let _ = write!(out, "\nINSTANCES\n{instances}");
+        }
         if !self.problems.is_empty() {
             let _ = writeln!(out, "\nPROBLEMS");
             for problem in self.problems.iter().take(ROWS_MAX) {
@@ -164,6 +178,18 @@ impl HostStatus {
 
     pub fn is_well(&self) -> bool {
         self.ready && self.condition.is_none() && !self.rebuilding
+    }
+
+    fn instances_row(&self) -> Option<String> {
+        let (listed, others) = self.instances.split_at(self.instances.len().min(INSTANCES_LISTED_MAX));
+        let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+        let parts = [
+            (!listed.is_empty()).then(|| listed.join(", ") + &more),
+            self.image.as_ref().map(|step| format!("building the base image: {step}")),
+            self.unavailable.as_ref().map(|reason| format!("can't run instances: {reason}")),
+        ];
+        let parts: Vec<String> = parts.into_iter().flatten().collect();
+        (!parts.is_empty()).then(|| format!("- {}: {}\n", self.name, parts.join("; ")))
     }
 
     fn state(&self) -> &str {
@@ -217,6 +243,9 @@ fn ask(region: &Region, host: &crate::Host) -> HostStatus {
         control_store: None,
         format: None,
         rebuilding: false,
+        instances: Vec::new(),
+        image: None,
+        unavailable: None,
         problems: Vec::new(),
         region_problems: Vec::new(),
     };
@@ -237,6 +266,9 @@ fn ask(region: &Region, host: &crate::Host) -> HostStatus {
             status.control_store = node.get("control_store").cloned();
             status.format = node["format"].as_u64();
             status.rebuilding = node["rebuilding"] == true;
+            status.instances = texts(&node["instances"]);
+            status.image = node["image"].as_str().map(str::to_owned);
+            status.unavailable = node["unavailable"].as_str().map(str::to_owned);
             status.problems = texts(&node["problems"]);
             status.region_problems = texts(&node["region_problems"]);
             status.groups = node["groups"].as_array().cloned().unwrap_or_default();
@@ -290,6 +322,9 @@ mod tests {
             control_store: None,
             format: None,
             rebuilding: false,
+            instances: Vec::new(),
+            image: None,
+            unavailable: None,
             problems: Vec::new(),
             region_problems: Vec::new(),
         }
@@ -333,6 +368,20 @@ mod tests {
             assert!(row(&status.table(), "meta").contains("2/3"));
             assert_eq!(status.problems, ["meta has 2 of 3 replicas; down or behind: c"]);
         }
+    }
+
+    #[test]
+    fn instances_are_listed_and_a_host_that_cannot_run_them_is_healthy() {
+        let [mut a, mut b, mut c] = ["a", "b", "c"].map(|name| host(name, "a"));
+        assert!(!Status::of(vec![a.clone()]).table().contains("INSTANCES"));
+        a.instances = (0..10).map(|n| format!("i-{n}")).collect();
+        b.image = Some("unpacking".to_owned());
+        c.unavailable = Some("nft is missing".to_owned());
+        let status = Status::of(vec![a, b, c]);
+        let rows =
+            "i-7 and 2 more\n- b: building the base image: unpacking\n- c: can't run instances: nft is missing\n";
+        assert!(status.table().ends_with(rows), "{}", status.table());
+        assert!(status.problems.is_empty() && status.hosts.iter().all(HostStatus::is_well));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use super::RegionArgs;
 use super::output::say;
 use crate::chaos::{self, Action};
-use crate::{Host, Region, fault_records};
+use crate::{Host, Region, fault_records, instances};
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use clap::builder::PossibleValue;
@@ -19,7 +19,8 @@ pub struct Chaos {
     #[arg(value_parser = actions())]
     action: String,
     /// A zone (az-b), a host (dynamo-node-b1), a kind of host (control-node), a leader (meta-leader,
-    /// dynamodb-leader:TABLE, dynamodb-leader:TABLE/PARTITION) or all. stale takes a table, and random takes no target.
+    /// dynamodb-leader:TABLE, dynamodb-leader:TABLE/PARTITION), an EC2 instance (instance:ID) or all. stale takes a
+    /// table, and random takes no target.
     /// For start, resume and heal, a role selects the hosts that had it when the fault was injected.
     target: Option<String>,
     /// For stale: the lag of reads in milliseconds; 0 removes the lag.
@@ -88,6 +89,11 @@ fn act(region: &Region, word: &str, target: Option<&str>) -> Result<()> {
     let action = Action::parse(word).with_context(|| format!("{word:?} is not an action"))?;
     let example = || region.hints.command(&format!("chaos {word} az-b"));
     let target = target.with_context(|| format!("{word} needs a target, as in {}", example()))?;
+    if let Some(id) = target.strip_prefix(instances::TARGET_PREFIX) {
+        let host = instances::act(region, action, id)?;
+        say(&format!("{word} {id} on {}", host.name));
+        return Ok(());
+    }
     let (hosts, down) = chaos::split_down(region, action, &resolve(region, action, target)?);
     if hosts.is_empty() && matches!(action, Action::Pause | Action::Cut | Action::Isolate) {
         bail!("{target} is down: {} starts it", region.hints.command(&format!("chaos start {target}")));

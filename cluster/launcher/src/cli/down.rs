@@ -2,8 +2,8 @@
 
 use super::RegionArgs;
 use super::output::say;
-use crate::{Settings, upgrade};
-use anyhow::{Context, Result};
+use crate::{Settings, sandbox, upgrade};
+use anyhow::Result;
 use clap::Args;
 
 #[derive(Args)]
@@ -28,9 +28,7 @@ impl Down {
         }
         let profiles = region.profiles().join(", ");
         // Containers keep their data in the same folder.
-        if region.root.exists() {
-            std::fs::remove_dir_all(&region.root).with_context(|| format!("removing {}", region.root.display()))?;
-        }
+        sandbox::remove_all(&region.root)?;
         say(&format!("The region is down, and its data removed. Its AWS profiles were not removed: {profiles}."));
         Ok(())
     }
