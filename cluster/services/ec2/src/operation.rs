@@ -172,7 +172,7 @@ pub struct Invocation<'a> {
     token: Option<ClientToken>,
 }
 
-type Change<'c> = &'c (dyn Fn(&mut Store<'_>) -> Result<Value, AwsError> + Send + Sync);
+type Change<'c> = dyn Fn(&mut Store<'_>) -> Result<Value, AwsError> + Send + Sync + 'c;
 
 impl<'a> Invocation<'a> {
     pub fn client_token(&self) -> Option<&str> {
@@ -197,7 +197,7 @@ impl<'a> Invocation<'a> {
     }
 
     #[boxed]
-    async fn commit(&self, change: Change<'_>) -> Result<Value, AwsError> {
+    async fn commit<'c>(&self, change: &Change<'c>) -> Result<Value, AwsError> {
         let call = self.call;
         let committed = self.ctx.transact(&call.scope.account, call.deadline, |store| {
             store.new_tags.clone_from(&self.new_tags);

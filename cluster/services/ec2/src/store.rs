@@ -182,7 +182,7 @@ fn store_error(error: MetaError) -> AwsError {
     }
 }
 
-type Change<'c> = &'c mut (dyn FnMut(&mut Store<'_>) -> Result<(), AwsError> + Send);
+type Change<'c> = dyn FnMut(&mut Store<'_>) -> Result<(), AwsError> + Send + 'c;
 
 impl Context {
     /// Returns a store that has every change that was committed before the call.
@@ -222,7 +222,12 @@ impl Context {
     }
 
     #[boxed]
-    async fn commit(&self, account: &AccountId, deadline: Instant, change: Change<'_>) -> Result<(), AwsError> {
+    async fn commit<'c>(
+        &self,
+        account: &AccountId,
+        deadline: Instant,
+        change: &mut Change<'c>,
+    ) -> Result<(), AwsError> {
         let _writer =
             tokio::time::timeout_at(deadline, self.writer.lock()).await.map_err(|_| request_limit_exceeded())?;
         for attempt in 1..=ATTEMPTS_MAX {
