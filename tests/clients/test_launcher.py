@@ -96,7 +96,7 @@ def mail():
 def test_a_stored_setting_outlives_its_hosts_until_it_is_unset(region, mail):
     output = region.run("up", "--set", f"smtp=127.0.0.1:{mail.server_address[1]}", "--set", "url=http://region.example",
                         "--set", "cache-node:log=warn", "--set", "drain_ms=4000")
-    assert "19 hosts still run with previous settings" in output
+    assert "22 hosts still run with previous settings" in output
     region.chaos("kill", "all")
     region.up()
     sns = region.client("sns")
@@ -162,5 +162,5 @@ def test_an_upgrade_stops_at_the_first_host_that_does_not_start(region):
     assert failed.returncode == 1 and "dynamo-node-a1 doesn't start" in failed.stderr, failed
     assert [name for name, host in region.status().items() if host["pid"] != before[name]["pid"]] == ["dynamo-node-a1"]
     attempt(region, "up", "--unset", "faults")
-    assert "All 19 hosts are up to date" in region.run("upgrade")
+    assert "All 22 hosts are up to date" in region.run("upgrade")
     assert region.status()["dynamo-node-b1"]["pid"] == before["dynamo-node-b1"]["pid"]

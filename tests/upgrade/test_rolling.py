@@ -168,7 +168,7 @@ def test_nodes_are_replaced_under_load_and_no_client_sees_an_error():
     before = pids()
     with Load(session, "rolling") as load:
         load.goes_on()
-        # Cache-nodes are the last to be replaced. They go on reading the previous format.
+        # Cache-nodes go on reading the previous format.
         run(NEW, "up", "--unset", "previous_format", "--set", "cache-node:previous_format=true")
         interrupt_upgrade("control-node-b1")
         load.goes_on()

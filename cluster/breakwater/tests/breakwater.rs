@@ -13,7 +13,7 @@ struct Machine {
 }
 
 /// Of a region with the usual settings.
-const HOSTS: usize = 19;
+const HOSTS: usize = 22;
 
 fn free_offset() -> u16 {
     let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
@@ -491,7 +491,7 @@ fn chaos_on_a_zone_skips_a_host_that_is_down() {
     assert!(done.status.success(), "{done:?}");
     assert_eq!(
         told,
-        "skipped dynamo-node-b1: it is down\npause control-node-b1\npause kms-node-b1\npause sql-node-b1\npause dax-node-b1\npause cache-node-b1\n"
+        "skipped dynamo-node-b1: it is down\npause control-node-b1\npause kms-node-b1\npause sql-node-b1\npause dax-node-b1\npause cache-node-b1\npause compute-node-b1\n"
     );
     let done = machine.run(&["chaos", "cut", "dynamo-node-b1"]);
     assert!(

@@ -65,13 +65,33 @@ impl KnownHost {
 
 pub(crate) const HOSTS: &str = "hosts.json";
 
+/// Releases without compute-nodes can't read a list that has one, and their control nodes still run during an upgrade.
+const COMPUTE_HOSTS: &str = "compute-hosts.json";
+
+/// Reads the list at `path`, and that of the compute-nodes beside it.
 pub(crate) fn read_hosts(path: &Path) -> Result<Vec<KnownHost>, IdentityError> {
-    let text = fs::read(path).map_err(file_error(path))?;
-    serde_json::from_slice(&text).map_err(|e| IdentityError::Certificate(format!("{}: {e}", path.display())))
+    let read = |path: &Path| -> Result<Vec<KnownHost>, IdentityError> {
+        let text = fs::read(path).map_err(file_error(path))?;
+        serde_json::from_slice(&text).map_err(|e| IdentityError::Certificate(format!("{}: {e}", path.display())))
+    };
+    let (mut hosts, compute) = (read(path)?, path.with_file_name(COMPUTE_HOSTS));
+    if compute.exists() {
+        hosts.extend(read(&compute)?);
+    }
+    Ok(hosts)
 }
 
-fn hosts_json(hosts: &[KnownHost]) -> Result<Vec<u8>, IdentityError> {
-    serde_json::to_vec_pretty(hosts).map_err(|e| IdentityError::Certificate(e.to_string()))
+/// Writes both lists into a control host's identity folder.
+fn write_hosts(dir: &Path, hosts: &[KnownHost]) -> Result<(), IdentityError> {
+    let (compute, others): (Vec<_>, Vec<_>) = hosts.iter().partition(|host| host.plan.kind == NodeKind::Compute);
+    for (file, hosts) in [(HOSTS, others), (COMPUTE_HOSTS, compute)] {
+        if file == COMPUTE_HOSTS && hosts.is_empty() {
+            continue;
+        }
+        let json = serde_json::to_vec_pretty(&hosts).map_err(|e| IdentityError::Certificate(e.to_string()))?;
+        write_secret(&dir.join(file), &json)?;
+    }
+    Ok(())
 }
 
 pub fn identity_dir(root: &Path, host: &NodeName) -> PathBuf {
@@ -205,8 +225,7 @@ pub fn add_hosts(root: &Path, hosts: &[HostPlan]) -> Result<(), IdentityError> {
     }
     give_root_key(root, &known)?;
     // Last: until then they are new.
-    let known = hosts_json(&known)?;
-    controls.iter().try_for_each(|dir| write_secret(&dir.join(HOSTS), &known))
+    controls.iter().try_for_each(|dir| write_hosts(dir, &known))
 }
 
 /// Makes the identity folder of a new machine that takes a host's place: with a join token of its own. What the old
@@ -224,8 +243,7 @@ pub fn replace_host(root: &Path, host: &NodeName) -> Result<(), IdentityError> {
     }
     *entry = equip(&dir, &entry.plan, &read_secret(&control.join("ca.pem"))?, entry.replaced + 1)?;
     give_root_key(root, &known)?;
-    let known = hosts_json(&known)?;
-    controls.iter().try_for_each(|dir| write_secret(&dir.join(HOSTS), &known))
+    controls.iter().try_for_each(|dir| write_hosts(dir, &known))
 }
 
 /// Makes the CA, the kms-nodes' root key and a join token for every host that joins. Refuses where it was done.
@@ -252,12 +270,11 @@ pub fn init(root: &Path, region: &Region, hosts: &[HostPlan], clock: SharedClock
         }
     }
     give_root_key(root, &known)?;
-    let known = hosts_json(&known)?;
     for host in hosts.iter().filter(|h| h.kind == NodeKind::Control) {
         let dir = identity_dir(root, &host.name);
         write_secret(&dir.join("dev.key"), &dev_key[..])?;
         write_secret(&dir.join("ca.key.sealed"), &sealed)?;
-        write_secret(&dir.join(HOSTS), &known)?;
+        write_hosts(&dir, &known)?;
     }
     write_secret(&mark, b"")
 }

@@ -323,6 +323,17 @@ impl Driver for Processes {
             && has(host.dir(&self.root).join("node.toml"), self.node_config(host)?))
     }
 
+    fn awaits_upgrade(&self, host: &Host) -> bool {
+        // The settings of a running host were written by the launcher of its own release.
+        let predates_ec2 = |control: &Host| {
+            let config = fs::read_to_string(control.dir(&self.root).join("node.toml"));
+            !self.is_down(control) && config.is_ok_and(|config| !config.contains("\npublic_addresses = "))
+        };
+        host.kind == NodeKind::Compute
+            && self.is_down(host)
+            && self.hosts.iter().filter(|other| other.kind == NodeKind::Control).any(predates_ec2)
+    }
+
     fn ports_must_be_free(&self, host: &Host) -> Result<()> {
         // The agent alone will start its node again, and a node that is left alone has the ports itself.
         if host.kind != NodeKind::Edge || !self.pids(host).is_empty() {

@@ -64,6 +64,10 @@ pub trait Driver: Send + Sync {
     fn is_current(&self, host: &Host) -> Result<bool> {
         Ok(self.is_up(host))
     }
+    /// Whether the host can't start before an upgrade, because control nodes are running that don't know its kind.
+    fn awaits_upgrade(&self, _host: &Host) -> bool {
+        false
+    }
     /// Whether nothing of the host runs.
     fn is_down(&self, host: &Host) -> bool;
     /// The last error in the log of what has ended.
@@ -302,7 +306,9 @@ impl Region {
     /// Starts what isn't running. Says what it does through `tell`.
     pub fn start(&self, tell: &mut dyn FnMut(&str)) -> Result<()> {
         for host in &self.hosts {
-            if !self.driver.is_up(host) {
+            if self.driver.awaits_upgrade(host) {
+                tell(&format!("{} needs newer control nodes: {} starts it", host.name, self.hints.command("upgrade")));
+            } else if !self.driver.is_up(host) {
                 tell(&format!("starting {}", host.name));
                 self.driver.start(host)?;
             }

@@ -40,6 +40,8 @@ struct Problem {
 
 struct Upgrade<'a> {
     region: &'a Region,
+    /// The hosts that take part so far, in the order in which they are replaced.
+    hosts: Vec<&'a Host>,
     timeout: Duration,
     report: &'a mut dyn FnMut(&str),
     progress: Progress,
@@ -55,8 +57,10 @@ pub fn run(region: &Region, timeout: Duration, new_baseline: bool, report: &mut 
     region.initialise(None)?;
     let stored = fs::read(region.root.join(PROGRESS_FILE)).ok().and_then(|text| serde_json::from_slice(&text).ok());
     let needs_baseline = new_baseline || stored.is_none();
-    let mut upgrade = Upgrade { region, timeout, report, progress: stored.unwrap_or_default() };
+    let (new_hosts, hosts) = in_order(&region.hosts).into_iter().partition(|host| region.driver.awaits_upgrade(host));
+    let mut upgrade = Upgrade { region, hosts, timeout, report, progress: stored.unwrap_or_default() };
     let replaced = upgrade.replace_hosts(needs_baseline)?;
+    upgrade.add_hosts(new_hosts)?;
     upgrade.wait_for_format()?;
     discard_progress(region);
     Ok(replaced)
@@ -118,9 +122,7 @@ impl<'a> Upgrade<'a> {
             self.restart(host)?;
             replaced += 1;
         }
-        for host in
-            in_order(&region.hosts).into_iter().filter(|host| Some(*host) != interrupted && !region.driver.is_up(host))
-        {
+        for host in self.hosts.iter().copied().filter(|host| Some(*host) != interrupted && !region.driver.is_up(host)) {
             (self.report)(&format!("starting {}", host.name));
             region.driver.start(host)?;
         }
@@ -139,10 +141,21 @@ impl<'a> Upgrade<'a> {
         Ok(replaced)
     }
 
+    /// Starts the hosts of a kind that the replaced release didn't know.
+    fn add_hosts(&mut self, hosts: Vec<&'a Host>) -> Result<()> {
+        for host in hosts {
+            (self.report)(&format!("starting {}", host.name));
+            self.region.driver.start(host)?;
+            self.hosts.push(host);
+            self.wait_for_recovery(host)?;
+        }
+        Ok(())
+    }
+
     /// Of the first kind that has outdated hosts, an unhealthy one goes first: the others can't be stopped before it is back.
     fn next_host(&self) -> Result<Option<&'a Host>> {
         let mut outdated = Vec::new();
-        for host in in_order(&self.region.hosts) {
+        for &host in &self.hosts {
             if !self.region.driver.is_current(host)? {
                 outdated.push(host);
             }
@@ -155,10 +168,10 @@ impl<'a> Upgrade<'a> {
 
     fn take_baseline(&mut self) {
         let deadline = Instant::now() + self.timeout.min(BASELINE_TIMEOUT);
-        let mut found = problems(&Status::gather(self.region));
+        let mut found = problems(&Status::gather_from(self.region, &self.hosts));
         while !found.is_empty() && Instant::now() < deadline {
             std::thread::sleep(POLL_INTERVAL);
-            found = problems(&Status::gather(self.region));
+            found = problems(&Status::gather_from(self.region, &self.hosts));
         }
         for problem in found {
             (self.report)(&format!("unhealthy before the upgrade: {}", problem.description));
@@ -254,7 +267,7 @@ impl<'a> Upgrade<'a> {
         let began = Instant::now();
         let (mut clear_since, mut reported) = (None, began);
         loop {
-            let blocking = blockers(self, &Status::gather(self.region))?.join(", ");
+            let blocking = blockers(self, &Status::gather_from(self.region, &self.hosts))?.join(", ");
             if blocking.is_empty() {
                 if clear_since.get_or_insert_with(Instant::now).elapsed() >= settle_time {
                     return Ok(());

@@ -68,9 +68,10 @@ impl Region {
     ) -> Result<()> {
         let deadline = Instant::now() + timeout;
         let mut reported = String::new();
+        let hosts: Vec<&Host> = self.hosts.iter().filter(|host| !self.driver.awaits_upgrade(host)).collect();
         loop {
             let waiting: Vec<(&Host, String)> =
-                self.hosts.iter().filter_map(|host| Some((host, self.why_not_ready(host)?))).collect();
+                hosts.iter().filter_map(|host| Some((*host, self.why_not_ready(host)?))).collect();
             if waiting.is_empty() {
                 return Ok(());
             }
