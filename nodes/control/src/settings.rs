@@ -83,6 +83,10 @@ impl Settings {
         let functions = Functions::read(&lines);
         source.check(functions.is_ok(), "functions: one isn't NAME=http://HOST:PORT/PATH");
         let databases = SocketAddr::from((Ipv4Addr::LOCALHOST, 15_432));
+        let first_public = Ipv4Addr::new(127, 77, 128, 1);
+        let public = source.or("public_addresses", first_public.to_string(), "the first public address of instances");
+        source.check(public.parse::<Ipv4Addr>().is_ok(), "public_addresses: not an IPv4 address");
+        let public_addresses = public.parse().unwrap_or(first_public);
         let dax = SocketAddr::from((Ipv4Addr::LOCALHOST, 8_111));
         let caches = SocketAddr::from((Ipv4Addr::LOCALHOST, 16_379));
         Settings {
@@ -94,11 +98,7 @@ impl Settings {
                 own: source.optional("cache_addresses", "the first of the addresses that caches have of their own"),
             },
             ec2: breakwater_ec2::Settings {
-                public_addresses: source.or(
-                    "public_addresses",
-                    Ipv4Addr::new(127, 77, 128, 1),
-                    "the first public address of instances",
-                ),
+                public_addresses,
                 allows_unknown_images: source.or("unknown_images", true, "an unknown image id starts the base image"),
             },
             dax: source.or("dax", dax, "where clients reach the first cluster of DAX; others follow"),

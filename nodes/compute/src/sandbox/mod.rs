@@ -80,9 +80,16 @@ impl Sandbox {
 
     /// Returns when the holder has exited.
     pub async fn exited(&self) -> Result<()> {
-        AsyncFd::with_interest(self.holder.as_fd(), Interest::READABLE)?.readable().await?.retain_ready();
+        watch_readable(self.holder.try_clone()?)?.readable().await?.retain_ready();
         Ok(())
     }
+}
+
+/// Registers a descriptor with the runtime, to wait until it is readable.
+pub fn watch_readable(descriptor: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
+    // SAFETY: An `OwnedFd` stays open, and stays the same file, for as long as the result owns it.
+    #[allow(unsafe_code)]
+    Ok(unsafe { AsyncFd::register_with_interest(descriptor, Interest::READABLE) }?)
 }
 
 /// Finds a program in `PATH` and in the administrator's directories, which an ordinary user's `PATH` lacks.

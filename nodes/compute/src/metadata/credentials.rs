@@ -1,0 +1,73 @@
+//! The credentials of instances' roles. They stay in memory, and are served until they expire if the control nodes are
+//! unreachable.
+
+use crate::host::Host;
+use breakwater_compute_contract::credentials::{CredentialsRequest, Outcome, RoleCredentials};
+use breakwater_compute_contract::instances::Instance;
+use breakwater_compute_contract::{ControlRequest, Failure};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long a role that was removed from its profile, or no longer trusts EC2, may still be served.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// SDKs give the metadata service one second, so a request with usable credentials doesn't wait longer than this.
+const CHECK_TIMEOUT: Duration = Duration::from_millis(300);
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+const RENEW_BEFORE_S: i64 = 3 * 3_600;
+
+#[derive(Default)]
+struct Entry {
+    association_id: String,
+    /// The last response of a control node. It is never `Outcome::Unchanged`.
+    role: Option<Option<RoleCredentials>>,
+    checked: Option<Instant>,
+}
+
+/// By instance id. The asynchronous lock is held during a call, so that concurrent requests cause only one.
+#[derive(Default)]
+pub struct Cache(Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<Entry>>>>);
+
+fn remaining_s(role: &RoleCredentials, now_unix_s: i64) -> Option<i64> {
+    match &role.outcome {
+        Outcome::Issued(session) => Some(session.expires_unix_s - now_unix_s),
+        Outcome::Unchanged | Outcome::Untrusted => None,
+    }
+}
+
+pub async fn current(host: &Arc<Host>, instance: &Instance) -> Result<Option<RoleCredentials>, Failure> {
+    let Some(association) = &instance.profile else { return Ok(None) };
+    let entry = {
+        let (mut entries, running) = (host.metadata.credentials.0.lock(), host.running.borrow());
+        entries.retain(|id, _| running.contains_key(id));
+        entries.entry(instance.id.clone()).or_default().clone()
+    };
+    let mut entry = entry.lock().await;
+    if entry.association_id != association.association_id {
+        *entry = Entry { association_id: association.association_id.clone(), ..Entry::default() };
+    }
+    let now_unix_s = host.clock.unix_s();
+    let is_expired = |role: &RoleCredentials| remaining_s(role, now_unix_s).is_some_and(|seconds| seconds <= 0);
+    let cached = entry.role.clone().filter(|role| !role.as_ref().is_some_and(is_expired));
+    if let Some(cached) = cached.as_ref().filter(|_| entry.checked.is_some_and(|at| at.elapsed() < CHECK_INTERVAL)) {
+        return Ok(cached.clone());
+    }
+    let held = cached.clone().flatten().filter(|role| remaining_s(role, now_unix_s) > Some(RENEW_BEFORE_S));
+    let request = ControlRequest::Credentials(CredentialsRequest {
+        account: instance.account.clone(),
+        instance_id: instance.id.clone(),
+        held_role_id: held.as_ref().map(|role| role.role_id.clone()),
+    });
+    let timeout = if cached.is_some() { CHECK_TIMEOUT } else { CALL_TIMEOUT };
+    let response = host.control.call::<Option<RoleCredentials>>(&request, timeout).await;
+    entry.checked = Some(Instant::now());
+    let role = match response {
+        Ok(Some(RoleCredentials { outcome: Outcome::Unchanged, .. })) => held,
+        Ok(role) => role,
+        Err(failure) => cached.filter(|_| failure.is_retryable).ok_or(failure)?,
+    };
+    entry.role = Some(role.clone());
+    Ok(role)
+}
