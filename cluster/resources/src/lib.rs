@@ -26,6 +26,7 @@ mod scan;
 mod store;
 mod tags;
 mod task;
+pub mod vpcs;
 mod window;
 mod wire;
 pub mod zones;

@@ -2,6 +2,7 @@
 
 use crate::client::{Clients, Gateway};
 use crate::task::Tasks;
+use crate::vpcs::Vpcs;
 use breakwater_aws::{Authorizer, Recorder, Service};
 use breakwater_blobs::Blobs;
 use breakwater_front::{FrontBuilder, Route};
@@ -45,6 +46,7 @@ pub struct Platform {
     pub recorder: Arc<dyn Recorder>,
     pub tasks: Tasks,
     pub gateway: Arc<dyn Gateway>,
+    pub vpcs: Arc<Vpcs>,
     pub mounts: Mutex<Mounts>,
 }
 

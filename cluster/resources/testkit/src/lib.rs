@@ -74,6 +74,7 @@ impl TestNode {
             recorder: Arc::new(Unrecorded),
             tasks: Tasks::start(store.meta.clone(), Leadership(Arc::new(move || *current.lock()))),
             gateway: gateway.clone(),
+            vpcs: Arc::default(),
             mounts: Mutex::default(),
         };
         Ok(TestNode { platform, clock, gateway, scope, permissions, term, front: OnceLock::new(), _store: store })

@@ -45,14 +45,6 @@ pub struct CreateRequest {
     network_type: Option<String>,
 }
 
-/// There are no security groups, and ignoring one would leave the cluster more open than the caller intends.
-fn refuse_security_groups(ids: &[String]) -> Result<(), AwsError> {
-    match ids.first() {
-        Some(group) => Err(invalid(format!("Security group {group} does not exist: the region has none."))),
-        None => Ok(()),
-    }
-}
-
 impl CreateRequest {
     fn validate(&self) -> Result<(), AwsError> {
         validate_name(&self.cluster_name)?;
@@ -65,7 +57,6 @@ impl CreateRequest {
         if !self.iam_role_arn.starts_with("arn:aws:iam::") || !self.iam_role_arn.contains(":role/") {
             return Err(invalid(format!("Invalid role ARN: {}", self.iam_role_arn)));
         }
-        refuse_security_groups(&self.security_group_ids)?;
         match self.cluster_endpoint_encryption_type.as_deref() {
             None | Some("NONE" | "TLS") => Ok(()),
             Some(other) => Err(invalid(format!("Invalid ClusterEndpointEncryptionType: {other}"))),
@@ -102,6 +93,7 @@ impl ResourceOperation for CreateCluster {
             None | Some("" | "default") => "default".to_owned(),
             Some(name) => ctx.get::<crate::record::SubnetGroupRecord>(call, name).await?.record.name,
         };
+        ctx.check_security_groups(call, &subnet_group, &request.security_group_ids).await?;
         let is_aws_name = |zone: &String| zones::is_aws_name(&ctx.hosts.region, zone);
         let has_new_fields = ctx.can_store_new_fields();
         let owner = CLUSTER.key(&call.scope, &request.cluster_name);
@@ -120,6 +112,7 @@ impl ResourceOperation for CreateCluster {
             notification_topic: request.notification_topic_arn.filter(|_| has_new_fields).unwrap_or_default(),
             is_topic_inactive: false,
             network_type: request.network_type.filter(|_| has_new_fields),
+            security_groups: request.security_group_ids,
         };
         let cluster = ClusterRecord {
             id: config.id.clone(),
@@ -223,7 +216,6 @@ impl ResourceOperation for UpdateCluster {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: UpdateRequest) -> Result<Value, AwsError> {
-        refuse_security_groups(&request.security_group_ids)?;
         let group = request.parameter_group_name.as_deref();
         let ttls = match group {
             Some(group) => Some(ttls_ms(ctx, call, group).await?),
@@ -246,6 +238,10 @@ impl ResourceOperation for UpdateCluster {
                 if let Some(status) = &request.notification_topic_status {
                     config.record.is_topic_inactive = status.eq_ignore_ascii_case("inactive");
                 }
+            }
+            if !request.security_group_ids.is_empty() {
+                ctx.check_security_groups(call, &config.record.subnet_group, &request.security_group_ids).await?;
+                config.record.security_groups.clone_from(&request.security_group_ids);
             }
             if let (Some(group), Some((items, queries))) = (group, ttls) {
                 config.record.parameter_group = group.to_lowercase();

@@ -5,6 +5,7 @@ use crate::prelude::*;
 use breakwater_build::boxed;
 use breakwater_dax_contract::{self as dax, CLUSTERS_MAX, number_key};
 use breakwater_meta::MetaClient;
+use breakwater_resources::vpcs::Vpcs;
 use breakwater_resources::{Api, ResourceKind, Tags, seconds, zones};
 use breakwater_types::formats::RECOVERY;
 use breakwater_types::{Formats, NodeName, Scope, SharedClock};
@@ -17,6 +18,7 @@ pub struct Context {
     pub meta: MetaClient,
     pub clock: SharedClock,
     pub formats: Arc<Formats>,
+    pub vpcs: Arc<Vpcs>,
     pub hosts: Arc<Hosts>,
     /// The address of the cluster endpoints, and the port of the first one.
     pub endpoint: (String, u16),
@@ -111,6 +113,7 @@ impl Context {
             .collect();
         let active = cluster.nodes.iter().filter(|host| running.contains(host)).count();
         let (address, port) = (&self.endpoint.0, self.endpoint.1 + cluster.number);
+        let groups = config.security_groups.iter().map(|id| json!({"SecurityGroupIdentifier": id, "Status": "active"}));
         let mut description = json!({
             "ClusterName": config.name,
             "Description": config.description,
@@ -124,7 +127,7 @@ impl Context {
             "Nodes": nodes,
             "PreferredMaintenanceWindow": config.maintenance_window,
             "SubnetGroup": config.subnet_group,
-            "SecurityGroups": [],
+            "SecurityGroups": Value::from_iter(groups),
             "IamRoleArn": cluster.role,
             "ParameterGroup": {"ParameterGroupName": config.parameter_group, "ParameterApplyStatus": "in-sync", "NodeIdsToReboot": []},
             "SSEDescription": {"Status": if config.is_encrypted { "ENABLED" } else { "DISABLED" }},

@@ -6,6 +6,7 @@
 
 mod clusters;
 mod context;
+mod endpoints;
 mod events;
 mod health;
 mod hosts;

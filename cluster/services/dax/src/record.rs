@@ -27,6 +27,8 @@ pub struct ClusterConfig {
     pub notification_topic: String,
     pub is_topic_inactive: bool,
     pub network_type: Option<String>,
+    /// Empty for the default group of its VPC. Set from format 8 on.
+    pub security_groups: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -20,6 +20,7 @@ pub fn start(platform: &Platform, first_endpoint: SocketAddr) -> Arc<Context> {
         meta: platform.meta.clone(),
         clock: platform.clock.clone(),
         formats: platform.formats.clone(),
+        vpcs: platform.vpcs.clone(),
         hosts,
         endpoint,
         cached_tags: Default::default(),
@@ -28,6 +29,7 @@ pub fn start(platform: &Platform, first_endpoint: SocketAddr) -> Arc<Context> {
     platform.tasks.spawn(ReportFaults(context.clone()));
     platform.tasks.spawn(CollectOrphans(context.clone()));
     platform.tasks.spawn(CacheTags(context.clone()));
+    platform.vpcs.sources.lock().push(context.clone());
     platform.mount(&SERVICE, &context);
     context
 }

@@ -1,19 +1,19 @@
-//! Subnet groups. The region is a single network, so subnet ids are only stored, and responses assign a zone to each in
-//! turn.
+//! Subnet groups. A group decides the VPC of its clusters, but not their zones.
 
 use crate::prelude::*;
 use crate::record::SubnetGroupRecord;
 
-/// The id of the region's only network.
-const VPC_ID: &str = "vpc-00000000";
-
-fn describe(ctx: &Context, group: &SubnetGroupRecord) -> Value {
-    let zones = ctx.hosts.zones();
-    let subnets = group.subnets.iter().enumerate().map(|(n, subnet)| {
-        json!({"SubnetIdentifier": subnet, "SubnetAvailabilityZone": zones.get(n % zones.len().max(1)), "SupportedNetworkTypes": ["ipv4"]})
+fn describe(ctx: &Context, call: &Call, group: &SubnetGroupRecord) -> Value {
+    let subnets = ctx.vpcs.with_zones(&call.scope, &group.subnets, &ctx.hosts.zones()).into_iter().map(|(subnet, zone)| {
+        json!({"SubnetIdentifier": subnet, "SubnetAvailabilityZone": zone, "SupportedNetworkTypes": ["ipv4"]})
     });
-    json!({"SubnetGroupName": group.name, "Description": group.description, "VpcId": VPC_ID, "Subnets": subnets.collect::<Vec<_>>(),
-           "SupportedNetworkTypes": ["ipv4"]})
+    json!({
+        "SubnetGroupName": group.name,
+        "Description": group.description,
+        "VpcId": ctx.vpcs.vpc_id(&call.scope, &group.subnets),
+        "Subnets": subnets.collect::<Vec<_>>(),
+        "SupportedNetworkTypes": ["ipv4"],
+    })
 }
 
 fn validate_subnets(subnets: &[String]) -> Result<(), AwsError> {
@@ -42,12 +42,13 @@ impl ResourceOperation for CreateSubnetGroup {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
         validate_subnets(&request.subnet_ids)?;
+        ctx.vpcs.check_subnets(call, &request.subnet_ids).await?;
         let group = SubnetGroupRecord {
             name: validate_name(&request.subnet_group_name)?,
             description: request.description.unwrap_or_default(),
             subnets: request.subnet_ids,
         };
-        ctx.create(call, &group, json!({"SubnetGroup": describe(ctx, &group)})).await
+        ctx.create(call, &group, json!({"SubnetGroup": describe(ctx, call, &group)})).await
     }
 }
 
@@ -57,15 +58,17 @@ impl ResourceOperation for UpdateSubnetGroup {
     operation!(UpdateSubnetGroup, CreateRequest, Access::Write);
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
+        ctx.vpcs.check_subnets(call, &request.subnet_ids).await?;
         ctx.update(call, &request.subnet_group_name, |group: &mut SubnetGroupRecord| {
             if let Some(description) = &request.description {
                 group.description.clone_from(description);
             }
             if !request.subnet_ids.is_empty() {
                 validate_subnets(&request.subnet_ids)?;
+                ctx.vpcs.check_same_vpc(&call.scope, &group.subnets, &request.subnet_ids)?;
                 group.subnets.clone_from(&request.subnet_ids);
             }
-            Ok(json!({"SubnetGroup": describe(ctx, group)}))
+            Ok(json!({"SubnetGroup": describe(ctx, call, group)}))
         })
         .await
     }
@@ -122,6 +125,6 @@ impl ResourceOperation for DescribeSubnetGroups {
             true => ctx.page(call, token, size, |_| true).await?,
             false => API.page(groups, token, size)?,
         };
-        Ok(API.page_response("SubnetGroups", page, |group| describe(ctx, &group)))
+        Ok(API.page_response("SubnetGroups", page, |group| describe(ctx, call, &group)))
     }
 }

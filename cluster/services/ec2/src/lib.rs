@@ -9,6 +9,7 @@
 
 mod client_tokens;
 mod context;
+mod endpoints;
 mod errors;
 mod filters;
 mod handler;
@@ -77,6 +78,8 @@ pub static SERVICE: Service<Context> = Service {
 pub fn start(platform: &Arc<Platform>, settings: Settings, parts: Parts) -> Arc<dyn Handler> {
     let ctx = Arc::new(Context::new(platform.clone(), settings, parts));
     platform.tasks.spawn(client_tokens::ExpireClientTokens { clock: platform.clock.clone() });
+    platform.vpcs.directory.get_or_init(|| ctx.clone());
+    platform.tasks.spawn(endpoints::PublishEndpoints(ctx.clone()));
     instances::start(&ctx);
     networks::start(&ctx);
     volumes::start(&ctx);

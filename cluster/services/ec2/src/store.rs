@@ -187,7 +187,7 @@ type Change<'c> = dyn FnMut(&mut Store<'_>) -> Result<(), AwsError> + Send + 'c;
 impl Context {
     /// Returns a store that has every change that was committed before the call.
     #[boxed]
-    pub(crate) async fn read(&self, account: &AccountId, deadline: Instant) -> Result<Store<'_>, AwsError> {
+    pub(crate) async fn read<'c>(&'c self, account: &AccountId, deadline: Instant) -> Result<Store<'c>, AwsError> {
         if self.platform.formats.active() < formats::RECOVERY {
             return Err(AwsError::unavailable("EC2 is available once all nodes are upgraded"));
         }

@@ -7,6 +7,7 @@ use breakwater_blobs::Blobs;
 use breakwater_build::boxed;
 use breakwater_cache_contract::servers::{self, CACHES_MAX, Published, number_key};
 use breakwater_meta::MetaClient;
+use breakwater_resources::vpcs::Vpcs;
 use breakwater_resources::{Api, Location, Page};
 use breakwater_types::SharedClock;
 use breakwater_types::formats::{Formats, RECOVERY};
@@ -19,6 +20,7 @@ pub struct Context {
     pub published: Published,
     pub blobs: Arc<Blobs>,
     pub formats: Arc<Formats>,
+    pub vpcs: Arc<Vpcs>,
 }
 
 impl ServiceContext for Context {

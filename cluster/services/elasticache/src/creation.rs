@@ -10,7 +10,7 @@ use crate::parameter_groups::settings;
 use crate::prelude::*;
 use crate::shards::NewShard;
 use crate::users::default_user;
-use crate::validation::{hash_token, refuse_security_groups, snapshot_days};
+use crate::validation::{hash_token, refuse_cache_security_groups, snapshot_days};
 use breakwater_cache_contract::servers;
 use breakwater_failover::Group;
 use breakwater_resources::zones;
@@ -122,7 +122,7 @@ impl CreateOptions {
 
     /// Refuses unsupported features, because a program may rely on them.
     fn check(&self, engine: Engine, has_dedicated_address: bool) -> Result<(), AwsError> {
-        refuse_security_groups(&self.security_group_ids, &self.cache_security_group_names)?;
+        refuse_cache_security_groups(&self.cache_security_group_names)?;
         if self.port.is_some() && !has_dedicated_address {
             return Err(unsupported("Choosing a Port"));
         }
@@ -201,6 +201,7 @@ impl CreateOptions {
             None | Some("default") => String::new(),
             Some(identifier) => ctx.get::<crate::subnet_groups::SubnetGroupRecord>(call, identifier).await?.record.name,
         };
+        ctx.check_security_groups(call, &subnet_group, &self.security_group_ids).await?;
         let tags = API.new_tags(&self.tags)?;
         let now = ctx.clock.unix_ms();
         let passwords = self.auth_token.as_deref().map(hash_token).transpose()?;
@@ -238,6 +239,7 @@ impl CreateOptions {
             has_ipv6_discovery: false,
             snapshotting_member: String::new(),
             log_deliveries: Vec::new(),
+            security_groups: self.security_group_ids,
         };
         self.descriptive.apply(ctx, &mut config);
         if config.parameter_group.starts_with("default.") {

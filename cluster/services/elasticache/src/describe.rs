@@ -295,6 +295,9 @@ impl ShardView<'_> {
             "PreferredMaintenanceWindow": config.maintenance_window,
             "PendingModifiedValues": {},
             "CacheSecurityGroups": [],
+            "SecurityGroups": Value::from_iter(
+                config.security_groups.iter().map(|id| json!({"SecurityGroupId": id, "Status": "active"}))
+            ),
             "CacheParameterGroup": {
                 "CacheParameterGroupName": config.parameter_group(),
                 "ParameterApplyStatus": if config.has_pending { "pending-reboot" } else { "in-sync" },

@@ -8,7 +8,7 @@ use crate::options::DescriptiveOptions;
 use crate::parameter_groups::settings;
 use crate::prelude::*;
 use crate::users::default_user;
-use crate::validation::{hash_token, refuse_security_groups, snapshot_days};
+use crate::validation::{hash_token, refuse_cache_security_groups, snapshot_days};
 use breakwater_cache_contract::servers::MEMBERS_MAX;
 
 /// ROTATE retains the new token and the previous one.
@@ -62,12 +62,16 @@ impl ModifyOptions {
         config: &mut CacheConfig,
         servers: &mut CacheRecord,
     ) -> Result<(), AwsError> {
-        refuse_security_groups(&self.security_group_ids, &self.cache_security_group_names)?;
+        refuse_cache_security_groups(&self.cache_security_group_names)?;
         if self.transit_encryption_enabled.is_some_and(|requested| requested != servers.uses_tls) {
             return Err(unsupported("Changing TransitEncryptionEnabled"));
         }
         if self.transit_encryption_mode.as_deref().is_some_and(|mode| mode != "required" || !servers.uses_tls) {
             return Err(unsupported("Changing TransitEncryptionMode"));
+        }
+        if !self.security_group_ids.is_empty() {
+            ctx.check_security_groups(call, &config.subnet_group, &self.security_group_ids).await?;
+            config.security_groups.clone_from(&self.security_group_ids);
         }
         self.descriptive.apply(ctx, config);
         if let Some(version) =

@@ -54,6 +54,8 @@ pub struct CacheConfig {
     /// A member's name, or empty.
     pub snapshotting_member: String,
     pub log_deliveries: Vec<LogDelivery>,
+    /// Empty for the default group of its VPC. Set from format 8 on.
+    pub security_groups: Vec<String>,
 }
 
 impl CacheConfig {

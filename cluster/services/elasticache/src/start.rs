@@ -19,11 +19,13 @@ pub fn start(platform: &Platform, published: Published) -> (Arc<Context>, Arc<dy
         published,
         blobs: platform.blobs.clone(),
         formats: platform.formats.clone(),
+        vpcs: platform.vpcs.clone(),
     });
     platform.tasks.spawn(Reconcile(context.clone()));
     platform.tasks.spawn(CollectOrphans(context.clone()));
     platform.tasks.spawn(AutomatedSnapshots(context.clone()));
     platform.tasks.spawn(CollectCopies(context.clone()));
+    platform.vpcs.sources.lock().push(context.clone());
     platform.mount(&SERVICE, &context);
     (context, Arc::new(ArchiveHandler(platform.blobs.clone())))
 }

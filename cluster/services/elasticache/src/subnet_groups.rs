@@ -1,5 +1,4 @@
-//! Cache subnet groups. The region is a single network, so subnet ids are only stored, and responses assign a zone to
-//! each in turn.
+//! Cache subnet groups. A group decides the VPC of its caches, but not their zones.
 
 use crate::prelude::*;
 use crate::validation::validate_name;
@@ -8,8 +7,6 @@ use breakwater_types::Scope;
 use serde::Serialize;
 
 const NAME_CHARS_MAX: usize = 255;
-/// The id of the region's only network.
-const VPC_ID: &str = "vpc-00000000";
 const SUBNETS_MAX: usize = 20;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,16 +33,13 @@ impl Tagged for SubnetGroupRecord {
 
 impl SubnetGroupRecord {
     fn describe(&self, ctx: &Context, scope: &Scope) -> Value {
-        let zones: Vec<String> = ctx.hosts.zones().iter().map(ToString::to_string).collect();
-        let subnet = |(n, subnet): (usize, &String)| {
-            let zone = zones.get(n % zones.len().max(1));
-            json!({"SubnetIdentifier": subnet, "SubnetAvailabilityZone": {"Name": zone}, "SupportedNetworkTypes": ["ipv4"]})
-        };
+        let zones = Vec::from_iter(ctx.hosts.zones());
+        let subnet = |(subnet, zone): (&str, Option<String>)| json!({"SubnetIdentifier": subnet, "SubnetAvailabilityZone": {"Name": zone}, "SupportedNetworkTypes": ["ipv4"]});
         json!({
             "CacheSubnetGroupName": self.name,
             "CacheSubnetGroupDescription": self.description,
-            "VpcId": VPC_ID,
-            "Subnets": self.subnets.iter().enumerate().map(subnet).collect::<Vec<_>>(),
+            "VpcId": ctx.vpcs.vpc_id(scope, &self.subnets),
+            "Subnets": ctx.vpcs.with_zones(scope, &self.subnets, &zones).into_iter().map(subnet).collect::<Vec<_>>(),
             "ARN": SUBNET_GROUP.arn(scope, &self.name).to_string(),
             "SupportedNetworkTypes": ["ipv4"],
         })
@@ -90,6 +84,7 @@ impl ResourceOperation for CreateCacheSubnetGroup {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
         validate_subnets(&request.subnet_ids)?;
+        ctx.vpcs.check_subnets(call, &request.subnet_ids).await?;
         let tags = API.new_tags(&request.tags)?;
         let group = SubnetGroupRecord {
             name: validate_name("CacheSubnetGroupName", &request.cache_subnet_group_name, NAME_CHARS_MAX)?,
@@ -125,9 +120,11 @@ impl ResourceOperation for ModifyCacheSubnetGroup {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ModifyRequest) -> Result<Value, AwsError> {
         if !request.subnet_ids.is_empty() {
             validate_subnets(&request.subnet_ids)?;
+            ctx.vpcs.check_subnets(call, &request.subnet_ids).await?;
         }
         ctx.update(call, &request.cache_subnet_group_name, |group: &mut SubnetGroupRecord| {
             if !request.subnet_ids.is_empty() {
+                ctx.vpcs.check_same_vpc(&call.scope, &group.subnets, &request.subnet_ids)?;
                 group.subnets.clone_from(&request.subnet_ids);
             }
             if let Some(description) = &request.cache_subnet_group_description {

@@ -34,10 +34,12 @@ pub fn hash_token(token: &str) -> Result<String, AwsError> {
     Ok(Sha256::digest(token).iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
-/// There are no security groups, and ignoring one would leave the cache more open than the caller intends.
-pub fn refuse_security_groups(ids: &[String], names: &[String]) -> Result<(), AwsError> {
-    match ids.iter().chain(names).next() {
-        Some(group) => Err(invalid_parameter(format!("Security group {group} does not exist: the region has none."))),
+/// Cache security groups are for caches outside a VPC, which don't exist.
+pub fn refuse_cache_security_groups(names: &[String]) -> Result<(), AwsError> {
+    match names.first() {
+        Some(group) => {
+            Err(invalid_parameter(format!("Cache security group {group} does not exist. Use SecurityGroupIds.")))
+        }
         None => Ok(()),
     }
 }

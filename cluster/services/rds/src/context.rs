@@ -4,6 +4,7 @@ use crate::hosts::Hosts;
 use crate::prelude::*;
 use breakwater_blobs::Blobs;
 use breakwater_meta::MetaClient;
+use breakwater_resources::vpcs::Vpcs;
 use breakwater_resources::{Api, Location};
 use breakwater_types::{Formats, SharedClock};
 use futures::future::BoxFuture;
@@ -20,6 +21,7 @@ pub struct Context {
     /// Holds managed master passwords.
     pub secrets: Arc<breakwater_secretsmanager::Context>,
     pub formats: Arc<Formats>,
+    pub vpcs: Arc<Vpcs>,
 }
 
 impl ServiceContext for Context {

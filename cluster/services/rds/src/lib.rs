@@ -9,6 +9,7 @@ mod api;
 mod archive;
 mod context;
 mod credentials;
+mod endpoints;
 mod engines;
 mod events;
 mod health;

@@ -32,13 +32,23 @@ pub fn start(
         clock: clock.clone(),
     };
     let handler = Arc::new(NodeHandler { blobs: blobs.clone(), tokens });
-    let context =
-        Arc::new(Context { meta, clock, hosts, endpoint, blobs, sns, secrets, formats: platform.formats.clone() });
+    let context = Arc::new(Context {
+        meta,
+        clock,
+        hosts,
+        endpoint,
+        blobs,
+        sns,
+        secrets,
+        formats: platform.formats.clone(),
+        vpcs: platform.vpcs.clone(),
+    });
     context.secrets.databases.get_or_init(|| Arc::new(Credentials(context.clone())));
     platform.tasks.spawn(Failover(context.clone()));
     platform.tasks.spawn(Orphans(context.clone()));
     platform.tasks.spawn(ScheduleBackups { ctx: context.clone(), backups: platform.mirror(BACKUPS) });
     platform.tasks.spawn(ExpireBackups(context.clone()));
+    platform.vpcs.sources.lock().push(context.clone());
     platform.mount(&SERVICE, &context);
     (context, handler)
 }

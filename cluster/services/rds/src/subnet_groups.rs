@@ -1,8 +1,8 @@
-//! DB subnet groups. The region is a single network, so a group only stores its subnets' ids and assigns each a zone.
+//! DB subnet groups. A group decides the VPC of its databases, but not their zones.
 
 use crate::prelude::*;
+use std::collections::BTreeSet;
 
-const VPC_ID: &str = "vpc-00000000";
 const SUBNETS_MAX: usize = 20;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,15 +29,14 @@ impl Tagged for SubnetGroupRecord {
 
 impl SubnetGroupRecord {
     pub fn describe(&self, ctx: &Context, scope: &Scope) -> Value {
-        let zones: Vec<String> = ctx.hosts.zones().iter().map(ToString::to_string).collect();
-        let subnets = self.subnets.iter().enumerate().map(|(n, subnet)| {
-            let zone = zones.get(n % zones.len().max(1));
+        let zones = Vec::from_iter(ctx.hosts.zones());
+        let subnets = ctx.vpcs.with_zones(scope, &self.subnets, &zones).into_iter().map(|(subnet, zone)| {
             json!({"SubnetIdentifier": subnet, "SubnetAvailabilityZone": {"Name": zone}, "SubnetStatus": "Active"})
         });
         json!({
             "DBSubnetGroupName": self.name,
             "DBSubnetGroupDescription": self.description,
-            "VpcId": VPC_ID,
+            "VpcId": ctx.vpcs.vpc_id(scope, &self.subnets),
             "SubnetGroupStatus": "Complete",
             "Subnets": subnets.collect::<Vec<_>>(),
             "DBSubnetGroupArn": SUBNET_GROUP.arn(scope, &self.name).to_string(),
@@ -61,13 +60,23 @@ fn check(subnets: &[String]) -> Result<(), AwsError> {
             format!("A group can have at most {SUBNETS_MAX} subnets."),
         ));
     }
-    match subnets.len() {
+    check_coverage(subnets.len())
+}
+
+async fn check_in_vpc(ctx: &Context, call: &Call, subnets: &[String]) -> Result<(), AwsError> {
+    check(subnets)?;
+    let zones: BTreeSet<String> =
+        ctx.vpcs.check_subnets(call, subnets).await?.into_iter().map(|subnet| subnet.zone).collect();
+    if zones.is_empty() { Ok(()) } else { check_coverage(zones.len()) }
+}
+
+fn check_coverage(zones: usize) -> Result<(), AwsError> {
+    match zones {
         0 | 1 => Err(AwsError::client(
             "DBSubnetGroupDoesNotCoverEnoughAZs",
             format!(
                 "The DB subnet group doesn't meet Availability Zone (AZ) coverage requirement. Current AZ coverage: \
-                 {}. Add subnets to cover at least 2 AZs.",
-                subnets.len()
+                 {zones}. Add subnets to cover at least 2 AZs."
             ),
         )),
         _ => Ok(()),
@@ -98,7 +107,7 @@ impl ResourceOperation for CreateDBSubnetGroup {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
         let name = validation::group_name("DBSubnetGroupName", &request.name)?;
-        check(&request.subnet_ids)?;
+        check_in_vpc(ctx, call, &request.subnet_ids).await?;
         let tags = API.new_tags(&request.tags)?;
         let group = SubnetGroupRecord { name, description: request.description, subnets: request.subnet_ids, tags };
         ctx.create(call, &group, json!({"DBSubnetGroup": group.describe(ctx, &call.scope)})).await
@@ -125,8 +134,9 @@ impl ResourceOperation for ModifyDBSubnetGroup {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ModifyRequest) -> Result<Value, AwsError> {
-        check(&request.subnet_ids)?;
+        check_in_vpc(ctx, call, &request.subnet_ids).await?;
         ctx.update(call, &request.name, |group: &mut SubnetGroupRecord| {
+            ctx.vpcs.check_same_vpc(&call.scope, &group.subnets, &request.subnet_ids)?;
             group.subnets.clone_from(&request.subnet_ids);
             if let Some(description) = &request.description {
                 group.description.clone_from(description);

@@ -69,6 +69,7 @@ impl Base {
             recorder: spool.clone(),
             tasks,
             gateway: gateway.clone(),
+            vpcs: Default::default(),
             mounts: Default::default(),
         });
         Ok(Base { platform, tables, spool, gateway })

@@ -54,6 +54,7 @@ fn describe(
     };
     let apply_status = if instance.has_pending_parameters { "pending-reboot" } else { "in-sync" };
     let replicas = related.instances.iter().filter(|other| other.is_replica_of(&instance.name) && !other.is_deleted);
+    let groups = instance.security_groups.iter().map(|id| json!({"VpcSecurityGroupId": id, "Status": "active"}));
     let mut description = json!({
         "DBInstanceIdentifier": instance.name,
         "DBInstanceClass": instance.class,
@@ -69,7 +70,7 @@ fn describe(
         "BackupRetentionPeriod": instance.backup_days,
         "BackupTarget": "region",
         "DBSecurityGroups": [],
-        "VpcSecurityGroups": [],
+        "VpcSecurityGroups": Value::from_iter(groups),
         "DBParameterGroups": [{"DBParameterGroupName": parameter_group, "ParameterApplyStatus": apply_status}],
         "OptionGroupMemberships": [{"OptionGroupName": format!("default:postgres-{major}"), "Status": "in-sync"}],
         "PendingModifiedValues": {},

@@ -51,6 +51,8 @@ pub struct InstanceRecord {
     pub details: BTreeMap<String, String>,
     /// It was created with a zone such as `us-east-1a`, so its description names zones that way. Set from format 8 on.
     pub uses_aws_zone_names: bool,
+    /// Empty for the default group of its VPC. Set from format 8 on.
+    pub security_groups: Vec<String>,
 }
 
 impl Record for InstanceRecord {

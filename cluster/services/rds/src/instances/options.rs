@@ -124,10 +124,7 @@ impl InstanceOptions {
                 format!("Specified OptionGroupName: {group} not found."),
             ));
         }
-        match self.vpc_security_group_ids.first() {
-            Some(id) => Err(invalid_parameter(format!("Invalid security group , groupId= {id}, groupName=."))),
-            None => Ok(()),
-        }
+        Ok(())
     }
 
     /// For a read replica or a restored instance, which inherits its master user.
@@ -169,6 +166,12 @@ impl InstanceOptions {
             Some("default") => instance.subnet_group.clear(),
             Some(name) => instance.subnet_group = ctx.get::<SubnetGroupRecord>(call, name).await?.record.name,
             None => {}
+        }
+        if !self.vpc_security_group_ids.is_empty() {
+            instance.security_groups.clone_from(&self.vpc_security_group_ids);
+        }
+        if !self.vpc_security_group_ids.is_empty() || self.subnet_group.is_some() {
+            ctx.check_security_groups(call, &instance.subnet_group, &instance.security_groups).await?;
         }
         if let Some(name) = &self.parameter_group {
             let (group, family) = (ctx.parameter_group(call, name).await?, family_of(version));

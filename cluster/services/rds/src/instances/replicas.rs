@@ -103,6 +103,7 @@ impl ResourceOperation for CreateDBInstanceReadReplica {
             backup_days: 0,
             parameter_group: source.parameter_group,
             subnet_group: source.subnet_group,
+            security_groups: if options.subnet_group.is_none() { source.security_groups } else { Vec::new() },
             source: Some(source.name),
             ..InstanceRecord::new(&name, ctx.clock.unix_ms())
         };
