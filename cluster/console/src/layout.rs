@@ -71,10 +71,11 @@ pub fn plain(title: &str, notice: Option<&Notice>, content: &Markup) -> Markup {
     document(title, &header, &main)
 }
 
-const SECTIONS: [(&str, &str); 15] = [
+const SECTIONS: [(&str, &str); 16] = [
     ("", "Who am I"),
     ("users", "Users"),
     ("roles", "Roles"),
+    ("instances", "Instances"),
     ("tables", "Tables"),
     ("databases", "Databases"),
     ("caches", "Caches"),

@@ -128,6 +128,11 @@ impl Console {
             (false, "databases") => pages::databases::show_all(&visitor).await,
             (false, "database") => pages::databases::show(&visitor).await,
             (true, "database/failover") => pages::databases::fail_over(&visitor).await,
+            (false, "instances") => pages::instances::show_all(&visitor).await,
+            (false, "instance") => pages::instances::show(&visitor).await,
+            (true, "instance/power") => pages::instances::change_state(&visitor).await,
+            (false, "volumes") => pages::instances::show_volumes(&visitor).await,
+            (false, "security-groups") => pages::instances::show_groups(&visitor).await,
             (false, "caches") => pages::caches::show_all(&visitor).await,
             (false, "cache") => pages::caches::show(&visitor).await,
             (true, "cache/failover") => pages::caches::fail_over(&visitor).await,
@@ -169,7 +174,8 @@ fn is_of_nothing(asked: &Asked) -> bool {
             | "dashboard" | "topic" | "stack" | "bucket" | "rule",
         ) => asked.query.get("name"),
         (true, "database/failover" | "cache/failover" | "secret/reveal" | "parameter/reveal") => asked.form.get("name"),
-        (false, "event" | "kms-key") => asked.query.get("id"),
+        (false, "event" | "kms-key" | "instance") => asked.query.get("id"),
+        (true, "instance/power") => asked.form.get("id"),
         (true, "kms-key/change") => asked.form.get("id"),
         (true, "key/create" | "key/change" | "mfa/create" | "mfa/enable" | "mfa/cancel" | "mfa/remove") => {
             asked.form.get("user")

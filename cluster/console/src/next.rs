@@ -2,11 +2,15 @@
 //! anybody's link may have put it: only a page of this console's that is read is gone on to.
 
 /// Those that are worth it: not signing in and out, nor what is posted.
-const PAGES: [&str; 32] = [
+const PAGES: [&str; 36] = [
     "users",
     "user",
     "roles",
     "role",
+    "instances",
+    "instance",
+    "volumes",
+    "security-groups",
     "tables",
     "table",
     "databases",

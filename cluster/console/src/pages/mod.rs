@@ -7,6 +7,7 @@ pub mod databases;
 pub mod event;
 pub mod events;
 pub mod home;
+pub mod instances;
 pub mod keys;
 pub mod kms_keys;
 pub mod mfa;
