@@ -31,7 +31,7 @@ def can_unshare() -> bool:
 def poll_every_second(home: pathlib.Path) -> None:
     """`aws … wait` polls every 15 to 30 seconds. Models in ~/.aws/models replace that interval, and keep the time limit."""
     loader = botocore.loaders.Loader()
-    for service in ("cloudformation", "dynamodb", "elasticache", "rds"):
+    for service in ("cloudformation", "dynamodb", "ec2", "elasticache", "rds"):
         model = loader.load_service_model(service, "waiters-2")
         for waiter in model["waiters"].values():
             waiter.update(delay=1, maxAttempts=waiter["delay"] * waiter["maxAttempts"])
@@ -40,19 +40,23 @@ def poll_every_second(home: pathlib.Path) -> None:
         (folder / "waiters-2.json").write_text(json.dumps(model))
 
 
-def run(name: str, steps: list[Command]) -> str | None:
-    """Runs the commands of the page `name`. Returns a description of the first one that didn't do what the page says."""
+def new_folder() -> pathlib.Path:
+    """The reader's working folder, with `home` in it."""
     # A Unix socket's path has at most 107 bytes, and the engines' users must be able to enter the folder.
     folder = pathlib.Path(tempfile.mkdtemp(prefix="manual-"))
     folder.chmod(0o755)
-    home, outputs = folder / "home", folder / "outputs"
-    outputs.mkdir()
-    poll_every_second(home)
+    (folder / "outputs").mkdir()
+    poll_every_second(folder / "home")
     shutil.copytree(REPOSITORY / "scripts", folder / "scripts", symlinks=True, ignore=shutil.ignore_patterns("docker"))
-    (folder / "page.sh").write_text(script(steps, outputs))
+    return folder
+
+
+def run(name: str, steps: list[Command]) -> str | None:
+    """Runs the commands of the page `name`. Returns a description of the first one that didn't do what the page says."""
+    folder = new_folder()
     environment = {
         "PATH": f"{pathlib.Path(sys.executable).parent}:/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin",
-        "HOME": str(home),
+        "HOME": str(folder / "home"),
         "TMPDIR": str(folder),
         "LANG": "C.UTF-8",
         "BREAKWATER_PREBUILT": str(BINARIES),
@@ -61,9 +65,15 @@ def run(name: str, steps: list[Command]) -> str | None:
         "AWS_EC2_METADATA_SERVICE_ENDPOINT": "http://127.0.0.1:9402",
     }
     # The outer shell is the namespace's first process, which reaps the hosts' agents.
+    return run_in(folder, name, steps, [*UNSHARE, "bash", "-c", "ip link set lo up && bash page.sh; exit $?"], environment)
+
+
+def run_in(folder: pathlib.Path, name: str, steps: list[Command], shell: list[str], environment: dict[str, str]) -> str | None:
+    """`shell` must run page.sh. The folder is removed unless the page fails."""
+    outputs = folder / "outputs"
+    (folder / "page.sh").write_text(script(steps, outputs))
     process = subprocess.Popen(
-        [*UNSHARE, "bash", "-c", "ip link set lo up && bash page.sh; exit $?"],
-        cwd=folder, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+        shell, cwd=folder, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     try:
         shell_output = process.communicate(timeout=PAGE_TIMEOUT_S)[0]
     except subprocess.TimeoutExpired:

@@ -16,7 +16,9 @@ CONCURRENCY = int(os.environ.get("BREAKWATER_MANUAL_JOBS", "2"))
 UNTESTED_BLOCKS_MAX = 5
 
 TEXTS = {path.name: path.read_text() for path in [REPOSITORY / "README.md", *sorted(REPOSITORY.glob("docs/*.md"))]}
-COMMANDS = {name: found for name, text in TEXTS.items() if (found := list(pages.commands(text, LONG)))}
+# This page installs packages, which the namespace would prevent. tests/clients/test_ec2_story.py runs it.
+RUN_ELSEWHERE = "ec2.md"
+COMMANDS = {name: found for name, text in TEXTS.items() if name != RUN_ELSEWHERE and (found := list(pages.commands(text, LONG)))}
 
 # Files that a page takes for the reader's own.
 READERS_FILES = {

@@ -1,0 +1,167 @@
+"""Measures EC2: the time to a shell, the memory of idle instances, the size of an incremental snapshot, and disk and network
+throughput in an instance beside the machine's own. Prints the figures and writes them to the file of the first argument."""
+
+import json
+import os
+import pathlib
+import re
+import statistics
+import subprocess
+import sys
+import time
+import urllib.request
+from collections.abc import Callable
+from typing import Any
+
+import boto3
+from region import hosts
+
+sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "clients"))
+from ec2_lab import Instance, Lab, poll
+
+LAUNCHES, IDLE_INSTANCES, ROUNDS = 5, 30, 3
+MB = 1e6
+TRANSFER_MB = 200
+PORT = 5001
+STORED_BYTES = "breakwater_ec2_snapshot_stored_bytes"
+
+WRITE = f"""
+import os, sys, time
+block, started = os.urandom(10**6), time.monotonic()
+with open(sys.argv[1], "wb") as file:
+    for _ in range({TRANSFER_MB}):
+        file.write(block)
+    file.flush()
+    os.fsync(file.fileno())
+print({TRANSFER_MB} / (time.monotonic() - started))
+os.remove(sys.argv[1])
+"""
+RECEIVE = f"""
+import socket, sys
+server = socket.create_server((sys.argv[1], {PORT}))
+print("listening", flush=True)
+with server.accept()[0] as connection:
+    while connection.recv(1 << 20):
+        pass
+"""
+SEND = f"""
+import socket, sys, time
+with socket.create_connection((sys.argv[1], {PORT})) as connection:
+    block, started = bytes(10**6), time.monotonic()
+    for _ in range({TRANSFER_MB}):
+        connection.sendall(block)
+    connection.shutdown(socket.SHUT_WR)
+    connection.recv(1)
+print({TRANSFER_MB} / (time.monotonic() - started))
+"""
+
+
+def python(where: Instance | None, program: str, argument: str) -> "subprocess.Popen[str]":
+    """Starts a program in an instance, or on the machine."""
+    command = where.ssh_command(f"python3 - {argument}") if where else [sys.executable, "-", argument]
+    process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+    assert process.stdin
+    process.stdin.write(program)
+    process.stdin.close()
+    return process
+
+
+def first_line(process: "subprocess.Popen[str]") -> str:
+    assert process.stdout
+    return str(process.stdout.readline())
+
+
+def rate(process: "subprocess.Popen[str]") -> float:
+    with process:
+        return float(first_line(process))
+
+
+def transfer(sender: Instance | None, receiver: Instance | None) -> float:
+    address = receiver.private_address if receiver else "127.0.0.1"
+    with python(receiver, RECEIVE, address) as server:
+        first_line(server)
+        return rate(python(sender, SEND, address))
+
+
+def in_turns(measurements: dict[str, Callable[[], float]]) -> dict[str, dict[str, float]]:
+    """The median of each in MB/s, and its ratio to the first."""
+    rounds = [{name: measure() for name, measure in measurements.items()} for _ in range(ROUNDS)]
+    medians = {name: statistics.median(one[name] for one in rounds) for name in measurements}
+    baseline = next(iter(medians.values()))
+    return {name: {"mb_per_s": round(median), "ratio": round(median / baseline, 2)} for name, median in medians.items()}
+
+
+def seconds_to_shell(lab: Lab) -> float:
+    started = time.monotonic()
+    [instance] = lab.run_instances(UserData="#!/bin/sh\necho shell-is-running")
+    instance.wait_for_console("shell-is-running")
+    elapsed = time.monotonic() - started
+    instance.terminate()
+    return elapsed
+
+
+def machine_memory_mb() -> tuple[float, float]:
+    """What the machine can't reclaim, and what it uses with its page cache."""
+    lines = (line.split() for line in pathlib.Path("/proc/meminfo").read_text().splitlines())
+    kib = {words[0].rstrip(":"): int(words[1]) for words in lines}
+    return (kib["MemTotal"] - kib["MemAvailable"]) * 1024 / MB, (kib["MemTotal"] - kib["MemFree"]) * 1024 / MB
+
+
+def idle_memory(lab: Lab) -> dict[str, int]:
+    before = machine_memory_mb()
+    instances = lab.run_instances(IDLE_INSTANCES, InstanceType="t3.nano", UserData="#!/bin/sh\necho shell-is-running")
+    for instance in instances:
+        instance.wait_for_console("shell-is-running")
+    time.sleep(10)
+    after = machine_memory_mb()
+    lab.ec2.terminate_instances(InstanceIds=[instance.id for instance in instances])
+    for instance in instances:
+        instance.wait_for_state("terminated")
+    return {"instances": IDLE_INSTANCES, "mb": round(after[0] - before[0]), "with_page_cache_mb": round(after[1] - before[1])}
+
+
+def stored_bytes() -> float:
+    total = 0.0
+    for host in hosts():
+        if host["name"].startswith("control-node"):
+            with urllib.request.urlopen(f"http://{host['address']}:9400/metrics", timeout=10) as response:
+                total += sum(map(float, re.findall(rf"^{STORED_BYTES}\S* (\S+)", response.read().decode(), re.MULTILINE)))
+    return total
+
+
+def snapshot_mb(lab: Lab, instance: Instance) -> float:
+    before, volume_id = stored_bytes(), instance.describe()["BlockDeviceMappings"][0]["Ebs"]["VolumeId"]
+    snapshot_id = lab.ec2.create_snapshot(VolumeId=volume_id)["SnapshotId"]
+    lab.defer(lab.ec2.delete_snapshot, SnapshotId=snapshot_id)
+    poll("the snapshot", lambda: lab.ec2.describe_snapshots(SnapshotIds=[snapshot_id])["Snapshots"][0]["State"] == "completed")
+    return round((stored_bytes() - before) / MB, 1)
+
+
+def measure(lab: Lab) -> dict[str, Any]:
+    zones = [zone["ZoneName"] for zone in lab.ec2.describe_availability_zones()["AvailabilityZones"]]
+    members = {"InstanceType": "t3.medium", "SecurityGroupIds": [lab.create_group(22, PORT)]}
+    first, neighbour, remote = (lab.launch(zone, **members) for zone in (zones[0], zones[0], zones[1]))
+    lab.launch(zones[2]).terminate()
+    figures: dict[str, Any] = {"seconds_to_shell": round(statistics.median(seconds_to_shell(lab) for _ in range(LAUNCHES)), 2)}
+    full_mb = snapshot_mb(lab, first)
+    first.run("head -c 10000000 /dev/urandom >changed && sync")
+    figures["snapshot"] = {"first_mb": full_mb, "after_10_mb_changed_mb": snapshot_mb(lab, first)}
+    own_file = os.path.join(os.environ["BREAKWATER_ROOT"], "written")
+    figures["disk"] = in_turns({
+        "machine": lambda: rate(python(None, WRITE, own_file)),
+        "instance": lambda: rate(python(first, WRITE, "written")),
+    })
+    figures["network"] = in_turns({
+        "loopback": lambda: transfer(None, None),
+        "same_zone": lambda: transfer(first, neighbour),
+        "across_zones": lambda: transfer(first, remote),
+    })
+    figures["idle"] = idle_memory(lab)
+    return figures
+
+
+if __name__ == "__main__":
+    with Lab(boto3.Session(profile_name=os.environ["AWS_PROFILE"]).client("ec2")) as own_lab:
+        text = json.dumps(measure(own_lab), indent=1)
+    print(text)
+    pathlib.Path(sys.argv[1]).write_text(text + "\n")
