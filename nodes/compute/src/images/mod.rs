@@ -1,34 +1,96 @@
 //! The base image, and the files that make any image an EC2 instance.
 
-use crate::host::*;
-use anyhow::Result;
-use breakwater_compute_contract::instances::Instance;
+mod base;
+mod builder;
+mod guest;
+mod sources;
+
+pub use guest::guest_files;
+
+use crate::host::Host;
+use crate::sandbox::ids;
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use base::BaseImage;
 use breakwater_node::Source;
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
+use parking_lot::Mutex;
+use rustix::process::{Signal, set_parent_process_death_signal};
 use std::path::PathBuf;
 use std::sync::Arc;
 
 /// The first argument of the program when it runs [`run_step`].
 pub const STEP: &str = "image";
+const USAGE: &str = "Usage: compute-node image build|path [--cache-dir DIRECTORY]";
 
-pub fn run_step(_arguments: &[String]) -> Result<()> {
-    todo!()
+/// `build` and `path` are for users. The other steps are internal.
+pub fn run_step(arguments: &[String]) -> Result<()> {
+    let (step, flags) = arguments.split_first().context(USAGE)?;
+    let base_image = || -> Result<BaseImage> {
+        let variable = std::env::var("BREAKWATER_CACHE_DIR").map(|value| ("BREAKWATER_CACHE_DIR".to_owned(), value));
+        let mut source = Source::read(flags.to_vec(), variable);
+        let settings = Settings::read(&mut source);
+        source.finish("compute-node image").context(USAGE)?;
+        Ok(BaseImage::new(&settings.cache_dir))
+    };
+    let build = |first_id| base_image()?.build(first_id, &|step| eprintln!("{step}")).context(BUILD_FAILED);
+    let path = match step.as_str() {
+        "path" => base_image()?.path(),
+        "build" if rustix::process::geteuid().is_root() => build(ids::FIRST_FOR_ROOT)?,
+        "build" => return build_as_user(flags),
+        "build-as-user" => {
+            builder::enter_user_namespace()?;
+            set_parent_process_death_signal(Some(Signal::KILL))?;
+            build(1)?
+        }
+        "install" => return builder::install_debian(),
+        "unpack" => return builder::unpack_archive(),
+        _ => bail!(USAGE),
+    };
+    println!("{}", path.display());
+    Ok(())
+}
+
+const BUILD_FAILED: &str = "failed to build the base image";
+
+/// Builds in a user namespace like that of the sandbox.
+fn build_as_user(flags: &[String]) -> Result<()> {
+    let mut child = builder::own_step("build-as-user").args(flags).spawn()?;
+    builder::map_child(&mut child, ids::map_sandbox)?;
+    std::io::copy(child.stderr.as_mut().context("the pipe is missing")?, &mut std::io::stderr())?;
+    ensure!(child.wait()?.success(), "no image was built");
+    Ok(())
 }
 
 #[derive(Clone, Debug)]
-pub struct Settings {}
+pub struct Settings {
+    /// All regions of the user share it.
+    pub cache_dir: PathBuf,
+}
 
 impl Settings {
-    pub fn read(_source: &mut Source) -> Settings {
-        Settings {}
+    pub fn read(source: &mut Source) -> Settings {
+        let directory = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
+        let caches = directory("XDG_CACHE_HOME").or_else(|| Some(std::env::home_dir()?.join(".cache")));
+        let default = caches.unwrap_or_else(|| "/var/cache".into()).join("breakwater");
+        Settings {
+            cache_dir: source.or("cache_dir", default, "where the base image and downloaded packages are cached"),
+        }
     }
 }
 
-#[derive(Default)]
-pub struct State {}
+type SharedBuild = Shared<BoxFuture<'static, Result<PathBuf, String>>>;
 
-/// Fails with what the machine lacks. It must be quick and leave nothing behind.
-pub fn check(_settings: &crate::settings::Settings, _sandbox: &crate::sandbox::Sandbox) -> Result<()> {
-    Ok(())
+#[derive(Default)]
+pub struct State {
+    /// The volumes that wait at the same time share one attempt, and so its failure.
+    build: Mutex<Option<SharedBuild>>,
+    progress: Mutex<Option<String>>,
+}
+
+/// Fails with what the machine lacks.
+pub fn check(settings: &crate::settings::Settings, _sandbox: &crate::sandbox::Sandbox) -> Result<()> {
+    BaseImage::new(&settings.images.cache_dir).check()
 }
 
 /// Reconciles until the node stops. If it returns, the node restarts.
@@ -36,19 +98,44 @@ pub async fn run(_host: Arc<Host>) -> Result<()> {
     std::future::pending().await
 }
 
+/// Starts long blocking work on a thread that, unlike those of `spawn_blocking`, doesn't delay the node's exit.
+fn on_thread<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> impl Future<Output = Result<T>> + Send + 'static {
+    let (sender, receiver) = tokio::sync::oneshot::channel();
+    let started = std::thread::Builder::new().name("image".to_owned()).spawn(move || sender.send(work()).is_ok());
+    async move {
+        started?;
+        receiver.await?
+    }
+}
+
 /// Returns the base image, and builds it first if the machine's cache lacks it. It is a sparse, read-only file of
-/// `BASE_IMAGE_GIB` with an ext4 file system, whose files have the owners that an instance sees. Another build has
+/// `BASE_IMAGE_GIB` with an ext4 file system, whose files have the owners that an instance sees. Another recipe has
 /// another file name.
-pub async fn base_disk(_host: &Arc<Host>) -> Result<PathBuf> {
-    todo!()
+pub async fn base_disk(host: &Arc<Host>) -> Result<PathBuf> {
+    let image = BaseImage::new(&host.settings.images.cache_dir);
+    if image.path().exists() {
+        return Ok(image.path());
+    }
+    let start = || {
+        let host = host.clone();
+        let built = on_thread(move || {
+            let built = image.build(host.sandbox.first_instance_id(), &|step| {
+                tracing::info!(step, "building the base image");
+                *host.images.progress.lock() = Some(format!("Building the base image: {step}"));
+            });
+            *host.images.progress.lock() = None;
+            *host.images.build.lock() = None;
+            built
+        });
+        built.map(|built| built.map_err(|error| format!("{BUILD_FAILED}: {error:#}"))).boxed().shared()
+    };
+    let build = host.images.build.lock().get_or_insert_with(start).clone();
+    build.await.map_err(|message| anyhow!(message))
 }
 
 /// The current step of building the base image, while [`base_disk`] waits for that.
-pub fn progress(_host: &Host) -> Option<String> {
-    None
-}
-
-/// The host name, resolver, environment, package sources, ssh key and user data of an instance.
-pub fn guest_files(_host: &Host, _instance: &Instance) -> Result<Vec<GuestFile>> {
-    Ok(Vec::new())
+pub fn progress(host: &Host) -> Option<String> {
+    host.images.progress.lock().clone()
 }

@@ -1,0 +1,84 @@
+//! The files that are written into an instance at each boot. Those that users edit too, as `/etc/hosts`, are changed by
+//! the script `setup` inside the instance.
+
+use crate::host::{GuestContent, GuestFile, Host};
+use anyhow::{Context, Result};
+use aws_lc_rs::digest::{SHA256, digest};
+use breakwater_compute_contract::instances::Instance;
+use breakwater_compute_contract::networks::{API_ADDRESS, NetworkInterface, RESOLVER_ADDRESS, private_dns_name};
+
+const PROGRAM_DIRECTORY: &str = "/usr/lib/breakwater";
+const UNIT_DIRECTORY: &str = "/usr/lib/systemd/system";
+
+const PROGRAMS: &[(&str, &str)] = &[
+    ("cloud-init", include_str!("../../guest/bin/cloud-init")),
+    ("policy-rc.d", include_str!("../../guest/bin/policy-rc.d")),
+    ("run-user-data", include_str!("../../guest/bin/run-user-data")),
+    ("setup", include_str!("../../guest/bin/setup")),
+    ("stop-postgresql", include_str!("../../guest/bin/stop-postgresql")),
+    ("user_data.py", include_str!("../../guest/bin/user_data.py")),
+    ("yum", include_str!("../../guest/bin/yum")),
+];
+const COMMANDS: &[(&str, &str)] =
+    &[("yum", "yum"), ("dnf", "yum"), ("amazon-linux-extras", "yum"), ("cloud-init", "cloud-init")];
+const UNITS: &[(&str, &str)] = &[
+    ("breakwater-setup.service", include_str!("../../guest/units/breakwater-setup.service")),
+    ("breakwater-user-data.service", include_str!("../../guest/units/breakwater-user-data.service")),
+    ("postgresql.service.d/breakwater.conf", include_str!("../../guest/units/postgresql.conf")),
+    ("postgresql@.service.d/breakwater.conf", include_str!("../../guest/units/postgresql-cluster.conf")),
+];
+const WANTED_UNITS: &[(&str, &str)] =
+    &[("sysinit.target", "breakwater-setup.service"), ("multi-user.target", "breakwater-user-data.service")];
+
+fn file(path: impl Into<String>, mode: u32, bytes: impl Into<Vec<u8>>) -> GuestFile {
+    GuestFile { path: path.into(), content: GuestContent::File { mode, bytes: bytes.into() } }
+}
+
+fn symlink(path: String, target: String) -> GuestFile {
+    GuestFile { path, content: GuestContent::Symlink(target) }
+}
+
+fn programs_and_units() -> impl Iterator<Item = GuestFile> {
+    let programs = PROGRAMS.iter().map(|(name, text)| file(format!("{PROGRAM_DIRECTORY}/{name}"), 0o755, *text));
+    let commands = COMMANDS
+        .iter()
+        .map(|(name, program)| symlink(format!("/usr/local/bin/{name}"), format!("{PROGRAM_DIRECTORY}/{program}")));
+    let units = UNITS.iter().map(|(name, text)| file(format!("{UNIT_DIRECTORY}/{name}"), 0o644, *text));
+    let wanted = WANTED_UNITS
+        .iter()
+        .map(|(target, unit)| symlink(format!("{UNIT_DIRECTORY}/{target}.wants/{unit}"), format!("../{unit}")));
+    programs.chain(commands).chain(units).chain(wanted)
+}
+
+/// The host name, resolver, environment, package sources, ssh key and user data of an instance.
+pub fn guest_files(host: &Host, instance: &Instance) -> Result<Vec<GuestFile>> {
+    let interface = host.view.get::<NetworkInterface>(&instance.account, &instance.interface_id);
+    let address = interface.context("the instance's network interface doesn't exist")?.private_address;
+    let region = host.settings.common.region.to_string();
+    let dns_name = private_dns_name(&region, address);
+    let (host_name, domain) = dns_name.split_once('.').context("the instance's DNS name has no domain")?;
+    let identity =
+        format!("INSTANCE_ID={}\nHOST_NAME={host_name}\nDNS_NAME={dns_name}\nPRIVATE_ADDRESS={address}\n", instance.id);
+    let variables = [
+        format!("AWS_ENDPOINT_URL=http://{API_ADDRESS}"),
+        format!("AWS_REGION={region}"),
+        format!("AWS_DEFAULT_REGION={region}"),
+    ];
+    let machine_id = hex::encode(&digest(&SHA256, instance.id.as_bytes()).as_ref()[..16]);
+    let public_key = instance.key.as_ref().map(|key| format!("{}\n", key.openssh.trim())).unwrap_or_default();
+    let own = [
+        file("/etc/machine-id", 0o444, format!("{machine_id}\n")),
+        file("/etc/resolv.conf", 0o644, format!("nameserver {RESOLVER_ADDRESS}\nsearch {domain}\n")),
+        file("/etc/breakwater/instance", 0o644, identity),
+        file("/etc/breakwater/environment", 0o644, variables.join("\n") + "\n"),
+        file("/etc/breakwater/public-key", 0o644, public_key),
+        file("/etc/breakwater/user-data", 0o600, instance.user_data.clone()),
+        file("/etc/sudoers.d/10-breakwater", 0o440, "Defaults env_file=/etc/environment\n"),
+        file(
+            "/usr/lib/systemd/system.conf.d/breakwater.conf",
+            0o644,
+            format!("[Manager]\nDefaultEnvironment={}\n", variables.join(" ")),
+        ),
+    ];
+    Ok(programs_and_units().chain(own).chain(crate::packages::guest_files(host)).collect())
+}
