@@ -1,25 +1,53 @@
-//! Machine images.
+//! Machine images: the public ones of the [`catalog`], and those of an account, which consist of snapshots.
 
-use crate::Operations;
+mod catalog;
+mod describe;
+mod record;
+
 use crate::context::Context;
+use crate::errors::missing;
 use crate::handler::Caller;
+use crate::operation::entry;
 use crate::store::Store;
 use crate::volumes::EbsMapping;
+use crate::{Operations, kinds};
 use breakwater_aws::AwsError;
 use breakwater_compute_contract::Response;
+use breakwater_compute_contract::images::ImageRequest;
+use record::{Image, ImageState, OWN_ID_PREFIX};
 use std::sync::Arc;
 
-pub const OPERATIONS: Operations = &[];
+pub const OPERATIONS: Operations = &[
+    entry::<describe::DescribeImages>().ignores(&["IncludeDeprecated", "IncludeDisabled"]),
+    entry::<describe::DescribeImageAttribute>(),
+];
 
 /// Spawns the module's tasks.
 pub fn start(_ctx: &Arc<Context>) {}
 
-pub async fn on_request(
-    _ctx: &Arc<Context>,
-    _caller: &Caller,
-    _request: breakwater_compute_contract::images::ImageRequest,
-) -> Response {
-    todo!()
+pub async fn on_request(_ctx: &Arc<Context>, _caller: &Caller, request: ImageRequest) -> Response {
+    match request {}
+}
+
+fn find(store: &Store<'_>, id: &str) -> Result<Option<Image>, AwsError> {
+    match kinds::IMAGE.is_id(id) {
+        true if id.starts_with(OWN_ID_PREFIX) => store.find(id),
+        true => Ok(catalog::find(store, id)),
+        false => Ok(None),
+    }
+}
+
+fn get(store: &Store<'_>, id: &str) -> Result<Image, AwsError> {
+    find(store, id)?.ok_or_else(|| if id.is_empty() { missing("ImageId") } else { kinds::IMAGE.not_found(id) })
+}
+
+/// Fails for a public image, which only its owner may change or inspect.
+fn get_own(store: &Store<'_>, id: &str) -> Result<Image, AwsError> {
+    let image = get(store, id)?;
+    match image.public_owner {
+        Some(_) => Err(AwsError::client("AuthFailure", format!("Not authorized for image:{id}"))),
+        None => Ok(image),
+    }
 }
 
 /// What an image launches.
@@ -30,15 +58,22 @@ pub struct LaunchImage {
 }
 
 /// Fails with EC2's error unless instances can be launched from the image.
-pub fn for_launch(_store: &Store<'_>, _id: &str) -> Result<LaunchImage, AwsError> {
-    todo!()
+pub fn for_launch(store: &Store<'_>, id: &str) -> Result<LaunchImage, AwsError> {
+    let image = get(store, id)?;
+    let state = match image.state(store)? {
+        ImageState::Available => return Ok(LaunchImage { root_device: image.root_device, mappings: image.mappings }),
+        ImageState::Pending => "pending",
+        ImageState::Failed(_) => "failed",
+    };
+    Err(AwsError::client("InvalidAMIID.Unavailable", format!("AMI '{id}' is {state}, and cannot be run")))
 }
 
-pub fn exists(_store: &Store<'_>, _id: &str) -> Result<bool, AwsError> {
-    todo!()
+pub fn exists(store: &Store<'_>, id: &str) -> Result<bool, AwsError> {
+    Ok(find(store, id)?.is_some())
 }
 
 /// The id of an image that needs this snapshot.
-pub fn using_snapshot(_store: &Store<'_>, _snapshot_id: &str) -> Result<Option<String>, AwsError> {
-    todo!()
+pub fn using_snapshot(store: &Store<'_>, snapshot_id: &str) -> Result<Option<String>, AwsError> {
+    let mut images = store.all::<Image>()?.into_iter();
+    Ok(images.find(|image| image.snapshot_ids().any(|id| id == snapshot_id)).map(|image| image.id))
 }
