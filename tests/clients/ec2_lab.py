@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 
 import pytest
 from calls import chaos, outcome
-from identities import ONCE, name
+from identities import name
 
 T = TypeVar("T")
 

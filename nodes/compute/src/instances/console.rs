@@ -1,0 +1,63 @@
+//! The file with an instance's recent console output.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+/// As much as GetConsoleOutput returns. The file grows to twice this size before it is trimmed.
+const OUTPUT_BYTES_MAX: usize = 64 << 10;
+
+fn trimmed_path(path: &Path) -> PathBuf {
+    path.with_extension("new")
+}
+
+fn open(path: &Path) -> io::Result<File> {
+    File::options().append(true).create(true).mode(0o600).open(path)
+}
+
+pub fn append(path: &Path, output: &[u8]) -> io::Result<()> {
+    let mut file = open(path)?;
+    file.write_all(output)?;
+    if file.metadata()?.len() > 2 * OUTPUT_BYTES_MAX as u64 {
+        let mut trimmed = open(&trimmed_path(path))?;
+        trimmed.set_len(0)?;
+        trimmed.write_all(&read(path)?)?;
+        fs::rename(trimmed_path(path), path)?;
+    }
+    Ok(())
+}
+
+pub fn read(path: &Path) -> io::Result<Vec<u8>> {
+    match fs::read(path) {
+        Ok(mut output) => Ok(output.split_off(output.len().saturating_sub(OUTPUT_BYTES_MAX))),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        Err(error) => Err(error),
+    }
+}
+
+/// A file that remains is removed when the node next starts.
+pub fn remove(path: &Path) {
+    let _ = fs::remove_file(trimmed_path(path));
+    let _ = fs::remove_file(path);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_file_stays_bounded_and_holds_the_latest_output() {
+        let path = std::env::temp_dir().join(format!("breakwater-console-{}", std::process::id()));
+        assert!(read(&path).unwrap().is_empty());
+        let mut written = Vec::new();
+        for byte in 0..100 {
+            let chunk = vec![byte; 4_001];
+            append(&path, &chunk).unwrap();
+            written.extend(chunk);
+            assert!(fs::metadata(&path).unwrap().len() <= 2 * OUTPUT_BYTES_MAX as u64);
+            assert!(read(&path).unwrap() == written[written.len().saturating_sub(OUTPUT_BYTES_MAX)..]);
+        }
+        remove(&path);
+    }
+}

@@ -1,0 +1,148 @@
+//! Finds the cgroups under which this node may create its own.
+
+use anyhow::{Context, Result};
+use rustix::fs::{Access, AtFlags, CWD, accessat};
+use rustix::mount::{MountFlags, mount, mount_remount};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+const CONTROLLERS: [&str; 3] = ["memory", "cpu", "pids"];
+
+#[derive(Clone, Debug)]
+pub struct Hierarchies {
+    /// A directory of cgroup v2. systemd needs one, even if it has no controllers.
+    pub unified: PathBuf,
+    /// The directories of cgroup v1 that have one of the [`CONTROLLERS`].
+    pub legacy: Vec<PathBuf>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct OwnCgroup {
+    mount_point: PathBuf,
+    directory: PathBuf,
+    is_read_only: bool,
+}
+
+/// Finds a process's cgroup for a controller of v1, or else in v2, from its files `mountinfo` and `cgroup` in `/proc`.
+fn find_own(mountinfo: &str, memberships: &str, controller: Option<&str>) -> Option<OwnCgroup> {
+    let has = |list: &str, word: &str| list.split(',').any(|item| item == word);
+    let path = memberships.lines().find_map(|line| {
+        let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
+        has(controllers, controller.unwrap_or_default()).then_some(Path::new(path))
+    })?;
+    mountinfo.lines().find_map(|line| {
+        let (mount, file_system) = line.split_once(" - ")?;
+        let [_, _, _, root, mount_point, flags, ..] = mount.split(' ').collect::<Vec<_>>()[..] else { return None };
+        let [kind, _, options] = file_system.split(' ').collect::<Vec<_>>()[..] else { return None };
+        controller.map_or(kind == "cgroup2", |name| kind == "cgroup" && has(options, name)).then_some(())?;
+        let mount_point = PathBuf::from(mount_point.replace("\\040", " "));
+        let directory = mount_point.join(path.strip_prefix(root).ok()?).components().collect();
+        Some(OwnCgroup { mount_point, directory, is_read_only: has(flags, "ro") })
+    })
+}
+
+/// A container gets its cgroups read-only. They are made writable in the sandbox alone, if the container may do so.
+fn own_cgroup(controller: Option<&str>, is_privileged: bool) -> Option<OwnCgroup> {
+    let read =
+        |name: &str| fs::read(format!("/proc/self/{name}")).map(|text| String::from_utf8_lossy(&text).into_owned());
+    let own = find_own(&read("mountinfo").ok()?, &read("cgroup").ok()?, controller)?;
+    if own.is_read_only && is_privileged {
+        let flags = MountFlags::BIND | MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
+        mount_remount(&own.mount_point, flags, "").ok()?;
+    }
+    Some(own)
+}
+
+fn is_writable(directory: &Path) -> bool {
+    let allows = |path: &Path| accessat(CWD, path, Access::WRITE_OK, AtFlags::EACCESS).is_ok();
+    allows(directory) && allows(&directory.join("cgroup.procs"))
+}
+
+/// Passes the [`CONTROLLERS`] of v2 on to a cgroup's children. It fails if the cgroup has processes, or no controllers.
+pub fn enable_controllers(directory: &Path) -> bool {
+    let enable = |name: &str| fs::write(directory.join("cgroup.subtree_control"), format!("+{name}")).is_ok();
+    // The other two would succeed in spite of processes, and turn the cgroup into a threaded one.
+    let [memory, others @ ..] = CONTROLLERS;
+    let is_enabled = enable(memory);
+    if is_enabled {
+        others.into_iter().for_each(|name| _ = enable(name));
+    }
+    is_enabled
+}
+
+/// Moves a container's processes from its top cgroup into a child, so that the top one can pass on controllers.
+fn vacate(directory: &Path) -> std::io::Result<()> {
+    let child = directory.join("nodes");
+    fs::create_dir_all(&child)?;
+    for pid in fs::read_to_string(directory.join("cgroup.procs"))?.lines() {
+        // The process may have exited.
+        let _ = fs::write(child.join("cgroup.procs"), pid);
+    }
+    Ok(())
+}
+
+/// Prefers a cgroup that allows limits. The node's own has processes, so that is usually its parent.
+fn choose_unified(own: &OwnCgroup) -> Option<PathBuf> {
+    let candidates: Vec<&Path> = own
+        .directory
+        .ancestors()
+        .take(2)
+        .filter(|path| path.starts_with(&own.mount_point) && is_writable(path))
+        .collect();
+    let has_memory =
+        fs::read_to_string(own.directory.join("cgroup.controllers")).is_ok_and(|list| list.contains("memory"));
+    // The machine's top cgroup has no type, and may have both processes and controllers.
+    let is_container = own.directory == own.mount_point && own.directory.join("cgroup.type").exists();
+    if has_memory && is_container && !candidates.is_empty() {
+        vacate(&own.directory).ok()?;
+    }
+    candidates.iter().find(|path| has_memory && enable_controllers(path)).or(candidates.first()).map(PathBuf::from)
+}
+
+pub fn discover(run_dir: &Path, is_privileged: bool) -> Result<Hierarchies> {
+    let own = own_cgroup(None, is_privileged).or_else(|| {
+        // The machine or the container has mounted only cgroup v1.
+        let mount_point = run_dir.join("kernel/cgroup2");
+        fs::create_dir_all(&mount_point).ok()?;
+        mount("cgroup2", &mount_point, "cgroup2", MountFlags::empty(), None).ok()?;
+        own_cgroup(None, is_privileged)
+    });
+    let unified = own.as_ref().and_then(choose_unified).context(
+        "systemd in an instance needs a cgroup (v2) that this user may write to: start the region with \
+         `systemd-run --user --scope -p Delegate=yes breakwater up`, or as root",
+    )?;
+    let own_legacy = CONTROLLERS.into_iter().filter_map(|controller| own_cgroup(Some(controller), is_privileged));
+    let mut legacy: Vec<PathBuf> = own_legacy.map(|own| own.directory).filter(|path| is_writable(path)).collect();
+    legacy.sort();
+    legacy.dedup();
+    Ok(Hierarchies { unified, legacy })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MOUNTS: &str = "26 32 0:24 / /proc rw,relatime - proc proc rw\n\
+        37 36 0:33 / /sys/fs/cgroup/cpuset rw shared:4 - cgroup cgroup rw,cpuset\n\
+        38 36 0:34 /docker/a /sys/fs/cgroup/cpu,cpuacct ro,nosuid master:5 - cgroup cgroup rw,cpu,cpuacct\n\
+        39 36 0:35 /other /sys/fs/cgroup/pids rw - cgroup cgroup rw,pids\n\
+        46 36 0:42 / /sys/fs/cgroup/unified rw - cgroup2 cgroup2 rw\n";
+    const MEMBERSHIPS: &str = "3:pids:/docker/a\n2:cpuset:/\n1:cpu,cpuacct:/docker/a\n0::/user.slice/a:b.scope\n";
+
+    #[test]
+    fn a_cgroup_is_located_relative_to_the_root_of_its_mount() {
+        let find = |controller| find_own(MOUNTS, MEMBERSHIPS, controller).map(|own| (own.directory, own.is_read_only));
+        assert_eq!(find(None), Some(("/sys/fs/cgroup/unified/user.slice/a:b.scope".into(), false)));
+        assert_eq!(find(Some("cpu")), Some(("/sys/fs/cgroup/cpu,cpuacct".into(), true)));
+        assert_eq!(find(Some("pids")), None);
+        assert_eq!(find(Some("memory")), None);
+    }
+
+    #[test]
+    fn truncated_files_never_give_another_cgroup() {
+        for length in 0..MOUNTS.len() {
+            let found = find_own(&MOUNTS[..length], MEMBERSHIPS, Some("cpu"));
+            assert!(found.is_none() || found == find_own(MOUNTS, MEMBERSHIPS, Some("cpu")));
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Publishes each instance's use of CPU, network and volumes to CloudWatch.
+
+use super::blocking;
+use crate::host::{Host, RunningInstance};
+use crate::volumes;
+use breakwater_compute_contract::instances::Instance;
+use breakwater_metrics::{MetricName, Unit};
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
+/// An instance can create any number of interfaces.
+const INTERFACES_BYTES_MAX: u64 = 64 << 10;
+const COUNTERS: [(&str, Unit); 8] = [
+    ("NetworkIn", Unit::BYTES),
+    ("NetworkPacketsIn", Unit::COUNT),
+    ("NetworkOut", Unit::BYTES),
+    ("NetworkPacketsOut", Unit::COUNT),
+    ("EBSReadBytes", Unit::BYTES),
+    ("EBSReadOps", Unit::COUNT),
+    ("EBSWriteBytes", Unit::BYTES),
+    ("EBSWriteOps", Unit::COUNT),
+];
+
+struct Sample {
+    pid: u32,
+    taken: Instant,
+    cpu_time: Duration,
+    /// In the order of [`COUNTERS`].
+    totals: [u64; 8],
+}
+
+/// Returns the bytes and packets that `eth0` has received, then those that it has sent.
+fn parse_interfaces(text: &str) -> Option<[u64; 4]> {
+    let line = text.lines().find_map(|line| line.trim_start().strip_prefix("eth0:"))?;
+    let column = |index| line.split_whitespace().nth(index)?.parse().ok();
+    Some([column(0)?, column(1)?, column(8)?, column(9)?])
+}
+
+fn network_totals(pid: u32) -> Option<[u64; 4]> {
+    let mut text = Vec::new();
+    File::open(format!("/proc/{pid}/net/dev")).ok()?.take(INTERFACES_BYTES_MAX).read_to_end(&mut text).ok()?;
+    parse_interfaces(&String::from_utf8_lossy(&text))
+}
+
+fn sample(host: &Host, instance: &RunningInstance) -> Option<Sample> {
+    let [bytes_in, packets_in, bytes_out, packets_out] = network_totals(instance.pid).unwrap_or_default();
+    let io = volumes::io_counters(host, &instance.id);
+    Some(Sample {
+        pid: instance.pid,
+        taken: Instant::now(),
+        cpu_time: host.instances.cgroup(&instance.id).cpu_time()?,
+        totals: [bytes_in, packets_in, bytes_out, packets_out, io.read_bytes, io.reads, io.written_bytes, io.writes],
+    })
+}
+
+fn publish(host: &Host, instance: &RunningInstance, previous: &Sample, current: &Sample) {
+    let Some(record) = host.view.get::<Instance>(&instance.account, &instance.id) else { return };
+    let metric = |name| MetricName::new(&instance.account, "AWS/EC2", name, &[("InstanceId", instance.id.as_str())]);
+    let available_s = (current.taken - previous.taken).as_secs_f64() * f64::from(record.vcpus.max(1));
+    let share = current.cpu_time.saturating_sub(previous.cpu_time).as_secs_f64() / available_s;
+    host.metrics.add(metric("CPUUtilization"), Unit::PERCENT, (share.min(1.0) * 10_000.0).round() / 100.0);
+    for ((name, unit), (before, total)) in COUNTERS.into_iter().zip(previous.totals.into_iter().zip(current.totals)) {
+        // A total decreases when a volume is detached, which tells nothing about this interval.
+        host.metrics.add(metric(name), unit, total.saturating_sub(before) as f64);
+    }
+}
+
+/// Takes a first sample of each new boot, and publishes those whose last sample is old enough.
+fn update(host: &Host, mut samples: BTreeMap<String, Sample>) -> BTreeMap<String, Sample> {
+    let running = host.running.borrow().clone();
+    let update = |instance: RunningInstance| {
+        let current = match samples.remove(&instance.id).filter(|previous| previous.pid == instance.pid) {
+            Some(previous) if previous.taken.elapsed() < SAMPLE_INTERVAL / 2 => previous,
+            Some(previous) => {
+                sample(host, &instance).inspect(|current| publish(host, &instance, &previous, current))?
+            }
+            None => sample(host, &instance)?,
+        };
+        Some((instance.id, current))
+    };
+    running.into_values().filter_map(update).collect()
+}
+
+pub async fn run(host: Arc<Host>) {
+    let mut running = host.running.subscribe();
+    let mut samples = BTreeMap::new();
+    loop {
+        let is_idle = running.borrow_and_update().is_empty();
+        let host = host.clone();
+        samples = blocking(move || Ok(update(&host, samples))).await.unwrap_or_default();
+        tokio::select! {
+            _ = running.changed() => {}
+            () = tokio::time::sleep(SAMPLE_INTERVAL), if !is_idle => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_eth0_is_counted() {
+        let text = "Inter-| Receive\n    lo: 1 1 0 0 0 0 0 0 1 1\n veth0: 2 2 0 0 0 0 0 0 2 2\n  eth0:900 9 0 0 0 0 0 0 400 4 0\n";
+        assert_eq!(parse_interfaces(text), Some([900, 9, 400, 4]));
+        assert_eq!(parse_interfaces("  eth0: 900 9"), None);
+    }
+}
