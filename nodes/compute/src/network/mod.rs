@@ -1,45 +1,158 @@
 //! The networks of instances.
+//!
+//! Each VPC with an instance on this host has a [`router`]: a network namespace with a veth link to each instance, and
+//! none to the machine. Its nftables [`ruleset`] enforces the security groups. Traffic leaves a router only through the
+//! node: packets for other hosts through the [`tunnel`], and TCP connections through the [`services`] that the node
+//! listens for in the router. Connections to [`public`] addresses come in the same way.
+//!
+//! Traffic between the instances of one host continues while the node restarts. All other traffic pauses or is reset.
 
-use crate::host::*;
-use anyhow::Result;
+mod commands;
+mod dns;
+mod guest;
+mod listening;
+mod machine;
+mod outbound;
+mod plan;
+mod public;
+mod relay;
+mod router;
+mod ruleset;
+mod services;
+mod splice;
+mod tunnel;
+
+use crate::host::{Host, RunningInstance};
+use crate::sandbox::{Sandbox, find_program};
+use anyhow::{Context, Result, anyhow};
 use breakwater_node::Source;
+use breakwater_transport::Kind;
+use breakwater_types::NodeKind;
+use ipnet::Ipv4Net;
+use parking_lot::RwLock;
+use plan::{HostPlan, VpcKey};
+use router::{Router, RouterHandle};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{OnceCell, watch};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(250);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub api: SocketAddr,
-    pub api_reported: SocketAddr,
+    pub api_reported: Option<SocketAddr>,
     pub public_interface: Option<String>,
 }
 
 impl Settings {
     pub fn read(source: &mut Source) -> Settings {
-        let default = SocketAddr::from(([127, 0, 0, 1], 4_566));
-        let api = source.or("api", default, "where this host reaches the region's AWS endpoint");
         Settings {
-            api,
-            api_reported: source.or("api_reported", api, "the AWS endpoint as clients on the machine know it"),
-            public_interface: source.optional("public_interface", "the interface for public addresses, or auto"),
+            api: source.required("api", "the address at which this host reaches the region's AWS endpoint"),
+            api_reported: source
+                .optional("api_reported", "the AWS endpoint's address as the machine's clients know it"),
+            public_interface: source.optional(
+                "public_interface",
+                "the interface to add public addresses to, or auto for the one with the host's address",
+            ),
         }
     }
 }
 
 #[derive(Default)]
-pub struct State {}
+pub struct State {
+    plan: watch::Sender<Arc<HostPlan>>,
+    routers: RwLock<BTreeMap<VpcKey, Arc<RouterHandle>>>,
+    own_network: OnceCell<Ipv4Net>,
+    /// The result of the last attempt to connect each instance, by its first process.
+    results: watch::Sender<BTreeMap<u32, Result<(), String>>>,
+}
 
 /// Fails with what the machine lacks. It must be quick and leave nothing behind.
-pub fn check(_settings: &crate::settings::Settings, _sandbox: &crate::sandbox::Sandbox) -> Result<()> {
-    Ok(())
+pub fn check(_settings: &crate::settings::Settings, _sandbox: &Sandbox) -> Result<()> {
+    find_program("ip", "iproute2")?;
+    find_program("nft", "nftables")?;
+    tunnel::open_device().map(drop)
 }
 
 /// Reconciles until the node stops. If it returns, the node restarts.
-pub async fn run(_host: Arc<Host>) -> Result<()> {
-    std::future::pending().await
+pub async fn run(host: Arc<Host>) -> Result<()> {
+    let handler = Arc::new(tunnel::PeerHandler(host.clone()));
+    host.peers.transport.register(Kind::Packets, &[NodeKind::Compute], handler);
+    tokio::try_join!(reconcile_routers(&host), machine::reconcile_public_addresses(&host)).map(drop)
+}
+
+async fn reconcile_routers(host: &Arc<Host>) -> Result<()> {
+    let (mut records, mut running) = (host.view.mirror.changed(), host.running.subscribe());
+    let mut routers = BTreeMap::new();
+    let mut retry_delay = RETRY_DELAY_MIN;
+    loop {
+        records.mark_unchanged();
+        let instances = running.borrow_and_update().clone();
+        let (plan, mut results) = HostPlan::read(&host.view, &instances);
+        let plan = Arc::new(plan);
+        host.network.plan.send_replace(plan.clone());
+        results.extend(apply(host, &plan, &mut routers).await);
+        let has_failed = results.values().any(Result::is_err);
+        let previous = host.network.results.send_replace(results.clone());
+        for instance in instances.values() {
+            if let Some(result @ Err(error)) = results.get(&instance.pid)
+                && previous.get(&instance.pid) != Some(result)
+            {
+                tracing::warn!(instance = instance.id, error, "failed to configure the instance's network, will retry");
+            }
+        }
+        retry_delay = if has_failed { RETRY_DELAY_MAX.min(retry_delay * 2) } else { RETRY_DELAY_MIN };
+        tokio::select! {
+            changed = records.changed() => changed?,
+            changed = running.changed() => changed?,
+            () = tokio::time::sleep(retry_delay), if has_failed => {}
+        }
+    }
+}
+
+async fn apply(
+    host: &Arc<Host>,
+    plan: &HostPlan,
+    routers: &mut BTreeMap<VpcKey, Router>,
+) -> BTreeMap<u32, Result<(), String>> {
+    let updates = plan.vpcs.iter().map(|(key, vpc)| {
+        let existing = routers.remove(key);
+        async move {
+            let opened = match existing {
+                Some(router) => Ok(router),
+                None => Router::open(host, key, vpc.clone()).await,
+            };
+            match opened {
+                Ok(mut router) => (router.apply(host, vpc, &plan.public_hosts).await, Some((key.clone(), router))),
+                Err(error) => (router::fail_all(vpc, &error), None),
+            }
+        }
+    });
+    let (results, updated): (Vec<_>, Vec<_>) = futures::future::join_all(updates).await.into_iter().unzip();
+    *routers = updated.into_iter().flatten().collect();
+    *host.network.routers.write() = routers.iter().map(|(key, router)| (key.clone(), router.handle.clone())).collect();
+    if let Err(error) = router::remove_unused(host, plan.vpcs.keys()).await {
+        tracing::warn!(
+            error = format!("{error:#}"),
+            "failed to remove an unused router, will retry at the next change"
+        );
+    }
+    results.into_iter().flatten().collect()
 }
 
 /// Gives a booting instance its interface `eth0`, addresses and routes, and returns once its rules are enforced. The
 /// instance is already in `Host::running`. What belongs to it is removed when it leaves that map.
-pub async fn connect(_host: &Arc<Host>, _instance: &RunningInstance) -> Result<()> {
-    Ok(())
+pub async fn connect(host: &Arc<Host>, instance: &RunningInstance) -> Result<()> {
+    let mut results = host.network.results.subscribe();
+    let connected = results.wait_for(|results| results.get(&instance.pid).is_some_and(Result::is_ok));
+    if tokio::time::timeout(CONNECT_TIMEOUT, connected).await.is_ok_and(|waited| waited.is_ok()) {
+        return Ok(());
+    }
+    let error = results.borrow().get(&instance.pid).cloned().and_then(Result::err);
+    Err(anyhow!(error.unwrap_or_else(|| "timed out".to_owned()))).context("failed to configure the instance's network")
 }

@@ -1,0 +1,156 @@
+//! Listens on the machine at an instance's public address, for the ports that the instance serves and its groups open.
+
+use super::commands::Namespace;
+use super::listening;
+use super::router::RouterHandle;
+use super::splice::{ACCEPT_RETRY_DELAY, Purpose, reset, splice, with_timeout};
+use breakwater_net::{Listener, Stream};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+
+/// The kernel has no event for a new listener.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// For each instance. The lowest ports are served.
+const LISTENERS_MAX: usize = 64;
+const FIRST_UNPRIVILEGED_PORT: u16 = 1_024;
+/// Added to a privileged port that the machine refuses.
+const FALLBACK_OFFSET: u16 = 8_000;
+
+/// Runs until it is aborted, which closes the listeners.
+pub async fn reconcile(router: Arc<RouterHandle>, private_address: Ipv4Addr, guest: Namespace) {
+    let mut plans = router.plan.subscribe();
+    let mut listeners = Listeners { router, private_address, open: BTreeMap::new(), failed: BTreeSet::new() };
+    let mut has_failed = false;
+    loop {
+        let plan = plans.borrow_and_update().clone();
+        let exposed = plan.members.get(&private_address).and_then(|member| {
+            let allowed = plan.network.inbound_ports(&member.interface);
+            Some((plan.network.routed_public_address(&member.interface)?, allowed))
+        });
+        let exposed = exposed.filter(|(_, allowed)| !allowed.is_empty());
+        let mut desired = BTreeSet::new();
+        if let Some((address, allowed)) = &exposed {
+            let found = guest.run(move || listening::ports(private_address)).await;
+            if let (Err(error), false) = (&found, has_failed) {
+                tracing::warn!(%address, %error, "failed to list the instance's listeners, will retry");
+            }
+            has_failed = found.is_err();
+            let ports = found.unwrap_or_else(|_| listeners.open.keys().map(SocketAddrV4::port).collect());
+            let ports = ports.into_iter().filter(|port| allowed.iter().any(|range| range.contains(port)));
+            desired.extend(ports.take(LISTENERS_MAX).map(|port| SocketAddrV4::new(*address, port)));
+        }
+        listeners.update(&desired).await;
+        tokio::select! {
+            _ = plans.changed() => {}
+            () = tokio::time::sleep(POLL_INTERVAL), if exposed.is_some() => {}
+        }
+    }
+}
+
+struct Listeners {
+    router: Arc<RouterHandle>,
+    private_address: Ipv4Addr,
+    /// By the public address and the instance's port.
+    open: BTreeMap<SocketAddrV4, OpenListener>,
+    /// Their failure has been logged.
+    failed: BTreeSet<SocketAddrV4>,
+}
+
+struct OpenListener {
+    machine_port: u16,
+    _task: JoinSet<()>,
+}
+
+impl Listeners {
+    async fn update(&mut self, desired: &BTreeSet<SocketAddrV4>) {
+        // A port of the instance has priority over the fallback of another.
+        let is_desired = |address: &SocketAddrV4, port| desired.contains(&SocketAddrV4::new(*address.ip(), port));
+        self.open.retain(|address, open| {
+            desired.contains(address)
+                && (open.machine_port == address.port() || !is_desired(address, open.machine_port))
+        });
+        self.failed.retain(|address| desired.contains(address));
+        for address in desired {
+            let current = self.open.get(address).map(|open| open.machine_port);
+            if current == Some(address.port()) {
+                continue;
+            }
+            // A fallback is temporary: the previous host of an Elastic address may not have released the port yet.
+            let mut result = self.listen(*address, address.port()).await;
+            if current.is_some() {
+                continue;
+            }
+            let is_refused =
+                |error: &io::Error| matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::AddrInUse);
+            if address.port() < FIRST_UNPRIVILEGED_PORT
+                && result.as_ref().is_err_and(is_refused)
+                && !is_desired(address, address.port() + FALLBACK_OFFSET)
+            {
+                result = self.listen(*address, address.port() + FALLBACK_OFFSET).await;
+            }
+            if let Err(error) = result
+                && self.failed.insert(*address)
+            {
+                tracing::warn!(%address, %error, "failed to listen at a public address, will retry");
+            }
+        }
+    }
+
+    async fn listen(&mut self, address: SocketAddrV4, machine_port: u16) -> io::Result<()> {
+        let listener = Listener::bind((*address.ip(), machine_port).into()).await?;
+        tracing::info!(%address, machine_port, "listening at a public address");
+        let mut task = JoinSet::new();
+        task.spawn(accept(self.router.clone(), self.private_address, address, listener));
+        self.open.insert(address, OpenListener { machine_port, _task: task });
+        Ok(())
+    }
+}
+
+async fn accept(router: Arc<RouterHandle>, private_address: Ipv4Addr, public: SocketAddrV4, listener: Listener) {
+    loop {
+        let Ok((outside, source)) = listener.accept().await else {
+            tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
+            continue;
+        };
+        let IpAddr::V4(source) = source.ip() else { continue };
+        let server = router.instance_at(private_address).filter(|server| {
+            let interface = &server.member.interface;
+            interface.public_address == Some(*public.ip())
+                && server.plan.network.allows_inbound(interface, source, public.port())
+        });
+        let Some(server) = server else {
+            refuse(outside);
+            continue;
+        };
+        let router = router.clone();
+        server.connections.spawn(Purpose::Inbound, async move {
+            match with_timeout(router.connect(private_address, public.port())).await {
+                Ok(inside) => tokio::select! {
+                    () = splice(inside, outside) => {}
+                    () = address_moved(&router, private_address, *public.ip()) => {}
+                },
+                Err(_) => refuse(outside),
+            }
+        });
+    }
+}
+
+async fn address_moved(router: &RouterHandle, private_address: Ipv4Addr, public_address: Ipv4Addr) {
+    let mut plans = router.plan.subscribe();
+    let moved = plans.wait_for(|plan| {
+        plan.members.get(&private_address).and_then(|member| member.interface.public_address) != Some(public_address)
+    });
+    // The router outlives this borrow, and with it the sender.
+    let _ = moved.await;
+}
+
+fn refuse(stream: Stream) {
+    if let Ok(stream) = stream.into_tcp().and_then(TcpStream::from_std) {
+        reset(stream);
+    }
+}

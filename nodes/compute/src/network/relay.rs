@@ -1,0 +1,72 @@
+//! Carries a connection from one instance to the public address of another.
+//!
+//! Connecting to that address on the machine could reach one of the machine's own servers, and would lose the caller's
+//! public address. So the caller's node asks the other node for a listener that accepts a single connection.
+
+use super::router::RouterHandle;
+use super::splice::{Purpose, splice, with_timeout};
+use super::tunnel::{self, PeerRequest};
+use crate::host::{CALL_TIMEOUT, Host};
+use aws_lc_rs::constant_time::verify_slices_are_equal;
+use breakwater_meta::records::from_message;
+use breakwater_net::{Listener, Stream};
+use breakwater_types::NodeName;
+use serde::{Deserialize, Serialize};
+use std::io::{self, ErrorKind};
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
+use std::sync::Arc;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+#[derive(Serialize, Deserialize)]
+pub struct RelayRequest {
+    /// The public address of the caller, or of its NAT gateway.
+    pub source: Ipv4Addr,
+    pub destination: SocketAddrV4,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Relay {
+    address: SocketAddr,
+    /// The first bytes of the connection.
+    token: [u8; 16],
+}
+
+pub async fn connect(host: &Host, node: &NodeName, request: RelayRequest) -> io::Result<Stream> {
+    let response = tunnel::call(host, node, &PeerRequest::Relay(request), CALL_TIMEOUT).await;
+    let relay: Relay = from_message(&response.map_err(io::Error::other)?).map_err(io::Error::other)?;
+    let mut stream = breakwater_net::connect(relay.address).await?;
+    stream.write_all(&relay.token).await?;
+    Ok(stream)
+}
+
+fn find_instance(host: &Host, public_address: Ipv4Addr) -> Option<(Arc<RouterHandle>, Ipv4Addr)> {
+    host.network.routers.read().values().find_map(|router| {
+        let plan = router.plan.borrow();
+        let member = plan.members.values().find(|member| member.interface.public_address == Some(public_address))?;
+        Some((router.clone(), member.interface.private_address))
+    })
+}
+
+pub async fn open(host: &Host, request: RelayRequest) -> io::Result<Relay> {
+    let port = request.destination.port();
+    let (router, address) = find_instance(host, *request.destination.ip()).ok_or(ErrorKind::HostUnreachable)?;
+    let server = router.instance_at(address).ok_or(ErrorKind::HostUnreachable)?;
+    if !server.plan.network.allows_inbound(&server.member.interface, request.source, port) {
+        return Err(ErrorKind::PermissionDenied.into());
+    }
+    let listener = Listener::bind(SocketAddr::new(host.settings.common.address, 0)).await?;
+    let (listening_at, token) = (listener.local_addr()?, rand::random::<[u8; 16]>());
+    let accept = async move {
+        let (mut outside, _) = listener.accept().await?;
+        let mut received = [0; 16];
+        outside.read_exact(&mut received).await?;
+        verify_slices_are_equal(&received, &token).map_err(|_| ErrorKind::PermissionDenied)?;
+        Ok((router.connect(address, port).await?, outside))
+    };
+    let is_started = server.connections.spawn(Purpose::Inbound, async move {
+        if let Ok((inside, outside)) = with_timeout(accept).await {
+            splice(inside, outside).await;
+        }
+    });
+    is_started.then_some(Relay { address: listening_at, token }).ok_or_else(|| ErrorKind::ResourceBusy.into())
+}

@@ -1,0 +1,160 @@
+//! Carries a VPC's packets between hosts, in calls between their nodes.
+
+use super::commands::Namespace;
+use super::guest::MTU;
+use super::plan::VpcKey;
+use super::relay::{self, RelayRequest};
+use super::router::RouterHandle;
+use crate::host::Host;
+use crate::sandbox::watch_readable;
+use anyhow::{Context, Result, anyhow};
+use breakwater_meta::records::{from_message, to_stored};
+use breakwater_transport::{Handler, Inbound, Kind, Refusal};
+use breakwater_types::{NodeKind, NodeName};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::net::Ipv4Addr;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::fs::OpenOptionsExt;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+/// The router's TUN device. The VPC's blocks are routed to it, but for the addresses of this host's instances.
+pub const DEVICE: &str = "hosts";
+/// For each router and peer. More are dropped, as on a congested link.
+const QUEUE_PACKETS_MAX: usize = 1_024;
+const BATCH_PACKETS_MAX: usize = 64;
+const SEND_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A request between compute-nodes, sent as `Kind::Packets`.
+#[derive(Serialize, Deserialize)]
+pub enum PeerRequest {
+    /// The response is empty.
+    Packets { vpc: VpcKey, packets: Vec<Bytes> },
+    /// The response is a [`relay::Relay`].
+    Relay(RelayRequest),
+}
+
+pub struct Tunnel(AsyncFd<OwnedFd>);
+
+pub fn open_device() -> Result<File> {
+    let opened = File::options().read(true).write(true).custom_flags(libc::O_NONBLOCK).open("/dev/net/tun");
+    opened.context("failed to open /dev/net/tun: load the module tun, or give the container that device")
+}
+
+impl Tunnel {
+    /// The device and its routes exist until the tunnel is dropped.
+    pub async fn create(namespace: &Namespace) -> Result<Tunnel> {
+        let create = || {
+            let file = open_device().map_err(io::Error::other)?;
+            // This is a `struct ifreq`: a name, and a union that starts with the flags.
+            let mut request = [0_u8; size_of::<libc::ifreq>()];
+            request[..DEVICE.len()].copy_from_slice(DEVICE.as_bytes());
+            let flags = (libc::IFF_TUN | libc::IFF_NO_PI) as u16;
+            request[libc::IFNAMSIZ..][..2].copy_from_slice(&flags.to_ne_bytes());
+            // SAFETY: The kernel reads and writes one `struct ifreq`, and the buffer has that size.
+            #[allow(unsafe_code)]
+            if unsafe { libc::ioctl(file.as_raw_fd(), libc::TUNSETIFF, request.as_mut_ptr()) } < 0 {
+                return Err(io::Error::last_os_error());
+            }
+            watch_readable(file.into())
+        };
+        namespace.run(create).await.map(Tunnel).context("failed to create a TUN device")
+    }
+}
+
+/// The source and destination of an IPv4 packet.
+fn addresses(packet: &[u8]) -> Option<(Ipv4Addr, Ipv4Addr)> {
+    let header: &[u8; 20] = packet.first_chunk().filter(|header| header[0] >> 4 == 4)?;
+    let at = |offset: usize| Ipv4Addr::new(header[offset], header[offset + 1], header[offset + 2], header[offset + 3]);
+    Some((at(12), at(16)))
+}
+
+/// Sends each packet that the router puts into the tunnel to the host of its destination.
+pub async fn forward(host: Arc<Host>, router: Arc<RouterHandle>) {
+    let (mut queues, mut senders) = (BTreeMap::new(), JoinSet::new());
+    let mut buffer = vec![0; MTU];
+    loop {
+        let read = |device: &OwnedFd| Ok(rustix::io::read(device, &mut buffer[..])?);
+        let packet = match router.tunnel.0.async_io(Interest::READABLE, read).await {
+            Ok(length) => &buffer[..length],
+            Err(error) => {
+                tracing::warn!(vpc = router.key.vpc_id, %error, "failed to read from the tunnel, will retry");
+                tokio::time::sleep(SEND_TIMEOUT).await;
+                continue;
+            }
+        };
+        let node = addresses(packet).and_then(|(_, destination)| router.plan.borrow().hosts.get(&destination).cloned());
+        if let Some(node) = node.filter(|node| *node != host.name) {
+            let queue = queues.entry(node).or_insert_with_key(|node| {
+                let (queue, packets) = mpsc::channel(QUEUE_PACKETS_MAX);
+                senders.spawn(send(host.clone(), router.key.clone(), node.clone(), packets));
+                queue
+            });
+            let _ = queue.try_send(Bytes::copy_from_slice(packet));
+        }
+        tokio::task::coop::consume_budget().await;
+    }
+}
+
+/// One call at a time keeps the packets in order.
+async fn send(host: Arc<Host>, vpc: VpcKey, node: NodeName, mut queue: mpsc::Receiver<Bytes>) {
+    let mut packets = Vec::new();
+    while queue.recv_many(&mut packets, BATCH_PACKETS_MAX).await > 0 {
+        let request = PeerRequest::Packets { vpc: vpc.clone(), packets: std::mem::take(&mut packets) };
+        if let Err(error) = call(&host, &node, &request, SEND_TIMEOUT).await {
+            tracing::debug!(%node, %error, "failed to send packets, dropping them");
+            while queue.try_recv().is_ok() {}
+        }
+    }
+}
+
+pub async fn call(host: &Host, node: &NodeName, request: &PeerRequest, timeout: Duration) -> Result<Bytes> {
+    let transport = &host.peers.transport;
+    if let Some(peer) = host.peers.of_kind(NodeKind::Compute).iter().find(|peer| peer.name == *node) {
+        transport.set_address(node, peer.rpc);
+    }
+    let payload = to_stored(request).map_err(|error| anyhow!(error))?;
+    Ok(transport.call(node, Kind::Packets, 0, payload.into(), Instant::now() + timeout).await?)
+}
+
+/// A node may send only the packets of its own instances.
+fn receive(host: &Host, sender: &NodeName, vpc: &VpcKey, packets: &[Bytes]) {
+    let Some(router) = host.network.routers.read().get(vpc).cloned() else { return };
+    let plan = router.plan.borrow().clone();
+    for packet in packets {
+        let Some((source, destination)) = addresses(packet) else { continue };
+        if plan.hosts.get(&source) == Some(sender) && plan.members.contains_key(&destination) {
+            // The instances retransmit what is lost.
+            let _ = rustix::io::write(router.tunnel.0.get_ref(), packet);
+        }
+    }
+}
+
+pub struct PeerHandler(pub Arc<Host>);
+
+impl Handler for PeerHandler {
+    fn handle(self: Arc<Self>, call: Inbound) -> BoxFuture<'static, Result<Bytes, (Refusal, String)>> {
+        Box::pin(async move {
+            match from_message(&call.payload).map_err(|error| (Refusal::Malformed, error))? {
+                PeerRequest::Packets { vpc, packets } => {
+                    receive(&self.0, &call.from.name, &vpc, &packets);
+                    Ok(Bytes::new())
+                }
+                PeerRequest::Relay(request) => {
+                    let relay = relay::open(&self.0, request).await.map_err(|e| (Refusal::Failed, e.to_string()))?;
+                    to_stored(&relay).map(Bytes::from).map_err(|error| (Refusal::Failed, error))
+                }
+            }
+        })
+    }
+}
