@@ -3,7 +3,7 @@
 mod base;
 mod builder;
 mod guest;
-mod sources;
+pub mod sources;
 
 pub use guest::guest_files;
 
