@@ -1,74 +1,137 @@
 //! Volumes and their encryption.
 
+mod attachments;
+mod creation;
+mod deletion;
+mod describe;
+pub mod encryption;
+mod modifications;
+mod performance;
+mod reports;
+mod root_replacement;
+pub mod unreachable_hosts;
+
+pub use attachments::on_instance_state;
+pub use creation::{EbsMapping, VolumePlan, create_attached, plan, would_encrypt};
+pub use deletion::resume_deletion;
+pub use reports::on_request;
+
 use crate::Operations;
 use crate::context::Context;
-use crate::handler::Caller;
-use crate::operation::Invocation;
+use crate::errors::{missing, unsupported};
+use crate::kinds;
+use crate::operation::{Target, entry};
 use crate::store::Store;
 use breakwater_aws::AwsError;
-use breakwater_compute_contract::Response;
-use breakwater_compute_contract::instances::Instance;
-use breakwater_compute_contract::volumes::{Volume, VolumeSource};
+use breakwater_compute_contract::resource;
+use breakwater_compute_contract::volumes::Volume;
+use breakwater_types::AccountId;
+use modifications::Modification;
+use performance::Performance;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-pub const OPERATIONS: Operations = &[];
+pub const OPERATIONS: Operations = &[
+    entry::<creation::CreateVolume>()
+        .refuses(&["AvailabilityZoneId", "OutpostArn", "Operator"], unsupported)
+        .ignores(&["VolumeInitializationRate"]),
+    entry::<describe::DescribeVolumes>().ignores(&["IncludeManagedResources"]),
+    entry::<describe::DescribeVolumeStatus>().ignores(&["IncludeManagedResources"]),
+    entry::<attachments::AttachVolume>().ignores(&["EbsCardIndex"]),
+    entry::<attachments::DetachVolume>(),
+    entry::<modifications::ModifyVolume>(),
+    entry::<modifications::DescribeVolumesModifications>(),
+    entry::<deletion::DeleteVolume>(),
+    entry::<encryption::EnableEbsEncryptionByDefault>(),
+    entry::<encryption::DisableEbsEncryptionByDefault>(),
+    entry::<encryption::GetEbsEncryptionByDefault>(),
+    entry::<encryption::GetEbsDefaultKmsKeyId>(),
+    entry::<encryption::ModifyEbsDefaultKmsKeyId>(),
+    entry::<encryption::ResetEbsDefaultKmsKeyId>(),
+    entry::<root_replacement::CreateReplaceRootVolumeTask>().ignores(&["VolumeInitializationRate"]),
+    entry::<root_replacement::DescribeReplaceRootVolumeTasks>(),
+];
+
+/// The condition keys of a volume.
+pub const CONDITION_KEYS: &[&str] = &["ec2:AvailabilityZone", "ec2:Encrypted", "ec2:VolumeSize", "ec2:VolumeType"];
 
 /// Spawns the module's tasks.
-pub fn start(_ctx: &Arc<Context>) {}
-
-pub async fn on_request(
-    _ctx: &Arc<Context>,
-    _caller: &Caller,
-    _request: breakwater_compute_contract::volumes::VolumeRequest,
-) -> Response {
-    todo!()
+pub fn start(ctx: &Arc<Context>) {
+    ctx.platform.tasks.spawn(unreachable_hosts::UnreachableHosts { ctx: ctx.clone() });
 }
 
-/// The member `Ebs` of a block device mapping.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct EbsMapping {
-    pub delete_on_termination: Option<bool>,
-    pub iops: Option<i64>,
-    pub snapshot_id: Option<String>,
-    pub volume_size: Option<i64>,
-    pub volume_type: Option<String>,
-    pub kms_key_id: Option<String>,
-    pub throughput: Option<i64>,
-    pub encrypted: Option<bool>,
+/// The fields of a volume that its host doesn't need.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct VolumeDetails {
+    id: String,
+    account: AccountId,
+    performance: Performance,
+    last_modification: Option<Modification>,
+    /// The volume was deleted, but its host keeps it until its pending snapshots have ended.
+    is_deletion_deferred: bool,
 }
 
-/// A validated volume with its data key, not yet stored.
-pub struct VolumePlan {
-    pub id: String,
-    pub size_gib: u32,
-    pub is_encrypted: bool,
+resource!(VolumeDetails, "volume-details");
+
+/// A volume with its condition keys, if it exists.
+pub fn target(store: &Store<'_>, id: &str) -> Result<Target, AwsError> {
+    let target = Target::of(kinds::VOLUME, id);
+    let (Some(volume), Some(details)) = (store.find::<Volume>(id)?, store.find::<VolumeDetails>(id)?) else {
+        return Ok(target);
+    };
+    Ok(target
+        .with("ec2:AvailabilityZone", store.zone_name(&volume.zone))
+        .with("ec2:Encrypted", volume.encryption.is_some())
+        .with("ec2:VolumeSize", volume.size_gib)
+        .with("ec2:VolumeType", details.performance.volume_type.name()))
 }
 
-/// Validates a mapping, and creates a data key under the caller's permissions if the volume is encrypted. The source is
-/// the mapping's snapshot if it has one, and `source` otherwise.
-pub async fn plan(_op: &Invocation<'_>, _mapping: &EbsMapping, _source: VolumeSource) -> Result<VolumePlan, AwsError> {
-    todo!()
+/// The mapping that creates a volume of the same size, type and encryption. It names no snapshot and no key.
+pub fn mapping_of(store: &Store<'_>, volume: &Volume) -> Result<EbsMapping, AwsError> {
+    let performance = store.get::<VolumeDetails>(&volume.id)?.performance;
+    Ok(EbsMapping {
+        delete_on_termination: volume.attachment.as_ref().map(|attachment| attachment.delete_on_termination),
+        iops: performance.provisioned_iops.map(i64::from),
+        volume_size: Some(volume.size_gib.into()),
+        volume_type: Some(performance.volume_type.name().to_owned()),
+        throughput: performance.throughput.map(i64::from),
+        encrypted: Some(volume.encryption.is_some()),
+        ..EbsMapping::default()
+    })
 }
 
-/// Whether [`plan`] would encrypt the volume, for the condition key `ec2:Encrypted`.
-pub fn would_encrypt(_store: &Store<'_>, _mapping: &EbsMapping) -> Result<bool, AwsError> {
-    todo!()
+/// Fails unless the volume is `available` or `in-use`.
+pub fn check_usable(store: &Store<'_>, volume: &Volume) -> Result<(), AwsError> {
+    match describe::state_name(volume, &store.get(&volume.id)?) {
+        "available" | "in-use" => Ok(()),
+        state => Err(incorrect_state(format!("Volume '{}' is in the '{state}' state.", volume.id))),
+    }
 }
 
-/// Stores a planned volume, attached to a new instance.
-pub fn create_attached(
-    _store: &mut Store<'_>,
-    _plan: &VolumePlan,
-    _instance: &Instance,
-    _device: &str,
-) -> Result<Volume, AwsError> {
-    todo!()
+/// The volumes that have an attachment to an instance, in any state.
+pub fn attached_to(store: &Store<'_>, instance_id: &str) -> Result<Vec<Volume>, AwsError> {
+    let mut volumes = store.all::<Volume>()?;
+    volumes.retain(|volume| volume.attachment.as_ref().is_some_and(|one| one.instance_id == instance_id));
+    Ok(volumes)
 }
 
-/// Follows the instance's new state: `Stopped` completes attaching and detaching, and `Terminated` deletes or detaches
-/// its volumes.
-pub fn on_instance_state(_store: &mut Store<'_>, _instance: &Instance) -> Result<(), AwsError> {
-    todo!()
+pub fn incorrect_state(message: String) -> AwsError {
+    AwsError::client("IncorrectState", message)
+}
+
+/// Fails if a required string is absent or empty.
+pub fn required<'v>(value: &'v str, parameter: &str) -> Result<&'v str, AwsError> {
+    if value.is_empty() { Err(missing(parameter)) } else { Ok(value) }
+}
+
+/// Bounds text from a request or a host that is repeated in a message.
+pub fn truncated(text: &str) -> String {
+    text.chars().take(255).collect()
+}
+
+fn refuse_multi_attach(is_enabled: Option<bool>) -> Result<(), AwsError> {
+    match is_enabled {
+        Some(true) => Err(unsupported("Multi-Attach is not supported.".to_owned())),
+        _ => Ok(()),
+    }
 }
