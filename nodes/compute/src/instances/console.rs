@@ -36,6 +36,12 @@ pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     }
 }
 
+/// Removes the carriage returns that the terminal and systemd put before each line feed.
+pub fn with_plain_line_ends(output: &[u8]) -> Vec<u8> {
+    let trim = |line: &[u8]| line[..line.iter().rposition(|byte| *byte != b'\r').map_or(0, |last| last + 1)].to_vec();
+    output.split(|byte| *byte == b'\n').map(trim).collect::<Vec<_>>().join(&b'\n')
+}
+
 /// A file that remains is removed when the node next starts.
 pub fn remove(path: &Path) {
     let _ = fs::remove_file(trimmed_path(path));
@@ -45,6 +51,11 @@ pub fn remove(path: &Path) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_carriage_returns_at_the_end_of_a_line_are_removed() {
+        assert_eq!(with_plain_line_ends(b"a\r\r\n\r\n1%\r2%\nb"), b"a\n\n1%\r2%\nb");
+    }
 
     #[test]
     fn the_file_stays_bounded_and_holds_the_latest_output() {

@@ -14,6 +14,7 @@ use rustix::mount::{
 };
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
 use rustix::process::{DumpableBehavior, Gid, Resource, Rlimit, Uid, getrlimit, set_dumpable_behavior, setrlimit};
+use rustix::termios::{Winsize, tcsetwinsize};
 use rustix::thread::{UnshareFlags, set_thread_groups, set_thread_res_gid, set_thread_res_uid};
 use std::convert::Infallible;
 use std::ffi::CString;
@@ -174,6 +175,8 @@ fn create_console(monitor: UnixStream) -> Result<()> {
     let open = |path| File::options().read(true).write(true).custom_flags(libc::O_NOCTTY).open(path);
     let terminal = open("/dev/pts/ptmx")?;
     rustix::pty::unlockpt(&terminal)?;
+    // systemd shortens its messages to the terminal's width.
+    tcsetwinsize(&terminal, Winsize { ws_row: 50, ws_col: 160, ws_xpixel: 0, ws_ypixel: 0 })?;
     File::create("/dev/console")?;
     mount_bind("/dev/pts/0", "/dev/console")?;
     let console = open("/dev/console")?;

@@ -174,7 +174,7 @@ pub async fn answer(host: &Arc<Host>, query: InstanceQuery) -> Response {
         InstanceQuery::ConsoleOutput { id } => {
             let exists = host.instances.handles.lock().contains_key(&id);
             let output = if exists { console::read(&consoles_directory(&host).join(id))? } else { Vec::new() };
-            to_stored(&output).map_err(anyhow::Error::msg)
+            to_stored(&console::with_plain_line_ends(&output)).map_err(anyhow::Error::msg)
         }
         InstanceQuery::Health => to_stored(&health(&host)).map_err(anyhow::Error::msg),
     });
