@@ -49,7 +49,22 @@ x-control-host: &control-host
 
 x-compute-host: &compute-host
   <<: *host
+  # Instances have namespaces, mounts and cgroups of their own, and their volumes are loop devices. With these rights, root in
+  # the container, but not root in an instance, can become root of the machine. Without them the region works, except for
+  # RunInstances.
   cap_add: [NET_ADMIN, SYS_ADMIN]
+  # Docker's default profiles refuse pivot_root and mount.
+  security_opt: [seccomp=unconfined, apparmor=unconfined]
+  # Loop devices, loop-control, fuse and tun. Unlike `devices`, rules also work on a machine that lacks one of them.
+  device_cgroup_rules: ["b 7:* rwm", "c 10:237 rwm", "c 10:229 rwm", "c 10:200 rwm"]
+  entrypoint: ["/bin/sh", "-c"]
+  command:
+    - |
+      mkdir -p /dev/net
+      mknod -m 600 /dev/loop-control c 10 237
+      mknod -m 666 /dev/fuse c 10 229
+      mknod -m 666 /dev/net/tun c 10 200
+      exec host-agent --config /var/lib/breakwater/agent.toml
 
 services:
   init:

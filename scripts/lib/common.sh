@@ -51,15 +51,11 @@ need_packages() {
   apt_get install "${missing[@]}" >/dev/null || exit
 }
 
-# Installs PostgreSQL, Redis and memcached where nodes don't find them. Nodes start servers of their own, so the packages' system
-# services are neither started nor enabled. Fails, with a message that names what is missing, if they can't be installed.
-need_engines() {
-  local missing=()
-  compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || missing+=(postgresql)
-  [ -x /usr/bin/redis-server ] || missing+=(redis-server)
-  [ -x /usr/bin/memcached ] || missing+=(memcached)
+# Installs packages without starting or enabling their system services. $1: what doesn't work without them. Fails, with a
+# message that names the packages, if they can't be installed.
+install_without_services() {
+  local reason missing=("${@:2}")
   [ ${#missing[@]} -gt 0 ] || return 0
-  local reason
   if [ -n "${BREAKWATER_NO_ENGINES:-}" ]; then
     reason="BREAKWATER_NO_ENGINES is set"
   elif ! command -v apt-get >/dev/null; then
@@ -76,8 +72,28 @@ need_engines() {
       reason="apt-get failed"
     fi
   fi
-  say "not installed: ${missing[*]} ($reason). Databases and caches of these engines can't be created until they are installed."
+  say "not installed: ${missing[*]} ($reason). $1 until they are installed."
   return 1
+}
+
+# Installs PostgreSQL, Redis and memcached where nodes don't find them. Nodes start servers of their own.
+need_engines() {
+  local missing=()
+  compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || missing+=(postgresql)
+  [ -x /usr/bin/redis-server ] || missing+=(redis-server)
+  [ -x /usr/bin/memcached ] || missing+=(memcached)
+  install_without_services "Databases and caches of these engines can't be created" "${missing[@]}"
+}
+
+# Installs the programs with which compute-nodes run EC2 instances.
+need_instance_programs() {
+  local pair missing=()
+  for pair in nft:nftables ip:iproute2 newuidmap:uidmap mke2fs:e2fsprogs mkfs.btrfs:btrfs-progs mkfs.xfs:xfsprogs \
+    fusermount3:fuse3 fuse2fs:fuse2fs gocryptfs:gocryptfs mmdebstrap:mmdebstrap; do
+    PATH="$PATH:/usr/sbin:/sbin" command -v "${pair%:*}" >/dev/null || missing+=("${pair#*:}")
+  done
+  [ -e /usr/share/keyrings/debian-archive-keyring.gpg ] || missing+=(debian-archive-keyring)
+  install_without_services "EC2 instances may not start" "${missing[@]}"
 }
 
 # Compiler, linker and Rust.

@@ -57,6 +57,8 @@ def run(name: str, steps: list[Command]) -> str | None:
     environment = {
         "PATH": f"{pathlib.Path(sys.executable).parent}:/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin",
         "HOME": str(folder / "home"),
+        # Pages have no network with which to build the base image of instances.
+        "BREAKWATER_CACHE_DIR": os.environ.get("BREAKWATER_CACHE_DIR", str(pathlib.Path.home() / ".cache/breakwater")),
         "TMPDIR": str(folder),
         "LANG": "C.UTF-8",
         "BREAKWATER_PREBUILT": str(BINARIES),

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// The start of a chaos target that names an instance.
 pub const TARGET_PREFIX: &str = "instance:";
-/// The node kills instances that take too long to power off, so this only bounds the wait for a node that hangs.
+/// Instances that haven't powered off by then are killed with their sandbox.
 const ACTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn compute_hosts(region: &Region) -> Vec<&Host> {
