@@ -79,7 +79,8 @@ enum Subject {
         id: String,
         name: String,
     },
-    New(Kind),
+    /// The name in its ARN is `*` unless the caller chooses it.
+    New(Kind, String),
     Other(&'static str, Arn),
 }
 
@@ -100,7 +101,11 @@ impl Target {
     }
 
     pub fn created(kind: Kind) -> Target {
-        Target { subject: Subject::New(kind), keys: Vec::new() }
+        Target::created_named(kind, "*")
+    }
+
+    pub fn created_named(kind: Kind, name: &str) -> Target {
+        Target { subject: Subject::New(kind, name.to_owned()), keys: Vec::new() }
     }
 
     /// Another action that the request needs, as `iam:PassRole`.
@@ -299,7 +304,7 @@ fn permissions(
         return Err(invalid_value(format!("A request can name at most {RESOURCES_MAX} resources.")));
     }
     for kind in creates {
-        if !targets.iter().any(|target| matches!(target.subject, Subject::New(created) if created == *kind)) {
+        if !targets.iter().any(|target| matches!(target.subject, Subject::New(created, _) if created == *kind)) {
             targets.push(Target::created(*kind));
         }
     }
@@ -314,8 +319,8 @@ fn permissions(
                 let arn = kind.arn(&store.scope, &name);
                 all.push(Permission { resource_tags: store.tags(&id)?, ..plain(action, arn, keys) });
             }
-            Subject::New(kind) => {
-                let (arn, request_tags) = (kind.arn(&store.scope, "*"), common.tags_for(kind));
+            Subject::New(kind, name) => {
+                let (arn, request_tags) = (kind.arn(&store.scope, &name), common.tags_for(kind));
                 all.push(Permission { request_tags: request_tags.clone(), ..plain(action, arn.clone(), keys.clone()) });
                 if !request_tags.is_empty() {
                     keys.push(("ec2:CreateAction".to_owned(), vec![action.trim_start_matches("ec2:").to_owned()]));
