@@ -1,68 +1,152 @@
 //! The volumes of this host, and their devices in instances.
+//!
+//! A volume is a sparse raw image in the [`store`]. While it is attached to a running instance it has a [`device`]. With
+//! root's privileges that is a loop device, whose file system the kernel mounts. Without them, FUSE provides both.
+//!
+//! What is open is recorded in a tmpfs of the sandbox, so these records survive the node and die with the host. All
+//! work on a volume happens under its lock, and every step can be repeated.
 
-use crate::host::*;
-use anyhow::Result;
+mod copies;
+mod device;
+mod device_file;
+mod encryption;
+mod file_system;
+mod guest;
+mod image_file;
+mod loop_device;
+mod mount_options;
+mod mounting;
+mod reconcile;
+mod requests;
+mod step;
+mod store;
+
+pub use copies::{VolumeCopy, copy};
+pub use guest::guest_files;
+pub use step::{STEP, run_step};
+
+use crate::host::{Host, RunningInstance};
+use crate::sandbox::{Sandbox, find_program};
+use anyhow::{Context, Result};
 use breakwater_compute_contract::instances::Instance;
-use breakwater_compute_contract::volumes::Volume;
+use breakwater_compute_contract::volumes::{Attachment, AttachmentState, Volume};
 use breakwater_node::Source;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use device::Device;
+use mount_options::MountOptions;
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::fs::File;
+use std::path::Path;
+use std::sync::{Arc, Weak};
+use step::Destination;
+use store::Store;
+use tokio::sync::{OnceCell, OwnedMutexGuard};
 
-/// The first argument of the program when it runs [`run_step`].
-pub const STEP: &str = "volume";
-
-pub fn run_step(_arguments: &[String]) -> Result<()> {
-    todo!()
-}
+const GIB: u64 = 1 << 30;
 
 #[derive(Clone, Debug)]
-pub struct Settings {}
+pub struct Settings {
+    pool_gib: Option<u32>,
+    reserve_gib: u32,
+}
 
 impl Settings {
-    pub fn read(_source: &mut Source) -> Settings {
-        Settings {}
+    pub fn read(source: &mut Source) -> Settings {
+        Settings {
+            pool_gib: source.optional(
+                "volume_pool_gib",
+                "the disk space that a host's volumes may use together; without it, a quarter of what is free",
+            ),
+            reserve_gib: source.or("volume_reserve_gib", 2, "no volume is created while less disk space is free"),
+        }
     }
 }
 
 #[derive(Default)]
-pub struct State {}
+pub struct State {
+    store: OnceCell<Store>,
+    locks: Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>,
+    listeners: requests::Listeners,
+}
+
+/// Waits for exclusive access to a volume.
+async fn lock(host: &Host, id: &str) -> OwnedMutexGuard<()> {
+    let mutex = {
+        let mut locks = host.volumes.locks.lock();
+        locks.retain(|_, mutex| mutex.strong_count() > 0);
+        let mutex = locks.get(id).and_then(Weak::upgrade).unwrap_or_default();
+        locks.insert(id.to_owned(), Arc::downgrade(&mutex));
+        mutex
+    };
+    mutex.lock_owned().await
+}
+
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    tokio::task::spawn_blocking(work).await?
+}
 
 /// Fails with what the machine lacks. It must be quick and leave nothing behind.
-pub fn check(_settings: &crate::settings::Settings, _sandbox: &crate::sandbox::Sandbox) -> Result<()> {
-    Ok(())
+pub fn check(_settings: &crate::settings::Settings, sandbox: &Sandbox) -> Result<()> {
+    find_program("e2fsck", "e2fsprogs")?;
+    if sandbox.is_privileged() {
+        return loop_device::check();
+    }
+    find_program("fuse2fs", "fuse2fs")?;
+    let fuse = File::options().read(true).write(true).open("/dev/fuse");
+    fuse.map(drop).context("without root's privileges, volumes need access to /dev/fuse")
 }
 
 /// Reconciles until the node stops. If it returns, the node restarts.
-pub async fn run(_host: Arc<Host>) -> Result<()> {
-    std::future::pending().await
+pub async fn run(host: Arc<Host>) -> Result<()> {
+    reconcile::run(host).await
+}
+
+fn attached_to(host: &Host, instance: &RunningInstance) -> Vec<(Volume, Attachment)> {
+    let volumes = host.view.of_account::<Volume>(&instance.account).into_iter();
+    let attached = volumes.filter_map(|volume| volume.attachment.clone().map(|attachment| (volume, attachment)));
+    attached.filter(|(volume, attachment)| volume.host == host.name && attachment.instance_id == instance.id).collect()
 }
 
 /// Mounts the root volume at `target` in the mount namespace of an instance's first process, which waits and still has
 /// the node's root directory. All volumes of the instance are `Ready`, and it is in `Host::running`. An error that has a
 /// retryable `Failure` in its chain is worth retrying.
-pub async fn mount_root(
-    _host: &Arc<Host>,
-    _record: &Instance,
-    _instance: &RunningInstance,
-    _target: &Path,
-) -> Result<()> {
-    todo!()
+pub async fn mount_root(host: &Arc<Host>, record: &Instance, instance: &RunningInstance, target: &Path) -> Result<()> {
+    let root = attached_to(host, instance).into_iter().find(|(_, attachment)| attachment.device == record.root_device);
+    let (volume, attachment) = root.with_context(|| format!("no volume is attached at {}", record.root_device))?;
+    let _lock = lock(host, &volume.id).await;
+    let device = Device::open(host, &volume, &attachment, instance, true).await?;
+    let destination = Destination::Path(std::path::absolute(target)?);
+    device.mount(host, MountOptions::default(), destination, None).await.context("failed to mount the root volume")
 }
 
 /// Adds the devices of attached volumes, once the instance has its own root directory, `/dev` and `/run`, and before
 /// systemd starts.
-pub async fn attach_devices(_host: &Arc<Host>, _instance: &RunningInstance) -> Result<()> {
-    todo!()
+pub async fn attach_devices(host: &Arc<Host>, instance: &RunningInstance) -> Result<()> {
+    // From here on the reconciler adds devices too, so no attachment is missed.
+    Store::open(host).await?.set_booted(instance)?;
+    requests::listen(host, instance)?;
+    for (volume, attachment) in attached_to(host, instance) {
+        if !matches!(attachment.state, AttachmentState::Detaching { .. }) {
+            let _lock = lock(host, &volume.id).await;
+            let attached = device::attach(host, &volume, &attachment, instance).await;
+            attached.with_context(|| format!("failed to attach {}", volume.id))?;
+        }
+    }
+    Ok(())
 }
 
 /// Flushes and closes an instance's volumes after its last process has exited, or after a failed boot. It is idempotent.
-pub async fn release(_host: &Arc<Host>, _instance_id: &str) -> Result<()> {
-    todo!()
-}
-
-/// The programs that make `mount` and its relatives work in an instance.
-pub fn guest_files(_host: &Host) -> Vec<GuestFile> {
-    Vec::new()
+pub async fn release(host: &Arc<Host>, instance_id: &str) -> Result<()> {
+    let store = Store::open(host).await?;
+    store.clear_booted(instance_id)?;
+    requests::stop_listening(host, instance_id);
+    for id in Device::all(store).into_iter().filter(|device| device.instance_id == instance_id).map(|d| d.volume_id) {
+        let _lock = lock(host, &id).await;
+        if Device::read(store, &id).is_some_and(|device| device.instance_id == instance_id) {
+            device::close(host, &id).await?;
+        }
+    }
+    Ok(())
 }
 
 #[derive(Clone, Copy, Default)]
@@ -74,16 +158,13 @@ pub struct IoCounters {
 }
 
 /// The totals of an instance's volumes. They may start again from zero.
-pub fn io_counters(_host: &Host, _instance_id: &str) -> IoCounters {
-    IoCounters::default()
-}
-
-/// A sparse, raw image that reads as plaintext. It is removed when dropped, and is encrypted on disk if its volume is.
-pub struct VolumeCopy {
-    pub path: PathBuf,
-}
-
-/// Copies a volume at one point in time, with a consistent file system that has everything that was synced.
-pub async fn copy(_host: &Arc<Host>, _volume: &Volume) -> Result<VolumeCopy> {
-    todo!()
+pub fn io_counters(host: &Host, instance_id: &str) -> IoCounters {
+    let Some(store) = host.volumes.store.get() else { return IoCounters::default() };
+    let devices = Device::all(store).into_iter().filter(|device| device.instance_id == instance_id);
+    devices.filter_map(|device| device.io_counters(store)).fold(IoCounters::default(), |sum, next| IoCounters {
+        reads: sum.reads + next.reads,
+        read_bytes: sum.read_bytes + next.read_bytes,
+        writes: sum.writes + next.writes,
+        written_bytes: sum.written_bytes + next.written_bytes,
+    })
 }
