@@ -195,3 +195,6 @@ impl VpcNetwork {
             .collect()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -160,3 +160,53 @@ impl Query {
         response
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rand::rngs::StdRng;
+    use rand::{Rng, SeedableRng};
+
+    const QUERY: &[u8] = b"\x12\x34\x01\0\0\x01\0\0\0\0\0\0\x03WWW\x07example\0\0\x01\0\x01";
+
+    #[test]
+    fn a_response_repeats_the_question_and_adds_the_addresses() {
+        let query = Query::parse(QUERY).unwrap();
+        assert_eq!((query.name.as_str(), query.record_type), ("www.example", TYPE_A));
+        let record = b"\xc0\x0c\0\x01\0\x01\0\0\0\x1e\0\x04\x0a\0\0\x05";
+        let expected = [b"\x12\x34\x81\x80\0\x01\0\x01\0\0\0\0", &QUERY[HEADER_BYTES..], record].concat();
+        assert_eq!(query.response(&Answer::Addresses(vec![Ipv4Addr::new(10, 0, 0, 5)])), expected);
+    }
+
+    #[test]
+    fn private_names_never_reach_the_resolver_of_the_machine() {
+        let answer = |name| answer_locally(&VpcPlan::default(), "us-east-1", name);
+        for name in ["ip-10-0-0-5.ec2.internal", "www.example.ec2.internal", "control-node-a1", "5.0.0.10.in-addr.arpa"]
+        {
+            assert_eq!(answer(name), Some(Answer::NoSuchName), "{name}");
+        }
+        assert_eq!(answer("www.example"), None);
+    }
+
+    #[test]
+    fn a_damaged_query_is_ignored_or_gets_a_response_that_fits_a_datagram() {
+        let mut random = StdRng::seed_from_u64(53);
+        for _ in 0..20_000 {
+            let mut message = QUERY.to_vec();
+            for _ in 0..random.random_range(0..12) {
+                let length = random.random_range(1..70);
+                message.splice(HEADER_BYTES..HEADER_BYTES, [length].into_iter().chain(vec![b'a'; length.into()]));
+            }
+            let position = random.random_range(0..message.len());
+            match random.random_range(0..3) {
+                0 => message.truncate(position),
+                1 => message[position] = random.random(),
+                _ => {}
+            }
+            if let Some(query) = Query::parse(&message) {
+                assert!(message.starts_with(&query.bytes));
+                assert!(query.response(&Answer::Addresses(vec![Ipv4Addr::LOCALHOST; 100])).len() <= 512);
+            }
+        }
+    }
+}
