@@ -1,34 +1,70 @@
 //! Instances, their types and key pairs.
 
+mod attributes;
+mod credits;
+mod describe;
+mod hosts;
+mod key_formats;
+mod key_pairs;
+mod launch;
+mod launch_request;
+mod lifecycle;
+mod metadata;
+mod profiles;
+mod record;
+mod reports;
+mod status;
+mod tasks;
+mod types;
+
+pub use hosts::{host_in, on_host_report};
+pub use key_pairs::key_pair_name;
+pub use reports::on_report;
+
 use crate::Operations;
 use crate::context::Context;
-use crate::handler::Caller;
-use crate::store::Store;
-use breakwater_aws::AwsError;
-use breakwater_compute_contract::Response;
-use breakwater_compute_contract::instances::{HostReport, InstanceReport};
-use breakwater_types::{NodeName, Zone};
+use crate::errors::unsupported;
+use crate::operation::entry;
 use std::sync::Arc;
 
-pub const OPERATIONS: Operations = &[];
+pub const OPERATIONS: Operations = &[
+    entry::<launch::RunInstances>().refuses(launch_request::REFUSED, unsupported).ignores(launch_request::IGNORED),
+    entry::<describe::DescribeInstances>().ignores(&["IncludeManagedResources"]),
+    entry::<lifecycle::StartInstances>().ignores(&["AdditionalInfo"]),
+    entry::<lifecycle::StopInstances>().refuses(&["Hibernate"], unsupported),
+    entry::<lifecycle::RebootInstances>(),
+    entry::<lifecycle::TerminateInstances>(),
+    entry::<attributes::DescribeInstanceAttribute>(),
+    entry::<attributes::ModifyInstanceAttribute>()
+        .refuses(&["Kernel", "Ramdisk"], unsupported)
+        .ignores(&["EnaSupport", "SriovNetSupport"]),
+    entry::<attributes::ResetInstanceAttribute>(),
+    entry::<attributes::MonitorInstances>(),
+    entry::<attributes::UnmonitorInstances>(),
+    entry::<metadata::ModifyInstanceMetadataOptions>(),
+    entry::<credits::DescribeInstanceCreditSpecifications>(),
+    entry::<credits::ModifyInstanceCreditSpecification>(),
+    entry::<status::DescribeInstanceStatus>().ignores(&["IncludeManagedResources"]),
+    entry::<status::GetConsoleOutput>().ignores(&["Latest"]),
+    entry::<types::DescribeInstanceTypes>().ignores(&["IncludeUnsupportedInRegion"]),
+    entry::<types::DescribeInstanceTypeOfferings>(),
+    entry::<profiles::AssociateIamInstanceProfile>(),
+    entry::<profiles::ReplaceIamInstanceProfileAssociation>(),
+    entry::<profiles::DisassociateIamInstanceProfile>(),
+    entry::<profiles::DescribeIamInstanceProfileAssociations>(),
+    entry::<key_pairs::CreateKeyPair>(),
+    entry::<key_pairs::ImportKeyPair>(),
+    entry::<key_pairs::DescribeKeyPairs>(),
+    entry::<key_pairs::DeleteKeyPair>(),
+];
 
 /// Spawns the module's tasks.
-pub fn start(_ctx: &Arc<Context>) {}
-
-pub async fn on_host_report(_ctx: &Arc<Context>, _caller: &Caller, _report: HostReport) -> Response {
-    todo!()
+pub fn start(ctx: &Arc<Context>) {
+    ctx.platform.tasks.spawn(tasks::FinishAbandonedStops(ctx.clone()));
+    ctx.platform.tasks.spawn(tasks::ExpireTerminated(ctx.clone()));
 }
 
-pub async fn on_report(_ctx: &Arc<Context>, _caller: &Caller, _report: InstanceReport) -> Response {
-    todo!()
-}
-
-/// The name in a key pair's ARN, or the id if there is no such key pair.
-pub fn key_pair_name(_store: &Store<'_>, _id: &str) -> Result<String, AwsError> {
-    todo!()
-}
-
-/// The zone's compute host, for a new volume. Fails with the reason if the zone has none that works.
-pub fn host_in(_store: &Store<'_>, _zone: &Zone) -> Result<NodeName, AwsError> {
-    todo!()
+/// Some clients send an empty string for a member that isn't set.
+fn given(member: &Option<String>) -> Option<&str> {
+    member.as_deref().filter(|text| !text.is_empty())
 }
