@@ -55,14 +55,17 @@ const fn count(groups: &[Operations]) -> usize {
     }
 }
 
-const OPERATIONS: [OperationEntry<Context>; count(GROUPS)] = {
-    let (mut all, mut filled, mut groups) = ([GROUPS[0][0]; count(GROUPS)], 0, GROUPS);
+/// Concatenates lists of operations. `COUNT` is their [`count`].
+const fn join<const COUNT: usize>(mut groups: &[Operations]) -> [OperationEntry<Context>; COUNT] {
+    let (mut all, mut filled) = ([groups[0][0]; COUNT], 0);
     while let [group, rest @ ..] = groups {
         all.split_at_mut(filled).1.split_at_mut(group.len()).0.copy_from_slice(group);
         (filled, groups) = (filled + group.len(), rest);
     }
     all
-};
+}
+
+const OPERATIONS: [OperationEntry<Context>; count(GROUPS)] = join(GROUPS);
 
 pub static SERVICE: Service<Context> = Service {
     name: "ec2",

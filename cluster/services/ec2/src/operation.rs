@@ -319,6 +319,8 @@ fn permissions(
                 let arn = kind.arn(&store.scope, &name);
                 all.push(Permission { resource_tags: store.tags(&id)?, ..plain(action, arn, keys) });
             }
+            // AWS authorizes on a new rule only if the request tags it.
+            Subject::New(kind @ crate::kinds::SECURITY_GROUP_RULE, _) if common.tags_for(kind).is_empty() => {}
             Subject::New(kind, name) => {
                 let (arn, request_tags) = (kind.arn(&store.scope, &name), common.tags_for(kind));
                 all.push(Permission { request_tags: request_tags.clone(), ..plain(action, arn.clone(), keys.clone()) });
