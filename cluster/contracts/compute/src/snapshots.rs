@@ -87,8 +87,10 @@ pub struct SnapshotRequest {
 /// host of a pending snapshot. The response is `()` unless stated.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum SnapshotAction {
-    /// The host has copied the volume, so later writes aren't part of the snapshot.
-    Captured,
+    /// The host has copied the volume, so later writes aren't part of the snapshot. The volume may have grown by then.
+    Captured {
+        size_gib: u32,
+    },
     /// The response is an [`UploadPlan`].
     Begin,
     PutPack {

@@ -23,7 +23,7 @@ pub async fn on_request(ctx: &Arc<Context>, caller: &Caller, request: SnapshotRe
     let SnapshotRequest { account, id, action } = request;
     let transfer = Transfer { ctx, caller, account: &account, id: &id };
     let result = match action {
-        SnapshotAction::Captured => transfer.captured().await,
+        SnapshotAction::Captured { size_gib } => transfer.captured(size_gib).await,
         SnapshotAction::Begin => return respond(&transfer.begin().await.map_err(failure)?),
         SnapshotAction::PutPack { number, data } => transfer.put_pack(number, data).await,
         SnapshotAction::Progress { percent } => transfer.progress(percent).await,
@@ -123,14 +123,16 @@ impl Transfer<'_> {
         updated.await
     }
 
-    async fn captured(&self) -> Result<(), AwsError> {
-        self.update(|store, snapshot, mut data| {
+    async fn captured(&self, size_gib: u32) -> Result<(), AwsError> {
+        self.update(|store, mut snapshot, mut data| {
+            snapshot.size_gib = snapshot.size_gib.max(size_gib);
             if let Content::Uploading { is_captured, .. } = &mut data.content {
                 // A host that has restarted copies the volume again, which moves the snapshot's point in time.
                 if std::mem::replace(is_captured, true) {
-                    store.put(&Snapshot { started_unix_ms: store.now_unix_ms, ..snapshot })?;
+                    snapshot.started_unix_ms = store.now_unix_ms;
                 }
             }
+            store.put(&snapshot)?;
             store.put(&data)
         })
         .await
