@@ -111,7 +111,9 @@ fn attached_to(host: &Host, instance: &RunningInstance) -> Vec<(Volume, Attachme
 /// the node's root directory. All volumes of the instance are `Ready`, and it is in `Host::running`. An error that has a
 /// retryable `Failure` in its chain is worth retrying.
 pub async fn mount_root(host: &Arc<Host>, record: &Instance, instance: &RunningInstance, target: &Path) -> Result<()> {
-    let root = attached_to(host, instance).into_iter().find(|(_, attachment)| attachment.device == record.root_device);
+    // A replaced root volume is still detaching under the same name.
+    let is_root = |one: &Attachment| one.device == record.root_device && one.state == AttachmentState::Attached;
+    let root = attached_to(host, instance).into_iter().find(|(_, attachment)| is_root(attachment));
     let (volume, attachment) = root.with_context(|| format!("no volume is attached at {}", record.root_device))?;
     let _lock = lock(host, &volume.id).await;
     let device = Device::open(host, &volume, &attachment, instance, true).await?;
