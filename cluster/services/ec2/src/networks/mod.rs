@@ -1,91 +1,155 @@
 //! VPCs and everything in them.
 
-use crate::Operations;
+/// [`ec2_operation!`](crate::ec2_operation) for an operation whose only target is a resource in a VPC.
+macro_rules! vpc_operation {
+    ($name:ident, $request:ty, $access:ident, $kind:expr => $field:ident) => {
+        $crate::ec2_operation!($name, $request, $access, $kind);
+        const CONDITION_KEYS: &'static [&'static str] = &[$crate::networks::VPC_KEY];
+
+        fn targets(
+            store: &$crate::store::Store<'_>,
+            request: &$request,
+        ) -> Result<Vec<$crate::operation::Target>, breakwater_aws::AwsError> {
+            Ok(vec![$crate::networks::target(store, $kind, &request.$field)?])
+        }
+    };
+}
+
+mod acls;
+mod cidr;
+mod default_vpc;
+mod dhcp_options;
+mod elastic_addresses;
+mod groups;
+mod instance_interfaces;
+mod interfaces;
+mod internet_gateways;
+mod nat_gateways;
+mod permissions;
+mod public_addresses;
+mod quotas;
+mod region;
+mod route_tables;
+mod routes;
+mod rules;
+mod subnets;
+mod vpcs;
+
+pub use default_vpc::{default_subnets, initialize, is_initialized};
+pub use groups::resolve_groups;
+pub use instance_interfaces::{
+    NewInterface, attach_interface, create_interface, describe_instance_interface, on_instance_state,
+};
+pub use interfaces::set_source_dest_check;
+pub use region::zone_id;
+pub use rules::has_rule;
+
 use crate::context::Context;
+use crate::errors::missing;
+use crate::kinds::{self, Kind};
+use crate::operation::Target;
 use crate::store::Store;
+use crate::{Operations, count, join};
 use breakwater_aws::AwsError;
-use breakwater_compute_contract::instances::Instance;
-use breakwater_compute_contract::networks::{NetworkInterface, Subnet};
-use breakwater_types::Zone;
-use serde_json::Value;
-use std::net::Ipv4Addr;
+use breakwater_compute_contract::Resource;
+use breakwater_compute_contract::networks::{NetworkInterface, RouteTable, SecurityGroup, Subnet};
+use serde::Deserialize;
 use std::sync::Arc;
 
-pub const OPERATIONS: Operations = &[];
+const GROUPS: &[Operations] = &[
+    region::OPERATIONS,
+    default_vpc::OPERATIONS,
+    vpcs::OPERATIONS,
+    subnets::OPERATIONS,
+    route_tables::OPERATIONS,
+    routes::OPERATIONS,
+    internet_gateways::OPERATIONS,
+    nat_gateways::OPERATIONS,
+    elastic_addresses::OPERATIONS,
+    interfaces::OPERATIONS,
+    groups::OPERATIONS,
+    rules::OPERATIONS,
+    acls::OPERATIONS,
+    dhcp_options::OPERATIONS,
+];
+
+pub const OPERATIONS: Operations = &join::<{ count(GROUPS) }>(GROUPS);
+
+/// The condition key with the ARN of a resource's VPC.
+pub const VPC_KEY: &str = "ec2:Vpc";
 
 /// Spawns the module's tasks.
-pub fn start(_ctx: &Arc<Context>) {}
-
-/// Whether the account has had its default VPC. It may have been deleted since.
-pub fn is_initialized(_store: &Store<'_>) -> Result<bool, AwsError> {
-    Ok(true)
+pub fn start(ctx: &Arc<Context>) {
+    ctx.platform.tasks.spawn(nat_gateways::ExpireNatGateways(ctx.clone()));
 }
 
-/// Creates the default VPC unless the account is initialized.
-pub fn initialize(_store: &mut Store<'_>) -> Result<(), AwsError> {
-    todo!()
+/// A resource to authorize on, with [`VPC_KEY`] if it exists and AWS sets the key for its kind.
+pub fn target(store: &Store<'_>, kind: Kind, id: &str) -> Result<Target, AwsError> {
+    let vpc_id = match kind {
+        kinds::SUBNET => store.find::<Subnet>(id)?.map(|subnet| subnet.vpc_id),
+        kinds::ROUTE_TABLE => store.find::<RouteTable>(id)?.map(|table| table.vpc_id),
+        kinds::SECURITY_GROUP => store.find::<SecurityGroup>(id)?.map(|group| group.vpc_id),
+        kinds::NETWORK_INTERFACE => store.find::<NetworkInterface>(id)?.map(|interface| interface.vpc_id),
+        kinds::NETWORK_ACL => store.find::<acls::NetworkAcl>(id)?.map(|acl| acl.vpc_id),
+        _ => None,
+    };
+    let target = Target::of(kind, id);
+    Ok(match vpc_id {
+        Some(vpc_id) => target.with(VPC_KEY, kinds::VPC.arn(&store.scope, &vpc_id)),
+        None => target,
+    })
 }
 
-pub fn has_rule(_store: &Store<'_>, _id: &str) -> Result<bool, AwsError> {
-    todo!()
+/// The target of a request that names a resource indirectly, as by an association. If there is no such resource, only
+/// a caller with permission for all of the kind finds that out.
+fn found_target(store: &Store<'_>, kind: Kind, id: Option<&str>) -> Result<Target, AwsError> {
+    target(store, kind, id.unwrap_or("*"))
 }
 
-/// The id that AWS gives a zone, as `use1-az1`.
-pub fn zone_id(_store: &Store<'_>, _zone: &Zone) -> String {
-    todo!()
+/// The account's records that satisfy a condition.
+fn select<R: Resource>(store: &Store<'_>, condition: impl Fn(&R) -> bool) -> Result<Vec<R>, AwsError> {
+    Ok(store.all()?.into_iter().filter(condition).collect())
 }
 
-/// The subnets of the default VPC. Fails with `VPCIdNotSpecified` if there is none.
-pub fn default_subnets(_store: &Store<'_>) -> Result<Vec<Subnet>, AwsError> {
-    todo!()
+fn first<R: Resource>(store: &Store<'_>, condition: impl Fn(&R) -> bool) -> Result<Option<R>, AwsError> {
+    Ok(store.all()?.into_iter().find(condition))
 }
 
-/// Returns the ids of groups in a VPC, given by id or by name. Without any, it returns the VPC's default group.
-pub fn resolve_groups(
-    _store: &Store<'_>,
-    _vpc_id: &str,
-    _ids: &[String],
-    _names: &[String],
-) -> Result<Vec<String>, AwsError> {
-    todo!()
+/// Clients send an empty string for a member that they don't set.
+fn given(member: &Option<String>) -> Option<&str> {
+    member.as_deref().filter(|text| !text.is_empty())
 }
 
-pub struct NewInterface<'a> {
-    pub instance_id: &'a str,
-    pub subnet: &'a Subnet,
-    pub group_ids: Vec<String>,
-    pub private_address: Option<Ipv4Addr>,
-    /// None follows the subnet's setting.
-    pub has_public_address: Option<bool>,
-    pub description: String,
+fn required<'a>(member: &'a Option<String>, name: &str) -> Result<&'a str, AwsError> {
+    given(member).ok_or_else(|| missing(name))
 }
 
-/// Creates an instance's primary interface, with its automatic public address if it gets one.
-pub fn create_interface(_store: &mut Store<'_>, _new: NewInterface<'_>) -> Result<NetworkInterface, AwsError> {
-    todo!()
+/// Shortens a request's text for an error message.
+fn excerpt(text: &str) -> String {
+    text.chars().take(255).collect()
 }
 
-/// Makes an existing, unused interface the primary one of a new instance.
-pub fn attach_interface(_store: &mut Store<'_>, _id: &str, _instance_id: &str) -> Result<NetworkInterface, AwsError> {
-    todo!()
+fn association_not_found(id: &str) -> AwsError {
+    AwsError::client("InvalidAssociationID.NotFound", format!("The association ID '{}' does not exist", excerpt(id)))
 }
 
-/// Follows the instance's new state: `Pending` assigns an automatic public address, `Stopped` releases it, and
-/// `Terminated` deletes or detaches the interface.
-pub fn on_instance_state(_store: &mut Store<'_>, _instance: &Instance) -> Result<(), AwsError> {
-    todo!()
+fn different_networks(one: &str, other: &str) -> AwsError {
+    crate::errors::invalid_value(format!("{one} and {other} belong to different networks"))
 }
 
-/// The interface as an item of `NetworkInterfaces` in DescribeInstances.
-pub fn describe_instance_interface(_store: &Store<'_>, _interface: &NetworkInterface) -> Result<Value, AwsError> {
-    todo!()
+/// The new value of an attribute.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Attribute<T> {
+    value: Option<T>,
 }
 
-/// Reads and sets the attribute `sourceDestCheck`.
-pub fn source_dest_check(_store: &Store<'_>, _interface_id: &str) -> Result<bool, AwsError> {
-    todo!()
+fn flag(attribute: &Option<Attribute<bool>>) -> Option<bool> {
+    attribute.as_ref()?.value
 }
 
-pub fn set_source_dest_check(_store: &mut Store<'_>, _interface_id: &str, _is_enabled: bool) -> Result<(), AwsError> {
-    todo!()
+/// The tags of a kind for which AWS returns an empty list instead of none.
+fn tag_list(store: &Store<'_>, id: &str) -> Result<serde_json::Value, AwsError> {
+    let tags = store.describe_tags(id)?;
+    Ok(if tags.is_null() { serde_json::json!([]) } else { tags })
 }

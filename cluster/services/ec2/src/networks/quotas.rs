@@ -1,0 +1,43 @@
+//! AWS's default quotas for networks.
+
+use breakwater_aws::AwsError;
+
+pub struct Quota {
+    pub max: usize,
+    code: &'static str,
+    what: &'static str,
+}
+
+const fn quota(max: usize, code: &'static str, what: &'static str) -> Quota {
+    Quota { max, code, what }
+}
+
+pub const VPCS: Quota = quota(5, "VpcLimitExceeded", "VPCs");
+pub const BLOCKS_PER_VPC: Quota = quota(5, "CidrLimitExceeded", "CIDR blocks per VPC");
+pub const SUBNETS_PER_VPC: Quota = quota(200, "SubnetLimitExceeded", "subnets");
+pub const ROUTE_TABLES_PER_VPC: Quota = quota(200, "RouteTableLimitExceeded", "route tables");
+pub const ROUTES_PER_TABLE: Quota = quota(500, "RouteLimitExceeded", "routes");
+pub const INTERNET_GATEWAYS: Quota = quota(5, "InternetGatewayLimitExceeded", "internet gateways");
+pub const NAT_GATEWAYS_PER_ZONE: Quota = quota(5, "NatGatewayLimitExceeded", "NAT gateways");
+pub const ELASTIC_ADDRESSES: Quota = quota(5, "AddressLimitExceeded", "addresses");
+pub const INTERFACES: Quota = quota(5_000, "NetworkInterfaceLimitExceeded", "network interfaces");
+pub const GROUPS: Quota = quota(2_500, "SecurityGroupLimitExceeded", "security groups");
+pub const GROUPS_PER_INTERFACE: Quota =
+    quota(5, "SecurityGroupsPerInterfaceLimitExceeded", "security groups per interface");
+/// For each direction and IP version.
+pub const RULES_PER_GROUP: Quota = quota(60, "RulesPerSecurityGroupLimitExceeded", "rules per security group");
+pub const ACLS_PER_VPC: Quota = quota(200, "NetworkAclLimitExceeded", "network ACLs");
+/// For each direction and IP version.
+pub const ENTRIES_PER_ACL: Quota = quota(20, "NetworkAclEntryLimitExceeded", "network ACL entries");
+/// AWS publishes no quota for these.
+pub const DHCP_OPTIONS: Quota = quota(200, "ResourceLimitExceeded", "DHCP option sets");
+
+impl Quota {
+    /// `count` includes what the request adds.
+    pub fn check(&self, count: usize) -> Result<(), AwsError> {
+        if count > self.max {
+            return Err(AwsError::client(self.code, format!("The maximum number of {} has been reached.", self.what)));
+        }
+        Ok(())
+    }
+}

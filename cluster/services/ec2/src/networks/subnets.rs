@@ -1,0 +1,278 @@
+//! Subnets.
+
+use super::{Attribute, acls, cidr, first, flag, given, quotas, region, required, route_tables, select};
+use crate::errors::{dependency_violation, invalid_combination, invalid_value, unsupported};
+use crate::filters::FilterPaths;
+use crate::kinds::{self, Kind};
+use crate::operation::{Ec2Operation, Invocation, done, entry};
+use crate::store::Store;
+use crate::{Operations, ec2_operation};
+use breakwater_aws::AwsError;
+use breakwater_compute_contract::networks::{Endpoint, NetworkInterface, Subnet, Vpc};
+use breakwater_compute_contract::resource;
+use breakwater_types::{AccountId, Zone};
+use ipnet::Ipv4Net;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+
+pub const OPERATIONS: Operations = &[
+    entry::<CreateSubnet>().refuses(
+        &[
+            "Ipv4IpamPoolId",
+            "Ipv4NetmaskLength",
+            "Ipv6CidrBlock",
+            "Ipv6IpamPoolId",
+            "Ipv6Native",
+            "Ipv6NetmaskLength",
+            "OutpostArn",
+        ],
+        unsupported,
+    ),
+    entry::<DeleteSubnet>(),
+    entry::<DescribeSubnets>(),
+    entry::<ModifySubnetAttribute>()
+        .refuses(&["CustomerOwnedIpv4Pool", "DisableLniAtDeviceIndex", "EnableLniAtDeviceIndex"], unsupported),
+];
+
+/// The DNS options, which are only recorded.
+#[derive(Serialize, Deserialize)]
+struct SubnetDetails {
+    id: String,
+    account: AccountId,
+    hostname_type: String,
+    has_resource_name_record: bool,
+}
+
+resource!(SubnetDetails, "subnet-details");
+
+pub fn create(
+    store: &mut Store<'_>,
+    vpc: &Vpc,
+    zone: Zone,
+    cidr: Ipv4Net,
+    is_default: bool,
+) -> Result<Subnet, AwsError> {
+    if !cidr::is_allowed(cidr) || !vpc.blocks.iter().any(|block| block.cidr.contains(&cidr)) {
+        return Err(AwsError::client("InvalidSubnet.Range", format!("The CIDR '{cidr}' is invalid.")));
+    }
+    let others = select(store, |subnet: &Subnet| subnet.vpc_id == vpc.id)?;
+    if others.iter().any(|other| cidr::overlap(other.cidr, cidr)) {
+        let message = format!("The CIDR '{cidr}' conflicts with another subnet");
+        return Err(AwsError::client("InvalidSubnet.Conflict", message));
+    }
+    quotas::SUBNETS_PER_VPC.check(others.len() + 1)?;
+    let subnet = Subnet {
+        id: kinds::SUBNET.new_id(),
+        account: store.account(),
+        vpc_id: vpc.id.clone(),
+        zone,
+        cidr,
+        is_default,
+        maps_public_address: is_default,
+    };
+    store.create(&subnet)?;
+    store.put(&SubnetDetails {
+        id: subnet.id.clone(),
+        account: store.account(),
+        hostname_type: "ip-name".to_owned(),
+        has_resource_name_record: false,
+    })?;
+    acls::associate_with_default(store, &subnet)?;
+    Ok(subnet)
+}
+
+pub fn used_addresses(store: &Store<'_>, subnet_id: &str) -> Result<BTreeSet<Ipv4Addr>, AwsError> {
+    let interfaces = select(store, |interface: &NetworkInterface| interface.subnet_id == subnet_id)?;
+    Ok(interfaces.iter().map(|interface| interface.private_address).collect())
+}
+
+pub fn describe(store: &Store<'_>, subnet: &Subnet) -> Result<Value, AwsError> {
+    let details: SubnetDetails = store.get(&subnet.id)?;
+    let available = cidr::capacity(subnet.cidr).saturating_sub(used_addresses(store, &subnet.id)?.len());
+    Ok(json!({
+        "SubnetId": subnet.id,
+        "SubnetArn": kinds::SUBNET.arn(&store.scope, &subnet.id).to_string(),
+        "VpcId": subnet.vpc_id,
+        "OwnerId": subnet.account.to_string(),
+        "State": "available",
+        "CidrBlock": subnet.cidr,
+        "AvailabilityZone": store.zone_name(&subnet.zone),
+        "AvailabilityZoneId": region::zone_id(store, &subnet.zone),
+        "AvailableIpAddressCount": available,
+        "DefaultForAz": subnet.is_default,
+        "MapPublicIpOnLaunch": subnet.maps_public_address,
+        "MapCustomerOwnedIpOnLaunch": false,
+        "AssignIpv6AddressOnCreation": false,
+        "Ipv6CidrBlockAssociationSet": [],
+        "Ipv6Native": false,
+        "EnableDns64": false,
+        "PrivateDnsNameOptionsOnLaunch": {
+            "HostnameType": details.hostname_type,
+            "EnableResourceNameDnsARecord": details.has_resource_name_record,
+            "EnableResourceNameDnsAAAARecord": false,
+        },
+        "Tags": store.describe_tags(&subnet.id)?,
+    }))
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct CreateRequest {
+    vpc_id: String,
+    cidr_block: Option<String>,
+    availability_zone: Option<String>,
+    availability_zone_id: Option<String>,
+}
+
+/// The zone where a VPC has the fewest subnets.
+fn least_used_zone(store: &Store<'_>, vpc_id: &str) -> Result<Zone, AwsError> {
+    let subnets = select(store, |subnet: &Subnet| subnet.vpc_id == vpc_id)?;
+    let zone = store.zones().into_iter().min_by_key(|zone| subnets.iter().filter(|one| one.zone == *zone).count());
+    zone.ok_or_else(|| AwsError::unavailable("the region has no zone yet"))
+}
+
+pub struct CreateSubnet;
+
+impl Ec2Operation for CreateSubnet {
+    ec2_operation!(CreateSubnet, CreateRequest, Write, kinds::VPC => vpc_id);
+    const CREATES: &'static [Kind] = &[kinds::SUBNET];
+
+    async fn handle(op: &Invocation<'_>, request: &CreateRequest) -> Result<Value, AwsError> {
+        let block = cidr::parse_v4(required(&request.cidr_block, "cidrBlock")?, "cidrBlock")?;
+        op.transact(|store| {
+            let vpc: Vpc = store.get(&request.vpc_id)?;
+            let zone =
+                region::requested_zone(store, given(&request.availability_zone), given(&request.availability_zone_id))?;
+            let zone = zone.map_or_else(|| least_used_zone(store, &vpc.id), Ok)?;
+            let subnet = create(store, &vpc, zone, block, false)?;
+            Ok(json!({"Subnet": describe(store, &subnet)?}))
+        })
+        .await
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct DeleteRequest {
+    subnet_id: String,
+}
+
+pub struct DeleteSubnet;
+
+impl Ec2Operation for DeleteSubnet {
+    vpc_operation!(DeleteSubnet, DeleteRequest, Write, kinds::SUBNET => subnet_id);
+
+    async fn handle(op: &Invocation<'_>, request: &DeleteRequest) -> Result<Value, AwsError> {
+        let id = &request.subnet_id;
+        op.transact(|store| {
+            store.get::<Subnet>(id)?;
+            if !used_addresses(store, id)?.is_empty()
+                || first(store, |endpoint: &Endpoint| endpoint.subnet_ids.contains(id))?.is_some()
+            {
+                return Err(dependency_violation(format!("The subnet '{id}' has dependencies and cannot be deleted.")));
+            }
+            route_tables::disassociate_subnet(store, id)?;
+            acls::disassociate_subnet(store, id)?;
+            store.delete::<SubnetDetails>(id);
+            store.delete::<Subnet>(id);
+            Ok(done())
+        })
+        .await
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct DescribeRequest {
+    subnet_ids: Vec<String>,
+}
+
+const FILTERS: FilterPaths = &[
+    ("availability-zone", "AvailabilityZone"),
+    ("availabilityZone", "AvailabilityZone"),
+    ("availability-zone-id", "AvailabilityZoneId"),
+    ("availabilityZoneId", "AvailabilityZoneId"),
+    ("available-ip-address-count", "AvailableIpAddressCount"),
+    ("cidr", "CidrBlock"),
+    ("cidr-block", "CidrBlock"),
+    ("cidrBlock", "CidrBlock"),
+    ("default-for-az", "DefaultForAz"),
+    ("defaultForAz", "DefaultForAz"),
+    ("enable-dns64", "EnableDns64"),
+    ("ipv6-cidr-block-association.ipv6-cidr-block", "Ipv6CidrBlockAssociationSet.Ipv6CidrBlock"),
+    ("ipv6-native", "Ipv6Native"),
+    ("map-public-ip-on-launch", "MapPublicIpOnLaunch"),
+    ("outpost-arn", "OutpostArn"),
+    ("owner-id", "OwnerId"),
+    ("private-dns-name-options-on-launch.hostname-type", "PrivateDnsNameOptionsOnLaunch.HostnameType"),
+    ("state", "State"),
+    ("subnet-arn", "SubnetArn"),
+    ("subnet-id", "SubnetId"),
+    ("vpc-id", "VpcId"),
+];
+
+pub struct DescribeSubnets;
+
+impl Ec2Operation for DescribeSubnets {
+    ec2_operation!(DescribeSubnets, DescribeRequest, List);
+
+    async fn handle(op: &Invocation<'_>, request: &DescribeRequest) -> Result<Value, AwsError> {
+        op.describe("Subnets", &request.subnet_ids, FILTERS, describe).await
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ModifyRequest {
+    subnet_id: String,
+    map_public_ip_on_launch: Option<Attribute<bool>>,
+    private_dns_hostname_type_on_launch: Option<String>,
+    enable_resource_name_dns_a_record_on_launch: Option<Attribute<bool>>,
+    // These can only be turned off.
+    assign_ipv6_address_on_creation: Option<Attribute<bool>>,
+    enable_dns64: Option<Attribute<bool>>,
+    #[serde(rename = "EnableResourceNameDnsAAAARecordOnLaunch")]
+    enable_aaaa_record: Option<Attribute<bool>>,
+    map_customer_owned_ip_on_launch: Option<Attribute<bool>>,
+}
+
+pub struct ModifySubnetAttribute;
+
+impl Ec2Operation for ModifySubnetAttribute {
+    vpc_operation!(ModifySubnetAttribute, ModifyRequest, Write, kinds::SUBNET => subnet_id);
+
+    async fn handle(op: &Invocation<'_>, request: &ModifyRequest) -> Result<Value, AwsError> {
+        let maps_public_address = flag(&request.map_public_ip_on_launch);
+        let has_record = flag(&request.enable_resource_name_dns_a_record_on_launch);
+        let hostname_type = given(&request.private_dns_hostname_type_on_launch);
+        let always_off = [
+            flag(&request.assign_ipv6_address_on_creation),
+            flag(&request.enable_dns64),
+            flag(&request.enable_aaaa_record),
+            flag(&request.map_customer_owned_ip_on_launch),
+        ];
+        if always_off.contains(&Some(true)) {
+            return Err(unsupported("IPv6 and customer-owned addresses are not supported.".to_owned()));
+        }
+        if always_off.iter().chain([&maps_public_address, &has_record]).flatten().count() + hostname_type.iter().len()
+            != 1
+        {
+            return Err(invalid_combination("Specify exactly one attribute."));
+        }
+        if hostname_type.is_some_and(|name| !["ip-name", "resource-name"].contains(&name)) {
+            return Err(invalid_value("The hostname type must be ip-name or resource-name.".to_owned()));
+        }
+        op.transact(|store| {
+            let mut subnet: Subnet = store.get(&request.subnet_id)?;
+            let mut details: SubnetDetails = store.get(&subnet.id)?;
+            subnet.maps_public_address = maps_public_address.unwrap_or(subnet.maps_public_address);
+            details.has_resource_name_record = has_record.unwrap_or(details.has_resource_name_record);
+            details.hostname_type = hostname_type.map_or(details.hostname_type, str::to_owned);
+            store.put(&subnet)?;
+            store.put(&details).map(|()| done())
+        })
+        .await
+    }
+}
