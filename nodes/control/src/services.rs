@@ -67,16 +67,22 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts) -> 
     let secrets = breakwater_secretsmanager::start(platform, keys.clone(), settings.functions.clone(), front);
     breakwater_ssm::start(platform, keys.clone());
     let roles = Arc::new(InstanceRoles { platform: platform.clone(), iam: node.guard.mirror().clone() });
-    let parts = breakwater_ec2::Parts { keys, iam: node.guard.mirror().clone(), roles };
-    let compute = breakwater_ec2::start(platform, settings.ec2.clone(), parts);
+    let control: Vec<_> = common.control.iter().map(|control| control.name.clone()).collect();
+    let parts =
+        breakwater_ec2::Parts { keys, iam: node.guard.mirror().clone(), roles, metric_replicas: control.clone() };
+    let (ec2, compute) = breakwater_ec2::start(platform, settings.ec2.clone(), parts);
     let sns = breakwater_sns::start(platform, sns_settings(settings)?).map_err(anyhow::Error::msg)?;
     let (rds, sql_handler) = breakwater_rds::start(platform, settings.databases, sns.clone(), secrets);
     let dax = breakwater_dax::start(platform, settings.dax);
     let (caches, cache_handler) = breakwater_elasticache::start(platform, settings.caches);
     let s3 = breakwater_s3::start(platform);
     breakwater_config::start(platform, node.audit.clone(), s3.clone());
-    let control = common.control.iter().map(|control| control.name.clone()).collect();
-    let cloudwatch = breakwater_cloudwatch::start(platform, node.series, control, sns);
+    let plan_instance_action: breakwater_cloudwatch::PlanInstanceAction =
+        Box::new(move |account, action, id, deadline| {
+            let ec2 = ec2.clone();
+            Box::pin(async move { ec2.plan_alarm_action(&account, action, &id, deadline).await })
+        });
+    let cloudwatch = breakwater_cloudwatch::start(platform, node.series, control, sns, plan_instance_action);
     breakwater_autoscaling::start(platform, Box::new(move |scope, alarm| cloudwatch.firing_revision(scope, alarm)));
     breakwater_cloudformation::start(platform);
     let periods = Periods {

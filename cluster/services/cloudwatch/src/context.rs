@@ -1,5 +1,6 @@
 //! The state and the errors that the operations share.
 
+use crate::alarms::instance_actions::PlanInstanceAction;
 use crate::alarms::record::{ALARM, Alarm, State};
 use crate::prelude::*;
 use crate::tags::{self, ALARM_BY_ARN, DASHBOARD_BY_ARN};
@@ -9,9 +10,9 @@ use breakwater_meta::records::from_stored;
 use breakwater_meta::{MetaClient, Mirror};
 use breakwater_metrics::{Batcher, MetricName};
 use breakwater_metrics_store::{MetricsService, NamePage, Point, Range};
-use breakwater_resources::{Api, Location};
+use breakwater_resources::{Api, Clients, Location};
 use breakwater_storage::StorageError;
-use breakwater_types::{AccountId, Scope, SharedClock};
+use breakwater_types::{AccountId, Formats, Scope, SharedClock};
 use futures::future::BoxFuture;
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -39,6 +40,9 @@ pub struct Context {
     /// A mirror of the alarms of all accounts.
     pub alarms: Arc<Mirror>,
     pub sns: Arc<breakwater_sns::Context>,
+    pub plan_instance_action: PlanInstanceAction,
+    pub clients: Clients,
+    pub formats: Arc<Formats>,
     /// It has [`COMPUTATIONS_MAX`] permits.
     pub computations: Arc<Semaphore>,
 }

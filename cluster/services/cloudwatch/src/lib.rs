@@ -1,8 +1,8 @@
 //! CloudWatch: metrics, alarms, dashboards.
 //!
 //! Data points are stored in the Raft group for metrics (`breakwater-metrics-store`), and alarms and dashboards in the
-//! control store, whose leader evaluates the alarms. One transaction writes an alarm's new state, its history and its
-//! messages to SNS.
+//! control store, whose leader evaluates the alarms. One transaction writes an alarm's new state, its history, its
+//! messages to SNS and its action on an EC2 instance.
 //!
 //! Start reading at [`put_metric_data`], then [`period`], [`math`], [`alarms`].
 
@@ -24,6 +24,7 @@ mod tags;
 mod tasks;
 mod widget_image;
 
+pub use alarms::instance_actions::PlanInstanceAction;
 pub use alarms::record::State;
 pub use alarms::rule::Rule;
 pub use context::Context;

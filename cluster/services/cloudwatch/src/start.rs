@@ -3,7 +3,7 @@
 use crate::alarms::record::ALARMS;
 use crate::context::COMPUTATIONS_MAX;
 use crate::tasks::{EvaluateAlarms, ExpireHistory};
-use crate::{Context, SERVICE};
+use crate::{Context, PlanInstanceAction, SERVICE};
 use breakwater_metrics::{Batcher, MetricSender};
 use breakwater_metrics_store::MetricsService;
 use breakwater_resources::Platform;
@@ -16,6 +16,7 @@ pub fn start(
     series: Arc<MetricsService>,
     replicas: Vec<NodeName>,
     sns: Arc<breakwater_sns::Context>,
+    plan_instance_action: PlanInstanceAction,
 ) -> Arc<Context> {
     let context = Arc::new(Context {
         alarms: platform.mirror(ALARMS),
@@ -24,6 +25,9 @@ pub fn start(
         batcher: Batcher::start(MetricSender::new(platform.transport.clone(), replicas)),
         series,
         sns,
+        plan_instance_action,
+        clients: platform.clients("cloudwatch.amazonaws.com"),
+        formats: platform.formats.clone(),
         computations: Arc::new(tokio::sync::Semaphore::new(COMPUTATIONS_MAX)),
     });
     platform.tasks.spawn(EvaluateAlarms(context.clone()));

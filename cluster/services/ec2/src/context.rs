@@ -38,6 +38,8 @@ pub struct Parts {
     /// A mirror of IAM's records.
     pub iam: Arc<Mirror>,
     pub roles: Arc<dyn Roles>,
+    /// The nodes that store metrics.
+    pub metric_replicas: Vec<NodeName>,
 }
 
 pub struct Context {

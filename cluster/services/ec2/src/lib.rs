@@ -77,8 +77,8 @@ pub static SERVICE: Service<Context> = Service {
     missing: &[],
 };
 
-/// Returns the handler for requests from compute-nodes.
-pub fn start(platform: &Arc<Platform>, settings: Settings, parts: Parts) -> Arc<dyn Handler> {
+/// Also returns the handler for requests from compute-nodes.
+pub fn start(platform: &Arc<Platform>, settings: Settings, parts: Parts) -> (Arc<Context>, Arc<dyn Handler>) {
     let ctx = Arc::new(Context::new(platform.clone(), settings, parts));
     platform.tasks.spawn(client_tokens::ExpireClientTokens { clock: platform.clock.clone() });
     platform.vpcs.directory.get_or_init(|| ctx.clone());
@@ -89,5 +89,5 @@ pub fn start(platform: &Arc<Platform>, settings: Settings, parts: Parts) -> Arc<
     snapshots::start(&ctx);
     images::start(&ctx);
     platform.mount(&SERVICE, &ctx);
-    Arc::new(handler::NodeHandler(ctx))
+    (ctx.clone(), Arc::new(handler::NodeHandler(ctx)))
 }

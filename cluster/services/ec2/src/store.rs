@@ -155,6 +155,14 @@ impl<'a> Store<'a> {
         Ok(if tags.is_empty() { Value::Null } else { list.collect() })
     }
 
+    /// Returns the writes, which apply only if nothing has changed since the store was read.
+    pub fn into_txn(self) -> Txn {
+        let Store { version, writes, mut compares, mut ops, .. } = self;
+        compares.push(Compare::ModRevision(VERSION_KEY.to_vec(), version));
+        ops.extend(writes.into_values().chain([Op::put(VERSION_KEY, Vec::new())]));
+        Txn { compares, success: ops, failure: Vec::new() }
+    }
+
     pub fn zones(&self) -> Vec<Zone> {
         zones::all(&self.ctx.platform.nodes).into_iter().collect()
     }
@@ -233,13 +241,10 @@ impl Context {
         for attempt in 1..=ATTEMPTS_MAX {
             let mut store = self.read(account, deadline).await?;
             change(&mut store)?;
-            let Store { version, writes, mut compares, mut ops, .. } = store;
-            if writes.is_empty() && ops.is_empty() {
+            if store.writes.is_empty() && store.ops.is_empty() {
                 return Ok(());
             }
-            compares.push(Compare::ModRevision(VERSION_KEY.to_vec(), version));
-            ops.extend(writes.into_values().chain([Op::put(VERSION_KEY, Vec::new())]));
-            let txn = Txn { compares, success: ops, failure: Vec::new() };
+            let txn = store.into_txn();
             if self.platform.meta.txn(txn, deadline).await.map_err(store_error)?.succeeded {
                 return Ok(());
             }

@@ -6,6 +6,7 @@ pub mod composite;
 pub mod condition;
 pub mod describe;
 pub mod history;
+pub mod instance_actions;
 mod message;
 mod order;
 pub mod put;

@@ -2,6 +2,7 @@
 
 use super::condition::{Comparison, Missing};
 use super::history::configuration_item;
+use super::instance_actions;
 use super::record::{ALARM, Alarm, Definition, State, name_of};
 use super::rule::Rule;
 use crate::get_metric_data::Queries;
@@ -110,6 +111,7 @@ async fn put_alarm(ctx: &Arc<Context>, call: &Call, definition: &Definition) -> 
         return Err(invalid_alarm("AlarmName must not contain control characters."));
     }
     check_actions(definition)?;
+    instance_actions::authorize(ctx, call, definition).await?;
     ctx.commit(call, || async {
         let (key, now) = (ALARM.key(&call.scope, &definition.alarm_name), ctx.clock.unix_ms());
         let stored = ctx.store().find::<Alarm>(call, key.clone()).await?;

@@ -2,6 +2,7 @@
 //! each transition is notified once, also across a failover.
 
 use super::history::{action_item, state_item};
+use super::instance_actions::InstanceAction;
 use super::message;
 use super::record::{Alarm, State};
 use crate::context::Context;
@@ -26,17 +27,25 @@ pub struct NewState {
     pub reason_data: String,
 }
 
-/// Returns the writes of the alarm's actions, with their history items.
-async fn actions(ctx: &Context, alarm: &Alarm, old: State) -> Result<Vec<Op>, MetaError> {
+/// What is committed together with the alarm.
+#[derive(Default)]
+struct Effects {
+    /// Only an action on an instance has conditions.
+    compares: Vec<Compare>,
+    ops: Vec<Op>,
+}
+
+/// Adds the writes of the alarm's actions, with their history items.
+async fn add_actions(ctx: &Context, alarm: &Alarm, old: State, effects: &mut Effects) -> Result<(), MetaError> {
     let definition = match alarm.definition() {
         Ok(definition) if definition.actions_enabled => definition,
-        Ok(_) => return Ok(vec![]),
+        Ok(_) => return Ok(()),
         Err(reason) => {
             tracing::error!(reason, "failed to decode alarm definition, skipping its actions");
-            return Ok(vec![]);
+            return Ok(());
         }
     };
-    let (now, arn, mut ops) = (ctx.clock.unix_ms(), alarm.arn(), Vec::new());
+    let (now, arn, Effects { compares, ops }) = (ctx.clock.unix_ms(), alarm.arn(), effects);
     for action in definition.actions(alarm.state) {
         let result = if action.starts_with("arn:aws:sns:") {
             let notification = breakwater_sns::ServiceMessage {
@@ -51,8 +60,17 @@ async fn actions(ctx: &Context, alarm: &Alarm, old: State) -> Result<Vec<Op>, Me
         } else if action.starts_with("arn:aws:autoscaling:") {
             // Auto Scaling polls the alarm itself.
             Ok(vec![])
+        } else if let Some(action) = InstanceAction::parse(action, &alarm.scope.region) {
+            match action.plan(ctx, alarm, &definition, Instant::now() + STORE_TIMEOUT).await? {
+                Ok(_) if !compares.is_empty() => Err("A change of state runs only one EC2 action".to_owned()),
+                Ok(txn) => {
+                    *compares = txn.compares;
+                    Ok(txn.success)
+                }
+                Err(reason) => Err(reason),
+            }
         } else {
-            Err("Only SNS and Auto Scaling actions are supported in this Region".to_owned())
+            Err("Only SNS, Auto Scaling and EC2 actions are supported in this Region".to_owned())
         };
         let error = match result {
             Ok(more) => {
@@ -63,18 +81,20 @@ async fn actions(ctx: &Context, alarm: &Alarm, old: State) -> Result<Vec<Op>, Me
         };
         ops.extend(action_item(alarm, now, action, alarm.state, error.as_deref()).op(&alarm.scope));
     }
-    Ok(ops)
+    Ok(())
 }
 
-async fn write(ctx: &Context, revision: u64, alarm: &Alarm, mut ops: Vec<Op>) -> Result<bool, MetaError> {
+async fn write(ctx: &Context, revision: u64, alarm: &Alarm, effects: Effects) -> Result<bool, MetaError> {
+    let Effects { mut compares, mut ops } = effects;
     let stored = to_stored(alarm).map_err(MetaError::Invalid)?;
     ops.push(Op::put(alarm.key(), stored));
-    let txn = Txn { compares: vec![Compare::ModRevision(alarm.key(), revision)], success: ops, failure: vec![] };
+    compares.push(Compare::ModRevision(alarm.key(), revision));
+    let txn = Txn { compares, success: ops, failure: vec![] };
     ctx.meta.txn(txn, Instant::now() + STORE_TIMEOUT).await.map(|outcome| outcome.succeeded)
 }
 
-/// Returns false if the alarm was modified since it was read. `is_suppressed` means that its suppressor is in the state
-/// ALARM.
+/// Returns false if the alarm, or the EC2 records that its action changes, were modified since they were read.
+/// `is_suppressed` means that its suppressor is in the state ALARM.
 #[boxed]
 pub async fn change_state(
     ctx: &Context,
@@ -93,7 +113,8 @@ pub async fn change_state(
         previous_state: old.state,
         ..old.clone()
     };
-    let mut ops: Vec<Op> = state_item(&alarm, old).op(&alarm.scope).into_iter().collect();
+    let mut effects = Effects::default();
+    effects.ops.extend(state_item(&alarm, old).op(&alarm.scope));
     let definition = alarm.definition().unwrap_or_default();
     let wait_s = definition.actions_suppressor_wait_period.unwrap_or(0);
     if definition.actions_suppressor.is_some() && is_suppressed {
@@ -102,9 +123,9 @@ pub async fn change_state(
         suppress(&mut alarm, WAIT, now + wait_s * 1_000);
     } else {
         suppress(&mut alarm, "", 0);
-        ops.extend(actions(ctx, &alarm, old.state).await?);
+        add_actions(ctx, &alarm, old.state, &mut effects).await?;
     }
-    let is_written = write(ctx, stored.revision, &alarm, ops).await?;
+    let is_written = write(ctx, stored.revision, &alarm, effects).await?;
     if is_written {
         tracing::info!(alarm = alarm.name, from = old.state.name(), to = alarm.state.name(), "alarm changed state");
     }
@@ -120,7 +141,7 @@ fn suppress(alarm: &mut Alarm, by: &str, until_unix_ms: i64) {
 #[boxed]
 pub async fn update_suppression(ctx: &Context, stored: &StoredAlarm, is_suppressed: bool) -> Result<(), MetaError> {
     let (now, mut alarm) = (ctx.clock.unix_ms(), stored.record.clone());
-    let mut ops = vec![];
+    let mut effects = Effects::default();
     match (alarm.suppressed_by.as_str(), is_suppressed) {
         ("", _) | (SUPPRESSED, true) => return Ok(()),
         (SUPPRESSED, false) => {
@@ -131,8 +152,8 @@ pub async fn update_suppression(ctx: &Context, stored: &StoredAlarm, is_suppress
         (_, false) if now < alarm.suppressed_until_unix_ms => return Ok(()),
         (_, false) => {
             suppress(&mut alarm, "", 0);
-            ops = actions(ctx, &alarm, alarm.previous_state).await?;
+            add_actions(ctx, &alarm, alarm.previous_state, &mut effects).await?;
         }
     }
-    write(ctx, stored.revision, &alarm, ops).await.map(|_| ())
+    write(ctx, stored.revision, &alarm, effects).await.map(|_| ())
 }

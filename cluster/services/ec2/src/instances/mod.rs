@@ -1,5 +1,6 @@
 //! Instances, their types and key pairs.
 
+mod alarm_actions;
 mod attributes;
 mod credits;
 mod describe;
@@ -14,6 +15,7 @@ mod profiles;
 mod record;
 mod reports;
 mod status;
+mod status_metrics;
 mod tasks;
 mod types;
 
@@ -25,6 +27,7 @@ use crate::Operations;
 use crate::context::Context;
 use crate::errors::unsupported;
 use crate::operation::entry;
+use breakwater_metrics::{Batcher, MetricSender};
 use std::sync::Arc;
 
 pub const OPERATIONS: Operations = &[
@@ -62,6 +65,8 @@ pub const OPERATIONS: Operations = &[
 pub fn start(ctx: &Arc<Context>) {
     ctx.platform.tasks.spawn(tasks::FinishAbandonedStops(ctx.clone()));
     ctx.platform.tasks.spawn(tasks::ExpireTerminated(ctx.clone()));
+    let batcher = Batcher::start(MetricSender::new(ctx.platform.transport.clone(), ctx.parts.metric_replicas.clone()));
+    ctx.platform.tasks.spawn(status_metrics::PublishStatusChecks { ctx: ctx.clone(), batcher });
 }
 
 /// Some clients send an empty string for a member that isn't set.
