@@ -87,7 +87,6 @@ pub fn start(platform: &Arc<Platform>, settings: Settings, parts: Parts) -> (Arc
     networks::start(&ctx);
     volumes::start(&ctx);
     snapshots::start(&ctx);
-    images::start(&ctx);
     platform.mount(&SERVICE, &ctx);
     (ctx.clone(), Arc::new(handler::NodeHandler(ctx)))
 }

@@ -78,6 +78,8 @@ enum Subject {
         kind: Kind,
         id: String,
         name: String,
+        /// Replaces the operation's own action.
+        other_action: Option<&'static str>,
     },
     /// The name in its ARN is `*` unless the caller chooses it.
     New(Kind, String),
@@ -97,7 +99,10 @@ impl Target {
 
     /// For a resource whose ARN has its name, as a key pair's.
     pub fn named(kind: Kind, id: &str, name: &str) -> Target {
-        Target { subject: Subject::Existing { kind, id: id.to_owned(), name: name.to_owned() }, keys: Vec::new() }
+        Target {
+            subject: Subject::Existing { kind, id: id.to_owned(), name: name.to_owned(), other_action: None },
+            keys: Vec::new(),
+        }
     }
 
     pub fn created(kind: Kind) -> Target {
@@ -111,6 +116,14 @@ impl Target {
     /// Another action that the request needs, as `iam:PassRole`.
     pub fn other(action: &'static str, resource: Arn) -> Target {
         Target { subject: Subject::Other(action, resource), keys: Vec::new() }
+    }
+
+    /// Requires another action on an existing resource, with that resource's tags.
+    pub fn for_action(mut self, action: &'static str) -> Target {
+        if let Subject::Existing { other_action, .. } = &mut self.subject {
+            *other_action = Some(action);
+        }
+        self
     }
 
     /// Sets a condition key for this resource.
@@ -315,8 +328,8 @@ fn permissions(
     let mut all = Vec::new();
     for Target { subject, mut keys } in targets {
         match subject {
-            Subject::Existing { kind, id, name } => {
-                let arn = kind.arn(&store.scope, &name);
+            Subject::Existing { kind, id, name, other_action } => {
+                let (action, arn) = (other_action.unwrap_or(action), kind.arn(&store.scope, &name));
                 all.push(Permission { resource_tags: store.tags(&id)?, ..plain(action, arn, keys) });
             }
             // AWS authorizes on a new rule only if the request tags it.

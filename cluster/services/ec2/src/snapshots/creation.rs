@@ -85,7 +85,7 @@ pub fn create_for_import(
 }
 
 /// Waits until the hosts have copied the volumes of these described snapshots, unless they are unreachable.
-async fn wait_for_capture(op: &Invocation<'_>, descriptions: &[Value]) {
+pub async fn wait_for_capture(op: &Invocation<'_>, descriptions: &[Value]) {
     // The snapshots exist in any case, so an error only ends the wait.
     let Ok(store) = op.read().await else { return };
     let uncaptured_hosts = || {
@@ -249,7 +249,7 @@ pub struct CopyRequest {
 }
 
 /// Any host can copy a snapshot, because it needs no volume.
-async fn copying_host(op: &Invocation<'_>, store: &Store<'_>) -> Result<NodeName, AwsError> {
+pub async fn copying_host(op: &Invocation<'_>, store: &Store<'_>) -> Result<NodeName, AwsError> {
     let hosts = store.zones().iter().filter_map(|zone| instances::host_in(store, zone).ok()).collect();
     let hosts = reachable(op.ctx, hosts).await;
     let index = rand::random_range(0..hosts.len().max(1));

@@ -10,7 +10,7 @@ mod garbage_collection;
 mod storage;
 mod transfers;
 
-pub use creation::{create, create_for_import};
+pub use creation::{copying_host, create, create_for_import, wait_for_capture};
 pub use deletion::delete;
 pub use transfers::on_request;
 
@@ -46,7 +46,7 @@ pub const OPERATIONS: Operations = &[
     entry::<deletion::DeleteSnapshot>(),
 ];
 
-const CONDITION_KEYS: &[&str] = &["ec2:Encrypted", "ec2:VolumeSize"];
+pub const CONDITION_KEYS: &[&str] = &["ec2:Encrypted", "ec2:VolumeSize"];
 
 /// Spawns the module's tasks.
 pub fn start(ctx: &Arc<Context>) {
