@@ -76,6 +76,16 @@ pub async fn copy(host: &Arc<Host>, volume: &Volume) -> Result<VolumeCopy> {
     let copy = VolumeCopy { path, stored: directory.join(name), host: host.clone(), volume_id: volume.id.clone() };
     let target = image_file::create(&copy.stored)?;
     let device = Device::read(store, &volume.id);
+    if let Some(device) =
+        device.clone().filter(|device| device.number.is_none() && device.is_added && device.is_busy(store))
+        && let Err(error) = step::run(host, &Step::Flush(device), Stdio::null()).await
+    {
+        tracing::warn!(
+            volume = volume.id,
+            error = format!("{error:#}"),
+            "failed to flush volume, copying what is synced"
+        );
+    }
     let suspension = match &device {
         Some(device) => Some(suspend(store, device).await?),
         None => None,

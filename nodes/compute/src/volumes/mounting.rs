@@ -16,11 +16,12 @@ use rustix::mount::{
 };
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
 use rustix::thread::{LinkNameSpaceType, UnshareFlags, move_into_link_name_space};
+use std::collections::VecDeque;
 use std::fs::{self, File, Permissions};
 use std::io::{self, IoSlice, Read, Seek};
 use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, symlink};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -31,6 +32,8 @@ const MOUNT_POINT: &str = "/dev/.volume";
 /// The directory of an instance's device nodes. Each is a mount, so under the device's own name it would look mounted to
 /// scripts that search the mount table.
 const NODES: &str = "/dev/volumes";
+const FUSE_OPTIONS: &str = "no_default_opts,fakeroot,allow_other,default_permissions,use_ino,big_writes,auto_cache,negative_timeout=1,subtype=ext4";
+const FLUSH_ENTRIES_MAX: usize = 10_000;
 const MOUNT_TABLE_BYTES_MAX: u64 = 4 << 20;
 
 /// The namespaces of an instance.
@@ -86,7 +89,8 @@ pub fn mount_volume(step: &MountStep) -> Result<()> {
     attributes.set(MountAttrFlags::MOUNT_ATTR_RDONLY, step.options.is_read_only);
     attributes.set(MountAttrFlags::MOUNT_ATTR_NOSUID, step.options.no_setuid);
     attributes.set(MountAttrFlags::MOUNT_ATTR_NOEXEC, step.options.no_exec);
-    set_attributes(&tree, attributes, None)?;
+    // fuse2fs mounts with `nosuid`, under which sudo would fail.
+    set_attributes(&tree, attributes, MountAttrFlags::MOUNT_ATTR_NOSUID.difference(attributes), None)?;
     match &step.destination {
         Destination::Path(target) => instance.enter_mount().and_then(|()| attach(&tree, target)),
         Destination::Socket => send(&tree),
@@ -127,7 +131,7 @@ fn mount_with_kernel(
     options: &MountOptions,
 ) -> Result<OwnedFd> {
     let tree = mount_detached(source, file_system, options)?;
-    set_attributes(&tree, MountAttrFlags::MOUNT_ATTR_IDMAP, Some(&instance.user))
+    set_attributes(&tree, MountAttrFlags::MOUNT_ATTR_IDMAP, MountAttrFlags::empty(), Some(&instance.user))
         .context("failed to map the volume's owners, which needs Linux 5.12")?;
     attach(&tree, Path::new(MOUNT_POINT))?;
     // Copying a mount into a less privileged namespace locks its flags. Without that, the instance could remove `nodev`
@@ -156,15 +160,11 @@ fn mount_with_fuse(
     let mut log = image_file::create(Path::new("/dev/.log"))?;
     instance.enter_user()?;
     unshare(UnshareFlags::NEWNS)?;
-    // The kernel checks permissions, because fuse2fs knows no supplementary groups. Without its block cache, all that
-    // an unclean stop loses is what e2fsck can rebuild.
+    // The kernel checks permissions, because fuse2fs knows no supplementary groups.
     let access = if options.is_read_only { "ro" } else { "rw" };
-    let fuse_options = format!(
-        "{access},no_default_opts,fakeroot,allow_other,default_permissions,suid,use_ino,big_writes,subtype=ext4,fsname={}",
-        source.display()
-    );
+    let fuse_options = format!("{access},{FUSE_OPTIONS},fsname={}", source.display());
     let mut command = Command::new(program);
-    command.args(["/proc/self/fd/0?cache=off", MOUNT_POINT, "-f", "-s", "-o", &fuse_options]);
+    command.args(["/proc/self/fd/0", MOUNT_POINT, "-f", "-s", "-o", &fuse_options]);
     command.env_clear().current_dir("/").uid(0).gid(0).process_group(0);
     let mut child = command.stdin(image).stdout(log.try_clone()?).stderr(log.try_clone()?).spawn()?;
     record_child(&child, pid_file)?;
@@ -197,9 +197,15 @@ fn attach(tree: &OwnedFd, target: &Path) -> Result<()> {
     moved.with_context(|| format!("failed to mount at {}", target.display()))
 }
 
-fn set_attributes(tree: &OwnedFd, set: MountAttrFlags, user_namespace: Option<&File>) -> io::Result<()> {
+fn set_attributes(
+    tree: &OwnedFd,
+    set: MountAttrFlags,
+    clear: MountAttrFlags,
+    user_namespace: Option<&File>,
+) -> io::Result<()> {
     // `struct mount_attr`: the flags to set and to clear, the propagation, and the user namespace.
-    let attributes = [u64::from(set.bits()), 0, 0, user_namespace.map_or(0, |file| file.as_raw_fd() as u64)];
+    let attributes =
+        [set.bits().into(), clear.bits().into(), 0, user_namespace.map_or(0, |file| file.as_raw_fd() as u64)];
     // SAFETY: The kernel only reads the path and the attributes, whose size it is given.
     #[allow(unsafe_code)]
     let result = unsafe {
@@ -230,7 +236,8 @@ pub fn add_device(device: &Device, node: &Path) -> Result<()> {
     Ok(names(device).try_for_each(|name| symlink(&path, name))?)
 }
 
-pub fn remove_device(device: &Device) -> Result<()> {
+/// Becomes the instance's root, and returns where the device is mounted, the latest mount first.
+fn enter_and_find_mounts(device: &Device) -> Result<Vec<PathBuf>> {
     let own_process = rustix::fs::open("/proc/self", OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
     let instance = Namespaces::open(device.pid)?;
     instance.enter_user()?;
@@ -239,14 +246,38 @@ pub fn remove_device(device: &Device) -> Result<()> {
     use_root_ids()?;
     let mut text = Vec::new();
     File::from(table).take(MOUNT_TABLE_BYTES_MAX).read_to_end(&mut text)?;
-    let prefix = format!("/dev/{} ", device.name);
-    for line in String::from_utf8_lossy(&text).lines().rev() {
-        if let Some(target) = line.strip_prefix(&prefix).and_then(|rest| rest.split(' ').next()) {
-            // A mount that stays behind is cut off from the image afterwards.
-            let _ = unmount(target.replace("\\040", " "), UnmountFlags::DETACH | UnmountFlags::NOFOLLOW);
-        }
+    let (text, prefix) = (String::from_utf8_lossy(&text), format!("/dev/{} ", device.name));
+    let targets = text.lines().rev().filter_map(|line| line.strip_prefix(&prefix)?.split(' ').next());
+    Ok(targets.map(|target| target.replace("\\040", " ").into()).collect())
+}
+
+pub fn remove_device(device: &Device) -> Result<()> {
+    for target in enter_and_find_mounts(device)? {
+        // A mount that stays behind is cut off from the image afterwards.
+        let _ = unmount(target, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW);
     }
     remove_names(device)
+}
+
+/// Makes fuse2fs write its cached blocks. It does that only for a file that is open for writing, so this finds any.
+pub fn flush_fuse(device: &Device) -> Result<()> {
+    let Some(root) = enter_and_find_mounts(device)?.pop() else { return Ok(()) };
+    let (number, mut directories, mut entries) = (fs::metadata(&root)?.dev(), VecDeque::from([root]), 0);
+    while let Some(directory) = directories.pop_front() {
+        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+            entries += 1;
+            ensure!(entries < FLUSH_ENTRIES_MAX, "no file can be opened for writing");
+            let Some(metadata) = entry.metadata().ok().filter(|metadata| metadata.dev() == number) else { continue };
+            let open =
+                || File::options().write(true).custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK).open(entry.path());
+            if metadata.is_dir() {
+                directories.push_back(entry.path());
+            } else if metadata.is_file() && open().and_then(|file| file.sync_all()).is_ok() {
+                return Ok(());
+            }
+        }
+    }
+    Ok(())
 }
 
 fn remove_names(device: &Device) -> Result<()> {

@@ -41,6 +41,8 @@ pub enum Step {
     },
     /// Removes the device from an instance's `/dev`, and unmounts its file system there.
     RemoveDevice(Device),
+    /// Makes fuse2fs write what it has cached.
+    Flush(Device),
     /// Serves an image as a file of fixed size.
     ServeFile {
         image: PathBuf,
@@ -91,6 +93,7 @@ pub fn run_step(arguments: &[String]) -> Result<()> {
         Step::Mount(step) => mounting::mount_volume(&step),
         Step::AddDevice { device, node } => mounting::add_device(&device, &node),
         Step::RemoveDevice(device) => mounting::remove_device(&device),
+        Step::Flush(device) => mounting::flush_fuse(&device),
         Step::ServeFile { image, node, owner } => device_file::serve(&image, &node, owner),
         Step::Freeze { node } => copies::freeze(&node),
         Step::Pause { pid_file } => copies::pause(&pid_file),
