@@ -4,7 +4,7 @@ use super::describe::{Filter, check_count, metadata};
 use super::read::{ReadOperation, SelectedVersion, Selection};
 use super::record::{version_key, versions_prefix};
 use super::secret_reference::SecretReference;
-use super::{invalid_token, names, version_not_found};
+use super::{invalid_token, names, public, version_not_found};
 use crate::prelude::*;
 use breakwater_resources::{ListQuery, Tags, list};
 use futures::future::try_join_all;
@@ -38,7 +38,7 @@ async fn select(
         return Ok(Ok(()));
     }
     let (name, selector) = names::parse(&call.scope, id);
-    let record = ctx.find_parameter(call, id).await?;
+    let record = if public::is_public(&name) { public::find(&name) } else { ctx.find_parameter(call, id).await? };
     let tags = record.as_ref().map(|record| record.tags.clone()).unwrap_or_default();
     selection.resources.push((arn(&call.scope, &name), tags));
     let Some(record) = record else { return Ok(Err(not_found())) };
@@ -183,7 +183,13 @@ impl ReadOperation for GetParametersByPath {
             token: request.next_token.as_deref(),
             limit: request.max_results.unwrap_or(PATH_PAGE_MAX).min(PATH_PAGE_MAX),
         };
-        let page = list(ctx.store(), call, query, matches).await?.ok_or_else(invalid_token)?;
+        let page = if public::is_public(path) {
+            let records = public::all().filter(matches).map(|record| (record.name.clone(), record));
+            Page::of(records.collect(), query.token, query.limit)
+        } else {
+            list(ctx.store(), call, query, matches).await?
+        };
+        let page = page.ok_or_else(invalid_token)?;
         let resource = arn(&call.scope, path);
         let mut selection = Selection {
             resources: vec![(resource.clone(), Tags::new())],

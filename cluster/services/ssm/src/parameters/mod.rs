@@ -5,6 +5,7 @@ pub mod describe;
 pub mod get;
 pub mod labels;
 pub mod names;
+mod public;
 pub mod put;
 pub mod read;
 pub mod record;

@@ -1,14 +1,19 @@
 //! The ways to refer to a parameter: by name or ARN, with or without a leading slash, and with a version or a label.
 
+use super::public;
 use breakwater_types::Scope;
 
 /// `name` and `/name` have the same ARN.
 pub fn arn(scope: &Scope, name: &str) -> String {
+    if public::is_public(name) {
+        return public::arn(scope, name);
+    }
     scope.arn("ssm", &format!("parameter/{}", name.strip_prefix('/').unwrap_or(name)))
 }
 
 /// Splits a name or an ARN into the parameter's name and the version or label that may follow it.
 pub fn parse<'n>(scope: &Scope, id: &'n str) -> (String, Option<&'n str>) {
+    let id = id.strip_prefix(&public::arn(scope, "")).filter(|name| public::is_public(name)).unwrap_or(id);
     let (rest, is_arn) = match id.strip_prefix(&arn(scope, "")) {
         Some(rest) => (rest, true),
         // An ARN of another account or Region matches no parameter.
