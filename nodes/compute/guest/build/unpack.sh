@@ -2,7 +2,7 @@
 # Unpacks the tarball on standard input into /tmp/root, where no symbolic link is followed.
 set -eu
 
-tar --extract --file=- --directory=/tmp/root --numeric-owner --same-owner --same-permissions \
+timeout 3600 tar --extract --file=- --directory=/tmp/root --numeric-owner --same-owner --same-permissions \
     --warning=no-timestamp --anchored --exclude='dev/*' --exclude='./dev/*' ${COMPRESSION:+"--$COMPRESSION"}
 if [ ! -f /tmp/root/usr/lib/systemd/systemd ] && [ ! -f /tmp/root/lib/systemd/systemd ]; then
     echo 'E: the archive is not a root file system with systemd'

@@ -3,9 +3,11 @@
 mod base;
 mod builder;
 mod guest;
+mod import;
 pub mod sources;
 
 pub use guest::guest_files;
+pub use import::run;
 
 use crate::host::Host;
 use crate::sandbox::ids;
@@ -91,11 +93,6 @@ pub struct State {
 /// Fails with what the machine lacks.
 pub fn check(settings: &crate::settings::Settings, _sandbox: &crate::sandbox::Sandbox) -> Result<()> {
     BaseImage::new(&settings.images.cache_dir).check()
-}
-
-/// Reconciles until the node stops. If it returns, the node restarts.
-pub async fn run(_host: Arc<Host>) -> Result<()> {
-    std::future::pending().await
 }
 
 /// Starts long blocking work on a thread that, unlike those of `spawn_blocking`, doesn't delay the node's exit.

@@ -1,33 +1,47 @@
 //! Machine images: the public ones of the [`catalog`], and those of an account, which consist of snapshots.
 
+mod archive;
 mod catalog;
+mod create;
 mod describe;
+mod import;
 mod record;
 
-use crate::context::Context;
-use crate::errors::missing;
-use crate::handler::Caller;
+pub use import::on_request;
+
+use crate::errors::{missing, unsupported};
 use crate::operation::entry;
 use crate::store::Store;
 use crate::volumes::EbsMapping;
 use crate::{Operations, kinds};
 use breakwater_aws::AwsError;
-use breakwater_compute_contract::Response;
-use breakwater_compute_contract::images::ImageRequest;
 use record::{Image, ImageState, OWN_ID_PREFIX};
-use std::sync::Arc;
 
 pub const OPERATIONS: Operations = &[
     entry::<describe::DescribeImages>().ignores(&["IncludeDeprecated", "IncludeDisabled"]),
     entry::<describe::DescribeImageAttribute>(),
+    entry::<create::CreateImage>().refuses(&["SnapshotLocation"], unsupported),
+    entry::<create::RegisterImage>()
+        .refuses(&["BillingProducts", "ImdsSupport", "KernelId", "RamdiskId", "TpmSupport", "UefiData"], unsupported),
+    entry::<create::ModifyImageAttribute>().refuses(
+        &[
+            "ImdsSupport",
+            "LaunchPermission",
+            "OperationType",
+            "OrganizationArns",
+            "OrganizationalUnitArns",
+            "ProductCodes",
+            "UserGroups",
+            "UserIds",
+        ],
+        unsupported,
+    ),
+    entry::<create::DeregisterImage>(),
+    entry::<import::ImportImage>()
+        .refuses(&["KmsKeyId", "LicenseSpecifications", "RoleName", "UsageOperation"], unsupported)
+        .ignores(&["BootMode", "ClientData", "Hypervisor", "LicenseType"]),
+    entry::<import::DescribeImportImageTasks>(),
 ];
-
-/// Spawns the module's tasks.
-pub fn start(_ctx: &Arc<Context>) {}
-
-pub async fn on_request(_ctx: &Arc<Context>, _caller: &Caller, request: ImageRequest) -> Response {
-    match request {}
-}
 
 fn find(store: &Store<'_>, id: &str) -> Result<Option<Image>, AwsError> {
     match kinds::IMAGE.is_id(id) {
