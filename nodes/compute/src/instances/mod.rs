@@ -22,12 +22,13 @@ pub use monitor::run_step;
 use crate::host::Host;
 use crate::sandbox::Sandbox;
 use anyhow::{Context, Result};
-use breakwater_compute_contract::instances::{Instance, InstanceQuery, InstanceState};
+use breakwater_compute_contract::instances::{Instance, InstanceQuery};
 use breakwater_compute_contract::{Failure, Response};
 use breakwater_meta::records::to_stored;
 use breakwater_node::{Pages, Source};
 use cgroups::{Cgroup, Cgroups};
 use parking_lot::Mutex;
+use plan::Observed;
 use reconciler::{Handle, Reconciler};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -181,11 +182,15 @@ pub async fn answer(host: &Arc<Host>, query: InstanceQuery) -> Response {
     encoded.await.map(Into::into).map_err(Failure::retryable)
 }
 
+/// An instance that is between two boots is missing.
 fn health(host: &Host) -> BTreeMap<String, bool> {
     let check = |handle: Arc<Handle>| {
-        let record = host.view.get::<Instance>(&handle.account, &handle.id)?;
-        let is_healthy = handle.is_healthy() && !host.instances.cgroup(&handle.id).is_frozen();
-        (record.state == InstanceState::Running || is_healthy).then_some((record.id, is_healthy))
+        let observed = *handle.observed.borrow();
+        match observed {
+            Observed::Up(_) => Some((handle.id.clone(), !host.instances.cgroup(&handle.id).is_frozen())),
+            Observed::Killed(_) => Some((handle.id.clone(), false)),
+            _ => None,
+        }
     };
     host.instances.handles().into_iter().filter_map(check).collect()
 }

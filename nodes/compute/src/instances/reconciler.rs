@@ -38,12 +38,6 @@ pub struct Handle {
     pub is_killed: AtomicBool,
 }
 
-impl Handle {
-    pub fn is_healthy(&self) -> bool {
-        matches!(*self.observed.borrow(), Observed::Up(_))
-    }
-}
-
 pub struct Reconciler {
     host: Arc<Host>,
     handle: Arc<Handle>,

@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long after a start or reboot a failed check counts as initializing.
+/// How long after a start or reboot an instance that is still booting counts as initializing.
 const BOOT_TIMEOUT_MS: i64 = 60_000;
 const CONSOLE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -36,7 +36,10 @@ impl Check {
             _ if instance.state != InstanceState::Running => (Check::NotApplicable, Check::NotApplicable),
             None => (Check::Failed, Check::Failed),
             Some(health) if health.get(&instance.id) == Some(&true) => (Check::Passed, Check::Passed),
-            Some(_) if now_unix_ms < instance.state_changed_unix_ms + BOOT_TIMEOUT_MS => {
+            Some(health)
+                if !health.contains_key(&instance.id)
+                    && now_unix_ms < instance.state_changed_unix_ms + BOOT_TIMEOUT_MS =>
+            {
                 (Check::Passed, Check::Initializing)
             }
             Some(_) => (Check::Passed, Check::Failed),
