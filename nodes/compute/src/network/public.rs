@@ -3,14 +3,13 @@
 use super::commands::Namespace;
 use super::listening;
 use super::router::RouterHandle;
-use super::splice::{ACCEPT_RETRY_DELAY, Purpose, reset, splice, with_timeout};
-use breakwater_net::{Listener, Stream};
+use super::splice::{ACCEPT_RETRY_DELAY, Purpose, reset_outside, splice, with_timeout};
+use breakwater_net::Listener;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 /// The kernel has no event for a new listener.
@@ -124,7 +123,7 @@ async fn accept(router: Arc<RouterHandle>, private_address: Ipv4Addr, public: So
                 && server.plan.network.allows_inbound(interface, source, public.port())
         });
         let Some(server) = server else {
-            refuse(outside);
+            reset_outside(outside);
             continue;
         };
         let router = router.clone();
@@ -134,7 +133,7 @@ async fn accept(router: Arc<RouterHandle>, private_address: Ipv4Addr, public: So
                     () = splice(inside, outside) => {}
                     () = address_moved(&router, private_address, *public.ip()) => {}
                 },
-                Err(_) => refuse(outside),
+                Err(_) => reset_outside(outside),
             }
         });
     }
@@ -147,10 +146,4 @@ async fn address_moved(router: &RouterHandle, private_address: Ipv4Addr, public_
     });
     // The router outlives this borrow, and with it the sender.
     let _ = moved.await;
-}
-
-fn refuse(stream: Stream) {
-    if let Ok(stream) = stream.into_tcp().and_then(TcpStream::from_std) {
-        reset(stream);
-    }
 }

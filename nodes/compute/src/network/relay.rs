@@ -4,7 +4,7 @@
 //! public address. So the caller's node asks the other node for a listener that accepts a single connection.
 
 use super::router::RouterHandle;
-use super::splice::{Purpose, splice, with_timeout};
+use super::splice::{Purpose, reset_outside, splice, with_timeout};
 use super::tunnel::{self, PeerRequest};
 use crate::host::{CALL_TIMEOUT, Host};
 use aws_lc_rs::constant_time::verify_slices_are_equal;
@@ -61,11 +61,13 @@ pub async fn open(host: &Host, request: RelayRequest) -> io::Result<Relay> {
         let mut received = [0; 16];
         outside.read_exact(&mut received).await?;
         verify_slices_are_equal(&received, &token).map_err(|_| ErrorKind::PermissionDenied)?;
-        Ok((router.connect(address, port).await?, outside))
+        Ok(outside)
     };
     let is_started = server.connections.spawn(Purpose::Inbound, async move {
-        if let Ok((inside, outside)) = with_timeout(accept).await {
-            splice(inside, outside).await;
+        let Ok(outside) = with_timeout(accept).await else { return };
+        match with_timeout(router.connect(address, port)).await {
+            Ok(inside) => splice(inside, outside).await,
+            Err(_) => reset_outside(outside),
         }
     });
     is_started.then_some(Relay { address: listening_at, token }).ok_or_else(|| ErrorKind::ResourceBusy.into())

@@ -1,10 +1,11 @@
 //! Runs the connections that the node carries for an instance, and bounds their number.
 
+use breakwater_net::Stream;
 use rustix::net::sockopt;
 use std::io;
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
 
@@ -57,9 +58,15 @@ impl Connections {
 }
 
 /// Closes a connection so that its peer sees an error, and not the end of the data.
-pub fn reset(stream: TcpStream) {
+pub fn reset(stream: impl AsFd) {
     // Without the option, the connection is closed in the ordinary way.
     let _ = sockopt::set_socket_linger(&stream, Some(Duration::ZERO));
+}
+
+pub fn reset_outside(stream: Stream) {
+    if let Ok(stream) = stream.into_tcp() {
+        reset(stream);
+    }
 }
 
 pub async fn with_timeout<T>(connecting: impl Future<Output = io::Result<T>>) -> io::Result<T> {
@@ -67,7 +74,7 @@ pub async fn with_timeout<T>(connecting: impl Future<Output = io::Result<T>>) ->
 }
 
 /// Copies in both directions between a connection to an instance and one on the machine, until both have ended.
-pub async fn splice(mut inside: TcpStream, mut outside: impl AsyncRead + AsyncWrite + Unpin) {
+pub async fn splice(mut inside: TcpStream, mut outside: Stream) {
     let copy = async {
         inside.set_nodelay(true)?;
         sockopt::set_socket_keepalive(&inside, true)?;
@@ -76,5 +83,6 @@ pub async fn splice(mut inside: TcpStream, mut outside: impl AsyncRead + AsyncWr
     };
     if copy.await.is_err() {
         reset(inside);
+        reset_outside(outside);
     }
 }
