@@ -15,7 +15,9 @@ pub fn stat(pid: u32) -> Option<Vec<String>> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let (_, rest) = stat.rsplit_once(')')?;
     let fields: Vec<String> = rest.split_whitespace().map(str::to_owned).collect();
-    (!matches!(fields.first()?.as_str(), "Z" | "X")).then_some(fields)
+    // The state is that of the first thread. Another may still be in a system call, and keep the files and ports open.
+    let has_other_threads = fields.get(17)?.parse::<u32>().is_ok_and(|threads| threads > 1);
+    (!matches!(fields.first()?.as_str(), "Z" | "X") || has_other_threads).then_some(fields)
 }
 
 /// Returns the start time in clock ticks since boot, or None if the process isn't running.

@@ -213,8 +213,9 @@ fn publish_ca(root: &Path, hosts: &[Host]) -> Result<()> {
 /// ours. Names of two regions may come to the same one.
 fn free_network(preferred: u8) -> u8 {
     let is_free = |network: &u8| {
-        let edge = std::net::Ipv4Addr::new(127, *network, 0, 1);
-        TcpListener::bind((edge, METRICS_PORT)).is_ok()
+        // Any host may be all that runs of a region.
+        let all = hosts(&Settings { network: *network, ..Settings::new("") }, Place::Processes).unwrap_or_default();
+        all.iter().all(|host| TcpListener::bind((host.address, METRICS_PORT)).is_ok())
     };
     let others = (NETWORKS..=249).filter(|n| *n > preferred).chain(NETWORKS..preferred);
     std::iter::once(preferred).chain(others).find(is_free).unwrap_or(preferred)
