@@ -21,8 +21,9 @@ use zeroize::Zeroizing;
 
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(30);
 /// With plain names, a copy of an encrypted file is a valid file too, so a volume is copied without decrypting it.
-const OPTIONS: [&str; 7] =
-    ["-fg", "-q", "-nosyslog", "-masterkey=stdin", "-plaintextnames", "-noprealloc", "-allow_other"];
+const OPTIONS: [&str; 6] = ["-fg", "-nosyslog", "-masterkey=stdin", "-plaintextnames", "-noprealloc", "-allow_other"];
+/// gocryptfs deadlocks if a file is created between its mount and this message.
+const READY_MESSAGE: &str = "Filesystem mounted and ready";
 
 /// Returns the directory in which a volume's files read as plaintext. The caller holds the volume's lock.
 pub async fn unlock(host: &Host, volume: &Volume) -> Result<PathBuf> {
@@ -33,7 +34,8 @@ pub async fn unlock(host: &Host, volume: &Volume) -> Result<PathBuf> {
     }
     let state = store.unlocked().join(&volume.id);
     let (plain, pid_file, log) = (state.join("plain"), state.join("pid"), state.join("log"));
-    if read_pid_file(&pid_file).is_some() && is_mount_point(&plain) {
+    let is_ready = || fs::read_to_string(&log).is_ok_and(|text| text.contains(READY_MESSAGE)) && is_mount_point(&plain);
+    if read_pid_file(&pid_file).is_some() && is_ready() {
         return Ok(plain);
     }
     lock(store, &volume.id).await?;
@@ -50,7 +52,7 @@ pub async fn unlock(host: &Host, volume: &Volume) -> Result<PathBuf> {
     let daemon = Step::Daemon { program, arguments, pid_file: pid_file.clone(), log: log.clone() };
     step::run(host, &daemon, reader.into()).await?;
     let deadline = Instant::now() + UNLOCK_TIMEOUT;
-    while !is_mount_point(&plain) {
+    while !is_ready() {
         if read_pid_file(&pid_file).is_none() || Instant::now() >= deadline {
             bail!("failed to unlock the volume: {}", fs::read_to_string(&log).unwrap_or_default().trim());
         }

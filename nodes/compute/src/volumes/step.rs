@@ -87,7 +87,7 @@ pub fn run_step(arguments: &[String]) -> Result<()> {
         Step::Daemon { program, arguments, pid_file, log } => {
             let (pid_file, log) = (File::create(pid_file)?, File::create(log)?);
             let mut command = std::process::Command::new(program);
-            command.args(arguments).process_group(0).stdout(Stdio::null()).stderr(log);
+            command.args(arguments).process_group(0).stdout(log.try_clone()?).stderr(log);
             record_child(&command.spawn()?, pid_file)
         }
         Step::Mount(step) => mounting::mount_volume(&step),
