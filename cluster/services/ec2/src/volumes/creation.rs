@@ -2,11 +2,11 @@
 
 use super::attachments::{check_device, new_attachment};
 use super::performance::{Performance, VolumeType};
-use super::{CONDITION_KEYS, VolumeDetails, describe, encryption, refuse_multi_attach, required, truncated};
-use crate::errors::{invalid_value, missing};
+use super::{CONDITION_KEYS, VolumeDetails, describe, encryption, refuse_multi_attach, truncated};
+use crate::errors::{invalid_combination, invalid_value, missing};
 use crate::operation::{Ec2Operation, Invocation, Target};
 use crate::store::Store;
-use crate::{ec2_operation, instances, kinds, snapshots};
+use crate::{ec2_operation, instances, kinds, networks, snapshots};
 use breakwater_aws::AwsError;
 use breakwater_build::boxed;
 use breakwater_compute_contract::images::BASE_IMAGE_GIB;
@@ -67,7 +67,6 @@ impl EbsMapping {
 pub struct VolumePlan {
     pub id: String,
     pub size_gib: u32,
-    pub is_encrypted: bool,
     source: VolumeSource,
     performance: Performance,
     encryption: Option<Encryption>,
@@ -104,8 +103,7 @@ pub async fn plan(op: &Invocation<'_>, mapping: &EbsMapping, source: VolumeSourc
     };
     let encryption = encryption::for_new_resource(op, &store, request).await?;
     let delete_on_termination = mapping.delete_on_termination.unwrap_or(true);
-    let is_encrypted = encryption.is_some();
-    Ok(VolumePlan { id, size_gib, is_encrypted, source, performance, encryption, delete_on_termination })
+    Ok(VolumePlan { id, size_gib, source, performance, encryption, delete_on_termination })
 }
 
 /// Whether [`plan`] would encrypt the volume, for the condition key `ec2:Encrypted`.
@@ -173,8 +171,8 @@ pub fn create_attached(
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct CreateRequest {
-    #[serde(default)]
-    availability_zone: String,
+    availability_zone: Option<String>,
+    availability_zone_id: Option<String>,
     encrypted: Option<bool>,
     iops: Option<i64>,
     kms_key_id: Option<String>,
@@ -186,6 +184,18 @@ pub struct CreateRequest {
 }
 
 impl CreateRequest {
+    fn zone(&self, store: &Store<'_>) -> Result<Zone, AwsError> {
+        let (zone, text) = match (non_empty(&self.availability_zone), non_empty(&self.availability_zone_id)) {
+            (Some(name), None) => (store.zone(name), name),
+            (None, Some(id)) => (store.zones().into_iter().find(|zone| networks::zone_id(store, zone) == id), id),
+            (None, None) => return Err(missing("availabilityZone")),
+            (Some(_), Some(_)) => return Err(invalid_combination("Specify either a zone's name or its id, not both.")),
+        };
+        zone.ok_or_else(|| {
+            AwsError::client("InvalidZone.NotFound", format!("The zone '{}' does not exist.", truncated(text)))
+        })
+    }
+
     fn mapping(&self) -> EbsMapping {
         EbsMapping {
             delete_on_termination: None,
@@ -208,17 +218,14 @@ impl Ec2Operation for CreateVolume {
     const CONDITION_KEYS: &'static [&'static str] = CONDITION_KEYS;
 
     fn targets(store: &Store<'_>, request: &CreateRequest) -> Result<Vec<Target>, AwsError> {
-        let volume = request.mapping().new_target(store, store.zone(&request.availability_zone))?;
+        let volume = request.mapping().new_target(store, request.zone(store).ok())?;
         let snapshot = non_empty(&request.snapshot_id).map(|id| snapshots::target(store, id)).transpose()?;
         Ok([volume].into_iter().chain(snapshot).collect())
     }
 
     async fn handle(op: &Invocation<'_>, request: &CreateRequest) -> Result<Value, AwsError> {
         refuse_multi_attach(request.multi_attach_enabled)?;
-        let name = required(&request.availability_zone, "availabilityZone")?;
-        let zone = op.read().await?.zone(name).ok_or_else(|| {
-            AwsError::client("InvalidZone.NotFound", format!("The zone '{}' does not exist.", truncated(name)))
-        })?;
+        let zone = request.zone(&op.read().await?)?;
         let plan = plan(op, &request.mapping(), VolumeSource::Empty).await?;
         op.transact(|store| {
             let host = instances::host_in(store, &zone)?;

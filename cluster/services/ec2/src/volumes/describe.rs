@@ -2,10 +2,10 @@
 
 use super::VolumeDetails;
 use super::unreachable_hosts::reachable;
-use crate::ec2_operation;
 use crate::filters::FilterPaths;
 use crate::operation::{Ec2Operation, Invocation};
 use crate::store::Store;
+use crate::{ec2_operation, networks};
 use breakwater_aws::AwsError;
 use breakwater_compute_contract::volumes::{Attachment, AttachmentState, Volume, VolumeSource, VolumeState};
 use breakwater_resources::seconds;
@@ -53,6 +53,7 @@ pub(super) fn volume(store: &Store<'_>, volume: &Volume) -> Result<Value, AwsErr
             VolumeSource::Empty | VolumeSource::BaseImage => "",
         },
         "AvailabilityZone": store.zone_name(&volume.zone),
+        "AvailabilityZoneId": networks::zone_id(store, &volume.zone),
         "State": state_name(volume, &details),
         "CreateTime": seconds(volume.created_unix_ms),
         "Attachments": volume.attachment.iter().map(|one| attachment(&volume.id, one)).collect::<Value>(),
@@ -80,6 +81,7 @@ const VOLUME_FILTERS: FilterPaths = &[
     ("attachment.instance-id", "Attachments.InstanceId"),
     ("attachment.status", "Attachments.State"),
     ("availability-zone", "AvailabilityZone"),
+    ("availability-zone-id", "AvailabilityZoneId"),
     ("encrypted", "Encrypted"),
     ("multi-attach-enabled", "MultiAttachEnabled"),
     ("size", "Size"),

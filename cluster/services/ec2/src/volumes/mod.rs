@@ -33,7 +33,7 @@ use std::sync::Arc;
 
 pub const OPERATIONS: Operations = &[
     entry::<creation::CreateVolume>()
-        .refuses(&["AvailabilityZoneId", "OutpostArn", "Operator"], unsupported)
+        .refuses(&["OutpostArn", "Operator"], unsupported)
         .ignores(&["VolumeInitializationRate"]),
     entry::<describe::DescribeVolumes>().ignores(&["IncludeManagedResources"]),
     entry::<describe::DescribeVolumeStatus>().ignores(&["IncludeManagedResources"]),
