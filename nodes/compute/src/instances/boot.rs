@@ -113,7 +113,7 @@ impl Boot {
             tokio::time::timeout(STEP_TIMEOUT, network::connect(host, &running)),
             volumes::mount_root(host, instance, &running, Path::new(ROOT_MOUNT_POINT)),
         );
-        mounted.context("failed to mount the root volume")?;
+        mounted?;
         connected.unwrap_or_else(|timeout| Err(timeout.into())).context("failed to connect the network")?;
         let files = [images::guest_files(host, instance)?, volumes::guest_files(host)];
         let setup = Setup::new(instance.memory_mib, files.into_iter().flatten());

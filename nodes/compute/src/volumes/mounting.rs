@@ -5,10 +5,9 @@ use super::image_file::{self, POLL_INTERVAL, ignore_missing};
 use super::loop_device;
 use super::mount_options::MountOptions;
 use super::step::{Destination, Driver, MountStep, record_child};
-use super::store::is_mount_point;
 use crate::sandbox::unshare;
 use anyhow::{Context, Result, bail, ensure};
-use rustix::fs::{CWD, Gid, Mode, OFlags, Uid};
+use rustix::fs::{AtFlags, CWD, Gid, Mode, OFlags, StatxAttributes, StatxFlags, Uid, statx};
 use rustix::mount::{
     FsMountFlags, FsOpenFlags, MountAttrFlags, MountFlags, MountPropagationFlags, MoveMountFlags, OpenTreeFlags,
     UnmountFlags, fsconfig_create, fsconfig_set_flag, fsconfig_set_string, fsmount, fsopen, mount, mount_bind,
@@ -168,7 +167,9 @@ fn mount_with_fuse(
     command.env_clear().current_dir("/").uid(0).gid(0).process_group(0);
     let mut child = command.stdin(image).stdout(log.try_clone()?).stderr(log.try_clone()?).spawn()?;
     record_child(&child, pid_file)?;
-    while !is_mount_point(Path::new(MOUNT_POINT)) {
+    // FUSE refuses requests of this process, whose user isn't mapped in the instance, so this must not cause one.
+    let attributes = || statx(CWD, MOUNT_POINT, AtFlags::STATX_DONT_SYNC, StatxFlags::empty());
+    while !attributes()?.stx_attributes.contains(StatxAttributes::MOUNT_ROOT) {
         if child.try_wait()?.is_some() {
             let mut message = String::new();
             log.rewind()?;
