@@ -118,7 +118,7 @@ pub async fn mount_root(host: &Arc<Host>, record: &Instance, instance: &RunningI
     let _lock = lock(host, &volume.id).await;
     let device = Device::open(host, &volume, &attachment, instance, true).await?;
     let destination = Destination::Path(std::path::absolute(target)?);
-    device.mount(host, MountOptions::default(), destination, None).await.context("failed to mount the root volume")
+    device.mount(host, MountOptions::default(), destination, None).await
 }
 
 /// Adds the devices of attached volumes, once the instance has its own root directory, `/dev` and `/run`, and before

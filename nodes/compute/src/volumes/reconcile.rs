@@ -100,14 +100,19 @@ fn is_running_root(host: &Host, device: Option<&Device>) -> bool {
 }
 
 fn next_action(host: &Host, store: &Store, volume: &Volume) -> Option<Action> {
-    let device = Device::read(store, &volume.id);
     match volume.state {
-        VolumeState::Creating => return Some(Action::Create),
-        VolumeState::Failed(_) => return None,
-        VolumeState::Deleting => return Some(Action::Delete),
-        VolumeState::Ready if volume.size_gib > volume.actual_gib => return Some(Action::Grow),
-        VolumeState::Ready => {}
+        VolumeState::Creating => Some(Action::Create),
+        VolumeState::Failed(_) => None,
+        VolumeState::Deleting => Some(Action::Delete),
+        // A volume that can't grow must still be able to detach.
+        VolumeState::Ready => {
+            next_device_action(host, store, volume).or((volume.size_gib > volume.actual_gib).then_some(Action::Grow))
+        }
     }
+}
+
+fn next_device_action(host: &Host, store: &Store, volume: &Volume) -> Option<Action> {
+    let device = Device::read(store, &volume.id);
     let is_current = |device: &Device| {
         device.is_instance_running(host) && volume.attachment.as_ref().is_some_and(|a| a.id == device.attachment_id)
     };

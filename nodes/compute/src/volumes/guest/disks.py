@@ -16,6 +16,7 @@ import struct
 import subprocess
 import sys
 import time
+from collections.abc import Callable
 from typing import Any, NamedTuple, NoReturn
 
 SOCKET = "\0breakwater-volumes"
@@ -30,6 +31,9 @@ SYS_MOVE_MOUNT, SYS_MOUNT_SETATTR = 429, 442
 AT_FDCWD = -100
 MOVE_MOUNT_F_EMPTY_PATH = 4
 MOUNT_ATTRIBUTES = {1: ("ro", "rw"), 2: ("nosuid", "suid"), 8: ("noexec", "exec")}
+# From linux/fs.h, linux/prctl.h and linux/seccomp.h.
+BLKBSZSET, PR_SET_SECCOMP, SECCOMP_MODE_FILTER = 0x4008_1271, 22, 2
+SYS_IOCTL = {"x86_64": 16, "aarch64": 29}
 
 
 class DiskError(Exception):
@@ -267,7 +271,9 @@ def lsblk(arguments: list[str]) -> int:
     if "-J" in flags:
         print(json.dumps({"blockdevices": rows}, indent=3))
     else:
-        print_table(([] if "-n" in flags else [columns]) + [[cell(value) for value in row.values()] for row in rows], "-r" in flags)
+        print_table(
+            ([] if "-n" in flags else [columns]) + [[cell(value) for value in row.values()] for row in rows], "-r" in flags
+        )
     return 0
 
 
@@ -328,18 +334,52 @@ def xfs_growfs(arguments: list[str]) -> int | None:
     return 0
 
 
+def mkfs_xfs(arguments: list[str]) -> NoReturn:
+    """mkfs.xfs gives up if it may not set the block size of the device's cache, which its direct I/O doesn't use.
+
+    Only the machine's root may do that, so a seccomp filter skips the call.
+    """
+    if ioctl := SYS_IOCTL.get(os.uname().machine):
+        load, jump_if_equal, finish, return_zero, allow = 0x20, 0x15, 0x06, 0x0005_0000, 0x7FFF_0000
+        call_offset, request_offset = 0, 24
+        instructions = [
+            (load, 0, 0, call_offset),
+            (jump_if_equal, 0, 3, ioctl),
+            (load, 0, 0, request_offset),
+            (jump_if_equal, 0, 1, BLKBSZSET),
+            (finish, 0, 0, return_zero),
+            (finish, 0, 0, allow),
+        ]
+        code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *fields) for fields in instructions))
+        program = struct.pack("HP", len(instructions), ctypes.addressof(code))
+        # This fails for users other than root, who can't open a device anyway.
+        ctypes.CDLL(None).prctl(PR_SET_SECCOMP, ctypes.c_long(SECCOMP_MODE_FILTER), program)
+    pass_on("mkfs.xfs", arguments)
+
+
 def file(arguments: list[str]) -> NoReturn:
     """The names of devices are symbolic links."""
     names_device = any(os.path.dirname(os.path.realpath(argument)) == NODES for argument in arguments)
     pass_on("file", ["--dereference", *arguments] if names_device else arguments)
 
 
+PROGRAMS: dict[str, Callable[[list[str]], int | None]] = {
+    "blkid": blkid,
+    "file": file,
+    "lsblk": lsblk,
+    "mkfs.xfs": mkfs_xfs,
+    "mount": mount,
+    "resize2fs": resize2fs,
+    "umount": umount,
+    "xfs_growfs": xfs_growfs,
+}
+
+
 def main(name: str, arguments: list[str]) -> int:
     if name.startswith("mount."):
         name, arguments = "mount", ["-i", "-t", name.removeprefix("mount."), *arguments]
-    programs = {program.__name__: program for program in (mount, umount, blkid, lsblk, resize2fs, xfs_growfs, file)}
     try:
-        status = programs[name](arguments) if name in programs else mount_all(only_volumes=True)
+        status = PROGRAMS[name](arguments) if name in PROGRAMS else mount_all(only_volumes=True)
     except getopt.GetoptError:
         status = None
     except (DiskError, OSError) as error:

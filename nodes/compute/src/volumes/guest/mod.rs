@@ -4,12 +4,13 @@ use crate::host::{GuestContent, GuestFile, Host};
 
 const PROGRAM: &str = "/usr/local/lib/breakwater/disks";
 /// `/usr/local` comes before Debian's own programs in `PATH`. Debian's `mount` calls the helpers in `/sbin`.
-const LINKS: [&str; 11] = [
+const LINKS: [&str; 12] = [
     "/usr/local/bin/file",
     "/usr/local/bin/umount",
     "/usr/local/bin/mount",
     "/usr/local/bin/lsblk",
     "/usr/local/sbin/blkid",
+    "/usr/local/sbin/mkfs.xfs",
     "/usr/local/sbin/resize2fs",
     "/usr/local/sbin/xfs_growfs",
     "/sbin/mount.ext2",
