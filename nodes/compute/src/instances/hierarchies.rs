@@ -70,7 +70,7 @@ pub fn enable_controllers(directory: &Path) -> bool {
     is_enabled
 }
 
-/// Moves a container's processes from its top cgroup into a child, so that the top one can pass on controllers.
+/// Moves the processes of a container's or a service's own cgroup into a child, so that it can pass on controllers.
 fn vacate(directory: &Path) -> std::io::Result<()> {
     let child = directory.join("nodes");
     fs::create_dir_all(&child)?;
@@ -92,8 +92,8 @@ fn choose_unified(own: &OwnCgroup) -> Option<PathBuf> {
     let has_memory =
         fs::read_to_string(own.directory.join("cgroup.controllers")).is_ok_and(|list| list.contains("memory"));
     // The machine's top cgroup has no type, and may have both processes and controllers.
-    let is_container = own.directory == own.mount_point && own.directory.join("cgroup.type").exists();
-    if has_memory && is_container && !candidates.is_empty() {
+    let is_delegated = candidates == [&own.directory] && own.directory.join("cgroup.type").exists();
+    if has_memory && is_delegated {
         vacate(&own.directory).ok()?;
     }
     candidates.iter().find(|path| has_memory && enable_controllers(path)).or(candidates.first()).map(PathBuf::from)

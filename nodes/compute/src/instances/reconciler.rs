@@ -20,6 +20,8 @@ use tokio::time::Instant;
 
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 const BOOT_DELAY_MAX: Duration = Duration::from_secs(60);
+/// Limits the work that an instance causes by rebooting without end.
+const REBOOT_INTERVAL_MIN: Duration = Duration::from_secs(2);
 /// A pending instance fails after this many boots, unless their errors are known to be temporary.
 const BOOT_ATTEMPTS_MAX: u32 = 3;
 /// A crash after this time is no longer counted together with earlier ones.
@@ -302,6 +304,9 @@ impl Reconciler {
             self.attempts.back_off();
         } else {
             tracing::info!(instance = self.handle.id, exit = ?self.exit, "instance exited");
+            if self.exit == Some(Exit::Rebooted) {
+                self.attempts.retry_at = Some(self.booted_at + REBOOT_INTERVAL_MIN);
+            }
         }
     }
 
