@@ -108,6 +108,20 @@ impl<'a> Store<'a> {
         Ok(())
     }
 
+    /// Reads a counter of the region, which outlives accounts. It starts at 0.
+    pub fn counter(&self, key: &[u8]) -> Result<u64, AwsError> {
+        let value = match self.writes.get(key) {
+            Some(Op::Put { value, .. }) => from_stored(value),
+            _ => self.ctx.view.mirror.get(key).map_or(Ok(0), |entry| from_stored(&entry.value)),
+        };
+        value.map_err(AwsError::internal)
+    }
+
+    pub fn set_counter(&mut self, key: &[u8], value: u64) -> Result<(), AwsError> {
+        self.writes.insert(key.to_vec(), put(key.to_vec(), &value)?);
+        Ok(())
+    }
+
     /// Stores a new record, with the tags that the request specifies for its kind.
     pub fn create<R: Resource>(&mut self, record: &R) -> Result<(), AwsError> {
         self.tag_new(R::KIND, record.id())?;

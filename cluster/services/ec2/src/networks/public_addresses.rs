@@ -4,26 +4,12 @@ use super::elastic_addresses::ElasticAddress;
 use crate::store::Store;
 use breakwater_aws::AwsError;
 use breakwater_compute_contract::networks::NetworkInterface;
-use breakwater_compute_contract::resource;
-use breakwater_types::AccountId;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 const POOL_SIZE: u64 = 4_096;
-const CURSOR_ID: &str = "account";
-
-/// Allocation goes round the pool, so that a released address isn't reused at once. The region's position is the
-/// highest of all accounts.
-#[derive(Serialize, Deserialize)]
-struct Cursor {
-    id: String,
-    account: AccountId,
-    /// Where the next search starts. It only increases, and is taken modulo the pool's size.
-    position: u64,
-}
-
-resource!(Cursor, "public-address-cursor");
+/// Where the next search starts. Allocation goes round the pool, so that a released address isn't reused at once.
+const CURSOR_KEY: &[u8] = b"ec2/next-public-address";
 
 /// Returns the first free address from `position` on, and the position after it.
 fn next_free(first: Ipv4Addr, used: &BTreeSet<Ipv4Addr>, position: u64) -> Option<(Ipv4Addr, u64)> {
@@ -38,10 +24,10 @@ fn next_free(first: Ipv4Addr, used: &BTreeSet<Ipv4Addr>, position: u64) -> Optio
 pub fn allocate(store: &mut Store<'_>) -> Result<Ipv4Addr, AwsError> {
     let mapped = store.all_in_region::<NetworkInterface>()?.into_iter().filter_map(|one| one.public_address);
     let used = mapped.chain(store.all_in_region::<ElasticAddress>()?.iter().map(|one| one.address)).collect();
-    let position = store.all_in_region::<Cursor>()?.iter().map(|cursor| cursor.position).max().unwrap_or(0);
+    let position = store.counter(CURSOR_KEY)? % POOL_SIZE;
     let (address, position) = next_free(store.settings().public_addresses, &used, position)
         .ok_or_else(|| AwsError::new("InsufficientAddressCapacity", 500, "The region has no free public address."))?;
-    store.put(&Cursor { id: CURSOR_ID.to_owned(), account: store.account(), position })?;
+    store.set_counter(CURSOR_KEY, position)?;
     Ok(address)
 }
 
