@@ -35,7 +35,7 @@ def has(call, **arguments):
 
 
 class Terraform:
-    def __init__(self, directory, session):
+    def __init__(self, directory, session, sources=ACCOUNT):
         self.directory = directory
         iam, trail = session.client("iam"), session.client("cloudtrail")
         self.name = "tf-" + uuid.uuid4().hex[:8]
@@ -58,7 +58,7 @@ class Terraform:
             "force_destroy": all(has(listed) for listed in (
                 iam.list_ssh_public_keys, iam.list_signing_certificates, iam.list_service_specific_credentials)),
         }
-        for source in ACCOUNT.glob("*.tf"):
+        for source in sources.glob("*.tf"):
             shutil.copy(source, directory)
         configuration = directory / "terraformrc"
         if MIRROR.is_dir():
