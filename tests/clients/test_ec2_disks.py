@@ -94,6 +94,11 @@ def mounted_volume(lab, instance, device, directory, **members):
     return volume
 
 
+def has_block_devices(instance):
+    """A region of an ordinary user has none."""
+    return instance.ssh("test -b /dev/xvda").returncode == 0
+
+
 def grow(volume, instance, device, gib):
     volume.ec2.modify_volume(VolumeId=volume.id, Size=gib)
     poll("the device to grow", lambda: instance.run(f"lsblk -bno SIZE {device}") == str(gib << 30))
@@ -167,6 +172,10 @@ def test_mount_refuses_other_users_and_unknown_options(lab, instance):
     assert "not supported" in instance.ssh("sudo mount -o data=sideways /dev/xvdg /mnt").stderr
     assert "wrong fs type" in instance.ssh("sudo mount -t xfs /dev/xvdg /mnt").stderr
     assert "does not exist" in instance.ssh("sudo mount /dev/xvdg /absent").stderr
+    instance.sudo("mount -o dev /dev/xvdg /mnt")
+    if has_block_devices(instance):
+        assert instance.ssh("sudo mount --no-canonicalize -o remount,bind,dev /mnt").returncode == 32
+    assert "nodev" in instance.sudo("findmnt -no OPTIONS /mnt; umount /mnt").split(",")
     volume.detach()
 
 
@@ -281,7 +290,7 @@ def test_a_snapshot_under_writes_outlives_its_zone(lab, instance, remote):
 
 @long_only
 def test_xfs_is_mounted_and_grown(lab, remote):
-    if os.geteuid() != 0:
+    if not has_block_devices(remote):
         pytest.skip("only a region of root mounts XFS")
     volume = Volume(lab, OTHER_ZONE).attach(remote, "/dev/sdp")
     remote.sudo("mkfs -t xfs -q /dev/sdp; mkdir /mnt/xfs; mount /dev/sdp /mnt/xfs; echo stored > /mnt/xfs/file")

@@ -178,6 +178,9 @@ fn mount_with_fuse(
         }
         std::thread::sleep(POLL_INTERVAL / 5);
     }
+    // fuse2fs needs its mount point and the machine's files until it serves its first request.
+    use_root_ids()?;
+    rustix::fs::statfs(MOUNT_POINT).context("fuse2fs failed to start")?;
     let tree = clone_mount(Path::new(MOUNT_POINT))?;
     unmount(MOUNT_POINT, UnmountFlags::DETACH)?;
     // fuse2fs parses what the instance has written, so it loses its view of the machine's files.

@@ -261,10 +261,11 @@ def lsblk(arguments: list[str]) -> int:
         device, found, targets = attached[path], probe(path), [entry.target for entry in mounts_of(path)]
         name = path if "-p" in flags else device["name"]
         size = device["bytes"] if "-b" in flags else f"{device['bytes'] >> 30}G"
-        row = {"NAME": name, "KNAME": name, "PKNAME": None, "PATH": path, "SIZE": size, "RO": 0, "RM": 0, "TYPE": "disk"}
+        row: dict[str, object] = {"NAME": name, "KNAME": name, "PKNAME": None, "PATH": path}
+        row |= {"SIZE": size, "RO": 0, "RM": 0, "TYPE": "disk"}
         row |= {"FSTYPE": found.get("TYPE"), "LABEL": found.get("LABEL"), "UUID": found.get("UUID")}
         row |= {"SERIAL": device["volume"].replace("-", ""), "MODEL": "Amazon Elastic Block Store"}
-        row |= {"MOUNTPOINT": targets[0] if targets else None, "MOUNTPOINTS": targets or [None]}
+        row |= {"MOUNTPOINT": targets[0] if targets else None, "MOUNTPOINTS": [*targets] if targets else [None]}
         if unknown := set(columns) - row.keys():
             raise DiskError(f"unknown column: {min(unknown)}")
         rows.append({column.lower(): row[column] for column in columns})
