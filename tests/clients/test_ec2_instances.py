@@ -293,6 +293,12 @@ def test_policies_restrict_what_is_launched(account, profiles):
     assert dry_runs(user, {}, encrypted) == denied_then_allowed
 
 
+def test_a_policy_restricts_the_value_of_an_attribute(account, instance):
+    ec2 = user_denied(account, "ec2:*", {"StringEquals": {"ec2:Attribute/HttpTokens": "optional"}}).client("ec2")
+    assert outcome(ec2.modify_instance_metadata_options, InstanceId=instance.id, HttpTokens="optional") == "UnauthorizedOperation"
+    assert outcome(ec2.modify_instance_metadata_options, InstanceId=instance.id, HttpTokens="required") == "OK"
+
+
 def test_types_are_described_and_offered_in_each_zone(ec2):
     [micro] = ec2.describe_instance_types(InstanceTypes=["t3.micro"])["InstanceTypes"]
     assert (micro["VCpuInfo"]["DefaultVCpus"], micro["MemoryInfo"]["SizeInMiB"]) == (2, 1024)

@@ -9,6 +9,7 @@ UNSIGNED = ("AssumeRoleWithSAML", "AssumeRoleWithWebIdentity")
 
 # Resource types whose tags no policy can test, by service and type.
 RESOURCE_TYPES = {
+    ("ec2", "import-image-task"): "No operation is authorized on an existing task.",
     ("iam", "group"): "Groups have no tags.",
     ("kms", "alias"): "Aliases have no tags.",
     ("sts", "federated-user"): "The session doesn't exist before the call.",
@@ -19,11 +20,13 @@ WITHOUT_RESOURCE = {
     "application-autoscaling": "DescribeScalableTargets DescribeScalingActivities DescribeScalingPolicies "
                                "DescribeScheduledActions",
     "dynamodb": "ListBackups ListStreams",
+    "ec2": "DescribeInstanceCreditSpecifications DescribeInstanceStatus DescribeInstances DescribeNetworkInterfaceAttribute",
     "kms": "ListAliases",
 }
 
 # Claimed condition keys that no member of a request sets.
 KEYS = {
+    "ec2:Attribute/${AttributeName}": "Its name ends in an attribute of the request. test_ec2_instances.py tests it.",
     "kms:ViaService": "It is set only when another service uses the key for the caller.",
 }
 
@@ -49,6 +52,9 @@ OPERATIONS = [
     Operations("iam", "ChangePassword", "It acts on the caller, and has a test of its own."),
     Operations("cloudtrail", "CreateTrail", CREATES),
     Operations("cloudwatch", "DescribeAlarmsForMetric ListDashboards", NAMES_NONE),
+    Operations("ec2", "AllocateAddress CreateDhcpOptions CreateInternetGateway CreateKeyPair CreateVpc ImportKeyPair", CREATES),
+    Operations("ec2", "RunInstances", CREATES, resource_type="instance"),
+    Operations("ec2", "CreateVolume", CREATES, resource_type="volume"),
     Operations("elasticache", "DescribeEngineDefaultParameters", NAMES_NONE),
     Operations("dynamodb", "RestoreTableFromBackup", CREATES, resource_type="table"),
     Operations("s3", "AbortMultipartUpload CompleteMultipartUpload CreateMultipartUpload DeleteObject DeleteObjects ListParts "

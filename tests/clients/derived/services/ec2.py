@@ -1,0 +1,186 @@
+from typing import Any
+
+from ec2_lab import poll
+
+from derived.account import Account
+from derived.fixtures import RESOURCE_TAG, TAG_KEY, TAGS, Fixtures, Members, Resource
+
+NAME = "tagged"
+ZONE = "us-east-1a"
+OWN_TAG = "ec2:ResourceTag/${TagKey}"
+SNAPSHOT_KEYS = ("ec2:Encrypted", "ec2:VolumeSize")
+# It starts the base image, and has no tags.
+OTHER_IMAGE = "ami-0123456789abcdef0"
+CREATED_TYPES = """dhcp-options elastic-ip image import-image-task instance internet-gateway key-pair natgateway network-acl
+network-interface replace-root-volume-task route-table security-group security-group-rule snapshot subnet volume vpc""".split()
+
+
+def tagged(kind: str) -> Members:
+    return {"TagSpecifications": [{"ResourceType": kind, "Tags": TAGS}]}
+
+
+def resource(account: Account, kind: str, resource_id: str, names: Members, *also_in: str, **names_in: Members) -> Resource:
+    """`also_in` are the operations of other resource types that are authorized on it, and have the same `names`."""
+    arn = account.arn("ec2", f"{kind}/{names.get('KeyName', resource_id)}")
+    if kind in ("image", "snapshot"):
+        arn = arn.replace(account.id, "")
+    first_name = dict([next(iter(names.items()))])
+    tagging = {operation: {"Resources": [resource_id]} for operation in ("CreateTags", "DeleteTags")}
+    return Resource(kind, arn, names, tagging | dict.fromkeys(also_in, first_name) | names_in)
+
+
+def create_network(account: Account, ec2: Any) -> list[Resource]:
+    vpc = ec2.create_vpc(CidrBlock="10.0.0.0/16", **tagged("vpc"))["Vpc"]["VpcId"]
+    block = ec2.associate_vpc_cidr_block(VpcId=vpc, CidrBlock="10.1.0.0/16")["CidrBlockAssociation"]["AssociationId"]
+    subnet = ec2.create_subnet(VpcId=vpc, CidrBlock="10.0.0.0/24", **tagged("subnet"))["Subnet"]["SubnetId"]
+    plain_subnet = ec2.create_subnet(VpcId=vpc, CidrBlock="10.0.1.0/24")["Subnet"]["SubnetId"]
+    gateway = ec2.create_internet_gateway(**tagged("internet-gateway"))["InternetGateway"]["InternetGatewayId"]
+    ec2.attach_internet_gateway(InternetGatewayId=gateway, VpcId=vpc)
+    table = ec2.create_route_table(VpcId=vpc, **tagged("route-table"))["RouteTable"]["RouteTableId"]
+    routing = ec2.associate_route_table(RouteTableId=table, SubnetId=plain_subnet)["AssociationId"]
+    acl = ec2.create_network_acl(VpcId=vpc, **tagged("network-acl"))["NetworkAcl"]["NetworkAclId"]
+    group = ec2.create_security_group(GroupName=NAME, Description=NAME, VpcId=vpc, **tagged("security-group"))["GroupId"]
+    interface = ec2.create_network_interface(SubnetId=plain_subnet, **tagged("network-interface"))["NetworkInterface"]
+    interface = interface["NetworkInterfaceId"]
+    plain_interface = ec2.create_network_interface(SubnetId=plain_subnet)["NetworkInterface"]["NetworkInterfaceId"]
+    address = ec2.allocate_address(**tagged("elastic-ip"))["AllocationId"]
+    addressing = ec2.associate_address(AllocationId=address, NetworkInterfaceId=plain_interface)["AssociationId"]
+    nat = ec2.create_nat_gateway(
+        SubnetId=plain_subnet, AllocationId=ec2.allocate_address()["AllocationId"], **tagged("natgateway")
+    )
+    nat = nat["NatGateway"]["NatGatewayId"]
+    options = ec2.create_dhcp_options(DhcpConfigurations=[{"Key": "domain-name", "Values": ["test"]}], **tagged("dhcp-options"))
+    options = options["DhcpOptions"]["DhcpOptionsId"]
+    return [
+        resource(
+            account,
+            "vpc",
+            vpc,
+            {"VpcId": vpc},
+            "AttachInternetGateway",
+            "DetachInternetGateway",
+            DisassociateVpcCidrBlock={"AssociationId": block},
+        ),
+        resource(account, "subnet", subnet, {"SubnetId": subnet}, "AssociateRouteTable", "RunInstances"),
+        resource(account, "internet-gateway", gateway, {"InternetGatewayId": gateway}),
+        resource(account, "route-table", table, {"RouteTableId": table}, DisassociateRouteTable={"AssociationId": routing}),
+        resource(account, "network-acl", acl, {"NetworkAclId": acl}),
+        resource(
+            account,
+            "security-group",
+            group,
+            {"GroupId": group},
+            RunInstances={"SubnetId": plain_subnet, "SecurityGroupIds": [group]},
+            CreateNetworkInterface={"SubnetId": plain_subnet, "Groups": [group]},
+            ModifyNetworkInterfaceAttribute={"NetworkInterfaceId": plain_interface, "Groups": [group]},
+            ModifyInstanceAttribute={"Groups": [group]},
+        ),
+        resource(
+            account,
+            "network-interface",
+            interface,
+            {"NetworkInterfaceId": interface},
+            RunInstances={"NetworkInterfaces": [{"DeviceIndex": 0, "NetworkInterfaceId": interface}]},
+        ),
+        resource(
+            account,
+            "elastic-ip",
+            address,
+            {"AllocationId": address},
+            DisassociateAddress={"AssociationId": addressing},
+            AssociateAddress={"AllocationId": address, "NetworkInterfaceId": plain_interface},
+        ),
+        resource(account, "natgateway", nat, {"NatGatewayId": nat}),
+        resource(account, "dhcp-options", options, {"DhcpOptionsId": options}, "AssociateDhcpOptions"),
+    ]
+
+
+def launch(account: Account, ec2: Any, profile: Members) -> Resource:
+    """The instance needn't finish booting."""
+    launched = ec2.run_instances(
+        ImageId=OTHER_IMAGE, InstanceType="t3.nano", MinCount=1, MaxCount=1, **profile, **tagged("instance")
+    )
+    instance = launched["Instances"][0]["InstanceId"]
+    [association] = ec2.describe_iam_instance_profile_associations()["IamInstanceProfileAssociations"]
+    by_association = {"AssociationId": association["AssociationId"]}
+    return resource(
+        account,
+        "instance",
+        instance,
+        {"InstanceId": instance, "InstanceIds": [instance]},
+        "AttachVolume",
+        CreateSnapshots={"InstanceSpecification": {"InstanceId": instance}},
+        DisassociateIamInstanceProfile=by_association,
+        ReplaceIamInstanceProfileAssociation=by_association,
+        ModifyInstanceCreditSpecification={"InstanceCreditSpecifications": [{"InstanceId": instance}]},
+    )
+
+
+def create_profile(account: Account) -> Members:
+    iam = account.client("iam")
+    iam.create_instance_profile(InstanceProfileName=NAME)
+    iam.add_role_to_instance_profile(InstanceProfileName=NAME, RoleName=account.create_service_role("ec2").split("/")[-1])
+    account.create_user({"Effect": "Allow", "Action": "*", "Resource": "*"}).wait_until_allowed()
+    return {"IamInstanceProfile": {"Name": NAME}}
+
+
+def create(account: Account) -> Fixtures:
+    ec2, profile = account.client("ec2"), create_profile(account)
+    volume = ec2.create_volume(AvailabilityZone=ZONE, Size=1, **tagged("volume"))["VolumeId"]
+    poll("the volume", lambda: ec2.describe_volumes(VolumeIds=[volume])["Volumes"][0]["State"] == "available")
+    snapshot = ec2.create_snapshot(VolumeId=volume, **tagged("snapshot"))["SnapshotId"]
+    key = ec2.create_key_pair(KeyName=NAME, KeyType="ed25519", **tagged("key-pair"))["KeyPairId"]
+    from_snapshot = {"BlockDeviceMappings": [{"DeviceName": "/dev/sdf", "Ebs": {"SnapshotId": snapshot}}]}
+    as_root = {"BlockDeviceMappings": [{"DeviceName": "/dev/xvda", "Ebs": {"SnapshotId": snapshot}}]}
+    poll("the snapshot", lambda: ec2.describe_snapshots(SnapshotIds=[snapshot])["Snapshots"][0]["State"] == "completed")
+    image = ec2.register_image(Name=NAME, **as_root, **tagged("image"))["ImageId"]
+    request_tags = [{"Key": TAG_KEY, "Value": "other"}]
+    with_tags = {
+        "Tags": request_tags,
+        "TagSpecifications": [{"ResourceType": kind, "Tags": request_tags} for kind in CREATED_TYPES],
+    }
+    return Fixtures(
+        [
+            launch(account, ec2, profile),
+            *create_network(account, ec2),
+            resource(account, "volume", volume, {"VolumeId": volume}),
+            resource(
+                account,
+                "snapshot",
+                snapshot,
+                {"SnapshotId": snapshot},
+                "CreateVolume",
+                RunInstances=from_snapshot,
+                CreateImage=from_snapshot,
+                RegisterImage=as_root,
+                CopySnapshot={"SourceSnapshotId": snapshot},
+            ),
+            resource(account, "key-pair", key, {"KeyName": NAME}, "RunInstances"),
+            resource(account, "image", image, {"ImageId": image}, "RunInstances"),
+        ],
+        values={"SourceRegion": "us-east-1"},
+        overrides={
+            "RunInstances": {"ImageId": OTHER_IMAGE, "InstanceType": "t3.nano"},
+            "ModifyInstanceAttribute": {"Value": None},
+            # An empty structure isn't sent.
+            "AssociateIamInstanceProfile": {"IamInstanceProfile": {"Name": "missing"}},
+            "ReplaceIamInstanceProfileAssociation": {"IamInstanceProfile": {"Name": "missing"}},
+            "CreateVolume": {"AvailabilityZone": ZONE, "Size": 1},
+        },
+        key_members={
+            **dict.fromkeys(("aws:RequestTag/${TagKey}", "aws:TagKeys", "ec2:CreateAction"), with_tags),
+            **dict.fromkeys(("ec2:InstanceProfile", "ec2:NewInstanceProfile"), profile),
+            **dict.fromkeys(("iam:AssociatedResourceArn", "iam:PassedToService"), profile),
+            **{
+                (operation, tag): {"KeyName": NAME, "SnapshotId": snapshot}
+                for operation in ("RunInstances", "CreateVolume")
+                for tag in (RESOURCE_TAG, OWN_TAG)
+            },
+            **{("CreateImage", key): from_snapshot for key in SNAPSHOT_KEYS},
+            **{("DeregisterImage", key): {"DeleteAssociatedSnapshots": True} for key in SNAPSHOT_KEYS},
+            "ec2:Attribute": {"DisableApiStop": {"Value": False}, "HttpTokens": "required"},
+            ("RunInstances", "ec2:KeyPairName"): {"KeyName": NAME},
+            ("RunInstances", "ec2:ParentSnapshot"): from_snapshot,
+        },
+        denied_as_further_action=("DeregisterImage", "ec2:CreateAction", "iam:AssociatedResourceArn", "iam:PassedToService"),
+    )
