@@ -18,15 +18,13 @@ use breakwater_types::NodeName;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::time::Duration;
-use tokio::time::Instant;
 
 const SNAPSHOTS_MAX: usize = 10_000;
 const PENDING_PER_VOLUME_MAX: usize = 5;
 const DESCRIPTION_CHARS_MAX: usize = 255;
-/// How long a request waits for the host to copy the volume. After that the snapshot's point in time is later.
-const CAPTURE_TIMEOUT: Duration = Duration::from_secs(20);
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// The part of a request's time that is left for its response.
-const RESPONSE_TIME: Duration = Duration::from_millis(500);
+const RESPONSE_TIME: Duration = Duration::from_secs(1);
 
 /// A pending snapshot that has neither a volume nor a source.
 fn new_snapshot(store: &Store<'_>, host: &NodeName, size_gib: u32, description: String) -> Snapshot {
@@ -84,22 +82,30 @@ pub fn create_for_import(
     insert(store, new_snapshot(store, host, size_gib, description))
 }
 
-/// Waits until the hosts have copied the volumes of these described snapshots, unless they are unreachable.
+/// Waits until the hosts have copied the volumes of these described snapshots, unless they are unreachable. If the
+/// request runs out of time first, the point in time of a snapshot is after the response.
 pub async fn wait_for_capture(op: &Invocation<'_>, descriptions: &[Value]) {
-    // The snapshots exist in any case, so an error only ends the wait.
-    let Ok(store) = op.read().await else { return };
-    let uncaptured_hosts = || {
-        let ids = descriptions.iter().filter_map(|description| description["SnapshotId"].as_str());
-        ids.filter_map(|id| match store.find::<SnapshotData>(id).ok()??.content {
-            Content::Uploading { host, is_captured: false, .. } => Some(host),
-            _ => None,
-        })
+    let (view, account) = (&op.ctx.view, &op.call.scope.account);
+    let ids = || descriptions.iter().filter_map(|description| description["SnapshotId"].as_str());
+    let uncaptured_host = |id: &str| match view.get::<SnapshotData>(account, id)?.content {
+        Content::Uploading { host, is_captured: false, .. } => Some(host),
+        _ => None,
     };
-    if reachable(op.ctx, uncaptured_hosts().collect()).await.is_empty() {
-        return;
+    // The mirror may not have a new snapshot yet.
+    let is_captured = |id: &str| view.exists::<Snapshot>(account, id) && uncaptured_host(id).is_none();
+    let all_captured = || ids().all(is_captured).then_some(());
+    let is_host_down = async {
+        loop {
+            tokio::time::sleep(PROBE_INTERVAL).await;
+            if reachable(op.ctx, ids().filter_map(uncaptured_host).collect()).await.is_empty() {
+                return;
+            }
+        }
+    };
+    tokio::select! {
+        _ = view.mirror.until(op.call.deadline - RESPONSE_TIME, all_captured) => {}
+        () = is_host_down => {}
     }
-    let deadline = (Instant::now() + CAPTURE_TIMEOUT).min(op.call.deadline - RESPONSE_TIME);
-    op.ctx.view.mirror.until(deadline, || uncaptured_hosts().next().is_none().then_some(())).await;
 }
 
 fn check_location(location: Option<&str>) -> Result<(), AwsError> {

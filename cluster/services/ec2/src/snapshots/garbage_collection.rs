@@ -74,8 +74,8 @@ type Manifests = Vec<(String, Option<PackId>)>;
 
 #[derive(Default)]
 pub struct Collected {
-    /// The state of each account at its last collection. None forces the next one.
-    accounts: BTreeMap<AccountId, Option<Manifests>>,
+    /// The state of each account at its last collection.
+    accounts: BTreeMap<AccountId, Manifests>,
     last_full: Option<Instant>,
 }
 
@@ -91,12 +91,10 @@ impl Task for CollectGarbage {
     async fn run_once(&self, _pass: &Pass, collected: &mut Collected) -> Result<(), TaskError> {
         let ctx = &self.ctx;
         if collected.last_full.is_none_or(|last| last.elapsed() > FULL_INTERVAL) {
-            let accounts = storage::accounts(&ctx.platform.blobs).await?;
-            collected.accounts = accounts.into_iter().map(|account| (account, None)).collect();
-            collected.last_full = Some(Instant::now());
+            *collected = Collected { accounts: BTreeMap::new(), last_full: Some(Instant::now()) };
         }
-        let mut current: BTreeMap<AccountId, Manifests> =
-            collected.accounts.keys().map(|account| (account.clone(), Vec::new())).collect();
+        let with_blobs = storage::accounts(&ctx.platform.blobs).await?.into_iter();
+        let mut current: BTreeMap<AccountId, Manifests> = with_blobs.map(|account| (account, Vec::new())).collect();
         for data in ctx.view.all::<SnapshotData>() {
             current.entry(data.account.clone()).or_default().push((data.id.clone(), data.manifest_blob()));
         }
@@ -106,9 +104,10 @@ impl Task for CollectGarbage {
             if manifests.iter().any(|(id, _)| !ctx.view.exists::<Snapshot>(&account, id)) {
                 result = result.and(ctx.transact(&account, Instant::now() + STORE_TIMEOUT, release_unused).await);
             }
+            // An account that has blobs and no snapshots has only garbage.
             let last = collected.accounts.entry(account.clone()).or_default();
-            if last.as_ref() != Some(&manifests) {
-                result = result.and(collect(ctx, &account).await.map(|()| *last = Some(manifests)));
+            if manifests.is_empty() || *last != manifests {
+                result = result.and(collect(ctx, &account).await.map(|()| *last = manifests));
             }
         }
         Ok(result?)

@@ -18,6 +18,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+const PROBE_RETRY_DELAY: Duration = Duration::from_millis(400);
 /// Long enough for a host to restart.
 const UNREACHABLE_MAX: Duration = Duration::from_secs(120);
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -25,7 +26,14 @@ const REASON: &str = "The host is unreachable.";
 
 pub async fn is_reachable(ctx: &Context, host: &NodeName) -> bool {
     let (request, deadline) = (NodeRequest::Instance(InstanceQuery::Health), Instant::now() + PROBE_TIMEOUT);
-    ctx.call_node::<BTreeMap<String, bool>>(host, &request, deadline).await.is_ok()
+    // One failed call may only mean that a connection was reset.
+    while ctx.call_node::<BTreeMap<String, bool>>(host, &request, deadline).await.is_err() {
+        if Instant::now() + PROBE_RETRY_DELAY >= deadline {
+            return false;
+        }
+        tokio::time::sleep(PROBE_RETRY_DELAY).await;
+    }
+    true
 }
 
 /// Returns those of the hosts that respond.
