@@ -18,6 +18,7 @@ from typing import Any, TypeVar
 import pytest
 from calls import chaos, outcome
 from identities import name
+from own_region import retried
 
 T = TypeVar("T")
 
@@ -80,7 +81,7 @@ class Instance:
         self.ssh_address: tuple[str, int] | None = None
 
     def describe(self) -> dict[str, Any]:
-        return self.ec2.describe_instances(InstanceIds=[self.id])["Reservations"][0]["Instances"][0]
+        return retried(lambda: self.ec2.describe_instances(InstanceIds=[self.id]))["Reservations"][0]["Instances"][0]
 
     @property
     def state(self) -> str:
