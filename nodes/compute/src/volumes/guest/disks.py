@@ -32,7 +32,8 @@ AT_FDCWD = -100
 MOVE_MOUNT_F_EMPTY_PATH = 4
 MOUNT_ATTRIBUTES = {1: ("ro", "rw"), 2: ("nosuid", "suid"), 8: ("noexec", "exec")}
 # From linux/fs.h, linux/prctl.h and linux/seccomp.h.
-BLKBSZSET, PR_SET_SECCOMP, SECCOMP_MODE_FILTER = 0x4008_1271, 22, 2
+BLKFLSBUF, BLKBSZSET = 0x1261, 0x4008_1271
+PR_SET_SECCOMP, SECCOMP_MODE_FILTER = 22, 2
 SYS_IOCTL = {"x86_64": 16, "aarch64": 29}
 
 
@@ -336,17 +337,18 @@ def xfs_growfs(arguments: list[str]) -> int | None:
 
 
 def mkfs_xfs(arguments: list[str]) -> NoReturn:
-    """mkfs.xfs gives up if it may not set the block size of the device's cache, which its direct I/O doesn't use.
+    """mkfs.xfs gives up if it may not configure and drop the device's cache, which its direct I/O doesn't use.
 
-    Only the machine's root may do that, so a seccomp filter skips the call.
+    Only the machine's root may do that, so a seccomp filter skips these calls.
     """
     if ioctl := SYS_IOCTL.get(os.uname().machine):
         load, jump_if_equal, finish, return_zero, allow = 0x20, 0x15, 0x06, 0x0005_0000, 0x7FFF_0000
         call_offset, request_offset = 0, 24
         instructions = [
             (load, 0, 0, call_offset),
-            (jump_if_equal, 0, 3, ioctl),
+            (jump_if_equal, 0, 4, ioctl),
             (load, 0, 0, request_offset),
+            (jump_if_equal, 1, 0, BLKFLSBUF),
             (jump_if_equal, 0, 1, BLKBSZSET),
             (finish, 0, 0, return_zero),
             (finish, 0, 0, allow),
