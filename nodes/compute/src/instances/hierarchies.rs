@@ -139,10 +139,11 @@ mod tests {
     }
 
     #[test]
-    fn truncated_files_never_give_another_cgroup() {
-        for length in 0..MOUNTS.len() {
-            let found = find_own(&MOUNTS[..length], MEMBERSHIPS, Some("cpu"));
-            assert!(found.is_none() || found == find_own(MOUNTS, MEMBERSHIPS, Some("cpu")));
+    fn incomplete_lines_are_skipped() {
+        let line = "50 36 0:42 / /elsewhere rw shared:9 - cgroup2 cgroup2";
+        for length in 0..=line.len() {
+            let mounts = format!("{}\n{MOUNTS}", &line[..length]);
+            assert_eq!(find_own(&mounts, MEMBERSHIPS, None), find_own(MOUNTS, MEMBERSHIPS, None));
         }
     }
 }
