@@ -3,10 +3,11 @@
 import ipaddress
 from concurrent.futures import ThreadPoolExecutor
 
+import caches
 import pytest
 from calls import outcome
 from derived.account import Account
-from ec2_lab import tcp_rule
+from ec2_lab import Lab, long_only, poll, tcp_rule
 from identities import allow, name
 
 ANYWHERE = "0.0.0.0/0"
@@ -348,6 +349,29 @@ def test_an_elastic_address_moves_between_interfaces(ec2, vpc):
     assert holders() == []
 
 
+@long_only
+def test_an_instance_keeps_an_elastic_address_but_not_an_automatic_one(ec2, vpc):
+    vpc.gateway()
+    subnet, elastic = vpc.subnet(), ec2.allocate_address()
+    ec2.modify_subnet_attribute(SubnetId=subnet, MapPublicIpOnLaunch={"Value": True})
+    interface = interface_in(ec2, subnet)["NetworkInterfaceId"]
+    with Lab(ec2) as lab:
+        [instance] = lab.run_instances(NetworkInterfaces=[{"DeviceIndex": 0, "NetworkInterfaceId": interface}])
+        automatic = instance.wait_for_state("running").public_address
+        assert outcome(ec2.delete_network_interface, NetworkInterfaceId=interface) == "InvalidNetworkInterface.InUse"
+        ec2.associate_address(AllocationId=elastic["AllocationId"], InstanceId=instance.id)
+        ec2.disassociate_address(PublicIp=elastic["PublicIp"])
+        assert instance.public_address not in (automatic, elastic["PublicIp"])
+        assert "PublicIpAddress" not in instance.stop(Force=True).describe()
+
+        ec2.associate_address(AllocationId=elastic["AllocationId"], InstanceId=instance.id)
+        ec2.start_instances(InstanceIds=[instance.id])
+        assert instance.wait_for_state("running").public_address == elastic["PublicIp"]
+    # The user created the interface, so it outlives the instance.
+    [left] = vpc.all("network_interfaces")
+    assert (left["Status"], left["Association"]["PublicIp"]) == ("available", elastic["PublicIp"])
+
+
 def test_public_addresses_are_unique_across_accounts_and_not_reused_at_once(ec2, vpc, session):
     other, addresses = session.client("ec2"), []
     for _ in range(5):
@@ -454,6 +478,18 @@ def test_a_modified_rule_keeps_its_id(ec2, vpc):
     assert current()["Description"] == "second"
     ec2.update_security_group_rule_descriptions_ingress(GroupId=group, IpPermissions=[tcp_rule(8080, "10.0.0.0/8")])
     assert "Description" not in current()
+
+
+@long_only
+def test_a_cache_holds_its_group_and_subnet(ec2, vpc, own_account):
+    elasticache, subnet, group = own_account.client("elasticache"), vpc.subnet(), vpc.group()
+    subnets = {"CacheSubnetGroupName": "subnets"}
+    elasticache.create_cache_subnet_group(**subnets, CacheSubnetGroupDescription="test", SubnetIds=[subnet])
+    cache = caches.make(elasticache, SecurityGroupIds=[group], **subnets)
+    deletions = lambda: [outcome(ec2.delete_security_group, GroupId=group), outcome(ec2.delete_subnet, SubnetId=subnet)]
+    assert deletions() == ["DependencyViolation"] * 2
+    elasticache.delete_replication_group(ReplicationGroupId=cache)
+    poll("the cache to release its group and subnet", lambda: "DependencyViolation" not in deletions())
 
 
 def test_network_acls_record_entries_and_subnets(ec2, vpc):
