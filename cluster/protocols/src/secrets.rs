@@ -35,9 +35,13 @@ pub(crate) fn unmarked(service: &str) -> &'static [&'static str] {
             "UpdateStackInput.TemplateBody",
         ],
         // User data often contains passwords, and the console shows what it prints.
-        "ec2" => {
-            &["GetConsoleOutputResult.Output", "InstanceAttribute.UserData", "ModifyInstanceAttributeRequest.UserData"]
-        }
+        "ec2" => &[
+            "GetConsoleOutputResult.Output",
+            "InstanceAttribute.UserData",
+            "ModifyInstanceAttributeRequest.UserData",
+            // It holds the user data if `Attribute` is `userData`.
+            "ModifyInstanceAttributeRequest.Value",
+        ],
         // Environment variables and the database's password.
         "elasticbeanstalk" => &["ConfigurationOptionSetting.Value"],
         "elasticache" => &[
