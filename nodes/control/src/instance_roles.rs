@@ -3,7 +3,7 @@
 use crate::service_roles::RoleAssumption;
 use breakwater_aws::audit::ROLE_DELIVERY;
 use breakwater_compute_contract::Failure;
-use breakwater_compute_contract::credentials::{Outcome, RoleCredentials, Session};
+use breakwater_compute_contract::credentials::{CredentialsRequest, Outcome, RoleCredentials, Session};
 use breakwater_compute_contract::instances::Instance;
 use breakwater_guard::records::{self, InstanceProfile, Kind, Role};
 use breakwater_meta::Mirror;
@@ -30,11 +30,16 @@ impl InstanceRoles {
         records::read(&self.iam.get(&records::key(&instance.account, Kind::Role, &name))?.value).ok()
     }
 
-    async fn issue(&self, assumption: &RoleAssumption<'_>, deadline: Instant) -> Result<Session, Failure> {
+    async fn issue(
+        &self,
+        assumption: &RoleAssumption<'_>,
+        has_token: bool,
+        deadline: Instant,
+    ) -> Result<Session, Failure> {
         let recorder = &*self.platform.recorder;
         let mut session = assumption.session(recorder, SESSION_S, deadline).await.map_err(Failure::retryable)?;
         session.more.keys = vec![
-            (ROLE_DELIVERY.to_owned(), "2.0".to_owned()),
+            (ROLE_DELIVERY.to_owned(), if has_token { "2.0" } else { "1.0" }.to_owned()),
             ("ec2:SourceInstanceARN".to_owned(), assumption.source_arn.clone()),
         ];
         let token = self.platform.secret_keys.sessions().seal(&session);
@@ -52,7 +57,7 @@ impl breakwater_ec2::Roles for InstanceRoles {
     fn credentials<'a>(
         &'a self,
         instance: &'a Instance,
-        held_role_id: Option<&'a str>,
+        request: &'a CredentialsRequest,
         deadline: Instant,
     ) -> BoxFuture<'a, Result<Option<RoleCredentials>, Failure>> {
         Box::pin(async move {
@@ -69,10 +74,10 @@ impl breakwater_ec2::Roles for InstanceRoles {
             };
             let outcome = if !assumption.is_trusted() {
                 Outcome::Untrusted
-            } else if held_role_id == Some(&role.id) {
+            } else if request.held_role_id.as_ref() == Some(&role.id) {
                 Outcome::Unchanged
             } else {
-                Outcome::Issued(self.issue(&assumption, deadline).await?)
+                Outcome::Issued(self.issue(&assumption, request.has_token, deadline).await?)
             };
             Ok(Some(RoleCredentials { role_name: role.name, role_id: role.id, outcome }))
         })

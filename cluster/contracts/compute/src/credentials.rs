@@ -10,6 +10,8 @@ pub struct CredentialsRequest {
     pub instance_id: String,
     /// The [`RoleCredentials::role_id`] of the credentials that the caller holds, unless they need renewing.
     pub held_role_id: Option<String>,
+    /// Whether the instance asked with an IMDSv2 token, which policies can test with `ec2:RoleDelivery`.
+    pub has_token: bool,
 }
 
 #[derive(Clone, Serialize, Deserialize)]

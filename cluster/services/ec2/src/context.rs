@@ -1,6 +1,6 @@
 //! What EC2's operations, tasks and handlers share.
 
-use breakwater_compute_contract::credentials::RoleCredentials;
+use breakwater_compute_contract::credentials::{CredentialsRequest, RoleCredentials};
 use breakwater_compute_contract::instances::Instance;
 use breakwater_compute_contract::{Failure, NodeRequest, PREFIX, Response, View};
 use breakwater_kms_contract::Keys;
@@ -28,7 +28,7 @@ pub trait Roles: Send + Sync {
     fn credentials<'a>(
         &'a self,
         instance: &'a Instance,
-        held_role_id: Option<&'a str>,
+        request: &'a CredentialsRequest,
         deadline: Instant,
     ) -> BoxFuture<'a, Result<Option<RoleCredentials>, Failure>>;
 }

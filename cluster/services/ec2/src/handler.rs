@@ -37,7 +37,7 @@ async fn credentials(ctx: &Context, caller: &Caller, request: CredentialsRequest
     if instance.host != caller.host || matches!(instance.state, InstanceState::Stopped | InstanceState::Terminated) {
         return Err(Failure::permanent("the instance doesn't run on the caller's host"));
     }
-    respond(&ctx.parts.roles.credentials(&instance, request.held_role_id.as_deref(), caller.deadline).await?)
+    respond(&ctx.parts.roles.credentials(&instance, &request, caller.deadline).await?)
 }
 
 pub struct NodeHandler(pub Arc<Context>);

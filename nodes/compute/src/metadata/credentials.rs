@@ -26,9 +26,12 @@ struct Entry {
     checked: Option<Instant>,
 }
 
-/// By instance id. The asynchronous lock is held during a call, so that concurrent requests cause only one.
+/// An instance's id, and whether its request has a token. Each version of the service has its own credentials.
+type Key = (String, bool);
+
+/// The asynchronous lock is held during a call, so that concurrent requests cause only one.
 #[derive(Default)]
-pub struct Cache(Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<Entry>>>>);
+pub struct Cache(Mutex<BTreeMap<Key, Arc<tokio::sync::Mutex<Entry>>>>);
 
 fn remaining_s(role: &RoleCredentials, now_unix_s: i64) -> Option<i64> {
     match &role.outcome {
@@ -37,12 +40,16 @@ fn remaining_s(role: &RoleCredentials, now_unix_s: i64) -> Option<i64> {
     }
 }
 
-pub async fn current(host: &Arc<Host>, instance: &Instance) -> Result<Option<RoleCredentials>, Failure> {
+pub async fn current(
+    host: &Arc<Host>,
+    instance: &Instance,
+    has_token: bool,
+) -> Result<Option<RoleCredentials>, Failure> {
     let Some(association) = &instance.profile else { return Ok(None) };
     let entry = {
         let (mut entries, running) = (host.metadata.credentials.0.lock(), host.running.borrow());
-        entries.retain(|id, _| running.contains_key(id));
-        entries.entry(instance.id.clone()).or_default().clone()
+        entries.retain(|(id, _), _| running.contains_key(id));
+        entries.entry((instance.id.clone(), has_token)).or_default().clone()
     };
     let mut entry = entry.lock().await;
     if entry.association_id != association.association_id {
@@ -59,6 +66,7 @@ pub async fn current(host: &Arc<Host>, instance: &Instance) -> Result<Option<Rol
         account: instance.account.clone(),
         instance_id: instance.id.clone(),
         held_role_id: held.as_ref().map(|role| role.role_id.clone()),
+        has_token,
     });
     let timeout = if cached.is_some() { CHECK_TIMEOUT } else { CALL_TIMEOUT };
     let response = host.control.call::<Option<RoleCredentials>>(&request, timeout).await;

@@ -86,16 +86,16 @@ async fn respond(
             if !is_admitted {
                 return Err(StatusCode::UNAUTHORIZED);
             }
-            document(host, instance, path).await.map(text_response)
+            document(host, instance, path, headers.contains_key(TOKEN_HEADER)).await.map(text_response)
         }
         _ => Err(StatusCode::METHOD_NOT_ALLOWED),
     }
 }
 
-async fn document(host: &Arc<Host>, instance: Instance, path: &str) -> Result<Vec<u8>, StatusCode> {
+async fn document(host: &Arc<Host>, instance: Instance, path: &str, has_token: bool) -> Result<Vec<u8>, StatusCode> {
     let (view, account) = (&host.view, instance.account.clone());
     let role = match path.contains("/iam") {
-        true => credentials::current(host, &instance).await.map_err(|_| StatusCode::SERVICE_UNAVAILABLE)?,
+        true => credentials::current(host, &instance, has_token).await.map_err(|_| StatusCode::SERVICE_UNAVAILABLE)?,
         false => None,
     };
     let interface: Option<NetworkInterface> = view.get(&account, &instance.interface_id);
