@@ -24,6 +24,8 @@ pub struct Filter {
 
 enum Subject<'a> {
     Path(&'static str),
+    /// A time, which filters match as `2025-01-31T12:00:00.000Z`.
+    Time(&'static str),
     Tag(&'a str),
     TagKey,
     TagValue,
@@ -50,7 +52,10 @@ impl<'a> Filters<'a> {
             return Err(AwsError::client("FilterLimitExceeded", message));
         }
         let compile = |filter: &'a Filter| {
-            let path = paths.iter().find(|(name, _)| *name == filter.name).map(|(_, path)| Subject::Path(path));
+            let path = paths
+                .iter()
+                .find(|(name, _)| *name == filter.name)
+                .map(|(name, path)| if name.ends_with("-time") { Subject::Time(path) } else { Subject::Path(path) });
             let subject = path.or_else(|| match filter.name.as_str() {
                 "tag-key" => Some(Subject::TagKey),
                 "tag-value" => Some(Subject::TagValue),
@@ -69,12 +74,20 @@ impl<'a> Filters<'a> {
             let matches = |text: &str| patterns.iter().any(|pattern| matches(pattern, text));
             match subject {
                 Subject::Path(path) => any_at(description, path, &matches),
+                Subject::Time(path) => any_at(description, path, &|seconds| {
+                    seconds.parse().is_ok_and(|seconds| matches(&time_text(seconds)))
+                }),
                 Subject::Tag(key) => tags().any(|tag| tag["Key"] == *key && any_at(tag, "Value", &matches)),
                 Subject::TagKey => tags().any(|tag| any_at(tag, "Key", &matches)),
                 Subject::TagValue => tags().any(|tag| any_at(tag, "Value", &matches)),
             }
         })
     }
+}
+
+fn time_text(unix_s: f64) -> String {
+    let unix_ms = (unix_s * 1_000.0).round() as i64;
+    breakwater_types::rfc3339(unix_ms / 1_000).replace('Z', &format!(".{:03}Z", unix_ms % 1_000))
 }
 
 fn any_at(value: &Value, path: &str, matches: &dyn Fn(&str) -> bool) -> bool {

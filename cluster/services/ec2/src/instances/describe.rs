@@ -46,6 +46,7 @@ const FILTERS: FilterPaths = &[
     ("ip-address", "PublicIpAddress"),
     ("key-name", "KeyName"),
     ("launch-index", "AmiLaunchIndex"),
+    ("launch-time", "LaunchTime"),
     ("metadata-options.http-endpoint", "MetadataOptions.HttpEndpoint"),
     ("metadata-options.http-put-response-hop-limit", "MetadataOptions.HttpPutResponseHopLimit"),
     ("metadata-options.http-tokens", "MetadataOptions.HttpTokens"),

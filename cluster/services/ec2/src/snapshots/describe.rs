@@ -78,6 +78,7 @@ const FILTERS: FilterPaths = &[
     ("owner-id", "OwnerId"),
     ("progress", "Progress"),
     ("snapshot-id", "SnapshotId"),
+    ("start-time", "StartTime"),
     ("status", "State"),
     ("storage-tier", "StorageTier"),
     ("volume-id", "VolumeId"),

@@ -82,6 +82,7 @@ const VOLUME_FILTERS: FilterPaths = &[
     ("attachment.status", "Attachments.State"),
     ("availability-zone", "AvailabilityZone"),
     ("availability-zone-id", "AvailabilityZoneId"),
+    ("create-time", "CreateTime"),
     ("encrypted", "Encrypted"),
     ("multi-attach-enabled", "MultiAttachEnabled"),
     ("size", "Size"),
