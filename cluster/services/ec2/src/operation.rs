@@ -72,6 +72,17 @@ macro_rules! ec2_operation {
     };
 }
 
+/// Writes an operation's `CONDITION_KEYS` as the union of several lists.
+#[macro_export]
+macro_rules! condition_keys {
+    ($($keys:expr),+) => {
+        const CONDITION_KEYS: &'static [&'static str] = {
+            const ALL: &breakwater_resources::Names = &breakwater_resources::Names::EMPTY$(.with_if(true, $keys))+;
+            ALL.as_slice()
+        };
+    };
+}
+
 enum Subject {
     /// `name` stands in the ARN, and `id` finds the tags.
     Existing {

@@ -4,7 +4,7 @@ use crate::errors::missing;
 use crate::kinds::{self, Kind};
 use crate::operation::{Ec2Operation, Invocation, Target, done, entry};
 use crate::store::Store;
-use crate::{API, Operations, ec2_operation, images, instances, networks};
+use crate::{API, Operations, ec2_operation, images, instances, networks, snapshots, volumes};
 use breakwater_aws::AwsError;
 use breakwater_compute_contract::instances::Tags;
 use breakwater_resources::Tag;
@@ -49,8 +49,8 @@ pub struct ChangeRequest {
 }
 
 impl ChangeRequest {
-    /// `all_keys` applies to a request without tags, which deletes those that the resource has.
-    fn targets(&self, store: &Store<'_>, all_keys: bool) -> Result<Vec<Target>, AwsError> {
+    /// A deletion without tags concerns all that the resource has.
+    fn targets(&self, store: &Store<'_>, is_deletion: bool) -> Result<Vec<Target>, AwsError> {
         if self.resources.is_empty() {
             return Err(missing("resourceIdSet"));
         }
@@ -60,10 +60,16 @@ impl ChangeRequest {
         let target = |id: &String| {
             let mut target = match kind_of(id)? {
                 kinds::KEY_PAIR => Target::named(kinds::KEY_PAIR, id, &instances::key_pair_name(store, id)?),
-                kind => Target::of(kind, id),
+                // As at AWS, only CreateTags has the keys that describe the resource.
+                kind if is_deletion => Target::of(kind, id),
+                kinds::INSTANCE => instances::target(store, id)?,
+                kinds::VOLUME => volumes::target(store, id)?,
+                kinds::SNAPSHOT => snapshots::target(store, id)?,
+                kinds::IMAGE => images::target(store, id)?,
+                kind => networks::target(store, kind, id)?,
             };
             let mut keys: Vec<String> = self.tags.iter().map(|tag| tag.key.clone()).collect();
-            if keys.is_empty() && all_keys {
+            if keys.is_empty() && is_deletion {
                 keys = store.tags(id)?.into_keys().collect();
             }
             for tag in &self.tags {
@@ -79,7 +85,13 @@ pub struct CreateTags;
 
 impl Ec2Operation for CreateTags {
     ec2_operation!(CreateTags, ChangeRequest, Tagging, kinds::VPC);
-    const CONDITION_KEYS: &'static [&'static str] = TAG_KEYS;
+    crate::condition_keys!(
+        TAG_KEYS,
+        instances::CONDITION_KEYS,
+        volumes::CONDITION_KEYS,
+        images::CONDITION_KEYS,
+        &[networks::VPC_KEY]
+    );
 
     fn targets(store: &Store<'_>, request: &ChangeRequest) -> Result<Vec<Target>, AwsError> {
         request.targets(store, false)

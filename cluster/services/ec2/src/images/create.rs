@@ -12,6 +12,7 @@ use breakwater_aws::AwsError;
 use breakwater_compute_contract::images::ROOT_DEVICE;
 use breakwater_compute_contract::instances::{Instance, InstanceState};
 use breakwater_compute_contract::snapshots::Snapshot;
+use breakwater_compute_contract::volumes::{Attachment, AttachmentState};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -22,7 +23,7 @@ const DESCRIPTION_CHARS_MAX: usize = 255;
 
 type Mappings = BTreeMap<String, EbsMapping>;
 
-#[derive(Default, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct RequestMapping {
     device_name: String,
@@ -165,18 +166,28 @@ fn create_image(store: &mut Store<'_>, request: &CreateRequest) -> Result<Image,
         source_instance_id: Some(instance.id.clone()),
         ..Image::new(store, &request.name, &instance.root_device, Vec::new())
     };
-    let mut mappings = Mappings::new();
+    let (mut mappings, mut requested) = (Mappings::new(), request.block_device_mappings.clone());
     for volume in volumes::attached_to(store, &instance.id)? {
-        let Some(device) = volume.attachment.as_ref().map(|attachment| attachment.device.clone()) else { continue };
+        let Some(Attachment { device, state, .. }) = volume.attachment.clone() else { continue };
+        // A root volume that is being replaced has the same name as the new one.
+        if device == instance.root_device && state != AttachmentState::Attached {
+            continue;
+        }
+        // A request may use another name of the disk, as `/dev/sda1` for `/dev/xvda`.
+        for one in &mut requested {
+            if volumes::disk_letters(&one.device_name) == volumes::disk_letters(&device) {
+                one.device_name.clone_from(&device);
+            }
+        }
         let is_omitted =
             |one: &RequestMapping| one.device_name == device && (one.no_device.is_some() || one.ebs.is_none());
-        if !request.block_device_mappings.iter().any(is_omitted) {
+        if !requested.iter().any(is_omitted) {
             let description = format!("Created by CreateImage({}) for {}", instance.id, image.id);
             let snapshot_id = Some(snapshots::create(store, &volume, description)?.id);
             mappings.insert(device, EbsMapping { snapshot_id, ..volumes::mapping_of(store, &volume)? });
         }
     }
-    apply_mappings(store, &mut mappings, &request.block_device_mappings)?;
+    apply_mappings(store, &mut mappings, &requested)?;
     image.mappings = mappings.into_iter().collect();
     insert(store, &image)?;
     if instance.state == InstanceState::Running && !request.no_reboot {
@@ -190,11 +201,11 @@ pub struct CreateImage;
 impl Ec2Operation for CreateImage {
     ec2_operation!(CreateImage, CreateRequest, Write, kinds::INSTANCE);
     const CREATES: &'static [Kind] = &[kinds::IMAGE, kinds::SNAPSHOT];
-    const CONDITION_KEYS: &'static [&'static str] = snapshots::CONDITION_KEYS;
+    crate::condition_keys!(snapshots::CONDITION_KEYS, instances::CONDITION_KEYS);
 
     fn targets(store: &Store<'_>, request: &CreateRequest) -> Result<Vec<Target>, AwsError> {
         let mut targets = snapshot_targets(store, &request.block_device_mappings)?;
-        targets.push(Target::of(kinds::INSTANCE, &request.instance_id));
+        targets.push(instances::target(store, &request.instance_id)?);
         Ok(targets)
     }
 

@@ -10,7 +10,7 @@ mod record;
 pub use import::on_request;
 
 use crate::errors::{missing, unsupported};
-use crate::operation::entry;
+use crate::operation::{Target, entry};
 use crate::store::Store;
 use crate::volumes::EbsMapping;
 use crate::{Operations, kinds};
@@ -62,6 +62,19 @@ fn get_own(store: &Store<'_>, id: &str) -> Result<Image, AwsError> {
         Some(_) => Err(AwsError::client("AuthFailure", format!("Not authorized for image:{id}"))),
         None => Ok(image),
     }
+}
+
+/// The condition keys that [`target`] sets.
+pub const CONDITION_KEYS: &[&str] = &["ec2:ImageID", "ec2:Owner", "ec2:Public"];
+
+/// An image with its condition keys.
+pub fn target(store: &Store<'_>, id: &str) -> Result<Target, AwsError> {
+    let target = Target::of(kinds::IMAGE, id).with("ec2:ImageID", id);
+    let Some(image) = find(store, id)? else { return Ok(target) };
+    let is_public = image.public_owner.is_some();
+    Ok(target
+        .with("ec2:Owner", if is_public { "amazon" } else { image.account.as_str() })
+        .with("ec2:Public", is_public))
 }
 
 /// What an image launches.

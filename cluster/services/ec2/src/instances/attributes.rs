@@ -8,12 +8,11 @@ use super::types::InstanceType;
 use crate::errors::{invalid_combination, invalid_value, missing, unsupported};
 use crate::operation::{Ec2Operation, Invocation, Target, done};
 use crate::store::Store;
-use crate::{ec2_operation, kinds, networks};
+use crate::{ec2_operation, kinds, networks, volumes};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use breakwater_aws::AwsError;
 use breakwater_compute_contract::instances::{Instance, InstanceState};
 use breakwater_compute_contract::networks::NetworkInterface;
-use breakwater_compute_contract::volumes::Volume;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -224,21 +223,17 @@ fn modify_mappings(store: &mut Store<'_>, instance_id: &str, mappings: &[Mapping
     if mappings.len() > MAPPINGS_MAX {
         return Err(invalid_value(format!("A request has at most {MAPPINGS_MAX} block device mappings.")));
     }
-    let mut volumes = store.all::<Volume>()?;
     for MappingChange { device_name, ebs } in mappings {
-        let volume = volumes.iter_mut().find(|volume| {
-            let attachment = volume.attachment.as_ref();
-            attachment.is_some_and(|one| one.instance_id == instance_id && one.device == *device_name)
-                && ebs.volume_id.as_ref().is_none_or(|id| *id == volume.id)
-        });
-        let volume = volume.ok_or_else(|| {
+        let volume = volumes::at_device(store, instance_id, device_name)?;
+        let volume = volume.filter(|volume| ebs.volume_id.as_ref().is_none_or(|id| *id == volume.id));
+        let mut volume = volume.ok_or_else(|| {
             let device: String = device_name.chars().take(64).collect();
             AwsError::client("InvalidInstanceAttributeValue", format!("No device is currently mapped at {device}"))
         })?;
         if let Some(attachment) = &mut volume.attachment {
             attachment.delete_on_termination = ebs.delete_on_termination.unwrap_or(true);
         }
-        store.put(volume)?;
+        store.put(&volume)?;
     }
     Ok(())
 }
@@ -247,12 +242,19 @@ pub struct ModifyInstanceAttribute;
 
 impl Ec2Operation for ModifyInstanceAttribute {
     ec2_operation!(ModifyInstanceAttribute, ModifyRequest, Write, kinds::INSTANCE);
-    const CONDITION_KEYS: &'static [&'static str] = record::ATTRIBUTE_CONDITION_KEYS;
+    crate::condition_keys!(record::ATTRIBUTE_CONDITION_KEYS, volumes::CONDITION_KEYS, &[networks::VPC_KEY]);
 
     fn targets(store: &Store<'_>, request: &ModifyRequest) -> Result<Vec<Target>, AwsError> {
         let attributes = request.change().iter().map(Change::condition).collect();
         let mut targets = record::attribute_targets(store, &request.instance_id, attributes)?;
-        targets.extend(request.groups.iter().map(|id| Target::of(kinds::SECURITY_GROUP, id)));
+        for id in &request.groups {
+            targets.push(networks::target(store, kinds::SECURITY_GROUP, id)?);
+        }
+        for mapping in request.block_device_mappings.iter().take(MAPPINGS_MAX) {
+            if let Some(volume) = volumes::at_device(store, &request.instance_id, &mapping.device_name)? {
+                targets.push(volumes::target(store, &volume.id)?);
+            }
+        }
         Ok(targets)
     }
 

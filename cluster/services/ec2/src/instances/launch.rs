@@ -7,13 +7,13 @@ use super::profiles::PASS_ROLE;
 use super::record::{InstanceDetails, with_metadata_keys};
 use super::types::InstanceType;
 use super::{attributes, credits, given, metadata};
-use crate::ec2_operation;
 use crate::errors::{invalid_value, unsupported};
 use crate::kinds::{self, Kind};
 use crate::networks::{self, NewInterface};
 use crate::operation::{Ec2Operation, Invocation, Target};
 use crate::store::Store;
 use crate::volumes::{self, VolumePlan};
+use crate::{ec2_operation, images};
 use breakwater_aws::AwsError;
 use breakwater_compute_contract::instances::{Instance, InstanceState, PublicKey};
 use breakwater_compute_contract::networks::Subnet;
@@ -53,7 +53,9 @@ fn subnet_targets(
 ) -> Result<Vec<Target>, AwsError> {
     let vpc = kinds::VPC.arn(&store.scope, &subnet.vpc_id);
     let interface = match &launch.network.interface {
-        Interface::Existing(id) => Target::of(kinds::NETWORK_INTERFACE, id),
+        Interface::Existing(id) => {
+            Target::of(kinds::NETWORK_INTERFACE, id).with("ec2:AssociatePublicIpAddress", subnet.maps_public_address)
+        }
         Interface::New { has_public_address, .. } => Target::created(kinds::NETWORK_INTERFACE)
             .with("ec2:AssociatePublicIpAddress", has_public_address.unwrap_or(subnet.maps_public_address)),
     };
@@ -202,7 +204,9 @@ impl Ec2Operation for RunInstances {
         "ec2:MetadataHttpEndpoint",
         "ec2:MetadataHttpPutResponseHopLimit",
         "ec2:MetadataHttpTokens",
+        "ec2:Owner",
         "ec2:ParentSnapshot",
+        "ec2:Public",
         "ec2:RootDeviceType",
         "ec2:Subnet",
         "ec2:Tenancy",
@@ -214,7 +218,7 @@ impl Ec2Operation for RunInstances {
     ];
 
     fn targets(store: &Store<'_>, request: &RunRequest) -> Result<Vec<Target>, AwsError> {
-        let mut targets = vec![Target::of(kinds::IMAGE, &request.image_id).with("ec2:ImageID", &request.image_id)];
+        let mut targets = vec![images::target(store, &request.image_id)?];
         if let Ok(Some(profile)) = request.iam_instance_profile.resolve(store) {
             targets.push(profile.pass_role(store, "*"));
         }

@@ -22,6 +22,7 @@ mod types;
 pub use hosts::{host_in, on_host_report};
 pub use key_pairs::key_pair_name;
 pub use lifecycle::reboot;
+pub use record::{CONDITION_KEYS, target};
 pub use reports::on_report;
 
 use crate::Operations;

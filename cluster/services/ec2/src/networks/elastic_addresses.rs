@@ -8,7 +8,7 @@ use crate::filters::FilterPaths;
 use crate::kinds::{self, Kind, new_id};
 use crate::operation::{Ec2Operation, Invocation, Target, done, entry};
 use crate::store::Store;
-use crate::{Operations, ec2_operation};
+use crate::{Operations, ec2_operation, instances};
 use breakwater_aws::AwsError;
 use breakwater_compute_contract::instances::{Instance, InstanceState};
 use breakwater_compute_contract::networks::{NetworkInterface, Vpc};
@@ -223,11 +223,11 @@ pub struct AssociateAddress;
 
 impl Ec2Operation for AssociateAddress {
     ec2_operation!(AssociateAddress, AssociateRequest, Write, kinds::ELASTIC_IP);
-    const CONDITION_KEYS: &'static [&'static str] = &[VPC_KEY];
+    crate::condition_keys!(&[VPC_KEY], instances::CONDITION_KEYS);
 
     fn targets(store: &Store<'_>, request: &AssociateRequest) -> Result<Vec<Target>, AwsError> {
         let address = address_target(store, by_id_or_ip(store, &request.allocation_id, &request.public_ip));
-        let instance = given(&request.instance_id).map(|id| target(store, kinds::INSTANCE, id));
+        let instance = given(&request.instance_id).map(|id| instances::target(store, id));
         let interface = given(&request.network_interface_id).map(|id| target(store, kinds::NETWORK_INTERFACE, id));
         [address].into_iter().chain(instance).chain(interface).collect()
     }

@@ -7,7 +7,7 @@ use crate::filters::FilterPaths;
 use crate::kinds::{self, Kind, new_id};
 use crate::operation::{Ec2Operation, Invocation, Target, done, entry};
 use crate::store::Store;
-use crate::{Operations, ec2_operation};
+use crate::{Operations, ec2_operation, instances};
 use breakwater_aws::AwsError;
 use breakwater_compute_contract::networks::{
     NetworkInterface, SecurityGroup, Subnet, private_dns_name, public_dns_name,
@@ -452,10 +452,15 @@ pub struct ModifyNetworkInterfaceAttribute;
 
 impl Ec2Operation for ModifyNetworkInterfaceAttribute {
     ec2_operation!(ModifyNetworkInterfaceAttribute, ModifyRequest, Write, kinds::NETWORK_INTERFACE);
-    const CONDITION_KEYS: &'static [&'static str] = &[VPC_KEY];
+    crate::condition_keys!(&[VPC_KEY], instances::CONDITION_KEYS);
 
     fn targets(store: &Store<'_>, request: &ModifyRequest) -> Result<Vec<Target>, AwsError> {
-        targets_with_groups(store, kinds::NETWORK_INTERFACE, &request.network_interface_id, &request.groups)
+        let id = &request.network_interface_id;
+        let mut targets = targets_with_groups(store, kinds::NETWORK_INTERFACE, id, &request.groups)?;
+        if let Some(instance_id) = store.find::<NetworkInterface>(id)?.and_then(|interface| interface.instance_id) {
+            targets.push(instances::target(store, &instance_id)?);
+        }
+        Ok(targets)
     }
 
     async fn handle(op: &Invocation<'_>, request: &ModifyRequest) -> Result<Value, AwsError> {

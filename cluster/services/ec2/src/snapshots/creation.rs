@@ -202,11 +202,11 @@ pub struct CreateSnapshots;
 impl Ec2Operation for CreateSnapshots {
     ec2_operation!(CreateSnapshots, CreateManyRequest, Write, kinds::INSTANCE);
     const CREATES: &'static [Kind] = &[kinds::SNAPSHOT];
-    const CONDITION_KEYS: &'static [&'static str] = volumes::CONDITION_KEYS;
+    crate::condition_keys!(volumes::CONDITION_KEYS, instances::CONDITION_KEYS);
 
     fn targets(store: &Store<'_>, request: &CreateManyRequest) -> Result<Vec<Target>, AwsError> {
         let specification = &request.instance_specification;
-        let mut targets = vec![Target::of(kinds::INSTANCE, &specification.instance_id)];
+        let mut targets = vec![instances::target(store, &specification.instance_id)?];
         if let Some(instance) = store.find(&specification.instance_id)? {
             for volume in specification.volumes(store, &instance)? {
                 targets.extend(volume_targets(store, &volume.id)?);

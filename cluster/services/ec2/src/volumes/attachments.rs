@@ -8,7 +8,7 @@ use super::{
 use crate::errors::invalid_value;
 use crate::operation::{Ec2Operation, Invocation, Target};
 use crate::store::Store;
-use crate::{ec2_operation, kinds};
+use crate::{ec2_operation, instances, kinds};
 use breakwater_aws::AwsError;
 use breakwater_compute_contract::instances::{Instance, InstanceState};
 use breakwater_compute_contract::volumes::{Attachment, AttachmentState, Volume};
@@ -19,7 +19,7 @@ use serde_json::Value;
 const ATTACHMENTS_MAX: usize = 28;
 
 /// Returns the letters that identify a disk: `/dev/sdf`, `/dev/sdf1` and `xvdf` are all the disk `f`.
-fn disk_letters(device: &str) -> Option<&str> {
+pub fn disk_letters(device: &str) -> Option<&str> {
     let name = device.strip_prefix("/dev/").unwrap_or(device);
     let rest = name.strip_prefix("sd").or_else(|| name.strip_prefix("xvd"))?;
     let letters = rest.trim_end_matches(|c: char| c.is_ascii_digit());
@@ -95,14 +95,6 @@ pub fn on_instance_state(store: &mut Store<'_>, instance: &Instance) -> Result<(
     Ok(())
 }
 
-fn instance_target(store: &Store<'_>, id: &str) -> Result<Target, AwsError> {
-    let target = Target::of(kinds::INSTANCE, id);
-    Ok(match store.find::<Instance>(id)? {
-        Some(instance) => target.with("ec2:AvailabilityZone", store.zone_name(&instance.zone)),
-        None => target,
-    })
-}
-
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct AttachRequest {
@@ -118,10 +110,10 @@ pub struct AttachVolume;
 
 impl Ec2Operation for AttachVolume {
     ec2_operation!(AttachVolume, AttachRequest, Write, kinds::VOLUME);
-    const CONDITION_KEYS: &'static [&'static str] = CONDITION_KEYS;
+    crate::condition_keys!(CONDITION_KEYS, instances::CONDITION_KEYS);
 
     fn targets(store: &Store<'_>, request: &AttachRequest) -> Result<Vec<Target>, AwsError> {
-        Ok(vec![super::target(store, &request.volume_id)?, instance_target(store, &request.instance_id)?])
+        Ok(vec![super::target(store, &request.volume_id)?, instances::target(store, &request.instance_id)?])
     }
 
     async fn handle(op: &Invocation<'_>, request: &AttachRequest) -> Result<Value, AwsError> {
@@ -174,11 +166,11 @@ pub struct DetachVolume;
 
 impl Ec2Operation for DetachVolume {
     ec2_operation!(DetachVolume, DetachRequest, Write, kinds::VOLUME);
-    const CONDITION_KEYS: &'static [&'static str] = CONDITION_KEYS;
+    crate::condition_keys!(CONDITION_KEYS, instances::CONDITION_KEYS);
 
     fn targets(store: &Store<'_>, request: &DetachRequest) -> Result<Vec<Target>, AwsError> {
         let attachment = store.find::<Volume>(&request.volume_id)?.and_then(|volume| volume.attachment);
-        let instance = attachment.map(|attachment| instance_target(store, &attachment.instance_id)).transpose()?;
+        let instance = attachment.map(|attachment| instances::target(store, &attachment.instance_id)).transpose()?;
         Ok([super::target(store, &request.volume_id)?].into_iter().chain(instance).collect())
     }
 

@@ -11,7 +11,7 @@ mod reports;
 mod root_replacement;
 pub mod unreachable_hosts;
 
-pub use attachments::on_instance_state;
+pub use attachments::{disk_letters, on_instance_state};
 pub use creation::{EbsMapping, VolumePlan, create_attached, plan, would_encrypt};
 pub use deletion::resume_deletion;
 pub use reports::on_request;
@@ -24,7 +24,7 @@ use crate::operation::{Target, entry};
 use crate::store::Store;
 use breakwater_aws::AwsError;
 use breakwater_compute_contract::resource;
-use breakwater_compute_contract::volumes::Volume;
+use breakwater_compute_contract::volumes::{Attachment, AttachmentState, Volume};
 use breakwater_types::AccountId;
 use modifications::Modification;
 use performance::Performance;
@@ -113,6 +113,15 @@ pub fn attached_to(store: &Store<'_>, instance_id: &str) -> Result<Vec<Volume>, 
     let mut volumes = store.all::<Volume>()?;
     volumes.retain(|volume| volume.attachment.as_ref().is_some_and(|one| one.instance_id == instance_id));
     Ok(volumes)
+}
+
+/// The volume that an instance has under a device name, or under another name of the same disk. A volume that is being
+/// detached doesn't count: during a replacement, the previous root volume has the same name as the new one.
+pub fn at_device(store: &Store<'_>, instance_id: &str, device: &str) -> Result<Option<Volume>, AwsError> {
+    let is_at_device = |one: &Attachment| {
+        disk_letters(&one.device) == disk_letters(device) && !matches!(one.state, AttachmentState::Detaching { .. })
+    };
+    Ok(attached_to(store, instance_id)?.into_iter().find(|volume| volume.attachment.as_ref().is_some_and(is_at_device)))
 }
 
 pub fn incorrect_state(message: String) -> AwsError {

@@ -10,10 +10,11 @@ use crate::filters::FilterPaths;
 use crate::kinds::{self, Kind};
 use crate::operation::{Ec2Operation, Invocation, Target};
 use crate::store::Store;
-use crate::{ec2_operation, images, snapshots};
+use crate::{ec2_operation, images, instances, snapshots};
 use breakwater_aws::AwsError;
 use breakwater_compute_contract::instances::{Instance, InstanceState};
 use breakwater_compute_contract::resource;
+use breakwater_compute_contract::snapshots::Snapshot;
 use breakwater_compute_contract::volumes::{AttachmentState, Volume, VolumeSource, VolumeState};
 use breakwater_types::{AccountId, rfc3339};
 use serde::{Deserialize, Serialize};
@@ -183,6 +184,23 @@ impl CreateRequest {
         Ok((instance, root))
     }
 
+    /// The task succeeds before the instance has booted. So a snapshot that may not boot must not cost the root volume.
+    fn check_deletion(&self, store: &Store<'_>, root: &Volume) -> Result<(), AwsError> {
+        let Some(id) = self.snapshot_id.as_ref().filter(|_| self.delete_replaced_root_volume) else { return Ok(()) };
+        let volume_id = store.get::<Snapshot>(id)?.volume_id;
+        let replaced_it =
+            |task: &ReplacementTask| task.instance_id == self.instance_id && task.previous_volume_id == volume_id;
+        if volume_id == root.id
+            || root.source == VolumeSource::Snapshot(id.clone())
+            || store.all()?.iter().any(replaced_it)
+        {
+            return Ok(());
+        }
+        Err(invalid_value(format!(
+            "The snapshot {id} is not of a root volume of the instance. Omit DeleteReplacedRootVolume to use it."
+        )))
+    }
+
     /// The new volume has the type and key of the current one, and is at least as large. Without a snapshot, its source
     /// is the base image.
     fn mapping(&self, store: &Store<'_>, root: &Volume) -> Result<EbsMapping, AwsError> {
@@ -215,12 +233,12 @@ pub struct CreateReplaceRootVolumeTask;
 impl Ec2Operation for CreateReplaceRootVolumeTask {
     ec2_operation!(CreateReplaceRootVolumeTask, CreateRequest, Write, kinds::INSTANCE);
     const CREATES: &'static [Kind] = &[kinds::REPLACE_ROOT_VOLUME_TASK, kinds::VOLUME];
-    const CONDITION_KEYS: &'static [&'static str] = CONDITION_KEYS;
+    crate::condition_keys!(CONDITION_KEYS, instances::CONDITION_KEYS, images::CONDITION_KEYS);
 
     fn targets(store: &Store<'_>, request: &CreateRequest) -> Result<Vec<Target>, AwsError> {
-        let mut targets = vec![Target::of(kinds::INSTANCE, &request.instance_id)];
+        let mut targets = vec![instances::target(store, &request.instance_id)?];
         targets.extend(request.snapshot_id.as_deref().map(|id| snapshots::target(store, id)).transpose()?);
-        targets.extend(request.image_id.as_deref().map(|id| Target::of(kinds::IMAGE, id)));
+        targets.extend(request.image_id.as_deref().map(|id| images::target(store, id)).transpose()?);
         // The handler returns the errors of these steps, after authorization.
         if let Ok((instance, root)) = request.replaceable(store)
             && let Ok(mapping) = request.mapping(store, &root)
@@ -232,7 +250,9 @@ impl Ec2Operation for CreateReplaceRootVolumeTask {
 
     async fn handle(op: &Invocation<'_>, request: &CreateRequest) -> Result<Value, AwsError> {
         let store = op.read().await?;
-        let mapping = request.mapping(&store, &request.replaceable(&store)?.1)?;
+        let root = request.replaceable(&store)?.1;
+        let mapping = request.mapping(&store, &root)?;
+        request.check_deletion(&store, &root)?;
         let plan = creation::plan(op, &mapping, VolumeSource::BaseImage).await?;
         op.transact(|store| {
             let (instance, root) = request.replaceable(store)?;
