@@ -11,7 +11,7 @@ use breakwater_compute_contract::{ControlRequest, NodeRequest, PREFIX, Response,
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{from_message, to_stored};
 use breakwater_metrics::{MetricSender, Minute, publish};
-use breakwater_node::{Pages, Shutdown};
+use breakwater_node::{Pages, Shutdown, raise_open_files_limit};
 use breakwater_supervisor::Peers;
 use breakwater_transport::{Handler, Inbound, Kind, Refusal};
 use breakwater_types::NodeKind;
@@ -33,6 +33,8 @@ pub async fn run(settings: Settings, sandbox: Result<Sandbox>, shutdown: Shutdow
     let common = settings.common.clone();
     let pages = Pages::new(json!({"name": common.name, "kind": "compute", "zone": common.zone}));
     breakwater_net::set_source(common.address);
+    // The connections of a single instance would use up the usual limit.
+    raise_open_files_limit();
     pages.serve(common.at(common.metrics_port)).await.context("metrics port")?;
     pages.serve_admin(&common.run_dir.join("compute-node.sock")).context("admin socket")?;
     let (stop, stopping) = watch::channel(false);
@@ -130,8 +132,10 @@ async fn report(control: &Control, settings: &Settings, problem: Option<String>)
 
 async fn new_host(settings: Settings, sandbox: Sandbox, control: Control, joining: &JoiningNode) -> Result<Arc<Host>> {
     let mirror = Mirror::start(joining.meta.clone(), PREFIX.to_vec());
-    // With an empty mirror, every instance and volume would look deleted.
-    anyhow::ensure!(mirror.filled(Instant::now() + START_TIMEOUT).await, "failed to read EC2's records");
+    // A control node that lags behind may fill the mirror. The instances and volumes that it lacks would look deleted.
+    let deadline = Instant::now() + START_TIMEOUT;
+    let revision = joining.meta.revision(deadline).await?;
+    anyhow::ensure!(mirror.wait_for(revision, deadline).await, "failed to read EC2's records");
     let (clock, metrics) = (settings.common.clock(), Arc::new(Minute::default()));
     publish(MetricSender::new(joining.transport.clone(), joining.control.clone()), clock.clone(), metrics.clone());
     Ok(Arc::new(Host {
