@@ -67,6 +67,11 @@ impl Device {
         serde_json::from_slice(&fs::read(store.devices().join(volume_id).join(RECORD)).ok()?).ok()
     }
 
+    /// It also finds a record that can't be read.
+    pub fn is_recorded(store: &Store, volume_id: &str) -> bool {
+        store.devices().join(volume_id).join(RECORD).exists()
+    }
+
     pub fn all(store: &Store) -> Vec<Device> {
         names_in(&store.devices()).iter().filter_map(|id| Device::read(store, id)).collect()
     }

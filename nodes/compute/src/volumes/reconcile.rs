@@ -113,6 +113,10 @@ fn next_action(host: &Host, store: &Store, volume: &Volume) -> Option<Action> {
 
 fn next_device_action(host: &Host, store: &Store, volume: &Volume) -> Option<Action> {
     let device = Device::read(store, &volume.id);
+    // Reading fails while the node has no file descriptor left. Closing the device would take it from its instance.
+    if device.is_none() && Device::is_recorded(store, &volume.id) {
+        return None;
+    }
     let is_current = |device: &Device| {
         device.is_instance_running(host) && volume.attachment.as_ref().is_some_and(|a| a.id == device.attachment_id)
     };
