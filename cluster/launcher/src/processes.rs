@@ -109,7 +109,8 @@ impl Processes {
     /// The engines that a host runs, as PostgreSQL and Redis, each with the processes that it has: sessions leave its process group.
     fn engines(&self, host: &Host) -> Vec<u32> {
         match host.kind {
-            NodeKind::Sql | NodeKind::Cache | NodeKind::Compute => descendants(&self.pids(host)),
+            NodeKind::Sql | NodeKind::Cache => descendants(&self.pids(host)),
+            // A compute-node's children end with it or its sandbox. One may first have to thaw a frozen file system.
             _ => Vec::new(),
         }
     }

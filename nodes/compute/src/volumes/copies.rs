@@ -148,7 +148,19 @@ fn wait_for_node() {
     }
 }
 
+/// When a session or service ends, its processes are all signalled at once. The step must still resume the writes.
+fn ignore_termination() {
+    for signal in [libc::SIGHUP, libc::SIGINT, libc::SIGTERM] {
+        // SAFETY: Ignoring a signal installs no handler.
+        #[allow(unsafe_code)]
+        unsafe {
+            libc::signal(signal, libc::SIG_IGN);
+        }
+    }
+}
+
 pub fn freeze(node: &Path) -> Result<()> {
+    ignore_termination();
     image_file::open(node)?.sync_all()?;
     // A device that is unmounted, read-only or being formatted has nothing to freeze.
     let root = super::device::is_claimed(node).then(|| file_system::open_root(node).ok()).flatten();
