@@ -55,7 +55,11 @@ pub async fn delete(meta: &MetaClient, account: &AccountId, deadline: Instant) -
         let page = meta.range(range.clone(), deadline).await.map_err(failed)?;
         let ops: Vec<Op> = page.entries.iter().filter_map(|entry| removal(entry, account)).collect::<Result<_, _>>()?;
         for batch in ops.chunks(OPS_PER_TXN_MAX) {
-            let txn = Txn { success: batch.to_vec(), ..Txn::default() };
+            let mut txn = Txn { success: batch.to_vec(), ..Txn::default() };
+            // Otherwise a concurrent transaction of EC2, as for a host's report, could store a deleted instance again.
+            if batch.iter().any(|op| matches!(op, Op::Delete { key } if key.starts_with(b"ec2/"))) {
+                txn.success.push(Op::put(breakwater_ec2::VERSION_KEY, Vec::new()));
+            }
             meta.txn(txn, deadline).await.map_err(failed)?;
         }
         let (true, Some(last)) = (page.more, page.entries.last()) else { break };

@@ -24,6 +24,7 @@ mod tags;
 mod volumes;
 
 pub use context::{Context, Parts, Roles, Settings};
+pub use store::VERSION_KEY;
 
 use breakwater_aws::{OperationEntry, Protocol, Service};
 use breakwater_resources::{Api, Platform, Tagging};
@@ -65,7 +66,7 @@ const fn join<const COUNT: usize>(mut groups: &[Operations]) -> [OperationEntry<
     all
 }
 
-const OPERATIONS: [OperationEntry<Context>; count(GROUPS)] = join(GROUPS);
+static OPERATIONS: [OperationEntry<Context>; count(GROUPS)] = join(GROUPS);
 
 pub static SERVICE: Service<Context> = Service {
     name: "ec2",

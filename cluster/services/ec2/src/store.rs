@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-const VERSION_KEY: &[u8] = b"ec2/version";
+pub const VERSION_KEY: &[u8] = b"ec2/version";
 const ATTEMPTS_MAX: u64 = 30;
 
 /// The records of one account. Reads see the writes that were made through it.
