@@ -6,6 +6,7 @@ import hashlib
 import json
 import subprocess
 
+import boto3
 import pytest
 from botocore.exceptions import ClientError
 from calls import outcome
@@ -293,6 +294,66 @@ def test_policies_restrict_what_is_launched(account, profiles):
     assert dry_runs(user, {}, encrypted) == denied_then_allowed
 
 
+def test_a_denial_by_an_instance_s_profile_covers_every_call_on_the_instance(account, ec2, instance):
+    condition = {"ArnLike": {"ec2:InstanceProfile": "arn:aws:iam::*:instance-profile/*"}}
+    [interface] = ec2.describe_network_interfaces(Filters=[{"Name": "attachment.instance-id", "Values": [instance.id]}])[
+        "NetworkInterfaces"
+    ]
+    named = {"InstanceId": instance.id}
+    calls = {
+        "attach_volume": named | {"VolumeId": "vol-0123", "Device": "/dev/sdg"},
+        "associate_address": named | {"AllocationId": "eipalloc-0123"},
+        "create_image": named | {"Name": "copy"},
+        "create_replace_root_volume_task": named,
+        "create_snapshots": {"InstanceSpecification": named},
+        "create_tags": {"Resources": [instance.id], "Tags": [{"Key": "team", "Value": "shop"}]},
+        "modify_network_interface_attribute": {"NetworkInterfaceId": interface["NetworkInterfaceId"], "Groups": ["sg-0123"]},
+    }
+    denied = user_denied(account, "ec2:*", condition).client("ec2")
+    for client, expected in [(denied, "UnauthorizedOperation"), (ec2, "DryRunOperation")]:
+        outcomes = {call: outcome(getattr(client, call), **members, DryRun=True) for call, members in calls.items()}
+        assert outcomes == dict.fromkeys(calls, expected)
+
+
+def test_deletion_on_termination_needs_permission_for_the_volume(account, ec2, instance):
+    denied = user_denied(account, "ec2:*", resource="arn:aws:ec2:*:*:volume/*").client("ec2")
+    mappings = [{"DeviceName": "/dev/sda1", "Ebs": {"DeleteOnTermination": True}}]
+    outcomes = [
+        outcome(one.modify_instance_attribute, InstanceId=instance.id, BlockDeviceMappings=mappings) for one in (denied, ec2)
+    ]
+    assert outcomes == ["UnauthorizedOperation", "OK"]
+
+
+def test_a_policy_restricts_the_owner_of_an_image(account):
+    ec2 = user_denied(account, "ec2:RunInstances", {"StringEquals": {"ec2:Owner": "amazon"}}).client("ec2")
+    assert outcome(ec2.run_instances, **ONE, DryRun=True) == "UnauthorizedOperation"
+
+
+def test_instances_are_found_by_their_launch_time(ec2, instance):
+    launched = ec2.describe_instances(InstanceIds=[instance.id])["Reservations"][0]["Instances"][0]["LaunchTime"]
+    assert instance.id in ids_where(ec2, **{"launch-time": f"{launched.astimezone(datetime.UTC):%Y-%m-%dT%H}:*Z"})
+    assert ids_where(ec2, **{"launch-time": "2001-*"}) == set()
+
+
+def test_a_policy_tells_the_credentials_of_both_versions_of_the_metadata_service_apart(account, lab, profiles):
+    role = profiles["second"].split("/")[-1]
+    statement = ALLOW_ALL | {"Condition": {"NumericGreaterThan": {"ec2:RoleDelivery": "1.0"}}}
+    policy = json.dumps({"Version": "2012-10-17", "Statement": [statement]})
+    account.client("iam").put_role_policy(RoleName=role, PolicyName="imdsv2", PolicyDocument=policy)
+    instance = lab.launch(IamInstanceProfile={"Name": "second"}, MetadataOptions={"HttpTokens": "optional"})
+    curl, url = "curl -sSf --retry 5 --noproxy '*'", "http://169.254.169.254/latest"
+
+    def client(options):
+        session = json.loads(instance.run(f"{curl} {options} {url}/meta-data/iam/security-credentials/{role}"))
+        keys = boto3.Session(session["AccessKeyId"], session["SecretAccessKey"], session["Token"], lab.ec2.meta.region_name)
+        return keys.client("ec2", endpoint_url=lab.ec2.meta.endpoint_url)
+
+    token = instance.run(f"{curl} -X PUT -H 'X-aws-ec2-metadata-token-ttl-seconds: 600' {url}/api/token")
+    with_token = client(f"-H 'X-aws-ec2-metadata-token: {token}'")
+    poll("the role's policy to apply", lambda: outcome(with_token.describe_vpcs) == "OK")
+    assert outcome(client("").describe_vpcs) == "UnauthorizedOperation"
+
+
 def test_a_policy_restricts_the_value_of_an_attribute(account, instance):
     ec2 = user_denied(account, "ec2:*", {"StringEquals": {"ec2:Attribute/HttpTokens": "optional"}}).client("ec2")
     assert outcome(ec2.modify_instance_metadata_options, InstanceId=instance.id, HttpTokens="optional") == "UnauthorizedOperation"
@@ -351,13 +412,15 @@ def test_audit_events_have_neither_private_keys_nor_user_data(account, ec2, inst
 
     ec2.create_key_pair(KeyName="audited", KeyType="ed25519")
     outcome(ec2.modify_instance_attribute, InstanceId=instance.id, UserData={"Value": USER_DATA.encode()})
+    encoded = base64.b64encode(USER_DATA.encode()).decode()
+    outcome(ec2.modify_instance_attribute, InstanceId=instance.id, Attribute="userData", Value=encoded)
     for text in (
         wait_for_events("CreateKeyPair", "audited"),
         wait_for_events("RunInstances", instance.id),
         wait_for_events("ModifyInstanceAttribute", "IncorrectInstanceState"),
     ):
         assert "PRIVATE KEY" not in text
-        assert base64.b64encode(USER_DATA.encode()).decode() not in text
+        assert encoded not in text
 
 
 def put_alarm(cloudwatch, instance, action):

@@ -151,6 +151,11 @@ def test_contents_survive_each_change_of_key(lab, ec2, instance, kms, new_key):
     assert restored_checksum(lab, instance, copy["SnapshotId"]) == expected
 
 
+def test_a_root_volume_is_not_deleted_for_the_snapshot_of_another_volume(lab, ec2, instance):
+    request = {"InstanceId": instance.id, "SnapshotId": create_snapshot(lab, create_volume(lab, Size=1))}
+    assert outcome(ec2.create_replace_root_volume_task, **request, DeleteReplacedRootVolume=True) == "InvalidParameterValue"
+
+
 def test_a_root_volume_is_replaced_by_its_launch_state(lab, ec2, instance):
     previous = root_volume_id(instance)
     instance.sudo("touch /marker")
