@@ -7,7 +7,6 @@
 //!
 //! Start reading at [`record`], then [`execution`]; [`comparison`] decides what an update does.
 
-mod caller;
 mod calls;
 mod change_sets;
 mod comparison;

@@ -1,7 +1,7 @@
 //! The stored records. Existing stacks are under `cloudformation/stack/`, so that one mirror has those of all accounts;
 //! the other records are under the prefix of their account.
 
-use crate::caller::Caller;
+use breakwater_resources::StoredCaller;
 use breakwater_types::Scope;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -100,7 +100,7 @@ pub struct Stack {
     pub is_protected: bool,
     /// The client request token of the current operation.
     pub token: Option<String>,
-    pub caller: Caller,
+    pub caller: StoredCaller,
     pub created_unix_ms: i64,
     /// When the current operation was requested.
     pub started_unix_ms: i64,

@@ -1,6 +1,5 @@
 //! CreateStack, UpdateStack, DeleteStack, UpdateTerminationProtection. They record the request; a worker executes it.
 
-use crate::caller::Caller;
 use crate::forecast::forecast;
 use crate::imports;
 use crate::prelude::*;
@@ -9,6 +8,7 @@ use crate::request::{
     CREATE_ACTION, RESOURCE_TYPES, ROLE_ARN, STACK_POLICY_URL, StackInput, TEMPLATE_URL, refuse_role, set_key,
 };
 use breakwater_meta::prefix_end;
+use breakwater_resources::StoredCaller;
 use uuid::Uuid;
 
 const NAME_CHARS_MAX: usize = 128;
@@ -45,7 +45,7 @@ pub fn new_stack(ctx: &Context, call: &Call, name: &str, plan: Plan) -> Stack {
         on_failure: "ROLLBACK".to_owned(),
         is_protected: false,
         token: None,
-        caller: Caller::from(&*call.principal),
+        caller: StoredCaller::from(&*call.principal),
         created_unix_ms: ctx.clock.unix_ms(),
         started_unix_ms: ctx.clock.unix_ms(),
         updated_unix_ms: 0,
@@ -162,7 +162,7 @@ pub fn start_update(stack: &mut Stack, call: &Call, now_unix_ms: i64, plan: Plan
     stack.status = "UPDATE_IN_PROGRESS".to_owned();
     stack.reason = "User Initiated".to_owned();
     (stack.started_unix_ms, stack.updated_unix_ms) = (now_unix_ms, now_unix_ms);
-    stack.caller = Caller::from(&*call.principal);
+    stack.caller = StoredCaller::from(&*call.principal);
 }
 
 pub struct UpdateStack;
@@ -279,7 +279,7 @@ impl ResourceOperation for DeleteStack {
             }
             stack.deletion_mode = ctx.if_storable(request.deletion_mode.clone());
             stack.token.clone_from(&request.client_request_token);
-            stack.caller = Caller::from(&*call.principal);
+            stack.caller = StoredCaller::from(&*call.principal);
             stack.started_unix_ms = now;
             stack.reason = "User Initiated".to_owned();
             // A stack under review has no resources yet.

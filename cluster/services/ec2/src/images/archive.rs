@@ -2,14 +2,12 @@
 
 use crate::context::Context;
 use crate::errors::invalid_value;
-use breakwater_aws::{AwsError, Call, Identity, Principal, Session, SessionMore};
+use breakwater_aws::{AwsError, Call};
 use breakwater_compute_contract::images::ARCHIVE_READ_BYTES;
-use breakwater_resources::{Connection, ServiceRequest};
-use breakwater_types::AccountId;
+use breakwater_resources::{Connection, ServiceRequest, StoredCaller};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::net::SocketAddr;
-use std::sync::Arc;
 
 const CALLER: &str = "ec2.amazonaws.com";
 const ARCHIVE_BYTES_MAX: u64 = 2 << 30;
@@ -21,11 +19,7 @@ pub struct Archive {
     pub size_bytes: u64,
     /// Reads fail if the object is replaced.
     etag: String,
-    access_key_id: String,
-    account: AccountId,
-    principal_arn: String,
-    /// It lacks the secret access key.
-    session: Option<(Session, SessionMore)>,
+    caller: StoredCaller,
     source: SocketAddr,
     is_secure: bool,
 }
@@ -45,40 +39,22 @@ impl Archive {
         if !(1..=ARCHIVE_BYTES_MAX).contains(&head.content_length) {
             return Err(invalid_value(format!("An archive must have between 1 and {ARCHIVE_BYTES_MAX} bytes.")));
         }
-        let session = call.principal.session.as_deref().map(|session| {
-            (Session { secret: String::new(), more: SessionMore::default(), ..session.clone() }, session.more.clone())
-        });
         Ok(Archive {
             bucket: bucket.to_owned(),
             key: key.to_owned(),
             size_bytes: head.content_length,
             etag: head.e_tag,
-            access_key_id: call.principal.access_key_id.clone(),
-            account: call.principal.account.clone(),
-            principal_arn: call.principal.arn.clone(),
-            session,
+            caller: StoredCaller::from(&*call.principal),
             source: call.source,
             is_secure: call.secure,
         })
-    }
-
-    fn principal(&self) -> Principal {
-        let session = self.session.clone().map(|(session, more)| Arc::new(Session { more, ..session }));
-        let role = session.as_ref().and_then(|session| session.role.clone()).map(|(name, _)| Identity::Role(name));
-        Principal {
-            access_key_id: self.access_key_id.clone(),
-            account: self.account.clone(),
-            arn: self.principal_arn.clone(),
-            identity: role.or_else(|| Identity::of_arn(&self.principal_arn)).unwrap_or(Identity::Anonymous),
-            session,
-        }
     }
 
     pub async fn read(&self, ctx: &Context, offset: u64) -> Result<Vec<u8>, AwsError> {
         let range = format!("bytes={offset}-{}", offset.saturating_add(ARCHIVE_READ_BYTES - 1));
         let request = ServiceRequest {
             caller: CALLER,
-            principal: Arc::new(self.principal()),
+            principal: self.caller.principal(),
             is_forwarded: true,
             connection: Some(Connection { source: self.source, secure: self.is_secure }),
             service: "s3",

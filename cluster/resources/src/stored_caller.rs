@@ -1,4 +1,4 @@
-//! The principal that created or changed a stack, as it is stored. Resources are created with its permissions.
+//! A principal as it is stored, for work that continues with its permissions after its call has returned.
 
 use breakwater_aws::{Identity, Principal, Session, SessionMore};
 use breakwater_types::AccountId;
@@ -6,21 +6,21 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Caller {
+pub struct StoredCaller {
     access_key_id: String,
     account: AccountId,
     arn: String,
     session: Option<(Session, SessionMore)>,
 }
 
-impl From<&Principal> for Caller {
+impl From<&Principal> for StoredCaller {
     /// The secret access key of a session isn't stored.
-    fn from(principal: &Principal) -> Caller {
+    fn from(principal: &Principal) -> StoredCaller {
         let session = principal.session.as_ref().map(|session| {
             let plain = Session { secret: String::new(), more: SessionMore::default(), ..(**session).clone() };
             (plain, session.more.clone())
         });
-        Caller {
+        StoredCaller {
             access_key_id: principal.access_key_id.clone(),
             account: principal.account.clone(),
             arn: principal.arn.clone(),
@@ -29,7 +29,7 @@ impl From<&Principal> for Caller {
     }
 }
 
-impl Caller {
+impl StoredCaller {
     pub fn principal(&self) -> Arc<Principal> {
         let session = self.session.clone().map(|(session, more)| Session { more, ..session });
         let role =
