@@ -88,7 +88,8 @@ def test_the_page_works_for_an_ordinary_user(delegated_cgroup):
         "PATH": f"{folder / 'bin'}:/usr/bin:/bin",
         "PYTHONPATH": str(folder / "python"),
     }
-    steps = [pages.Command(0, f"scripts/up --port-offset {offset}\n"), *commands(f"user-{offset}", f"http://127.0.0.1:{4566 + offset}")]
+    start = pages.Command(0, f"scripts/up --port-offset {offset}\n")
+    steps = [start, *commands(f"user-{offset}", f"http://127.0.0.1:{4566 + offset}")]
     shell = ["unshare", "--mount", "bash", "-ec", AS_NOBODY, "bash", str(delegated_cgroup)]
     if failure := machine.run_in(folder, PAGE.name, steps, shell, environment):
         pytest.fail(failure, pytrace=False)
