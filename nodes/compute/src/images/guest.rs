@@ -11,6 +11,7 @@ const PROGRAM_DIRECTORY: &str = "/usr/lib/breakwater";
 const UNIT_DIRECTORY: &str = "/usr/lib/systemd/system";
 
 const PROGRAMS: &[(&str, &str)] = &[
+    ("aws", include_str!("../../guest/bin/aws")),
     ("cloud-init", include_str!("../../guest/bin/cloud-init")),
     ("policy-rc.d", include_str!("../../guest/bin/policy-rc.d")),
     ("run-user-data", include_str!("../../guest/bin/run-user-data")),
