@@ -110,6 +110,19 @@ def test_public_parameters_name_the_base_image(session):
     assert outcome(ssm.put_parameter, Name=PARAMETERS[3], Value="x", Type="String", Overwrite=True) != "OK"
 
 
+def test_a_launch_resolves_a_public_parameter(lab):
+    [launched] = lab.run_instances(ImageId=f"resolve:ssm:{PARAMETERS[0]}")
+    assert launched.describe()["ImageId"] == BASE_IMAGE
+    assert outcome(lab.run_instances, ImageId="resolve:ssm:/shop/image") == "UnsupportedOperation"
+
+
+@long_only
+def test_the_aws_command_is_installed_at_first_use_and_addresses_the_region(instance):
+    instance.sudo("yum install -y aws-cli")
+    url = instance.run("AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b aws s3 presign s3://bucket/key", timeout_s=600)
+    assert url.startswith("http://169.254.169.251/")
+
+
 def test_a_template_resolves_a_public_parameter(session):
     cloudformation, stack = session.client("cloudformation"), name("image")
     template = {

@@ -10,6 +10,33 @@ pub const BASE_IMAGE_ID: &str = "ami-0deb1a00000000012";
 pub const BASE_IMAGE_GIB: u32 = 8;
 pub const ROOT_DEVICE: &str = "/dev/xvda";
 
+const DEBIAN: &[&str] = &["12", "bookworm"];
+const AMAZON_LINUX: &[&str] = &[
+    "al2023-ami-kernel-default-x86_64",
+    "al2023-ami-kernel-6.1-x86_64",
+    "al2023-ami-kernel-6.12-x86_64",
+    "al2023-ami-minimal-kernel-default-x86_64",
+    "al2023-ami-minimal-kernel-6.1-x86_64",
+    "amzn2-ami-hvm-x86_64-gp2",
+    "amzn2-ami-hvm-x86_64-ebs",
+    "amzn2-ami-kernel-5.10-hvm-x86_64-gp2",
+    "amzn2-ami-kernel-5.10-hvm-x86_64-ebs",
+    "amzn2-ami-minimal-hvm-x86_64-ebs",
+];
+/// Each release with its volume type.
+const UBUNTU: &[(&str, &str)] =
+    &[("20.04", "gp2"), ("focal", "gp2"), ("22.04", "gp2"), ("jammy", "gp2"), ("24.04", "gp3"), ("noble", "gp3")];
+
+/// The public parameters of Parameter Store that name the base image.
+pub fn parameter_names() -> impl Iterator<Item = String> {
+    let debian = DEBIAN.iter().map(|release| format!("/aws/service/debian/release/{release}/latest/amd64"));
+    let amazon_linux = AMAZON_LINUX.iter().map(|image| format!("/aws/service/ami-amazon-linux-latest/{image}"));
+    let ubuntu = UBUNTU.iter().map(|(release, volume)| {
+        format!("/aws/service/canonical/ubuntu/server/{release}/stable/current/amd64/hvm/ebs-{volume}/ami-id")
+    });
+    debian.chain(amazon_linux).chain(ubuntu)
+}
+
 /// The most bytes of an archive that one request returns.
 pub const ARCHIVE_READ_BYTES: u64 = 8 << 20;
 

@@ -11,6 +11,7 @@ use crate::store::Store;
 use crate::volumes::EbsMapping;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use breakwater_aws::AwsError;
+use breakwater_compute_contract::images::{BASE_IMAGE_ID, parameter_names};
 use breakwater_compute_contract::networks::{NetworkInterface, Subnet};
 use serde::Deserialize;
 use serde_json::Value;
@@ -35,6 +36,7 @@ pub const REFUSED: &[&str] = &[
 ];
 pub const IGNORED: &[&str] = &["AdditionalInfo", "NetworkPerformanceOptions"];
 
+const PARAMETER_REFERENCE: &str = "resolve:ssm:";
 const USER_DATA_BYTES_MAX: usize = 16_384;
 const MAPPINGS_MAX: usize = 27;
 /// Templates name the root device as their usual image does, and many images stand for the base image.
@@ -137,9 +139,17 @@ pub struct MaintenanceOptions {
     pub auto_recovery: Option<String>,
 }
 
+/// Replaces a reference to a public parameter with its value, so that authorization sees the image.
+fn resolve_image<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    let id = String::deserialize(deserializer)?;
+    let is_public = id.strip_prefix(PARAMETER_REFERENCE).is_some_and(|name| parameter_names().any(|one| one == name));
+    Ok(if is_public { BASE_IMAGE_ID.to_owned() } else { id })
+}
+
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RunRequest {
+    #[serde(deserialize_with = "resolve_image")]
     pub image_id: String,
     instance_type: Option<String>,
     pub min_count: i64,
@@ -201,6 +211,10 @@ impl RunRequest {
     }
 
     fn read(&self, store: &Store<'_>) -> Result<Launch, AwsError> {
+        if self.image_id.starts_with(PARAMETER_REFERENCE) {
+            let message = "ImageId can refer only to the public image parameters of this Region. Pass an image id.";
+            return Err(crate::errors::unsupported(message.to_owned()));
+        }
         if self.image_id.is_empty() {
             return Err(missing("ImageId"));
         }
