@@ -4,17 +4,14 @@ throughput in an instance beside the machine's own. Prints the figures and write
 import json
 import os
 import pathlib
-import re
 import statistics
 import subprocess
 import sys
 import time
-import urllib.request
 from collections.abc import Callable
 from typing import Any
 
 import boto3
-from region import hosts
 
 sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "clients"))
 from ec2_lab import Instance, Lab, poll
@@ -23,7 +20,7 @@ LAUNCHES, IDLE_INSTANCES, ROUNDS = 5, 30, 3
 MB = 1e6
 TRANSFER_MB = 200
 PORT = 5001
-STORED_BYTES = "breakwater_ec2_snapshot_stored_bytes"
+SESSION = boto3.Session(profile_name=os.environ["AWS_PROFILE"])
 
 WRITE = f"""
 import os, sys, time
@@ -120,21 +117,20 @@ def idle_memory(lab: Lab) -> dict[str, int]:
     return {"instances": IDLE_INSTANCES, "mb": round(after[0] - before[0]), "with_page_cache_mb": round(after[1] - before[1])}
 
 
-def stored_bytes() -> float:
-    total = 0.0
-    for host in hosts():
-        if host["name"].startswith("control-node"):
-            with urllib.request.urlopen(f"http://{host['address']}:9400/metrics", timeout=10) as response:
-                total += sum(map(float, re.findall(rf"^{STORED_BYTES}\S* (\S+)", response.read().decode(), re.MULTILINE)))
-    return total
-
-
-def snapshot_mb(lab: Lab, instance: Instance) -> float:
-    before, volume_id = stored_bytes(), instance.describe()["BlockDeviceMappings"][0]["Ebs"]["VolumeId"]
-    snapshot_id = lab.ec2.create_snapshot(VolumeId=volume_id)["SnapshotId"]
+def snapshot(lab: Lab, instance: Instance) -> str:
+    volume_id = instance.describe()["BlockDeviceMappings"][0]["Ebs"]["VolumeId"]
+    snapshot_id: str = lab.ec2.create_snapshot(VolumeId=volume_id)["SnapshotId"]
     lab.defer(lab.ec2.delete_snapshot, SnapshotId=snapshot_id)
     poll("the snapshot", lambda: lab.ec2.describe_snapshots(SnapshotIds=[snapshot_id])["Snapshots"][0]["State"] == "completed")
-    return round((stored_bytes() - before) / MB, 1)
+    return snapshot_id
+
+
+def stored_mb(snapshot_id: str) -> float:
+    cloudwatch, dimensions = SESSION.client("cloudwatch"), [{"Name": "SnapshotId", "Value": snapshot_id}]
+    request = {"Namespace": "AWS/EBS", "MetricName": "SnapshotBytesStored", "Dimensions": dimensions, "Statistics": ["Maximum"]}
+    period = {"StartTime": time.time() - 3600, "EndTime": time.time() + 600, "Period": 3600}
+    points = poll("the snapshot's metric", lambda: cloudwatch.get_metric_statistics(**request, **period)["Datapoints"])
+    return round(float(points[0]["Maximum"]) / MB, 1)
 
 
 def measure(lab: Lab) -> dict[str, Any]:
@@ -143,9 +139,9 @@ def measure(lab: Lab) -> dict[str, Any]:
     first, neighbour, remote = (lab.launch(zone, **members) for zone in (zones[0], zones[0], zones[1]))
     lab.launch(zones[2]).terminate()
     figures: dict[str, Any] = {"seconds_to_shell": round(statistics.median(seconds_to_shell(lab) for _ in range(LAUNCHES)), 2)}
-    full_mb = snapshot_mb(lab, first)
+    snapshots = {"first_mb": snapshot(lab, first)}
     first.run("head -c 10000000 /dev/urandom >changed && sync")
-    figures["snapshot"] = {"first_mb": full_mb, "after_10_mb_changed_mb": snapshot_mb(lab, first)}
+    snapshots["after_10_mb_changed_mb"] = snapshot(lab, first)
     own_file = os.path.join(os.environ["BREAKWATER_ROOT"], "written")
     figures["disk"] = in_turns({
         "machine": lambda: rate(python(None, WRITE, own_file)),
@@ -157,11 +153,12 @@ def measure(lab: Lab) -> dict[str, Any]:
         "across_zones": lambda: transfer(first, remote),
     })
     figures["idle"] = idle_memory(lab)
+    figures["snapshot"] = {name: stored_mb(snapshot_id) for name, snapshot_id in snapshots.items()}
     return figures
 
 
 if __name__ == "__main__":
-    with Lab(boto3.Session(profile_name=os.environ["AWS_PROFILE"]).client("ec2")) as own_lab:
+    with Lab(SESSION.client("ec2")) as own_lab:
         text = json.dumps(measure(own_lab), indent=1)
     print(text)
     pathlib.Path(sys.argv[1]).write_text(text + "\n")
