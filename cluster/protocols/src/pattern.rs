@@ -248,6 +248,8 @@ mod tests {
                 r"(00[1-9]|0[1-9]\d|[12]\d{2}|3([0-5]\d|6[1-6])))([T\s]((([01]\d|2[0-3])((:?)[0-5]\d)?|24\:?00)",
                 r"([\.,]\d(?!:))?)?(\17[0-5]\d([\.,]\d)?)?([zZ]|([\-])([01]\d|2[0-3]):?([0-5]\d)?)?)?)?$",
             ),
+            // The ARN of SQL Server's credentials, in an operation of EC2 that the region lacks.
+            r"^(?=.{20,2048}$)arn:aws[a-z-]*:secretsmanager:[a-z0-9-]+:\d{12}:secret:[a-zA-Z0-9/_+=.@-]+",
             // Too large when compiled; its shape bounds the length as well.
             r"^.{1,100000}$",
         ];

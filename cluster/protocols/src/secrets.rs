@@ -35,13 +35,9 @@ pub(crate) fn unmarked(service: &str) -> &'static [&'static str] {
             "UpdateStackInput.TemplateBody",
         ],
         // User data often contains passwords, and the console shows what it prints.
-        "ec2" => &[
-            "GetConsoleOutputResult.Output",
-            "InstanceAttribute.UserData",
-            "ModifyInstanceAttributeRequest.UserData",
-            // It holds the user data if `Attribute` is `userData`.
-            "ModifyInstanceAttributeRequest.Value",
-        ],
+        "ec2" => {
+            &["GetConsoleOutputResult.Output", "InstanceAttribute.UserData", "ModifyInstanceAttributeRequest.UserData"]
+        }
         // Environment variables and the database's password.
         "elasticbeanstalk" => &["ConfigurationOptionSetting.Value"],
         "elasticache" => &[

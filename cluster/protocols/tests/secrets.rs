@@ -98,6 +98,13 @@ fn secrets_are_redacted() {
             json!({"Name": "a", "Attributes": {"PlatformCredential": "p", "SuccessFeedbackSampleRate": "1"}}),
             json!({"Name": "a", "Attributes": {"SuccessFeedbackSampleRate": "1"}}),
         ),
+        (
+            "ec2",
+            "ModifyInstanceAttribute",
+            Input,
+            json!({"Attribute": "userData", "Value": "p", "UserData": {"Value": "cA=="}}),
+            json!({"Attribute": "userData"}),
+        ),
         // Unknown members and values of the wrong type are removed too.
         ("kms", "Encrypt", Input, json!({"KeyId": ["c2VjcmV0"], "Other": "c2VjcmV0"}), json!({"KeyId": null})),
         ("kms", "Encrypt", Input, json!("c2VjcmV0"), Value::Null),
@@ -142,6 +149,7 @@ fn members_with_secret_names_are_secret() {
         "SecretStatus",
         "ServiceCredentialAlias",
         "ServiceSpecificCredentialId",
+        "SqlServerCredentials",
         "TdeCredentialArn",
     ];
     assert_eq!(plain, expected);
