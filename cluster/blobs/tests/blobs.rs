@@ -121,7 +121,15 @@ async fn of_concurrent_puts_of_one_key_one_wins() -> Result<()> {
                 };
                 // Three of them put the same.
                 let (node, content) = (&region.nodes[usize::from(n % 3)], content(n / 3, 2_000_000));
-                (n, node.blobs().put(&format!("key/{round}"), content, BTreeMap::new(), also, patience()).await)
+                let (key, deadline) = (format!("key/{round}"), patience());
+                loop {
+                    match node.blobs().put(&key, content.clone(), BTreeMap::new(), also.clone(), deadline).await {
+                        // A stalled host causes these, and callers retry them.
+                        Err(BlobError::NotApplied(_) | BlobError::Unknown(_))
+                            if tokio::time::Instant::now() < deadline => {}
+                        outcome => return (n, outcome),
+                    }
+                }
             });
         }
         let outcomes = tasks.join_all().await;
@@ -130,7 +138,7 @@ async fn of_concurrent_puts_of_one_key_one_wins() -> Result<()> {
         for (n, outcome) in outcomes {
             let expected = n / 3 == winner / 3;
             assert_eq!(outcome.is_ok(), expected, "{n} of {winner}: {outcome:?}");
-            assert!(expected || outcome == Err(BlobError::Exists));
+            assert!(expected || outcome == Err(BlobError::Exists), "{n} of {winner}: {outcome:?}");
         }
         assert_eq!(get(&region.nodes[1], &format!("key/{round}")).await?, Some(content(winner / 3, 2_000_000)));
     }

@@ -16,8 +16,9 @@ const DIR: &str = "BREAKWATER_BLOBS_CRASH_DIR";
 const PLAN: &str = "BREAKWATER_BLOBS_CRASH_PLAN";
 const POINTS: [&str; 4] = ["files.before_write", "files.before_sync", "files.before_rename", "files.after_rename"];
 
+/// A short `collect_after` would also remove the chunks of a put that takes longer than that.
 fn settings() -> Settings {
-    Settings { collect_after: Duration::from_millis(100), ..quick() }
+    Settings { collect_unused_after: Duration::from_millis(100), ..quick() }
 }
 
 async fn put(region: &Region, key: &str, number: u8, bytes: usize) -> Result<()> {
