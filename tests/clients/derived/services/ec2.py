@@ -9,10 +9,23 @@ NAME = "tagged"
 ZONE = "us-east-1a"
 OWN_TAG = "ec2:ResourceTag/${TagKey}"
 SNAPSHOT_KEYS = ("ec2:Encrypted", "ec2:VolumeSize")
+VOLUME_KEYS = (*SNAPSHOT_KEYS, "ec2:VolumeType")
+IMAGE_KEYS = ("ec2:ImageID", "ec2:Owner", "ec2:Public")
+INSTANCE_KEYS = (
+    "ec2:AvailabilityZone",
+    "ec2:InstanceID",
+    "ec2:InstanceProfile",
+    "ec2:InstanceType",
+    "ec2:MetadataHttpEndpoint",
+    "ec2:MetadataHttpPutResponseHopLimit",
+    "ec2:MetadataHttpTokens",
+)
 # It starts the base image, and has no tags.
 OTHER_IMAGE = "ami-0123456789abcdef0"
 CREATED_TYPES = """dhcp-options elastic-ip image import-image-task instance internet-gateway key-pair natgateway network-acl
 network-interface replace-root-volume-task route-table security-group security-group-rule snapshot subnet volume vpc""".split()
+# All services share the account, and IAM's own fixtures have the usual name.
+PROFILE = "of-instances"
 
 
 def tagged(kind: str) -> Members:
@@ -118,10 +131,32 @@ def launch(account: Account, ec2: Any, profile: Members) -> Resource:
 
 def create_profile(account: Account) -> Members:
     iam = account.client("iam")
-    iam.create_instance_profile(InstanceProfileName=NAME)
-    iam.add_role_to_instance_profile(InstanceProfileName=NAME, RoleName=account.create_service_role("ec2").split("/")[-1])
+    iam.create_instance_profile(InstanceProfileName=PROFILE)
+    iam.add_role_to_instance_profile(InstanceProfileName=PROFILE, RoleName=account.create_service_role("ec2").split("/")[-1])
     account.create_user({"Effect": "Allow", "Action": "*", "Resource": "*"}).wait_until_allowed()
-    return {"IamInstanceProfile": {"Name": NAME}}
+    return {"IamInstanceProfile": {"Name": PROFILE}}
+
+
+def related_resources(ec2: Any, image: str) -> dict[str | tuple[str, str], Members]:
+    """The members for keys that an operation sets only if its request also names a resource of another type."""
+    [instance] = ec2.describe_instances()["Reservations"][0]["Instances"]
+    instance_id, interface = instance["InstanceId"], instance["NetworkInterfaces"][0]["NetworkInterfaceId"]
+    root, groups = instance["BlockDeviceMappings"][0]["Ebs"]["VolumeId"], [instance["SecurityGroups"][0]["GroupId"]]
+    mappings = [{"DeviceName": instance["RootDeviceName"], "Ebs": {"DeleteOnTermination": True}}]
+    requests: list[tuple[str, tuple[str, ...], Members]] = [
+        ("AssociateAddress", INSTANCE_KEYS, {"InstanceId": instance_id, "NetworkInterfaceId": None}),
+        ("AttachVolume", INSTANCE_KEYS, {"InstanceId": instance_id}),
+        ("CreateReplaceRootVolumeTask", IMAGE_KEYS, {"ImageId": image}),
+        ("CreateTags", INSTANCE_KEYS, {"Resources": [instance_id]}),
+        ("CreateTags", VOLUME_KEYS, {"Resources": [root]}),
+        ("CreateTags", IMAGE_KEYS, {"Resources": [image]}),
+        ("CreateTags", ("ec2:Vpc",), {"Resources": groups}),
+        ("DetachVolume", INSTANCE_KEYS, {"VolumeId": root}),
+        ("ModifyInstanceAttribute", VOLUME_KEYS, {"BlockDeviceMappings": mappings}),
+        ("ModifyInstanceAttribute", ("ec2:Vpc",), {"Groups": groups}),
+        ("ModifyNetworkInterfaceAttribute", INSTANCE_KEYS, {"NetworkInterfaceId": interface, "Groups": groups}),
+    ]
+    return {(operation, key): members for operation, keys, members in requests for key in keys}
 
 
 def create(account: Account) -> Fixtures:
@@ -178,6 +213,7 @@ def create(account: Account) -> Fixtures:
             },
             **{("CreateImage", key): from_snapshot for key in SNAPSHOT_KEYS},
             **{("DeregisterImage", key): {"DeleteAssociatedSnapshots": True} for key in SNAPSHOT_KEYS},
+            **related_resources(ec2, image),
             "ec2:Attribute": {"DisableApiStop": {"Value": False}, "HttpTokens": "required"},
             ("RunInstances", "ec2:KeyPairName"): {"KeyName": NAME},
             ("RunInstances", "ec2:ParentSnapshot"): from_snapshot,
