@@ -321,7 +321,10 @@ impl Region {
         tell("stopping");
         // Instances may need the region's services while they shut down.
         instances::shut_down(self)?;
-        self.each(&self.hosts.iter().collect::<Vec<_>>(), |host| self.driver.power_off(host))
+        // While the control store works, a cache's primary that stops just before its standby would fail over to it.
+        let (caches, others): (Vec<_>, Vec<_>) = self.hosts.iter().partition(|host| host.kind == NodeKind::Cache);
+        let stopped = self.each(&others, |host| self.driver.power_off(host));
+        self.each(&caches, |host| self.driver.power_off(host)).and(stopped)
     }
 
     /// Does something with several hosts at once; the first failure is the answer.
