@@ -67,7 +67,9 @@ def run(name: str, steps: list[Command]) -> str | None:
         "AWS_EC2_METADATA_SERVICE_ENDPOINT": "http://127.0.0.1:9402",
     }
     # The outer shell is the namespace's first process, which reaps the hosts' agents.
-    return run_in(folder, name, steps, [*UNSHARE, "bash", "-c", "ip link set lo up && bash page.sh; exit $?"], environment)
+    # The end of the namespace would leave the compute-nodes' cgroups behind, so the region is stopped first.
+    shell = "ip link set lo up && bash page.sh; status=$?; scripts/down >/dev/null 2>&1; exit $status"
+    return run_in(folder, name, steps, [*UNSHARE, "bash", "-c", shell], environment)
 
 
 def run_in(folder: pathlib.Path, name: str, steps: list[Command], shell: list[str], environment: dict[str, str]) -> str | None:
