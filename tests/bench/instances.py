@@ -1,6 +1,7 @@
 """Measures EC2: the time to a shell, the memory of idle instances, the size of an incremental snapshot, and disk and network
 throughput in an instance beside the machine's own. Prints the figures and writes them to the file of the first argument."""
 
+import contextlib
 import json
 import os
 import pathlib
@@ -97,24 +98,32 @@ def seconds_to_shell(lab: Lab) -> float:
     return elapsed
 
 
-def machine_memory_mb() -> tuple[float, float]:
-    """What the machine can't reclaim, and what it uses with its page cache."""
-    lines = (line.split() for line in pathlib.Path("/proc/meminfo").read_text().splitlines())
-    kib = {words[0].rstrip(":"): int(words[1]) for words in lines}
-    return (kib["MemTotal"] - kib["MemAvailable"]) * 1024 / MB, (kib["MemTotal"] - kib["MemFree"]) * 1024 / MB
+def memory_mb() -> tuple[float, float]:
+    """The proportional set size of all processes in the sandboxes, and what the instances' cgroups are charged."""
+    run_dirs = list(pathlib.Path(os.environ["BREAKWATER_ROOT"]).glob("*/hosts/compute-node-*/run"))
+    pids, processes_kib = [(run_dir / "sandbox.pid").read_text().split()[0] for run_dir in run_dirs], 0
+    for pid in pids:
+        process = pathlib.Path("/proc", pid)
+        with contextlib.suppress(OSError):
+            pids.extend(child for children in process.glob("task/*/children") for child in children.read_text().split())
+            lines = (process / "smaps_rollup").read_text().splitlines()
+            processes_kib += sum(int(line.split()[1]) for line in lines if line.startswith("Pss:"))
+    cgroups = [line for run_dir in run_dirs for line in (run_dir / "cgroups").read_text().splitlines()]
+    files = [pathlib.Path(cgroup, name) for cgroup in cgroups for name in ("memory.current", "memory.usage_in_bytes")]
+    return processes_kib * 1024 / MB, sum(int(file.read_text()) for file in files if file.exists()) / MB
 
 
 def idle_memory(lab: Lab) -> dict[str, int]:
-    before = machine_memory_mb()
+    before = memory_mb()
     instances = lab.run_instances(IDLE_INSTANCES, InstanceType="t3.nano", UserData="#!/bin/sh\necho shell-is-running")
     for instance in instances:
         instance.wait_for_console("shell-is-running")
     time.sleep(10)
-    after = machine_memory_mb()
+    processes, charged = (round(after - earlier) for earlier, after in zip(before, memory_mb(), strict=True))
     lab.ec2.terminate_instances(InstanceIds=[instance.id for instance in instances])
     for instance in instances:
         instance.wait_for_state("terminated")
-    return {"instances": IDLE_INSTANCES, "mb": round(after[0] - before[0]), "with_page_cache_mb": round(after[1] - before[1])}
+    return {"instances": IDLE_INSTANCES, "processes_mb": processes, "cgroups_with_page_cache_mb": charged}
 
 
 def snapshot(lab: Lab, instance: Instance) -> str:
