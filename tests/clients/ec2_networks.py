@@ -6,7 +6,7 @@ from typing import Any
 
 from ec2_lab import Instance, Lab, poll
 
-# A connection that is dropped can only be told from a slow one by waiting.
+# A connection that is dropped can only be distinguished from a slow one by waiting.
 DROP_TIMEOUT_S = 1
 SERVER_PORTS = (80, 5432, 6379, 7000, 7001)
 

@@ -1,4 +1,4 @@
-//! Tells EC2 where instances reach each cluster, and under which security groups.
+//! Reports the addresses and security groups of each cluster to EC2.
 
 use crate::kinds::SUBNET_GROUP;
 use crate::prelude::*;

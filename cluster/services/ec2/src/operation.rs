@@ -365,7 +365,7 @@ fn permissions(
 struct Prepared<R> {
     request: R,
     common: CommonMembers,
-    /// Tells a retry from another request with the same client token.
+    /// Distinguishes a retry from another request with the same client token.
     digest: Vec<u8>,
     permissions: Vec<Permission>,
 }

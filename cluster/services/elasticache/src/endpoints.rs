@@ -1,4 +1,4 @@
-//! Tells EC2 where instances reach each cache, and under which security groups.
+//! Reports the addresses and security groups of each cache to EC2.
 
 use crate::prelude::*;
 use crate::subnet_groups::SubnetGroupRecord;

@@ -121,7 +121,7 @@ impl MachineMounts {
             devices.push((path, bind(path).with_context(|| format!("failed to open {path}"))?));
         }
         devices.extend(OPTIONAL_DEVICES.into_iter().filter_map(|path| Some((path, bind(path).ok()?))));
-        // A read-only /sys tells systemd not to start udev.
+        // With a read-only /sys, systemd doesn't start udev.
         let sys = create("sysfs", MountAttrFlags::MOUNT_ATTR_RDONLY)?;
         Ok(MachineMounts { proc: create("proc", MountAttrFlags::empty())?, sys, devices })
     }

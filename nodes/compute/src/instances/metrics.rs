@@ -64,7 +64,7 @@ fn publish(host: &Host, instance: &RunningInstance, previous: &Sample, current: 
     let share = current.cpu_time.saturating_sub(previous.cpu_time).as_secs_f64() / available_s;
     host.metrics.add(metric("CPUUtilization"), Unit::PERCENT, (share.min(1.0) * 10_000.0).round() / 100.0);
     for ((name, unit), (before, total)) in COUNTERS.into_iter().zip(previous.totals.into_iter().zip(current.totals)) {
-        // A total decreases when a volume is detached, which tells nothing about this interval.
+        // A total decreases when a volume is detached, which isn't activity in this interval.
         host.metrics.add(metric(name), unit, total.saturating_sub(before) as f64);
     }
 }

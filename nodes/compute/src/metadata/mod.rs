@@ -1,4 +1,4 @@
-//! The instance metadata service. The network tells which instance made a connection; nothing in a request does.
+//! The instance metadata service. The connection identifies the instance; nothing in a request does.
 
 mod credentials;
 mod documents;

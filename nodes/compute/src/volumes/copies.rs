@@ -58,7 +58,7 @@ pub fn names(directory: &Path) -> Vec<String> {
     names_in(directory).into_iter().filter(|name| name.starts_with(PREFIX)).collect()
 }
 
-/// The start of the names of this node's copies, which tells them from those that an earlier node left.
+/// The name prefix of this node's copies, which distinguishes them from those that an earlier node left.
 fn own_prefix() -> &'static str {
     static OWN: std::sync::LazyLock<String> =
         std::sync::LazyLock::new(|| format!("{PREFIX}{:x}-", rand::random::<u64>()));

@@ -139,7 +139,7 @@ pub fn insert(store: &mut Store<'_>, image: &Image) -> Result<(), AwsError> {
     store.create(image)
 }
 
-/// Whoever can launch an image can read its snapshots, so naming one needs permission.
+/// A caller who can launch an image can read its snapshots, so naming one needs permission.
 fn snapshot_targets(store: &Store<'_>, mappings: &[RequestMapping]) -> Result<Vec<Target>, AwsError> {
     let ids = mappings.iter().filter_map(|mapping| mapping.ebs.as_ref()?.snapshot_id.as_deref());
     ids.filter(|id| !id.is_empty()).map(|id| snapshots::target(store, id)).collect()
