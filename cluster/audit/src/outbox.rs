@@ -1,8 +1,8 @@
 //! Events that were committed together with what their calls changed, on their way to the group.
 
 use breakwater_aws::{AwsError, Call, Event};
-use breakwater_meta::Op;
 use breakwater_meta::records::to_stored;
+use breakwater_meta::{Compare, Op};
 use serde_json::Value;
 
 /// In the control store. Other nodes than control nodes may add to it, and not look at it.
@@ -16,7 +16,14 @@ fn key(event: &Event) -> Vec<u8> {
 /// the call when it is committed: [`committed`].
 pub fn ops(call: &Call, answer: &Value) -> Result<Vec<Op>, AwsError> {
     let put = |event: Event| Ok(Op::put(key(&event), to_stored(&event).map_err(AwsError::internal)?));
-    call.events(Ok(answer)).into_iter().map(put).collect()
+    let receipt =
+        call.provenance.receipt.as_ref().map(|key| Ok(Op::put(key.to_vec(), answer.to_string().into_bytes())));
+    call.events(Ok(answer)).into_iter().map(put).chain(receipt).collect()
+}
+
+/// The comparison that keeps a call with a receipt from being committed twice.
+pub fn no_receipt(call: &Call) -> Option<Compare> {
+    call.provenance.receipt.as_ref().map(|key| Compare::Absent(key.to_vec()))
 }
 
 /// The transaction that has the call's event took place.

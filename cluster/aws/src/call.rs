@@ -108,13 +108,16 @@ impl Principal {
     }
 }
 
-/// How a request reached us, for condition keys.
+/// How a request reached us.
 #[derive(Clone, Debug, Default)]
 pub struct Provenance {
     /// The `Referer` header.
     pub referer: Option<http::HeaderValue>,
     /// The service that calls with its own caller's permissions, as `cloudformation.amazonaws.com`. No client can set it.
     pub called_via: Option<&'static str>,
+    /// A key of the control store. The call's change is committed only if the key is absent, and stores the response
+    /// there. No client can set it.
+    pub receipt: Option<Arc<[u8]>>,
 }
 
 /// One request, after its signature was found good.

@@ -498,7 +498,7 @@ impl Front {
             user_agent: parts.headers.get(header::USER_AGENT).cloned(),
             provenance: breakwater_aws::Provenance {
                 referer: parts.headers.get(header::REFERER).cloned(),
-                called_via: None,
+                ..Default::default()
             },
         };
         let input = Input { json: body, value: None, content: None };

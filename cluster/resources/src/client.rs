@@ -34,6 +34,8 @@ pub struct ServiceRequest {
     pub service: &'static str,
     pub operation: &'static str,
     pub input: Value,
+    /// See [`Client::call_once`].
+    pub receipt: Option<Arc<[u8]>>,
 }
 
 /// A role that a service assumes.
@@ -133,7 +135,28 @@ impl Client {
     /// Like [`Client::call`], for callers that must know whether the call was retried.
     #[boxed]
     pub async fn attempt(&self, service: &'static str, operation: &'static str, input: Value) -> Attempted {
-        let (request, mut attempt) = (self.request(service, operation, input), 1);
+        self.retry(self.request(service, operation, input)).await
+    }
+
+    /// Calls an operation whose change must not be made twice, even if another node repeats the call. The change is
+    /// committed together with its response, under the key `receipt`; a later call with that key returns that response.
+    /// The caller deletes the key with its own records, once no attempt can be running.
+    ///
+    /// This covers changes to the control store. Operations that write elsewhere, as to items, leave no receipt.
+    #[boxed]
+    pub async fn call_once(
+        &self,
+        receipt: &[u8],
+        service: &'static str,
+        operation: &'static str,
+        input: Value,
+    ) -> Result<Value, AwsError> {
+        let request = ServiceRequest { receipt: Some(receipt.into()), ..self.request(service, operation, input) };
+        self.retry(request).await.result
+    }
+
+    async fn retry(&self, request: ServiceRequest) -> Attempted {
+        let mut attempt = 1;
         loop {
             match self.clients.gateway.call(request.clone()).await {
                 Err(e) if attempt < self.attempts_max && (e.status >= 500 || e.code.contains("Throttling")) => {
@@ -160,6 +183,7 @@ impl Client {
 
     fn request(&self, service: &'static str, operation: &'static str, input: Value) -> ServiceRequest {
         let (caller, principal, is_forwarded) = (self.clients.caller, self.principal.clone(), self.is_forwarded);
-        ServiceRequest { caller, principal, is_forwarded, connection: self.connection, service, operation, input }
+        let connection = self.connection;
+        ServiceRequest { caller, principal, is_forwarded, connection, service, operation, input, receipt: None }
     }
 }

@@ -139,7 +139,8 @@ impl Store<'_> {
         plan: &mut (dyn FnMut() -> Planned<'p, Value> + Send),
     ) -> Result<(Value, u64), AwsError> {
         for _ in 0..ATTEMPTS {
-            let Change { compares, mut ops, response } = plan().await?;
+            let Change { mut compares, mut ops, response } = plan().await?;
+            compares.extend(outbox::no_receipt(call));
             ops.extend(outbox::ops(call, &response)?);
             if let Some(revision) = self.write(call, compares, ops).await? {
                 outbox::committed(call);

@@ -21,6 +21,7 @@ const SESSION_S: i64 = 3_600;
 /// A cached session is replaced when it has less time left.
 const SESSION_LEFT_S_MIN: i64 = 300;
 const ASSUME_TIMEOUT: Duration = Duration::from_secs(10);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The service, the role's unique id and the session's name. A role that is created again has another id.
 type SessionKey = (&'static str, String, String);
@@ -46,7 +47,11 @@ fn origin(request: &ServiceRequest) -> Origin {
         tls: secure.then(|| Tls { version: "TLSv1.3".to_owned(), cipher: "TLS_AES_256_GCM_SHA384".to_owned() }),
         host: None,
         user_agent: Some(HeaderValue::from_static(request.caller)),
-        provenance: Provenance { referer: None, called_via: request.is_forwarded.then_some(request.caller) },
+        provenance: Provenance {
+            referer: None,
+            called_via: request.is_forwarded.then_some(request.caller),
+            receipt: request.receipt.clone(),
+        },
     }
 }
 
@@ -54,6 +59,12 @@ impl FrontGateway {
     fn front(&self) -> Result<Arc<Front>, AwsError> {
         let front = self.front.get().and_then(Weak::upgrade);
         front.ok_or_else(|| AwsError::unavailable("the front door is starting"))
+    }
+
+    async fn stored_response(&self, receipt: Option<&[u8]>) -> Result<Option<Value>, AwsError> {
+        let Some(key) = receipt else { return Ok(None) };
+        let entry = self.meta.get(key, Instant::now() + READ_TIMEOUT).await.map_err(AwsError::unavailable)?;
+        entry.map(|entry| serde_json::from_slice(&entry.value).map_err(AwsError::internal)).transpose()
     }
 
     async fn stored_role(&self, role: &RoleRequest, deadline: Instant) -> Result<Option<Entry>, AwsError> {
@@ -80,6 +91,7 @@ impl FrontGateway {
             service: "iam",
             operation: "CreateServiceLinkedRole",
             input: json!({"AWSServiceName": service}),
+            receipt: None,
         })
         .await
     }
@@ -149,10 +161,16 @@ fn no_such_role(role: &RoleRequest) -> AwsError {
 impl Gateway for FrontGateway {
     fn call(&self, request: ServiceRequest) -> BoxFuture<'_, Result<Value, AwsError>> {
         Box::pin(async move {
+            let receipt = request.receipt.as_deref();
+            if let Some(response) = self.stored_response(receipt).await? {
+                return Ok(response);
+            }
             let (origin, input) = (origin(&request), request.input.to_string().into());
-            let response =
-                self.front()?.call(request.service, request.operation, request.principal, input, origin).await?;
-            serde_json::from_slice(&response).map_err(AwsError::internal)
+            match self.front()?.call(request.service, request.operation, request.principal, input, origin).await {
+                Ok(response) => serde_json::from_slice(&response).map_err(AwsError::internal),
+                // Another attempt may have won, or this one was committed although it failed.
+                Err(error) => self.stored_response(receipt).await?.ok_or(error),
+            }
         })
     }
 

@@ -172,7 +172,7 @@ impl Front {
             user_agent: came.parts.headers.get(header::USER_AGENT).cloned(),
             provenance: breakwater_aws::Provenance {
                 referer: came.parts.headers.get(header::REFERER).cloned(),
-                called_via: None,
+                ..Default::default()
             },
         };
         let input = Input { json: Bytes::from(input.to_string()), value: Some(input), content: content.clone() };

@@ -235,6 +235,7 @@ impl<'a> Invocation<'a> {
                 store.compares.push(token.is_unused());
                 store.ops.push(token.remember(&response, store.now_unix_ms)?);
             }
+            store.compares.extend(outbox::no_receipt(call));
             store.ops.extend(outbox::ops(call, &response)?);
             Ok(response)
         });

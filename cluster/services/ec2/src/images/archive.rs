@@ -60,6 +60,7 @@ impl Archive {
             service: "s3",
             operation: "GetObject",
             input: json!({"Bucket": self.bucket, "Key": self.key, "Range": range, "IfMatch": self.etag}),
+            receipt: None,
         };
         ctx.platform.gateway.get_object(request, ARCHIVE_READ_BYTES as usize).await.map_err(unreadable)
     }
