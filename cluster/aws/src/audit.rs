@@ -264,8 +264,14 @@ const TYPES: &[(&str, &str, &str)] = &[
     ("rds", "snapshot", "AWS::RDS::DBSnapshot"),
     ("rds", "subgrp", "AWS::RDS::DBSubnetGroup"),
     ("secretsmanager", "secret", "AWS::SecretsManager::Secret"),
+    ("ssm", "association", "AWS::SSM::Association"),
+    ("ssm", "automation-execution", "AWS::SSM::AutomationExecution"),
     ("ssm", "document", "AWS::SSM::Document"),
+    ("ssm", "maintenancewindow", "AWS::SSM::MaintenanceWindow"),
+    ("ssm", "managed-instance", "AWS::SSM::ManagedInstance"),
     ("ssm", "parameter", "AWS::SSM::Parameter"),
+    ("ssm", "patchbaseline", "AWS::SSM::PatchBaseline"),
+    ("ssm", "session", "AWS::SSM::Session"),
 ];
 
 /// What CloudTrail calls its type, and its name, of a resource with this ARN.

@@ -22,7 +22,7 @@ macro_rules! services {
 
 services! {
     "application-autoscaling" "cloudformation" "cloudtrail" "cloudwatch" "config" "dax" "dynamodb" "dynamodbstreams"
-    "ec2" "elasticache" "elasticbeanstalk" "iam" "kms" "rds" "s3" "secretsmanager" "sns" "ssm" "sts"
+    "ec2" "elasticache" "elasticbeanstalk" "iam" "inspector2" "kms" "rds" "s3" "secretsmanager" "sns" "ssm" "sts"
 }
 
 impl Model {

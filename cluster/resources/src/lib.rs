@@ -39,7 +39,9 @@ pub use events::{EventRecord, ExpireEvents, Period, event};
 pub use list::{ListQuery, list};
 pub use operation::names::{Action, Names};
 pub use operation::tagging::{AddTags, ListTags, RemoveTags};
-pub use operation::{RequestTags, ResourceOperation, resource_entry, resource_policy};
+pub use operation::{
+    RequestTags, ResourceOperation, count_operations, join_operations, resource_entry, resource_policy,
+};
 pub use page::Page;
 pub use platform::{Mounts, Platform};
 pub use resource_kind::{Record, ResourceKind, TagAccess, Tagged, name_in};

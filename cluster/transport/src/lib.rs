@@ -63,10 +63,14 @@ pub enum Kind {
     Written = 22,
     /// IP packets between instances on different hosts.
     Packets = 23,
+    /// Commands and inventory of managed nodes.
+    Commands = 24,
+    /// Interactive sessions in instances.
+    Sessions = 25,
 }
 
 impl Kind {
-    pub const ALL: [Kind; 18] = [
+    pub const ALL: [Kind; 20] = [
         Kind::Raft,
         Kind::Meta,
         Kind::Item,
@@ -85,6 +89,8 @@ impl Kind {
         Kind::Metrics,
         Kind::Written,
         Kind::Packets,
+        Kind::Commands,
+        Kind::Sessions,
     ];
 
     pub fn from_wire(n: u32) -> Option<Kind> {

@@ -79,7 +79,7 @@ impl Node {
             audit: stores.audit.clone(),
             series: stores.series.clone(),
         };
-        health.watch(&base.platform, services::start(&base.platform, settings, parts)?);
+        health.watch(&base.platform, services::start(&base.platform, settings, parts, pages)?);
         serving::register_metrics(&base, &stores, &identities, pages);
         let (server, front) = serving::open_front(settings, &network, &base, &identities, pages).await?;
         Ok(Node { network, stores, server, front })

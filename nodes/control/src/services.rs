@@ -13,6 +13,7 @@ use breakwater_dynamodb as dynamodb;
 use breakwater_guard::Guard;
 use breakwater_kms_contract::Keys;
 use breakwater_metrics_store::MetricsService;
+use breakwater_node::Pages;
 use breakwater_resources::{ExpireEvents, Platform};
 use breakwater_transport::Kind;
 use breakwater_types::NodeKind;
@@ -53,7 +54,7 @@ pub struct NodeParts {
 /// The services whose endpoints the edge forwards to.
 pub type Endpoints = (Arc<breakwater_rds::Context>, Arc<breakwater_dax::Context>, Arc<breakwater_elasticache::Context>);
 
-pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts) -> Result<Endpoints> {
+pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, _pages: &Pages) -> Result<Endpoints> {
     let common = &settings.common;
     // The front door counts requests for unknown services under the first service.
     platform.mount(&dynamodb::SERVICE, &node.tables);
@@ -65,12 +66,17 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts) -> 
     start_table_tasks(platform, settings, &node.tables, &keys);
     let front = common.at(settings.front_port);
     let secrets = breakwater_secretsmanager::start(platform, keys.clone(), settings.functions.clone(), front);
-    breakwater_ssm::start(platform, keys.clone());
     let roles = Arc::new(InstanceRoles { platform: platform.clone(), iam: node.guard.mirror().clone() });
     let control: Vec<_> = common.control.iter().map(|control| control.name.clone()).collect();
-    let parts =
-        breakwater_ec2::Parts { keys, iam: node.guard.mirror().clone(), roles, metric_replicas: control.clone() };
+    let parts = breakwater_ec2::Parts {
+        keys: keys.clone(),
+        iam: node.guard.mirror().clone(),
+        roles,
+        metric_replicas: control.clone(),
+    };
     let (ec2, compute) = breakwater_ec2::start(platform, settings.ec2.clone(), parts);
+    let (iam, first_account) = (node.guard.mirror().clone(), common.account.clone());
+    breakwater_ssm::start(platform, breakwater_ssm::Parts { keys, iam, ec2: ec2.mirror(), first_account });
     let sns = breakwater_sns::start(platform, sns_settings(settings)?).map_err(anyhow::Error::msg)?;
     let (rds, sql_handler) = breakwater_rds::start(platform, settings.databases, sns.clone(), secrets);
     let dax = breakwater_dax::start(platform, settings.dax);

@@ -98,6 +98,23 @@ pub const fn resource_entry<T: ResourceOperation>() -> OperationEntry<T::Context
     breakwater_aws::entry::<Adapter<T>>()
 }
 
+pub const fn count_operations<C>(groups: &[&[OperationEntry<C>]]) -> usize {
+    match groups {
+        [] => 0,
+        [first, rest @ ..] => first.len() + count_operations(rest),
+    }
+}
+
+/// Concatenates lists of operations, of which the last isn't empty. `COUNT` is their [`count_operations`].
+pub const fn join_operations<C, const COUNT: usize>(mut groups: &[&[OperationEntry<C>]]) -> [OperationEntry<C>; COUNT] {
+    let (mut all, mut filled) = ([groups[groups.len() - 1][0]; COUNT], 0);
+    while let [group, rest @ ..] = groups {
+        all.split_at_mut(filled).1.split_at_mut(group.len()).0.copy_from_slice(group);
+        (filled, groups) = (filled + group.len(), rest);
+    }
+    all
+}
+
 /// A resource as it was stored when the request arrived.
 struct Target {
     arn: Arn,

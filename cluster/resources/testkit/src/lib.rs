@@ -40,7 +40,7 @@ fn deadline() -> Instant {
 
 /// A control node without services. It doesn't lead until [`TestNode::set_term`], so spawned tasks don't run by themselves.
 pub struct TestNode {
-    pub platform: Platform,
+    pub platform: Arc<Platform>,
     pub clock: Arc<ManualClock>,
     pub gateway: Arc<FakeGateway>,
     /// The caller's account and Region.
@@ -77,13 +77,14 @@ impl TestNode {
             vpcs: Arc::default(),
             mounts: Mutex::default(),
         };
+        let platform = Arc::new(platform);
         Ok(TestNode { platform, clock, gateway, scope, permissions, term, front: OnceLock::new(), _store: store })
     }
 
     /// Calls an operation of a service that was mounted before the first call. `service` is as requests are signed.
     pub async fn invoke(&self, service: &str, operation: &str, request: Value) -> Result<Value, AwsError> {
         let front = self.front.get_or_init(|| {
-            let Platform { secret_keys, authorizer, recorder, clock, mounts, .. } = &self.platform;
+            let Platform { secret_keys, authorizer, recorder, clock, mounts, .. } = &*self.platform;
             let (keys, registry) = (secret_keys.clone(), &mut Registry::default());
             let builder = FrontBuilder::new(
                 self.scope.clone(),

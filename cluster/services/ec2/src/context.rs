@@ -53,6 +53,11 @@ pub struct Context {
 }
 
 impl Context {
+    /// The mirror of EC2's records, for services that act on instances.
+    pub fn mirror(&self) -> Arc<Mirror> {
+        self.view.mirror.clone()
+    }
+
     pub(crate) fn new(platform: Arc<Platform>, settings: Settings, parts: Parts) -> Context {
         let view = View { mirror: platform.mirror(PREFIX) };
         Context { platform, settings, parts, view, writer: tokio::sync::Mutex::default() }

@@ -27,7 +27,7 @@ pub use context::{Context, Parts, Roles, Settings};
 pub use store::VERSION_KEY;
 
 use breakwater_aws::{OperationEntry, Protocol, Service};
-use breakwater_resources::{Api, Platform, Tagging};
+use breakwater_resources::{Api, Platform, Tagging, count_operations, join_operations};
 use breakwater_transport::Handler;
 use std::sync::Arc;
 
@@ -49,24 +49,7 @@ const GROUPS: &[Operations] = &[
     images::OPERATIONS,
 ];
 
-const fn count(groups: &[Operations]) -> usize {
-    match groups {
-        [] => 0,
-        [first, rest @ ..] => first.len() + count(rest),
-    }
-}
-
-/// Concatenates lists of operations. `COUNT` is their [`count`].
-const fn join<const COUNT: usize>(mut groups: &[Operations]) -> [OperationEntry<Context>; COUNT] {
-    let (mut all, mut filled) = ([groups[0][0]; COUNT], 0);
-    while let [group, rest @ ..] = groups {
-        all.split_at_mut(filled).1.split_at_mut(group.len()).0.copy_from_slice(group);
-        (filled, groups) = (filled + group.len(), rest);
-    }
-    all
-}
-
-static OPERATIONS: [OperationEntry<Context>; count(GROUPS)] = join(GROUPS);
+static OPERATIONS: [OperationEntry<Context>; count_operations(GROUPS)] = join_operations(GROUPS);
 
 pub static SERVICE: Service<Context> = Service {
     name: "ec2",

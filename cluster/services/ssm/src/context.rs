@@ -3,10 +3,11 @@
 use crate::parameters::names::{alternate, parse};
 use crate::parameters::record::{PARAMETER, ParameterRecord};
 use breakwater_aws::{AwsError, Call};
+use breakwater_compute_contract::View;
 use breakwater_kms_contract::Keys;
-use breakwater_meta::MetaClient;
-use breakwater_resources::{Api, Clients, Location, ResourceKind, ServiceContext, Tagging, Versioned};
-use breakwater_types::SharedClock;
+use breakwater_meta::{MetaClient, Mirror};
+use breakwater_resources::{Api, Clients, Location, Platform, ResourceKind, ServiceContext, Tagging, Versioned};
+use breakwater_types::{AccountId, Scope, SharedClock, formats};
 use futures::future::BoxFuture;
 use std::sync::Arc;
 
@@ -33,11 +34,30 @@ pub struct Context {
     pub keys: Arc<Keys>,
     pub meta: MetaClient,
     pub clock: SharedClock,
-    /// For parameters that refer to secrets.
     pub clients: Clients,
+    pub platform: Arc<Platform>,
+    /// A mirror of IAM's records.
+    pub iam: Arc<Mirror>,
+    pub ec2: View,
+    /// The region's hosts are managed nodes of this account.
+    pub first_account: AccountId,
+    pub nodes: crate::nodes::State,
+    pub commands: crate::commands::State,
 }
 
 impl Context {
+    pub fn scope(&self, account: &AccountId) -> Scope {
+        Scope::new(account.clone(), self.platform.region.clone())
+    }
+
+    /// Fails while a node of the region could not read the records of anything but parameters.
+    pub fn require_current_format(&self) -> Result<(), AwsError> {
+        if self.platform.formats.active() < formats::RECOVERY {
+            return Err(AwsError::unavailable("this operation is available once all nodes have been upgraded"));
+        }
+        Ok(())
+    }
+
     /// Returns the record that a name or an ARN refers to, even if it has expired. `name` and `/name` are one
     /// parameter, which is stored as it was first written. Earlier releases could store both, so the exact spelling
     /// comes first.
@@ -74,6 +94,9 @@ impl ServiceContext for Context {
         id: &'c str,
     ) -> BoxFuture<'c, Result<Location, AwsError>> {
         Box::pin(async move {
+            if kind != PARAMETER {
+                return Ok(Location { key: kind.key(&call.scope, id), arn: kind.arn(&call.scope, id) });
+            }
             let name =
                 self.find_stored(call, id).await?.map_or_else(|| parse(&call.scope, id).0, |stored| stored.record.name);
             Ok(Location { key: kind.key(&call.scope, &name), arn: kind.arn(&call.scope, &name) })

@@ -1,22 +1,34 @@
-//! Systems Manager. It has only Parameter Store: versioned values with labels, in plaintext or encrypted under a KMS
-//! key.
+//! Systems Manager: Parameter Store, documents, Run Command, Automation, State Manager, Maintenance Windows, Patch
+//! Manager, inventory and sessions.
 //!
-//! Start reading at [`parameters`].
+//! Each part has a folder with its records, operations and tasks. Start reading at [`commands`], on which most others
+//! build.
 
+mod associations;
+mod automation;
+mod commands;
 mod context;
+mod documents;
+mod inventory;
+mod nodes;
 mod parameters;
+mod patching;
 mod prelude;
+mod rate_control;
+mod sessions;
 mod start;
+mod tags;
 mod tasks;
+#[cfg(test)]
+mod testing;
+mod windows;
 
 pub use context::Context;
 pub use parameters::put::must_match;
-pub use start::start;
+pub use start::{Parts, start};
 
-use breakwater_aws::{OperationEntry, Protocol, Service, entry};
-use breakwater_resources::resource_entry;
-use parameters::read::Read;
-use parameters::{delete, describe, get, labels, put, tags};
+use breakwater_aws::{OperationEntry, Protocol, Service};
+use breakwater_resources::{count_operations, join_operations};
 
 pub static SERVICE: Service<Context> = Service {
     name: "ssm",
@@ -24,22 +36,22 @@ pub static SERVICE: Service<Context> = Service {
     target_prefix: "",
     model_namespace: "",
     protocol: Protocol::Model("ssm"),
-    operations: OPERATIONS,
+    operations: &OPERATIONS,
     missing: &[],
 };
 
-static OPERATIONS: &[OperationEntry<Context>] = &[
-    resource_entry::<tags::AddTagsToResource>(),
-    resource_entry::<delete::DeleteParameter>(),
-    resource_entry::<delete::DeleteParameters>(),
-    resource_entry::<describe::DescribeParameters>(),
-    entry::<Read<get::GetParameter>>(),
-    entry::<Read<get::GetParameterHistory>>(),
-    entry::<Read<get::GetParameters>>(),
-    entry::<Read<get::GetParametersByPath>>(),
-    resource_entry::<labels::LabelParameterVersion>(),
-    resource_entry::<tags::ListTagsForResource>(),
-    entry::<put::PutParameter>(),
-    resource_entry::<tags::RemoveTagsFromResource>(),
-    resource_entry::<labels::UnlabelParameterVersion>(),
+const PARTS: &[&[OperationEntry<Context>]] = &[
+    associations::OPERATIONS,
+    automation::OPERATIONS,
+    commands::OPERATIONS,
+    documents::OPERATIONS,
+    inventory::OPERATIONS,
+    nodes::OPERATIONS,
+    parameters::OPERATIONS,
+    patching::OPERATIONS,
+    sessions::OPERATIONS,
+    windows::OPERATIONS,
+    tags::OPERATIONS,
 ];
+
+static OPERATIONS: [OperationEntry<Context>; count_operations(PARTS)] = join_operations(PARTS);

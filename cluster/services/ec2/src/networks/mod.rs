@@ -44,15 +44,16 @@ pub use interfaces::set_source_dest_check;
 pub use region::zone_id;
 pub use rules::has_rule;
 
+use crate::Operations;
 use crate::context::Context;
 use crate::errors::missing;
 use crate::kinds::{self, Kind};
 use crate::operation::Target;
 use crate::store::Store;
-use crate::{Operations, count, join};
 use breakwater_aws::AwsError;
 use breakwater_compute_contract::Resource;
 use breakwater_compute_contract::networks::{NetworkInterface, RouteTable, SecurityGroup, Subnet};
+use breakwater_resources::{count_operations, join_operations};
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -73,7 +74,7 @@ const GROUPS: &[Operations] = &[
     dhcp_options::OPERATIONS,
 ];
 
-pub const OPERATIONS: Operations = &join::<{ count(GROUPS) }>(GROUPS);
+pub const OPERATIONS: Operations = &join_operations::<_, { count_operations(GROUPS) }>(GROUPS);
 
 /// The condition key with the ARN of a resource's VPC.
 pub const VPC_KEY: &str = "ec2:Vpc";

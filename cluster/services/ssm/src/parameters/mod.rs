@@ -10,12 +10,26 @@ pub mod put;
 pub mod read;
 pub mod record;
 mod secret_reference;
-pub mod tags;
 
 pub use names::arn;
 
 use crate::prelude::*;
+use breakwater_aws::entry;
 use breakwater_kms_contract::{EncryptionContext, Key};
+use read::Read;
+
+pub const OPERATIONS: &[OperationEntry<Context>] = &[
+    resource_entry::<delete::DeleteParameter>(),
+    resource_entry::<delete::DeleteParameters>(),
+    resource_entry::<describe::DescribeParameters>(),
+    entry::<Read<get::GetParameter>>(),
+    entry::<Read<get::GetParameterHistory>>(),
+    entry::<Read<get::GetParameters>>(),
+    entry::<Read<get::GetParametersByPath>>(),
+    resource_entry::<labels::LabelParameterVersion>(),
+    entry::<put::PutParameter>(),
+    resource_entry::<labels::UnlabelParameterVersion>(),
+];
 
 pub fn not_found() -> AwsError {
     AwsError::client("ParameterNotFound", "")

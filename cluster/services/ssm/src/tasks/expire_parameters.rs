@@ -42,21 +42,11 @@ impl Task for ExpireParameters {
 mod tests {
     use super::*;
     use crate::parameters::record::PARAMETER;
-    use breakwater_kms_contract::{Keys, KmsNodes, record};
-    use breakwater_service_testkit::TestNode;
     use serde_json::json;
 
     #[tokio::test]
     async fn an_unreadable_record_does_not_stop_expiry() {
-        let node = TestNode::start().await.unwrap();
-        let platform = &node.platform;
-        let (meta, clock) = (platform.meta.clone(), platform.clock.clone());
-        let nodes = KmsNodes::new(platform.transport.clone(), platform.nodes.clone(), None);
-        let keys =
-            Keys::new(platform.mirror(record::PREFIX), nodes, meta.clone(), platform.region.clone(), clock.clone());
-        let context =
-            Arc::new(Context { keys: Arc::new(keys), meta, clock, clients: platform.clients("ssm.amazonaws.com") });
-        platform.mount(&crate::SERVICE, &context);
+        let (node, context) = crate::testing::start().await;
         for (name, time) in [("/expired", "2020-01-01T00:00:00Z"), ("/valid", "2100-01-01T00:00:00Z")] {
             let policies = json!([{"Type": "Expiration", "Attributes": {"Timestamp": time}}]).to_string();
             let request = json!({"Name": name, "Value": "x", "Type": "String", "Policies": policies});

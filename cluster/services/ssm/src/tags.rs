@@ -90,3 +90,9 @@ impl ResourceOperation for ListTagsForResource {
         Ok(json!({"TagList": API.describe_tags(&record.tags)}))
     }
 }
+
+pub const OPERATIONS: &[OperationEntry<Context>] = &[
+    resource_entry::<AddTagsToResource>(),
+    resource_entry::<ListTagsForResource>(),
+    resource_entry::<RemoveTagsFromResource>(),
+];

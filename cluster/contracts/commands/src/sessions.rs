@@ -1,0 +1,1 @@
+//! Interactive sessions in instances, over the transport's `Kind::Sessions`.

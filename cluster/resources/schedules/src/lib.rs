@@ -1,0 +1,1 @@
+//! Schedule expressions: `cron`, `rate` and `at`, in any time zone.

@@ -1,0 +1,7 @@
+//! Interactive sessions in instances.
+
+use crate::prelude::*;
+
+pub const OPERATIONS: &[OperationEntry<Context>] = &[];
+
+pub fn start(_ctx: &Arc<Context>) {}

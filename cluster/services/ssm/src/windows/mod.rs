@@ -1,0 +1,7 @@
+//! Maintenance Windows.
+
+use crate::prelude::*;
+
+pub const OPERATIONS: &[OperationEntry<Context>] = &[];
+
+pub fn start(_ctx: &Arc<Context>) {}
