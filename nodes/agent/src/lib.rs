@@ -1,7 +1,9 @@
 //! `host-agent`: on every host beside the node. Starts, stops and watches the host's service, reports on the host.
 
+mod commands;
 mod host;
 mod metadata;
+mod packages;
 mod service;
 
 use anyhow::{Context, Result};

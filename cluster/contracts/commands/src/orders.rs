@@ -1,5 +1,6 @@
 //! Commands on their way to an agent, and their results.
 
+use crate::AgentRequest;
 use crate::nodes::NodeFacts;
 use crate::patches::PatchStep;
 use serde::{Deserialize, Serialize};
@@ -12,6 +13,19 @@ pub const STDOUT_CHARS_MAX: usize = 24_000;
 pub const STDERR_CHARS_MAX: usize = 8_000;
 /// Of each stream of a step, this much is kept for S3.
 pub const UPLOAD_BYTES_MAX: usize = 4 << 20;
+/// The abstract socket in an instance on which its compute-node listens. A connection carries one [`AgentRequest`] and
+/// its [`crate::Response`], each after its length as a big-endian `u32`.
+pub const SOCKET_NAME: &str = "breakwater-ssm";
+pub const FRAME_BYTES_MAX: usize = UPLOAD_BYTES_MAX + (64 << 10);
+
+/// How long one control node may take to respond. The transport notices a node that is unreachable much sooner.
+pub fn call_timeout(request: &AgentRequest) -> Duration {
+    match request {
+        AgentRequest::Poll(_) => POLL_WAIT + Duration::from_secs(5),
+        AgentRequest::Report(_) => Duration::from_secs(5),
+        _ => Duration::from_secs(15),
+    }
+}
 
 /// Registers the node, shows that it is online, and waits for work.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -1,0 +1,3 @@
+//! The agent of Systems Manager.
+
+pub mod link;
