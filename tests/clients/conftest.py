@@ -9,6 +9,7 @@ from calls import make_table, outcome
 from ec2_lab import Lab
 from identities import NOBODY, ONCE, Person, name
 from key_users import wait_for_policy
+from ssm_lab import Fleet
 
 PROFILE = os.environ.get("AWS_PROFILE", "breakwater")
 
@@ -174,3 +175,9 @@ def new_user(iam, session):
 def lab(session):
     with Lab(session.client("ec2", config=ONCE)) as lab:
         yield lab
+
+
+@pytest.fixture(scope="module")
+def fleet(session):
+    with Fleet(session) as fleet:
+        yield fleet
