@@ -43,6 +43,7 @@ pub struct Context {
     pub first_account: AccountId,
     pub nodes: crate::nodes::State,
     pub commands: crate::commands::State,
+    pub automation: crate::automation::State,
 }
 
 impl Context {

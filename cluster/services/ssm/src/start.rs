@@ -32,6 +32,7 @@ pub(crate) fn context(platform: &Arc<Platform>, parts: Parts) -> Arc<Context> {
         first_account: parts.first_account,
         nodes: nodes::State::new(platform),
         commands: commands::State::new(platform),
+        automation: automation::State::new(platform),
     })
 }
 

@@ -4,6 +4,17 @@ use crate::prelude::*;
 
 pub const OPERATIONS: &[OperationEntry<Context>] = &[];
 
+pub struct State {
+    /// The executions that haven't ended.
+    active: Arc<breakwater_meta::Mirror>,
+}
+
+impl State {
+    pub fn new(platform: &breakwater_resources::Platform) -> State {
+        State { active: platform.mirror(b"ssm/automation/") }
+    }
+}
+
 pub fn start(_ctx: &Arc<Context>) {}
 
 /// Checks the steps of a runbook that is being stored. The message names the step.
