@@ -82,7 +82,7 @@ impl Context {
 
 impl ServiceContext for Context {
     const API: &'static Api = &API;
-    const TAGGED_KINDS: &'static [ResourceKind] = &[PARAMETER];
+    const TAGGED_KINDS: &'static [ResourceKind] = &crate::tags::KINDS;
 
     fn meta(&self) -> &MetaClient {
         &self.meta

@@ -1,21 +1,69 @@
 //! AddTagsToResource, RemoveTagsFromResource, ListTagsForResource. They name a resource by type and id, not by ARN.
 
 use crate::prelude::*;
-use breakwater_resources::RequestTags;
+use breakwater_resources::{RequestTags, Tagged, Tags};
+use futures::future::BoxFuture;
 
 const INVALID_ID: &str = "InvalidResourceId";
 
-/// Parameters are the only resources of Systems Manager in this Region.
-fn parameter<'r>(kind: &str, id: &'r str) -> Result<Vec<(ResourceKind, &'r str)>, AwsError> {
-    match kind {
-        "Parameter" => Ok(vec![(PARAMETER, id)]),
-        _ => Err(AwsError::client(INVALID_ID, format!("There is no resource of type {kind} in this region yet."))),
+/// The values of `ResourceType` that this Region has, one on each line.
+#[rustfmt::skip]
+const TYPES: &[ResourceType] = &[
+    ResourceType { read: read_parameter, ..ResourceType::of::<ParameterRecord>("Parameter") },
+];
+
+/// The kinds of [`TYPES`].
+pub const KINDS: [ResourceKind; TYPES.len()] = {
+    let (mut kinds, mut index) = ([PARAMETER; TYPES.len()], 0);
+    while index < TYPES.len() {
+        kinds[index] = TYPES[index].kind;
+        index += 1;
+    }
+    kinds
+};
+
+type Edit<'e> = &'e (dyn Fn(&mut Tags) -> Result<(), AwsError> + Sync);
+type Outcome<'c, T> = BoxFuture<'c, Result<T, AwsError>>;
+
+struct ResourceType {
+    name: &'static str,
+    kind: ResourceKind,
+    read: for<'c> fn(&'c Context, &'c Call, &'c str) -> Outcome<'c, Tags>,
+    edit: for<'c> fn(&'c Context, &'c Call, &'c str, Edit<'c>) -> Outcome<'c, Value>,
+}
+
+impl ResourceType {
+    const fn of<R: Tagged + 'static>(name: &'static str) -> ResourceType {
+        ResourceType { name, kind: R::KIND, read: read::<R>, edit: edit::<R> }
+    }
+
+    fn named(name: &str) -> Result<&'static ResourceType, AwsError> {
+        let unknown =
+            || AwsError::client(INVALID_ID, format!("There is no resource of type {name} in this region yet."));
+        TYPES.iter().find(|known| known.name == name).ok_or_else(unknown)
     }
 }
 
-/// These operations have their own error for a missing parameter.
-fn translate(e: AwsError) -> AwsError {
-    if e.code == not_found().code { AwsError::client(INVALID_ID, "") } else { e }
+/// These operations have their own error for a missing resource.
+fn invalid_id() -> AwsError {
+    AwsError::client(INVALID_ID, "")
+}
+
+fn read<'c, R: Tagged + 'static>(ctx: &'c Context, call: &'c Call, id: &'c str) -> Outcome<'c, Tags> {
+    Box::pin(async move { Ok(std::mem::take(ctx.find::<R>(call, id).await?.ok_or_else(invalid_id)?.record.tags())) })
+}
+
+/// An expired parameter has no tags, even while it is still stored.
+fn read_parameter<'c>(ctx: &'c Context, call: &'c Call, id: &'c str) -> Outcome<'c, Tags> {
+    Box::pin(async move { Ok(ctx.find_parameter(call, id).await?.ok_or_else(invalid_id)?.tags) })
+}
+
+fn edit<'c, R: Tagged + 'static>(ctx: &'c Context, call: &'c Call, id: &'c str, edit: Edit<'c>) -> Outcome<'c, Value> {
+    Box::pin(ctx.commit(call, move || async move {
+        let mut stored = ctx.find::<R>(call, id).await?.ok_or_else(invalid_id)?;
+        edit(stored.record.tags())?;
+        Ok(Change { compares: vec![stored.unchanged()], ops: vec![stored.put()?], response: json!({}) })
+    }))
 }
 
 #[derive(Deserialize)]
@@ -30,15 +78,16 @@ pub struct AddTagsToResource;
 
 impl ResourceOperation for AddTagsToResource {
     operation!(AddTagsToResource, AddRequest, Access::Tagging, PARAMETER);
+    const OTHER_KINDS: &'static [ResourceKind] = &KINDS;
     const TAGS: RequestTags<AddRequest> = RequestTags::Adds(|request| &request.tags);
 
     fn resources(request: &AddRequest) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
-        parameter(&request.resource_type, &request.resource_id)
+        Ok(vec![(ResourceType::named(&request.resource_type)?.kind, &request.resource_id)])
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: AddRequest) -> Result<Value, AwsError> {
-        let add = |record: &mut ParameterRecord| API.add_tags(&mut record.tags, &request.tags).map(|()| json!({}));
-        ctx.update(call, &request.resource_id, add).await.map_err(translate)
+        let add = |tags: &mut Tags| API.add_tags(tags, &request.tags);
+        (ResourceType::named(&request.resource_type)?.edit)(ctx, call, &request.resource_id, &add).await
     }
 }
 
@@ -54,18 +103,19 @@ pub struct RemoveTagsFromResource;
 
 impl ResourceOperation for RemoveTagsFromResource {
     operation!(RemoveTagsFromResource, RemoveRequest, Access::Tagging, PARAMETER);
+    const OTHER_KINDS: &'static [ResourceKind] = &KINDS;
     const TAGS: RequestTags<RemoveRequest> = RequestTags::Removes(|request| &request.tag_keys);
 
     fn resources(request: &RemoveRequest) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
-        parameter(&request.resource_type, &request.resource_id)
+        Ok(vec![(ResourceType::named(&request.resource_type)?.kind, &request.resource_id)])
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: RemoveRequest) -> Result<Value, AwsError> {
-        let remove = |record: &mut ParameterRecord| {
-            record.tags.retain(|key, _| !request.tag_keys.contains(key));
-            Ok(json!({}))
+        let remove = |tags: &mut Tags| {
+            tags.retain(|key, _| !request.tag_keys.contains(key));
+            Ok(())
         };
-        ctx.update(call, &request.resource_id, remove).await.map_err(translate)
+        (ResourceType::named(&request.resource_type)?.edit)(ctx, call, &request.resource_id, &remove).await
     }
 }
 
@@ -80,14 +130,15 @@ pub struct ListTagsForResource;
 
 impl ResourceOperation for ListTagsForResource {
     operation!(ListTagsForResource, ListRequest, Access::Read, PARAMETER);
+    const OTHER_KINDS: &'static [ResourceKind] = &KINDS;
 
     fn resources(request: &ListRequest) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
-        parameter(&request.resource_type, &request.resource_id)
+        Ok(vec![(ResourceType::named(&request.resource_type)?.kind, &request.resource_id)])
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ListRequest) -> Result<Value, AwsError> {
-        let record = ctx.find_parameter(call, &request.resource_id).await?.ok_or_else(|| translate(not_found()))?;
-        Ok(json!({"TagList": API.describe_tags(&record.tags)}))
+        let tags = (ResourceType::named(&request.resource_type)?.read)(ctx, call, &request.resource_id).await?;
+        Ok(json!({"TagList": API.describe_tags(&tags)}))
     }
 }
 
