@@ -95,6 +95,9 @@ impl ServiceContext for Context {
         id: &'c str,
     ) -> BoxFuture<'c, Result<Location, AwsError>> {
         Box::pin(async move {
+            if kind == crate::documents::DOCUMENT {
+                return Ok(crate::documents::locate(&call.scope, id));
+            }
             if kind != PARAMETER {
                 return Ok(Location { key: kind.key(&call.scope, id), arn: kind.arn(&call.scope, id) });
             }

@@ -10,6 +10,7 @@ const INVALID_ID: &str = "InvalidResourceId";
 #[rustfmt::skip]
 const TYPES: &[ResourceType] = &[
     ResourceType { read: read_parameter, ..ResourceType::of::<ParameterRecord>("Parameter") },
+    ResourceType::of::<crate::documents::DocumentRecord>("Document"),
 ];
 
 /// The kinds of [`TYPES`].

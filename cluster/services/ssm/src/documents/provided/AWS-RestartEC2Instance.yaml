@@ -1,0 +1,22 @@
+schemaVersion: "0.3"
+description: Stops instances, and starts them again.
+assumeRole: "{{ AutomationAssumeRole }}"
+parameters:
+  InstanceId:
+    type: StringList
+    description: The ids of the instances.
+  AutomationAssumeRole:
+    type: String
+    description: The ARN of the role that the steps use. Without one, they have the caller's permissions.
+    default: ""
+mainSteps:
+  - name: stopInstances
+    action: aws:changeInstanceState
+    inputs:
+      InstanceIds: "{{ InstanceId }}"
+      DesiredState: stopped
+  - name: startInstances
+    action: aws:changeInstanceState
+    inputs:
+      InstanceIds: "{{ InstanceId }}"
+      DesiredState: running
