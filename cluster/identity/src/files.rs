@@ -190,15 +190,18 @@ fn control_dirs(root: &Path) -> Result<Vec<PathBuf>, IdentityError> {
 }
 
 /// What a host joins with: the CA's certificate and a one-time token. Control nodes need kms-nodes to open their stores, and so
-/// know their enrolment keys from here.
+/// know their enrolment keys from here. The edge's node never joins, so its host gets only the key that proves its agent.
 fn equip(dir: &Path, plan: &HostPlan, ca_pem: &[u8], replaced: u32) -> Result<KnownHost, IdentityError> {
     fs::create_dir_all(dir).map_err(file_error(dir))?;
     write_secret(&dir.join("ca.pem"), ca_pem)?;
     let token_sha256 = token_hash(&new_token(dir)?);
     let enrolment_key = match plan.kind {
-        NodeKind::Kms => Some(hex::encode(enrolment_key(dir)?.public_key().as_ref())),
+        NodeKind::Kms | NodeKind::Edge => Some(hex::encode(enrolment_key(dir)?.public_key().as_ref())),
         _ => None,
     };
+    if plan.kind == NodeKind::Edge {
+        fs::remove_file(dir.join("join-token")).map_err(file_error(dir))?;
+    }
     Ok(KnownHost { plan: plan.clone(), token_sha256, replaced, enrolment_key })
 }
 
@@ -213,7 +216,7 @@ pub fn add_hosts(root: &Path, hosts: &[HostPlan]) -> Result<(), IdentityError> {
     let controls = control_dirs(root)?;
     let control = controls.first().ok_or_else(|| IdentityError::Refused("no control host is here".to_owned()))?;
     let mut known = read_hosts(&control.join(HOSTS))?;
-    let joins = |kind| !matches!(kind, NodeKind::Control | NodeKind::Edge | NodeKind::Agent | NodeKind::Operator);
+    let joins = |kind| !matches!(kind, NodeKind::Control | NodeKind::Agent | NodeKind::Operator);
     let is_new = |host: &&HostPlan| joins(host.kind) && !known.iter().any(|known| known.plan.name == host.name);
     let new: Vec<&HostPlan> = hosts.iter().filter(is_new).collect();
     if new.is_empty() {

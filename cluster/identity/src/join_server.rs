@@ -12,7 +12,7 @@ use breakwater_build::boxed;
 use breakwater_net::Listener;
 use breakwater_proto::join::join_server::{Join, JoinServer};
 use breakwater_proto::join::{CertificateReply, ChallengeReply, ChallengeRequest, EnrolRequest, RenewRequest};
-use breakwater_types::Region;
+use breakwater_types::{NodeKind, Region};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -101,6 +101,9 @@ impl JoinService {
         identity: PeerIdentity,
         csr_pem: &str,
     ) -> Result<Response<CertificateReply>, Status> {
+        if identity.kind == NodeKind::Edge {
+            return Err(Status::permission_denied("on the edge's host, only the agent gets a certificate"));
+        }
         let certificate_pem =
             self.ca.sign(csr_pem, &identity, host.plan.address).map_err(|e| Status::invalid_argument(e.to_string()))?;
         tracing::info!(name = %identity.name, "certificate issued");
