@@ -37,6 +37,8 @@ pub struct Poll {
     pub cancelling: Vec<String>,
     /// From the last [`Work`]. If it is outdated, the response comes at once.
     pub wants_advisories: bool,
+    /// Set until the agent has had a response. The response comes at once, so that the agent knows it is registered.
+    pub is_first: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
