@@ -1,6 +1,8 @@
 //! `host-agent`: on every host beside the node. Starts, stops and watches the host's service, reports on the host.
+//! It is also the agent of Systems Manager, on hosts and in instances: see [`commands`].
 
 mod commands;
+mod connection;
 mod host;
 mod metadata;
 mod packages;
@@ -8,11 +10,15 @@ mod service;
 
 use anyhow::{Context, Result};
 use breakwater_node::{Common, Pages, Source, run, settings};
+use breakwater_types::NodeKind;
+use commands::host::HostCommands;
+use futures::FutureExt;
 use metadata::Metadata;
 use serde_json::json;
 use service::{Service, ServiceSettings};
 use std::io::ErrorKind;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,8 +28,9 @@ use tokio::time::Instant;
 const PORT_WAIT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(100);
 
-fn read(source: &mut Source) -> (Common, ServiceSettings, Metadata) {
-    (Common::read(source), ServiceSettings::read(source), Metadata::read(source))
+fn read(source: &mut Source) -> (Common, ServiceSettings, Metadata, NodeKind, HostCommands) {
+    let (common, service, metadata) = (Common::read(source), ServiceSettings::read(source), Metadata::read(source));
+    (common, service, metadata, connection::read_kind(source), HostCommands::read(source))
 }
 
 async fn serve(pages: &Pages, address: SocketAddr) -> Result<()> {
@@ -39,10 +46,26 @@ async fn serve(pages: &Pages, address: SocketAddr) -> Result<()> {
     }
 }
 
-/// Runs the agent until it is told to stop.
+/// Runs the subcommand that the first argument names, or else a host's agent until it is told to stop.
 #[must_use]
 pub fn main() -> ExitCode {
-    let (common, service, metadata) = match settings("host-agent", read) {
+    let mut arguments = std::env::args_os().skip(1);
+    let result = match arguments.next().as_ref().and_then(|name| name.to_str()) {
+        Some(commands::instance::SUBCOMMAND) => commands::instance::run(),
+        Some(commands::runner::SUBCOMMAND) => commands::runner::run(&Vec::from_iter(arguments.map(PathBuf::from))),
+        _ => return run_on_host(),
+    };
+    result.map_or_else(
+        |error| {
+            eprintln!("{error:#}");
+            ExitCode::FAILURE
+        },
+        |()| ExitCode::SUCCESS,
+    )
+}
+
+fn run_on_host() -> ExitCode {
+    let (common, service, metadata, kind, commands) = match settings("host-agent", read) {
         Ok(settings) => settings,
         Err(code) => return code,
     };
@@ -69,12 +92,17 @@ pub fn main() -> ExitCode {
                 }
             });
         }
+        commands.register(&pages);
         serve(&pages, common.at(common.metrics_port)).await?;
         pages.serve_admin(&common.run_dir.join("host-agent.sock"))?;
         pages.ready();
         // So that the other side can tell hosts apart.
         breakwater_net::set_source(common.address);
-        metadata.start(&common).await;
+        let connection = connection::connect(&common, kind);
+        metadata.start(&common, connection.clone()).await;
+        if !common.control.is_empty() {
+            tokio::spawn(connection.then(move |transport| commands.run(common, transport)));
+        }
         service.run(shutdown).await
     })
 }

@@ -59,7 +59,7 @@ pub struct Service {
 }
 
 /// When a process was started, in clock ticks since boot; none where it is gone, or only waits to be reaped.
-fn started(pid: u32) -> Option<u64> {
+pub fn started(pid: u32) -> Option<u64> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let (_, rest) = stat.rsplit_once(')')?;
     let fields: Vec<&str> = rest.split_whitespace().collect();

@@ -2,7 +2,7 @@
 
 use crate::sandbox::Sandbox;
 use crate::settings::Settings;
-use crate::{images, instances, metadata, network, packages, volumes};
+use crate::{agent, images, instances, metadata, network, packages, volumes};
 use breakwater_compute_contract::{ControlRequest, Failure, Response, View};
 use breakwater_meta::records::{from_message, to_stored};
 use breakwater_metrics::Minute;
@@ -87,4 +87,5 @@ pub struct Host {
     pub images: images::State,
     pub packages: packages::State,
     pub metadata: metadata::State,
+    pub agent_program: agent::program::State,
 }

@@ -7,6 +7,7 @@
 //!
 //! Start reading at [`node`].
 
+mod agent;
 mod host;
 mod images;
 mod instances;

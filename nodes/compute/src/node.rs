@@ -3,7 +3,7 @@
 use crate::host::{CALL_TIMEOUT, Control, Host};
 use crate::sandbox::Sandbox;
 use crate::settings::Settings;
-use crate::{images, instances, network, snapshots, volumes};
+use crate::{agent, images, instances, network, snapshots, volumes};
 use anyhow::{Context, Result, bail};
 use breakwater_bootstrap::JoiningNode;
 use breakwater_compute_contract::instances::HostReport;
@@ -61,7 +61,9 @@ async fn serve(
     let sandbox = wait_for_requirements(&settings, sandbox, &control, pages).await;
     let host = new_host(settings, sandbox, control, &joining).await?;
     instances::recover(&host, pages).await?;
+    agent::program::remove_unused(&host);
     let mut parts = JoinSet::new();
+    parts.spawn(agent::run(host.clone()));
     parts.spawn(instances::run(host.clone()));
     parts.spawn(network::run(host.clone()));
     parts.spawn(volumes::run(host.clone()));
@@ -154,6 +156,7 @@ async fn new_host(settings: Settings, sandbox: Sandbox, control: Control, joinin
         images: Default::default(),
         packages: Default::default(),
         metadata: Default::default(),
+        agent_program: Default::default(),
     }))
 }
 

@@ -2,11 +2,10 @@
 
 use super::held::{Heard, Held};
 use super::renewal::Renewal;
-use breakwater_identity::Joining;
 use breakwater_metrics::{MetricSender, Minute, publish};
 use breakwater_node::Named;
 use breakwater_proto::instance::{Answer, Request};
-use breakwater_transport::{Kind, Settings, Transport};
+use breakwater_transport::{Kind, Transport};
 use breakwater_types::{NodeName, SharedClock};
 use prost::Message;
 use std::sync::Arc;
@@ -18,9 +17,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// How long an answer may take, and one that comes when something has changed.
 const PATIENCE: Duration = Duration::from_secs(2);
 const WATCH: Duration = Duration::from_secs(20);
-/// Longer than between other nodes: a host keeps working with its cached profile. While it waits for a change, it sends a
-/// keep-alive ping each third of this time, and each host does so.
-const SILENCE_MS_MAX: u64 = 6_000;
 
 struct Follower {
     transport: Arc<Transport>,
@@ -34,14 +30,13 @@ struct Follower {
 }
 
 /// For ever. Sends what this host measures on the same way.
-pub async fn follow(joining: Joining, control: Vec<Named>, held: Arc<Held>, minute: Arc<Minute>) {
-    let credentials = joining.agent_credentials().await;
-    let clock = joining.clock.clone();
-    tokio::spawn(joining.keep_agent_renewed(credentials.clone()));
-    let transport = Transport::new(credentials, Settings { silence_ms_max: SILENCE_MS_MAX, ..Settings::default() });
-    for node in &control {
-        transport.set_address(&node.name, node.address);
-    }
+pub async fn follow(
+    transport: Arc<Transport>,
+    clock: SharedClock,
+    control: Vec<Named>,
+    held: Arc<Held>,
+    minute: Arc<Minute>,
+) {
     let nodes = control.iter().map(|node| node.name.clone()).collect();
     publish(MetricSender::new(transport.clone(), nodes), clock.clone(), minute);
     let mut follower = Follower { transport, held, clock, digest: 0, revision: 0, renewal: None };

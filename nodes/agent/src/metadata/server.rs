@@ -6,13 +6,13 @@ use super::held::Held;
 use super::link_local;
 use super::requests::Requests;
 use super::token::Tokens;
+use crate::connection::Connection;
 use crate::host;
 use anyhow::{Context, Result};
-use breakwater_identity::{Joining, PeerIdentity};
 use breakwater_metrics::Minute;
 use breakwater_node::{Common, Source};
-use breakwater_types::NodeKind;
 use breakwater_types::instance::{availability_zone, instance_id};
+use futures::FutureExt;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -33,7 +33,6 @@ const CONNECTION: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug)]
 pub struct Metadata {
     listen: Option<SocketAddr>,
-    kind: NodeKind,
 }
 
 impl Metadata {
@@ -42,21 +41,18 @@ impl Metadata {
             source.optional("metadata", "where the instance metadata service listens, as 169.254.169.254:80");
         let parsed = listen.as_ref().map(|text| text.parse());
         source.check(!matches!(parsed, Some(Err(_))), "metadata: not an address and a port");
-        let kind: String = source.or("kind", "dynamo".to_owned(), "the host's kind of node");
-        let found = kind.parse();
-        source.check(found.is_ok(), "kind: not a kind of node");
-        Metadata { listen: parsed.and_then(Result::ok), kind: found.unwrap_or(NodeKind::Dynamo) }
+        Metadata { listen: parsed.and_then(Result::ok) }
     }
 
     /// Serves from now on, where it is set. A host whose metadata service can't be had is still a host.
-    pub async fn start(self, common: &Common) {
+    pub async fn start(self, common: &Common, connection: Connection) {
         let Some(listen) = self.listen else { return };
-        if let Err(e) = self.serve(listen, common).await {
+        if let Err(e) = self.serve(listen, common, connection).await {
             tracing::error!(error = %format!("{e:#}"), %listen, "no instance metadata service on this host");
         }
     }
 
-    async fn serve(self, listen: SocketAddr, common: &Common) -> Result<()> {
+    async fn serve(self, listen: SocketAddr, common: &Common, connection: Connection) -> Result<()> {
         if let IpAddr::V4(address) = listen.ip()
             && address.is_link_local()
         {
@@ -64,18 +60,6 @@ impl Metadata {
         }
         let listener = TcpListener::bind(listen).await?;
         let clock = common.clock();
-        let joining = Joining {
-            dir: common.identity_dir.clone(),
-            identity: PeerIdentity {
-                name: common.name.clone(),
-                kind: self.kind,
-                zone: common.zone.clone(),
-                region: common.region.clone(),
-            },
-            address: common.address,
-            join: common.join.iter().map(|j| (j.name.clone(), j.address)).collect(),
-            clock: clock.clone(),
-        };
         let held = Arc::new(Held::default());
         let facts = Facts {
             instance_id: instance_id(&common.region, &common.name),
@@ -90,7 +74,10 @@ impl Metadata {
         };
         let minute = Arc::new(Minute::default());
         tokio::spawn(host::report(facts.clone(), common.data_dir.clone(), minute.clone()));
-        tokio::spawn(follow(joining, common.control.clone(), held.clone(), minute));
+        tokio::spawn({
+            let (clock, control, held) = (clock.clone(), common.control.clone(), held.clone());
+            connection.then(move |transport| follow(transport, clock, control, held, minute))
+        });
         let requests = Requests { facts, held, tokens: Tokens::new(), clock };
         tokio::spawn(accept(listener, Arc::new(requests)));
         tracing::info!(%listen, "instance metadata service");

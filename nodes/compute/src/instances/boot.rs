@@ -8,7 +8,7 @@ use super::processes::{BootRecord, EXIT_FILE, ProcessId, Stage};
 use super::{blocking, boots_directory, consoles_directory};
 use crate::host::{Host, RunningInstance};
 use crate::sandbox::ids;
-use crate::{images, network, volumes};
+use crate::{agent, images, network, volumes};
 use anyhow::{Context, Result, bail, ensure};
 use breakwater_compute_contract::instances::Instance;
 use rustix::mount::{MountFlags, mount};
@@ -16,7 +16,7 @@ use serde::Serialize;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
-use std::path::Path;
+use std::path::{Path, absolute};
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,6 +43,7 @@ pub fn mount_unmasked_kernel_files(run_dir: &Path) -> io::Result<()> {
 /// An instance's first process, waiting in its new namespaces. It exits if this is dropped.
 pub struct Boot {
     channel: Arc<Channel>,
+    has_agent: bool,
     pub record: BootRecord,
 }
 
@@ -69,6 +70,11 @@ impl Boot {
         let channel = Arc::new(Channel::with_timeout(stream, STEP_TIMEOUT)?);
         let mut command = tokio::process::Command::from(monitor::command("boot"));
         command.stdin(OwnedFd::from(child_stream)).stdout(Stdio::null()).stderr(Stdio::null());
+        // The first process inherits this directory, whose path it may not be allowed to follow, and mounts it.
+        let agent_directory = agent::program::directory(host).await;
+        if let Some(directory) = &agent_directory {
+            command.current_dir(directory);
+        }
         let mut child = host.sandbox.spawn(&mut command).context("failed to start the instance's monitor")?;
         // The command holds the other side of the channel.
         drop(command);
@@ -76,8 +82,8 @@ impl Boot {
         let mut hasher = DefaultHasher::new();
         instance.id.hash(&mut hasher);
         let launch = Launch {
-            console_file: consoles_directory(host).join(&instance.id),
-            exit_file: directory.join(EXIT_FILE),
+            console_file: absolute(consoles_directory(host).join(&instance.id))?,
+            exit_file: absolute(directory.join(EXIT_FILE))?,
             owner: host.sandbox.first_instance_id() + 1 + hasher.finish() as u32 % (ids::COUNT - 1),
             tasks_max: limits(instance).tasks_max(),
         };
@@ -92,7 +98,7 @@ impl Boot {
             init: ProcessId::of(init_pid)?,
         };
         record.write(&directory)?;
-        Ok(Boot { channel, record })
+        Ok(Boot { channel, has_agent: agent_directory.is_some(), record })
     }
 
     /// Adds the instance to `Host::running`, and returns once `/sbin/init` runs.
@@ -115,8 +121,8 @@ impl Boot {
         );
         mounted?;
         connected.unwrap_or_else(|timeout| Err(timeout.into())).context("failed to connect the network")?;
-        let files = [images::guest_files(host, instance)?, volumes::guest_files(host)];
-        let setup = Setup::new(instance.memory_mib, files.into_iter().flatten());
+        let files = [images::guest_files(host, instance)?, volumes::guest_files(host), agent::program::guest_files()];
+        let setup = Setup::new(instance.memory_mib, self.has_agent, files.into_iter().flatten());
         let progress = exchange(&self.channel, setup).await?;
         ensure!(matches!(progress, Some(Progress::Prepared)), "the instance's first process has exited");
         volumes::attach_devices(host, &running).await.context("failed to attach volumes")?;

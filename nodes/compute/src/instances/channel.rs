@@ -30,6 +30,8 @@ pub enum Progress {
 #[derive(Serialize, Deserialize)]
 pub struct Setup {
     pub memory_mib: u64,
+    /// Whether the process's working directory holds the agent of Systems Manager.
+    pub has_agent: bool,
     /// Each with its absolute path.
     pub files: Vec<(String, Content)>,
 }
@@ -41,12 +43,12 @@ pub enum Content {
 }
 
 impl Setup {
-    pub fn new(memory_mib: u64, files: impl Iterator<Item = GuestFile>) -> Setup {
+    pub fn new(memory_mib: u64, has_agent: bool, files: impl Iterator<Item = GuestFile>) -> Setup {
         let convert = |file: GuestFile| match file.content {
             GuestContent::File { mode, bytes } => (file.path, Content::File { mode, bytes }),
             GuestContent::Symlink(target) => (file.path, Content::Symlink(target)),
         };
-        Setup { memory_mib, files: files.map(convert).collect() }
+        Setup { memory_mib, has_agent, files: files.map(convert).collect() }
     }
 }
 

@@ -5,12 +5,13 @@
 
 use super::channel::{Channel, Content, Progress, Setup, Start};
 use super::monitor::own_pid;
+use crate::agent::program::MOUNT_POINT as AGENT_MOUNT_POINT;
 use crate::sandbox::unshare;
 use anyhow::{Context, Result};
 use rustix::fs::{CWD, Mode};
 use rustix::mount::{
     FsMountFlags, FsOpenFlags, MountAttrFlags, MountFlags, MoveMountFlags, OpenTreeFlags, UnmountFlags,
-    fsconfig_create, fsmount, fsopen, mount_bind, move_mount, open_tree, unmount,
+    fsconfig_create, fsmount, fsopen, mount_bind, mount_remount, move_mount, open_tree, unmount,
 };
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
 use rustix::process::{DumpableBehavior, Gid, Resource, Rlimit, Uid, getrlimit, set_dumpable_behavior, setrlimit};
@@ -51,7 +52,7 @@ pub fn run(channel: &Channel, monitor: UnixStream, monitor_pid: u32) -> Result<I
     let setup: Setup = channel.receive()?.context("the node has stopped")?;
     unshare(UnshareFlags::NEWCGROUP).context("failed to create the cgroup namespace")?;
     drop_inherited_state().context("failed to become the instance's root")?;
-    let mounts = MachineMounts::open()?;
+    let mounts = MachineMounts::open(setup.has_agent)?;
     enter_root().context("failed to switch to the root volume")?;
     mount_file_systems(mounts, setup.memory_mib)?;
     create_console(monitor).context("failed to create the console")?;
@@ -101,10 +102,11 @@ struct MachineMounts {
     proc: OwnedFd,
     sys: OwnedFd,
     devices: Vec<(&'static str, OwnedFd)>,
+    agent: Option<OwnedFd>,
 }
 
 impl MachineMounts {
-    fn open() -> Result<MachineMounts> {
+    fn open(has_agent: bool) -> Result<MachineMounts> {
         let create = |kind: &str, flags: MountAttrFlags| {
             let restricted = MountAttrFlags::MOUNT_ATTR_NOSUID
                 | MountAttrFlags::MOUNT_ATTR_NODEV
@@ -123,7 +125,8 @@ impl MachineMounts {
         devices.extend(OPTIONAL_DEVICES.into_iter().filter_map(|path| Some((path, bind(path).ok()?))));
         // With a read-only /sys, systemd doesn't start udev.
         let sys = create("sysfs", MountAttrFlags::MOUNT_ATTR_RDONLY)?;
-        Ok(MachineMounts { proc: create("proc", MountAttrFlags::empty())?, sys, devices })
+        let agent = has_agent.then(|| bind(".")).transpose().context("failed to open the agent's directory")?;
+        Ok(MachineMounts { proc: create("proc", MountAttrFlags::empty())?, sys, devices, agent })
     }
 }
 
@@ -161,6 +164,13 @@ fn mount_file_systems(machine: MachineMounts, memory_mib: u64) -> Result<()> {
     for (path, device) in &machine.devices {
         File::create(path)?;
         attach(device, path)?;
+    }
+    if let Some(agent) = &machine.agent {
+        fs::create_dir(AGENT_MOUNT_POINT)?;
+        attach(agent, AGENT_MOUNT_POINT)?;
+        let flags = MountFlags::BIND | MountFlags::RDONLY | MountFlags::NOSUID | MountFlags::NODEV;
+        // This fails on a file system that is mounted noexec. The files belong to no user of the instance either way.
+        let _ = mount_remount(AGENT_MOUNT_POINT, flags, "");
     }
     for (path, target) in DEVICE_LINKS {
         symlink(target, path)?;
