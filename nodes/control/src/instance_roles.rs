@@ -2,6 +2,7 @@
 
 use crate::service_roles::RoleAssumption;
 use breakwater_aws::audit::ROLE_DELIVERY;
+use breakwater_aws::{Identity, Principal};
 use breakwater_compute_contract::Failure;
 use breakwater_compute_contract::credentials::{CredentialsRequest, Outcome, RoleCredentials, Session};
 use breakwater_compute_contract::instances::Instance;
@@ -28,6 +29,37 @@ impl InstanceRoles {
         let profile: InstanceProfile = records::read(&entry.value).ok()?;
         let name = profile.role.filter(|_| profile.id == association.profile_id)?;
         records::read(&self.iam.get(&records::key(&instance.account, Kind::Role, &name))?.value).ok()
+    }
+
+    fn assumption<'a>(&'a self, instance: &'a Instance, role: &'a Role) -> RoleAssumption<'a> {
+        let (region, account) = (&self.platform.region, &instance.account);
+        RoleAssumption {
+            service: "ec2.amazonaws.com",
+            region,
+            account,
+            role,
+            source_arn: format!("arn:aws:ec2:{region}:{account}:instance/{}", instance.id),
+            session_name: instance.id.clone(),
+            unix_ms: self.platform.clock.unix_ms(),
+        }
+    }
+
+    /// Returns the principal that an instance acts as, if its role trusts EC2. It serves to evaluate policies: no
+    /// credentials are issued, and no event is recorded.
+    pub fn principal(&self, instance: &Instance) -> Option<Arc<Principal>> {
+        let role = self.role_of(instance)?;
+        let assumption = Some(self.assumption(instance, &role)).filter(RoleAssumption::is_trusted)?;
+        let mut session = assumption.unrecorded_session(SESSION_S);
+        // The authorizer caches policies by access key id, so each instance keeps to one.
+        (session.access_key_id, session.secret) = (instance.id.clone(), String::new());
+        session.more.keys = vec![("ec2:SourceInstanceARN".to_owned(), assumption.source_arn)];
+        Some(Arc::new(Principal {
+            access_key_id: session.access_key_id.clone(),
+            account: session.account.clone(),
+            arn: session.arn.clone(),
+            identity: Identity::Role(role.name),
+            session: Some(Arc::new(session)),
+        }))
     }
 
     async fn issue(
@@ -62,16 +94,7 @@ impl breakwater_ec2::Roles for InstanceRoles {
     ) -> BoxFuture<'a, Result<Option<RoleCredentials>, Failure>> {
         Box::pin(async move {
             let Some(role) = self.role_of(instance) else { return Ok(None) };
-            let (region, account) = (&self.platform.region, &instance.account);
-            let assumption = RoleAssumption {
-                service: "ec2.amazonaws.com",
-                region,
-                account,
-                role: &role,
-                source_arn: format!("arn:aws:ec2:{region}:{account}:instance/{}", instance.id),
-                session_name: instance.id.clone(),
-                unix_ms: self.platform.clock.unix_ms(),
-            };
+            let assumption = self.assumption(instance, &role);
             let outcome = if !assumption.is_trusted() {
                 Outcome::Untrusted
             } else if request.held_role_id.as_ref() == Some(&role.id) {

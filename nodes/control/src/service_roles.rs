@@ -112,15 +112,9 @@ impl RoleAssumption<'_> {
         }
     }
 
-    /// Creates a session of the role, and returns it once its audit event is stored.
-    pub async fn session(
-        &self,
-        recorder: &dyn Recorder,
-        duration_s: i64,
-        deadline: Instant,
-    ) -> Result<Session, String> {
+    pub fn unrecorded_session(&self, duration_s: i64) -> Session {
         let (role, account, now) = (self.role, self.account, self.unix_ms.div_euclid(1_000));
-        let session = Session {
+        Session {
             access_key_id: temporary_id(account),
             secret: secrets::new_secret().to_string(),
             account: account.clone(),
@@ -135,7 +129,17 @@ impl RoleAssumption<'_> {
             tags: Vec::new(),
             source_identity: None,
             more: SessionMore::default(),
-        };
+        }
+    }
+
+    /// Creates a session of the role, and returns it once its audit event is stored.
+    pub async fn session(
+        &self,
+        recorder: &dyn Recorder,
+        duration_s: i64,
+        deadline: Instant,
+    ) -> Result<Session, String> {
+        let session = self.unrecorded_session(duration_s);
         if recorder.is_active() {
             let recorded = recorder.record(vec![self.event(Some(&session))], deadline).await;
             recorded.map_err(|e| e.to_string())?;

@@ -71,12 +71,16 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, _pa
     let parts = breakwater_ec2::Parts {
         keys: keys.clone(),
         iam: node.guard.mirror().clone(),
-        roles,
+        roles: roles.clone(),
         metric_replicas: control.clone(),
     };
     let (ec2, compute) = breakwater_ec2::start(platform, settings.ec2.clone(), parts);
     let (iam, first_account) = (node.guard.mirror().clone(), common.account.clone());
-    breakwater_ssm::start(platform, breakwater_ssm::Parts { keys, iam, ec2: ec2.mirror(), first_account });
+    let instance_role = Box::new(move |instance: &_| roles.principal(instance));
+    breakwater_ssm::start(
+        platform,
+        breakwater_ssm::Parts { keys, iam, ec2: ec2.mirror(), first_account, instance_role },
+    );
     let sns = breakwater_sns::start(platform, sns_settings(settings)?).map_err(anyhow::Error::msg)?;
     let (rds, sql_handler) = breakwater_rds::start(platform, settings.databases, sns.clone(), secrets);
     let dax = breakwater_dax::start(platform, settings.dax);

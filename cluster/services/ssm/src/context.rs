@@ -41,6 +41,7 @@ pub struct Context {
     pub ec2: View,
     /// The region's hosts are managed nodes of this account.
     pub first_account: AccountId,
+    pub instance_role: crate::nodes::InstanceRole,
     pub nodes: crate::nodes::State,
     pub commands: crate::commands::State,
     pub automation: crate::automation::State,

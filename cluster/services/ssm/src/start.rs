@@ -18,6 +18,7 @@ pub struct Parts {
     pub ec2: Arc<Mirror>,
     /// The region's hosts are managed nodes of this account.
     pub first_account: AccountId,
+    pub instance_role: nodes::InstanceRole,
 }
 
 pub(crate) fn context(platform: &Arc<Platform>, parts: Parts) -> Arc<Context> {
@@ -30,6 +31,7 @@ pub(crate) fn context(platform: &Arc<Platform>, parts: Parts) -> Arc<Context> {
         iam: parts.iam,
         ec2: View { mirror: parts.ec2 },
         first_account: parts.first_account,
+        instance_role: parts.instance_role,
         nodes: nodes::State::new(platform),
         commands: commands::State::new(platform),
         automation: automation::State::new(platform),

@@ -15,6 +15,10 @@ pub async fn start() -> (TestNode, Arc<Context>) {
         iam: platform.mirror(b"iam/"),
         ec2: platform.mirror(breakwater_compute_contract::PREFIX),
         first_account: node.scope.account.clone(),
+        // Every profile has a role, with the permissions of the test's caller.
+        instance_role: Box::new(|instance| {
+            instance.profile.as_ref().map(|_| Arc::new(breakwater_aws::Principal::anonymous(instance.account.clone())))
+        }),
     };
     let ctx = crate::start::context(platform, parts);
     platform.mount(&SERVICE, &ctx);
