@@ -17,6 +17,10 @@ x-host: &host
   stop_grace_period: 12s
   # For the address of the instance metadata service, in the container's own network namespace.
   cap_add: [NET_ADMIN]
+  environment: &environment
+    # Systems Manager may run commands in the containers, and their agents may read the package sources for Inspector.
+    BREAKWATER_HOST_COMMANDS: "true"
+    BREAKWATER_HOST_APT: "true"
   extra_hosts: &names
     - "edge:172.29.0.10"
     - "control-node-a1:172.29.1.11"
@@ -44,6 +48,7 @@ x-host: &host
 x-control-host: &control-host
   <<: *host
   environment:
+    <<: *environment
     # Public addresses of instances are on the backbone, which this machine reaches.
     BREAKWATER_PUBLIC_ADDRESSES: 172.29.128.1
 

@@ -62,6 +62,9 @@ pub struct Settings {
     #[serde(default)]
     pub expiry_delay_s: u32,
     pub engine: String,
+    /// Whether Systems Manager may run commands on hosts that are processes. Any `up` may change it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub host_commands: bool,
 }
 
 fn loopback() -> Ipv4Addr {
@@ -85,6 +88,7 @@ impl Settings {
             partitions_min: 1,
             expiry_delay_s: 0,
             engine: "fjall".to_owned(),
+            host_commands: false,
         }
     }
 
@@ -341,12 +345,16 @@ pub fn agent_toml(settings: &Settings, hosts: &[Host], host: &Host, layout: &Lay
     let _ = writeln!(out, "program = \"{}\"", binary.display());
     let _ = writeln!(out, "service_config = \"{}\"", layout.dir.join("node.toml").display());
     let _ = writeln!(out, "log_dir = \"{}\"", layout.dir.join("log").display());
+    let near = host.zone.as_ref();
+    let _ = writeln!(out, "kind = \"{}\"", host.kind);
+    let _ = writeln!(out, "control = {}", list(hosts, NodeKind::Control, near, RPC_PORT));
+    let _ = writeln!(out, "join = {}", list(hosts, NodeKind::Control, near, JOIN_PORT));
+    // Containers get it from their environment, because an agent of an older release would refuse this file.
+    if settings.host_commands && layout.place == Place::Processes {
+        out.push_str("host_commands = true\n");
+    }
     // What stands outside the zones is no instance.
     if host.zone.is_some() {
-        let near = host.zone.as_ref();
-        let _ = writeln!(out, "kind = \"{}\"", host.kind);
-        let _ = writeln!(out, "control = {}", list(hosts, NodeKind::Control, near, RPC_PORT));
-        let _ = writeln!(out, "join = {}", list(hosts, NodeKind::Control, near, JOIN_PORT));
         let _ = match layout.place {
             Place::Processes => writeln!(out, "metadata = \"{}:{METADATA_PORT}\"", host.address),
             Place::Containers => writeln!(out, "metadata = \"169.254.169.254:80\""),

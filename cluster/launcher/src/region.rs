@@ -198,6 +198,8 @@ pub fn initialise(root: &Path, settings: &Settings, hosts: &[Host], chosen: Opti
         write_private(&dir.join("admin-credentials.json"), &serde_json::to_vec(&admin)?)?;
     }
     init(root, &settings.region, &plans, SystemClock::shared())?;
+    // The edge's host gets the key for its agent only here.
+    add_hosts(root, &plans)?;
     publish_ca(root, hosts)
 }
 
