@@ -14,6 +14,7 @@ mod containers;
 mod data_folder;
 mod fault_records;
 mod hints;
+mod host_commands;
 mod hosts;
 mod instances;
 mod last_error;
