@@ -3,6 +3,7 @@
 use crate::chaos::Action;
 use crate::data_folder::ROOT;
 use crate::hints::{Hints, SCRIPTS};
+use crate::host_commands;
 use crate::hosts::{Host, Layout, Place, Settings, agent_toml, node_toml};
 use crate::last_error::last_error;
 use crate::node_settings::NodeSettings;
@@ -121,6 +122,18 @@ impl Processes {
         [holder].into_iter().chain(descendants(&[holder])).collect()
     }
 
+    /// Kills the scripts that Systems Manager runs on the hosts.
+    fn kill_commands(&self, hosts: &[&Host]) -> Result<()> {
+        let runners: Vec<u32> = hosts.iter().flat_map(|host| host_commands::runners(&host.dir(&self.root))).collect();
+        if runners.is_empty() {
+            return Ok(());
+        }
+        let all = || runners.iter().copied().chain(descendants(&runners));
+        // A stopped process neither starts another nor records how its script ended.
+        all().try_for_each(|pid| send(pid, Signal::STOP))?;
+        all().try_for_each(|pid| send(pid, Signal::KILL))
+    }
+
     /// Kills the hosts with their instances, as a loss of power does.
     fn kill_hosts(&self, hosts: &[&Host]) -> Result<()> {
         let holders = || hosts.iter().filter_map(|host| sandbox::holder(&self.run_dir(host))).collect::<Vec<_>>();
@@ -128,7 +141,7 @@ impl Processes {
         let with_sandbox = hosts.iter().filter(|host| self.has_sandbox(host));
         with_sandbox.flat_map(|host| self.pids(host)).try_for_each(|pid| send(pid, Signal::STOP))?;
         holders().into_iter().try_for_each(|pid| send(pid, Signal::KILL))?;
-        let killed = self.kill_pids(hosts, &[AGENT_PID, NODE_PID]);
+        let killed = self.kill_pids(hosts, &[AGENT_PID, NODE_PID]).and(self.kill_commands(hosts));
         // A node that was starting may have created its sandbox meanwhile.
         let holders = holders();
         holders.iter().try_for_each(|pid| send(*pid, Signal::KILL))?;

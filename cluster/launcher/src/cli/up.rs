@@ -5,7 +5,7 @@ use super::input::hidden_line;
 use super::output::say;
 use crate::node_settings::{Change, NodeSettings};
 use crate::programs::is_installed;
-use crate::{AdminKey, Region, StartOptions, find_programs, names};
+use crate::{AdminKey, Region, StartOptions, find_programs, host_commands, names};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use std::time::{Duration, Instant};
@@ -36,6 +36,13 @@ pub struct Up {
     /// Removes a setting that --set has stored.
     #[arg(long, value_name = "[KIND:]KEY", help_heading = STORED_SETTINGS)]
     unset: Vec<String>,
+    /// Lets Systems Manager run commands on the region's hosts. Whoever may call SendCommand in the first account then
+    /// has a shell on this machine, as the user who started the region.
+    #[arg(long, help_heading = STORED_SETTINGS)]
+    host_commands: bool,
+    /// Turns --host-commands off again.
+    #[arg(long, conflicts_with = "host_commands", help_heading = STORED_SETTINGS)]
+    no_host_commands: bool,
 }
 
 impl Up {
@@ -54,7 +61,7 @@ impl Up {
 
     pub fn run(&self, args: &RegionArgs) -> Result<()> {
         let began = Instant::now();
-        let region = args.open(self.options.settings(&args.name))?;
+        let mut region = args.open(self.options.settings(&args.name))?;
         let mut report = |line: &str| say(&format!("  {line}"));
         region.must_have(&self.options)?;
         let key = AdminKey::from_environment()?;
@@ -62,6 +69,7 @@ impl Up {
         let changes = self.changes()?;
         if args.docker {
             ensure!(changes.is_empty(), "containers take their settings from the environment in docker-compose.yml");
+            ensure!(!self.no_host_commands, "for containers, docker-compose.yml sets BREAKWATER_HOST_COMMANDS");
             region.must_exist().context("docker compose up -d starts the containers")?;
         } else {
             if !region.is_kept() {
@@ -73,6 +81,10 @@ impl Up {
             // A refused setting must not leave a new region behind.
             NodeSettings::load(&region.root)?.with_changes(&region, &find_programs()?, &changes)?;
             region.initialise(key)?;
+            if self.host_commands || self.no_host_commands {
+                host_commands::set(&region, self.host_commands)?;
+                region = args.open(region.settings.clone())?;
+            }
             if !changes.is_empty() {
                 store_settings(&region, &changes, &mut report)?;
             }
