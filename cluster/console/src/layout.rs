@@ -71,11 +71,12 @@ pub fn plain(title: &str, notice: Option<&Notice>, content: &Markup) -> Markup {
     document(title, &header, &main)
 }
 
-const SECTIONS: [(&str, &str); 16] = [
+const SECTIONS: [(&str, &str); 17] = [
     ("", "Who am I"),
     ("users", "Users"),
     ("roles", "Roles"),
     ("instances", "Instances"),
+    ("fleet", "Fleet"),
     ("tables", "Tables"),
     ("databases", "Databases"),
     ("caches", "Caches"),

@@ -22,12 +22,13 @@ pub struct Reply {
     /// Name and value, with its life in seconds.
     cookies: Vec<(String, String, i64)>,
     kept: bool,
-    /// The browser reads it again after a while.
-    again: bool,
+    /// The browser reads it again after this many seconds.
+    again: Option<&'static str>,
 }
 
 /// Metrics change once a minute.
 const AGAIN_S: &str = "30";
+const IN_PROGRESS_S: &str = "2";
 
 pub fn style() -> Reply {
     Reply { kind: "text/css; charset=utf-8", kept: true, ..Reply::new(StatusCode::OK, STYLE) }
@@ -40,7 +41,7 @@ pub fn script() -> Reply {
 impl Reply {
     fn new(status: StatusCode, body: impl Into<Bytes>) -> Reply {
         let (kind, body) = ("text/html; charset=utf-8", body.into());
-        Reply { status, kind, body, location: None, cookies: Vec::new(), kept: false, again: false }
+        Reply { status, kind, body, location: None, cookies: Vec::new(), kept: false, again: None }
     }
 
     pub fn page(status: StatusCode, markup: Markup) -> Reply {
@@ -55,7 +56,12 @@ impl Reply {
 
     /// A page about what changes by itself.
     pub fn again(self) -> Reply {
-        Reply { again: true, ..self }
+        Reply { again: Some(AGAIN_S), ..self }
+    }
+
+    /// A page about something that is running, which the browser reloads often.
+    pub fn in_progress(self) -> Reply {
+        Reply { again: Some(IN_PROGRESS_S), ..self }
     }
 
     pub fn with_cookie(mut self, name: String, value: String, seconds: i64) -> Reply {
@@ -85,8 +91,8 @@ impl Reply {
             headers.insert(name, HeaderValue::from_static(value));
         }
         headers.insert("cross-origin-opener-policy", HeaderValue::from_static("same-origin"));
-        if self.again {
-            headers.insert(header::REFRESH, HeaderValue::from_static(AGAIN_S));
+        if let Some(seconds) = self.again {
+            headers.insert(header::REFRESH, HeaderValue::from_static(seconds));
         }
         if let Some(Ok(location)) = self.location.map(HeaderValue::try_from) {
             headers.insert(header::LOCATION, location);

@@ -14,7 +14,7 @@ fn name_tag(resource: &Value) -> &str {
     list(resource, "Tags").iter().find(|tag| tag["Key"] == "Name").map_or("", |tag| text(tag, "Value"))
 }
 
-fn table(id: &str, label: &str, headings: &[&str], rows: Vec<Markup>) -> Markup {
+pub(super) fn table(id: &str, label: &str, headings: &[&str], rows: Vec<Markup>) -> Markup {
     if rows.is_empty() {
         return html! { p.faint { "There are no " (label.to_lowercase()) "." } };
     }

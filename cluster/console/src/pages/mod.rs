@@ -6,6 +6,7 @@ pub mod compliance;
 pub mod databases;
 pub mod event;
 pub mod events;
+pub mod fleet;
 pub mod home;
 pub mod instances;
 pub mod keys;
