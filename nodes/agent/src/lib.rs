@@ -7,6 +7,7 @@ mod host;
 mod metadata;
 mod packages;
 mod service;
+mod session;
 
 use anyhow::{Context, Result};
 use breakwater_node::{Common, Pages, Source, run, settings};
@@ -53,6 +54,7 @@ pub fn main() -> ExitCode {
     let result = match arguments.next().as_ref().and_then(|name| name.to_str()) {
         Some(commands::instance::SUBCOMMAND) => commands::instance::run(),
         Some(commands::runner::SUBCOMMAND) => commands::runner::run(&Vec::from_iter(arguments.map(PathBuf::from))),
+        Some(session::SUBCOMMAND) => session::run(),
         _ => return run_on_host(),
     };
     result.map_or_else(

@@ -16,6 +16,7 @@ mod network;
 mod node;
 mod packages;
 mod sandbox;
+mod sessions;
 mod settings;
 mod snapshots;
 mod volumes;

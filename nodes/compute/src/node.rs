@@ -3,7 +3,7 @@
 use crate::host::{CALL_TIMEOUT, Control, Host};
 use crate::sandbox::Sandbox;
 use crate::settings::Settings;
-use crate::{agent, images, instances, network, snapshots, volumes};
+use crate::{agent, images, instances, network, sessions, snapshots, volumes};
 use anyhow::{Context, Result, bail};
 use breakwater_bootstrap::JoiningNode;
 use breakwater_compute_contract::instances::HostReport;
@@ -70,6 +70,7 @@ async fn serve(
     parts.spawn(snapshots::run(host.clone()));
     parts.spawn(images::run(host.clone()));
     joining.transport.register(Kind::Engines, &[NodeKind::Control], Arc::new(ControlHandler(host.clone())));
+    sessions::register(&host);
     pages.set_status({
         let host = host.clone();
         move || json!({"instances": host.running.borrow().keys().collect::<Vec<_>>(), "image": images::progress(&host)})

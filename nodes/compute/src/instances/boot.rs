@@ -8,7 +8,7 @@ use super::processes::{BootRecord, EXIT_FILE, ProcessId, Stage};
 use super::{blocking, boots_directory, consoles_directory};
 use crate::host::{Host, RunningInstance};
 use crate::sandbox::ids;
-use crate::{agent, images, network, volumes};
+use crate::{agent, images, network, sessions, volumes};
 use anyhow::{Context, Result, bail, ensure};
 use breakwater_compute_contract::instances::Instance;
 use rustix::mount::{MountFlags, mount};
@@ -121,7 +121,12 @@ impl Boot {
         );
         mounted?;
         connected.unwrap_or_else(|timeout| Err(timeout.into())).context("failed to connect the network")?;
-        let files = [images::guest_files(host, instance)?, volumes::guest_files(host), agent::program::guest_files()];
+        let files = [
+            images::guest_files(host, instance)?,
+            volumes::guest_files(host),
+            agent::program::guest_files(),
+            sessions::guest_files(),
+        ];
         let setup = Setup::new(instance.memory_mib, self.has_agent, files.into_iter().flatten());
         let progress = exchange(&self.channel, setup).await?;
         ensure!(matches!(progress, Some(Progress::Prepared)), "the instance's first process has exited");
