@@ -11,6 +11,7 @@ mod input;
 mod kms;
 mod logs;
 mod output;
+mod shell;
 mod status;
 mod trail_files;
 mod up;
@@ -68,6 +69,8 @@ enum Command {
     /// Manages the base image of EC2 instances.
     #[command(subcommand)]
     Image(image::Image),
+    /// Opens a shell in an EC2 instance through Systems Manager, and exits with its exit code.
+    Shell(shell::Shell),
     /// Seals and unseals the root key of the kms-nodes.
     #[command(subcommand)]
     Kms(kms::Kms),
@@ -127,6 +130,7 @@ fn run(Cli { args, command }: Cli) -> Result<ExitCode> {
         Command::Account(command) => command.run(&args)?,
         Command::HostProfile(command) => command.run(&args)?,
         Command::Image(command) => command.run(args.docker)?,
+        Command::Shell(command) => return Ok(command.run(&args)),
         Command::Kms(command) => command.run(&args)?,
         Command::TrailFiles(command) => return command.run(&args),
         Command::Generate(command) => command.run()?,

@@ -29,6 +29,8 @@ mod programs;
 mod public_keys;
 mod region;
 mod sandbox;
+mod shell;
+mod signed_calls;
 mod start_options;
 mod status;
 mod trail_files;

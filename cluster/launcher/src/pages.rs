@@ -32,9 +32,15 @@ pub fn get(address: SocketAddr, path: &str, timeout: Duration) -> Result<(u16, S
 }
 
 /// Of an AWS service.
-pub fn post(address: SocketAddr, headers: &[(&str, String)], body: &str, timeout: Duration) -> Result<(u16, String)> {
+pub fn post(
+    address: SocketAddr,
+    path: &str,
+    headers: &[(&str, String)],
+    body: &str,
+    timeout: Duration,
+) -> Result<(u16, String)> {
     let headers: String = headers.iter().map(|(name, value)| format!("\r\n{name}: {value}")).collect();
-    exchange(connect(address, timeout)?, &format!("POST / HTTP/1.1\r\nHost: {address}{headers}"), body)
+    exchange(connect(address, timeout)?, &format!("POST {path} HTTP/1.1\r\nHost: {address}{headers}"), body)
 }
 
 /// Why an admin action wasn't done.

@@ -1,5 +1,6 @@
 //! The AWS profile that `breakwater up` writes, beside those that are there.
 
+use crate::signed_calls::Credentials;
 use anyhow::{Context, Result};
 use std::fs;
 use std::io::Write;
@@ -142,6 +143,30 @@ pub fn remove(name: &str) -> Result<()> {
     write_file(&path_of("AWS_CONFIG_FILE", "config")?, |old| {
         let old = without_section(&old, &format!("[profile {name}]"));
         without_section(&old, &format!("[services {name}]"))
+    })
+}
+
+/// Returns the value of a setting in a section.
+fn setting(text: &str, header: &str, name: &str) -> Option<String> {
+    let lines = text.lines().map(str::trim).skip_while(|line| *line != header).skip(1);
+    let mut settings = lines.take_while(|line| !line.starts_with('[')).filter_map(|line| line.split_once('='));
+    settings.find(|(key, _)| key.trim().eq_ignore_ascii_case(name)).map(|(_, value)| value.trim().to_owned())
+}
+
+/// Returns the access key of a profile, if it has one.
+pub fn credentials(name: &str) -> Option<Credentials> {
+    let config_header = if name == "default" { "[default]".to_owned() } else { format!("[profile {name}]") };
+    let files = [
+        ("AWS_SHARED_CREDENTIALS_FILE", "credentials", format!("[{name}]")),
+        ("AWS_CONFIG_FILE", "config", config_header),
+    ];
+    files.into_iter().find_map(|(variable, file, header)| {
+        let text = fs::read_to_string(path_of(variable, file).ok()?).ok()?;
+        Some(Credentials {
+            access_key_id: setting(&text, &header, "aws_access_key_id")?,
+            secret_access_key: setting(&text, &header, "aws_secret_access_key")?,
+            session_token: setting(&text, &header, "aws_session_token"),
+        })
     })
 }
 
