@@ -1,3 +1,4 @@
+from derived import ssm_documents
 from derived.account import Account
 from derived.fixtures import RESOURCE_TAG, TAGS, Fixtures, Resource
 
@@ -10,6 +11,8 @@ def create(account: Account) -> Fixtures:
     return Fixtures(
         [Resource(
             "parameter", account.arn("ssm", f"parameter{NAME}"), names, tag_keys=(RESOURCE_TAG, "ssm:resourceTag/${TagKey}"),
-            denied_as={"GetParametersByPath": account.arn("ssm", "parameter/shop")})],
+            denied_as={"GetParametersByPath": account.arn("ssm", "parameter/shop")}),
+         *ssm_documents.create(account),
+        ],
         values={"ResourceType": "Parameter", "Policies": "[]"},
     )
