@@ -5,6 +5,7 @@
 //! copies of it. Start reading at [`TARGETS`].
 
 mod access;
+mod documents;
 mod expressions;
 mod federation;
 mod log;
@@ -27,6 +28,7 @@ pub struct Target {
 
 pub const TARGETS: &[Target] = &[
     Target { name: "dax", run: breakwater_dax_protocol::fuzz::run },
+    Target { name: "document", run: documents::run },
     Target { name: "expression", run: expressions::run },
     Target { name: "filter", run: patterns::filter },
     Target { name: "form", run: access::form },
