@@ -147,6 +147,15 @@ pub fn deliveries(subscriptions: &[Subscription], message: &Message) -> Result<V
     Ok(ops)
 }
 
+/// Makes a message that is sent with [`breakwater_resources::Client::call_once`] be stored once.
+fn with_receipt(mut change: Change<Value>, receipt: Option<&[u8]>) -> Change<Value> {
+    if let Some(key) = receipt {
+        change.compares.push(Compare::Absent(key.to_vec()));
+        change.ops.push(Op::put(key, change.response.to_string()));
+    }
+    change
+}
+
 /// The topic that a request publishes to.
 struct Destination {
     /// The owner's, which may differ from the caller's.
@@ -165,19 +174,26 @@ impl Context {
 
     /// Returns the message's id once the message and its deliveries are stored. Each message has its own transaction,
     /// because the deliveries of one message can fill it.
-    async fn publish(&self, call: &Call, destination: &Destination, input: &MessageInput) -> Result<Value, AwsError> {
+    async fn publish(
+        &self,
+        call: &Call,
+        destination: &Destination,
+        input: &MessageInput,
+        receipt: Option<&[u8]>,
+    ) -> Result<Value, AwsError> {
         let Destination { scope, topic, subscriptions } = destination;
         let message = input.message(scope, topic, self.clock.unix_ms())?;
         let (group, id) = (input.message_group_id.as_deref(), input.message_deduplication_id.as_deref());
         if let Some(ids) = fifo::ids(topic, group, id, &input.message)? {
-            return self.publish_in_order(call, destination, message, &ids).await;
+            return self.publish_in_order(call, destination, message, &ids, receipt).await;
         }
         let ops = deliveries(subscriptions, &message)?;
+        let response = json!({"MessageId": message.id});
         if !ops.is_empty() {
-            let plan = || async { Ok(Change { compares: vec![], ops: ops.clone(), response: () }) };
-            self.store().note(call, plan).await?;
+            let change = || Change { compares: vec![], ops: ops.clone(), response: response.clone() };
+            self.store().note(call, || async { Ok(with_receipt(change(), receipt)) }).await?;
         }
-        Ok(json!({"MessageId": message.id}))
+        Ok(response)
     }
 
     async fn publish_in_order(
@@ -186,6 +202,7 @@ impl Context {
         Destination { scope, topic, subscriptions }: &Destination,
         message: Message,
         ids: &(String, String),
+        receipt: Option<&[u8]>,
     ) -> Result<Value, AwsError> {
         let publishers = self.fifo_publishers.of(&Namespace(scope).topic_arn(&topic.name));
         let _permit = publishers.acquire().await;
@@ -206,7 +223,7 @@ impl Context {
             let response = describe(&message.id, order.sequence);
             message.order = Some(order);
             ops.extend(deliveries(subscriptions, &message)?);
-            Ok(Change { compares, ops, response })
+            Ok(with_receipt(Change { compares, ops, response }, receipt))
         };
         self.store().note(call, plan).await.map(|(response, _)| response)
     }
@@ -237,7 +254,7 @@ impl ResourceOperation for Publish {
             return Err(invalid("PhoneNumber Reason: SMS is not supported in this Region"));
         }
         let destination = ctx.destination(call, Publish::name(&request)).await?;
-        ctx.publish(call, &destination, &request.input).await
+        ctx.publish(call, &destination, &request.input, call.provenance.receipt.as_deref()).await
     }
 }
 
@@ -290,7 +307,7 @@ impl ResourceOperation for PublishBatch {
         let destination = ctx.destination(call, &request.topic_arn).await?;
         let (mut successful, mut failed) = (Vec::new(), Vec::new());
         for entry in entries {
-            match ctx.publish(call, &destination, &entry.input).await {
+            match ctx.publish(call, &destination, &entry.input, None).await {
                 Ok(mut response) => {
                     response["Id"] = entry.id.as_str().into();
                     successful.push(response);
