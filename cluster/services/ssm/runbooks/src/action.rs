@@ -1,0 +1,197 @@
+//! The supported actions, with the names of their inputs and outputs.
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    Approve,
+    AssertAwsResourceProperty,
+    Branch,
+    ChangeInstanceState,
+    CreateImage,
+    /// AWS doesn't have this action.
+    CreateSnapshot,
+    CreateTags,
+    ExecuteAutomation,
+    ExecuteAwsApi,
+    Pause,
+    RunCommand,
+    Sleep,
+    WaitForAwsResourceProperty,
+}
+
+pub(crate) struct Signature {
+    action: Action,
+    name: &'static str,
+    pub required: &'static [&'static str],
+    /// None if the other inputs are the members of an API request.
+    pub optional: Option<&'static [&'static str]>,
+    /// The outputs that a step has without declaring them.
+    pub outputs: &'static [&'static str],
+}
+
+const PROPERTY_INPUTS: &[&str] = &["Service", "Api", "PropertySelector", "DesiredValues"];
+
+/// In the order of [`Action`].
+const SIGNATURES: &[Signature] = &[
+    Signature {
+        action: Action::Approve,
+        name: "aws:approve",
+        required: &["Approvers"],
+        optional: Some(&["Message", "MinRequiredApprovals", "NotificationArn"]),
+        outputs: &["ApprovalStatus", "ApproverDecisions"],
+    },
+    Signature {
+        action: Action::AssertAwsResourceProperty,
+        name: "aws:assertAwsResourceProperty",
+        required: PROPERTY_INPUTS,
+        optional: None,
+        outputs: &[],
+    },
+    Signature {
+        action: Action::Branch,
+        name: "aws:branch",
+        required: &["Choices"],
+        optional: Some(&["Default"]),
+        outputs: &[],
+    },
+    Signature {
+        action: Action::ChangeInstanceState,
+        name: "aws:changeInstanceState",
+        required: &["InstanceIds", "DesiredState"],
+        optional: Some(&["AdditionalInfo", "CheckStateOnly", "Force"]),
+        outputs: &["InstanceStates"],
+    },
+    Signature {
+        action: Action::CreateImage,
+        name: "aws:createImage",
+        required: &["InstanceId", "ImageName"],
+        optional: Some(&["BlockDeviceMappings", "ImageDescription", "NoReboot"]),
+        outputs: &["ImageId", "ImageState"],
+    },
+    Signature {
+        action: Action::CreateSnapshot,
+        name: "aws:createSnapshot",
+        required: &["VolumeId"],
+        optional: Some(&["Description", "TagSpecifications"]),
+        outputs: &["SnapshotId", "State"],
+    },
+    Signature {
+        action: Action::CreateTags,
+        name: "aws:createTags",
+        required: &["ResourceIds", "Tags"],
+        optional: Some(&["ResourceType"]),
+        outputs: &[],
+    },
+    Signature {
+        action: Action::ExecuteAutomation,
+        name: "aws:executeAutomation",
+        required: &["DocumentName"],
+        optional: Some(&[
+            "DocumentVersion",
+            "MaxConcurrency",
+            "MaxErrors",
+            "RuntimeParameters",
+            "Tags",
+            "TargetMaps",
+            "TargetParameterName",
+            "Targets",
+        ]),
+        outputs: &["ExecutionId", "Output", "Status"],
+    },
+    Signature {
+        action: Action::ExecuteAwsApi,
+        name: "aws:executeAwsApi",
+        required: &["Service", "Api"],
+        optional: None,
+        outputs: &[],
+    },
+    Signature { action: Action::Pause, name: "aws:pause", required: &[], optional: Some(&[]), outputs: &[] },
+    Signature {
+        action: Action::RunCommand,
+        name: "aws:runCommand",
+        required: &["DocumentName"],
+        optional: Some(&[
+            "CloudWatchOutputConfig",
+            "Comment",
+            "DocumentHash",
+            "DocumentHashType",
+            "DocumentVersion",
+            "InstanceIds",
+            "MaxConcurrency",
+            "MaxErrors",
+            "NotificationConfig",
+            "OutputS3BucketName",
+            "OutputS3KeyPrefix",
+            "Parameters",
+            "ServiceRoleArn",
+            "Targets",
+            "TimeoutSeconds",
+        ]),
+        outputs: &["CommandId", "Output", "ResponseCode", "Status"],
+    },
+    Signature {
+        action: Action::Sleep,
+        name: "aws:sleep",
+        required: &[],
+        optional: Some(&["Duration", "Timestamp"]),
+        outputs: &[],
+    },
+    Signature {
+        action: Action::WaitForAwsResourceProperty,
+        name: "aws:waitForAwsResourceProperty",
+        required: PROPERTY_INPUTS,
+        optional: None,
+        outputs: &[],
+    },
+];
+
+impl Action {
+    pub fn named(name: &str) -> Option<Action> {
+        SIGNATURES.iter().find(|signature| signature.name == name).map(|signature| signature.action)
+    }
+
+    pub fn name(self) -> &'static str {
+        self.signature().name
+    }
+
+    pub(crate) fn signature(self) -> &'static Signature {
+        &SIGNATURES[self as usize]
+    }
+
+    /// The time limit of an attempt, if its step has no `timeoutSeconds`.
+    pub fn default_timeout_s(self) -> u32 {
+        match self {
+            Action::AssertAwsResourceProperty
+            | Action::Branch
+            | Action::ChangeInstanceState
+            | Action::CreateTags
+            | Action::ExecuteAwsApi
+            | Action::WaitForAwsResourceProperty => 3_600,
+            Action::Approve
+            | Action::CreateImage
+            | Action::CreateSnapshot
+            | Action::ExecuteAutomation
+            | Action::Pause
+            | Action::RunCommand
+            | Action::Sleep => 7 * 86_400,
+        }
+    }
+
+    /// Whether `onCancel` may name a step with this action.
+    pub(crate) fn can_follow_cancellation(self) -> bool {
+        !matches!(self, Action::Approve | Action::CreateImage | Action::CreateTags | Action::Pause | Action::Sleep)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn signatures_are_in_the_order_of_their_actions() {
+        for signature in SIGNATURES {
+            assert_eq!(Action::named(signature.action.name()), Some(signature.action));
+            assert_eq!(signature.action.name(), signature.name);
+        }
+        assert_eq!(SIGNATURES.len(), Action::WaitForAwsResourceProperty as usize + 1);
+    }
+}
