@@ -19,6 +19,8 @@ mod records;
 mod send;
 mod status;
 pub mod store;
+#[cfg(test)]
+mod tests;
 
 pub use delivery::{deliveries, on_report, orders, review_active};
 pub use output::on_upload;
@@ -64,7 +66,7 @@ pub async fn progress(ctx: &Context, scope: &Scope, command_id: &str) -> Result<
     let invocations =
         store::read_all::<Invocation>(ctx, &records::invocation_key(&scope.account, command_id, "")).await?;
     let invocations = futures::stream::iter(invocations).map(|invocation| async move {
-        let steps = store::results(ctx, &invocation).await?;
+        let steps = if status.has_ended { store::results(ctx, &invocation).await? } else { Vec::new() };
         let status = invocation.state.status();
         Ok::<_, AwsError>(InvocationProgress {
             status: status.name,
@@ -92,6 +94,7 @@ pub struct InvocationProgress {
     pub status: &'static str,
     pub details: &'static str,
     pub has_ended: bool,
+    /// This and the output are read only once the whole command has ended, so that polling stays cheap.
     pub response_code: i32,
     /// The steps' output, as `CommandPlugin.Output` has it.
     pub output: String,

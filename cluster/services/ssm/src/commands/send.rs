@@ -271,6 +271,9 @@ impl ResourceOperation for SendCommand {
     async fn handle(ctx: &Arc<Context>, call: &Call, mut request: Request) -> Result<Value, AwsError> {
         request.validate()?;
         ctx.require_current_format()?;
+        if !request.output_s3_bucket_name.is_empty() {
+            authorize(ctx, call, &Arn::raw(format!("arn:aws:s3:::{}", request.output_s3_bucket_name)), &Tags::new())?;
+        }
         let recipients = match request.targets.is_empty() {
             true => named_nodes(ctx, call, &request.instance_ids).await?,
             false => selected_nodes(ctx, call, &request.targets).await?,

@@ -11,6 +11,8 @@ mod wakeups;
 
 pub use roles::{InstanceRole, role_allows, role_client};
 pub use targets::{Target, select, validate_targets};
+#[cfg(test)]
+pub use {handler::respond, remove::RemoveNodes};
 
 use crate::prelude::*;
 use breakwater_commands_contract::inventory::WANTS_ADVISORIES_PREFIX;
