@@ -15,4 +15,7 @@ def create(account: Account) -> Fixtures:
          *ssm_documents.create(account),
         ],
         values={"ResourceType": "Parameter", "Policies": "[]"},
+        key_members={
+            ("SendCommand", "iam:PassedToService"): {"ServiceRoleArn": f"arn:aws:iam::{account.id}:role/notifications"},
+        },
     )
