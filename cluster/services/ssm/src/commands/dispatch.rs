@@ -216,11 +216,12 @@ async fn advance(ctx: &Context, mut snapshot: Snapshot) -> Result<(), AwsError> 
     let has_ended = tally.completed() >= run.target_count && events.len() <= BATCH_MAX;
     // Readers count events themselves, so a few may wait for a write that is needed anyway.
     let must_count = events.len() > BATCH_MAX || (run.notifies && !events.is_empty());
-    if batch.ops.is_empty() && released.1 == 0 && !has_ended && !must_count {
-        return Ok(());
-    }
+    let last_sent = run.last_sent.clone();
     if released.1 > 0 {
         batch.release_waiting(ctx, &mut run, released, now_unix_ms).await?;
+    }
+    if batch.ops.is_empty() && run.last_sent == last_sent && !has_ended && !must_count {
+        return Ok(());
     }
     let command = match run.notifies || has_ended {
         true => store::command(ctx, &run.account, &run.id).await?,

@@ -338,3 +338,17 @@ async fn commands_expire_after_thirty_days() {
     assert_eq!((&commands[0]["CommandId"], commands.get(1)), (&json!(ids[1]), None));
     assert_eq!((region.count_keys("ssm/command").await, region.count_keys("ssm/invocation").await), (1, 2));
 }
+
+#[tokio::test]
+async fn a_host_that_accepts_no_commands_names_the_flag() {
+    let region = Region::start(1).await;
+    let AgentRequest::Poll(poll) = poll_request(&[]) else { unreachable!() };
+    region.request(0, AgentRequest::Poll(Poll { facts: NodeFacts::default(), ..poll })).await.unwrap();
+    let id = region.send(json!({})).await;
+    let invocation = &region.call("ListCommandInvocations", json!({"CommandId": id})).await["CommandInvocations"][0];
+    assert_eq!(invocation["StatusDetails"], "Undeliverable");
+    assert!(invocation["TraceOutput"].as_str().unwrap().contains("--host-commands"));
+    let request = json!({"DocumentName": "AWS-RunShellScript", "InstanceIds": [region.id(0)]});
+    let error = region.node.invoke("ssm", "SendCommand", request).await.unwrap_err();
+    assert!(error.code == "InvalidInstanceId" && error.message.contains("--host-commands"), "{error}");
+}
