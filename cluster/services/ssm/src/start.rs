@@ -1,7 +1,7 @@
 //! Starts Systems Manager on a control node.
 
 use crate::tasks::ExpireParameters;
-use crate::{Context, SERVICE, associations, automation, commands, inventory, nodes, sessions, windows};
+use crate::{Context, SERVICE, associations, automation, commands, nodes, sessions, windows};
 use breakwater_compute_contract::View;
 use breakwater_kms_contract::Keys;
 use breakwater_meta::Mirror;
@@ -43,7 +43,6 @@ pub fn start(platform: &Arc<Platform>, parts: Parts) {
     platform.tasks.spawn(ExpireParameters(ctx.clone()));
     nodes::start(&ctx);
     commands::start(&ctx);
-    inventory::start(&ctx);
     automation::start(&ctx);
     associations::start(&ctx);
     windows::start(&ctx);
