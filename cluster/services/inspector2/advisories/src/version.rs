@@ -4,11 +4,13 @@ use std::cmp::Ordering;
 
 /// Compares `[epoch:]upstream[-revision]` as dpkg does. Any text has a place in the order.
 pub fn compare_versions(a: &str, b: &str) -> Ordering {
-    let mut parts = split(a).into_iter().zip(split(b)).map(|(a, b)| compare_part(a.as_bytes(), b.as_bytes()));
+    let mut parts =
+        split_version(a).into_iter().zip(split_version(b)).map(|(a, b)| compare_part(a.as_bytes(), b.as_bytes()));
     parts.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
 }
 
-fn split(version: &str) -> [&str; 3] {
+/// Returns the epoch, the upstream version and the revision. A missing part is empty.
+pub fn split_version(version: &str) -> [&str; 3] {
     let (epoch, rest) = version.split_once(':').unwrap_or(("", version));
     let (upstream, revision) = rest.rsplit_once('-').unwrap_or((rest, ""));
     [epoch, upstream, revision]
