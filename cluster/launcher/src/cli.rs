@@ -16,6 +16,7 @@ mod status;
 mod trail_files;
 mod up;
 mod upgrade;
+mod vulnerabilities;
 
 use crate::{Region, Settings, default_root, find_programs};
 use anyhow::{Context, Result};
@@ -77,6 +78,9 @@ enum Command {
     /// Lists, copies and validates the files that CloudTrail's trails have delivered.
     #[command(subcommand)]
     TrailFiles(trail_files::TrailFiles),
+    /// Imports, shows and removes the vulnerability data that Inspector compares installed packages with.
+    #[command(subcommand)]
+    Vulnerabilities(vulnerabilities::Vulnerabilities),
     /// Writes manual pages and shell completions.
     Generate(generate::Generate),
     /// Creates the CA, join tokens and settings of a region of containers without starting it.
@@ -133,6 +137,7 @@ fn run(Cli { args, command }: Cli) -> Result<ExitCode> {
         Command::Shell(command) => return Ok(command.run(&args)),
         Command::Kms(command) => command.run(&args)?,
         Command::TrailFiles(command) => return command.run(&args),
+        Command::Vulnerabilities(command) => command.run(&args)?,
         Command::Generate(command) => command.run()?,
         Command::Init(command) => command.run(&args)?,
     }
