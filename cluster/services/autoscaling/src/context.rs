@@ -35,6 +35,7 @@ pub type FiringAlarms = Box<dyn Fn(&Scope, &str) -> Option<u64> + Send + Sync>;
 pub struct Context {
     pub meta: MetaClient,
     pub clock: SharedClock,
+    pub formats: Arc<breakwater_types::Formats>,
     /// A mirror of the records of all accounts.
     pub records: Arc<Mirror>,
     /// Scaling has one service principal for each service that it scales.

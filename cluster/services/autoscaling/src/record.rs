@@ -99,6 +99,8 @@ pub struct ScheduledAction {
     pub created_unix_ms: i64,
     /// The last minute, since 1970, for which the schedule has been checked.
     pub checked_minute: i64,
+    /// An IANA time zone. None is UTC.
+    pub timezone: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -4,7 +4,8 @@ use crate::capacity::check_permissions;
 use crate::context::{API, ListFilter};
 use crate::prelude::*;
 use crate::record::{SCHEDULED_ACTION, ScheduledAction};
-use crate::schedule::Schedule;
+use breakwater_schedules::{Form, Schedule};
+use breakwater_types::formats;
 use uuid::Uuid;
 
 #[derive(Deserialize)]
@@ -27,6 +28,23 @@ pub struct PutRequest {
     scalable_target_action: Option<CapacityRange>,
 }
 
+fn validate_schedule(ctx: &Context, action: &mut ScheduledAction) -> Result<(), AwsError> {
+    let schedule = Schedule::parse(&action.schedule).ok();
+    let schedule = schedule.filter(|schedule| schedule.form() != Form::Cron { has_seconds: true });
+    let schedule = schedule
+        .ok_or_else(|| invalid("Schedule must be at(yyyy-mm-ddThh:mm:ss), rate(value unit) or cron(fields)."))?;
+    let Some(zone) = action.timezone.as_deref() else { return Ok(()) };
+    schedule.in_zone(zone).map_err(|e| invalid(e.to_string()))?;
+    // An earlier release would drop the time zone from the record.
+    if ctx.formats.active() < formats::RECOVERY {
+        if !["UTC", "Etc/UTC", "GMT"].contains(&zone) {
+            return Err(AwsError::unavailable("time zones are available once all nodes have been upgraded"));
+        }
+        action.timezone = None;
+    }
+    Ok(())
+}
+
 pub struct PutScheduledAction;
 
 impl ResourceOperation for PutScheduledAction {
@@ -42,12 +60,6 @@ impl ResourceOperation for PutScheduledAction {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: PutRequest) -> Result<Value, AwsError> {
-        if request.timezone.as_deref().is_some_and(|zone| !["UTC", "Etc/UTC", "GMT"].contains(&zone)) {
-            return Err(invalid("Only the time zone UTC is supported in this Region."));
-        }
-        if request.schedule.as_deref().is_some_and(|schedule| Schedule::parse(schedule).is_none()) {
-            return Err(invalid("Schedule must be at(yyyy-mm-ddThh:mm:ss), rate(value unit) or cron(fields)."));
-        }
         let (resource, name) = (&request.target.resource, &request.scheduled_action_name);
         ctx.target(call, &request.target).await?;
         check_permissions(&ctx.as_caller(call, resource), resource).await?;
@@ -69,11 +81,14 @@ impl ResourceOperation for PutScheduledAction {
                         max: None,
                         created_unix_ms: now,
                         checked_minute: now.div_euclid(60_000),
+                        timezone: None,
                     };
                     (Compare::Absent(key.clone()), action)
                 }
             };
             action.schedule = request.schedule.clone().unwrap_or(action.schedule);
+            action.timezone = request.timezone.clone().or(action.timezone);
+            validate_schedule(ctx, &mut action)?;
             action.start_unix_s = request.start_time.map(|time| time as i64).or(action.start_unix_s);
             action.end_unix_s = request.end_time.map(|time| time as i64).or(action.end_unix_s);
             if let Some(range) = &request.scalable_target_action {
@@ -102,7 +117,7 @@ fn describe(action: ScheduledAction) -> Value {
     description["ScheduledActionARN"] = action.scope.arn("autoscaling", &path).into();
     description["ScheduledActionName"] = action.name.into();
     description["Schedule"] = action.schedule.into();
-    description["Timezone"] = "UTC".into();
+    description["Timezone"] = action.timezone.as_deref().unwrap_or("UTC").into();
     description["StartTime"] = json!(action.start_unix_s);
     description["EndTime"] = json!(action.end_unix_s);
     description["ScalableTargetAction"] = json!({"MinCapacity": action.min, "MaxCapacity": action.max});

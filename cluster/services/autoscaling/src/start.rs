@@ -10,6 +10,7 @@ pub fn start(platform: &Platform, firing_alarms: FiringAlarms) -> Arc<Context> {
     let context = Arc::new(Context {
         meta: platform.meta.clone(),
         clock: platform.clock.clone(),
+        formats: platform.formats.clone(),
         records: platform.mirror(b"autoscaling/"),
         dynamodb: platform.clients(DYNAMODB_ROLE.service),
         rds: platform.clients(RDS_ROLE.service),

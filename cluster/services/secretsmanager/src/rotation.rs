@@ -6,8 +6,13 @@ use crate::secrets::SecretRequest;
 use crate::versions::{CURRENT, PENDING, version_id};
 use breakwater_meta::Compare;
 use breakwater_resources::Versioned;
+use breakwater_schedules::{Form, Schedule, Unit};
+use breakwater_types::formats;
 
 const DAY_S: i64 = 86_400;
+const INTERVAL_S_MIN: i64 = 4 * 3_600;
+/// How many occurrences of a cron expression are checked against that interval. They cover more than a week.
+const CHECKED_ROTATIONS: usize = 50;
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -17,22 +22,31 @@ struct Rules {
     schedule_expression: Option<String>,
 }
 
-/// Returns the seconds between rotations for an expression such as `rate(10 days)` or `rate(4 hours)`.
-fn interval(expression: &str) -> Option<i64> {
-    let (count, unit) = expression.strip_prefix("rate(")?.strip_suffix(')')?.split_once(' ')?;
-    let count: i64 = count.parse().ok().filter(|count| (1..=1_000).contains(count))?;
-    match unit {
-        "day" | "days" => Some(count * DAY_S),
-        "hour" | "hours" if count >= 4 => Some(count * 3_600),
-        _ => None,
-    }
+/// Parses a schedule such as `rate(10 days)` or `cron(0 8 ? * SUN *)`, if Secrets Manager allows it.
+fn schedule(expression: &str, now_unix_s: i64) -> Option<Schedule> {
+    let schedule = Schedule::parse(expression).ok()?.counting_from(now_unix_s);
+    let is_allowed = match schedule.form() {
+        Form::Rate { count, unit } => {
+            count <= 1_000 && unit != Unit::Minute && count * unit.seconds() >= INTERVAL_S_MIN
+        }
+        Form::Cron { has_seconds: false } => {
+            let all = std::iter::successors(schedule.next_after(now_unix_s), |time| schedule.next_after(*time));
+            let times: Vec<i64> = all.take(CHECKED_ROTATIONS).collect();
+            times.first().is_some_and(|time| time % 3_600 == 0)
+                && times.windows(2).all(|pair| pair[1] - pair[0] >= INTERVAL_S_MIN)
+        }
+        Form::Cron { has_seconds: true } | Form::At => false,
+    };
+    is_allowed.then_some(schedule)
 }
 
 impl RotationRecord {
-    /// Returns none if the secret is rotated only on request.
-    pub fn interval_s(&self) -> Option<i64> {
-        let days = self.after_days.map(|days| i64::from(days) * DAY_S);
-        days.or_else(|| interval(self.expression.as_deref()?))
+    /// Returns the time of the next rotation, or 0 if the secret is rotated only on request.
+    pub fn next_after(&self, now_unix_s: i64) -> i64 {
+        let after_days = self.after_days.map(|days| now_unix_s + i64::from(days) * DAY_S);
+        let scheduled =
+            || Schedule::parse(self.expression.as_deref()?).ok()?.counting_from(now_unix_s).next_after(now_unix_s);
+        after_days.or_else(scheduled).unwrap_or(0)
     }
 
     /// Whether another service manages the secret and its rotation.
@@ -111,12 +125,17 @@ impl OnSecret for RotateSecret {
         let begins = request.rotate_immediately.unwrap_or(true);
         let version = version_id(request.client_request_token);
         let rules = request.rotation_rules;
-        if let Some(expression) = rules.as_ref().and_then(|rules| rules.schedule_expression.as_deref())
-            && interval(expression).is_none()
-        {
-            return Err(invalid_parameter(
-                "Invalid ScheduleExpression: this Region supports rate(N days), and rate(N hours) with at least 4 hours.",
-            ));
+        if let Some(expression) = rules.as_ref().and_then(|rules| rules.schedule_expression.as_deref()) {
+            let Some(schedule) = schedule(expression, ctx.clock.unix_s()) else {
+                return Err(invalid_parameter(
+                    "Invalid ScheduleExpression: use rate(N days), rate(N hours), or a cron expression of full hours. \
+                     Rotations must be at least 4 hours apart.",
+                ));
+            };
+            // An earlier release would stop rotating the secret.
+            if matches!(schedule.form(), Form::Cron { .. }) && ctx.formats.active() < formats::RECOVERY {
+                return Err(AwsError::unavailable("cron expressions are available once all nodes have been upgraded"));
+            }
         }
         let store_key = rotation_key(&secret.scope, &secret.record.name);
         ctx.commit(call, || async {
@@ -147,7 +166,7 @@ impl OnSecret for RotateSecret {
             }
             let now = ctx.clock.unix_s();
             rotation.is_enabled = true;
-            rotation.next_unix_s = rotation.interval_s().map_or(0, |interval| now + interval);
+            rotation.next_unix_s = rotation.next_after(now);
             let mut response = secret.response();
             let stored = ctx.reread(call, &secret).await?;
             let compares = vec![unchanged, stored.unchanged()];
@@ -221,12 +240,24 @@ mod tests {
 
     #[test]
     fn schedules_are_parsed_or_refused() {
-        let read = ["rate(10 days)", "rate(1 day)", "rate(4 hours)"].map(interval);
-        assert_eq!(read, [Some(10 * DAY_S), Some(DAY_S), Some(4 * 3_600)]);
-        for bad in
-            ["", "rate(3 hours)", "rate(0 days)", "rate(5)", "cron(0 8 * * ? *)", "rate(9999999999999999999 days)"]
-        {
-            assert_eq!(interval(bad), None, "{bad}");
+        // 2026-01-01T00:00:10Z, a Thursday.
+        let now = 1_767_225_610;
+        let delay = |text| Some(schedule(text, now)?.next_after(now)? - now);
+        let delays = ["rate(10 days)", "rate(1 day)", "rate(4 hours)", "cron(0 8 ? * FRI *)"].map(delay);
+        assert_eq!(delays, [10 * DAY_S, DAY_S, 4 * 3_600, 32 * 3_600 - 10].map(Some));
+        for bad in [
+            "",
+            "rate(3 hours)",
+            "rate(300 minutes)",
+            "rate(0 days)",
+            "rate(5)",
+            "rate(9999999999999999999 days)",
+            "cron(30 8 * * ? *)",
+            "cron(0 1,23 * * ? *)",
+            "cron(0 0 30 2 ? *)",
+            "at(2030-01-01T00:00:00)",
+        ] {
+            assert_eq!(delay(bad), None, "{bad}");
         }
     }
 }

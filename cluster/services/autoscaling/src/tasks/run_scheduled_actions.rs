@@ -2,8 +2,8 @@
 
 use crate::prelude::*;
 use crate::record::ScheduledAction;
-use crate::schedule::Schedule;
 use breakwater_resources::{Pass, Task, TaskError, Versioned};
+use breakwater_schedules::Schedule;
 use std::time::Duration;
 
 /// An action that is later than this is skipped.
@@ -27,15 +27,18 @@ impl Task for RunScheduledActions {
     }
 }
 
+/// Whether the schedule occurs in a minute that hasn't been checked. A rate counts from the minute in which its action
+/// was created.
 fn is_due(action: &ScheduledAction, now_minute: i64) -> bool {
-    let Some(schedule) = Schedule::parse(&action.schedule) else { return false };
-    let is_active = |minute: i64| {
-        action.start_unix_s.is_none_or(|start| minute * 60 >= start)
-            && action.end_unix_s.is_none_or(|end| minute * 60 < end)
+    let zone = action.timezone.as_deref().unwrap_or("UTC");
+    let Ok(schedule) = Schedule::parse(&action.schedule).and_then(|schedule| schedule.in_zone(zone)) else {
+        return false;
     };
-    let checked = action.checked_minute.max(now_minute - LATE_MINUTES_MAX);
-    let created = action.created_unix_ms.div_euclid(60_000);
-    (checked + 1..=now_minute).any(|minute| is_active(minute) && schedule.is_due(minute, created))
+    let schedule = schedule.counting_from(action.created_unix_ms.div_euclid(60_000) * 60);
+    let before_start = action.start_unix_s.map_or(0, |start| start.saturating_sub(1).div_euclid(60));
+    let checked = action.checked_minute.max(now_minute - LATE_MINUTES_MAX).max(before_start).min(now_minute);
+    let next_minute = schedule.next_after(checked * 60 + 59).map(|time| time.div_euclid(60));
+    next_minute.is_some_and(|minute| minute <= now_minute && action.end_unix_s.is_none_or(|end| minute * 60 < end))
 }
 
 impl RunScheduledActions {
@@ -59,5 +62,109 @@ impl RunScheduledActions {
             }
         }
         ctx.write(compares, ops).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use breakwater_types::Scope;
+
+    /// 2026-12-21 is a Monday.
+    fn minute(day: i64, hour: i64, minute: i64) -> i64 {
+        29_963_520 + (day - 21) * 1_440 + hour * 60 + minute
+    }
+
+    /// An action that has been checked until just before a minute.
+    fn action(schedule: &str, now_minute: i64) -> ScheduledAction {
+        let resource = json!({"ServiceNamespace": "dynamodb", "ResourceId": "table/a", "ScalableDimension": "a"});
+        ScheduledAction {
+            scope: Scope::new("111122223333".parse().unwrap(), "us-east-1".parse().unwrap()),
+            resource: serde_json::from_value(resource).unwrap(),
+            name: "night".to_owned(),
+            id: String::new(),
+            schedule: schedule.to_owned(),
+            start_unix_s: None,
+            end_unix_s: None,
+            min: Some(1),
+            max: None,
+            created_unix_ms: minute(20, 0, 0) * 60_000,
+            checked_minute: now_minute - 1,
+            timezone: None,
+        }
+    }
+
+    #[test]
+    fn schedules_are_due_at_their_minutes() {
+        for (text, due, not) in [
+            ("at(2026-12-24T18:00:30)", minute(24, 18, 0), minute(24, 18, 1)),
+            ("cron(0 9 ? * MON-FRI *)", minute(21, 9, 0), minute(20, 9, 0)),
+            ("cron(*/15 9-17 * * ? 2026)", minute(22, 17, 45), minute(22, 18, 0)),
+            ("cron(0 0 1,15,21 DEC ? *)", minute(21, 0, 0), minute(22, 0, 0)),
+            ("rate(2 hours)", minute(21, 2, 0), minute(21, 1, 0)),
+        ] {
+            assert!(is_due(&action(text, due), due) && !is_due(&action(text, not), not), "{text}");
+        }
+    }
+
+    #[test]
+    fn an_action_follows_its_time_zone_and_its_period() {
+        let now = minute(21, 8, 0);
+        let berlin = ScheduledAction { timezone: Some("Europe/Berlin".to_owned()), ..action("cron(0 9 * * ? *)", now) };
+        assert!(is_due(&berlin, now) && !is_due(&ScheduledAction { timezone: None, ..berlin.clone() }, now));
+        let is_due_within = |start, end| {
+            let (start_unix_s, end_unix_s) = (Some(now * 60 + start), Some(now * 60 + end));
+            is_due(&ScheduledAction { start_unix_s, end_unix_s, ..berlin.clone() }, now)
+        };
+        assert_eq!([is_due_within(0, 1), is_due_within(1, 60), is_due_within(-60, 0)], [true, false, false]);
+    }
+
+    #[test]
+    fn the_previous_parser_agrees_on_all_that_it_accepted() {
+        let mut seed = 7_u64;
+        let mut random = move |below: u64| {
+            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            (seed >> 33) % below
+        };
+        let ranges = [(0, 59), (0, 23), (1, 31), (1, 12), (1, 7), (2_020, 2_030)];
+        let (mut accepted, mut due) = (0, 0);
+        let mut texts =
+            ["at(+2026-12-21T00:10:59)", " rate( +7 minutess ) ", "rate(1 hours)"].map(String::from).to_vec();
+        for _ in 0..3_000 {
+            let mut fields = Vec::new();
+            for (index, (first, last)) in ranges.into_iter().enumerate() {
+                let mut value = || match (index, random(6)) {
+                    (3, 0) => ["jan", "JUL", "Dec"][random(3) as usize].to_owned(),
+                    (4, 0 | 2) => ["sun", "WED", "Sat"][random(3) as usize].to_owned(),
+                    (_, 1) => format!("+0{}", first + random(last - first + 1)),
+                    _ => (first + random(last - first + 1)).to_string(),
+                };
+                let (a, b, step) = (value(), value(), [1, 2, 3, 7, 65_535, 9_999_999][random(6) as usize]);
+                fields.push(match random(14) {
+                    0 => a,
+                    1 => format!("{a},{b}"),
+                    2 => format!("{a}-{b}"),
+                    3 => format!("{a}/{step}"),
+                    4 => format!("*/{step}"),
+                    5 => format!("{a}-{b}/{step},{b}"),
+                    6 => format!("*,{a}"),
+                    7 => "?".to_owned(),
+                    _ => "*".to_owned(),
+                });
+            }
+            texts.push(format!("cron({})", fields.join(" ")));
+        }
+        for text in texts {
+            let Some(previous) = crate::Schedule::parse(&text) else { continue };
+            accepted += 1;
+            assert!(Schedule::parse(&text).is_ok(), "{text}");
+            for round in 0..20 {
+                let now = minute(21, 0, 30) + if round == 0 { 0 } else { random(600_000) as i64 };
+                let expected = (now - 59..=now).any(|now| previous.is_due(now, minute(20, 0, 0)));
+                due += usize::from(expected);
+                assert_eq!(is_due(&action(&text, now - 59), now), expected, "{text} at {now}");
+            }
+        }
+        assert!(accepted > 1_000 && due > 2_000, "{accepted} {due}");
     }
 }

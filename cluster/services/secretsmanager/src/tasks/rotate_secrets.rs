@@ -86,7 +86,7 @@ async fn advance(ctx: Arc<Context>, mut stored: Versioned<RotationRecord>) -> Re
         let (version, now) = (Uuid::new_v4().to_string(), ctx.clock.unix_ms());
         secret.record.begin_rotation(&version, now);
         rotation.begin(&version);
-        rotation.next_unix_s = rotation.interval_s().map_or(0, |interval| now / 1_000 + interval);
+        rotation.next_unix_s = rotation.next_after(now / 1_000);
         return write(&ctx, &stored, Some(secret)).await;
     };
     let step = STEPS.get(rotation.step as usize).copied().unwrap_or(STEPS[0]);
