@@ -8,6 +8,7 @@ mod associations;
 mod automation;
 mod commands;
 mod context;
+mod dispatch;
 mod documents;
 mod inventory;
 mod nodes;

@@ -11,6 +11,7 @@ const INVALID_ID: &str = "InvalidResourceId";
 const TYPES: &[ResourceType] = &[
     ResourceType { read: read_parameter, ..ResourceType::of::<ParameterRecord>("Parameter") },
     ResourceType::of::<crate::documents::DocumentRecord>("Document"),
+    ResourceType::of::<crate::windows::WindowRecord>("MaintenanceWindow"),
     ResourceType::of::<crate::automation::Execution>("Automation"),
 ];
 
