@@ -12,6 +12,7 @@ RESOURCE_TYPES = {
     ("ec2", "import-image-task"): "No operation is authorized on an existing task.",
     ("iam", "group"): "Groups have no tags.",
     ("kms", "alias"): "Aliases have no tags.",
+    ("ssm", "session"): "Sessions have no tags.",
     ("sts", "federated-user"): "The session doesn't exist before the call.",
 }
 

@@ -1,4 +1,4 @@
-from derived import ssm_documents
+from derived import ssm_documents, ssm_sessions
 from derived.account import Account
 from derived.fixtures import RESOURCE_TAG, TAGS, Fixtures, Resource
 
@@ -13,6 +13,7 @@ def create(account: Account) -> Fixtures:
             "parameter", account.arn("ssm", f"parameter{NAME}"), names, tag_keys=(RESOURCE_TAG, "ssm:resourceTag/${TagKey}"),
             denied_as={"GetParametersByPath": account.arn("ssm", "parameter/shop")}),
          *ssm_documents.create(account),
+         *ssm_sessions.create(account),
         ],
         values={"ResourceType": "Parameter", "Policies": "[]"},
         key_members={
