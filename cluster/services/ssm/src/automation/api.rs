@@ -86,10 +86,19 @@ impl ApiCall {
         match (self.service, name) {
             _ if READING_VERBS.iter().any(|verb| name.starts_with(verb)) => Repetition::Harmless,
             ("dynamodb" | "s3", _)
+            | ("config", "DeliverConfigSnapshot")
+            | ("elasticache", "ModifyCacheParameterGroup" | "ResetCacheParameterGroup")
             | ("monitoring", "PutMetricData" | "SetAlarmState")
             | ("sns", "PublishBatch" | "ConfirmSubscription") => Repetition::Unsafe,
             _ => Repetition::Receipt,
         }
+    }
+
+    /// Whether a request that failed may have taken effect. Only operations on items and objects never report
+    /// unavailability after they have written.
+    pub fn may_have_applied(&self, error: &AwsError) -> bool {
+        let is_precise = ["Item", "Items", "Object"].iter().any(|noun| self.name().ends_with(noun));
+        error.status >= 500 && !(error.status == 503 && is_precise)
     }
 
     pub async fn send(&self, client: &Client, receipt: Option<&[u8]>) -> Result<Value, AwsError> {

@@ -74,11 +74,6 @@ fn is_transient(error: &AwsError) -> bool {
     error.status >= 500 || error.code.contains("Throttling")
 }
 
-/// Whether a failed request certainly changed nothing.
-fn was_not_applied(error: &AwsError) -> bool {
-    error.status < 500 || error.status == 503
-}
-
 pub struct Attempt<'a> {
     pub run: &'a mut Run,
     pub step: &'a Step,
@@ -182,7 +177,8 @@ impl<'a> Attempt<'a> {
     pub async fn send(&mut self, call: &ApiCall) -> Result<Response, Interrupt> {
         let response = match call.repetition() {
             Repetition::Harmless => self.read(call).await?,
-            Repetition::Receipt | Repetition::Unsafe => self.change(call).await?,
+            Repetition::Receipt => self.change(call).await?,
+            Repetition::Unsafe => self.change_at_most_once(call).await?,
         };
         Ok(response.map(|response| call.response(response)))
     }
@@ -211,31 +207,43 @@ impl<'a> Attempt<'a> {
     }
 
     async fn change_once(&mut self, call: &ApiCall, receipt: &[u8]) -> Result<Response, Interrupt> {
-        let is_unsafe = call.repetition() == Repetition::Unsafe;
-        if is_unsafe && self.record.has_sent_unrepeatable {
+        let mut backoff = Backoff::up_to(RETRY_DELAY_MAX);
+        loop {
+            self.check()?;
+            match async { call.send(&self.client().await?, Some(receipt)).await }.await {
+                // Another worker has closed the attempt.
+                Ok(response) if response == CLOSED => return Err(Interrupt::TimedOut),
+                Err(e) if is_transient(&e) && backoff.count < RETRIES_MAX => self.back_off(&mut backoff).await?,
+                Err(e) if is_transient(&e) => return Ok(self.settle(receipt).await?.ok_or(e)),
+                response => return Ok(response),
+            }
+        }
+    }
+
+    /// Sends a request that leaves no receipt. Only the worker that has stored its intent may do so, which limits an
+    /// attempt to one such call.
+    async fn change_at_most_once(&mut self, call: &ApiCall) -> Result<Response, Interrupt> {
+        if self.record.has_sent_unrepeatable {
             tokio::time::sleep(TAKEOVER_GRACE).await;
-            return self.settle(receipt).await?.map(Ok).ok_or_else(|| call.unknown_outcome());
+            return Err(call.unknown_outcome());
         }
         let mut backoff = Backoff::up_to(RETRY_DELAY_MAX);
         loop {
             self.check()?;
             let response = match self.client().await {
                 Ok(client) => {
-                    if is_unsafe && !std::mem::replace(&mut self.record.has_sent_unrepeatable, true) {
+                    if !std::mem::replace(&mut self.record.has_sent_unrepeatable, true) {
                         self.save().await?;
                     }
-                    match call.send(&client, Some(receipt)).await {
-                        Err(e) if is_unsafe && !was_not_applied(&e) => return Err(call.unknown_outcome()),
+                    match call.send(&client, None).await {
+                        Err(e) if call.may_have_applied(&e) => return Err(call.unknown_outcome()),
                         response => response,
                     }
                 }
                 Err(e) => Err(e),
             };
             match response {
-                // Another worker has closed the attempt.
-                Ok(response) if response == CLOSED => return Err(Interrupt::TimedOut),
                 Err(e) if is_transient(&e) && backoff.count < RETRIES_MAX => self.back_off(&mut backoff).await?,
-                Err(e) if is_transient(&e) => return Ok(self.settle(receipt).await?.ok_or(e)),
                 response => return Ok(response),
             }
         }

@@ -15,6 +15,8 @@ mod start;
 mod steps;
 mod targets;
 mod tasks;
+#[cfg(test)]
+mod tests;
 
 pub use record::Execution;
 

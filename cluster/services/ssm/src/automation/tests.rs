@@ -1,0 +1,109 @@
+//! Takeovers, timeouts and expiry, on one control node with a manual clock and a fake gateway.
+
+use super::record::{Cursor, JsonMap, Keys, Status, StepExecution};
+use super::tasks::{ExpireExecutions, RunExecutions};
+use crate::prelude::*;
+use breakwater_meta::RangeRequest;
+use breakwater_meta::records::to_stored;
+use breakwater_service_testkit::TestNode;
+
+/// Starts a runbook whose only step calls an operation.
+async fn start(inputs: &Value) -> (TestNode, Arc<Context>, Keys) {
+    let (node, ctx) = crate::testing::start().await;
+    let step = json!({"name": "call", "action": "aws:executeAwsApi", "inputs": inputs});
+    let content = json!({"schemaVersion": "0.3", "mainSteps": [step]}).to_string();
+    let document = json!({"Name": "runbook", "DocumentType": "Automation", "Content": content});
+    node.invoke("ssm", "CreateDocument", document).await.unwrap();
+    let request = json!({"DocumentName": "runbook", "ClientToken": uuid::Uuid::nil()});
+    let started = node.invoke("ssm", "StartAutomationExecution", request).await.unwrap();
+    let keys = Keys::new(&node.scope, started["AutomationExecutionId"].as_str().unwrap());
+    (node, ctx, keys)
+}
+
+/// Stores what a leader leaves that dies during the step's call. Returns the key of the call's receipt.
+async fn interrupt(node: &TestNode, ctx: &Context, keys: &Keys, inputs: &Value, has_sent: bool) -> Vec<u8> {
+    let step = StepExecution {
+        name: "call".into(),
+        status: Status::InProgress,
+        inputs: JsonMap(inputs.as_object().unwrap().clone()),
+        attempt: 1,
+        attempt_started_unix_ms: ctx.clock.unix_ms(),
+        has_sent_unrepeatable: has_sent,
+        ..StepExecution::default()
+    };
+    let cursor = Cursor { steps_started: 1, position: Some(0), ..Cursor::default() };
+    node.put(keys.step(0), to_stored(&step).unwrap()).await.unwrap();
+    node.put(keys.cursor(), to_stored(&cursor).unwrap()).await.unwrap();
+    keys.receipt(&step, 0)
+}
+
+async fn run(node: &TestNode, ctx: &Arc<Context>, keys: &Keys) -> super::Progress {
+    let is_mirrored = || ctx.automation.active.get(&keys.active());
+    ctx.automation.active.until(super::record::deadline(), is_mirrored).await.unwrap();
+    node.run_once(&RunExecutions(ctx.clone())).await.unwrap();
+    super::progress(ctx, &keys.scope, &keys.id).await.unwrap().unwrap()
+}
+
+fn snapshot() -> Value {
+    json!({"Service": "ec2", "Api": "CreateSnapshot", "VolumeId": "vol-1"})
+}
+
+#[tokio::test]
+async fn a_new_leader_repeats_a_call_with_the_same_receipt() {
+    let (node, ctx, keys) = start(&snapshot()).await;
+    let receipt = interrupt(&node, &ctx, &keys, &snapshot(), false).await;
+    node.gateway.respond("CreateSnapshot", Err(AwsError::internal("no leader")));
+    node.gateway.respond("CreateSnapshot", Ok(json!({"SnapshotId": "snap-1"})));
+    assert_eq!(run(&node, &ctx, &keys).await.status, "Success");
+    let receipts: Vec<_> = node.gateway.take_calls().into_iter().map(|call| call.receipt.unwrap().to_vec()).collect();
+    assert_eq!(receipts, [receipt.clone(), receipt]);
+}
+
+#[tokio::test]
+async fn a_new_leader_does_not_repeat_a_call_without_a_receipt() {
+    let inputs = json!({"Service": "dynamodb", "Api": "PutItem", "TableName": "orders", "Item": {"id": {"S": "a"}}});
+    let (node, ctx, keys) = start(&inputs).await;
+    interrupt(&node, &ctx, &keys, &inputs, true).await;
+    let message = run(&node, &ctx, &keys).await.failure_message.unwrap();
+    assert!(message.starts_with("Step call: The outcome of PutItem is unknown"), "{message}");
+    assert!(node.gateway.take_calls().is_empty());
+}
+
+#[tokio::test]
+async fn a_call_without_a_receipt_is_not_retried_if_it_may_have_applied() {
+    let metric = json!({"MetricName": "runs", "Value": 1});
+    let inputs = json!({"Service": "cloudwatch", "Api": "PutMetricData", "Namespace": "n", "MetricData": [metric]});
+    let (node, ctx, keys) = start(&inputs).await;
+    node.gateway.respond("PutMetricData", Err(AwsError::unavailable("no response from the leader")));
+    assert_eq!(run(&node, &ctx, &keys).await.status, "Failed");
+    assert_eq!(node.gateway.take_calls().len(), 1);
+}
+
+#[tokio::test]
+async fn after_a_timeout_only_a_change_that_was_made_counts() {
+    for (was_made, status) in [(true, "Success"), (false, "TimedOut")] {
+        let (node, ctx, keys) = start(&snapshot()).await;
+        let receipt = interrupt(&node, &ctx, &keys, &snapshot(), false).await;
+        if was_made {
+            node.put(receipt, b"{}".to_vec()).await.unwrap();
+        }
+        node.clock.advance_ms(3_600_000);
+        assert_eq!(run(&node, &ctx, &keys).await.status, status);
+        assert!(node.gateway.take_calls().is_empty());
+    }
+}
+
+#[tokio::test]
+async fn nothing_of_an_execution_remains_after_thirty_days() {
+    let (node, ctx, keys) = start(&snapshot()).await;
+    node.gateway.respond("CreateSnapshot", Ok(json!({})));
+    assert!(run(&node, &ctx, &keys).await.has_ended);
+    for (days, remains) in [(29, true), (2, false)] {
+        node.clock.advance_ms(days * 86_400_000);
+        node.run_once(&ExpireExecutions(ctx.clone())).await.unwrap();
+        for prefix in [format!("{}/ssm/automation", node.scope.key_prefix()), "ssm/automation".to_owned()] {
+            let page = ctx.meta.range(RangeRequest::prefix(prefix.as_bytes(), 1), super::record::deadline()).await;
+            assert_eq!(!page.unwrap().entries.is_empty(), remains, "{prefix}");
+        }
+    }
+}
