@@ -11,7 +11,6 @@ const INVALID_ID: &str = "InvalidResourceId";
 const TYPES: &[ResourceType] = &[
     ResourceType { read: read_parameter, ..ResourceType::of::<ParameterRecord>("Parameter") },
     ResourceType::of::<crate::documents::DocumentRecord>("Document"),
-    ResourceType::of::<crate::patching::Baseline>("PatchBaseline"),
     ResourceType::of::<crate::windows::WindowRecord>("MaintenanceWindow"),
     ResourceType::of::<crate::associations::AssociationRecord>("Association"),
     ResourceType::of::<crate::automation::Execution>("Automation"),
