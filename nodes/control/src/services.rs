@@ -28,6 +28,7 @@ pub static SERVICES: &[&dyn Covered] = &[
     &breakwater_kms::SERVICE,
     &breakwater_secretsmanager::SERVICE,
     &breakwater_ssm::SERVICE,
+    &breakwater_inspector2::SERVICE,
     &breakwater_rds::SERVICE,
     &breakwater_elasticache::SERVICE,
     &breakwater_dax::SERVICE,
@@ -54,7 +55,7 @@ pub struct NodeParts {
 /// The services whose endpoints the edge forwards to.
 pub type Endpoints = (Arc<breakwater_rds::Context>, Arc<breakwater_dax::Context>, Arc<breakwater_elasticache::Context>);
 
-pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, _pages: &Pages) -> Result<Endpoints> {
+pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pages: &Pages) -> Result<Endpoints> {
     let common = &settings.common;
     // The front door counts requests for unknown services under the first service.
     platform.mount(&dynamodb::SERVICE, &node.tables);
@@ -81,6 +82,7 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, _pa
         platform,
         breakwater_ssm::Parts { keys, iam, ec2: ec2.mirror(), first_account, instance_role },
     );
+    breakwater_inspector2::start(platform, ec2.mirror(), pages);
     let sns = breakwater_sns::start(platform, sns_settings(settings)?).map_err(anyhow::Error::msg)?;
     let (rds, sql_handler) = breakwater_rds::start(platform, settings.databases, sns.clone(), secrets);
     let dax = breakwater_dax::start(platform, settings.dax);
