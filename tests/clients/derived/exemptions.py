@@ -23,6 +23,7 @@ WITHOUT_RESOURCE = {
     "dynamodb": "ListBackups ListStreams",
     "ec2": "DescribeInstanceCreditSpecifications DescribeInstanceStatus DescribeInstances DescribeNetworkInterfaceAttribute",
     "kms": "ListAliases",
+    "ssm": "CreateMaintenanceWindow DescribeMaintenanceWindowSchedule",
 }
 
 # Claimed condition keys that no member of a request sets.
@@ -62,6 +63,7 @@ OPERATIONS = [
                "PutObject UploadPart", "AWS doesn't set s3:ExistingObjectTag for writes, deletions and uploads.",
                resource_type="object"),
     Operations("s3", "CreateBucket", CREATES),
+    Operations("ssm", "CreateAssociation", CREATES, resource_type="association"),
 ]
 
 

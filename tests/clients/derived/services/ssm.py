@@ -1,4 +1,4 @@
-from derived import ssm_documents, ssm_sessions
+from derived import ssm_documents, ssm_sessions, ssm_windows
 from derived.account import Account
 from derived.fixtures import RESOURCE_TAG, TAGS, Fixtures, Resource
 
@@ -14,8 +14,10 @@ def create(account: Account) -> Fixtures:
             denied_as={"GetParametersByPath": account.arn("ssm", "parameter/shop")}),
          *ssm_documents.create(account),
          *ssm_sessions.create(account),
+         *ssm_windows.create(account),
         ],
         values={"ResourceType": "Parameter", "Policies": "[]"},
+        overrides=ssm_windows.OVERRIDES,
         key_members={
             ("SendCommand", "iam:PassedToService"): {"ServiceRoleArn": f"arn:aws:iam::{account.id}:role/notifications"},
         },

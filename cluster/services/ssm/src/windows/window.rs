@@ -66,7 +66,7 @@ pub struct CreateRequest {
 pub struct CreateMaintenanceWindow;
 
 impl ResourceOperation for CreateMaintenanceWindow {
-    operation!(CreateMaintenanceWindow, CreateRequest, Access::Write, WINDOW);
+    operation!(CreateMaintenanceWindow, CreateRequest, Access::Write);
     const TAGS: RequestTags<CreateRequest> = RequestTags::Adds(|request| &request.tags);
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
