@@ -13,6 +13,7 @@ mod monitoring;
 mod patterns;
 mod proxy;
 mod records;
+mod runbooks;
 mod signatures;
 mod statements;
 mod templates;
@@ -43,6 +44,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "record", run: records::run },
     Target { name: "regex", run: patterns::regex },
     Target { name: "rule", run: monitoring::rule },
+    Target { name: "runbook", run: runbooks::run },
     Target { name: "saml", run: federation::saml },
     Target { name: "schedule", run: patterns::schedule },
     Target { name: "search", run: monitoring::search },
