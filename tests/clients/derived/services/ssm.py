@@ -1,4 +1,4 @@
-from derived import ssm_documents, ssm_sessions, ssm_windows
+from derived import ssm_automation, ssm_documents, ssm_sessions, ssm_windows
 from derived.account import Account
 from derived.fixtures import RESOURCE_TAG, TAGS, Fixtures, Resource
 
@@ -12,6 +12,7 @@ def create(account: Account) -> Fixtures:
         [Resource(
             "parameter", account.arn("ssm", f"parameter{NAME}"), names, tag_keys=(RESOURCE_TAG, "ssm:resourceTag/${TagKey}"),
             denied_as={"GetParametersByPath": account.arn("ssm", "parameter/shop")}),
+         *ssm_automation.create(account),
          *ssm_documents.create(account),
          *ssm_sessions.create(account),
          *ssm_windows.create(account),
