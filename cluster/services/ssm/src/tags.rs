@@ -12,6 +12,7 @@ const TYPES: &[ResourceType] = &[
     ResourceType { read: read_parameter, ..ResourceType::of::<ParameterRecord>("Parameter") },
     ResourceType::of::<crate::documents::DocumentRecord>("Document"),
     ResourceType::of::<crate::windows::WindowRecord>("MaintenanceWindow"),
+    ResourceType::of::<crate::patching::Baseline>("PatchBaseline"),
     ResourceType::of::<crate::associations::AssociationRecord>("Association"),
     ResourceType::of::<crate::automation::Execution>("Automation"),
 ];

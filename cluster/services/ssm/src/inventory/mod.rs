@@ -1,36 +1,43 @@
-//! Inventory and compliance.
+//! Inventory and compliance: what agents and users report about managed nodes.
+
+pub mod compliance;
+mod compliance_lists;
+mod custom;
+pub mod filter;
+mod queries;
+mod reports;
+pub mod store;
+mod types;
+
+pub use compliance::{AssociationCompliance, set_association_compliance};
+pub use reports::respond;
+pub use store::removal_ops;
 
 use crate::prelude::*;
 
-pub const OPERATIONS: &[OperationEntry<Context>] = &[];
+pub const OPERATIONS: &[OperationEntry<Context>] = &[
+    resource_entry::<queries::GetInventory>()
+        .refuses(&["Aggregators"], |message| AwsError::client("InvalidAggregatorException", message)),
+    resource_entry::<queries::GetInventorySchema>(),
+    resource_entry::<compliance_lists::ListComplianceItems>(),
+    resource_entry::<compliance_lists::ListComplianceSummaries>(),
+    resource_entry::<queries::ListInventoryEntries>(),
+    resource_entry::<compliance_lists::ListResourceComplianceSummaries>(),
+    // The hash only saves AWS a write.
+    resource_entry::<compliance::PutComplianceItems>().ignores(&["ItemContentHash"]),
+    resource_entry::<custom::PutInventory>(),
+];
 
-pub fn start(_ctx: &Arc<Context>) {}
-
-pub async fn respond(
-    _ctx: &Arc<Context>,
-    _node: &breakwater_commands_contract::nodes::ManagedNode,
-    _request: breakwater_commands_contract::inventory::InventoryRequest,
-) -> breakwater_commands_contract::Response {
-    Err(breakwater_commands_contract::Failure::permanent("not implemented"))
+pub fn invalid_token() -> AwsError {
+    AwsError::client("InvalidNextToken", "The specified token isn't valid.")
 }
 
-/// Stores whether an association's last run on a node succeeded, as an item of the compliance type `Association`.
-pub async fn set_association_compliance(
-    _ctx: &Context,
-    _scope: &Scope,
-    _node_id: &str,
-    _association_id: &str,
-    _state: Option<AssociationCompliance>,
-) -> Result<(), AwsError> {
-    todo!()
-}
-
-/// None instead of it removes the item.
-pub struct AssociationCompliance {
-    pub is_compliant: bool,
-    /// As `CRITICAL` or `UNSPECIFIED`.
-    pub severity: String,
-    pub document_name: String,
-    pub document_version: String,
-    pub execution_id: String,
+/// Responds with a page of named items under `member`. The model has checked `size`.
+pub fn page_response(
+    member: &str,
+    items: Vec<(String, Value)>,
+    token: Option<&str>,
+    size: usize,
+) -> Result<Value, AwsError> {
+    Ok(API.page_response(member, Page::of(items, token, size).ok_or_else(invalid_token)?, |item| item))
 }

@@ -31,7 +31,9 @@ impl Task for RemoveNodes {
         let nodes: Vec<Versioned<ManagedNode>> = pass.decode_all(&ctx.nodes.mirror.scan_prefix(PREFIX.as_bytes()));
         if pass.leadership().is_leader() {
             for node in nodes.iter().filter(|node| is_gone(ctx, node)) {
-                pass.process("task.managed_node", node.id(), pass.write_if_unchanged(node, vec![node.delete()])).await;
+                let mut ops = crate::inventory::removal_ops(&node.record.account, &node.record.id);
+                ops.push(node.delete());
+                pass.process("task.managed_node", node.id(), pass.write_if_unchanged(node, ops)).await;
             }
         }
         if ctx.nodes.mirror.is_fresh() {
