@@ -1,4 +1,4 @@
-from derived import ssm_automation, ssm_documents, ssm_sessions, ssm_windows
+from derived import ssm_automation, ssm_documents, ssm_patching, ssm_sessions, ssm_windows
 from derived.account import Account
 from derived.fixtures import RESOURCE_TAG, TAGS, Fixtures, Resource
 
@@ -14,6 +14,7 @@ def create(account: Account) -> Fixtures:
             denied_as={"GetParametersByPath": account.arn("ssm", "parameter/shop")}),
          *ssm_automation.create(account),
          *ssm_documents.create(account),
+         *ssm_patching.create(account),
          *ssm_sessions.create(account),
          *ssm_windows.create(account),
         ],
