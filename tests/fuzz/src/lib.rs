@@ -5,6 +5,7 @@
 //! copies of it. Start reading at [`TARGETS`].
 
 mod access;
+mod advisories;
 mod documents;
 mod expressions;
 mod federation;
@@ -28,6 +29,7 @@ pub struct Target {
 }
 
 pub const TARGETS: &[Target] = &[
+    Target { name: "advisory", run: advisories::run },
     Target { name: "dax", run: breakwater_dax_protocol::fuzz::run },
     Target { name: "document", run: documents::run },
     Target { name: "expression", run: expressions::run },
