@@ -27,7 +27,13 @@ def resource(account: Account, kind: str, resource_type: str, resource_id: str, 
 
 def create(account: Account) -> list[Resource]:
     ssm = account.client("ssm")
-    window = {"Name": "tagged", "Schedule": "at(2100-01-01T00:00:00)", "Duration": 1, "Cutoff": 0, "AllowUnassociatedTargets": False}
+    window = {
+        "Name": "tagged",
+        "Schedule": "at(2100-01-01T00:00:00)",
+        "Duration": 1,
+        "Cutoff": 0,
+        "AllowUnassociatedTargets": False,
+    }
     window_id = ssm.create_maintenance_window(**window, Tags=TAGS)["WindowId"]
     association = ssm.create_association(
         Name="AWS-RunShellScript", Parameters={"commands": ["true"]}, Targets=[{"Key": "tag-key", "Values": ["none"]}], Tags=TAGS
@@ -35,5 +41,7 @@ def create(account: Account) -> list[Resource]:
     association_id = association["AssociationDescription"]["AssociationId"]
     return [
         resource(account, "maintenancewindow", "MaintenanceWindow", window_id, WindowId=window_id),
-        resource(account, "association", "Association", association_id, AssociationId=association_id, AssociationIds=[association_id]),
+        resource(
+            account, "association", "Association", association_id, AssociationId=association_id, AssociationIds=[association_id]
+        ),
     ]

@@ -14,6 +14,7 @@ use breakwater_resources::TaskError;
 /// An invocation fails if server errors keep it from starting for this long.
 const START_TIMEOUT_MS: i64 = 3_600_000;
 const DETAILS_CHARS_MAX: usize = 250;
+const UNREACHED: [&str; 2] = ["Undeliverable", "DeliveryTimedOut"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Status {
@@ -134,7 +135,7 @@ impl Invocation {
                 Some(command) if command.has_ended => {
                     // As at AWS, a node that the command can't reach doesn't count towards MaxErrors.
                     let mut failed = command.invocations.iter().filter(|node| node.status != "Success");
-                    self.errors = failed.clone().filter(|node| node.details != "Undeliverable").count();
+                    self.errors = failed.clone().filter(|node| !UNREACHED.contains(&node.details)).count();
                     match (Status::of_ended(command.status), failed.next()) {
                         (Status::Success | Status::Failed, Some(node)) => self.end(ctx, Status::Failed, node.details),
                         (status, _) => self.end(ctx, status, command.details),
