@@ -3,6 +3,8 @@
 import pathlib
 
 import pytest
+from botocore.exceptions import ClientError
+from calls import outcome
 from ec2_lab import long_only, poll
 from own_region import OwnRegion, retried
 from ssm_lab import FINAL_STATUSES
@@ -34,9 +36,12 @@ class Hosts:
     def run(self, script, host=HOST):
         return self.result(self.send(script, host), host)
 
+    def accepts_commands(self, host=HOST):
+        return outcome(self.send, script="echo", host=host) != "InvalidInstanceId"
+
     def allow_commands(self):
         self.region.up("--host-commands")
-        poll("a command to be accepted", lambda: self.run("echo")["Status"] == "Success")
+        poll("a command to be accepted", self.accepts_commands)
 
     def start_waiting_script(self, file):
         """Each run appends its process id to the file, and waits for the file to be removed."""
@@ -63,21 +68,15 @@ def is_running(pid):
 
 
 def test_hosts_run_commands_only_while_the_option_is_on(hosts):
-    refused = hosts.run("echo refused")
-    assert (refused["StatusDetails"], refused["StandardOutputContent"]) == ("Undeliverable", "")
+    with pytest.raises(ClientError, match="--host-commands"):
+        hosts.send("echo")
     hosts.allow_commands()
-    edge = poll("the edge", lambda: hosts.run("echo $AWS_SSM_INSTANCE_ID $AWS_CONFIG_FILE", "edge")["StandardOutputContent"])
-    assert edge == hosts.ids["edge"] + "\n"
+    poll("the edge", lambda: hosts.accepts_commands("edge"))
+    assert hosts.run("echo $AWS_SSM_INSTANCE_ID $AWS_CONFIG_FILE", "edge")["StandardOutputContent"] == hosts.ids["edge"] + "\n"
     rebooting = hosts.run("exit 194")
     assert rebooting["Status"] == "Failed" and "only instances" in rebooting["StandardErrorContent"]
     hosts.region.up("--no-host-commands")
-
-    # A command that is sent before the agent has reported the change waits for its delivery timeout.
-    def is_refused():
-        invocation = hosts.ssm.get_command_invocation(CommandId=hosts.send("echo"), InstanceId=hosts.ids[HOST])
-        return invocation["StatusDetails"] == "Undeliverable"
-
-    poll("a command to be refused", is_refused)
+    poll("a command to be refused", lambda: not hosts.accepts_commands())
 
 
 def test_a_script_outlives_its_agent_but_not_its_host(hosts, tmp_path):

@@ -2,7 +2,7 @@
 
 use breakwater_identity::{
     CERTIFICATE_LIFE_S, Credentials, HostPlan, IdentityError, JoinService, Joining, Ledger, LedgerError, PeerIdentity,
-    identity_dir, init, load_ca, new_request, replace_host,
+    add_hosts, identity_dir, init, load_ca, new_request, replace_host,
 };
 use breakwater_net::Listener;
 use breakwater_proto::join::join_server::Join;
@@ -370,6 +370,18 @@ async fn a_challenge_serves_once_and_bad_requests_are_refused() {
     let nonce = service.challenge(Request::new(ChallengeRequest {})).await.unwrap().into_inner().nonce;
     let forged = RenewRequest { nonce, ..renew };
     assert_eq!(service.renew(Request::new(forged)).await.unwrap_err().code(), Code::PermissionDenied);
+}
+
+#[tokio::test]
+async fn only_the_agent_of_the_edge_gets_a_certificate() {
+    let place = Place::new();
+    add_hosts(&place.root, &plan()).unwrap();
+    assert_eq!(files(&place.dir("edge")), ["ca.pem", "enrolment.key"]);
+    let (address, _running) = place.control().await;
+    let edge = place.joining("edge", Some(address));
+    let agent = tokio::time::timeout(PATIENCE, edge.agent_credentials()).await.expect("in time");
+    assert_eq!(agent.identity().agents_host(), Some(name("edge")));
+    assert!(matches!(refusal(edge).await, IdentityError::Refused(_)));
 }
 
 #[tokio::test]

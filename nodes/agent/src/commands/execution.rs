@@ -95,13 +95,14 @@ impl Execution {
             let ending = match self.log.entry().next() {
                 Next::Finish(_) => return,
                 Next::Skip => Ending::new(Outcome::Skipped, SKIPPED),
-                Next::Collect => {
+                Next::Collect if matches!(step.action, Action::Shell { .. }) => {
                     let _permit = agent.running_steps.try_acquire();
                     progress.send_replace(self.log.entry().report());
                     self.collect().await
                 }
                 Next::Reboot(boot) if boot == boot_id() => self.reboot().await,
-                next @ (Next::Start | Next::Reboot(_)) => {
+                // The other steps are idempotent, so one that a restart interrupted starts again.
+                next @ (Next::Start | Next::Collect | Next::Reboot(_)) => {
                     let admitted = async {
                         drop(agent.reboot.read().await);
                         agent.running_steps.acquire().await
