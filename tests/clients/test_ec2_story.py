@@ -7,40 +7,20 @@ import os
 import pathlib
 import shutil
 import subprocess
-import sys
 import sysconfig
 
 import pytest
 from ec2_lab import long_only, poll
 from identities import name
 from own_region import free_offset
+from page_story import commands, machine, pages, run_page
 
-sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "manual"))
-import machine
-import pages
-
-PAGE = machine.REPOSITORY / "docs/ec2.md"
-
-
-def commands(profile, endpoint):
-    text = PAGE.read_text().replace("AWS_PROFILE=breakwater", f"AWS_PROFILE={profile}")
-    return list(pages.commands(text.replace("http://127.0.0.1:4566", endpoint), long=True))
+PAGE = "ec2.md"
 
 
 @pytest.mark.no_retry
 def test_the_page_works_as_written(session):
-    folder, aws = machine.new_folder(), pathlib.Path.home() / ".aws"
-    environment = {
-        "AWS_CONFIG_FILE": str(aws / "config"),
-        "AWS_SHARED_CREDENTIALS_FILE": str(aws / "credentials"),
-        **os.environ,
-        "AWS_EC2_METADATA_DISABLED": "true",
-        "HOME": str(folder / "home"),
-        "PATH": f"{pathlib.Path(sys.executable).parent}:{os.environ['PATH']}",
-    }
-    steps = commands(session.profile_name, session.client("ec2").meta.endpoint_url)
-    if failure := machine.run_in(folder, PAGE.name, steps, ["bash", "page.sh"], environment):
-        pytest.fail(failure, pytrace=False)
+    run_page(session, PAGE)
 
 
 # Becomes `nobody`, with a range of user ids that only this mount namespace knows, in the cgroup that $1 names.
@@ -89,7 +69,7 @@ def test_the_page_works_for_an_ordinary_user(delegated_cgroup):
         "PYTHONPATH": str(folder / "python"),
     }
     start = pages.Command(0, f"scripts/up --port-offset {offset}\n")
-    steps = [start, *commands(f"user-{offset}", f"http://127.0.0.1:{4566 + offset}")]
+    steps = [start, *commands(PAGE, f"user-{offset}", f"http://127.0.0.1:{4566 + offset}")]
     shell = ["unshare", "--mount", "bash", "-ec", AS_NOBODY, "bash", str(delegated_cgroup)]
-    if failure := machine.run_in(folder, PAGE.name, steps, shell, environment):
+    if failure := machine.run_in(folder, PAGE, steps, shell, environment):
         pytest.fail(failure, pytrace=False)

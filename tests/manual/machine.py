@@ -48,6 +48,7 @@ def new_folder() -> pathlib.Path:
     (folder / "outputs").mkdir()
     poll_every_second(folder / "home")
     shutil.copytree(REPOSITORY / "scripts", folder / "scripts", symlinks=True, ignore=shutil.ignore_patterns("docker"))
+    shutil.copytree(REPOSITORY / "docs/examples", folder / "docs/examples")
     return folder
 
 

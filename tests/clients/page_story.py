@@ -1,0 +1,35 @@
+"""Runs a page of the manual in the region of the profile. This is for pages that need the machine's package sources."""
+
+import os
+import pathlib
+import sys
+from typing import Any
+
+import pytest
+
+sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "manual"))
+import machine
+import pages
+
+DOCS = machine.REPOSITORY / "docs"
+
+
+def commands(page: str, profile: str, endpoint: str) -> list[pages.Command]:
+    text = (DOCS / page).read_text().replace("AWS_PROFILE=breakwater", f"AWS_PROFILE={profile}")
+    return list(pages.commands(text.replace("http://127.0.0.1:4566", endpoint), long=True))
+
+
+def run_page(session: Any, page: str) -> None:
+    folder, aws = machine.new_folder(), pathlib.Path.home() / ".aws"
+    environment = {
+        "AWS_CONFIG_FILE": str(aws / "config"),
+        "AWS_SHARED_CREDENTIALS_FILE": str(aws / "credentials"),
+        **os.environ,
+        "AWS_EC2_METADATA_DISABLED": "true",
+        "HOME": str(folder / "home"),
+        "PATH": f"{pathlib.Path(sys.executable).parent}:{os.environ['PATH']}",
+    }
+    stop_jobs = pages.Command(0, "trap 'jobs -p | xargs -r kill' EXIT\n")
+    steps = [stop_jobs, *commands(page, session.profile_name, session.client("ec2").meta.endpoint_url)]
+    if failure := machine.run_in(folder, page, steps, ["bash", "page.sh"], environment):
+        pytest.fail(failure, pytrace=False)

@@ -1,0 +1,9 @@
+"""Runs docs/runbook.md as it is written: findings, a rollback from snapshots, a maintenance window, and compliance."""
+
+import pytest
+from page_story import run_page
+
+
+@pytest.mark.no_retry
+def test_the_page_works_as_written(session):
+    run_page(session, "runbook.md")
