@@ -8,6 +8,8 @@ use std::ops::RangeInclusive;
 
 const STEP_NAME_BYTES_MAX: usize = 128;
 const OUTPUTS_MAX: usize = 100;
+/// Expanded inputs are stored as JSON, whose parser accepts 128 levels.
+const DEPTH_MAX: usize = 100;
 const ATTEMPTS: RangeInclusive<u32> = 1..=1_000;
 const TIMEOUTS_S: RangeInclusive<u32> = 1..=30 * 86_400;
 const STEP_PROPERTIES: &[&str] = &[
@@ -236,7 +238,18 @@ impl Step {
     pub fn inputs(&self, environment: &Environment) -> Result<Map<String, Value>, Invalid> {
         let expand = if self.action == Action::Branch { Environment::expand_present } else { Environment::expand };
         let mut expanded = expand(environment, &Value::Object(self.inputs.clone()))?;
+        if depth(&expanded) > DEPTH_MAX {
+            return Err(Invalid(format!("The inputs are nested more than {DEPTH_MAX} levels deep.")));
+        }
         Ok(expanded.as_object_mut().map(std::mem::take).unwrap_or_default())
+    }
+}
+
+fn depth(value: &Value) -> usize {
+    match value {
+        Value::Array(elements) => 1 + elements.iter().map(depth).max().unwrap_or(0),
+        Value::Object(map) => 1 + map.values().map(depth).max().unwrap_or(0),
+        _ => 0,
     }
 }
 
@@ -299,6 +312,16 @@ mod tests {
             assert_eq!(with(&properties).unwrap().next_step(1, outcome), expected, "{properties} {outcome:?}");
         }
         assert_eq!(with(&json!({})).unwrap().next_step(3, Succeeded), None);
+    }
+
+    #[test]
+    fn inputs_that_could_not_be_read_back_are_refused() {
+        let step = with(&json!({})).unwrap().steps.remove(0);
+        for (levels, is_accepted) in [(90, true), (127, false)] {
+            let nested = (0..levels).fold(json!(1), |inner, _| json!([inner]));
+            let parameters = [("Volume".to_owned(), nested)].into_iter().collect();
+            assert_eq!(step.inputs(&Environment { parameters, ..Environment::default() }).is_ok(), is_accepted);
+        }
     }
 
     #[test]

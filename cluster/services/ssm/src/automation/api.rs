@@ -12,7 +12,7 @@ use time::format_description::well_known::{Iso8601, Rfc3339};
 use time::{OffsetDateTime, PrimitiveDateTime};
 use uuid::Uuid;
 
-/// With this bound, inputs and outputs stay within the nesting that the JSON parser accepts.
+/// Inputs that are JSON text are parsed, so they can be nested more deeply than a step's own inputs.
 const DEPTH_MAX: usize = 100;
 const READING_VERBS: &[&str] =
     &["BatchGet", "Describe", "Get", "Head", "List", "Lookup", "Query", "Scan", "Search", "Simulate", "TransactGet"];

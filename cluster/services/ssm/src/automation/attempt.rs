@@ -21,6 +21,8 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
 /// A former leader that is still running gets this long to store the result of a call that can't be repeated.
 const TAKEOVER_GRACE: Duration = Duration::from_secs(3);
 const CLEANUP_ATTEMPTS: usize = 10;
+/// As at AWS, an execution without a role has its caller's permissions for 12 hours.
+const CALLER_VALID_MS: i64 = 12 * 3_600_000;
 /// The receipt of a change that may no longer be made. No response is a JSON string.
 pub const CLOSED: &str = "closed";
 
@@ -160,6 +162,11 @@ impl<'a> Attempt<'a> {
     }
 
     async fn client(&self) -> Result<Client, AwsError> {
+        let age_ms = self.run.now_unix_ms() - self.run.execution().started_unix_ms;
+        if self.run.definition.role_arn.is_none() && age_ms > CALLER_VALID_MS {
+            let message = "An execution needs an assumeRole to make calls after 12 hours.";
+            return Err(AwsError::client("ExpiredTokenException", message));
+        }
         self.run.definition.client(&self.run.ctx, &self.run.keys).await
     }
 

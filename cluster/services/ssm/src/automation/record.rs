@@ -191,6 +191,8 @@ pub struct Cursor {
     /// Random for each write. It tells a worker whether a write with an unknown outcome was applied.
     pub write_id: Uuid,
     pub steps_started: usize,
+    /// The size of the records of the steps that have ended.
+    pub history_bytes: usize,
     /// The position in the runbook of the step that is running, or that runs next.
     pub position: Option<usize>,
     /// The status and message of the first critical step that failed.

@@ -41,6 +41,9 @@ pub struct Run {
     execution: Versioned<Execution>,
     /// The execution is known to have been current at this revision of the store.
     synced_revision: u64,
+    /// Until then, a former worker may still write.
+    has_written: bool,
+    term: Option<u64>,
 }
 
 /// Reads a record that must exist, and retries while the store is unavailable.
@@ -74,10 +77,12 @@ pub async fn work(ctx: Arc<Context>, keys: Keys) -> Result<(), TaskError> {
 impl Run {
     /// The cursor is read first. If another worker writes while the rest is read, the first write fails.
     async fn load(ctx: Arc<Context>, keys: Keys) -> Result<Run, Exit> {
+        let term = ctx.platform.tasks.leadership().0();
         let Versioned { record: cursor, revision: cursor_revision, .. } = read(&ctx, keys.cursor()).await?;
         let execution: Versioned<Execution> = read(&ctx, keys.execution()).await?;
         let definition = read(&ctx, keys.definition()).await?.record;
-        Ok(Run { ctx, keys, definition, cursor, cursor_revision, synced_revision: execution.revision, execution })
+        let synced_revision = execution.revision;
+        Ok(Run { ctx, keys, definition, cursor, cursor_revision, synced_revision, execution, has_written: false, term })
     }
 
     pub fn execution(&self) -> &Execution {
@@ -96,7 +101,7 @@ impl Run {
     /// Writes `ops`, the cursor and the edited execution together. `edit` runs again if an operation has changed the
     /// execution meanwhile.
     pub async fn save(&mut self, mut ops: Vec<Op>, edit: Edit<'_>) -> Result<(), Exit> {
-        self.cursor.write_id = Uuid::new_v4();
+        (self.cursor.write_id, self.has_written) = (Uuid::new_v4(), true);
         ops.push(put(self.keys.cursor(), &self.cursor)?);
         for _ in 0..STORE_ATTEMPTS {
             let mut edited = self.execution().clone();
@@ -132,13 +137,20 @@ impl Run {
         Ok(())
     }
 
+    /// A later term doesn't count, because another leader may have advanced the execution in between.
     pub fn require_leadership(&self) -> Result<(), Exit> {
-        if self.ctx.platform.tasks.leadership().is_leader() { Ok(()) } else { Err(Exit::Superseded) }
+        let term = self.ctx.platform.tasks.leadership().0();
+        if term.is_some() && term == self.term { Ok(()) } else { Err(Exit::Superseded) }
     }
 
     /// Waits until the delay is over, the execution is stopped or signalled, or `is_ready` accepts the mirror of active
-    /// executions. It reads the store only in the second case.
+    /// executions. It may return earlier. It doesn't poll the store.
     pub async fn wait(&mut self, delay: Duration, is_ready: &(dyn Fn(&Mirror) -> bool + Sync)) -> Result<(), Exit> {
+        if !self.has_written {
+            // Otherwise a former worker could end the step unnoticed, and this one would wait for a past signal.
+            self.require_leadership()?;
+            return self.save(Vec::new(), &|_| {}).await;
+        }
         let (active, key, until) = (self.ctx.automation.active.clone(), self.keys.active(), Instant::now() + delay);
         let mut changes = active.changed();
         loop {

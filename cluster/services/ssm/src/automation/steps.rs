@@ -16,6 +16,7 @@ const CLEANUP_MS: i64 = 120_000;
 /// The delay before another attempt grows by this much each time.
 const RETRY_DELAY_MS: i64 = 500;
 const RETRY_DELAY_MS_MAX: i64 = 10_000;
+const HISTORY_BYTES_MAX: usize = 16 << 20;
 const MESSAGE_CHARS_MAX: usize = 2_000;
 
 pub async fn run_steps(run: &mut Run) -> Result<(), Exit> {
@@ -45,6 +46,9 @@ pub async fn run_steps(run: &mut Run) -> Result<(), Exit> {
             Some(record) => record,
             None if run.cursor.steps_started >= STEPS_MAX => {
                 return run.fail(format!("An execution can run at most {STEPS_MAX} steps.")).await;
+            }
+            None if run.cursor.history_bytes > HISTORY_BYTES_MAX => {
+                return run.fail(format!("The steps' inputs and outputs exceed {HISTORY_BYTES_MAX} bytes.")).await;
             }
             None => {
                 environment.globals = globals(&run.keys.scope, &run.keys.id, run.now_unix_ms());
@@ -166,5 +170,9 @@ async fn end(run: &mut Run, step: &Step, record: &mut StepExecution) -> Result<(
         execution.set_running_status(Status::InProgress);
         execution.signals.clear();
     };
-    run.save(vec![fence(run, record), put(run.keys.step(record.number), record)?], &clear).await
+    let op = put(run.keys.step(record.number), record)?;
+    if let Op::Put { value, .. } = &op {
+        run.cursor.history_bytes += value.len();
+    }
+    run.save(vec![fence(run, record), op], &clear).await
 }

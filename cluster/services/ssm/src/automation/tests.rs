@@ -94,6 +94,14 @@ async fn after_a_timeout_only_a_change_that_was_made_counts() {
 }
 
 #[tokio::test]
+async fn the_permissions_of_the_caller_expire() {
+    let (node, ctx, keys) = start(&snapshot()).await;
+    node.clock.advance_ms(13 * 3_600_000);
+    assert!(run(&node, &ctx, &keys).await.failure_message.unwrap().contains("ExpiredTokenException"));
+    assert!(node.gateway.take_calls().is_empty());
+}
+
+#[tokio::test]
 async fn nothing_of_an_execution_remains_after_thirty_days() {
     let (node, ctx, keys) = start(&snapshot()).await;
     node.gateway.respond("CreateSnapshot", Ok(json!({})));
