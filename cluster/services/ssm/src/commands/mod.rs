@@ -71,7 +71,6 @@ pub async fn progress(ctx: &Context, scope: &Scope, command_id: &str) -> Result<
         Ok::<_, AwsError>(InvocationProgress {
             status: status.name,
             details: status.details,
-            has_ended: status.has_ended,
             response_code: output::response_code(invocation.state, &steps),
             output: steps.iter().map(output::summary).chain([invocation.reason]).collect(),
             node_id: invocation.node_id,
@@ -93,7 +92,6 @@ pub struct InvocationProgress {
     pub node_id: String,
     pub status: &'static str,
     pub details: &'static str,
-    pub has_ended: bool,
     /// This and the output are read only once the whole command has ended, so that polling stays cheap.
     pub response_code: i32,
     /// The steps' output, as `CommandPlugin.Output` has it.
