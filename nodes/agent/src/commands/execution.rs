@@ -73,7 +73,7 @@ impl Execution {
             deliver(&agent.link, &report).await;
         }
         if let Err(error) = agent.journal.finish(self.log).await {
-            tracing::warn!(command = id, %error, "failed to mark the command as finished, may report it again");
+            tracing::warn!(command = id, %error, "failed to remove the command from the journal, will retry at the next start");
         }
         let mut active = agent.active.lock();
         active.remove(&id);

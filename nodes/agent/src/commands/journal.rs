@@ -97,8 +97,9 @@ impl Journal {
         for directory in children(&self.root.join("active"))?.into_iter().filter(|path| path.is_dir()) {
             match Log::read(&directory)? {
                 Some(log) if !self.is_finished(&log.entry.order.command_id) => logs.push(log),
-                // If the order is incomplete, no step has started.
-                _ => fs::remove_dir_all(directory)?,
+                // If the order is incomplete, no step has started. On fuse2fs, a directory can't be removed while a
+                // daemon still has its script open.
+                _ => drop(fs::remove_dir_all(directory)),
             }
         }
         Ok(logs)
