@@ -14,6 +14,8 @@ from derived.fixtures import RESOURCE_TAG, TAG_KEY, TAG_VALUE, Fixtures, Members
 
 # In the operations that add, remove and list tags, these members take the ARN of a resource of any type.
 ARN_MEMBERS = ("ResourceArn", "ResourceARN", "ResourceName")
+# Resources of several types have these keys, so claiming one says nothing about the types that an operation uses.
+SHARED_TAG_KEYS = (RESOURCE_TAG, "ssm:resourceTag/${TagKey}")
 TAG_MEMBERS = ("Tags", "TagsList", "TagKeys")
 # Requests use the fixtures' tag key, so that one policy fits all. The value differs, so that it can't pass for the resource's.
 TAG_VALUES = {"Key": TAG_KEY, "TagKey": TAG_KEY, "TagKeys": [TAG_KEY], "Value": f"not-{TAG_VALUE}"}
@@ -59,7 +61,7 @@ def _acts_on(row: Row, resource: Resource) -> bool:
     if resource.only is not None and row.operation not in resource.only:
         return False
     # A key such as `rds:pg-tag` in a row for instances shows that the operation also uses a parameter group.
-    claims_its_key = any(key != RESOURCE_TAG and key in row.condition_keys for key in resource.tag_keys)
+    claims_its_key = any(key not in SHARED_TAG_KEYS and key in row.condition_keys for key in resource.tag_keys)
     return resource.type in row.resource_types or row.operation in resource.names_in or _takes_any_arn(row) or claims_its_key
 
 
