@@ -1,6 +1,6 @@
-//! Fuzzes user-written patterns: SNS filter policies, Parameter Store patterns, and Auto Scaling schedules.
+//! Fuzzes user-written patterns: SNS filter policies, Parameter Store patterns, and schedules.
 
-use breakwater_autoscaling::Schedule;
+use breakwater_schedules::Schedule;
 use breakwater_sns::filter::{Budget, Filter};
 
 /// Splits the input after its first line.
@@ -31,15 +31,15 @@ pub(crate) fn allowed_pattern(data: &[u8]) {
     }
 }
 
+/// The next occurrence is later, and the search in the other direction finds it too.
 pub(crate) fn schedule(data: &[u8]) {
-    let Some(schedule) = std::str::from_utf8(data).ok().and_then(Schedule::parse) else { return };
-    // A minute in December 2026.
-    let created = 29_963_520;
-    let due = (created..created + 60).filter(|minute| schedule.is_due(*minute, created)).count();
-    match schedule {
-        Schedule::At(_) => assert!(due <= 1),
-        Schedule::Rate(minutes) => assert_eq!(due as i64, 59 / minutes),
-        Schedule::Cron(fields) => assert!(fields.iter().flatten().all(|values| (1..=230).contains(&values.len()))),
+    let Some(schedule) = std::str::from_utf8(data).ok().and_then(|text| Schedule::parse(text).ok()) else { return };
+    // Half an hour before daylight saving ends in 2026.
+    let now = 1_792_888_200;
+    let schedule = schedule.in_zone("Europe/Berlin").unwrap().counting_from(now);
+    if let Some(next) = schedule.next_after(now) {
+        assert!(next > now);
+        assert_eq!(schedule.last_until(next), Some(next));
     }
 }
 

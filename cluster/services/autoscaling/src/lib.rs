@@ -15,14 +15,12 @@ mod context;
 mod policies;
 mod prelude;
 mod record;
-mod schedule;
 mod scheduled_actions;
 mod start;
 mod targets;
 mod tasks;
 
 pub use context::{Context, FiringAlarms};
-pub use schedule::Schedule;
 pub use start::start;
 
 use breakwater_aws::{OperationEntry, Protocol, Service};
