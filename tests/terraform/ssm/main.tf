@@ -1,0 +1,54 @@
+# Systems Manager's documents, associations, maintenance windows and patch baselines, and Inspector.
+
+terraform {
+  required_providers {
+    aws = {
+      source  = "hashicorp/aws"
+      version = "~> 5.100"
+    }
+  }
+}
+
+variable "endpoint" {
+  type        = string
+  description = "The region's front door."
+}
+
+variable "region" {
+  type = string
+}
+
+variable "name" {
+  type        = string
+  description = "The prefix of all names, and the value of the tag `stack`."
+}
+
+variable "changed" {
+  type        = bool
+  default     = false
+  description = "Selects the second version of what can be updated in place."
+}
+
+provider "aws" {
+  region                  = var.region
+  skip_metadata_api_check = true
+  skip_region_validation  = true
+
+  default_tags {
+    tags = { stack = var.name }
+  }
+
+  endpoints {
+    iam        = var.endpoint
+    inspector2 = var.endpoint
+    ssm        = var.endpoint
+    sts        = var.endpoint
+  }
+}
+
+data "aws_caller_identity" "current" {}
+
+resource "aws_inspector2_enabler" "account" {
+  account_ids    = [data.aws_caller_identity.current.account_id]
+  resource_types = ["EC2"]
+}
