@@ -21,6 +21,7 @@ def create(account: Account) -> Fixtures:
         values={"ResourceType": "Parameter", "Policies": "[]"},
         overrides=ssm_windows.OVERRIDES,
         key_members={
+            ("StartAutomationExecution", "ssm:DocumentVersion"): {"DocumentVersion": "1"},
             ("SendCommand", "iam:PassedToService"): {"ServiceRoleArn": f"arn:aws:iam::{account.id}:role/notifications"},
         },
     )
