@@ -5,8 +5,6 @@ use super::*;
 /// A filter of Inspector takes this many values.
 const IDS_PER_FILTER: usize = 10;
 const FINDINGS_PER_PAGE: u32 = 100;
-/// For each group of nodes, the list counts this many pages of findings.
-const COUNTED_PAGES_MAX: usize = 5;
 
 fn findings_request(ids: &[&str], token: Option<&str>) -> Value {
     let equals = |value: &&str| json!({"comparison": "EQUALS", "value": value});
@@ -21,38 +19,31 @@ fn findings_request(ids: &[&str], token: Option<&str>) -> Value {
     request
 }
 
-#[derive(Default)]
 struct FindingCount {
-    all: usize,
+    all: u64,
     /// Those that are critical or high.
-    severe: usize,
-    is_complete: bool,
+    severe: u64,
 }
 
-/// Returns a count for each id.
+/// Returns a count of active findings for each id.
 async fn count_findings(visitor: &Visitor<'_>, ids: &[&str]) -> Result<Vec<FindingCount>, AwsError> {
-    let mut counts: Vec<FindingCount> = ids.iter().map(|_| FindingCount::default()).collect();
-    let mut token = Value::Null;
-    for _ in 0..COUNTED_PAGES_MAX {
-        let mut response = visitor.call("inspector2", "ListFindings", findings_request(ids, token.as_str())).await?;
-        token = response["nextToken"].take();
-        for (id, count) in ids.iter().zip(&mut counts) {
-            for finding in list(&response, "findings").iter().filter(|finding| finding["resources"][0]["id"] == *id) {
-                count.all += 1;
-                count.severe += usize::from(matches!(text(finding, "severity"), "CRITICAL" | "HIGH"));
-            }
-            count.is_complete = token.is_null();
-        }
-        if token.is_null() {
-            break;
-        }
-    }
-    Ok(counts)
+    let filters: Value = ids.iter().map(|id| json!({"comparison": "EQUALS", "value": id})).collect();
+    let request = json!({
+        "aggregationType": "AWS_EC2_INSTANCE",
+        "aggregationRequest": {"ec2InstanceAggregation": {"instanceIds": filters}},
+    });
+    let response = visitor.call("inspector2", "ListFindingAggregations", request).await?;
+    let count = |id: &&str| {
+        let mut groups = list(&response, "responses").iter().map(|group| &group["ec2InstanceAggregation"]);
+        let group = groups.find(|group| group["instanceId"] == *id);
+        let of = |severity: &str| group.and_then(|group| group["severityCounts"][severity].as_u64()).unwrap_or(0);
+        FindingCount { all: of("all"), severe: of("critical") + of("high") }
+    };
+    Ok(ids.iter().map(count).collect())
 }
 
 fn finding_summary(count: &FindingCount) -> Markup {
     html! {
-        @if !count.is_complete { "at least " }
         (count.all)
         @if count.severe > 0 { " " span.tag.bad { (count.severe) " critical or high" } }
     }

@@ -144,8 +144,10 @@ impl ResourceOperation for ListFindingAggregations {
         let has_findings = [("findingType", FINDING_TYPE), ("resourceType", RESOURCE_TYPE)]
             .iter()
             .all(|(name, only)| options[name].as_str().is_none_or(|value| value == *only));
-        let accounts = super::parse_criteria(&json!({"awsAccountId": request.account_ids}))?;
-        let (mut reader, mut groups) = (Reader::new(ctx, &call.scope, accounts).await?, BTreeMap::new());
+        // The reader skips the findings of other nodes without decoding them.
+        let nodes =
+            super::parse_criteria(&json!({"awsAccountId": request.account_ids, "resourceId": options["instanceIds"]}))?;
+        let (mut reader, mut groups) = (Reader::new(ctx, &call.scope, nodes).await?, BTreeMap::new());
         while has_findings && let Some(views) = reader.next().await? {
             for view in views.iter().filter(|view| view.is_active()) {
                 for name in grouping.names(view) {
