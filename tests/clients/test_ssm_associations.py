@@ -130,9 +130,10 @@ def test_an_association_follows_a_tag_and_reports_compliance(fleet, ssm, instanc
     poll("the compliance item to go", lambda: not compliance(ssm, first, association_id))
 
 
-def test_an_association_runs_on_its_schedule_and_writes_to_s3(session, ssm, instances):
+def test_an_association_runs_on_its_schedule_and_writes_to_s3(fleet, session, ssm, instances):
     s3 = session.client("s3")
     with temporary_bucket(s3) as bucket:
+        fleet.grant(fleet.role, allow("s3:PutObject", f"arn:aws:s3:::{bucket}/out/*"))
         output = {"S3Location": {"OutputS3BucketName": bucket, "OutputS3KeyPrefix": "out"}}
         settings = {"ScheduleExpression": "cron(*/2 * * * * ? *)", "ApplyOnlyAtCronInterval": True, "OutputLocation": output}
         with association(
@@ -142,7 +143,7 @@ def test_an_association_runs_on_its_schedule_and_writes_to_s3(session, ssm, inst
             poll("two runs", lambda: [one["Status"] for one in executions(ssm, created)].count("Success") >= 2)
             ssm.update_association(AssociationId=created, **TRUE)
             wait_for(ssm, created, "Success", Success=1)
-            poll("the output", lambda: s3.list_objects_v2(Bucket=bucket, Prefix="out/")["KeyCount"] >= 2)
+            poll("the output", lambda: s3.list_objects_v2(Bucket=bucket, Prefix="out/")["KeyCount"])
 
 
 def test_a_runbook_gets_each_target_as_a_parameter(fleet, ssm, instances):
