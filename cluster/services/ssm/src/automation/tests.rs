@@ -10,6 +10,7 @@ use breakwater_service_testkit::TestNode;
 /// Starts a runbook whose only step calls an operation.
 async fn start(inputs: &Value) -> (TestNode, Arc<Context>, Keys) {
     let (node, ctx) = crate::testing::start().await;
+    node.set_term(Some(1));
     let step = json!({"name": "call", "action": "aws:executeAwsApi", "inputs": inputs});
     let content = json!({"schemaVersion": "0.3", "mainSteps": [step]}).to_string();
     let document = json!({"Name": "runbook", "DocumentType": "Automation", "Content": content});
