@@ -1,5 +1,6 @@
 //! The plugins of command documents, and the agent's action for each that we have.
 
+use crate::placeholders::is_parameter_name;
 use crate::syntax::scalar_text;
 use crate::{Invalid, invalid};
 use breakwater_commands_contract::orders::Action;
@@ -77,10 +78,11 @@ pub fn action(plugin: &str, inputs: &Inputs, environment: &[(String, String)]) -
     match plugin {
         SHELL => {
             let (script, working_directory) = (script(inputs.get(SCRIPT))?, inputs.text("workingDirectory")?);
+            let environment = [variables(inputs.get("environment"))?, environment.to_vec()].concat();
             if environment.iter().map(|(_, value)| value).chain([&working_directory]).any(|text| text.contains('\0')) {
                 return invalid("A variable or a working directory can't contain a NUL character.");
             }
-            Ok(Action::Shell { script, working_directory, environment: environment.to_vec() })
+            Ok(Action::Shell { script, working_directory, environment })
         }
         INVENTORY => {
             inputs.refuse("files")?;
@@ -100,6 +102,18 @@ pub fn action(plugin: &str, inputs: &Inputs, environment: &[(String, String)]) -
         }
         _ => invalid(format!("The plugin {plugin} is not supported in this Region.")),
     }
+}
+
+fn variables(input: &Value) -> Result<Vec<(String, String)>, Invalid> {
+    let variable = |(name, value): (&String, &Value)| {
+        scalar_text(value).filter(|_| is_parameter_name(name)).map(|value| (name.clone(), value))
+    };
+    let all = if input.is_null() {
+        Some(Vec::new())
+    } else {
+        input.as_object().and_then(|all| all.iter().map(variable).collect())
+    };
+    all.ok_or_else(|| Invalid("environment must be a map from names of variables to text.".to_owned()))
 }
 
 /// Joins the commands. A shell would take the carriage return of a Windows line ending as part of the last word.

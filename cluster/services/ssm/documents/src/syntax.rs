@@ -13,29 +13,25 @@ pub fn read(text: &str, format: Format) -> Result<Value, Invalid> {
     }
     let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
     let body = match format {
-        Format::Json => read_json(&text),
+        Format::Json => serde_json::from_str(&text).map_err(|e| Invalid(format!("JSON not well-formed: {e}."))),
         Format::Yaml => yaml::read(&text),
     };
     match body {
         Ok(body @ Value::Object(_)) => Ok(body),
         Ok(_) => invalid("A document is a map with \"schemaVersion\" and its other elements."),
-        Err(Invalid(message)) => invalid(message + &indentation_hint(&text, format).unwrap_or_default()),
+        Err(Invalid(message)) => invalid(message + &hint(&text, format).unwrap_or_default()),
     }
 }
 
-fn read_json(text: &str) -> Result<Value, Invalid> {
-    serde_json::from_str(text).map_err(|e| {
-        let hint = if text.trim_start().starts_with('{') { "" } else { " For YAML, set DocumentFormat to YAML." };
-        Invalid(format!("JSON not well-formed: {e}.{hint}"))
-    })
-}
-
-/// Names a cause of syntax errors that an editor doesn't show.
-fn indentation_hint(text: &str, format: Format) -> Option<String> {
+/// Names a likely cause of a syntax error, as a character that an editor doesn't show.
+fn hint(text: &str, format: Format) -> Option<String> {
+    if format == Format::Json && !text.trim_start().starts_with(['{', '`']) {
+        return Some(" For YAML, set DocumentFormat to YAML.".to_owned());
+    }
     text.lines().zip(1..).find_map(|(line, number)| match line.trim_start_matches(' ').chars().next()? {
         '\t' if format == Format::Yaml => Some(format!(" Line {number} is indented with a tab. Use spaces.")),
-        '\u{a0}' => Some(format!(" Line {number} is indented with a no-break space. Use plain spaces.")),
-        _ => None,
+        _ if line.starts_with("```") => Some(format!(" Line {number} is a Markdown fence. Remove it.")),
+        _ => line.contains('\u{a0}').then(|| format!(" Line {number} has a no-break space. Use plain spaces.")),
     })
 }
 

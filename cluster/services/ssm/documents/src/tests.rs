@@ -74,7 +74,9 @@ fn syntax_errors_name_their_line_and_cause() {
         (nested.as_str(), Format::Yaml, "nested too deeply"),
         ("{\n\"a\": 1,\n}", Format::Json, "trailing comma at line 3"),
         (GREET, Format::Json, "set DocumentFormat to YAML"),
-        ("[]", Format::Json, "is a map"),
+        ("a: 1\nb:\u{a0}2\nc: 3", Format::Yaml, "Line 2 has a no-break space"),
+        ("```json\n{}\n```", Format::Json, "Line 1 is a Markdown fence"),
+        ("[]", Format::Yaml, "is a map"),
         ("{}", Format::Json, "schemaVersion"),
     ] {
         let message = Document::parse(text, format).unwrap_err().0;
@@ -173,6 +175,17 @@ fn flow_and_timeouts_come_from_the_inputs() {
     let all = steps(&document, &Given::new()).unwrap();
     let flows: Vec<_> = all.iter().map(|one| (one.timeout_s, one.on_success, one.on_failure, one.is_finally)).collect();
     assert_eq!(flows, [false, true].map(|is_finally| (9, Flow::Continue, Flow::SucceedAndExit, is_finally)));
+}
+
+#[test]
+fn a_step_can_set_variables() {
+    let mut step = shell("s", "env");
+    step["inputs"]["environment"] = json!({"PORT": "{{ P }}"});
+    let document = command(&json!({"P": {"type": "Integer", "default": 80}}), &json!([step])).unwrap();
+    let action = steps(&document, &Given::new()).unwrap().remove(0).action;
+    assert!(
+        matches!(action, Action::Shell { environment, .. } if environment == [("PORT".to_owned(), "80".to_owned())])
+    );
 }
 
 #[test]
