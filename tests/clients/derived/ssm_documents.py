@@ -14,4 +14,5 @@ def create(account: Account) -> list[Resource]:
     arn, tag_keys = account.arn("ssm", f"document/{NAME}"), (RESOURCE_TAG, "ssm:resourceTag/${TagKey}")
     tagging = ("AddTagsToResource", "RemoveTagsFromResource", "ListTagsForResource")
     names_in = {operation: {"ResourceType": "Document", "ResourceId": NAME} for operation in tagging}
+    names_in["UpdateDocumentDefaultVersion"] = {"Name": NAME, "DocumentVersion": "1"}
     return [Resource("document", arn, {"Name": NAME, "DocumentName": NAME}, names_in, tag_keys)]
