@@ -2,7 +2,7 @@
 //! anybody's link may have put it: only a page of this console's that is read is gone on to.
 
 /// Those that are worth it: not signing in and out, nor what is posted.
-const PAGES: [&str; 36] = [
+const PAGES: [&str; 42] = [
     "users",
     "user",
     "roles",
@@ -11,6 +11,12 @@ const PAGES: [&str; 36] = [
     "instance",
     "volumes",
     "security-groups",
+    "fleet",
+    "node",
+    "commands",
+    "command",
+    "executions",
+    "execution",
     "tables",
     "table",
     "databases",

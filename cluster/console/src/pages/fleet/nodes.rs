@@ -119,7 +119,7 @@ fn finding_table(response: &Value) -> Markup {
             td.id { (text(details, "vulnerabilityId")) }
             td { (status_tag(text(finding, "severity"))) }
             td.name { @for package in packages { div { (text(package, "name")) " " (installed_version(package)) } } }
-            td.name { @for package in packages { div { (or_dash(text(package, "fixedInVersion"))) } } }
+            td.name { @for package in packages { div { (or_dash(text(package, "fixedInVersion").trim_start_matches("0:"))) } } }
             td.name { (text(finding, "description")) }
         }
     });
