@@ -81,7 +81,7 @@ mainSteps:
       DocumentName: AWS-RunShellScript
       InstanceIds: ['{{ InstanceId }}']
       Parameters:
-        commands: &start-and-count
+        commands:
           - systemctl start postgresql
           - for attempt in $(seq 10); do pg_isready -q && break; sleep 1; done
           - sudo -iu postgres psql -Atc 'SELECT count(*) FROM {{ Table }}' | cmp - /root/rows-before-update
@@ -186,4 +186,7 @@ mainSteps:
       DocumentName: AWS-RunShellScript
       InstanceIds: ['{{ InstanceId }}']
       Parameters:
-        commands: *start-and-count
+        commands:
+          - systemctl start postgresql
+          - for attempt in $(seq 10); do pg_isready -q && break; sleep 1; done
+          - sudo -iu postgres psql -Atc 'SELECT count(*) FROM {{ Table }}' | cmp - /root/rows-before-update
