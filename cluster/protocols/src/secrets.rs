@@ -52,6 +52,8 @@ pub(crate) fn unmarked(service: &str) -> &'static [&'static str] {
         "ssm" => &[
             "CreateActivationResult.ActivationCode",
             "ResumeSessionResponse.TokenValue",
+            // A runbook may pass a decrypted parameter on to another.
+            "StartAutomationExecutionRequest.Parameters",
             "StartSessionResponse.TokenValue",
         ],
         _ => &[],
