@@ -169,7 +169,11 @@ impl Gateway for FrontGateway {
             match self.front()?.call(request.service, request.operation, request.principal, input, origin).await {
                 Ok(response) => serde_json::from_slice(&response).map_err(AwsError::internal),
                 // Another attempt may have won, or this one was committed although it failed.
-                Err(error) => self.stored_response(receipt).await?.ok_or(error),
+                Err(error) => match self.stored_response(receipt).await {
+                    Ok(response) => response.ok_or(error),
+                    // Unlike a 503, this doesn't claim that nothing was changed.
+                    Err(unread) => Err(AwsError::internal(unread.message)),
+                },
             }
         })
     }
