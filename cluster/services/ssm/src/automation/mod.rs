@@ -56,6 +56,13 @@ pub fn start(ctx: &Arc<Context>) {
 
 /// Checks the steps of a runbook that is being stored. The message names the step.
 pub fn validate(document: &Document) -> Result<(), String> {
+    // Ignoring it would put a value into a script whose author relies on it staying out.
+    if let Some(parameter) = document.parameters.iter().find(|parameter| parameter.is_environment_variable) {
+        return Err(format!(
+            "Parameter \"{}\" can't have an interpolationType in a runbook. Declare it in the command document.",
+            parameter.name
+        ));
+    }
     Runbook::parse(&document.body).map(drop).map_err(|e| e.0)
 }
 
