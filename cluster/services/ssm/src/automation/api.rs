@@ -4,7 +4,7 @@
 use super::attempt::Interrupt;
 use crate::prelude::*;
 use breakwater_aws::query::ENTRIES;
-use breakwater_protocols::{Kind, Model, Operation as ModelOperation, Shape};
+use breakwater_protocols::{Kind, Model, Operation as ModelOperation, Shape, Side};
 use breakwater_resources::{Blob, Client};
 use breakwater_runbooks::{boolean, integer, text};
 use serde_json::{Map, Number};
@@ -117,6 +117,10 @@ impl ApiCall {
     /// Converts a response to what selectors expect.
     pub fn response(&self, response: Value) -> Value {
         self.operation.output().map_or(json!({}), |shape| convert_output(self.operation.model(), shape, response))
+    }
+
+    pub fn without_secrets(&self, response: Value) -> Value {
+        self.operation.without_secrets(Side::Output, response)
     }
 
     pub fn failure(&self, error: &AwsError) -> Interrupt {

@@ -54,7 +54,11 @@ pub async fn assert_property(attempt: &mut Attempt<'_>) -> Result<(), Interrupt>
     if property.is_desired(&response)? {
         return Ok(());
     }
-    let actual = property.selector.select(&response)?.map_or_else(|| "missing".to_owned(), |value| value.to_string());
+    let selected = property.selector.select(&response)?;
+    if selected != property.selector.select(&call.without_secrets(response))? {
+        return fail("The property is not among the desired values. It is not shown, because it may be a secret.");
+    }
+    let actual = selected.map_or_else(|| "missing".to_owned(), |value| value.to_string());
     fail(format!("The property is {actual}, which is not among the desired values."))
 }
 
