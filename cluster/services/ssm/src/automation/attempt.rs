@@ -217,7 +217,13 @@ impl<'a> Attempt<'a> {
         let mut backoff = Backoff::up_to(RETRY_DELAY_MAX);
         loop {
             self.check()?;
-            match async { call.send(&self.client().await?, Some(receipt)).await }.await {
+            let response = match self.client().await {
+                Ok(client) => call.send(&client, Some(receipt)).await,
+                Err(e) if is_transient(&e) => Err(e),
+                // A former leader may have made the change while the execution still had its permissions.
+                Err(e) => return Ok(self.settle(receipt).await?.ok_or(e)),
+            };
+            match response {
                 // Another worker has closed the attempt.
                 Ok(response) if response == CLOSED => return Err(Interrupt::TimedOut),
                 Err(e) if is_transient(&e) && backoff.count < RETRIES_MAX => self.back_off(&mut backoff).await?,

@@ -9,9 +9,12 @@ use breakwater_service_testkit::TestNode;
 
 /// Starts a runbook whose only step calls an operation.
 async fn start(inputs: &Value) -> (TestNode, Arc<Context>, Keys) {
+    start_step(json!({"name": "call", "action": "aws:executeAwsApi", "inputs": inputs})).await
+}
+
+async fn start_step(step: Value) -> (TestNode, Arc<Context>, Keys) {
     let (node, ctx) = crate::testing::start().await;
     node.set_term(Some(1));
-    let step = json!({"name": "call", "action": "aws:executeAwsApi", "inputs": inputs});
     let content = json!({"schemaVersion": "0.3", "mainSteps": [step]}).to_string();
     let document = json!({"Name": "runbook", "DocumentType": "Automation", "Content": content});
     node.invoke("ssm", "CreateDocument", document).await.unwrap();
@@ -100,6 +103,48 @@ async fn the_permissions_of_the_caller_expire() {
     node.clock.advance_ms(13 * 3_600_000);
     assert!(run(&node, &ctx, &keys).await.failure_message.unwrap().contains("ExpiredTokenException"));
     assert!(node.gateway.take_calls().is_empty());
+}
+
+#[tokio::test]
+async fn a_change_that_was_made_counts_after_the_permissions_have_expired() {
+    let step = json!({"name": "call", "action": "aws:executeAwsApi", "timeoutSeconds": 86_400, "inputs": snapshot()});
+    let (node, ctx, keys) = start_step(step).await;
+    let receipt = interrupt(&node, &ctx, &keys, &snapshot(), false).await;
+    node.put(receipt, b"{}".to_vec()).await.unwrap();
+    node.clock.advance_ms(13 * 3_600_000);
+    assert_eq!(run(&node, &ctx, &keys).await.status, "Success");
+}
+
+#[tokio::test]
+async fn a_failed_assertion_shows_the_property_unless_it_is_a_secret() {
+    for (member, value, is_shown) in [("Type", "SecureString", true), ("Value", "hunter2", false)] {
+        let inputs = json!({
+            "Service": "ssm",
+            "Api": "GetParameter",
+            "Name": "password",
+            "PropertySelector": format!("$.Parameter.{member}"),
+            "DesiredValues": ["other"],
+        });
+        let step = json!({"name": "call", "action": "aws:assertAwsResourceProperty", "inputs": inputs});
+        let (node, ctx, keys) = start_step(step).await;
+        node.gateway.respond("GetParameter", Ok(json!({"Parameter": {member: value}})));
+        let message = run(&node, &ctx, &keys).await.failure_message.unwrap();
+        assert!(message.contains("not among the desired values"), "{message}");
+        assert_eq!(message.contains(value), is_shown, "{message}");
+    }
+}
+
+#[tokio::test]
+async fn a_runbook_can_not_declare_an_environment_variable() {
+    let (node, _ctx) = crate::testing::start().await;
+    let content = json!({
+        "schemaVersion": "0.3",
+        "parameters": {"Text": {"type": "String", "interpolationType": "ENV_VAR"}},
+        "mainSteps": [{"name": "wait", "action": "aws:pause"}],
+    });
+    let document = json!({"Name": "runbook", "DocumentType": "Automation", "Content": content.to_string()});
+    let error = node.invoke("ssm", "CreateDocument", document).await.unwrap_err();
+    assert!(error.message.contains("interpolationType"), "{}", error.message);
 }
 
 #[tokio::test]
