@@ -80,7 +80,7 @@ fn evaluate(observed: Observed, previous: &Findings) -> (Option<Open>, Outcome) 
     let (open, outcome) = match observed {
         Observed::NodeGone => return (Some(Open::new()), Outcome::NodeGone),
         Observed::NoInventory => return (None, Outcome::NoInventory),
-        Observed::UnknownRelease => return (Some(Open::new()), Outcome::UnknownRelease),
+        Observed::UnknownRelease => return (None, Outcome::UnknownRelease),
         Observed::Feed { packages, matches } => (group(&packages, &matches, false), Outcome::Scanned),
         Observed::Changelogs { packages, advisories } => {
             let outcome = match &advisories {
@@ -251,6 +251,13 @@ mod tests {
         assert_eq!(state(&findings), (true, 1, 3));
         assert_eq!(state(&scan(findings.clone(), "1.9-1", advisories(), 4)), (false, 1, 4));
         assert!(scan(findings, "1.10-1", advisories(), 3 + CLOSED_RETENTION_MS).is_empty());
+    }
+
+    #[test]
+    fn a_feed_without_the_release_closes_nothing() {
+        let findings = scan(Findings::new(), "1.9-1", advisories(), 1);
+        let (open, _) = evaluate(Observed::UnknownRelease, &findings);
+        assert_eq!(state(&reconcile(findings, open, 2)), (false, 1, 1));
     }
 
     #[test]
