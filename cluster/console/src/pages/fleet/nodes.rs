@@ -23,6 +23,18 @@ struct FindingCount {
     all: u64,
     /// Those that are critical or high.
     severe: u64,
+    is_scanned: bool,
+}
+
+/// Returns the ids of the nodes that Inspector has scanned completely. For the others, a lack of findings says nothing.
+async fn scanned_nodes(visitor: &Visitor<'_>, ids: &[&str]) -> Result<Vec<String>, AwsError> {
+    let filters: Value = ids.iter().map(|id| json!({"comparison": "EQUALS", "value": id})).collect();
+    let request = json!({"filterCriteria": {"resourceId": filters}});
+    let response = visitor.call("inspector2", "ListCoverage", request).await?;
+    let scanned = list(&response, "coveredResources")
+        .iter()
+        .filter(|node| !node["lastScannedAt"].is_null() && node["scanStatus"]["reason"] != "STALE_INVENTORY");
+    Ok(scanned.map(|node| text(node, "resourceId").to_owned()).collect())
 }
 
 /// Returns a count of active findings for each id.
@@ -33,18 +45,20 @@ async fn count_findings(visitor: &Visitor<'_>, ids: &[&str]) -> Result<Vec<Findi
         "aggregationRequest": {"ec2InstanceAggregation": {"instanceIds": filters}},
     });
     let response = visitor.call("inspector2", "ListFindingAggregations", request).await?;
+    let scanned = scanned_nodes(visitor, ids).await?;
     let count = |id: &&str| {
         let mut groups = list(&response, "responses").iter().map(|group| &group["ec2InstanceAggregation"]);
         let group = groups.find(|group| group["instanceId"] == *id);
         let of = |severity: &str| group.and_then(|group| group["severityCounts"][severity].as_u64()).unwrap_or(0);
-        FindingCount { all: of("all"), severe: of("critical") + of("high") }
+        let is_scanned = scanned.iter().any(|scanned| scanned == id);
+        FindingCount { all: of("all"), severe: of("critical") + of("high"), is_scanned }
     };
     Ok(ids.iter().map(count).collect())
 }
 
 fn finding_summary(count: &FindingCount) -> Markup {
     html! {
-        (count.all)
+        @if count.all > 0 || count.is_scanned { (count.all) } @else { span.faint { "not scanned" } }
         @if count.severe > 0 { " " span.tag.bad { (count.severe) " critical or high" } }
     }
 }
@@ -151,9 +165,10 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
     let ids = [visitor.asked.query.get("id").unwrap_or_default()];
     let [id] = ids;
     let missing = json!({"InstanceId": id, "Filters": [{"Key": "State", "Values": ["Missing"]}]});
-    let (nodes, states, findings, patches) = futures::join!(
+    let (nodes, states, scanned, findings, patches) = futures::join!(
         visitor.call("ssm", "DescribeInstanceInformation", json!({"Filters": [{"Key": "InstanceIds", "Values": ids}]})),
         patch_states(visitor, &ids),
+        scanned_nodes(visitor, &ids),
         visitor.call("inspector2", "ListFindings", findings_request(&ids, visitor.asked.query.get("findings"))),
         visitor.call("ssm", "DescribeInstancePatches", paged(visitor, missing)),
     );
@@ -165,6 +180,9 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
     let address = layout::address("node", "id", id);
     let findings = findings.map(|response| {
         html! {
+            @if scanned.is_ok_and(|scanned| scanned.is_empty()) {
+                p.faint { "Inspector has no complete scan of this node, so findings may be missing." }
+            }
             (finding_table(&response))
             @if let Some(token) = response["nextToken"].as_str() {
                 p.more { a href={(address) "&findings=" (encoded(token))} { "More findings" } }
