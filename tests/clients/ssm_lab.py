@@ -56,7 +56,8 @@ class Fleet:
     def launch_many(self, count: int, tags: dict[str, str] | None = None, **members: Any) -> list[Instance]:
         """Launches instances with these members of RunInstances, and waits until their agents are online."""
         if tags:
-            members["TagSpecifications"] = [{"ResourceType": "instance", "Tags": [{"Key": k, "Value": v} for k, v in tags.items()]}]
+            tag_list = [{"Key": key, "Value": value} for key, value in tags.items()]
+            members["TagSpecifications"] = [{"ResourceType": "instance", "Tags": tag_list}]
         instances = self.lab.run_instances(count, IamInstanceProfile={"Name": self.profile}, **members)
         return [self.wait_until_online(instance) for instance in instances]
 
@@ -123,7 +124,8 @@ with tempfile.TemporaryDirectory() as tree:
     deb = pool / package["file_name"]
     subprocess.run(["dpkg-deb", "-Zgzip", "--build", tree, deb], check=True, stdout=subprocess.DEVNULL)
 with index.open("a") as out:
-    out.write(package["files"]["DEBIAN/control"] + f"Filename: {deb.relative_to(root)}\\n" + "SHA256: %s\\nSize: %d\\n\\n" % listed(deb))
+    out.write(package["files"]["DEBIAN/control"])
+    out.write(f"Filename: {deb.relative_to(root)}\\n" + "SHA256: %s\\nSize: %d\\n\\n" % listed(deb))
 label = "Debian-Security" if package["suite"].endswith("-security") else "Debian"
 (suite / "Release").write_text(
     f"Origin: Debian\\nLabel: {label}\\nSuite: {package['suite']}\\nCodename: {package['suite']}\\n"
@@ -152,7 +154,7 @@ class Repository:
         postinst: str | None = None,
         **fields: str,
     ) -> None:
-        """Publishes a version after the earlier ones. `fixes` are CVE ids for its changelog; `fields` are as `Priority="required"`."""
+        """Publishes the next version. `fixes` are CVE ids for its changelog; `fields` are as `Priority="required"`."""
         suite, source = "bookworm-security" if is_security else "bookworm", fields.get("Source", package)
         changes = "".join(f"  * Fix a buffer overflow. ({vulnerability})\n" for vulnerability in fixes) or "  * New version.\n"
         maintainer = "Breakwater tests <tests@example.invalid>"
@@ -167,7 +169,8 @@ class Repository:
         if postinst:
             files["DEBIAN/postinst"] = f"#!/bin/sh\n{postinst}\n"
         file_name = f"{package}_{hashlib.sha256(version.encode()).hexdigest()[:8]}_all.deb"
-        self.instance.sudo(f"python3 -c {shlex.quote(PUBLISH)}", json.dumps({"suite": suite, "file_name": file_name, "files": files}))
+        description = json.dumps({"suite": suite, "file_name": file_name, "files": files})
+        self.instance.sudo(f"python3 -c {shlex.quote(PUBLISH)}", description)
 
     def install(self, *packages: str) -> None:
         """Each is a name, or `name=version`."""

@@ -18,7 +18,9 @@ UNTESTED_BLOCKS_MAX = 5
 TEXTS = {path.name: path.read_text() for path in [REPOSITORY / "README.md", *sorted(REPOSITORY.glob("docs/*.md"))]}
 # These pages install packages, which the namespace would prevent. tests/clients/page_story.py runs them.
 RUN_ELSEWHERE = ("ec2.md", "runbook.md")
-COMMANDS = {name: found for name, text in TEXTS.items() if name not in RUN_ELSEWHERE and (found := list(pages.commands(text, LONG)))}
+COMMANDS = {
+    name: found for name, text in TEXTS.items() if name not in RUN_ELSEWHERE and (found := list(pages.commands(text, LONG)))
+}
 
 # Files that a page takes for the reader's own.
 READERS_FILES = {
