@@ -8,6 +8,7 @@ use super::{Creation, does_not_exist, invalid, limit_exceeded};
 use crate::dispatch::RunsAs;
 use crate::nodes::{self, Target};
 use crate::prelude::*;
+use breakwater_meta::Op;
 use breakwater_resources::Versioned;
 
 const TARGETS_MAX: usize = 100;
@@ -46,10 +47,20 @@ async fn tasks_using(ctx: &Context, call: &Call, window_id: &str, id: &str) -> R
     Ok(tasks)
 }
 
+/// Setting what a target selects points its tasks at other nodes, so it counts as an update of those tasks.
+async fn reauthorize_tasks(ctx: &Context, call: &Call, window_id: &str, id: &str) -> Result<Vec<Op>, AwsError> {
+    let mut ops = Vec::new();
+    for mut task in tasks_using(ctx, call, window_id, id).await? {
+        task.runs_as = RunsAs::authorize(ctx, call, task.runs_as.role_arn())?;
+        ops.push(put(task_key(&call.scope, window_id, &task.id), &task)?);
+    }
+    Ok(ops)
+}
+
 /// Changes a window's targets or tasks. It writes the window too, so that such changes happen one at a time.
 pub fn change_parts(
     window: &Versioned<WindowRecord>,
-    mut ops: Vec<breakwater_meta::Op>,
+    mut ops: Vec<Op>,
     response: Value,
 ) -> Result<Change<Value>, AwsError> {
     ops.push(window.put()?);
@@ -96,7 +107,10 @@ impl ResourceOperation for RegisterTargetWithMaintenanceWindow {
             if all.len() >= TARGETS_MAX {
                 return Err(limit_exceeded("targets of a maintenance window", TARGETS_MAX));
             }
-            change_parts(&window, vec![put(target_key(&call.scope, &window_id, &target.id), &target)?], response)
+            // The token of a deregistered target yields the same id, which tasks may still name.
+            let mut ops = reauthorize_tasks(ctx, call, &window_id, &target.id).await?;
+            ops.push(put(target_key(&call.scope, &window_id, &target.id), &target)?);
+            change_parts(&window, ops, response)
         })
         .await
     }
@@ -135,11 +149,7 @@ impl ResourceOperation for UpdateMaintenanceWindowTarget {
             let (target, mut ops) = (&mut stored.record, Vec::new());
             if let Some(targets) = request.targets.as_ref().filter(|targets| **targets != target.targets) {
                 target.targets.clone_from(targets);
-                // This points tasks at other nodes, so it counts as an update of those tasks.
-                for mut task in tasks_using(ctx, call, window_id, id).await? {
-                    task.runs_as = RunsAs::authorize(ctx, call, task.runs_as.role_arn())?;
-                    ops.push(put(task_key(&call.scope, window_id, &task.id), &task)?);
-                }
+                ops = reauthorize_tasks(ctx, call, window_id, id).await?;
             }
             target.owner_information =
                 updated(request.owner_information.as_ref(), target.owner_information.take(), *replace);

@@ -209,8 +209,8 @@ async fn a_command_is_cancelled_at_the_cutoff_and_skips_hosts_that_run_none() {
 async fn changing_a_task_or_its_targets_needs_its_role() {
     let lab = Lab::start("rate(1 day)").await;
     let targets = |value| json!([{"Key": "tag:Role", "Values": [value]}]);
-    let target = json!({"ResourceType": "INSTANCE", "Targets": targets("web")});
-    let target_id = lab.call("RegisterTargetWithMaintenanceWindow", target).await["WindowTargetId"].take();
+    let target = |value| json!({"ResourceType": "INSTANCE", "Targets": targets(value), "ClientToken": "servers"});
+    let target_id = lab.call("RegisterTargetWithMaintenanceWindow", target("web")).await["WindowTargetId"].take();
     let task = json!({
         "ServiceRoleArn": "arn:aws:iam::111122223333:role/windows", "MaxConcurrency": "1", "MaxErrors": "0",
         "Targets": [{"Key": "WindowTargetIds", "Values": [target_id]}],
@@ -224,4 +224,7 @@ async fn changing_a_task_or_its_targets_needs_its_role() {
         assert_eq!(lab.try_call(operation, members).await.unwrap_err().code, "AccessDeniedException", "{operation}");
     }
     lab.call("UpdateMaintenanceWindowTarget", json!({"WindowTargetId": target_id, "Name": "servers"})).await;
+    lab.call("DeregisterTargetFromMaintenanceWindow", json!({"WindowTargetId": target_id})).await;
+    let replaced = lab.try_call("RegisterTargetWithMaintenanceWindow", target("db")).await;
+    assert_eq!(replaced.unwrap_err().code, "AccessDeniedException");
 }
