@@ -127,17 +127,21 @@ async fn named_nodes(ctx: &Context, call: &Call, ids: &[String]) -> Result<Vec<R
     if ids.iter().any(|id| find(id).is_none()) {
         nodes::catch_up(ctx, call.deadline).await?;
     }
+    // Each node is looked up once. One that registers meanwhile must not get a command that was authorized without its tags.
+    let mut authorized = Vec::new();
     for id in ids {
         let arn = nodes::arn(&call.scope, id);
         if let Some(audit) = &call.audit {
             audit.concerns(&arn);
         }
-        let tags = nodes::find(ctx, &call.scope, id).map(|node| nodes::tags(ctx, &node));
-        authorize(ctx, call, &arn, &tags.unwrap_or_default())?;
+        let node = nodes::find(ctx, &call.scope, id);
+        let is_running = node.as_ref().is_some_and(|node| nodes::is_running(ctx, node));
+        authorize(ctx, call, &arn, &node.as_ref().map(|node| nodes::tags(ctx, node)).unwrap_or_default())?;
+        authorized.push((id, node.filter(|_| is_running)));
     }
     let (mut recipients, mut invalid) = (Vec::new(), Vec::new());
-    for id in ids {
-        match find(id).map(|node| Recipient::new(ctx, node)) {
+    for (id, node) in authorized {
+        match node.map(|node| Recipient::new(ctx, node)) {
             Some(Recipient { refusal: Some((_, reason)), .. }) => {
                 return Err(AwsError::client("InvalidInstanceId", reason));
             }
