@@ -20,10 +20,16 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 const CONCURRENCY_MAX: usize = 8;
+/// A control node goes on holding a poll whose agent has exited. An instance may leave this many behind.
+const ABANDONED_POLLS_MAX: usize = 24;
+/// Decoded, a request may take many times its size. These are well above what an agent sends.
+const POLL_BYTES_MAX: usize = 32 << 10;
+const REPORT_BYTES_MAX: usize = 1 << 20;
 /// On average, an instance's requests are this far apart. After a pause, it may catch up on [`BURST`].
 const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
 const BURST: Duration = Duration::from_secs(1);
@@ -69,7 +75,14 @@ async fn read_request(stream: &mut UnixStream) -> Result<AgentRequest> {
     ensure!(length <= FRAME_BYTES_MAX, "the request is too large");
     let mut bytes = vec![0; length];
     stream.read_exact(&mut bytes).await?;
-    postcard::from_bytes(&bytes).ok().context("the request is malformed")
+    let request = postcard::from_bytes(&bytes).ok().context("the request is malformed")?;
+    let bytes_max = match request {
+        AgentRequest::Poll(_) => POLL_BYTES_MAX,
+        AgentRequest::Report(_) => REPORT_BYTES_MAX,
+        _ => FRAME_BYTES_MAX,
+    };
+    ensure!(length <= bytes_max, "the request is too large");
+    Ok(request)
 }
 
 impl Forwarder {
@@ -85,14 +98,15 @@ impl Forwarder {
         };
         let instance = InstanceRef { account: instance.account, id: instance.id };
         let (mut connections, mut due) = (JoinSet::new(), Instant::now());
+        let abandoned_polls = Arc::new(Semaphore::new(ABANDONED_POLLS_MAX));
         loop {
             let accepted = listener.accept().await;
             let root = self.host.sandbox.first_instance_id();
             if let Some((stream, _)) =
                 accepted.ok().filter(|(stream, _)| stream.peer_cred().is_ok_and(|peer| peer.uid() == root))
             {
-                let (forwarder, instance) = (self.clone(), instance.clone());
-                connections.spawn(async move { forwarder.respond(instance, stream).await });
+                let (forwarder, instance, abandoned_polls) = (self.clone(), instance.clone(), abandoned_polls.clone());
+                connections.spawn(async move { forwarder.respond(instance, stream, abandoned_polls).await });
             }
             while connections.try_join_next().is_some() {}
             if connections.len() >= CONCURRENCY_MAX {
@@ -106,15 +120,27 @@ impl Forwarder {
     }
 
     /// A failure concerns only the agent, which retries.
-    async fn respond(&self, instance: InstanceRef, mut stream: UnixStream) -> Result<()> {
+    async fn respond(
+        &self,
+        instance: InstanceRef,
+        mut stream: UnixStream,
+        abandoned_polls: Arc<Semaphore>,
+    ) -> Result<()> {
         let response = match timeout(IO_TIMEOUT, read_request(&mut stream)).await? {
             Ok(request) => {
                 let is_poll = matches!(request, AgentRequest::Poll(_));
                 tokio::select! {
                     response = self.forward(instance, request) => response,
-                    // The poll of an agent that has exited must not be given commands. Other requests keep their place
-                    // until they end, so that an instance can't have more in flight.
-                    _ = stream.read_u8(), if is_poll => return Ok(()),
+                    // The poll of an agent that has exited makes room for the next agent. Other requests keep their
+                    // place until they end, so that an instance can't have more in flight.
+                    _ = stream.read_u8(), if is_poll => {
+                        let permit = abandoned_polls.acquire_owned().await?;
+                        tokio::spawn(async move {
+                            sleep(POLL_WAIT).await;
+                            drop(permit);
+                        });
+                        return Ok(());
+                    }
                 }
             }
             Err(error) => Err(Failure::permanent(error)),
@@ -159,5 +185,26 @@ impl Forwarder {
             }
         }
         Err(last_failure)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use breakwater_commands_contract::nodes::NodeFacts;
+    use breakwater_commands_contract::orders::Poll;
+
+    #[tokio::test]
+    async fn a_poll_may_list_far_more_commands_than_a_node_has_but_not_any_number() {
+        for (count, is_accepted) in [(300, true), (1_000, false)] {
+            let (active, facts) = (vec!["c".repeat(36); count], NodeFacts::default());
+            let poll = Poll { facts, cancelling: active.clone(), active, wants_advisories: false, is_first: false };
+            let bytes = postcard::to_stdvec(&AgentRequest::Poll(poll)).unwrap();
+            let frame = [&(bytes.len() as u32).to_be_bytes()[..], &bytes].concat();
+            let (mut agent, mut node) = UnixStream::pair().unwrap();
+            let (written, request) = tokio::join!(agent.write_all(&frame), read_request(&mut node));
+            written.unwrap();
+            assert_eq!(request.is_ok(), is_accepted);
+        }
     }
 }
