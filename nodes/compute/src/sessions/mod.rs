@@ -131,9 +131,13 @@ impl Sessions {
 
 /// Root in the instance controls the path, so it must not be able to lead to a socket of the host.
 async fn connect(init_pid: u32, root_uid: u32) -> Result<UnixStream> {
-    let flags = OFlags::PATH | OFlags::CLOEXEC;
-    let root = open(format!("/proc/{init_pid}/root"), flags, Mode::empty())?;
-    let socket = openat2(root, SOCKET_PATH, flags, Mode::empty(), ResolveFlags::IN_ROOT | ResolveFlags::NO_SYMLINKS)?;
+    // The lookup waits for as long as the instance's root volume doesn't respond.
+    let lookup = tokio::task::spawn_blocking(move || {
+        let flags = OFlags::PATH | OFlags::CLOEXEC;
+        let root = open(format!("/proc/{init_pid}/root"), flags, Mode::empty())?;
+        openat2(root, SOCKET_PATH, flags, Mode::empty(), ResolveFlags::IN_ROOT | ResolveFlags::NO_SYMLINKS)
+    });
+    let socket = lookup.await??;
     let stream = UnixStream::connect(format!("/proc/self/fd/{}", socket.as_raw_fd())).await?;
     let peer = stream.peer_cred().context("failed to identify the socket's owner")?;
     let is_init = peer.uid() == root_uid && peer.pid() == i32::try_from(init_pid).ok();
