@@ -43,8 +43,8 @@ pub struct Poll {
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Work {
-    /// Each has been stored as delivered, so it no longer times out for lack of delivery. It is sent again until the
-    /// agent lists it as active or reports its end, so the journal must remember commands that have ended.
+    /// Each is sent again until the agent acknowledges it, by listing it as active or reporting on it, or until its
+    /// delivery times out. A response may be overtaken by a report, so the journal must remember commands that have ended.
     pub orders: Vec<Order>,
     /// Active commands that the agent must end, and report as cancelled.
     pub cancel: Vec<String>,
