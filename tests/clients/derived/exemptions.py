@@ -23,7 +23,7 @@ WITHOUT_RESOURCE = {
     "dynamodb": "ListBackups ListStreams",
     "ec2": "DescribeInstanceCreditSpecifications DescribeInstanceStatus DescribeInstances DescribeNetworkInterfaceAttribute",
     "kms": "ListAliases",
-    "ssm": "CreateMaintenanceWindow DescribeMaintenanceWindowSchedule",
+    "ssm": "CreateMaintenanceWindow CreatePatchBaseline DescribeMaintenanceWindowSchedule",
 }
 
 # Claimed condition keys that no member of a request sets.
