@@ -65,6 +65,7 @@ fn call(region: &Region, action: &str, request: &Value) -> Result<Value> {
 fn import(region: &Region, files: &[PathBuf]) -> Result<Value> {
     let mut feed = Feed::default();
     for file in files {
+        say(&format!("Reading {}.", file.display()));
         feed.read_path(file)?;
     }
     let (summary, chunks) = feed.into_chunks()?;

@@ -27,8 +27,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// A pass ends after this time, so that it doesn't time out when a new feed concerns many nodes.
 const PASS_DURATION_MAX: Duration = Duration::from_secs(60);
-/// A transaction has at most 4 MiB.
-const TRANSACTION_BYTES_MAX: usize = 2 << 20;
+/// Larger transactions would hold up the control store's other writes.
+const TRANSACTION_BYTES_MAX: usize = 256 << 10;
 
 pub struct Scanner(pub Arc<Context>);
 
@@ -89,6 +89,11 @@ fn decode<T: serde::de::DeserializeOwned>(entry: Option<&Arc<Entry>>) -> Result<
     entry.map(|entry| store::decode(entry)).transpose()
 }
 
+/// The message of a server error is meant for clients, and doesn't say what failed.
+fn with_cause(error: AwsError) -> TaskError {
+    TaskError::other(error.cause.as_deref().unwrap_or(&error.message))
+}
+
 impl Task for Scanner {
     const NAME: &'static str = "inspector2.scan";
     const INTERVAL: Duration = Duration::from_secs(60);
@@ -138,7 +143,8 @@ impl Task for Scanner {
                 }
                 let (key, inputs) = (scans::key(&job.account, &job.id), job.inputs());
                 let revision = inputs.inventory.max(inputs.advisories).max(inputs.feed);
-                if !pass.process("task.scan", (&key, revision), self.scan(&mut sources.cache, job, previous)).await {
+                let scan = async { self.scan(&mut sources.cache, job, previous).await.map_err(with_cause) };
+                if !pass.process("task.scan", (&key, revision), scan).await {
                     due_unix_ms = due_unix_ms.min(ctx.now_ms() + RETRY_DELAY.as_millis() as i64);
                 }
             }
@@ -197,7 +203,7 @@ impl Scanner {
         })
     }
 
-    async fn scan(&self, cache: &mut FeedCache, job: Job, previous: Option<Scan>) -> Result<(), TaskError> {
+    async fn scan(&self, cache: &mut FeedCache, job: Job, previous: Option<Scan>) -> Result<(), AwsError> {
         let (ctx, now_ms) = (&*self.0, self.0.now_ms());
         let (observed, resource) = match decode::<ManagedNode>(job.node.as_ref())? {
             Some(node) => (self.observe(cache, &job, &node).await?, Resource::of_node(ctx, &node)),
@@ -206,7 +212,7 @@ impl Scanner {
         let (account, digits) = (job.account.clone(), record::node_digits(&job.account, &job.id));
         let pages = ctx.read_entries(&record::key(&account, &digits)).await?;
         let planning = tokio::task::spawn_blocking(move || plan::plan(&account, &digits, &pages, observed, now_ms));
-        let plan::Plan { mut ops, outcome, next_expiry_unix_ms } = planning.await.map_err(TaskError::other)??;
+        let plan::Plan { mut ops, outcome, next_expiry_unix_ms } = planning.await.map_err(AwsError::internal)??;
         let key = scans::key(&job.account, &job.id);
         ops.push(if outcome == Outcome::NodeGone && next_expiry_unix_ms.is_none() {
             Op::Delete { key }
