@@ -62,6 +62,7 @@ OPERATIONS = [
     Operations("s3", "AbortMultipartUpload CompleteMultipartUpload CreateMultipartUpload DeleteObject DeleteObjects ListParts "
                "PutObject UploadPart", "AWS doesn't set s3:ExistingObjectTag for writes, deletions and uploads.",
                resource_type="object"),
+    Operations("inspector2", "CreateFilter", CREATES),
     Operations("s3", "CreateBucket", CREATES),
     Operations("ssm", "CreateAssociation", CREATES, resource_type="association"),
 ]

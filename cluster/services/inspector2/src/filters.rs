@@ -25,6 +25,9 @@ pub const FILTER: ResourceKind = ResourceKind {
     ..ResourceKind::tagged::<Filter>(&API, "filter")
 };
 
+/// CreateFilter is authorized on `filter/*`, which has no tags.
+const NEW_FILTER: ResourceKind = ResourceKind { tag_access: None, ..FILTER };
+
 #[derive(Serialize, Deserialize)]
 pub struct Filter {
     id: String,
@@ -137,7 +140,7 @@ pub struct CreateRequest {
 pub struct CreateFilter;
 
 impl ResourceOperation for CreateFilter {
-    operation!(CreateFilter, CreateRequest, Access::Write, FILTER);
+    operation!(CreateFilter, CreateRequest, Access::Write, NEW_FILTER);
     const TAGS: RequestTags<CreateRequest> = RequestTags::Adds(|request| &request.tags);
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
