@@ -90,7 +90,8 @@ fn next_state(
     now_unix_ms: i64,
 ) -> Option<InvocationState> {
     let state = invocation.state;
-    let end_unix_ms = if state.is_unacknowledged() { invocation.deliver_by_unix_ms } else { run.expires_unix_ms };
+    let finish_by_unix_ms = invocation.sent_unix_ms + run.total_timeout_ms;
+    let end_unix_ms = if state.is_unacknowledged() { invocation.deliver_by_unix_ms } else { finish_by_unix_ms };
     let is_late = now_unix_ms >= end_unix_ms + ACKNOWLEDGE_MS;
     match state {
         InvocationState::Cancelling => (is_gone || is_late).then_some(InvocationState::Cancelled),

@@ -141,6 +141,8 @@ pub struct Run {
     pub rate: RateControl,
     pub timeout_s: u32,
     pub expires_unix_ms: i64,
+    /// The delivery timeout and those of all steps. An invocation has this long from its turn.
+    pub total_timeout_ms: i64,
     pub notifies: bool,
     pub tally: Tally,
     /// Invocations are sent in the order of their nodes' ids. None up to this id is waiting.

@@ -151,7 +151,10 @@ async fn named_nodes(ctx: &Context, call: &Call, ids: &[String]) -> Result<Vec<R
     }
     if !invalid.is_empty() {
         let (ids, account) = (invalid.join(", "), &call.scope.account);
-        let message = format!("Instances [[{ids}]] not in a valid state for account {account}");
+        let message = format!(
+            "Instances [[{ids}]] not in a valid state for account {account}. An instance must be running, with a role \
+             that allows Systems Manager, and its agent must have registered."
+        );
         return Err(AwsError::client("InvalidInstanceId", message));
     }
     recipients.sort_by(|a, b| a.id.cmp(&b.id));
@@ -213,6 +216,7 @@ fn start(command: &Command, steps: Vec<Step>, recipients: Vec<Recipient>) -> Res
         rate: command.rate.clone(),
         timeout_s: command.timeout_s,
         expires_unix_ms: command.expires_unix_ms,
+        total_timeout_ms: command.expires_unix_ms - now_unix_ms,
         notifies: command.notification.is_some(),
         tally: Tally::default(),
         last_sent: String::new(),

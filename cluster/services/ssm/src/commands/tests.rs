@@ -223,6 +223,20 @@ async fn a_command_times_out_undelivered_or_without_a_final_report() {
 }
 
 #[tokio::test]
+async fn a_script_that_started_late_keeps_running_when_the_command_expires() {
+    let region = Region::start(2).await;
+    let id = region.send(json!({"TimeoutSeconds": 30, "MaxConcurrency": "1"})).await;
+    region.poll(0, &[&id]).await;
+    region.node.clock.advance_ms(100_000);
+    region.report(0, &id, 1, Status::Success).await;
+    region.dispatch().await;
+    region.poll(1, &[&id]).await;
+    region.node.clock.advance_ms(90_000);
+    region.dispatch().await;
+    assert_eq!(region.states(&id).await.1, ["Success", "InProgress"]);
+}
+
+#[tokio::test]
 async fn cancelling_one_node_frees_its_place_and_cancelling_all_ends_the_command() {
     let region = Region::start(4).await;
     let id = region.send(json!({"MaxConcurrency": "1"})).await;
