@@ -176,6 +176,9 @@ def test_tasks_go_on_after_a_panic_and_an_unreadable_record_and_status_shows_bot
     wait_for("the task went on from the first record to the second", both_are_reported)
     assert all(host["ready"] for host in region.status().values())
     retried(lambda: cloudwatch.delete_alarms(AlarmNames=names))
-    region.wait_whole()
+    # The fault also hits records that stay, such as the managed nodes of the hosts.
+    wait_for("the deleted records are no longer reported", lambda: not any("unreadable-" in one for one in region.problems()))
     for host in CONTROL:
         region.chaos("stop", host)
+    region.up()
+    region.wait_whole()
