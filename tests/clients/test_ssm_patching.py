@@ -179,7 +179,7 @@ def test_updates_that_fail_do_not_hold_back_the_others(node):
     assert sorted(node.states("failure")) == ["blocked=1", "broken=3", "dependent=2", "good=2"]
 
 
-# It tells the test that dpkg has reached it, and waits for the test.
+# It signals to the test that dpkg has reached it, and waits for the test.
 WAITING_POSTINST = "echo run >>/srv/{0}.runs; until [ -e /srv/{0}.continue ]; do sleep 0.1; done"
 
 

@@ -47,7 +47,7 @@ async fn serve(pages: &Pages, address: SocketAddr) -> Result<()> {
     }
 }
 
-/// Runs the subcommand that the first argument names, or else a host's agent until it is told to stop.
+/// Runs the subcommand that the first argument names, or else a host's agent until a shutdown signal.
 #[must_use]
 pub fn main() -> ExitCode {
     let mut arguments = std::env::args_os().skip(1);

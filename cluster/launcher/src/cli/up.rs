@@ -36,8 +36,8 @@ pub struct Up {
     /// Removes a setting that --set has stored.
     #[arg(long, value_name = "[KIND:]KEY", help_heading = STORED_SETTINGS)]
     unset: Vec<String>,
-    /// Lets Systems Manager run commands on the region's hosts. Whoever may call SendCommand in the first account then
-    /// has a shell on this machine, as the user who started the region.
+    /// Lets Systems Manager run commands on the region's hosts. Any principal of the first account that may call
+    /// SendCommand then has a shell on this machine, as the user who started the region.
     #[arg(long, help_heading = STORED_SETTINGS)]
     host_commands: bool,
     /// Turns --host-commands off again.

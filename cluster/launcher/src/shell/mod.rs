@@ -116,7 +116,7 @@ fn read_stdin(frames: &mpsc::Sender<Frame>) {
     }
 }
 
-/// It succeeds if the session takes no more input: the output then tells why.
+/// It succeeds if the session takes no more input: the output then has the reason.
 fn send_frames(stream: &Stream, mut frames: mpsc::Receiver<Frame>) -> Result<()> {
     let mut offset = 0;
     while let Some(frame) = frames.blocking_recv() {

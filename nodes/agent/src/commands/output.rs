@@ -69,7 +69,7 @@ impl Stream {
     }
 }
 
-/// One character more than is shown tells whether there are more.
+/// One extra character shows whether the output was truncated.
 fn excerpt_bytes(chars_max: usize) -> usize {
     (chars_max + 1) * CHAR_BYTES_MAX
 }

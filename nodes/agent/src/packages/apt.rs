@@ -153,7 +153,7 @@ impl<'t> Policy<'t> {
     }
 }
 
-/// Reads the output of `apt-cache policy NAME…`. Indentation tells a version from its sources.
+/// Reads the output of `apt-cache policy NAME…`. Indentation distinguishes a version from its sources.
 fn parse_policies<'t>(text: &'t str, security_sources: &HashSet<&str>) -> HashMap<&'t str, Policy<'t>> {
     let mut policies: Vec<(&str, Policy)> = Vec::new();
     for line in text.lines() {

@@ -188,7 +188,7 @@ impl Definition {
 /// The worker's position. Every write of a worker compares and replaces it, so of two workers only one can go on.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Cursor {
-    /// Random for each write. It tells a worker whether a write with an unknown outcome was applied.
+    /// Random for each write. It shows whether a write with an unknown outcome was applied.
     pub write_id: Uuid,
     pub steps_started: usize,
     /// The size of the records of the steps that have ended.

@@ -57,7 +57,7 @@ struct Prepared {
     keys: Keys,
     document_arn: Arn,
     document_tags: Tags,
-    /// An error is returned only to a caller who is authorized.
+    /// An error is returned only to an authorized caller.
     document: Result<Resolved, AwsError>,
 }
 
@@ -182,7 +182,7 @@ fn role_arn(runbook: &Runbook, environment: &Environment) -> Result<Option<Strin
     }
 }
 
-/// Returns the execution whose step makes this call. Its receipt tells, and no client can set that.
+/// Returns the execution whose step makes this call. The call's receipt names it, and no client can set that.
 async fn parent(ctx: &Context, call: &Call) -> Result<Option<Execution>, AwsError> {
     match call.provenance.receipt.as_ref().and_then(|receipt| Keys::of_receipt(&call.scope, receipt)) {
         Some(keys) => Ok(Some(ctx.get::<Execution>(call, &keys.id).await?.record)),

@@ -1,5 +1,5 @@
-//! What maintenance windows and associations share: running a document on targets with somebody's permissions, exactly
-//! once, and the history of such runs.
+//! What maintenance windows and associations share: running a document on targets as a role or a stored caller,
+//! exactly once, and the history of such runs.
 
 pub mod history;
 mod run;
