@@ -114,7 +114,8 @@ def launch(account: Account, ec2: Any, profile: Members) -> Resource:
         ImageId=OTHER_IMAGE, InstanceType="t3.nano", MinCount=1, MaxCount=1, **profile, **tagged("instance")
     )
     instance = launched["Instances"][0]["InstanceId"]
-    [association] = ec2.describe_iam_instance_profile_associations()["IamInstanceProfileAssociations"]
+    of_instance = [{"Name": "instance-id", "Values": [instance]}]
+    [association] = ec2.describe_iam_instance_profile_associations(Filters=of_instance)["IamInstanceProfileAssociations"]
     by_association = {"AssociationId": association["AssociationId"]}
     return resource(
         account,
@@ -137,10 +138,10 @@ def create_profile(account: Account) -> Members:
     return {"IamInstanceProfile": {"Name": PROFILE}}
 
 
-def related_resources(ec2: Any, image: str) -> dict[str | tuple[str, str], Members]:
+def related_resources(ec2: Any, instance_id: str, image: str) -> dict[str | tuple[str, str], Members]:
     """The members for keys that an operation sets only if its request also names a resource of another type."""
-    [instance] = ec2.describe_instances()["Reservations"][0]["Instances"]
-    instance_id, interface = instance["InstanceId"], instance["NetworkInterfaces"][0]["NetworkInterfaceId"]
+    [instance] = ec2.describe_instances(InstanceIds=[instance_id])["Reservations"][0]["Instances"]
+    interface = instance["NetworkInterfaces"][0]["NetworkInterfaceId"]
     root, groups = instance["BlockDeviceMappings"][0]["Ebs"]["VolumeId"], [instance["SecurityGroups"][0]["GroupId"]]
     mappings = [{"DeviceName": instance["RootDeviceName"], "Ebs": {"DeleteOnTermination": True}}]
     requests: list[tuple[str, tuple[str, ...], Members]] = [
@@ -174,9 +175,10 @@ def create(account: Account) -> Fixtures:
         "Tags": request_tags,
         "TagSpecifications": [{"ResourceType": kind, "Tags": request_tags} for kind in CREATED_TYPES],
     }
+    instance = launch(account, ec2, profile)
     return Fixtures(
         [
-            launch(account, ec2, profile),
+            instance,
             *create_network(account, ec2),
             resource(account, "volume", volume, {"VolumeId": volume}),
             resource(
@@ -213,7 +215,7 @@ def create(account: Account) -> Fixtures:
             },
             **{("CreateImage", key): from_snapshot for key in SNAPSHOT_KEYS},
             **{("DeregisterImage", key): {"DeleteAssociatedSnapshots": True} for key in SNAPSHOT_KEYS},
-            **related_resources(ec2, image),
+            **related_resources(ec2, instance.names["InstanceId"], image),
             "ec2:Attribute": {"DisableApiStop": {"Value": False}, "HttpTokens": "required"},
             ("RunInstances", "ec2:KeyPairName"): {"KeyName": NAME},
             ("RunInstances", "ec2:ParentSnapshot"): from_snapshot,
