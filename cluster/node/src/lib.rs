@@ -10,6 +10,7 @@ pub mod disk;
 mod open_files;
 mod pages;
 mod process;
+mod scaling;
 mod shutdown;
 mod source;
 pub mod telemetry;
@@ -18,6 +19,7 @@ pub use callers::Callers;
 pub use config::Common;
 pub use open_files::raise_open_files_limit;
 pub use pages::{Pages, Readiness};
+pub use scaling::read_table_scaling;
 pub use shutdown::Shutdown;
 pub use source::{ConfigError, Named, Setting, Source};
 

@@ -13,7 +13,8 @@ pub const OLDEST: u32 = 1;
 /// 2: a partition's command holds hybrid times as differences. 3: calls leave audit events. 4: the audit group knows the
 /// order in which events came; trails, blobs, passwords. 5: partitions keep a feed of changes for global indexes.
 /// 6: control nodes keep metrics. 7: audit events travel and are kept in parcels; caches have
-/// shards. 8: the control store counts crashes of background tasks, and records of stacks and databases have more fields.
+/// shards. 8: the control store counts crashes of background tasks, records of stacks and databases have more fields, and
+/// partitions split and move.
 pub const NEWEST: u32 = RECOVERY;
 
 /// What this process reads at most.
@@ -52,6 +53,9 @@ pub const SHARDS: u32 = 7;
 
 /// From here on the control store counts crashes of background tasks, and records may have the fields that format 7 lacks.
 pub const RECOVERY: u32 = 8;
+
+/// From here on partitions split and move, and tables have throughput limits and point-in-time recovery.
+pub const SPLITS: u32 = 8;
 
 /// The active format as this node knows it: at worst an older one, which everybody reads.
 #[derive(Debug)]

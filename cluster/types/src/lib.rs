@@ -11,8 +11,10 @@ pub mod formats;
 pub mod hash;
 pub mod ids;
 pub mod instance;
+mod scaling;
 
 pub use clock::{Clock, ManualClock, SharedClock, SystemClock, rfc3339};
 pub use formats::Formats;
 pub use hash::stable_hash;
 pub use ids::{AccountId, GroupId, NodeKind, NodeName, RaftNodeId, Region, Scope, Zone};
+pub use scaling::TableScaling;

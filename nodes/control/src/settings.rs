@@ -29,6 +29,7 @@ pub struct Settings {
     pub join_port: u16,
     pub engine: EngineKind,
     pub partitions_min: u32,
+    pub table_scaling: breakwater_types::TableScaling,
     pub power_loss: PowerLoss,
     pub sqs: Option<String>,
     pub callers: Callers,
@@ -117,6 +118,7 @@ impl Settings {
             front_names,
             join_port,
             engine: found.unwrap_or(EngineKind::Fjall),
+            table_scaling: breakwater_node::read_table_scaling(source),
             partitions_min: source.or("partitions_min", 1, "partitions of a new table at least"),
             power_loss: PowerLoss::new(
                 source.or("hold_back_unsynced", false, "tests: what isn't synced dies with the process"),

@@ -119,6 +119,7 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
         scope: scope.clone(),
         zone: common.zone.clone(),
         partitions_min: settings.partitions_min,
+        scaling: settings.table_scaling,
         expiry_delay: settings.expiry_delay,
         clock: clock.clone(),
         formats: formats.clone(),

@@ -10,6 +10,7 @@ pub struct Settings {
     pub front_port: u16,
     pub engine: EngineKind,
     pub partitions_min: u32,
+    pub table_scaling: breakwater_types::TableScaling,
     pub expiry_delay: Duration,
     pub power_loss: PowerLoss,
     pub callers: Callers,
@@ -27,6 +28,7 @@ impl Settings {
         Settings {
             front_port,
             engine: found.unwrap_or(EngineKind::Fjall),
+            table_scaling: breakwater_node::read_table_scaling(source),
             partitions_min: source.or("partitions_min", 1, "partitions of a new table at least"),
             expiry_delay: Duration::from_secs(source.or(
                 "expiry_delay_s",

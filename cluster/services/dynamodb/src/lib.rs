@@ -13,6 +13,7 @@ mod data_calls;
 pub mod node;
 mod operations;
 pub mod partition;
+mod planted;
 mod recent_writes;
 pub mod router;
 pub mod rpc;
@@ -30,6 +31,8 @@ pub const BROKEN: Option<&str> = if cfg!(feature = "broken-ack-before-quorum") {
     Some("broken-follower-reads")
 } else if cfg!(feature = "broken-derived") {
     Some("broken-derived")
+} else if cfg!(feature = "broken-split") {
+    Some("broken-split")
 } else {
     None
 };

@@ -43,13 +43,16 @@ pub struct Router {
 }
 
 /// Why there is no answer.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum RouteError {
     /// The partition's own answer.
+    #[error("{0}")]
     Partition(PartitionError),
     /// Nobody answered in time; nothing was done.
+    #[error("{0}")]
     Unavailable(String),
     /// It may have been done.
+    #[error("{0}")]
     Unknown(String),
 }
 

@@ -2,6 +2,8 @@
 //!
 //! A wire type, never stored. The shapes may only grow together with [`VERSION`].
 
+use crate::partition::split::{FillPage, FillProgress, Handover};
+use crate::tables::PartitionRecord;
 use breakwater_items::expression::{Condition, IndexCondition, KeyCondition, Projection, Update};
 use breakwater_items::key::PrimaryKey;
 use breakwater_items::schema::{GlobalIndex, TableSchema};
@@ -21,7 +23,6 @@ pub struct PartitionDescriptor {
     pub table_name: String,
     pub table_id: Uuid,
     pub group: GroupId,
-    pub ordinal: u32,
     pub schema: TableSchema,
     pub salt: [u8; 16],
     /// Inclusive.
@@ -30,6 +31,8 @@ pub struct PartitionDescriptor {
     pub hash_end: u128,
     /// Where it is one of a global index; then id, salt and hashes are the index's.
     pub index: Option<GlobalIndex>,
+    /// Whether a split created it. Then it serves nothing until its parent has opened it.
+    pub is_child: bool,
 }
 
 /// A request with the table it is meant for: a partition of another table refuses it.
@@ -70,6 +73,54 @@ pub enum PartitionRequest {
     },
     /// Items with what tells whether they changed.
     Observe(Vec<PrimaryKey>),
+    /// From a splitting partition to a child. This and the following requests need the format `SPLITS`.
+    Fill(FillPage),
+    /// From a closed partition to a child that has all its items.
+    Open(Box<Handover>),
+    /// Returns the partitions that have taken over from this one. There are none unless a split has closed it.
+    Children,
+    /// A consistent read of stored items for backups, from an item key or a bare hash on. It consumes no capacity.
+    Dump {
+        start: bytes::Bytes,
+    },
+    /// Reads changes for the archive with this number. It acknowledges those up to `after`, which may then be deleted.
+    /// Without `after`, it reads from the last acknowledged position. Fails with `Trimmed` if the partition doesn't
+    /// record changes for this archive, or no longer has those after `after`.
+    ReadArchive {
+        number: u32,
+        after: Option<u64>,
+    },
+}
+
+/// Items in key order, in their stored encoding.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DumpPage {
+    /// Pairs of an item key and a stored item.
+    pub items: Vec<(bytes::Bytes, bytes::Bytes)>,
+    /// The start of the next page, which may be in the next partition. `None` at the end of the table.
+    pub next: Option<bytes::Bytes>,
+}
+
+/// Consecutive changes of one partition. A child's positions continue after its parent's last one.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ArchivePage {
+    pub after: u64,
+    pub upto: u64,
+    pub changes: Vec<ArchivedChange>,
+    /// Present if the page reaches the end of the feed. Every write that this partition acknowledged before this time is
+    /// at a position up to `upto`.
+    pub complete_unix_ms: Option<i64>,
+    /// Present if the page reaches the end of a partition that was split. Later changes are in these groups.
+    pub children: Option<[GroupId; 2]>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ArchivedChange {
+    /// The hybrid time ascends for each key, but not along the feed.
+    pub hlc: u64,
+    pub key: bytes::Bytes,
+    /// The stored item, or `None` if it was deleted.
+    pub item: Option<bytes::Bytes>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -300,6 +351,11 @@ pub enum PartitionResponse {
     Prepared(Result<Vec<WriteDone>, Vec<Option<PartitionError>>>),
     Finished,
     Observed(Vec<Observed>),
+    /// The child's progress, or `None` once it is open.
+    Filled(Option<FillProgress>),
+    Children(Vec<PartitionRecord>),
+    Dump(DumpPage),
+    Archive(ArchivePage),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -100,6 +100,7 @@ async fn start_tables(
         scope: Arc::new(Scope::new(common.account.clone(), common.region.clone())),
         zone: common.zone.clone(),
         partitions_min: settings.partitions_min,
+        scaling: settings.table_scaling,
         expiry_delay: Duration::ZERO,
         clock: clock.clone(),
         formats: stores.formats.clone(),

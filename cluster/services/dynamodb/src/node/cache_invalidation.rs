@@ -2,6 +2,7 @@
 
 use super::replica::{Replica, blocking};
 use super::replicas::Replicas;
+use crate::partition::split::Phase;
 use crate::partition::storage_error;
 use crate::rpc::PartitionError;
 use breakwater_dax_contract::{PartitionWrites, WritesRequest};
@@ -44,7 +45,10 @@ impl WritesHandler {
         let mut written = Vec::new();
         for replica in request.tables.iter().flat_map(|table| self.0.of_table(table)) {
             let descriptor = replica.partition.descriptor();
-            if descriptor.scope.account == request.account && descriptor.index.is_none() && replica.group.is_leader() {
+            // A cache drops its items when it first hears of a group, so that has to come after the parent's last write.
+            let is_open = replica.partition.phase() != Phase::Filling;
+            let is_requested = descriptor.scope.account == request.account && descriptor.index.is_none();
+            if is_requested && is_open && replica.group.is_leader() {
                 written.extend(replica.written(request.known.get(&replica.group.id().0).copied()).await?);
             }
         }

@@ -6,9 +6,9 @@
 //! as many writes as there are waiting. One entry at a time: two halve the company and so double the cost.
 
 use super::replica::Replica;
-use crate::partition::Guard;
 use crate::partition::command::Effects;
 use crate::partition::feed::Step;
+use crate::partition::{ApplyResult, Guard, closed};
 use crate::rpc::{PartitionError, WriteDone};
 use breakwater_consensus::{Lead, ProposeError};
 use parking_lot::Mutex;
@@ -28,7 +28,7 @@ pub(super) enum Work {
         /// Number of the configuration under which it was evaluated.
         config: u64,
     },
-    /// Of an index partition, which has no writes.
+    /// Of an index partition, or of a child of a split. It shares no entry with writes.
     Step(Step),
 }
 
@@ -40,10 +40,10 @@ impl Work {
         }
     }
 
-    fn config(&self) -> u64 {
+    fn config(&self) -> Option<u64> {
         match self {
-            Work::Write { config, .. } => *config,
-            Work::Step(_) => 0,
+            Work::Write { config, .. } => Some(*config),
+            Work::Step(_) => None,
         }
     }
 }
@@ -128,13 +128,17 @@ impl Commits {
     }
 }
 
-pub(super) fn propose_error(e: ProposeError) -> PartitionError {
+fn propose_error(e: ProposeError) -> PartitionError {
     match e {
         ProposeError::NotLeader(hint) => PartitionError::NotLeader { leader: hint.leader, term: hint.term },
         ProposeError::Unknown(why) => PartitionError::Unknown(why),
         ProposeError::Stopped(why) => PartitionError::Stopped(why),
         e @ ProposeError::TooLarge(_) => PartitionError::NotApplied(e.to_string()),
     }
+}
+
+fn is_refused(applied: &bytes::Bytes) -> bool {
+    ApplyResult::decode(applied).is_ok_and(|result| result.refused)
 }
 
 async fn drain(mut turn: Turn) {
@@ -155,6 +159,15 @@ async fn drain(mut turn: Turn) {
 }
 
 impl Replica {
+    /// Replicates a step in an entry of its own. Returns false if the state machine rejected it.
+    pub(super) async fn propose_step(&self, lead: Lead, step: Step) -> Result<bool, PartitionError> {
+        let applied = self.group.propose(lead, self.partition.steps(vec![step])).await.map_err(|e| {
+            self.forget(lead);
+            propose_error(e)
+        })?;
+        Ok(!is_refused(&applied))
+    }
+
     async fn replicate(&self, entry: Vec<Waiting>) {
         let Some(first) = entry.first().map(|waiting| &waiting.write) else { return };
         let (lead, config) = (first.lead, first.work.config());
@@ -182,14 +195,16 @@ impl Replica {
             held.push((write.latch, write.permits));
             answers.push(answer);
         }
-        let command = match steps.is_empty() {
-            true => self.partition.command(effects, config),
-            false => self.partition.steps(steps),
+        let command = match config {
+            Some(config) => self.partition.command(effects, config),
+            None => self.partition.steps(steps),
         };
         let outcome = self.group.propose(lead, command).instrument(traced).await;
         let results = match outcome {
             // Steps have no answer of their own.
-            Ok(_) if done.is_empty() => vec![Ok(WriteDone::default()); answers.len()],
+            Ok(applied) if done.is_empty() => {
+                vec![if is_refused(&applied) { Err(closed()) } else { Ok(WriteDone::default()) }; answers.len()]
+            }
             Ok(applied) => self.partition.answers(&applied, done),
             Err(e) => {
                 if !matches!(e, ProposeError::Stopped(_)) {

@@ -22,6 +22,7 @@ pub struct FrontSettings {
     pub zone: Option<Zone>,
     /// Partitions of a new table at least.
     pub partitions_min: u32,
+    pub scaling: breakwater_types::TableScaling,
     /// How long data nodes keep items after their time to live is over.
     pub expiry_delay: Duration,
     pub clock: SharedClock,

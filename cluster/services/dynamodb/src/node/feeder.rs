@@ -5,15 +5,15 @@
 //! ([`crate::partition::feed`]), so a new leader simply starts at the replicated position. When an index that was added
 //! to an existing table has caught up, the task backfills it with the older items.
 
-use super::commits::propose_error;
 use super::context::Context;
 use super::feeds::Confirmed;
 use super::replica::Replica;
 use super::transactions::LOCK_TIMEOUT;
 use crate::partition::feed::{self, BackfillProgress, Consumer, ExpiryConfig, Slice, Step};
 use crate::partition::journal::hlc_at;
-use crate::partition::{ApplyResult, reconfigured, storage_error};
-use crate::router::RouteError;
+use crate::partition::split::Phase;
+use crate::partition::{reconfigured, storage_error};
+use crate::planted::SplitFault;
 use crate::rpc::{EntryWrite, FeedPart, PartitionError, PartitionRequest};
 use crate::tables::record::GlobalIndexRecord;
 use crate::tables::{TableRecord, feed_key};
@@ -50,7 +50,12 @@ pub(super) async fn maintain(replica: Weak<Replica>, context: Weak<Context>) {
     let expiry_delay = node.settings.expiry_delay;
     let (mut active, mut desired) = (this.partition.machine().config(), this.feeds.desired());
     let mut is_locked = this.partition.machine().is_locked();
+    let mut split = this.partition.machine().split();
+    let is_child = this.partition.descriptor().is_child;
     drop((this, node));
+    if split.wait_for(|split| split.phase(is_child) != Phase::Filling).await.is_err() {
+        return;
+    }
     let mut tasks: BTreeMap<u32, AbortOnDropHandle<()>> = BTreeMap::new();
     let mut reported = Vec::new();
     loop {
@@ -65,12 +70,16 @@ pub(super) async fn maintain(replica: Weak<Replica>, context: Weak<Context>) {
             let feed = || feed(replica.clone(), context.clone(), index.number);
             tasks.entry(index.number).or_insert_with(|| AbortOnDropHandle::new(tokio::spawn(feed())));
         }
-        let is_behind = desired.borrow().number > config.number;
+        // A closed partition keeps its configuration, and its children expire the items.
+        let is_serving = this.partition.phase() == Phase::Serving;
+        let is_behind = is_serving && desired.borrow().number > config.number;
         if this.group.is_leader() {
             let maintenance = async {
-                this.configure().await?;
+                if is_serving {
+                    this.configure().await?;
+                }
                 this.trim().await?;
-                match &config.expiry {
+                match config.expiry.as_ref().filter(|_| is_serving) {
                     Some(expiry) => this.run_expiry(expiry, expiry_delay).await,
                     None => Ok(()),
                 }
@@ -86,7 +95,7 @@ pub(super) async fn maintain(replica: Weak<Replica>, context: Weak<Context>) {
         }
         let has_streams = this.partition.machine().has_streams();
         drop(this);
-        let has_work = is_behind || has_streams || !config.indexes.is_empty() || config.expiry.is_some();
+        let has_work = is_behind || has_streams || config.consumers().next().is_some();
         tokio::select! {
             more = active.changed() => if more.is_err() { return },
             more = desired.changed() => if more.is_err() { return },
@@ -132,7 +141,17 @@ enum Next {
 }
 
 async fn feed(replica: Weak<Replica>, context: Weak<Context>, index: u32) {
-    let Some(mut fed) = replica.upgrade().map(|replica| replica.partition.machine().fed()) else { return };
+    let Some(this) = replica.upgrade() else { return };
+    let (mut fed, mut split) = (this.partition.machine().fed(), this.partition.machine().split());
+    if split.borrow().is_held() {
+        // The index has none of this partition's changes yet, and that lag bounds the feed's size.
+        this.feeds.confirm(index, Confirmed::default());
+    }
+    drop(this);
+    // The changes of the partition that this one was split from have to arrive first.
+    if split.wait_for(|split| !split.is_held()).await.is_err() {
+        return;
+    }
     loop {
         let (Some(this), Some(context)) = (replica.upgrade(), context.upgrade()) else { return };
         let began = Instant::now();
@@ -141,6 +160,8 @@ async fn feed(replica: Weak<Replica>, context: Weak<Context>, index: u32) {
         let group = this.group.id();
         drop((this, context));
         match next {
+            // A finished split has sent everything.
+            Ok(_) if split.borrow().is_finished() => return,
             Ok(Next::More) => tokio::time::sleep_until(began + SEND_INTERVAL).await,
             Ok(Next::Idle) => {
                 if let Ok(Err(_)) = tokio::time::timeout(MAINTENANCE_INTERVAL, fed.changed()).await {
@@ -190,7 +211,8 @@ impl Replica {
         let table = table.filter(|table| table.id == descriptor.table_id && table.feeds >= config);
         let table = table.ok_or("this node's record of the table is outdated")?;
         // An index that is missing from the record has been deleted.
-        if let Some(index) = table.global_index(index) {
+        let is_skipped = SplitFault::SkipIndexTail.is_planted() && self.partition.phase() == Phase::Closed;
+        if let Some(index) = table.global_index(index).filter(|_| !is_skipped) {
             faults::point("feed.before_send").map_err(|e| e.to_string())?;
             self.send(context, &table, index, slice).await?;
         }
@@ -234,10 +256,7 @@ impl Replica {
             let partition = index.partitions.get(ordinal).ok_or("an entry without a partition")?;
             let part = FeedPart { source: self.group.id(), upto: slice.upto, changes };
             let sent = context.router.leader_by_id(index.id, partition, PartitionRequest::Feed(part), deadline).await;
-            sent.map(|_| ()).map_err(|e| match e {
-                RouteError::Partition(e) => e.to_string(),
-                RouteError::Unavailable(reason) | RouteError::Unknown(reason) => reason,
-            })
+            sent.map(|_| ()).map_err(|e| e.to_string())
         });
         futures::future::try_join_all(sent).await.map_err(|reason| format!("table {}: {reason}", table.name))?;
         Ok(())
@@ -259,13 +278,9 @@ impl Replica {
         let backfill = keys.last().map_or(BackfillProgress::Done, |last| BackfillProgress::To(last.clone()));
         faults::point("feed.before_walk").map_err(|e| PartitionError::NotApplied(e.to_string()))?;
         let step = Step::Backfill { config: feeding.config.number, consumer: number, changes, backfill };
-        let applied = self.group.propose(lead, self.partition.steps(vec![step])).await.map_err(|e| {
-            self.forget(lead);
-            propose_error(e)
-        })?;
+        let is_applied = self.propose_step(lead, step).await?;
         drop(latch);
-        let is_refused = ApplyResult::decode(&applied).is_ok_and(|result| result.refused);
-        if is_refused { Err(reconfigured()) } else { Ok(()) }
+        if is_applied { Ok(()) } else { Err(reconfigured()) }
     }
 
     /// Backfills the expiry list with items that existed before TTL was enabled, then deletes expired items.
@@ -286,11 +301,17 @@ impl Replica {
     async fn trim(&self) -> Result<(), PartitionError> {
         let machine = self.partition.machine();
         let (mut positions, mut lowest) = (Vec::new(), *machine.fed().borrow());
-        for index in &machine.feeding().config.indexes {
-            let Some(consumer) = machine.consumer(index.number) else { continue };
-            let position = self.feeds.confirmed(index.number).unwrap_or_default().position;
+        let config = machine.feeding().config;
+        // After a finished split nothing is sent any more, so a new leader has no confirmed positions.
+        let sent_at_least = if machine.split().borrow().is_finished() { lowest } else { 0 };
+        let sent = |number| self.feeds.confirmed(number).unwrap_or_default().position.max(sent_at_least);
+        let indexes = config.indexes.iter().map(|index| (index.number, sent(index.number)));
+        let (archive, archived) = *self.feeds.archived.lock();
+        let archive = config.archive.map(|number| (number, if number == archive { archived } else { 0 }));
+        for (number, position) in indexes.chain(archive) {
+            let Some(consumer) = machine.consumer(number) else { continue };
             if position > consumer.position {
-                positions.push((index.number, position));
+                positions.push((number, position));
             }
             lowest = lowest.min(position.max(consumer.position));
         }
@@ -307,11 +328,7 @@ impl Replica {
             return Ok(());
         }
         let lead = self.lead().await?;
-        let trim = self.partition.steps(vec![Step::Trim { positions, deleted, dropped }]);
-        self.group.propose(lead, trim).await.map_err(|e| {
-            self.forget(lead);
-            propose_error(e)
-        })?;
+        self.propose_step(lead, Step::Trim { positions, deleted, dropped }).await?;
         *self.feeds.retained_from.lock() = dropped + 1;
         Ok(())
     }

@@ -1,10 +1,9 @@
 //! The leader's state for a partition's consumers ([`crate::partition::feed`]). This also has the steps that activate a
 //! feed configuration, and that apply a table partition's changes to an index partition.
 
-use super::commits::propose_error;
 use super::replica::Replica;
 use crate::partition::feed::{Config, FeedEffects, Step};
-use crate::partition::{ApplyResult, reconfigured};
+use crate::partition::reconfigured;
 use crate::rpc::{EntryWrite, FeedPart, PartitionError};
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
@@ -43,6 +42,8 @@ pub(super) struct Feeds {
     moved: Notify,
     /// This leader has deleted the feed records before this position.
     pub(super) retained_from: Mutex<u64>,
+    /// The archive's number and the position that it has acknowledged to this leader. Its lag never delays writes.
+    pub(super) archived: Mutex<(u32, u64)>,
 }
 
 /// A guard that marks the configuration as changing until it is dropped.
@@ -141,12 +142,7 @@ impl Replica {
         let lead = self.lead().await?;
         let since = machine.next_hlc(self.clock.unix_ms());
         let number = config.number;
-        let command = self.partition.steps(vec![Step::Configure { config, since }]);
-        let applied = self.group.propose(lead, command).await.map_err(|e| {
-            self.forget(lead);
-            propose_error(e)
-        })?;
-        if ApplyResult::decode(&applied).is_ok_and(|result| result.refused) {
+        if !self.propose_step(lead, Step::configure(config, since)).await? {
             // A transaction is in progress. No new one starts until the configuration is active.
             return Err(reconfigured());
         }
@@ -159,12 +155,12 @@ impl Replica {
     pub(super) async fn configured(&self, number: u64, deadline: Instant) -> Result<u64, PartitionError> {
         self.must_lead()?;
         let mut active = self.partition.machine().config();
-        let waited = tokio::time::timeout_at(deadline, active.wait_for(|config| *config >= number)).await;
-        match waited {
-            Ok(Ok(config)) => Ok(*config),
-            Ok(Err(_)) | Err(_) => {
-                Err(PartitionError::NotApplied("the table's new configuration is not active yet".to_owned()))
-            }
+        let mut split = self.partition.machine().split();
+        let inactive = || PartitionError::NotApplied("the table's new configuration is not active yet".to_owned());
+        tokio::select! {
+            config = active.wait_for(|config| *config >= number) => config.map(|config| *config).map_err(|_| inactive()),
+            _ = split.wait_for(|split| split.is_closed()) => Err(inactive()),
+            () = tokio::time::sleep_until(deadline) => Err(inactive()),
         }
     }
 
@@ -196,6 +192,12 @@ impl Replica {
         Ok(part.upto)
     }
 
+    /// Whether an index has the changes up to a position.
+    pub(super) fn has_sent(&self, index: u32, end: u64) -> bool {
+        let position = self.feeds.confirmed(index).map_or(0, |acknowledged| acknowledged.position);
+        self.partition.machine().consumer(index).is_none_or(|consumer| consumer.position.max(position) >= end)
+    }
+
     /// Waits until an index has all earlier writes, and returns the feed position that this covers.
     pub(super) async fn drained(&self, index: u32, deadline: Instant) -> Result<u64, PartitionError> {
         self.must_lead()?;
@@ -204,8 +206,7 @@ impl Replica {
         let deadline = deadline.min(Instant::now() + DRAIN_TIMEOUT);
         loop {
             let moved = self.feeds.moved.notified();
-            let position = self.feeds.confirmed(index).map(|acknowledged| acknowledged.position);
-            if machine.consumer(index).is_none_or(|consumer| consumer.position.max(position.unwrap_or(0)) >= end) {
+            if self.has_sent(index, end) {
                 return Ok(end);
             }
             if tokio::time::timeout_at(deadline, moved).await.is_err() {

@@ -1,5 +1,6 @@
 //! What binds this crate to a node: replicas on data nodes, and the context of the front door on both kinds.
 
+mod archive;
 mod cache_invalidation;
 mod commits;
 mod consumption;
@@ -7,11 +8,16 @@ mod context;
 mod expirer;
 mod feeder;
 mod feeds;
+mod forwarding;
 mod index_metrics;
+mod load;
 mod rebuilding;
 mod repair;
 mod replica;
 mod replicas;
+mod serving;
+mod split_child;
+mod split_parent;
 mod stale_reads;
 mod states;
 mod streams;

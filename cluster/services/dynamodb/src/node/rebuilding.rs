@@ -2,7 +2,6 @@
 
 use super::context::{Front, FrontSettings};
 use super::replicas::{Replicas, wanted};
-use crate::router::RouteError;
 use crate::rpc::{GetRead, PartitionRequest};
 use crate::tables::{Place, TableRecord};
 use breakwater_build::boxed;
@@ -15,13 +14,6 @@ use tokio::time::Instant;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const CONCURRENCY_MAX: usize = 16;
-
-fn message(e: RouteError) -> String {
-    match e {
-        RouteError::Partition(e) => e.to_string(),
-        RouteError::Unavailable(reason) | RouteError::Unknown(reason) => reason,
-    }
-}
 
 /// Checks that every partition with a replica on this node has a working quorum without it. The error names a partition
 /// that doesn't. `settings` must have no store, because this node has none yet.
@@ -50,7 +42,7 @@ pub async fn work_without_me(
             let request = PartitionRequest::Get(GetRead { keys: vec![], projection: None, consistent: true });
             match context.router.leader_by_id(id, partition, request, Instant::now() + REQUEST_TIMEOUT).await {
                 Ok(_) => Ok(()),
-                Err(e) => Err(format!("table {} partition {}: {}", table.name, partition.group, message(e))),
+                Err(e) => Err(format!("table {} partition {}: {e}", table.name, partition.group)),
             }
         }
     };

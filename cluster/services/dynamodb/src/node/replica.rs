@@ -3,9 +3,11 @@
 use super::commits::{Commits, Evaluated, Work};
 use super::context::Context;
 use super::feeds::Feeds;
+use super::load::Load;
+use super::split_parent::Splits;
 use super::stale_reads::StaleSnapshots;
 use crate::partition::feed::Step;
-use crate::partition::{Guard, Partition, Settings, reconfigured};
+use crate::partition::{Guard, Partition, Settings, closed, reconfigured};
 use crate::rpc::{ItemWrite, PartitionCall, PartitionError, PartitionRequest, PartitionResponse, WriteDone};
 use breakwater_consensus::{Group, Lead, ReadError};
 use breakwater_types::SharedClock;
@@ -37,6 +39,8 @@ pub struct Replica {
     /// Only where reads lag on purpose.
     pub(super) past: Mutex<Option<StaleSnapshots>>,
     pub(super) feeds: Feeds,
+    pub(super) splits: Splits,
+    pub(super) load: Load,
     /// For asking other partitions, where the node does so.
     pub(super) context: OnceLock<Weak<Context>>,
 }
@@ -70,6 +74,8 @@ impl Replica {
             reads: Semaphore::new(READS_MAX),
             past: Mutex::new(None),
             feeds: Feeds::default(),
+            splits: Splits::default(),
+            load: Load::default(),
             context: OnceLock::new(),
         })
     }
@@ -78,15 +84,12 @@ impl Replica {
         Settings::default()
     }
 
-    /// Answers a call.
+    /// Answers a call from this partition's own state.
     pub async fn answer(
         self: &Arc<Self>,
         call: &PartitionCall,
         deadline: Instant,
     ) -> Result<PartitionResponse, PartitionError> {
-        if call.table_id != self.partition.descriptor().table_id {
-            return Err(PartitionError::WrongPartition);
-        }
         match &call.request {
             PartitionRequest::Write(write) => self.write(write, deadline).await.map(PartitionResponse::Write),
             PartitionRequest::BatchWrite(writes) => {
@@ -107,11 +110,32 @@ impl Replica {
                 self.configured(*number, deadline).await.map(PartitionResponse::Fed)
             }
             PartitionRequest::AwaitIndex(number) => self.drained(*number, deadline).await.map(PartitionResponse::Fed),
+            PartitionRequest::Fill(page) => self.fill(page, deadline).await.map(PartitionResponse::Filled),
+            PartitionRequest::Open(handover) => self.open_child(handover).await.map(PartitionResponse::Filled),
+            PartitionRequest::Children => {
+                self.group.lead().await.map_err(read_error)?;
+                Ok(PartitionResponse::Children(self.children().map(Vec::from).unwrap_or_default()))
+            }
+            PartitionRequest::Dump { start } => self.dump(start.clone()).await.map(PartitionResponse::Dump),
+            PartitionRequest::ReadArchive { number, after } => {
+                self.read_archive(*number, *after).await.map(PartitionResponse::Archive)
+            }
+            // A read of no keys checks that the group has a quorum, in any phase of a split.
+            request @ PartitionRequest::Get(get) if get.keys.is_empty() => self.read(request).await,
             request @ (PartitionRequest::Get(_)
             | PartitionRequest::Query(_)
             | PartitionRequest::Scan(_)
             | PartitionRequest::QueryIndex(_)
-            | PartitionRequest::ScanIndex(_)) => self.read(request).await,
+            | PartitionRequest::ScanIndex(_)) => self.unless_closed(self.read(request).await),
+        }
+    }
+
+    /// Discards what was read if a split has closed the partition by now: the items may have been outdated or deleted.
+    pub(super) fn unless_closed<T>(&self, read: Result<T, PartitionError>) -> Result<T, PartitionError> {
+        match read {
+            Err(PartitionError::NotLeader { .. }) => read,
+            _ if self.partition.machine().is_serving_at(self.group.prefix()) => read,
+            _ => Err(closed()),
         }
     }
 
@@ -285,7 +309,7 @@ impl Replica {
             read_error(e)
         })?;
         if now == evaluated_under {
-            return Ok(());
+            return self.unless_closed(Ok(()));
         }
         *self.lead.lock() = Some(now);
         Err(PartitionError::NotApplied("leadership changed meanwhile".to_owned()))

@@ -2,14 +2,13 @@
 
 use super::cache_invalidation::WritesHandler;
 use super::consumption::Consumption;
-use super::context::{Context, PartitionStats, stats_key};
+use super::context::Context;
 use super::replica::Replica;
 use super::table_keys::TableKeys;
-use super::{feeder, repair};
+use super::{feeder, load, repair, split_parent};
 use crate::partition::{Machine, Partition};
-use crate::rpc::{self, PartitionAnswer, PartitionCall, PartitionError};
-use crate::tables::{self, PartitionRecord, Place, TableRecord, TableStatus};
-use breakwater_build::boxed;
+use crate::rpc::{self, PartitionCall};
+use crate::tables::{self, PartitionRecord, Place, Role, TableRecord, TableStatus};
 use breakwater_consensus::{Group, Groups, MemberStatus};
 use breakwater_meta::records::{LeaderRecord, leader_key, to_stored};
 use breakwater_meta::{MetaClient, Mirror, Op, Txn};
@@ -32,10 +31,10 @@ pub struct Replicas {
     clock: SharedClock,
     formats: Arc<Formats>,
     /// For what partitions send to those of indexes.
-    context: Weak<Context>,
+    pub(super) context: Weak<Context>,
     keys: TableKeys,
     replicas: RwLock<HashMap<GroupId, Arc<Replica>>>,
-    consumption: Arc<Consumption>,
+    pub(super) consumption: Arc<Consumption>,
 }
 
 /// The groups of a node as `/status` shows them.
@@ -87,6 +86,10 @@ impl Replicas {
         self.replicas.read().get(&id).map(|replica| replica.group.clone())
     }
 
+    pub(super) fn get(&self, id: GroupId) -> Option<Arc<Replica>> {
+        self.replicas.read().get(&id).cloned()
+    }
+
     pub(super) fn all(&self) -> Vec<Arc<Replica>> {
         self.replicas.read().values().cloned().collect()
     }
@@ -103,28 +106,20 @@ impl Replicas {
     }
 
     pub fn status(&self) -> Value {
-        let replicas = self.replicas.read();
-        status_of(&self.groups, |id| match replicas.get(&id) {
-            Some(replica) => {
-                let descriptor = replica.partition.descriptor();
-                let (table, ordinal) = (&descriptor.table_name, descriptor.ordinal);
-                match &descriptor.index {
-                    None => format!("table {table} partition {ordinal}"),
-                    Some(index) => format!("table {table} index {} partition {ordinal}", index.name),
-                }
+        let tables = self.context.upgrade().map(|context| context.all_tables()).unwrap_or_default();
+        let places =
+            tables.iter().flat_map(|(_, table)| table.places().map(move |(place, p)| (p.group, (table, place))));
+        let places: HashMap<_, _> = places.collect();
+        status_of(&self.groups, |id| {
+            let Some((table, place)) = places.get(&id) else { return format!("group {}", id.0) };
+            let index = place.index.and_then(|number| table.global_index(number));
+            let index = index.map(|index| format!(" index {}", index.definition.name)).unwrap_or_default();
+            match place.role {
+                Role::Serving => format!("table {}{index} partition {}", table.name, place.ordinal),
+                Role::Child => format!("table {}{index} new group {}", table.name, id.0),
+                Role::Retired => format!("table {}{index} retired group {}", table.name, id.0),
             }
-            None => format!("group {}", id.0),
         })
-    }
-
-    /// Answers a call for a replica of this node.
-    #[boxed]
-    pub async fn answer(&self, group: GroupId, call: &PartitionCall, deadline: Instant) -> PartitionAnswer {
-        let replica = self.replicas.read().get(&group).cloned();
-        let Some(replica) = replica else { return Err(PartitionError::NotLeader { leader: None, term: 0 }) };
-        let answer = replica.answer(call, deadline).await;
-        self.consumption.record(call, &answer);
-        answer
     }
 
     /// Reports the capacity that this node's replicas consume to CloudWatch.
@@ -175,10 +170,11 @@ impl Replicas {
             {
                 tracing::error!(group = %id, error = e, "a replica could not be started");
             }
-            if place.index.is_none()
-                && let Some(replica) = self.replicas.read().get(id)
-            {
-                replica.feeds.set_desired(table.feed_config());
+            if let Some(replica) = self.get(*id) {
+                if place.index.is_none() {
+                    replica.feeds.set_desired(table.feed_config());
+                }
+                replica.splits.follow_record(table, *id);
             }
         }
     }
@@ -235,17 +231,20 @@ impl Replicas {
         let machine = Arc::new(Machine::new(self.groups.store().clone(), self.clock.clone(), cipher));
         // Once it is active the group exists: a member without a log waits for its leader rather than found it again
         // with members that may be others by now.
-        let founders: BTreeMap<u64, NodeName> = match status {
-            TableStatus::Creating => record.replicas.iter().map(|r| (r.raft_id, r.node.clone())).collect(),
-            TableStatus::Active | TableStatus::Deleting => BTreeMap::new(),
+        let is_new = place.role == Role::Child || status == TableStatus::Creating && !descriptor.is_child;
+        let founders: BTreeMap<u64, NodeName> = match is_new {
+            true => record.replicas.iter().map(|r| (r.raft_id, r.node.clone())).collect(),
+            false => BTreeMap::new(),
         };
         let group = self.groups.start(record.group, machine.clone(), founders).await.map_err(|e| e.to_string())?;
         let partition = Partition::new(descriptor, machine, Replica::settings(), self.formats.clone());
         let replica = Replica::new(partition, group.clone(), self.clock.clone());
-        tokio::spawn(report_stats(Arc::downgrade(&replica), self.meta.clone()));
+        // Set once, at start.
+        let _ = replica.context.set(self.context.clone());
+        tokio::spawn(load::report(Arc::downgrade(&replica), self.context.clone()));
+        tokio::spawn(split_parent::run(Arc::downgrade(&replica), self.context.clone()));
+        tokio::spawn(split_parent::collect_garbage(Arc::downgrade(&replica)));
         if place.index.is_none() {
-            // Set once, at start.
-            let _ = replica.context.set(self.context.clone());
             replica.feeds.set_desired(table.feed_config());
             tokio::spawn(feeder::maintain(Arc::downgrade(&replica), self.context.clone()));
         }
@@ -306,27 +305,6 @@ async fn report_leader(group: std::sync::Weak<Group>, me: NodeName, meta: MetaCl
         drop(group);
         if weak.strong_count() == 0 {
             return;
-        }
-    }
-}
-
-const STATS_EVERY: Duration = Duration::from_secs(20);
-
-/// Tells the control store how much a partition holds, while it changes and this node leads it.
-async fn report_stats(replica: std::sync::Weak<Replica>, meta: MetaClient) {
-    let mut told = None;
-    loop {
-        tokio::time::sleep(STATS_EVERY).await;
-        let Some(replica) = replica.upgrade() else { return };
-        let totals = replica.partition.machine().totals();
-        let now: PartitionStats = (totals.items, totals.bytes);
-        if !replica.group.is_leader() || told == Some(now) {
-            continue;
-        }
-        let Ok(value) = to_stored(&now) else { continue };
-        let txn = Txn { success: vec![Op::put(stats_key(replica.group.id()), value)], ..Txn::default() };
-        if meta.txn(txn, Instant::now() + Duration::from_secs(2)).await.is_ok() {
-            told = Some(now);
         }
     }
 }

@@ -5,7 +5,7 @@
 use super::context::{Context, Front, stats_key};
 use crate::backups::record::{is_backed_up, restore_key};
 use crate::operations::restore_table_from_backup::restore_of;
-use crate::tables::{self, GlobalIndexRecord, PartitionRecord, TableRecord, TableStatus, feed_key};
+use crate::tables::{self, GlobalIndexRecord, PartitionRecord, Place, TableRecord, TableStatus, feed_key};
 use breakwater_meta::records::{from_stored, leader_key};
 use breakwater_meta::{Compare, Entry, Op, Txn};
 use std::time::Duration;
@@ -70,10 +70,10 @@ async fn advance(context: &Context, entry: &Entry, mut table: TableRecord) -> Re
         TableStatus::Active => {
             let before = table.global_indexes.len();
             let is_deleting = |index: &GlobalIndexRecord| index.status == TableStatus::Deleting;
-            success.extend(delete_reports(
-                table.global_indexes.iter().filter(|i| is_deleting(i)).flat_map(|i| &i.partitions),
-            ));
+            let is_deleted = |place: Place| place.index.and_then(|n| table.global_index(n)).is_some_and(is_deleting);
+            success.extend(delete_reports(table.places().filter(|(place, _)| is_deleted(*place)).map(|(_, p)| p)));
             table.global_indexes.retain(|index| !is_deleting(index));
+            table.remove_orphans();
             let mut has_changed = table.global_indexes.len() < before;
             for position in 0..table.global_indexes.len() {
                 let index = &table.global_indexes[position];

@@ -1,11 +1,10 @@
 //! A partition's role in transactions: it prepares, applies the decision, and looks the decision up in the ledger if
 //! the coordinator doesn't send it.
 
-use super::commits::propose_error;
 use super::context::Context;
 use super::replica::Replica;
 use crate::partition::feed::Step;
-use crate::partition::{ApplyResult, reconfigured};
+use crate::partition::{closed, reconfigured};
 use crate::rpc::{Observed, PartitionError, TransactPart, WriteDone};
 use crate::transactions::ledger;
 use breakwater_items::key::PrimaryKey;
@@ -28,6 +27,7 @@ impl Replica {
         self.must_lead()?;
         let keys = self.partition.transact_keys(part)?;
         self.wait_for_indexes().await;
+        self.splits.wait_while_closing().await;
         let latch = self.latch(&keys, deadline).await?;
         let lead = self.lead().await?;
         self.configure().await?;
@@ -43,12 +43,9 @@ impl Replica {
             }
         };
         let step = Step::Lock { config: prepared.config, lock: prepared.lock };
-        let applied = self.group.propose(lead, self.partition.steps(vec![step])).await.map_err(|e| {
-            self.forget(lead);
-            propose_error(e)
-        })?;
+        let is_locked = self.propose_step(lead, step).await?;
         drop(latch);
-        if ApplyResult::decode(&applied).is_ok_and(|result| result.refused) {
+        if !is_locked {
             return Err(reconfigured());
         }
         if let Some(context) = self.context.get() {
@@ -63,20 +60,16 @@ impl Replica {
         let lead = self.lead().await?;
         let Some(held) = self.partition.machine().lock(id) else { return self.confirm(lead).await };
         let latch = self.latch(&held.lock.keys, deadline).await?;
-        let unlock = self.partition.steps(vec![Step::Unlock { id, commit }]);
-        self.group.propose(lead, unlock).await.map_err(|e| {
-            self.forget(lead);
-            propose_error(e)
-        })?;
+        let is_applied = self.propose_step(lead, Step::Unlock { id, commit }).await?;
         drop(latch);
-        Ok(())
+        if is_applied { Ok(()) } else { Err(closed()) }
     }
 
     /// Reads the current items, each with a stamp that changes when the item does.
     pub(super) async fn observe(&self, keys: &[PrimaryKey]) -> Result<Vec<Observed>, PartitionError> {
         self.must_lead()?;
         self.group.lead().await.map_err(super::replica::read_error)?;
-        self.partition.observe(|| self.group.prefix(), keys)
+        self.unless_closed(self.partition.observe(|| self.group.prefix(), keys))
     }
 
     /// Resolves transactions whose coordinator hasn't sent a decision in time.

@@ -241,6 +241,11 @@ async fn create(ctx: &Context, call: &Call, request: Request) -> Result<Value, A
             streams: Vec::new(),
             time_to_live: None,
             encryption: encryption.clone(),
+            splits: Vec::new(),
+            retired: Vec::new(),
+            moves: Vec::new(),
+            recovery: None,
+            limits: Default::default(),
         };
         if let Some(view) = view {
             stream_specification::open(&mut table, view, call.clock.unix_ms());

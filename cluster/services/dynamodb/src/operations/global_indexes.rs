@@ -88,6 +88,7 @@ pub fn add(
         throughput,
         increased_unix_ms: None,
         decreased_unix_ms: None,
+        limits: Default::default(),
     });
     Ok(())
 }

@@ -139,6 +139,11 @@ async fn restore(ctx: &Context, call: &Call, request: Request) -> Result<Value, 
             feeds: 0,
             last_number: 0,
             encryption: None,
+            splits: Vec::new(),
+            retired: Vec::new(),
+            moves: Vec::new(),
+            recovery: None,
+            limits: Default::default(),
             ..source.clone()
         };
         let restore = Restore {

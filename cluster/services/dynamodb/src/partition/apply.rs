@@ -9,15 +9,18 @@ use super::journal::{self, ChangeRecord, IndexTotals, Journal, Retention, Totals
 use super::layout;
 use super::locks::{HeldLock, Locks, Removals};
 use super::sealed::{Cipher, SealedStore};
+use super::split::{Handover, Phase, Source, SplitState, Splitting, Stage};
 use super::wire::{Malformed, Reader, put_varint};
 use breakwater_consensus::{Applying, KeyPrefix, StateMachine};
 use breakwater_storage::{Batch, Engine, StorageError};
 use breakwater_types::{SharedClock, faults};
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use std::collections::HashMap;
 use std::sync::Arc;
 use tokio::sync::watch;
+
+mod split_steps;
 
 const COLLECTION_FORMAT: u8 = 1;
 
@@ -69,6 +72,7 @@ struct Memory {
     removals: Removals,
     /// The newest time that this node gave out or saw.
     hlc: u64,
+    splitting: Splitting,
 }
 
 /// A replica's state machine; give it to `Groups`, and to the [`super::Partition`] that evaluates.
@@ -84,6 +88,9 @@ pub struct Machine {
     config: watch::Sender<u64>,
     /// Whether a transaction has locks here.
     is_locked: watch::Sender<bool>,
+    /// As it is in the store.
+    split: watch::Sender<SplitState>,
+    loaded_from: RwLock<Option<KeyPrefix>>,
 }
 
 impl Machine {
@@ -101,6 +108,8 @@ impl Machine {
             fed: watch::Sender::default(),
             config: watch::Sender::default(),
             is_locked: watch::Sender::default(),
+            split: watch::Sender::default(),
+            loaded_from: RwLock::default(),
         }
     }
 
@@ -153,6 +162,11 @@ impl Machine {
     /// Items and bytes that this replica holds; of an index partition, entries.
     pub fn totals(&self) -> Totals {
         let memory = self.memory.lock();
+        match &memory.splitting.state.source {
+            _ if memory.splitting.state.is_finished() => return Totals::default(),
+            Source::Filling { totals, .. } => return totals.clone(),
+            Source::None | Source::Opened { .. } => {}
+        }
         match memory.feed.totals() {
             Some(totals) => Totals { items: totals.entries, bytes: totals.bytes, indexes: Vec::new() },
             None => memory.journal.totals().clone(),
@@ -235,13 +249,46 @@ impl Machine {
         self.memory.lock().removals.last(item_key)
     }
 
+    pub fn split(&self) -> watch::Receiver<SplitState> {
+        self.split.subscribe()
+    }
+
+    pub(super) fn phase(&self, is_child: bool) -> Phase {
+        self.split.borrow().phase(is_child)
+    }
+
+    /// Whether the items under this prefix were current until now. A snapshot moves the prefix before it is loaded.
+    pub fn is_serving_at(&self, prefix: KeyPrefix) -> bool {
+        *self.loaded_from.read() == Some(prefix) && self.phase(false) == Phase::Serving
+    }
+
+    /// Returns what the children inherit, while this partition is closed and the split isn't finished.
+    pub fn handover(&self, is_index: bool, is_held: bool) -> Option<Handover> {
+        let memory = self.memory.lock();
+        let Stage::Closed { log_end } = memory.splitting.state.split.as_ref()?.stage else { return None };
+        Some(Handover {
+            log_end,
+            config: feed::Config::clone(memory.feed.config()),
+            feed_end: memory.feed.end().0,
+            hlc: memory.hlc.max(memory.journal.last_hlc()),
+            cursors: memory.feed.cursors(),
+            is_index,
+            is_held,
+        })
+    }
+
     fn tell_fed(&self) {
-        let (end, config) = {
+        let (end, config, split) = {
             let memory = self.memory.lock();
-            (memory.feed.end().0, memory.feed.config().number)
+            let split = Some(&memory.splitting.state).filter(|state| **state != *self.split.borrow()).cloned();
+            (memory.feed.end().0, memory.feed.config().number, split)
         };
         self.fed.send_if_modified(|fed| std::mem::replace(fed, end) != end);
         self.config.send_if_modified(|number| std::mem::replace(number, config) != config);
+        // This comes last, so that a partition that is seen as closed or open has its final feed position.
+        if let Some(split) = split {
+            self.split.send_replace(split);
+        }
     }
 
     /// See [`journal::written_after`].
@@ -286,7 +333,7 @@ impl Memory {
         now_ns: i64,
     ) -> Result<ApplyResult, String> {
         let mut result = ApplyResult::default();
-        if !command.effects.is_empty() && command.config != self.feed.config().number {
+        if !command.effects.is_empty() && (command.config != self.feed.config().number || !self.takes_writes()) {
             result.refused = true;
             return Ok(result);
         }
@@ -326,6 +373,7 @@ impl Memory {
             fed.push(effects);
         }
         self.feed.append_effects(&fed, prefix, batch)?;
+        self.splitting.record(fed.iter().map(|effects| &effects.key), prefix, batch)?;
         if !changes.is_empty() {
             self.journal.append(changes, totals, prefix, batch, now_ns);
         }
@@ -342,8 +390,11 @@ impl Memory {
         now_ns: i64,
     ) -> Result<bool, String> {
         match step {
+            Step::Split(step) => self.split_step(step, store, prefix, batch, now_ns),
+            Step::Trim { .. } => self.feed.apply(step, false, prefix, batch),
+            _ if !self.takes_writes() => Ok(false),
             // What is prepared was evaluated under the configuration in force.
-            Step::Configure { .. } if !self.locks.is_empty() => Ok(false),
+            Step::Configure { .. } | Step::ConfigureExtended { .. } if !self.locks.is_empty() => Ok(false),
             Step::Lock { config, lock } => {
                 if *config != self.feed.config().number {
                     return Ok(false);
@@ -361,13 +412,22 @@ impl Memory {
                 self.locks.release(*id);
                 Ok(true)
             }
-            other => {
-                if let Step::Configure { since, .. } = other {
-                    // What is written after it is later, whoever leads by then.
-                    self.hlc = self.hlc.max(*since);
+            Step::Configure { since, .. } | Step::ConfigureExtended { since, .. } => {
+                // What is written after it is later, whoever leads by then.
+                self.hlc = self.hlc.max(*since);
+                let is_applied = self.feed.apply(step, self.journal.totals().items == 0, prefix, batch)?;
+                // The children were filled for the previous configuration.
+                if let Some(attempt) = self.splitting.state.copying().filter(|_| is_applied) {
+                    self.splitting.abandon(attempt);
+                    self.splitting.store(prefix, batch)?;
                 }
-                self.feed.apply(other, self.journal.totals().items == 0, prefix, batch)
+                Ok(is_applied)
             }
+            Step::Entries { entries, .. } => {
+                self.splitting.record(entries.iter().map(|(key, _)| key), prefix, batch)?;
+                self.feed.apply(step, false, prefix, batch)
+            }
+            Step::Backfill { .. } => self.feed.apply(step, false, prefix, batch),
         }
     }
 
@@ -453,8 +513,10 @@ impl StateMachine for Machine {
         let journal = Journal::load(store, prefix, &*self.clock)?;
         let feed = Feed::load(store, prefix)?;
         let locks = Locks::load(store, prefix, boot_ns(&*self.clock))?;
+        let splitting = Splitting::load(store, prefix)?;
         {
             let mut memory = self.memory.lock();
+            memory.splitting = splitting;
             memory.hlc = memory.hlc.max(journal.last_hlc()).max(feed.since());
             memory.journal = journal;
             memory.feed = feed;
@@ -463,6 +525,7 @@ impl StateMachine for Machine {
             memory.collections.clear();
         }
         self.tell_fed();
+        *self.loaded_from.write() = Some(*prefix);
         Ok(())
     }
 

@@ -113,7 +113,7 @@ pub fn of_write(
 }
 
 /// Returns the item's expiry time, rounded up to a second since 1970. Only a positive number is a valid TTL.
-fn expiry_second(item: &Item, attribute: &str) -> Option<u64> {
+pub fn expiry_second(item: &Item, attribute: &str) -> Option<u64> {
     let AttributeValue::N(number) = item.get(attribute)? else { return None };
     let seconds: f64 = number.write_text(&mut NumberText::new()).parse().ok()?;
     (1.0..1e15).contains(&seconds).then_some(seconds.ceil() as u64)

@@ -61,6 +61,15 @@ impl Partition {
         }
     }
 
+    /// Returns the result of a write that was applied before, or `None` if it certainly wasn't.
+    pub fn earlier_result(&self, write: &ItemWrite) -> Result<Option<WriteDone>, PartitionError> {
+        let done = self.remembered(write.request_id)?;
+        if done.is_none() && write.age_ms > 0 && self.machine.may_be_forgotten(write.age_ms, ON_ITS_WAY_MS_MAX) {
+            return Err(PartitionError::Unknown("the retry is older than what is remembered".to_owned()));
+        }
+        Ok(done)
+    }
+
     /// Evaluates a write. Deterministic but for the hybrid time that it takes.
     pub fn evaluate(&self, prefix: &KeyPrefix, write: &ItemWrite, now_ms: i64) -> Result<Evaluated, PartitionError> {
         self.evaluate_by(prefix, write, now_ms, false)
@@ -76,15 +85,12 @@ impl Partition {
     ) -> Result<Evaluated, PartitionError> {
         let primary = self.primary_key(write)?.into_owned();
         let hash = self.hash_of(&primary)?;
-        if let Some(done) = self.remembered(write.request_id)? {
+        if let Some(done) = self.earlier_result(write)? {
             return Ok(Evaluated { done, effects: None, config: 0 });
         }
         let feeding = self.machine.feeding();
         let config = feeding.config.number;
         let hlc = self.machine.next_hlc(now_ms);
-        if write.age_ms > 0 && self.machine.may_be_forgotten(write.age_ms, ON_ITS_WAY_MS_MAX) {
-            return Err(PartitionError::Unknown("the retry is older than what is remembered".to_owned()));
-        }
 
         let key = Bytes::from(key::item_key(hash, &primary));
         let stored = self.machine.store().get(&layout::item(prefix, &key)).map_err(storage_error)?;

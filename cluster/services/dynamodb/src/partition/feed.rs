@@ -17,7 +17,10 @@
 use super::command::Effects;
 use super::layout;
 use super::locks::Lock;
+use super::split::{Handover, SplitStep};
 use super::wire::Malformed;
+use crate::planted::SplitFault;
+use crate::tables::extensible;
 use breakwater_consensus::KeyPrefix;
 use breakwater_items::schema::GlobalIndex;
 use breakwater_meta::records::{from_stored, growing, to_stored};
@@ -37,6 +40,26 @@ pub struct Config {
     pub indexes: Vec<IndexConfig>,
     pub stream: Option<StreamConfig>,
     pub expiry: Option<ExpiryConfig>,
+    /// The number of the archive for point-in-time recovery, which gets every change with its new item.
+    pub archive: Option<u32>,
+}
+
+/// The encoding of [`Config`] in [`Step::Configure`]. More data follows it there, so it can't get new fields.
+mod without_archive {
+    use super::{Config, ExpiryConfig, IndexConfig, StreamConfig, growing};
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    #[derive(Serialize, Deserialize)]
+    struct Fields(u64, #[serde(with = "growing")] Vec<IndexConfig>, Option<StreamConfig>, Option<ExpiryConfig>);
+
+    pub fn serialize<S: Serializer>(config: &Config, serializer: S) -> Result<S::Ok, S::Error> {
+        Fields(config.number, config.indexes.clone(), config.stream, config.expiry.clone()).serialize(serializer)
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Config, D::Error> {
+        let Fields(number, indexes, stream, expiry) = Fields::deserialize(deserializer)?;
+        Ok(Config { number, indexes, stream, expiry, archive: None })
+    }
 }
 
 /// A stream of the table. Like an index's number, its number is never reused within the table.
@@ -85,9 +108,10 @@ pub struct ExpiryConfig {
 }
 
 impl Config {
-    /// Returns the consumers that need a backfill of existing items.
+    /// Returns the consumers that have a position or need a backfill of existing items.
     pub fn consumers(&self) -> impl Iterator<Item = u32> {
-        self.indexes.iter().map(|index| index.number).chain(self.expiry.as_ref().map(|expiry| expiry.number))
+        let expiry = self.expiry.as_ref().map(|expiry| expiry.number);
+        self.indexes.iter().map(|index| index.number).chain(expiry).chain(self.archive)
     }
 
     pub fn definitions(&self) -> impl Iterator<Item = &GlobalIndex> {
@@ -164,13 +188,14 @@ pub struct FeedChange {
 }
 
 impl FeedChange {
-    fn of(effects: &Effects, fed: &FeedEffects) -> Self {
+    fn of(effects: &Effects, is_archived: bool) -> Self {
+        let fed = effects.fed.clone().unwrap_or_default();
         FeedChange {
             kind: Some(effects.change.kind() as u8),
             hlc: effects.hlc,
             key: effects.key.clone(),
-            new: effects.change.value().filter(|_| fed.needs_item()).cloned(),
-            fed: fed.clone(),
+            new: effects.change.value().filter(|_| is_archived || fed.needs_item()).cloned(),
+            fed,
         }
     }
 
@@ -219,20 +244,59 @@ impl Consumer {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Step {
     /// Activates a configuration. Every earlier write was evaluated at a hybrid time up to `since`.
-    Configure { config: Config, since: u64 },
+    Configure {
+        #[serde(with = "without_archive")]
+        config: Config,
+        since: u64,
+    },
     /// Backfills existing items to a consumer. `config` is the number of the active configuration.
-    Backfill { config: u64, consumer: u32, changes: Vec<FeedChange>, backfill: BackfillProgress },
+    Backfill {
+        config: u64,
+        consumer: u32,
+        changes: Vec<FeedChange>,
+        backfill: BackfillProgress,
+    },
     /// Stores the consumers' positions and deletes feed records. Afterwards no record is left up to position `dropped`.
-    Trim { positions: Vec<(u32, u64)>, deleted: Vec<u64>, dropped: u64 },
+    Trim {
+        positions: Vec<(u32, u64)>,
+        deleted: Vec<u64>,
+        dropped: u64,
+    },
     /// Applies entries of a global index, taken from the feed of one table partition up to a position.
-    Entries { source: u64, upto: u64, entries: Vec<(Bytes, Option<Bytes>)>, count: i64, bytes: i64 },
+    Entries {
+        source: u64,
+        upto: u64,
+        entries: Vec<(Bytes, Option<Bytes>)>,
+        count: i64,
+        bytes: i64,
+    },
     /// Stores a prepared transaction, which was evaluated under configuration `config`.
-    Lock { config: u64, lock: Lock },
+    Lock {
+        config: u64,
+        lock: Lock,
+    },
     /// Commits or aborts a prepared transaction.
-    Unlock { id: u128, commit: bool },
+    Unlock {
+        id: u128,
+        commit: bool,
+    },
+    /// The same as `Configure`, for a configuration with fields that format 7 lacks.
+    ConfigureExtended {
+        #[serde(with = "extensible")]
+        config: Config,
+        since: u64,
+    },
+    Split(SplitStep),
 }
 
 impl Step {
+    pub fn configure(config: Config, since: u64) -> Step {
+        match config.archive {
+            None => Step::Configure { config, since },
+            Some(_) => Step::ConfigureExtended { config, since },
+        }
+    }
+
     /// Returns an upper bound on the encoded size, or zero for steps that are always small.
     pub fn bytes(&self) -> usize {
         match self {
@@ -243,7 +307,8 @@ impl Step {
             Step::Lock { lock, .. } => {
                 64 + lock.command.len() + lock.keys.iter().map(|key| 8 + key.len()).sum::<usize>()
             }
-            Step::Configure { .. } | Step::Trim { .. } | Step::Unlock { .. } => 0,
+            Step::Split(step) => step.bytes(),
+            Step::Configure { .. } | Step::ConfigureExtended { .. } | Step::Trim { .. } | Step::Unlock { .. } => 0,
         }
     }
 }
@@ -455,11 +520,11 @@ impl Feed {
         prefix: &KeyPrefix,
         batch: &mut Batch,
     ) -> Result<(), Malformed> {
-        let mut changes = Vec::new();
-        for (effects, fed) in effects.iter().filter_map(|effects| Some((effects, effects.fed.as_ref()?))) {
-            expire(&effects.key, fed, prefix, batch);
-            if fed.is_sent() {
-                changes.push(FeedChange::of(effects, fed));
+        let (mut changes, is_archived) = (Vec::new(), self.config.archive.is_some());
+        for effects in effects {
+            effects.fed.iter().for_each(|fed| expire(&effects.key, fed, prefix, batch));
+            if is_archived || effects.fed.as_ref().is_some_and(FeedEffects::is_sent) {
+                changes.push(FeedChange::of(effects, is_archived));
             }
         }
         self.append(changes, prefix, batch)
@@ -475,7 +540,7 @@ impl Feed {
         batch: &mut Batch,
     ) -> Result<bool, Malformed> {
         match step {
-            Step::Configure { config, since } => {
+            Step::Configure { config, since } | Step::ConfigureExtended { config, since } => {
                 if config.number <= self.config.number {
                     return Ok(false);
                 }
@@ -484,6 +549,10 @@ impl Feed {
                 let mut before = std::mem::take(&mut self.state.consumers);
                 let existing = |number| (number, before.remove(&number).unwrap_or_else(|| new.clone()));
                 self.state.consumers = config.consumers().map(existing).collect();
+                // The archive starts from a backup, not from a backfill.
+                if let Some(archive) = config.archive.and_then(|number| self.state.consumers.get_mut(&number)) {
+                    archive.backfill = BackfillProgress::Done;
+                }
                 self.change_stream(config.stream.map(|stream| stream.number));
                 self.config = Arc::new(config.clone());
                 batch.put(layout::state(prefix, CONFIG), to_stored(config)?);
@@ -526,7 +595,7 @@ impl Feed {
                 return Ok(true);
             }
             // These steps don't affect the feed.
-            Step::Lock { .. } | Step::Unlock { .. } => return Ok(true),
+            Step::Lock { .. } | Step::Unlock { .. } | Step::Split(_) => return Ok(true),
         }
         batch.put(layout::state(prefix, STATE), to_stored(&self.state)?);
         Ok(true)
@@ -534,6 +603,53 @@ impl Feed {
 }
 
 impl Feed {
+    pub fn is_backfilling(&self) -> bool {
+        self.state.consumers.values().any(|consumer| consumer.backfill != BackfillProgress::Done)
+    }
+
+    pub fn cursors(&self) -> Vec<(u64, u64)> {
+        self.cursors.iter().map(|(source, position)| (*source, *position)).collect()
+    }
+
+    /// Ends the stream's shard, because the partition was split.
+    pub fn close(&mut self, prefix: &KeyPrefix, batch: &mut Batch) -> Result<(), Malformed> {
+        let end = self.state.end.saturating_sub(if SplitFault::EndShardEarly.is_planted() { 3 } else { 0 });
+        for span in self.state.spans.iter_mut().filter(|span| span.upto.is_none()) {
+            span.upto = Some(end.max(span.after));
+        }
+        batch.put(layout::state(prefix, STATE), to_stored(&self.state)?);
+        Ok(())
+    }
+
+    /// Continues the feed of the partition that this one was split from. Only an index partition has `totals`.
+    pub fn inherit(
+        &mut self,
+        handover: &Handover,
+        totals: Option<EntryTotals>,
+        prefix: &KeyPrefix,
+        batch: &mut Batch,
+    ) -> Result<(), Malformed> {
+        let (config, end) = (&handover.config, handover.feed_end);
+        let consumer = Consumer { since: handover.hlc, backfill: BackfillProgress::Done, position: end };
+        let consumers = config.consumers().map(|number| (number, consumer.clone())).collect();
+        *self = Feed {
+            config: Arc::new(config.clone()),
+            state: State { end, consumers, ..State::default() },
+            cursors: handover.cursors.iter().copied().collect(),
+            totals,
+        };
+        self.change_stream(config.stream.map(|stream| stream.number));
+        batch.put(layout::state(prefix, CONFIG), to_stored(config)?);
+        batch.put(layout::state(prefix, STATE), to_stored(&self.state)?);
+        for (source, position) in &self.cursors {
+            batch.put(layout::cursor(prefix, *source), position.to_be_bytes().to_vec());
+        }
+        if let Some(totals) = &totals {
+            batch.put(layout::state(prefix, TOTALS), to_stored(totals)?);
+        }
+        Ok(())
+    }
+
     /// Opens the stream `now`, and closes any other open stream.
     fn change_stream(&mut self, now: Option<u32>) {
         let end = self.state.end;
@@ -549,7 +665,7 @@ impl Feed {
 }
 
 /// Updates the list of items by expiry time.
-fn expire(item_key: &[u8], fed: &FeedEffects, prefix: &KeyPrefix, batch: &mut Batch) {
+pub(super) fn expire(item_key: &[u8], fed: &FeedEffects, prefix: &KeyPrefix, batch: &mut Batch) {
     let Some(expiry) = fed.expiry else { return };
     if let Some(before) = expiry.before {
         batch.delete(layout::expiry(prefix, expiry.consumer, before, item_key));

@@ -17,6 +17,7 @@ use breakwater_consensus::KeyPrefix;
 use breakwater_storage::{Batch, Direction, Engine, KeyRange, StorageError};
 use breakwater_types::Clock;
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 use std::collections::{HashMap, VecDeque};
 
 const FORMAT: u8 = 1;
@@ -54,14 +55,14 @@ impl Default for Retention {
 }
 
 /// Items and bytes, of the table and of each local index, as far as this partition holds them.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Totals {
     pub items: u64,
     pub bytes: u64,
     pub indexes: Vec<IndexTotals>,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IndexTotals {
     pub entries: u64,
     pub bytes: u64,

@@ -11,6 +11,7 @@
 //! | cursor | source's group (8) | position (8) |
 //! | expiry | consumer (4), second (8), item key | empty |
 //! | lock | transaction (16) | [`super::locks::Lock`] |
+//! | split log | attempt (8), sequence number (8) | item keys that a command wrote during a split ([`super::split`]) |
 //!
 //! A partition of a global index has items under index keys, states and cursors.
 //!
@@ -29,6 +30,7 @@ pub const STATE: u8 = 6;
 pub const CURSOR: u8 = 7;
 pub const EXPIRY: u8 = 8;
 pub const LOCK: u8 = 9;
+pub const SPLIT_LOG: u8 = 10;
 
 fn join(prefix: &KeyPrefix, parts: &[&[u8]]) -> Vec<u8> {
     let prefix = prefix.as_bytes();
@@ -90,6 +92,14 @@ pub fn lock(prefix: &KeyPrefix, transaction: u128) -> Vec<u8> {
 
 pub fn locks_all(prefix: &KeyPrefix) -> KeyRange {
     KeyRange::prefix(&join(prefix, &[&[LOCK]]))
+}
+
+pub fn split_log(prefix: &KeyPrefix, attempt: u64, sequence: u64) -> Vec<u8> {
+    join(prefix, &[&[SPLIT_LOG], &attempt.to_be_bytes(), &sequence.to_be_bytes()])
+}
+
+pub fn all_of_kind(prefix: &KeyPrefix, kind: u8) -> KeyRange {
+    KeyRange::prefix(&join(prefix, &[&[kind]]))
 }
 
 /// The bytes before the item key or index key.

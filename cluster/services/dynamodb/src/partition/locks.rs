@@ -114,8 +114,8 @@ impl Removals {
     }
 
     fn bucket(key: &[u8]) -> usize {
-        // Keys begin with a hash.
-        key.first().copied().unwrap_or_default().into()
+        // Keys begin with a hash of 16 bytes. After splits, all keys of a partition may share its first byte.
+        key.get(15).copied().unwrap_or_default().into()
     }
 
     pub fn record(&mut self, key: &[u8], hlc: u64) {

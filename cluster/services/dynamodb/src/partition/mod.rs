@@ -24,6 +24,7 @@ mod apply;
 mod backfill;
 pub mod command;
 mod consumers;
+mod copy;
 mod current;
 mod evaluate;
 pub mod feed;
@@ -37,12 +38,14 @@ mod page;
 mod prepare;
 mod read;
 mod sealed;
+pub mod split;
 mod wire;
 
 #[cfg(test)]
 mod tests;
 
 pub use apply::{ApplyResult, Machine};
+pub use copy::NextPage;
 pub use current::{Origin, check_index_keys};
 pub use evaluate::Evaluated;
 pub use journal::{Retention, Totals};
@@ -107,6 +110,11 @@ impl Partition {
         &self.latches
     }
 
+    /// The phase that the applied log has reached.
+    pub fn phase(&self) -> split::Phase {
+        self.machine.phase(self.descriptor.is_child)
+    }
+
     fn schema(&self) -> &TableSchema {
         &self.descriptor.schema
     }
@@ -162,6 +170,11 @@ impl Partition {
 /// The caller tries again, and the write is evaluated under the configuration that is in force now.
 pub fn reconfigured() -> PartitionError {
     PartitionError::NotApplied("the table's indexes changed meanwhile".to_owned())
+}
+
+/// The request is forwarded to the partition's children.
+pub fn closed() -> PartitionError {
+    PartitionError::NotApplied("the partition was split".to_owned())
 }
 
 pub fn storage_error(error: StorageError) -> PartitionError {

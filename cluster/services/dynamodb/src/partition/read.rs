@@ -29,8 +29,8 @@ pub(super) fn invalid(message: &str) -> PartitionError {
 
 /// A replica's state as it was, whatever was written since.
 pub struct Moment {
-    prefix: KeyPrefix,
-    view: Box<dyn SnapshotView>,
+    pub(super) prefix: KeyPrefix,
+    pub(super) view: Box<dyn SnapshotView>,
 }
 
 impl Partition {
@@ -99,7 +99,9 @@ impl Partition {
             command.effects.iter().any(|effects| effects.key.starts_with(&key))
         };
         // What a transaction writes was replicated before.
-        let commits = command.steps.iter().any(|step| matches!(step, Step::Unlock { commit: true, .. }));
+        // And after a split, the children may have newer items.
+        let commits =
+            command.steps.iter().any(|step| matches!(step, Step::Unlock { commit: true, .. } | Step::Split(_)));
         match request {
             PartitionRequest::Get(_) | PartitionRequest::Query(_) | PartitionRequest::Scan(_) if commits => true,
             PartitionRequest::Get(get) => get.keys.iter().any(begins),

@@ -1,11 +1,15 @@
 //! Tables as the control store keeps them: descriptions, partitions, placement.
 
+pub(crate) mod extensible;
+mod layout_changes;
+pub mod limits;
 pub mod placement;
 pub mod record;
 
+pub use layout_changes::{MoveRecord, RetiredPartition, SplitReason, SplitRecord};
 pub use record::{
-    Billing, EncryptionRecord, GlobalIndexRecord, PartitionRecord, Place, Replica, StreamRecord, TableRecord,
-    TableStatus,
+    Billing, EncryptionRecord, GlobalIndexRecord, PartitionRecord, Place, RecoveryRecord, Replica, Role, StreamRecord,
+    TableRecord, TableStatus,
 };
 
 use breakwater_types::{GroupId, Scope};

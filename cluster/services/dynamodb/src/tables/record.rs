@@ -1,5 +1,8 @@
 //! A table's description as it is stored. Never what goes over the wire to clients.
 
+use super::extensible;
+use super::layout_changes::{MoveRecord, RetiredPartition, SplitRecord};
+use super::limits::ThroughputLimits;
 use crate::partition::feed::{Config, ExpiryConfig, IndexConfig, StreamConfig, View};
 use crate::rpc::PartitionDescriptor;
 use breakwater_items::schema::{GlobalIndex, KeyAttribute, TableSchema};
@@ -83,6 +86,28 @@ pub struct TableRecord {
     pub time_to_live: Option<ExpiryConfig>,
     /// For a table that was made with a KMS key.
     pub encryption: Option<EncryptionRecord>,
+    /// Splits in progress, of the table's partitions and of its indexes'.
+    #[serde(with = "growing")]
+    pub splits: Vec<SplitRecord>,
+    /// Partitions that were split, oldest first.
+    #[serde(with = "growing")]
+    pub retired: Vec<RetiredPartition>,
+    #[serde(with = "growing")]
+    pub moves: Vec<MoveRecord>,
+    /// Present while point-in-time recovery is enabled.
+    #[serde(with = "extensible")]
+    pub recovery: Option<RecoveryRecord>,
+    #[serde(with = "extensible")]
+    pub limits: ThroughputLimits,
+}
+
+/// The point-in-time recovery of a table. It may get fields at its end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecoveryRecord {
+    /// The number of the archive among the consumers of the partitions' feeds. Enabling recovery again takes a new one.
+    pub number: u32,
+    pub enabled_unix_ms: i64,
+    pub period_days: u32,
 }
 
 /// The data key under which a table's values are sealed.
@@ -124,6 +149,8 @@ pub struct GlobalIndexRecord {
     pub throughput: Option<(u64, u64)>,
     pub increased_unix_ms: Option<i64>,
     pub decreased_unix_ms: Option<i64>,
+    #[serde(with = "extensible")]
+    pub limits: ThroughputLimits,
 }
 
 /// Slots of global indexes; below are the ordinals of local ones.
@@ -155,7 +182,19 @@ fn owner(partitions: &[PartitionRecord], hash: u128) -> Option<&PartitionRecord>
 pub struct Place {
     /// Number of the global index; none for the table itself.
     pub index: Option<u32>,
+    pub role: Role,
+    /// Its position in the list that `role` names. It changes with every split, unlike the partition's group.
     pub ordinal: usize,
+}
+
+/// Which list of its table's record a partition is in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// It is in the partition map of the table or of an index.
+    Serving,
+    /// It is one of the two children of a split in progress.
+    Child,
+    Retired,
 }
 
 impl TableRecord {
@@ -180,26 +219,45 @@ impl TableRecord {
         self.global_indexes.iter().find(|index| index.number == number)
     }
 
-    /// The partitions of the table and of its indexes.
+    /// The partition map of the table, or of the global index with this number.
+    pub fn map(&self, index: Option<u32>) -> Option<&[PartitionRecord]> {
+        match index {
+            None => Some(&self.partitions),
+            Some(number) => self.global_index(number).map(|index| &index.partitions[..]),
+        }
+    }
+
+    /// Every partition that has a Raft group: those of the table and its indexes, children of splits, and retired ones.
     pub fn places(&self) -> impl Iterator<Item = (Place, &PartitionRecord)> {
-        let own = self.partitions.iter().enumerate().map(|(ordinal, p)| (Place { index: None, ordinal }, p));
-        let of_indexes = self.global_indexes.iter().flat_map(|index| {
-            let place = |ordinal| Place { index: Some(index.number), ordinal };
-            index.partitions.iter().enumerate().map(move |(ordinal, partition)| (place(ordinal), partition))
+        let of_indexes = self.global_indexes.iter().map(|index| (Some(index.number), &index.partitions));
+        let serving = [(None, &self.partitions)].into_iter().chain(of_indexes).flat_map(|(index, partitions)| {
+            partitions.iter().enumerate().map(move |(ordinal, p)| (Place { index, role: Role::Serving, ordinal }, p))
         });
-        own.chain(of_indexes)
+        let children = self.splits.iter().flat_map(|split| split.children.iter().map(|child| (split.index, child)));
+        let retired = self.retired.iter().map(|retired| (retired.index, &retired.partition));
+        let place = |role| move |(ordinal, (index, partition))| (Place { index, role, ordinal }, partition);
+        serving.chain(children.enumerate().map(place(Role::Child))).chain(retired.enumerate().map(place(Role::Retired)))
     }
 
     pub fn partition(&self, place: Place) -> Option<&PartitionRecord> {
-        let partitions = match place.index {
-            None => &self.partitions,
-            Some(number) => &self.global_index(number)?.partitions,
-        };
-        partitions.get(place.ordinal)
+        match place.role {
+            Role::Serving => self.map(place.index)?.get(place.ordinal),
+            Role::Child => self.splits.get(place.ordinal / 2).map(|split| &split.children[place.ordinal % 2]),
+            Role::Retired => self.retired.get(place.ordinal).map(|retired| &retired.partition),
+        }
     }
 
+    /// Finds the partition of a group, whatever its role.
+    pub fn find(&self, group: GroupId) -> Option<(Place, &PartitionRecord)> {
+        self.places().find(|(_, partition)| partition.group == group)
+    }
+
+    /// The same partitions as [`TableRecord::places`].
     pub fn partitions_mut(&mut self) -> impl Iterator<Item = &mut PartitionRecord> {
-        self.partitions.iter_mut().chain(self.global_indexes.iter_mut().flat_map(|index| &mut index.partitions))
+        let of_indexes = self.global_indexes.iter_mut().flat_map(|index| &mut index.partitions);
+        let children = self.splits.iter_mut().flat_map(|split| &mut split.children);
+        let retired = self.retired.iter_mut().map(|retired| &mut retired.partition);
+        self.partitions.iter_mut().chain(of_indexes).chain(children).chain(retired)
     }
 
     /// What the id, the partitions and their state are of: the table or an index.
@@ -218,12 +276,12 @@ impl TableRecord {
             table_name: self.name.clone(),
             table_id: index.map_or(self.id, |index| index.id),
             group: partition.group,
-            ordinal: place.ordinal as u32,
             schema: self.schema.clone(),
             salt: index.map_or(self.salt, |index| index.salt),
             hash_start: partition.hash_start,
             hash_end: partition.hash_end,
             index: index.map(|index| index.definition.clone()),
+            is_child: place.role == Role::Child || self.parent_of(partition.group).is_some(),
         })
     }
 
@@ -235,6 +293,7 @@ impl TableRecord {
             indexes: indexes.map(GlobalIndexRecord::config).collect(),
             stream: self.stream().map(|stream| StreamConfig { number: stream.number, view: stream.view }),
             expiry: self.time_to_live.clone(),
+            archive: self.recovery.as_ref().map(|recovery| recovery.number),
         }
     }
 

@@ -86,6 +86,11 @@ pub async fn open(ctx: &Context, deadline: Instant) -> Result<Arc<TableRecord>, 
             streams: Vec::new(),
             time_to_live: Some(ExpiryConfig { number: 1, attribute: "expires".to_owned() }),
             encryption: None,
+            splits: Vec::new(),
+            retired: Vec::new(),
+            moves: Vec::new(),
+            recovery: None,
+            limits: Default::default(),
         };
         let txn = Txn {
             compares: vec![Compare::Absent(stored.clone()), places.compare()],

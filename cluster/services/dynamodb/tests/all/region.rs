@@ -88,6 +88,7 @@ async fn front_of(member: &Member, clock: &SharedClock, partitions_min: u32, con
         scope: Arc::new(Scope::new(AccountId::new("111122223333")?, RegionName::new("us-east-1")?)),
         zone: member.record.zone.clone(),
         partitions_min,
+        scaling: Default::default(),
         expiry_delay: Duration::ZERO,
         clock: clock.clone(),
         formats: newest(),

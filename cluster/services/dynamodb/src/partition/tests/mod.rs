@@ -119,12 +119,12 @@ impl Replica {
             table_name: "t".to_owned(),
             table_id: uuid::Uuid::from_u128(7),
             group: GROUP,
-            ordinal: 0,
             schema,
             salt: [3; 16],
             hash_start: 0,
             hash_end: u128::MAX,
             index: None,
+            is_child: false,
         };
         let clock = ManualClock::new(NOW_MS);
         Self::open(descriptor, settings, MemoryEngine::new(1), KeyPrefix::new(GROUP, 0), Vec::new(), clock)
