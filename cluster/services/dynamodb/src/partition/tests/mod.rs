@@ -4,6 +4,7 @@ mod cost;
 mod model;
 mod reads;
 mod recovery;
+mod splits;
 mod writes;
 
 use super::*;
