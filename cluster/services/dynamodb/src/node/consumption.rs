@@ -1,8 +1,11 @@
 //! Reports the capacity that this node's partitions consume to CloudWatch.
 
 use super::context::Context;
-use crate::rpc::{PartitionAnswer, PartitionCall, PartitionError, PartitionRequest, PartitionResponse, WriteDone};
+use crate::rpc::{
+    PartitionAnswer, PartitionCall, PartitionError, PartitionRequest, PartitionResponse, QueryRead, ScanRead, WriteDone,
+};
 use crate::tables::Billing;
+use crate::tables::record::SLOTS;
 use breakwater_items::capacity::{read_units, transactional_read_units, write_units};
 use breakwater_metrics::{MetricName, Minute, Unit};
 use parking_lot::Mutex;
@@ -25,12 +28,54 @@ struct ConsumedUnits {
     failed_conditions: f64,
 }
 
+/// Capacity units that a partition has consumed. Those of its local indexes are included, those of global ones aren't.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct Units {
+    pub read: f64,
+    pub write: f64,
+}
+
+/// Returns the write units of one write at its own partition.
+pub(crate) fn units_of_write(done: &WriteDone) -> f64 {
+    let larger = done.old_size_bytes.unwrap_or(0).max(done.new_size_bytes.unwrap_or(0));
+    let local = done.indexes.iter().filter(|index| !SLOTS.contains(&index.index));
+    write_units(u64::from(larger)) + local.map(|index| f64::from(index.units)).sum::<f64>()
+}
+
+/// Returns the units that a call has cost the partition that answered it. A feed counts as writes to the index.
+pub(crate) fn units_of(request: &PartitionRequest, answer: &PartitionAnswer) -> Units {
+    let (read, write) = (|read| Units { read, write: 0.0 }, |write| Units { read: 0.0, write });
+    let Ok(response) = answer else { return Units::default() };
+    match (response, request) {
+        (PartitionResponse::Get(items), PartitionRequest::Get(get)) => {
+            read(items.iter().map(|item| read_units(u64::from(item.size_bytes), get.consistent)).sum())
+        }
+        (
+            PartitionResponse::Page(page),
+            PartitionRequest::Query(QueryRead { consistent, .. }) | PartitionRequest::Scan(ScanRead { consistent, .. }),
+        ) => {
+            let fetched = page.fetched_blocks as f64 * if *consistent { 1.0 } else { 0.5 };
+            read(read_units(page.examined_bytes, *consistent) + fetched)
+        }
+        (PartitionResponse::IndexPage(found), _) => read(read_units(found.page.examined_bytes, false)),
+        (PartitionResponse::Observed(items), _) => {
+            read(items.iter().map(|item| transactional_read_units(item.size_bytes.into())).sum())
+        }
+        (PartitionResponse::Write(done), _) => write(units_of_write(done)),
+        (PartitionResponse::BatchWrite(all), _) => write(all.iter().flatten().map(units_of_write).sum()),
+        (PartitionResponse::Prepared(Ok(all)), _) => write(2.0 * all.iter().map(units_of_write).sum::<f64>()),
+        (PartitionResponse::Fed(_), PartitionRequest::Feed(part)) => {
+            let bytes = part.changes.iter().map(|change| change.value.as_ref().map_or(0, |value| value.len()));
+            write(bytes.map(|bytes| write_units(bytes as u64)).sum())
+        }
+        _ => Units::default(),
+    }
+}
+
 impl ConsumedUnits {
     /// `times` is 2 for a transactional write.
-    fn write(&mut self, done: &WriteDone, times: f64) {
-        let larger = done.old_size_bytes.unwrap_or(0).max(done.new_size_bytes.unwrap_or(0));
-        self.written += times * write_units(u64::from(larger));
-        for index in &done.indexes {
+    fn add_index_writes(&mut self, done: &WriteDone, times: f64) {
+        for index in done.indexes.iter().filter(|index| SLOTS.contains(&index.index)) {
             *self.written_indexes.entry(index.index).or_default() += times * f64::from(index.units);
         }
     }
@@ -41,36 +86,18 @@ pub(super) struct Consumption(Mutex<HashMap<Uuid, ConsumedUnits>>);
 
 impl Consumption {
     pub(super) fn record(&self, call: &PartitionCall, response: &PartitionAnswer) {
+        let units = units_of(&call.request, response);
         let mut all = self.0.lock();
         let used = all.entry(call.table_id).or_default();
-        match (response, &call.request) {
-            (Ok(PartitionResponse::Get(items)), PartitionRequest::Get(read)) => {
-                let units = items.iter().map(|item| read_units(u64::from(item.size_bytes), read.consistent));
-                used.read += units.sum::<f64>();
+        used.read += units.read;
+        used.written += units.write;
+        match response {
+            Ok(PartitionResponse::Write(done)) => used.add_index_writes(done, 1.0),
+            Ok(PartitionResponse::BatchWrite(all)) => {
+                all.iter().flatten().for_each(|done| used.add_index_writes(done, 1.0));
             }
-            (Ok(PartitionResponse::Page(page)), request) => {
-                let consistent = match request {
-                    PartitionRequest::Query(read) => read.consistent,
-                    PartitionRequest::Scan(read) => read.consistent,
-                    _ => false,
-                };
-                used.read += read_units(page.examined_bytes, consistent);
-            }
-            (Ok(PartitionResponse::IndexPage(found)), _) => {
-                used.read += read_units(found.page.examined_bytes, false);
-            }
-            (Ok(PartitionResponse::Observed(items)), _) => {
-                let units = items.iter().map(|item| transactional_read_units(item.size_bytes.into()));
-                used.read += units.sum::<f64>();
-            }
-            (Ok(PartitionResponse::Write(done)), _) => used.write(done, 1.0),
-            (Ok(PartitionResponse::BatchWrite(all)), _) => {
-                all.iter().flatten().for_each(|done| used.write(done, 1.0));
-            }
-            (Ok(PartitionResponse::Prepared(Ok(all))), _) => {
-                all.iter().for_each(|done| used.write(done, 2.0));
-            }
-            (Err(PartitionError::ConditionalCheckFailed { .. }), _) => used.failed_conditions += 1.0,
+            Ok(PartitionResponse::Prepared(Ok(all))) => all.iter().for_each(|done| used.add_index_writes(done, 2.0)),
+            Err(PartitionError::ConditionalCheckFailed { .. }) => used.failed_conditions += 1.0,
             _ => {}
         }
     }
