@@ -44,6 +44,9 @@ struct Args {
     rounds: usize,
     #[arg(long, value_delimiter = ',', default_value = "1,32,128")]
     connections: Vec<usize>,
+    /// Measures PutItem and no other operation.
+    #[arg(long)]
+    only_put_item: bool,
     #[arg(long)]
     json: Option<PathBuf>,
     #[arg(long)]
@@ -522,7 +525,7 @@ async fn main() -> Result<()> {
     let duration = Duration::from_secs(args.seconds);
     let mut results = Results::new();
     for connections in &args.connections {
-        for work in Work::ALL {
+        for work in Work::ALL.into_iter().filter(|work| !args.only_put_item || *work == Work::PutItem) {
             let mut samples: BTreeMap<&'static str, Vec<Sample>> = BTreeMap::new();
             for _ in 0..args.rounds {
                 let sample = dynamodb(args.breakwater, &key, work, *connections, duration, &pids).await;

@@ -4,6 +4,7 @@
 //! power to everything at once.
 
 mod breaker;
+mod external;
 mod health;
 mod plan;
 mod power;
@@ -30,6 +31,8 @@ enum Mode {
     PowerLoss,
     /// Fault points in running nodes: crashes, errors and delays at durable steps; a crash loses what wasn't synced.
     FaultPoints,
+    /// The caller owns the table and injects the faults. Clients run until standard input is closed.
+    External,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -55,6 +58,9 @@ struct Args {
     /// One seed (7) or several (1..20, both included).
     #[arg(long, value_parser = seeds)]
     seeds: std::ops::RangeInclusive<u64>,
+    /// external: the table for the registers, which has the string `pk` as its key.
+    #[arg(long, required_if_eq("mode", "external"))]
+    table: Option<String>,
     /// Ends at the first seed with a violation.
     #[arg(long)]
     first_violation: bool,
@@ -120,7 +126,7 @@ async fn run(args: Args) -> Result<Report> {
     let mut report = Report::default();
     let mut ledger = power::Ledger::default();
     let lose = args.lose_unsynced.unwrap_or(match args.mode {
-        Mode::Leaders => Lose::Never,
+        Mode::Leaders | Mode::External => Lose::Never,
         Mode::PowerLoss => Lose::Alternate,
         Mode::FaultPoints => Lose::Always,
     });
@@ -143,6 +149,10 @@ async fn run(args: Args) -> Result<Report> {
             Mode::FaultPoints => {
                 let faults = plan::points(seed, args.faults, partitions);
                 seed::one(&setting, "fault-points", seed, &faults, &args.limits).await?
+            }
+            Mode::External => {
+                let table = args.table.as_deref().context("--table is required")?;
+                external::run_seed(&setting, table, seed, &args.limits).await?
             }
             Mode::Leaders => {
                 let faults = plan::leaders(seed, args.faults, partitions, args.only);
