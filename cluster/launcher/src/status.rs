@@ -1,6 +1,9 @@
 //! What every host says of itself, as a table.
 
+mod partitions;
 mod problems;
+
+pub use partitions::format_partitions;
 
 use crate::hosts::{AGENT_PORT, METRICS_PORT};
 use crate::{Condition, Region, pages};

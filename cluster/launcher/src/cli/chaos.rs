@@ -3,8 +3,10 @@
 use super::RegionArgs;
 use super::output::say;
 use crate::chaos::{self, Action};
+use crate::tables::{self, Outcome, Target, ThrottleMode};
 use crate::{Host, Region, fault_records, instances};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
+use breakwater_types::AccountId;
 use clap::Args;
 use clap::builder::PossibleValue;
 use std::time::Duration;
@@ -12,6 +14,9 @@ use std::time::Duration;
 /// Actions whose target is not a host.
 const STALE: &str = "stale";
 const RANDOM: &str = "random";
+const SPLIT: &str = "split";
+const MOVE: &str = "move";
+const THROTTLE: &str = "throttle";
 
 #[derive(Args)]
 pub struct Chaos {
@@ -19,8 +24,8 @@ pub struct Chaos {
     #[arg(value_parser = actions())]
     action: String,
     /// A zone (az-b), a host (dynamo-node-b1), a kind of host (control-node), a leader (meta-leader,
-    /// dynamodb-leader:TABLE, dynamodb-leader:TABLE/PARTITION), an EC2 instance (instance:ID) or all. stale takes a
-    /// table, and random takes no target.
+    /// dynamodb-leader:TABLE, dynamodb-leader:TABLE/PARTITION), an EC2 instance (instance:ID) or all. stale and
+    /// throttle take a table, split and move take TABLE or TABLE/PARTITION, and random takes no target.
     /// For start, resume and heal, a role selects the hosts that had it when the fault was injected.
     target: Option<String>,
     /// For stale: the lag of reads in milliseconds; 0 removes the lag.
@@ -37,12 +42,116 @@ pub struct Chaos {
     /// For random: also target the leaders of this table.
     #[arg(long)]
     table: Option<String>,
+    #[command(flatten)]
+    table_options: TableOptions,
+}
+
+#[derive(Args)]
+struct TableOptions {
+    /// For split and move: target the partitions of this global index.
+    #[arg(long, value_name = "NAME")]
+    index: Option<String>,
+    /// For split, move and throttle: the table's account, if several accounts have a table of that name.
+    #[arg(long)]
+    account: Option<AccountId>,
+    /// For split and move: return as soon as it has started.
+    #[arg(long)]
+    no_wait: bool,
+    #[command(flatten)]
+    throttling: ThrottleOptions,
+}
+
+#[derive(Args)]
+#[group(multiple = false)]
+struct ThrottleOptions {
+    /// For throttle: allow no burst capacity.
+    #[arg(long)]
+    no_burst: bool,
+    /// For throttle: undo it.
+    #[arg(long)]
+    off: bool,
+}
+
+impl TableOptions {
+    /// Fails if an option was given that `action` doesn't take.
+    fn check(&self, action: &str) -> Result<()> {
+        let options: [(&str, bool, &[&str]); 5] = [
+            ("--index", self.index.is_some(), &[SPLIT, MOVE]),
+            ("--account", self.account.is_some(), &[SPLIT, MOVE, THROTTLE]),
+            ("--no-wait", self.no_wait, &[SPLIT, MOVE]),
+            ("--no-burst", self.throttling.no_burst, &[THROTTLE]),
+            ("--off", self.throttling.off, &[THROTTLE]),
+        ];
+        for (option, is_given, actions) in options {
+            ensure!(!is_given || actions.contains(&action), "{action} doesn't take {option}");
+        }
+        Ok(())
+    }
+
+    fn target(&self, region: &Region, action: &str, text: Option<&str>) -> Result<Target> {
+        let example = || region.hints.command(&format!("chaos {action} Music"));
+        let text = text.with_context(|| format!("{action} needs a table, as in {}", example()))?;
+        Ok(Target { account: self.account.clone(), index: self.index.clone(), ..Target::parse(text)? })
+    }
+
+    fn split(&self, region: &Region, target: &Target) -> Result<()> {
+        let groups = tables::start_split(region, target)?;
+        let name = target.index.as_ref().unwrap_or(&target.table);
+        let partitions = |count: usize| format!("{count} partition{} of {name}", if count == 1 { "" } else { "s" });
+        if self.no_wait {
+            say(&format!("splitting {}", partitions(groups.len())));
+            return Ok(());
+        }
+        let outcomes = tables::wait_for_splits(region, target, &groups, None)?;
+        let done = outcomes.iter().filter(|outcome| **outcome == Outcome::Done).count();
+        if done > 0 {
+            say(&format!("split {}", partitions(done)));
+        }
+        let logs = region.hints.command("logs dynamo-node");
+        ensure!(
+            done == groups.len(),
+            "the split of {} was cancelled: {logs} shows why",
+            partitions(groups.len() - done)
+        );
+        Ok(())
+    }
+
+    fn move_replica(&self, region: &Region, target: &Target) -> Result<()> {
+        let started = tables::start_move(region, target)?;
+        let replica = format!("a replica of group {} from {} to {}", started.group, started.from, started.to);
+        if self.no_wait {
+            say(&format!("moving {replica}"));
+            return Ok(());
+        }
+        match tables::wait_for_move(region, target, &started, None)? {
+            Outcome::Done => say(&format!("moved {replica}")),
+            Outcome::Cancelled => {
+                bail!("the move of {replica} was cancelled: {} shows why", region.hints.command("logs"))
+            }
+        }
+        Ok(())
+    }
+
+    fn throttle(&self, region: &Region, target: &Target) -> Result<()> {
+        ensure!(target.partition.is_none(), "throttle takes a table, not a partition");
+        let (mode, result) = match self.throttling {
+            ThrottleOptions { off: true, .. } => (ThrottleMode::Off, "follows the region's --throughput again"),
+            ThrottleOptions { no_burst: true, .. } => (ThrottleMode::NoBurst, "is enforced, without burst capacity"),
+            _ => (ThrottleMode::Enforce, "is enforced"),
+        };
+        tables::throttle(region, target, mode)?;
+        say(&format!("the throughput of {} {result}", target.table));
+        Ok(())
+    }
 }
 
 fn actions() -> Vec<PossibleValue> {
     let of_hosts = Action::ALL.iter().map(|action| PossibleValue::new(action.word()).help(action.about()));
     let others = [
         PossibleValue::new(STALE).help("Make eventually consistent reads of a table lag"),
+        PossibleValue::new(SPLIT).help("Split one partition of a table, or each of them"),
+        PossibleValue::new(MOVE).help("Move a replica of a partition to another node of its zone"),
+        PossibleValue::new(THROTTLE).help("Refuse requests above the throughput of a table"),
         PossibleValue::new(RANDOM).help("Inject random faults, reverting each before the next"),
     ];
     of_hosts.chain(others).collect()
@@ -55,7 +164,12 @@ impl Chaos {
         if let Some(ms) = self.ms.filter(|_| self.action != STALE) {
             bail!("{} takes one target: unexpected argument {ms}", self.action);
         }
+        let options = &self.table_options;
+        options.check(&self.action)?;
         match self.action.as_str() {
+            SPLIT => options.split(&region, &options.target(&region, SPLIT, target)?),
+            MOVE => options.move_replica(&region, &options.target(&region, MOVE, target)?),
+            THROTTLE => options.throttle(&region, &options.target(&region, THROTTLE, target)?),
             STALE => stale(&region, target, self.ms),
             RANDOM => random(&region, self.seed, Duration::from_secs(self.seconds), self.faults, self.table.as_deref()),
             action => act(&region, action, target),

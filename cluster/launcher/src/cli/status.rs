@@ -2,8 +2,11 @@
 
 use super::RegionArgs;
 use super::output::print;
+use crate::status::format_partitions;
+use crate::tables::{self, Target};
 use crate::{HostStatus, Region, Status};
 use anyhow::Result;
+use breakwater_types::AccountId;
 use clap::Args;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -12,6 +15,7 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// An election, or a follower that falls behind for a moment, is over within this time and isn't reported.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
+const CLEAR_SCREEN: &str = "\x1b[2J\x1b[H";
 
 fn settled(region: &Region) -> Status {
     let deadline = Instant::now() + SETTLE_TIMEOUT;
@@ -32,17 +36,43 @@ pub struct ShowStatus {
     /// Print the status every second until interrupted.
     #[arg(long)]
     watch: bool,
+    /// Show the partitions of a DynamoDB table and of its global indexes instead.
+    #[arg(long, value_name = "NAME")]
+    table: Option<String>,
+    /// The table's account, if several accounts have a table of that name.
+    #[arg(long, requires = "table")]
+    account: Option<AccountId>,
 }
 
 impl ShowStatus {
+    fn show_table(&self, region: &Region, name: &str) -> Result<()> {
+        let target = Target { account: self.account.clone(), ..Target::table(name) };
+        loop {
+            let description = tables::describe_json(region, &target)?;
+            if self.json {
+                print(&description.to_string())?;
+            } else {
+                let clear = if self.watch { CLEAR_SCREEN } else { "" };
+                print(&format!("{clear}{}", format_partitions(&tables::parse_description(&description)?)))?;
+            }
+            if !self.watch {
+                return Ok(());
+            }
+            std::thread::sleep(WATCH_INTERVAL);
+        }
+    }
+
     pub fn run(&self, args: &RegionArgs) -> Result<ExitCode> {
         let region = args.existing()?;
+        if let Some(name) = &self.table {
+            return self.show_table(&region, name).map(|()| ExitCode::SUCCESS);
+        }
         loop {
             let status = if self.watch { Status::gather(&region) } else { settled(&region) };
             if self.json {
                 print(&serde_json::to_string(&status)?)?;
             } else if self.watch {
-                print(&format!("\x1b[2J\x1b[H{}", status.table()))?;
+                print(&format!("{CLEAR_SCREEN}{}", status.table()))?;
             } else {
                 print(&status.table())?;
             }

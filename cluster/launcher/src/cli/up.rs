@@ -36,6 +36,13 @@ pub struct Up {
     /// Removes a setting that --set has stored.
     #[arg(long, value_name = "[KIND:]KEY", help_heading = STORED_SETTINGS)]
     unset: Vec<String>,
+    /// Whether DynamoDB refuses requests above a table's throughput, or only counts them [default: observe].
+    #[arg(long, value_name = "MODE", value_parser = ["observe", "enforce"], help_heading = STORED_SETTINGS)]
+    throughput: Option<String>,
+    /// Whether DynamoDB splits busy partitions. auto splits them if a zone has several data nodes or the table's
+    /// throughput is enforced [default: auto].
+    #[arg(long, value_name = "MODE", value_parser = ["on", "off", "auto"], help_heading = STORED_SETTINGS)]
+    split_by_load: Option<String>,
     /// Lets Systems Manager run commands on the region's hosts. Any principal of the first account that may call
     /// SendCommand then has a shell on this machine, as the user who started the region.
     #[arg(long, help_heading = STORED_SETTINGS)]
@@ -56,7 +63,9 @@ impl Up {
             let line = hidden_line()?.context("--set KEY=- found no line in the standard input")?;
             Change::set(name, line.trim_end_matches(['\r', '\n']))
         });
-        removals.chain(assignments).collect()
+        let flags = [("throughput", &self.throughput), ("split_by_load", &self.split_by_load)];
+        let flags = flags.into_iter().filter_map(|(key, value)| Some(Change::set(key, value.as_deref()?)));
+        removals.chain(assignments).chain(flags).collect()
     }
 
     pub fn run(&self, args: &RegionArgs) -> Result<()> {
