@@ -196,6 +196,20 @@ impl Operation for CreateTable {
 }
 
 async fn create(ctx: &Context, call: &Call, request: Request) -> Result<Value, AwsError> {
+    let describe = |table: &mut TableRecord| Ok((vec![], json!({"TableDescription": description(table, |_| (0, 0))})));
+    create_with(ctx, call, request, &describe).await
+}
+
+/// Completes a new table's record. Returns what else its transaction writes, and the call's response.
+pub type Completion<'a> = dyn Fn(&mut TableRecord) -> Result<(Vec<Op>, Value), AwsError> + Sync + 'a;
+
+/// Creates the table of a request that was validated, prepared and authorized.
+pub async fn create_with(
+    ctx: &Context,
+    call: &Call,
+    request: Request,
+    complete: &Completion<'_>,
+) -> Result<Value, AwsError> {
     let Compiled { schema, attributes, global } = request.compile()?;
     if !global.is_empty() {
         global_indexes::check_format(ctx, "GlobalSecondaryIndexes")?;
@@ -255,11 +269,11 @@ async fn create(ctx: &Context, call: &Call, request: Request) -> Result<Value, A
             let created = table.created_unix_ms;
             global_indexes::add(&mut table, definition.clone(), units, &mut places, created)?;
         }
+        let (ops, answer) = complete(&mut table)?;
         let value = table.to_stored().map_err(AwsError::internal)?;
-        let answer = json!({"TableDescription": description(&table, |_| (0, 0))});
         let txn = Txn {
             compares: vec![Compare::Absent(key.clone()), places.compare()],
-            success: [vec![Op::put(key.clone(), value), places.take()], outbox::ops(call, &answer)?].concat(),
+            success: [vec![Op::put(key.clone(), value), places.take()], ops, outbox::ops(call, &answer)?].concat(),
             failure: vec![Op::Get { key: key.clone() }],
         };
         let outcome = ctx.meta.txn(txn, deadline).await.map_err(from_meta)?;
