@@ -99,7 +99,7 @@ impl Replica {
                 Ok(PartitionResponse::BatchWrite(futures::future::join_all(all).await))
             }
             PartitionRequest::Feed(part) => self.apply_feed(part, deadline).await.map(PartitionResponse::Fed),
-            PartitionRequest::Stream(number) => self.stream(*number).map(PartitionResponse::Stream),
+            PartitionRequest::Stream(number) => self.stream(*number).await.map(PartitionResponse::Stream),
             PartitionRequest::Records(read) => self.records(read).await.map(PartitionResponse::Records),
             PartitionRequest::Prepare(part) => self.prepare(part, deadline).await.map(PartitionResponse::Prepared),
             PartitionRequest::Finish { id, commit } => {

@@ -1,6 +1,6 @@
 //! Reads a table's stream from the feed of one partition.
 
-use super::replica::{Replica, blocking};
+use super::replica::{Replica, blocking, read_error};
 use crate::partition::command::ChangeKind;
 use crate::partition::feed::{self, FeedChange};
 use crate::partition::journal::hlc_ms;
@@ -29,9 +29,11 @@ fn record(position: u64, change: FeedChange) -> Result<Option<StreamRecord>, Par
 }
 
 impl Replica {
-    /// Returns the stream's span. Only the leader does, so that the end includes every acknowledged write.
-    pub(super) fn stream(&self, number: u32) -> Result<StreamSpan, PartitionError> {
+    /// Returns the stream's span. Only a confirmed leader does, so that it includes every acknowledged write, and is
+    /// closed if any replica has ended the shard.
+    pub(super) async fn stream(&self, number: u32) -> Result<StreamSpan, PartitionError> {
         self.must_lead()?;
+        self.group.lead().await.map_err(read_error)?;
         let machine = self.partition.machine();
         let end = *machine.fed().borrow();
         let (span, dropped) = machine.span(number).ok_or(PartitionError::Trimmed)?;
@@ -42,14 +44,15 @@ impl Replica {
     pub(super) async fn records(self: &Arc<Self>, read: &StreamRead) -> Result<StreamRecords, PartitionError> {
         let StreamRead { stream, after, limit } = *read;
         let machine = self.partition.machine();
+        if machine.span(stream).is_none() {
+            // A follower or a new leader may not have applied the stream's configuration yet.
+            self.must_lead()?;
+            self.group.lead().await.map_err(read_error)?;
+        }
         let applied = *machine.fed().borrow();
         let Some((span, dropped)) = machine.span(stream) else {
-            return match self.group.is_leader() {
-                // The stream never had a record here, or the partition hasn't activated it yet.
-                true => Ok(StreamRecords { records: Vec::new(), upto: after, is_over: true }),
-                // A follower may not have applied the stream's configuration yet.
-                false => Err(PartitionError::NotLeader { leader: self.group.leader().leader, term: 0 }),
-            };
+            // The stream never had a record here, its records have expired, or the partition hasn't activated it yet.
+            return Ok(StreamRecords { records: Vec::new(), upto: after, is_over: true });
         };
         // A reader at the start of a trimmed stream continues at the oldest record. A reader whose later position was
         // trimmed gets an error.

@@ -1,12 +1,15 @@
 //! DescribeStream.
 
-use super::shard::{Stream, resource, sequence_number};
+use super::lineage::{self, ListedShard};
+use super::shard::{Stream, resource, sequence_number, shard_not_found};
 use crate::node::Context;
 use crate::operations::conditions::until_known_by_arn;
 use crate::operations::shapes::{key_schema, seconds};
 use crate::operations::stream_specification::stream_label;
 use crate::operations::validate::Constraints;
 use breakwater_aws::{Access, Arn, AwsError, Call, Operation, Plane};
+use breakwater_types::GroupId;
+use futures::future::try_join_all;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -28,6 +31,59 @@ pub struct Request {
 struct ShardFilter {
     #[serde(rename = "Type")]
     kind: Option<String>,
+    #[serde(rename = "ShardId")]
+    shard_id: Option<String>,
+}
+
+impl ShardFilter {
+    fn validate(&self, constraints: &mut Constraints) {
+        constraints.one_of(self.kind.as_deref(), "shardFilter.type", &["CHILD_SHARDS"]);
+        if self.kind.is_none() {
+            constraints.null("shardFilter.type");
+        }
+        let at = "shardFilter.shardId";
+        match self.shard_id.as_deref() {
+            None => constraints.null(at),
+            Some(id) if id.len() < 28 => {
+                constraints.fail(id, at, "Member must have length greater than or equal to 28")
+            }
+            Some(id) if id.len() > 65 => constraints.fail(id, at, "Member must have length less than or equal to 65"),
+            Some(_) => {}
+        }
+    }
+}
+
+/// Returns the stream's shards in the order of their ids, or only the children of `parent`.
+async fn list_shards(
+    ctx: &Context,
+    call: &Call,
+    stream: &Stream,
+    parent: Option<GroupId>,
+) -> Result<Vec<ListedShard>, AwsError> {
+    let shards = stream.shards(ctx, call).await?;
+    let spans = try_join_all(shards.iter().map(|shard| stream.span(ctx, call, &shard.partition))).await?;
+    let partitions: Vec<_> = shards.into_iter().zip(spans).collect();
+    let listed = lineage::list(&partitions, stream.record.closed_unix_ms);
+    if parent.is_none() {
+        return Ok(listed);
+    }
+    // The parent itself may no longer be listed, if it ended without a record.
+    let children = partitions.iter().filter(|(shard, _)| shard.parent == parent);
+    let children: Vec<_> = children.map(|(shard, _)| shard.partition.group).collect();
+    let listed = listed.into_iter().filter(|shard| children.contains(&shard.group));
+    Ok(listed.map(|shard| ListedShard { parent, ..shard }).collect())
+}
+
+fn describe_shard(stream: &Stream, shard: &ListedShard) -> Value {
+    let mut range = json!({"StartingSequenceNumber": sequence_number(shard.first)});
+    if let Some(last) = shard.last {
+        range["EndingSequenceNumber"] = sequence_number(last).into();
+    }
+    let mut description = json!({"ShardId": stream.shard_id(shard.group), "SequenceNumberRange": range});
+    if let Some(parent) = shard.parent {
+        description["ParentShardId"] = stream.shard_id(parent).into();
+    }
+    description
 }
 
 impl Operation for DescribeStream {
@@ -47,6 +103,9 @@ impl Operation for DescribeStream {
         }
         constraints.at_least(request.limit, "limit", 1);
         constraints.at_most(request.limit, "limit", 100);
+        if let Some(filter) = &request.shard_filter {
+            filter.validate(&mut constraints);
+        }
         constraints.finish()
     }
 
@@ -63,29 +122,13 @@ impl Operation for DescribeStream {
         let stream = Stream::find(ctx, call, &arn).await?;
         let limit = request.limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(PAGE);
         let start = request.exclusive_start_shard_id.unwrap_or_default();
-        // Partitions never split, so no shard has children.
-        let only_children = request.shard_filter.is_some_and(|filter| filter.kind.as_deref() == Some("CHILD_SHARDS"));
-        let partitions = if only_children { &[][..] } else { &stream.table.partitions };
-        let mut all = partitions.iter().map(|p| (stream.shard_id(p), p)).filter(|(id, _)| *id > start);
-        let page: Vec<_> = all.by_ref().take(limit).collect();
-        let last = page.last().map(|(id, _)| id.clone()).filter(|_| all.next().is_some());
-        let shard = |(id, partition)| {
-            let stream = &stream;
-            async move {
-                let span = stream.span(ctx, call, partition).await?;
-                let first = span.map_or(0, |span| span.after.max(span.dropped)) + 1;
-                let mut range = json!({"StartingSequenceNumber": sequence_number(first)});
-                match span {
-                    Some(span) if span.is_closed => range["EndingSequenceNumber"] = sequence_number(span.end).into(),
-                    None if stream.record.closed_unix_ms.is_some() => {
-                        range["EndingSequenceNumber"] = sequence_number(first).into();
-                    }
-                    _ => {}
-                }
-                Ok::<Value, AwsError>(json!({"ShardId": id, "SequenceNumberRange": range}))
-            }
-        };
-        let shards = futures::future::try_join_all(page.into_iter().map(shard)).await?;
+        let parent_id = request.shard_filter.and_then(|filter| filter.shard_id);
+        let parent = parent_id.map(|id| stream.group_of(&id).ok_or_else(|| shard_not_found(&arn, &id))).transpose()?;
+        let listed = list_shards(ctx, call, &stream, parent).await?;
+        let mut rest = listed.iter().filter(|shard| stream.shard_id(shard.group) > start);
+        let page: Vec<_> = rest.by_ref().take(limit).collect();
+        let last = page.last().map(|shard| stream.shard_id(shard.group)).filter(|_| rest.next().is_some());
+        let shards: Vec<_> = page.into_iter().map(|shard| describe_shard(&stream, shard)).collect();
         let key = &stream.table.schema.key;
         let mut description = json!({
             "StreamArn": arn,

@@ -1,13 +1,13 @@
 //! GetRecords.
 
 use super::get_shard_iterator::ShardIterator;
-use super::shard::{Stream, resource, sequence_number};
+use super::shard::{Shard, Stream, resource, sequence_number, trimmed};
 use crate::node::{Context, event_name};
 use crate::operations::conditions::until_known_by_arn;
 use crate::operations::errors::{from_route, invalid};
 use crate::operations::validate::Constraints;
 use crate::operations::write::deadline;
-use crate::rpc::{PartitionRequest, PartitionResponse, StreamRead, StreamRecord};
+use crate::rpc::{PartitionRequest, PartitionResponse, StreamRead, StreamRecord, StreamRecords};
 use breakwater_aws::{Access, Arn, AwsError, Call, Operation, Plane};
 use breakwater_items::Item;
 use breakwater_items::json::WireItemRef;
@@ -62,6 +62,32 @@ fn describe_record(stream: &Stream, call: &Call, group: u64, record: &StreamReco
     event
 }
 
+/// Reads records. In the result, `is_over` means that the shard has ended. A partition also reports that for a stream
+/// that it hasn't activated yet, so it counts only if the stream was disabled or the partition split before the read.
+async fn read_shard(
+    ctx: &Context,
+    call: &Call,
+    stream: &Stream,
+    shard: &Shard,
+    read: StreamRead,
+) -> Result<StreamRecords, AwsError> {
+    let mut is_closed = shard.is_split() || stream.record.closed_unix_ms.is_some();
+    loop {
+        let request = PartitionRequest::Records(read);
+        let response = ctx.router.any(stream.table.id, &shard.partition, request, deadline(call)).await;
+        let PartitionResponse::Records(found) = response.map_err(from_route)? else {
+            return Err(AwsError::internal("unexpected response type"));
+        };
+        if is_closed || !found.is_over {
+            return Ok(found);
+        }
+        if stream.children(ctx, call, &shard.partition).await?.is_empty() {
+            return Ok(StreamRecords { is_over: false, ..found });
+        }
+        is_closed = true;
+    }
+}
+
 impl Operation for GetRecords {
     type Context = Context;
     type Request = Request;
@@ -104,17 +130,15 @@ impl Operation for GetRecords {
             return Err(AwsError::client("ExpiredIteratorException", "Shard iterator has expired"));
         }
         let stream = Stream::find(ctx, call, arn).await?;
-        let partition = stream.partition(&iterator.shard).ok_or_else(|| invalid("Invalid ShardIterator"))?;
+        let group = stream.group_of(&iterator.shard).ok_or_else(|| invalid("Invalid ShardIterator"))?;
+        // A partition that was split is deleted when its records have expired.
+        let shard = stream.shard(ctx, call, group).await?.ok_or_else(trimmed)?;
         let limit = request.limit.and_then(|limit| u32::try_from(limit).ok()).unwrap_or(LIMIT_MAX);
         let read = StreamRead { stream: stream.record.number, after: iterator.after, limit };
-        let read = ctx.router.any(stream.table.id, partition, PartitionRequest::Records(read), deadline(call)).await;
-        let found = match read.map_err(from_route)? {
-            PartitionResponse::Records(found) => found,
-            _ => return Err(AwsError::internal("unexpected response type")),
-        };
-        let records = found.records.iter().map(|record| describe_record(&stream, call, partition.group.0, record));
+        let found = read_shard(ctx, call, &stream, &shard, read).await?;
+        let records = found.records.iter().map(|record| describe_record(&stream, call, group.0, record));
         let mut response = json!({"Records": records.collect::<Vec<Value>>()});
-        if !found.is_over || stream.record.closed_unix_ms.is_none() {
+        if !found.is_over {
             (iterator.after, iterator.issued_unix_ms) = (found.upto, now);
             response["NextShardIterator"] = iterator.text(arn)?.into();
         }

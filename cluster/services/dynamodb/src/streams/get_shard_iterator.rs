@@ -1,7 +1,7 @@
 //! GetShardIterator, and the format of iterators. An iterator holds all the state needed to continue reading, and no
 //! secret: each call is authorized for the stream that it names.
 
-use super::shard::{Stream, position_of, resource};
+use super::shard::{Stream, position_of, resource, shard_not_found, trimmed};
 use crate::node::Context;
 use crate::operations::conditions::until_known_by_arn;
 use crate::operations::errors::invalid;
@@ -91,13 +91,12 @@ impl Operation for GetShardIterator {
         let arn = request.stream_arn.unwrap_or_default();
         let shard = request.shard_id.unwrap_or_default();
         let stream = Stream::find(ctx, call, &arn).await?;
-        let partition = stream.partition(&shard).ok_or_else(|| {
-            let message = format!("Requested resource not found: Shard: {shard} in Stream: {arn} not found");
-            AwsError::client("ResourceNotFoundException", message)
-        })?;
+        let missing = || shard_not_found(&arn, &shard);
+        let group = stream.group_of(&shard).ok_or_else(missing)?;
+        let partition = stream.shard(ctx, call, group).await?.ok_or_else(missing)?.partition;
         let given = request.sequence_number.as_deref();
         let kind = request.shard_iterator_type.unwrap_or_default();
-        let span = stream.span(ctx, call, partition).await?;
+        let span = stream.span(ctx, call, &partition).await?;
         let (first, last, dropped) = span.map_or((0, 0, 0), |span| (span.after, span.end, span.dropped));
         let after = match (&*kind, given) {
             ("TRIM_HORIZON", None) => first,
@@ -109,16 +108,16 @@ impl Operation for GetShardIterator {
                 return Err(invalid(format!("SequenceNumber must be specified with ShardIteratorType {kind}")));
             }
             (_, Some(given)) => {
+                // DescribeStream reports a starting number for a shard without records too, such as a new child.
+                let is_closed = span.is_some_and(|span| span.is_closed);
+                let last = if kind == "AT_SEQUENCE_NUMBER" || is_closed { last.max(first + 1) } else { last };
                 let at = position_of(given).filter(|at| (first + 1..=last).contains(at));
                 let at = at.ok_or_else(|| {
                     invalid("Invalid SequenceNumber: it doesn't belong to the shard, or comes after its last record")
                 })?;
                 let after = if kind == "AT_SEQUENCE_NUMBER" { at - 1 } else { at };
                 if after < dropped {
-                    return Err(AwsError::client(
-                        "TrimmedDataAccessException",
-                        "The operation attempted to read past the oldest stream record in a shard.",
-                    ));
+                    return Err(trimmed());
                 }
                 after
             }

@@ -4,6 +4,7 @@
 mod describe_stream;
 mod get_records;
 mod get_shard_iterator;
+mod lineage;
 mod list_streams;
 mod shard;
 
