@@ -15,6 +15,7 @@ mod operations;
 pub mod partition;
 mod planted;
 mod recent_writes;
+pub mod recovery;
 pub mod router;
 pub mod rpc;
 mod streams;

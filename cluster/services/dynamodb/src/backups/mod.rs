@@ -1,10 +1,12 @@
-//! On-demand backups, which store a table's items as blobs, and restores from them.
+//! On-demand backups, which store a table's items as blobs, and the filling of new tables.
 //!
-//! The leader of the control nodes does both. A table stays CREATING while it is restored, so that no client uses it.
+//! The leader of the control nodes does both. A table stays CREATING while it is filled, so that no client uses it.
 //! Progress is stored after each file, and a new leader continues from there.
 //!
-//! Start reading at [`record`], then `worker`.
+//! Start reading at [`record`], then `worker`. [`loader`] fills a table for restores and imports, and [`dump`] reads one.
 
+pub mod dump;
+pub mod loader;
 pub mod record;
 mod worker;
 

@@ -1,10 +1,15 @@
 //! The stored records of backups and restores.
 
-use crate::tables::TableRecord;
-use breakwater_meta::records::from_stored;
-use breakwater_meta::{MetaClient, MetaError, RangeRequest};
+use crate::node::Context;
+use crate::recovery::record::Replay;
+use crate::tables::limits::ThroughputLimits;
+use crate::tables::{TableRecord, TableStatus};
+use breakwater_items::schema::GlobalIndex;
+use breakwater_meta::records::{from_stored, growing, to_stored};
+use breakwater_meta::{Compare, Entry, MetaClient, MetaError, Op, RangeRequest, Txn};
 use breakwater_types::Scope;
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -12,6 +17,9 @@ use uuid::Uuid;
 pub const BACKUPS: &str = "dynamodb/backup/";
 pub const RESTORES: &str = "dynamodb/restore/";
 const PAGE: usize = 500;
+pub const STORE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A new table starts with at most this many partitions.
+const PARTITIONS_MAX: u64 = 256;
 
 pub fn backups(scope: &Scope) -> Vec<u8> {
     format!("{}/{BACKUPS}", scope.key_prefix()).into_bytes()
@@ -68,8 +76,27 @@ impl Backup {
     }
 }
 
-/// The stored record of a restore.
+/// Where the items of a new table come from.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Source {
+    #[default]
+    Backup,
+    PointInTime(Replay),
+    /// An import, whose own task fills the table.
+    Import,
+}
+
+/// A global index that is added once the table is filled. It may get fields at its end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlannedIndex {
+    pub definition: GlobalIndex,
+    pub throughput: Option<(u64, u64)>,
+    #[serde(with = "crate::tables::extensible")]
+    pub limits: ThroughputLimits,
+}
+
+/// The stored record of a table that is filled by a restore or an import. It is deleted with the table.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restore {
     pub table: Uuid,
     pub backup: String,
@@ -83,6 +110,74 @@ pub struct Restore {
     /// The process that owns the restore, and when it took ownership, by its own clock.
     pub owner: u64,
     pub owned_since_unix_ms: i64,
+    /// This and the following fields are set only from the format `SPLITS` on.
+    pub source: Source,
+    #[serde(with = "growing")]
+    pub indexes: Vec<PlannedIndex>,
+    /// Whether `indexes` is the complete list. Otherwise the table gets the indexes of the backup.
+    pub has_planned_indexes: bool,
+    /// For a hidden copy, the key of the record without which it is deleted.
+    pub holder: Option<Vec<u8>>,
+    /// Whether it waits for its source's KMS key, which may never be usable again. The table can then be deleted.
+    pub is_blocked: bool,
+}
+
+impl Restore {
+    pub fn new(table: &TableRecord, source: Source, now_unix_ms: i64) -> Self {
+        Restore { table: table.id, begun_unix_ms: now_unix_ms, source, ..Restore::default() }
+    }
+
+    pub fn put(&self, table: &TableRecord) -> Result<Op, String> {
+        Ok(Op::put(restore_key(&table.scope, &table.name), to_stored(self)?))
+    }
+}
+
+/// Returns the record of a table that is restored from `source`, without partitions yet.
+pub fn restored_table(source: &TableRecord, name: &str, now_unix_ms: i64) -> TableRecord {
+    TableRecord {
+        name: name.to_owned(),
+        id: Uuid::new_v4(),
+        salt: rand::random(),
+        partitions: Vec::new(),
+        status: TableStatus::Creating,
+        created_unix_ms: now_unix_ms,
+        increased_unix_ms: None,
+        decreased_unix_ms: None,
+        billing_changed_unix_ms: None,
+        // As at AWS, deletion protection, tags, streams, the time to live and recovery aren't restored.
+        deletion_protection: false,
+        tags: Default::default(),
+        streams: Vec::new(),
+        time_to_live: None,
+        recovery: None,
+        // Global indexes are added after the items are restored.
+        global_indexes: Vec::new(),
+        feeds: 0,
+        last_number: 0,
+        encryption: None,
+        splits: Vec::new(),
+        retired: Vec::new(),
+        moves: Vec::new(),
+        limits: Default::default(),
+        ..source.clone()
+    }
+}
+
+/// Returns the number of partitions that items of this size fill to half of the size at which they split.
+pub fn partitions_for(ctx: &Context, bytes: u64) -> u32 {
+    bytes.div_ceil((ctx.settings.scaling.split_bytes / 2).max(1)).clamp(1, PARTITIONS_MAX) as u32
+}
+
+/// Reads a record from the control store, because the mirror may lag.
+pub async fn read_record(ctx: &Context, key: &[u8]) -> Result<Option<Entry>, String> {
+    ctx.meta.get(key, Instant::now() + STORE_TIMEOUT).await.map_err(|e| e.to_string())
+}
+
+/// Applies the operations unless the record has changed, and returns whether it did.
+pub async fn write_if_unchanged(ctx: &Context, entry: &Entry, success: Vec<Op>) -> Result<bool, String> {
+    let compares = vec![Compare::ModRevision(entry.key.to_vec(), entry.mod_revision)];
+    let written = ctx.meta.txn(Txn { compares, success, failure: vec![] }, Instant::now() + STORE_TIMEOUT).await;
+    written.map(|outcome| outcome.succeeded).map_err(|e| e.to_string())
 }
 
 /// Reads all records under a prefix from the control store.

@@ -1,7 +1,7 @@
 //! Creates backups and restores tables, one file at a time. Each file is recorded in the same transaction that stores
 //! it, so a new leader continues after it and a deposed leader can't add files.
 
-use super::record::{BACKUPS, Backup, RESTORES, Restore, State, backup_key, folder};
+use super::record::{BACKUPS, Backup, RESTORES, Restore, Source, State, backup_key, folder};
 use crate::node::Context;
 use crate::operations::global_indexes::{self, follows};
 use crate::operations::new_partitions::NewPartitions;
@@ -109,7 +109,9 @@ impl Task for BackupTask {
             {
                 async move { back_up(ctx, blobs, &scope, key).await }.boxed()
             } else if let Some(scope) = scope_of(key, RESTORES)
-                && pass.decode::<Restore>(&entry).is_some_and(|restore| !restore.record.is_filled)
+                && pass
+                    .decode::<Restore>(&entry)
+                    .is_some_and(|restore| !restore.record.is_filled && restore.record.source == Source::Backup)
             {
                 async move { restore(ctx, blobs, &scope, key).await }.boxed()
             } else {

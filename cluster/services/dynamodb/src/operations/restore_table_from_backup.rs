@@ -8,7 +8,7 @@ use super::new_partitions::{NewPartitions, count_for};
 use super::shapes::{description, seconds};
 use super::table_schema::constrain_throughput;
 use super::validate::{Constraints, table_arn};
-use crate::backups::record::{Restore, State, restore_key};
+use crate::backups::record::{Restore, Source, State, restore_key};
 use crate::node::Context;
 use crate::tables::{self, TableRecord, TableStatus};
 use breakwater_aws::{Access, Arn, AwsError, Call, Operation, Plane};
@@ -155,7 +155,7 @@ async fn restore(ctx: &Context, call: &Call, request: Request) -> Result<Value, 
             files_done: 0,
             is_filled: false,
             owner: 0,
-            owned_since_unix_ms: 0,
+            ..Restore::default()
         };
         let mut table_json = description(&table, |_| (0, 0));
         table_json["RestoreSummary"] = summary(&table, &restore);
@@ -186,7 +186,7 @@ fn summary(table: &TableRecord, restore: &Restore) -> Value {
 
 /// Returns the `RestoreSummary` if the table was restored from a backup.
 pub fn restored(ctx: &Context, table: &TableRecord) -> Option<Value> {
-    restore_of(ctx, table).map(|restore| summary(table, &restore))
+    restore_of(ctx, table).filter(|restore| restore.source != Source::Import).map(|restore| summary(table, &restore))
 }
 
 pub fn restore_of(ctx: &Context, table: &TableRecord) -> Option<Restore> {

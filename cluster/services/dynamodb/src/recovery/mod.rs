@@ -1,0 +1,13 @@
+//! Point-in-time recovery. The leader of the control nodes archives a table's changes as blobs, and replays them into a
+//! new table. All of it needs the format `SPLITS`.
+//!
+//! An archive has *bases*, which are dumps of the table, and one sequence of *segments*, in which each key's changes are
+//! in order. A restore loads the newest base that ended before its time. Then it replays the segments from the start of
+//! that base on, and skips the changes from its time on.
+//!
+//! Start reading at [`record`]. [`window`] returns the restorable times, and [`copy`] provides the items of one of them.
+
+pub mod copy;
+pub mod record;
+
+pub use record::{Window, window};

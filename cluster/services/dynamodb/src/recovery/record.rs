@@ -1,0 +1,208 @@
+//! The stored record of an archive, and what follows from it.
+
+use crate::node::Context;
+use crate::operations::errors::from_meta;
+use crate::tables::{EncryptionRecord, TableRecord};
+use breakwater_aws::AwsError;
+use breakwater_meta::records::{from_stored, growing, to_stored};
+use breakwater_meta::{Compare, Op};
+use breakwater_types::{GroupId, Scope};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+/// This key prefix is relative to an account and region.
+pub const ARCHIVES: &str = "dynamodb/archive/";
+pub const DAY_MS: i64 = 86_400_000;
+
+/// Identifies an archive within an account and region.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ArchiveId {
+    pub table: Uuid,
+    /// See [`crate::tables::RecoveryRecord::number`].
+    pub number: u32,
+}
+
+impl ArchiveId {
+    /// Returns the archive of a table that has recovery enabled.
+    pub fn of(table: &TableRecord) -> Option<Self> {
+        table.recovery.as_ref().map(|recovery| ArchiveId { table: table.id, number: recovery.number })
+    }
+
+    pub fn key(self, scope: &Scope) -> Vec<u8> {
+        format!("{}/{ARCHIVES}{}-{}", scope.key_prefix(), self.table, self.number).into_bytes()
+    }
+
+    /// The prefix of its blobs. They have the account as a path segment, so they are deleted with the account.
+    pub fn folder(self, scope: &Scope) -> String {
+        format!("recovery/{}/{}/{}-{}/", scope.account, scope.region, self.table, self.number)
+    }
+}
+
+/// A dump of the table, taken while it was written to. It may get fields at its end.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Base {
+    pub number: u32,
+    /// The base has the effects of all earlier segments.
+    pub first_segment: u64,
+    pub files: u32,
+    /// The size of its items.
+    pub bytes: u64,
+    /// All changes that it has are older than this.
+    pub ended_unix_ms: i64,
+    /// Where the next file starts, while the base is being written.
+    pub cursor: Option<Vec<u8>>,
+}
+
+/// It is created when recovery is enabled, and outlives its table until its files are deleted. Each file is stored in
+/// one transaction with it. It may get fields at its end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Archive {
+    pub id: ArchiveId,
+    pub table_name: String,
+    /// The table's data key as of the last restore request, for restores that outlast the table.
+    pub encryption: Option<EncryptionRecord>,
+    /// The complete bases, oldest first.
+    #[serde(with = "growing")]
+    pub bases: Vec<Base>,
+    #[serde(with = "crate::tables::extensible")]
+    pub next_base: Option<Base>,
+    /// The position up to which each partition's changes are stored.
+    pub positions: BTreeMap<GroupId, u64>,
+    /// The number of the next segment. Earlier ones no longer change.
+    pub next_segment: u64,
+    /// How many versions of the next segment were stored. It is rewritten with further changes while it is small.
+    pub open_versions: u32,
+    /// The size of the changes since the start of the newest base.
+    pub changed_bytes: u64,
+    /// Restores need all changes before this time.
+    pub requested_unix_ms: i64,
+    /// All changes before this time are in the segments before `next_segment`. It advances only on request.
+    pub complete_unix_ms: i64,
+    /// Whether files from before the oldest base are still to be deleted.
+    pub has_expired_files: bool,
+}
+
+/// The times that a table can be restored to, inclusive at both ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Window {
+    pub earliest_unix_ms: i64,
+    pub latest_unix_ms: i64,
+}
+
+impl Window {
+    pub fn contains(self, unix_ms: i64) -> bool {
+        (self.earliest_unix_ms..=self.latest_unix_ms).contains(&unix_ms)
+    }
+}
+
+/// What a restore to a point in time reads, and how far it has come.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replay {
+    pub scope: Scope,
+    pub archive: ArchiveId,
+    /// The table gets the changes before this time.
+    pub at_unix_ms: i64,
+    pub base: u32,
+    pub base_files: u32,
+    pub next_segment: u64,
+    /// The first segment that isn't needed. It is set once the archive has all changes before `at_unix_ms`.
+    pub end_segment: Option<u64>,
+}
+
+impl Archive {
+    pub fn new(id: ArchiveId, table_name: String) -> Self {
+        Archive {
+            id,
+            table_name,
+            encryption: None,
+            bases: Vec::new(),
+            next_base: None,
+            positions: BTreeMap::new(),
+            next_segment: 0,
+            open_versions: 0,
+            changed_bytes: 0,
+            requested_unix_ms: 0,
+            complete_unix_ms: 0,
+            has_expired_files: false,
+        }
+    }
+
+    pub fn put(&self, scope: &Scope) -> Result<Op, String> {
+        Ok(Op::put(self.id.key(scope), to_stored(self)?))
+    }
+
+    /// Whether a restore waits for changes that only the table's partitions have.
+    pub fn is_behind(&self) -> bool {
+        self.complete_unix_ms < self.requested_unix_ms
+    }
+
+    /// The window reaches up to the present, because partitions retain their changes until they are archived.
+    pub fn window(&self, period_days: u32, now_unix_ms: i64) -> Option<Window> {
+        let earliest_unix_ms = self.bases.first()?.ended_unix_ms.max(now_unix_ms - i64::from(period_days) * DAY_MS);
+        (earliest_unix_ms <= now_unix_ms).then_some(Window { earliest_unix_ms, latest_unix_ms: now_unix_ms })
+    }
+
+    pub fn base_for(&self, at_unix_ms: i64) -> Option<&Base> {
+        self.bases.iter().rfind(|base| base.ended_unix_ms <= at_unix_ms)
+    }
+}
+
+/// Reads a table's archive, with its revision. Returns `None` if recovery is disabled.
+pub async fn archive_of(
+    ctx: &Context,
+    table: &TableRecord,
+    deadline: Instant,
+) -> Result<Option<(Archive, u64)>, AwsError> {
+    let Some(id) = ArchiveId::of(table) else { return Ok(None) };
+    let Some(entry) = ctx.meta.get(&id.key(&table.scope), deadline).await.map_err(from_meta)? else { return Ok(None) };
+    Ok(Some((from_stored(&entry.value).map_err(AwsError::internal)?, entry.mod_revision)))
+}
+
+/// Returns the restorable times of a table, or `None` if recovery is disabled or the first base isn't complete yet.
+pub async fn window(ctx: &Context, table: &TableRecord, deadline: Instant) -> Result<Option<Window>, AwsError> {
+    let found = archive_of(ctx, table, deadline).await?.zip(table.recovery.as_ref());
+    Ok(found.and_then(|((archive, _), recovery)| archive.window(recovery.period_days, ctx.settings.clock.unix_ms())))
+}
+
+/// The part of a transaction that starts a restore to a point in time.
+pub struct ReplayRequest {
+    pub replay: Replay,
+    /// An estimate of the table's size at that time.
+    pub bytes: u64,
+    pub compares: Vec<Compare>,
+    /// It makes the archive catch up, and makes a concurrent expiry of its files fail.
+    pub op: Op,
+}
+
+/// Prepares a restore of a table, whose record has this revision. Returns `None` if the time isn't restorable.
+pub async fn request_replay(
+    ctx: &Context,
+    (table, table_revision): (&TableRecord, u64),
+    at_unix_ms: i64,
+    deadline: Instant,
+) -> Result<Option<ReplayRequest>, AwsError> {
+    let Some((mut archive, revision)) = archive_of(ctx, table, deadline).await? else { return Ok(None) };
+    let Some(base) = archive.base_for(at_unix_ms).cloned() else { return Ok(None) };
+    let is_newest = archive.bases.last() == Some(&base);
+    archive.requested_unix_ms = archive.requested_unix_ms.max(at_unix_ms);
+    archive.encryption.clone_from(&table.encryption);
+    Ok(Some(ReplayRequest {
+        replay: Replay {
+            scope: table.scope.clone(),
+            archive: archive.id,
+            at_unix_ms,
+            base: base.number,
+            base_files: base.files,
+            next_segment: base.first_segment,
+            end_segment: None,
+        },
+        bytes: if is_newest { base.bytes.max(ctx.stats.of(&table.partitions).1) } else { base.bytes },
+        compares: vec![
+            Compare::ModRevision(archive.id.key(&table.scope), revision),
+            Compare::ModRevision(crate::tables::key(&table.scope, &table.name), table_revision),
+        ],
+        op: archive.put(&table.scope).map_err(AwsError::internal)?,
+    }))
+}
