@@ -18,6 +18,7 @@ mod recent_writes;
 pub mod recovery;
 pub mod router;
 pub mod rpc;
+pub mod splitting;
 mod streams;
 pub mod tables;
 mod transactions;

@@ -1,14 +1,16 @@
 //! What operations share on a node that mounts DynamoDB.
 
+use super::load::Stats;
+pub(super) use super::load::stats_key;
 use crate::router::Router;
-use crate::tables::{self, PartitionRecord, TableRecord};
+use crate::tables::{self, TableRecord};
 use breakwater_build::boxed;
 use breakwater_kms_contract::Keys;
-use breakwater_meta::records::{LEADERS, NODES, NodeRecord, from_stored, leader_key};
+use breakwater_meta::records::{LEADERS, LeaderRecord, NODES, NodeRecord, from_stored, leader_key};
 use breakwater_meta::{MetaClient, MetaError, Mirror};
 use breakwater_storage::Engine;
 use breakwater_transport::Transport;
-use breakwater_types::{AccountId, Formats, NodeKind, Region, Scope, SharedClock, Zone};
+use breakwater_types::{AccountId, Formats, NodeKind, NodeName, Region, Scope, SharedClock, Zone};
 use parking_lot::RwLock;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap};
@@ -46,29 +48,6 @@ pub struct Context {
     leaders: Arc<Mirror>,
     /// Decoded records by key, with the revision that they were decoded from.
     decoded: RwLock<HashMap<Vec<u8>, Decoded>>,
-}
-
-/// Where leaders tell how much their partitions hold.
-pub const STATS: &[u8] = b"cluster/stats/";
-
-pub fn stats_key(group: breakwater_types::GroupId) -> Vec<u8> {
-    [STATS, format!("{:016x}", group.0).as_bytes()].concat()
-}
-
-/// What a partition's leader told last: items and their bytes.
-pub type PartitionStats = (u64, u64);
-
-pub struct Stats(Arc<Mirror>);
-
-impl Stats {
-    /// Items and bytes of a table's or an index's partitions, as their leaders told last; AWS's own are up to six hours old.
-    pub fn of(&self, partitions: &[PartitionRecord]) -> (u64, u64) {
-        partitions
-            .iter()
-            .filter_map(|p| self.0.get(&stats_key(p.group)))
-            .filter_map(|entry| from_stored::<PartitionStats>(&entry.value).ok())
-            .fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1))
-    }
 }
 
 /// How long a table that isn't in the mirror is looked for in the control store.
@@ -138,6 +117,11 @@ impl Context {
         self.leaders.get(&leader_key(group)).is_some()
     }
 
+    /// Returns the node that last reported leading a group.
+    pub fn leader_of(&self, group: breakwater_types::GroupId) -> Option<NodeName> {
+        from_stored::<LeaderRecord>(&self.leaders.get(&leader_key(group))?.value).ok().map(|leader| leader.node)
+    }
+
     /// What this node mirrors of the control store, for its metrics.
     pub fn mirrors(&self) -> Vec<(&'static str, Arc<Mirror>)> {
         vec![("tables", self.tables.clone()), ("nodes", self.nodes.clone()), ("leaders", self.leaders.clone())]
@@ -189,7 +173,7 @@ impl Front {
             None => Mirror::start(meta.clone(), prefix),
         };
         let (tables, nodes, leaders) = (mirror(prefix), mirror(NODES.to_vec()), mirror(LEADERS.to_vec()));
-        let stats = Mirror::start(meta.clone(), STATS.to_vec());
+        let stats = Stats::start(meta.clone(), transport.name(), settings.clock.clone(), &settings.scaling);
         let far = Instant::now() + Duration::from_secs(3_600);
         for mirror in [&tables, &nodes, &leaders] {
             mirror.filled(far).await;
@@ -202,7 +186,7 @@ impl Front {
             tables,
             nodes,
             router,
-            stats: Stats(stats),
+            stats,
             keys: OnceLock::new(),
             leaders,
             decoded: RwLock::default(),

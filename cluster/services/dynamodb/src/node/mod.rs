@@ -24,10 +24,12 @@ mod streams;
 mod table_keys;
 mod transactions;
 
-pub use context::{Context, Front, FrontSettings, stats_key};
+pub use context::{Context, Front, FrontSettings};
 pub use index_metrics::IndexMetrics;
+pub use load::{Loads, PartitionLoad, PartitionSize, Rate, ReplicaLoad, Stats, stats_key};
 pub use rebuilding::work_without_me;
 pub use replicas::{Replicas, status_of};
+pub(crate) use states::delete_reports;
 pub use states::reconcile;
 pub use streams::event_name;
 pub use table_keys::{KeyStateTask, TableKeysHandler, context as key_context};

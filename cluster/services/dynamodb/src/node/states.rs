@@ -2,7 +2,8 @@
 //! every control node but acts only on the leader of the control store. Transactions make a concurrent second leader
 //! harmless.
 
-use super::context::{Context, Front, stats_key};
+use super::context::{Context, Front};
+use super::load::stats_key;
 use crate::backups::record::{is_backed_up, restore_key};
 use crate::operations::restore_table_from_backup::restore_of;
 use crate::tables::{self, GlobalIndexRecord, PartitionRecord, Place, TableRecord, TableStatus, feed_key};
@@ -43,7 +44,7 @@ pub async fn reconcile(acts: impl Fn() -> bool + Send, front: Front) {
 }
 
 /// Returns operations that delete what leaders have reported about these partitions.
-fn delete_reports<'p>(partitions: impl Iterator<Item = &'p PartitionRecord>) -> Vec<Op> {
+pub(crate) fn delete_reports<'p>(partitions: impl Iterator<Item = &'p PartitionRecord>) -> Vec<Op> {
     let keys = partitions.flat_map(|p| [leader_key(p.group), stats_key(p.group), feed_key(p.group)]);
     keys.map(|key| Op::Delete { key }).collect()
 }

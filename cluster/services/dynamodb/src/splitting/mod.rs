@@ -1,0 +1,26 @@
+//! Decides when and where partitions split, and removes retired ones. The parent's leader carries out each split
+//! ([`crate::partition::split`]).
+//!
+//! [`policy`] and [`retirement`] are pure. [`task`] applies them on the leader of the control store.
+
+pub(crate) mod admin;
+mod plan;
+mod policy;
+mod retirement;
+mod task;
+pub(crate) mod view;
+
+#[cfg(test)]
+mod tests;
+
+use crate::node::Context;
+use breakwater_node::Pages;
+use breakwater_resources::Tasks;
+use std::sync::Arc;
+
+/// Starts the task that plans splits, and serves the operator's actions.
+pub fn start(context: &Arc<Context>, tasks: &Tasks, pages: &Pages) {
+    tasks.spawn(task::SplitTask { context: context.clone() });
+    admin::serve(context, pages, "/dynamodb/split", admin::split);
+    admin::serve(context, pages, "/dynamodb/partitions", admin::partitions);
+}

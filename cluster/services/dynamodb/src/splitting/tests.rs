@@ -1,0 +1,1 @@
+//! Tests of the decisions to split partitions and to remove retired ones.
