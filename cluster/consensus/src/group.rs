@@ -6,6 +6,7 @@ use crate::machine::State;
 use crate::network::{Addressed, Request, decode, encode};
 use crate::repair::{self, Seen, Step};
 use crate::types::{Command, LeaderId, Member, Raft, TypeConfig};
+use crate::upload::RateLimit;
 use breakwater_build::boxed;
 use breakwater_storage::Engine;
 use breakwater_transport::{Kind, Transport};
@@ -119,9 +120,14 @@ const CAUGHT_UP_ENTRIES: u64 = 100;
 const HEARD_LATELY: Duration = Duration::from_millis(1_500);
 /// What a member has to answer before it is handed leadership.
 const SIGN_OF_LIFE: Duration = Duration::from_millis(200);
+/// A leader that must step down accepts a successor that lags by this many entries: under load none has them all.
+const SUCCESSOR_LAG_MAX: u64 = 4;
 
 pub struct Group {
     pub(crate) id: GroupId,
+    /// This replica's Raft id.
+    pub(crate) member: u64,
+    pub(crate) is_removed: AtomicBool,
     pub(crate) raft: Raft,
     pub(crate) state: Arc<State>,
     pub(crate) transport: Arc<Transport>,
@@ -195,6 +201,21 @@ impl Group {
 
     pub fn id(&self) -> GroupId {
         self.id
+    }
+
+    /// This replica's Raft id.
+    pub fn member_id(&self) -> u64 {
+        self.member
+    }
+
+    /// Whether the removal of this replica has begun. If so, what was just read from its store may be incomplete.
+    pub fn is_removed(&self) -> bool {
+        self.is_removed.load(Ordering::SeqCst)
+    }
+
+    /// Limits the rate of snapshots to one member, in place of the member that was limited before.
+    pub fn limit_snapshots(&self, member: u64, limit: Arc<RateLimit>) {
+        self.state.uploads.limit(member, limit);
     }
 
     pub fn store(&self) -> &Arc<dyn Engine> {
@@ -511,10 +532,22 @@ impl Group {
 
     /// On the leader: makes these the voters, step by step, as long as each step is safe. To be tried again where it
     /// fails: what was done until then stays, and is gone on with.
-    #[boxed]
     pub async fn settle(&self, wanted: &BTreeMap<u64, NodeName>) -> Result<(), String> {
+        self.settle_while(wanted, &|| true).await
+    }
+
+    /// Like [`Group::settle`], but fails before the next step once `is_current` returns false.
+    #[boxed]
+    pub async fn settle_while(
+        &self,
+        wanted: &BTreeMap<u64, NodeName>,
+        is_current: &(dyn Fn() -> bool + Sync),
+    ) -> Result<(), String> {
         let mut moved = Instant::now();
         loop {
+            if !is_current() {
+                return Err("the desired members or the leader changed".to_owned());
+            }
             let step = tokio::time::timeout(CHANGE_MAX, self.repair(wanted)).await;
             match step.map_err(|_| "a change of members got no quorum in time".to_owned())?? {
                 Step::Settled => return Ok(()),
@@ -531,8 +564,25 @@ impl Group {
     }
 
     /// Hands leadership to a member, if it is caught up.
-    #[boxed]
     pub async fn transfer_leader(&self, to: &NodeName) -> Result<(), String> {
+        self.transfer(to, 0).await
+    }
+
+    /// Transfers leadership to the first of these nodes that is reachable and has nearly caught up.
+    #[boxed]
+    pub async fn step_down(&self, successors: &[NodeName]) -> Result<(), String> {
+        let mut result = Err("there is no successor".to_owned());
+        for successor in successors {
+            result = self.transfer(successor, SUCCESSOR_LAG_MAX).await;
+            if result.is_ok() {
+                break;
+            }
+        }
+        result
+    }
+
+    #[boxed]
+    async fn transfer(&self, to: &NodeName, lag_max: u64) -> Result<(), String> {
         self.wake();
         let id = self
             .voters()
@@ -543,7 +593,7 @@ impl Group {
             let receiver = self.raft.metrics();
             let metrics = receiver.borrow_watched();
             let last = metrics.last_log_index;
-            metrics.replication.as_ref().and_then(|r| r.get(&id)?.as_ref().map(|l| l.index)).or(None) >= last
+            metrics.replication.as_ref().and_then(|r| r.get(&id)?.as_ref().map(|l| l.index + lag_max)) >= last
         };
         if !caught_up {
             return Err(format!("{to} is not caught up"));

@@ -1,14 +1,14 @@
 //! All groups of a process.
 
 use crate::group::{Group, NEVER, Progress};
-use crate::keys::group_range;
+use crate::keys::{group_range, owner};
 use crate::log::{GroupLog, io_error};
 use crate::machine::{Machine, State, StateMachine};
 use crate::network::{Addressed, Network, SnapshotHeader, decode, encode};
 use crate::snapshot::{Snapshot, Staged};
 use crate::types::{Member, Raft};
 use breakwater_build::boxed;
-use breakwater_storage::{Direction, Engine, KeyRange, LogStore, StorageError};
+use breakwater_storage::{Batch, Direction, Engine, KeyRange, LogStore, StorageError};
 use breakwater_transport::{Handler, Inbound, Kind, Refusal, Transport, Upload, UploadHandler};
 use breakwater_types::{GroupId, NodeKind, NodeName, RaftNodeId, stable_hash};
 use bytes::Bytes;
@@ -135,11 +135,28 @@ impl Groups {
         self.me
     }
 
-    fn is_me(&self, to: RaftNodeId) -> Result<(), (Refusal, String)> {
-        if to == self.me {
-            return Ok(());
+    /// Returns the member whose data of this group is stored here, if there is any. Blocks for the disk.
+    pub fn stored_member(&self, id: GroupId) -> Result<Option<RaftNodeId>, StorageError> {
+        if let Some(bytes) = self.store.get(&owner(id))? {
+            let damaged = || StorageError::Corrupt { place: "store".to_owned(), what: "a member's id".to_owned() };
+            return Ok(Some(u64::from_be_bytes(bytes[..].try_into().map_err(|_| damaged())?)));
         }
-        Err((Refusal::Unhandled, format!("for member {to}: this is {}, with another disk", self.me)))
+        let has_log = self.log.groups().binary_search(&id).is_ok();
+        Ok((has_log || self.store.scan(group_range(id), Direction::Forward)?.next().is_some()).then_some(self.me))
+    }
+
+    /// Durably assigns the group's place in the store to a member. Fails if it holds the data of another.
+    async fn claim(&self, id: GroupId, member: RaftNodeId) -> io::Result<()> {
+        match self.stored_member(id).map_err(io_error)? {
+            Some(stored) if stored != member => Err(io::Error::other(format!("holds the data of member {stored}"))),
+            None if member != self.me => {
+                let (store, mut batch) = (self.store.clone(), Batch::default());
+                batch.put(owner(id), member.to_be_bytes().to_vec());
+                let write = move || store.write(&batch).and_then(|()| store.sync());
+                tokio::task::spawn_blocking(write).await.map_err(io::Error::other)?.map_err(io_error)
+            }
+            _ => Ok(()),
+        }
     }
 
     pub fn store(&self) -> &Arc<dyn Engine> {
@@ -177,15 +194,29 @@ impl Groups {
     /// Starts this process's replica. `found` are the founding members, where the group may not exist yet: all of
     /// them call with the same ones, and a member that has a log ignores them. A node that comes back without its
     /// disk isn't among them, having another id, and waits until it is added.
-    #[boxed]
     pub async fn start(
         &self,
         id: GroupId,
         app: Arc<dyn StateMachine>,
         founders: BTreeMap<RaftNodeId, NodeName>,
     ) -> Result<Arc<Group>, StartError> {
-        if let Some(group) = self.get(id) {
-            return Ok(group);
+        self.start_as(id, self.me, app, founders).await
+    }
+
+    /// Like [`Groups::start`], for a replica with an id of its own. The data of a previous member of the group has to
+    /// be removed first.
+    #[boxed]
+    pub async fn start_as(
+        &self,
+        id: GroupId,
+        member: RaftNodeId,
+        app: Arc<dyn StateMachine>,
+        founders: BTreeMap<RaftNodeId, NodeName>,
+    ) -> Result<Arc<Group>, StartError> {
+        match self.get(id) {
+            Some(group) if group.member == member => return Ok(group),
+            Some(group) => return Err(StartError::Raft(id, format!("is running as member {}", group.member))),
+            None => self.claim(id, member).await.map_err(|e| StartError::Storage(id, e))?,
         }
         let state = State::open(id, self.store.clone(), app).map_err(|e| StartError::Storage(id, e))?;
         let (snapshot_entries, kept_entries) = match state.app.log_is_heavy() {
@@ -216,15 +247,15 @@ impl Groups {
         let had_log = bounds.last.is_some() || bounds.purged > 0;
         let log = GroupLog::new(id, self.log.clone());
         let raft = Raft::new(
-            self.me,
+            member,
             config,
-            Network { group: id, transport: self.transport.clone() },
+            Network { group: id, transport: self.transport.clone(), uploads: state.uploads.clone() },
             log.clone(),
             Machine { state: state.clone() },
         )
         .await
         .map_err(|e| StartError::Raft(id, e.to_string()))?;
-        if founders.contains_key(&self.me) {
+        if founders.contains_key(&member) {
             let members: BTreeMap<u64, Member> = founders.into_iter().map(|(id, name)| (id, Member { name })).collect();
             if !raft.is_initialized().await.map_err(|e| StartError::Raft(id, e.to_string()))?
                 && let Err(e) = raft.initialize(members).await
@@ -235,6 +266,8 @@ impl Groups {
         }
         let group = Arc::new(Group {
             id,
+            member,
+            is_removed: AtomicBool::new(false),
             metrics: raft.metrics(),
             lease: Duration::from_millis(self.settings.election_ms_max * 9 / 10),
             handed_over: AtomicU64::new(0),
@@ -280,11 +313,14 @@ impl Groups {
         }
     }
 
-    /// Stops a replica and removes everything it stored, durably. Not to be started again under this id.
+    /// Stops a replica and removes everything it stored, durably. The same member must not be started again.
     #[boxed]
     pub async fn remove(&self, id: GroupId) -> Result<(), StartError> {
         let _one = match self.get(id) {
-            Some(group) => Some(group.uploading.clone().lock_owned().await),
+            Some(group) => {
+                group.is_removed.store(true, Ordering::SeqCst);
+                Some(group.uploading.clone().lock_owned().await)
+            }
             None => None,
         };
         self.stop(id).await;
@@ -338,6 +374,14 @@ impl Groups {
     }
 }
 
+fn check_recipient(group: &Group, to: RaftNodeId) -> Result<(), (Refusal, String)> {
+    match group.member {
+        _ if group.is_removed() => Err((Refusal::Unhandled, "the replica is being removed".to_owned())),
+        member if member != to => Err((Refusal::Unhandled, format!("for member {to}: this is member {member}"))),
+        _ => Ok(()),
+    }
+}
+
 struct Messages(Arc<Groups>);
 
 impl Handler for Messages {
@@ -346,7 +390,7 @@ impl Handler for Messages {
             let id = GroupId(call.group);
             let group = self.0.get(id).ok_or_else(|| (Refusal::Unhandled, format!("no replica of {id} here")))?;
             let Addressed { to, request } = decode(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
-            self.0.is_me(to)?;
+            check_recipient(&group, to)?;
             group.answer(request).await.map_err(|e| (Refusal::Failed, e))
         })
     }
@@ -359,10 +403,10 @@ impl UploadHandler for Messages {
             let failed = |e: io::Error| (Refusal::Failed, e.to_string());
             let group = self.0.get(id).ok_or_else(|| (Refusal::Unhandled, format!("no replica of {id} here")))?;
             let header: SnapshotHeader = decode(&upload.header).map_err(|e| (Refusal::Malformed, e))?;
-            self.0.is_me(header.to)?;
             let Ok(one) = group.uploading.clone().try_lock_owned() else {
                 return Err((Refusal::Overloaded, "a snapshot is being received".to_owned()));
             };
+            check_recipient(&group, header.to)?;
             let generation = group.state.next_generation(group.staged.load(Ordering::SeqCst) as u32);
             group.staged.store(u64::from(generation), Ordering::SeqCst);
             let staged = Staged::new(id, generation, self.0.store.clone());
@@ -372,6 +416,7 @@ impl UploadHandler for Messages {
                 let next = next.map_err(|_| (Refusal::Failed, "the sender of a snapshot fell silent".to_owned()))?;
                 let Some(chunk) = next else { break };
                 let chunk = chunk.map_err(|e| (Refusal::Failed, e))?;
+                check_recipient(&group, header.to)?;
                 staged.write(&chunk).map_err(failed)?;
             }
             staged.sync().await.map_err(failed)?;

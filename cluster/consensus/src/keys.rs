@@ -52,6 +52,11 @@ pub(crate) fn pointer(group: GroupId) -> Vec<u8> {
     key
 }
 
+/// Holds the id of the member that the group's data belongs to, unless that is the id of the disk.
+pub(crate) fn owner(group: GroupId) -> Vec<u8> {
+    [pointer(group), vec![1]].concat()
+}
+
 /// Everything of one generation, the applied record included.
 pub(crate) fn generation_range(group: GroupId, generation: u32) -> KeyRange {
     let mut start = group.0.to_be_bytes().to_vec();

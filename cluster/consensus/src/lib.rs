@@ -11,6 +11,7 @@
 //! - The state is synced before the log that could rebuild it is purged ([`machine`], building a snapshot).
 //! - A command proposed under a [`Lead`] is appended by that very leadership or not at all.
 //! - A message names the member it is for: a node that lost its disk never answers as its former self.
+//! - What one member stored is never opened as another ([`Groups::start_as`]).
 //! - A replica whose log or store fails stops, says so in [`Group::status`], and acknowledges nothing more.
 //!
 //! Start reading at [`Groups`]; resting groups are in [`rest`].
@@ -29,6 +30,7 @@ mod repair;
 mod rest;
 mod snapshot;
 mod types;
+mod upload;
 
 pub use group::{Group, GroupStatus, Lead, LeaderHint, MemberStatus, ProposeError, ReadError};
 pub use groups::{Groups, Settings, StartError, raft_id_of};
@@ -37,3 +39,4 @@ pub use machine::{Applying, StateMachine};
 pub use member::{FirstId, Member, OpenError, Place};
 pub use metrics::GroupMetrics;
 pub use rebuild::{QuorumCheck, discard_damaged, is_rebuilding, note_damage};
+pub use upload::RateLimit;

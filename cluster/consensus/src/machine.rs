@@ -4,6 +4,7 @@ use crate::keys::{KeyPrefix, POINTER_GENERATION, generation_range, group_range, 
 use crate::log::io_error;
 use crate::snapshot::Snapshot;
 use crate::types::{LogId, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::upload::Uploads;
 use breakwater_storage::{Batch, Engine, StorageError};
 use breakwater_types::{GroupId, faults};
 use bytes::Bytes;
@@ -77,6 +78,7 @@ pub(crate) struct State {
     pub(crate) group: GroupId,
     pub(crate) store: Arc<dyn Engine>,
     pub(crate) app: Arc<dyn StateMachine>,
+    pub(crate) uploads: Arc<Uploads>,
     prefix: Mutex<KeyPrefix>,
     applied: Mutex<AppliedRecord>,
 }
@@ -96,7 +98,8 @@ impl State {
             Some(bytes) => decode_applied(&bytes)?,
         };
         app.open(&*store, &prefix).map_err(io_error)?;
-        let state = Arc::new(State { group, store, app, prefix: Mutex::new(prefix), applied: Mutex::new(applied) });
+        let (prefix, applied) = (Mutex::new(prefix), Mutex::new(applied));
+        let state = Arc::new(State { group, store, app, uploads: Arc::default(), prefix, applied });
         state.drop_other_generations()?;
         Ok(state)
     }
@@ -228,6 +231,11 @@ impl RaftStateMachine<TypeConfig> for Machine {
             next = entries.next().await;
         }
         Ok(())
+    }
+
+    /// A new snapshot would let the log be purged past the one that is being sent, and its receiver would need another.
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
+        (force || !self.state.uploads.is_active()).then(|| Builder { state: self.state.clone() })
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {

@@ -3,6 +3,7 @@
 use crate::coalesce::Coalesced;
 use crate::snapshot::{Snapshot, chunks};
 use crate::types::{Member, SnapshotMeta, TypeConfig, Vote};
+use crate::upload::Uploads;
 use breakwater_transport::{CallError, Kind, Transport};
 use breakwater_types::{GroupId, NodeName};
 use bytes::Bytes;
@@ -69,17 +70,21 @@ pub(crate) fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, 
 /// For one message with entries and its answer: at 1 Mbit/s the largest of those read at once take as long. A peer that has
 /// gone is noticed sooner, by its silence.
 const ENTRIES_TTL: Duration = Duration::from_secs(10);
+/// The transport needs a deadline, but only a lack of progress should end the upload of a snapshot.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(30 * 24 * 3_600);
 
 pub(crate) struct Network {
     pub(crate) group: GroupId,
     pub(crate) transport: Arc<Transport>,
+    pub(crate) uploads: Arc<Uploads>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Client;
 
     async fn new_client(&mut self, target: u64, member: &Member) -> Client {
-        Client { group: self.group, to: target, target: member.name.clone(), transport: self.transport.clone() }
+        let (transport, uploads) = (self.transport.clone(), self.uploads.clone());
+        Client { group: self.group, to: target, target: member.name.clone(), transport, uploads }
     }
 }
 
@@ -88,6 +93,7 @@ pub(crate) struct Client {
     to: u64,
     target: NodeName,
     transport: Arc<Transport>,
+    uploads: Arc<Uploads>,
 }
 
 impl Client {
@@ -163,12 +169,13 @@ impl RaftNetworkV2<TypeConfig> for Client {
             return Err(network("a received snapshot isn't sent on".to_owned()));
         };
         let header = encode(&SnapshotHeader { to: self.to, vote, meta: snapshot.meta }).map_err(network)?;
-        let data = chunks(view, prefix);
-        // A partition holds at most 10 GB; at 20 MB/s that is under ten minutes.
-        let deadline = Instant::now() + Duration::from_secs(600);
+        let upload = self.uploads.begin(self.to);
+        let data = upload.pace(chunks(view, prefix));
+        let deadline = Instant::now() + UPLOAD_TIMEOUT;
         let sent = self.transport.upload(&self.target, Kind::Snapshot, self.group.0, header, data, deadline);
         let answer = tokio::select! {
             sent = sent => sent,
+            () = upload.stalled() => return Err(network("the upload of a snapshot stalled".to_owned())),
             closed = cancel => return Err(StreamingError::Closed(closed)),
         };
         match answer {
