@@ -74,6 +74,7 @@ impl Write {
         match (request.put_request, request.delete_request) {
             (Some(put), None) => {
                 let item = shapes::older_item(put.item.unwrap_or_default())?;
+                super::attribute_names::check_item(&item)?;
                 breakwater_items::size::check_item_size(&item).map_err(invalid)?;
                 Ok(Write::Put(item))
             }

@@ -1,5 +1,6 @@
 //! DynamoDB's operations, one a file, and the list from which everything else is derived.
 
+mod attribute_names;
 mod backups;
 mod batch_execute_statement;
 mod batch_get_item;

@@ -200,6 +200,7 @@ pub async fn write(
         Planned::Update(update) => WriteAction::Update { key: write.key.clone(), update },
         Planned::Delete => WriteAction::Delete { key: write.key.clone() },
     };
+    super::attribute_names::check_write(&action)?;
     let options = Options { return_values: return_values(write.returning), return_on_failure, ..Options::default() };
     let done = send(ctx, call, table, &write.key, new_write(action, write.condition, &options)).await;
     let done = done.map_err(|e| match &*e.code {

@@ -1,5 +1,6 @@
 //! PutItem.
 
+use super::attribute_names;
 use super::conditions::{Attributes, leading_keys, returns, until_known};
 use super::errors::{enveloped, invalid};
 use super::expressions::{Placeholders, Texts, compile_all};
@@ -97,6 +98,7 @@ impl Operation for PutItem {
         let expected =
             legacy::expected(request.expected, request.conditional_operator.as_deref()).map_err(enveloped)?;
         let item = shapes::item(request.item.unwrap_or_default()).map_err(enveloped)?;
+        attribute_names::check_item(&item).map_err(enveloped)?;
         breakwater_items::size::check_item_size(&item).map_err(invalid)?;
         let table = data_table(ctx, call, request.table_name.as_deref()).await?;
         let key = PrimaryKey::from_item(&table.schema.key, &item).map_err(invalid)?;

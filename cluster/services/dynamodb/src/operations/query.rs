@@ -169,6 +169,11 @@ impl Operation for Query {
         }
         let key_condition = key_conditions.bind(&key).map_err(invalid)?;
         let exclusive_start = start.map(|s| start_key(&table, index.map(|(_, l)| l), &s, false)).transpose()?;
+        // Such a query reads at most one item, so AWS neither accepts a start key nor returns one.
+        let is_single_item = key.range.is_none();
+        if is_single_item && exclusive_start.is_some() {
+            return Err(invalid("The provided exclusive start key is invalid"));
+        }
         let read = QueryRead {
             index: index.map(|(ordinal, _)| ordinal),
             key_condition,
@@ -181,7 +186,8 @@ impl Operation for Query {
             consistent,
         };
         let page = query_page(ctx, call, &table, read).await?;
-        let last = page.last_evaluated.as_ref().map(|last| last_evaluated(&table, index.map(|(_, l)| l), last));
+        let last = page.last_evaluated.as_ref().filter(|_| !is_single_item);
+        let last = last.map(|last| last_evaluated(&table, index.map(|(_, l)| l), last));
         let mut meter = Meter::default();
         measure(&mut meter, index.map(|(_, l)| l), &page, consistent);
         Ok(answer(&table, page, last, select, (&meter, wanted)))

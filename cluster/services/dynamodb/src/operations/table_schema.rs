@@ -245,7 +245,7 @@ impl Index {
         let elements = &self.key_schema;
         let hashes = elements.iter().take_while(|element| element.key_type == "HASH").count();
         let (hash, range) = elements.split_at(hashes);
-        if elements.len() <= 2 {
+        if elements.len() <= 2 && hashes < 2 {
             key_names(elements)?;
         } else if hashes == 0 || range.iter().any(|element| element.key_type != "RANGE") {
             return Err(invalid("Invalid KeySchema: HASH key elements come first, then RANGE key elements"));

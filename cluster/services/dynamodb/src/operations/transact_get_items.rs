@@ -4,7 +4,7 @@ use super::conditions::{Attributes, LEADING_KEYS, UNKNOWN, returns, text, until_
 use super::errors::invalid;
 use super::expressions::{Placeholders, Texts, compile_all};
 use super::shapes::{self, ConsumedCapacity, Meter};
-use super::transact_write_items::ACTIONS_MAX;
+use super::transact_write_items::{ACTIONS_MAX, require_valid_keys};
 use super::validate::{Constraints, RETURN_CONSUMED, table_arn, table_name};
 use super::write::{data_table, deadline};
 use crate::node::Context;
@@ -14,7 +14,7 @@ use breakwater_items::Item;
 use breakwater_items::capacity::transactional_read_units;
 use breakwater_items::expression::{ExpressionKind, Projection};
 use breakwater_items::json::{WireItem, serialize_option_item};
-use breakwater_items::key::PrimaryKey;
+use breakwater_items::key::{KeyError, PrimaryKey};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -59,13 +59,17 @@ pub struct Response {
     consumed_capacity: Option<Vec<ConsumedCapacity>>,
 }
 
-async fn compile(ctx: &Context, call: &Call, get: Get) -> Result<(ItemRead, Option<Projection>), AwsError> {
+async fn compile(
+    ctx: &Context,
+    call: &Call,
+    get: Get,
+) -> Result<Result<(ItemRead, Option<Projection>), KeyError>, AwsError> {
     let texts = Texts { projection: get.projection_expression.as_deref(), ..Texts::default() };
     let compiled = compile_all(&[ExpressionKind::Projection], &texts, &[], get.placeholders)?;
     let table = data_table(ctx, call, get.table_name.as_deref()).await?;
     let key = shapes::item(get.key.unwrap_or_default())?;
-    let key = PrimaryKey::from_key(&table.schema.key, &key).map_err(invalid)?;
-    Ok((ItemRead { table, key }, compiled.projection))
+    let key = PrimaryKey::from_key(&table.schema.key, &key);
+    Ok(key.map(|key| (ItemRead { table, key }, compiled.projection)))
 }
 
 impl Operation for TransactGetItems {
@@ -143,9 +147,12 @@ impl Operation for TransactGetItems {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Response, AwsError> {
-        let (mut targets, mut projections, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let mut compiled = Vec::new();
         for get in request.transact_items.into_iter().flatten().filter_map(|item| item.get) {
-            let (one, projection) = compile(ctx, call, get).await?;
+            compiled.push(compile(ctx, call, get).await?);
+        }
+        let (mut targets, mut projections, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+        for (one, projection) in require_valid_keys(compiled)? {
             if !seen.insert((one.table.id, breakwater_items::key::item_key(0, &one.key))) {
                 return Err(invalid("Transaction request cannot include multiple operations on one item"));
             }

@@ -1,5 +1,6 @@
 //! TransactWriteItems.
 
+use super::attribute_names;
 use super::conditions::{Attributes, LEADING_KEYS, UNKNOWN, returns, text, until_known};
 use super::errors::invalid;
 use super::expressions::{Placeholders, Texts, compile_all};
@@ -7,13 +8,13 @@ use super::shapes::{self, ConsumedCapacity, Meter, collection_metrics};
 use super::validate::{Constraints, RETURN_CONSUMED, RETURN_METRICS, RETURN_ON_FAILURE, table_arn, table_name};
 use super::write::{Options, data_table, deadline, new_write};
 use crate::node::Context;
-use crate::rpc::{TransactAction, WriteAction};
+use crate::rpc::{PartitionError, TransactAction, WriteAction};
 use crate::transactions::coordinator::{self, Action, Identity, Outcome};
 use crate::transactions::digest::{RequestDigest, sha256_hex};
 use breakwater_aws::{Access, Arn, AwsError, Call, ConditionKeys, Operation, Part, Plane, json as aws_json};
 use breakwater_items::expression::ExpressionKind;
 use breakwater_items::json::WireItem;
-use breakwater_items::key::PrimaryKey;
+use breakwater_items::key::{KeyError, PrimaryKey};
 use breakwater_items::size::{check_item_size, item_size};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -114,12 +115,28 @@ pub struct Response {
     item_collection_metrics: BTreeMap<String, Vec<Value>>,
 }
 
+/// Returns the compiled actions of a transaction if all their keys are valid. As at AWS, a key that doesn't match its
+/// table's schema cancels the transaction, while an empty or oversized key makes the request invalid.
+pub fn require_valid_keys<T>(compiled: Vec<Result<T, KeyError>>) -> Result<Vec<T>, AwsError> {
+    if compiled.iter().all(Result::is_ok) {
+        return Ok(compiled.into_iter().flatten().collect());
+    }
+    let reason = |action: Result<T, KeyError>| match action {
+        Ok(_) => Ok(None),
+        Err(e @ (KeyError::Mismatch | KeyError::Missing(_) | KeyError::WrongType { .. })) => {
+            Ok(Some(PartitionError::Validation(e.to_string())))
+        }
+        Err(e @ (KeyError::Empty { .. } | KeyError::HashTooLong | KeyError::RangeTooLong)) => Err(invalid(e)),
+    };
+    Err(coordinator::cancelled(compiled.into_iter().map(reason).collect::<Result<_, _>>()?, &[]))
+}
+
 async fn compile(
     ctx: &Context,
     call: &Call,
     (kind, member): (Kind, Member),
     metrics: Option<&str>,
-) -> Result<Action, AwsError> {
+) -> Result<Result<Action, KeyError>, AwsError> {
     let texts = Texts {
         condition: member.condition_expression.as_deref(),
         update: member.update_expression.as_deref(),
@@ -134,40 +151,32 @@ async fn compile(
     let schema = &table.schema.key;
     let on_failure = member.return_values_on_condition_check_failure.as_deref();
     let options = Options { return_on_failure: on_failure, return_metrics: metrics, ..Options::default() };
-    let key_of = |key: Option<WireItem>| {
-        let key = shapes::item(key.unwrap_or_default())?;
-        PrimaryKey::from_key(schema, &key).map_err(invalid)
+    let attributes = shapes::item(if kind == Kind::Put { member.item } else { member.key }.unwrap_or_default())?;
+    let key = if kind == Kind::Put {
+        check_item_size(&attributes).map_err(invalid)?;
+        PrimaryKey::from_item(schema, &attributes)
+    } else {
+        PrimaryKey::from_key(schema, &attributes)
     };
-    let (key, action) = match kind {
-        Kind::Put => {
-            let item = shapes::item(member.item.unwrap_or_default())?;
-            check_item_size(&item).map_err(invalid)?;
-            (PrimaryKey::from_item(schema, &item).map_err(invalid)?, WriteAction::Put { item })
-        }
-        Kind::Delete => {
-            let key = key_of(member.key)?;
-            (key.clone(), WriteAction::Delete { key })
-        }
+    let key = match key {
+        Ok(key) => key,
+        Err(e) => return Ok(Err(e)),
+    };
+    let write = |action, condition| TransactAction::Write(new_write(action, condition, &options));
+    let action = match kind {
+        Kind::Put => write(WriteAction::Put { item: attributes }, compiled.condition),
+        Kind::Delete => write(WriteAction::Delete { key: key.clone() }, compiled.condition),
         Kind::Update => {
-            let key = key_of(member.key)?;
             let update = compiled.update.ok_or_else(|| invalid("An update without an UpdateExpression"))?;
             update.check_keys(schema).map_err(invalid)?;
-            (key.clone(), WriteAction::Update { key, update })
+            write(WriteAction::Update { key: key.clone(), update }, compiled.condition)
         }
         Kind::Check => {
-            let key = key_of(member.key)?;
             let condition = compiled.condition.ok_or_else(|| invalid("A check without a ConditionExpression"))?;
-            let action =
-                TransactAction::Check { key: key.clone(), condition, return_on_failure: on_failure == Some("ALL_OLD") };
-            return Ok(Action { table, key, action, is_insert: false });
+            TransactAction::Check { key: key.clone(), condition, return_on_failure: on_failure == Some("ALL_OLD") }
         }
     };
-    Ok(Action {
-        table,
-        key,
-        action: TransactAction::Write(new_write(action, compiled.condition, &options)),
-        is_insert: false,
-    })
+    Ok(Ok(Action { table, key, action, is_insert: false }))
 }
 
 impl Operation for TransactWriteItems {
@@ -275,7 +284,7 @@ impl Operation for TransactWriteItems {
             actions.push(compile(ctx, call, member, metrics).await?);
         }
         let token = request.client_request_token.as_deref();
-        let done = run(ctx, call, actions, token, request.digest).await?;
+        let done = run(ctx, call, require_valid_keys(actions)?, token, request.digest).await?;
         Ok(Response {
             consumed_capacity: done.consumed(request.return_consumed_capacity.as_deref()),
             item_collection_metrics: done.metrics(),
@@ -297,6 +306,11 @@ pub async fn run(
     token: Option<&str>,
     digest: RequestDigest,
 ) -> Result<Committed, AwsError> {
+    for action in &actions {
+        if let TransactAction::Write(write) = &action.action {
+            attribute_names::check_write(&write.action)?;
+        }
+    }
     let mut seen = BTreeSet::new();
     let named = |action: &Action| (action.table.id, breakwater_items::key::item_key(0, &action.key));
     if !actions.iter().all(|action| seen.insert(named(action))) {

@@ -1,5 +1,6 @@
 //! UpdateItem.
 
+use super::attribute_names;
 use super::conditions::{Attributes, leading_keys, returns, until_known};
 use super::errors::{enveloped, invalid};
 use super::expressions::{Placeholders, Texts, compile_all};
@@ -108,6 +109,7 @@ impl Operation for UpdateItem {
             Some(update) => update,
             None => legacy::updates(request.attribute_updates).map_err(enveloped)?.unwrap_or_else(Update::default),
         };
+        attribute_names::check_update(&update).map_err(enveloped)?;
         let key = shapes::item(request.key.unwrap_or_default()).map_err(enveloped)?;
         let table = data_table(ctx, call, request.table_name.as_deref()).await?;
         let key = PrimaryKey::from_key(&table.schema.key, &key).map_err(invalid)?;

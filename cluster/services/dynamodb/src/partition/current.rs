@@ -75,19 +75,13 @@ pub fn check_index_keys<'s>(
     for (index, attribute, is_hash) in local.chain(global) {
         let Some(value) = item.get(&attribute.name) else { continue };
         if !attribute.key_type.matches(value) {
-            return Err(PartitionError::Validation(match origin {
-                Origin::Put => format!(
-                    "One or more parameter values were invalid: Type mismatch for Index Key {} Expected: {} Actual: {} \
-                     IndexName: {}",
-                    attribute.name,
-                    attribute.key_type.name(),
-                    value.type_name(),
-                    index
-                ),
-                Origin::Update => {
-                    "The update expression attempted to update the secondary index key to unsupported type".to_owned()
-                }
-            }));
+            return Err(PartitionError::Validation(format!(
+                "One or more parameter values were invalid: Type mismatch for Index Key {} Expected: {} Actual: {} \
+                 IndexName: {index}",
+                attribute.name,
+                attribute.key_type.name(),
+                value.type_name(),
+            )));
         }
         let (length, what) = match value {
             AttributeValue::S(text) => (text.len(), "string"),

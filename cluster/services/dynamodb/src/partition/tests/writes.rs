@@ -102,7 +102,8 @@ fn what_is_wrong_is_refused_in_aws_words() {
         ),
         (
             write(1, WriteAction::Update { key: key_of("x", 1), update: update("SET b = :v", &[(":v", s("q"))]) }),
-            "The update expression attempted to update the secondary index key to unsupported type",
+            "One or more parameter values were invalid: Type mismatch for Index Key b Expected: N Actual: S IndexName: \
+             keys",
         ),
         (
             write(1, WriteAction::Update { key: key_of("x", 1), update: update("SET v = w", &[]) }),
