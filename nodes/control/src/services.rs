@@ -65,6 +65,7 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
 
     let keys = breakwater_kms::start(platform, common.zone.clone());
     start_table_tasks(platform, settings, &node.tables, &keys);
+    dynamodb::balancing::start(&node.tables, &platform.tasks, pages);
     dynamodb::splitting::start(&node.tables, &platform.tasks, pages);
     let front = common.at(settings.front_port);
     let secrets = breakwater_secretsmanager::start(platform, keys.clone(), settings.functions.clone(), front);

@@ -3,6 +3,7 @@
 
 mod keys;
 mod node;
+mod registration;
 mod relay;
 mod settings;
 mod usage;

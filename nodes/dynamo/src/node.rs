@@ -1,6 +1,7 @@
 //! Builds a data node, runs it, and ends it in order.
 
 use crate::keys;
+use crate::registration::{REMOVED, deregistered, register, wait_while_removed};
 use crate::relay::ToControlNodes;
 use crate::settings::Settings;
 use crate::usage;
@@ -13,8 +14,8 @@ use breakwater_guard::{Guard, GuardMetrics, Usages};
 use breakwater_identity::{CertificateMetrics, Joining, PeerIdentity};
 use breakwater_kms_contract::{remove_legacy_key, store_keys};
 use breakwater_meta::formats::{self, FormatError};
-use breakwater_meta::records::{self, NodeRecord};
-use breakwater_meta::{MetaClient, Mirror, MirrorMetrics, Op, Txn};
+use breakwater_meta::records::NodeRecord;
+use breakwater_meta::{MetaClient, Mirror, MirrorMetrics};
 use breakwater_metrics::{MetricSender, Minute, publish};
 use breakwater_net::Listener;
 use breakwater_node::{Pages, Shutdown, disk};
@@ -71,18 +72,24 @@ async fn serve(settings: Settings, shutdown: Shutdown, opened: &OnceLock<Member>
         () = shutdown.asked() => return Ok(()),
     };
     tracing::info!(front = %node.server.local_addr(), "ready");
-    shutdown.asked().await;
+    let is_removed = tokio::select! {
+        () = shutdown.asked() => false,
+        () = deregistered(&node.nodes, &common.name) => true,
+    };
     pages.not_ready("stopping");
     let bound = Duration::from_millis(settings.common.drain_ms);
     node.groups.hand_over(Instant::now() + bound / 4).await;
     node.server.drain(Duration::from_millis(600), bound / 2).await;
     node.stop.send_replace(true);
     node.groups.shutdown().await;
+    // After its restart, the node waits until it is added again.
+    anyhow::ensure!(!is_removed, REMOVED);
     Ok(())
 }
 
 struct Running {
     groups: Arc<Groups>,
+    nodes: Arc<Mirror>,
     server: Server,
     stop: tokio::sync::watch::Sender<bool>,
 }
@@ -194,6 +201,7 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
         raft_id: member.raft_id,
     };
     let context = front.context();
+    wait_while_removed(&meta, &common.name, pages).await;
     follow_formats(&common.name, &meta, &member.store, &clock, formats.clone()).await?;
     register(record, context.nodes.clone(), meta.clone()).await?;
     let meta_of_trails = meta.clone();
@@ -263,7 +271,7 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
     let door = built.context("the front door was not built")?;
     let server = Server::start_behind(common.trusted_proxies, listener, door, Some(certificate.front_server()?))?;
     pages.ready();
-    Ok(Running { groups, server, stop })
+    Ok(Running { groups, nodes: front.context().nodes.clone(), server, stop })
 }
 
 /// Refused where the region has moved on to a format that this build doesn't read. A node that has run before starts
@@ -297,37 +305,6 @@ async fn follow_formats(
         Err(e) => return Err(e.into()),
     }
     formats::follow(known, active);
-    Ok(())
-}
-
-/// Tells the control store who and where this node is. It must know before replicas start, unless it was told the same
-/// before: then nobody waits for it.
-async fn register(record: NodeRecord, nodes: Arc<Mirror>, meta: MetaClient) -> Result<()> {
-    let key = records::node_key(&record.name);
-    let value = records::to_stored(&record).map_err(anyhow::Error::msg)?;
-    let is_known = {
-        let key = key.clone();
-        move |nodes: &Mirror| {
-            let known = nodes.get(&key).and_then(|e| records::from_stored::<NodeRecord>(&e.value).ok());
-            known.as_ref() == Some(&record)
-        }
-    };
-    let txn = Txn { success: vec![Op::put(key, value)], ..Txn::default() };
-    if !is_known(&nodes) {
-        meta.txn(txn, Instant::now() + START_MAX).await?;
-        return Ok(());
-    }
-    // What was kept may be older than what the control store knows.
-    tokio::spawn(async move {
-        while !nodes.is_fresh() {
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
-        if !is_known(&nodes)
-            && let Err(e) = meta.txn(txn, Instant::now() + START_MAX).await
-        {
-            tracing::error!(error = %e, "this node's record could not be put right");
-        }
-    });
     Ok(())
 }
 

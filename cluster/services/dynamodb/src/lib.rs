@@ -9,6 +9,7 @@
 //! item; [`tables`] has what the control store keeps.
 
 pub mod backups;
+pub mod balancing;
 mod data_calls;
 pub mod node;
 mod operations;

@@ -41,6 +41,7 @@ pub struct Context {
     pub meta: MetaClient,
     pub tables: Arc<Mirror>,
     pub nodes: Arc<Mirror>,
+    pub transport: Arc<Transport>,
     pub router: Router,
     pub stats: Stats,
     /// The way to KMS, which control nodes have.
@@ -179,12 +180,13 @@ impl Front {
             mirror.filled(far).await;
         }
         tokio::spawn(follow_addresses(transport.clone(), Arc::downgrade(&nodes)));
-        let router = Router::new(transport, settings.zone.clone(), leaders.clone());
+        let router = Router::new(transport.clone(), settings.zone.clone(), leaders.clone());
         let context = Arc::new(Context {
             settings,
             meta,
             tables,
             nodes,
+            transport,
             router,
             stats,
             keys: OnceLock::new(),

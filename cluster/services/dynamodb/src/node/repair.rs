@@ -1,151 +1,215 @@
-//! Puts a node that lost its disk back into the groups of its partitions.
+//! Changes the members of groups: it carries out moves, and replaces the replicas of a node that lost its disk.
 //!
-//! Such a node comes back under its name with another Raft id, which its record in the control store tells. The leader
-//! of each group that counts on the old id makes the new one a member in its place (see
-//! [`breakwater_consensus::Group::settle`]) and then says so in the table's record.
+//! Such a node comes back under its name with another Raft id, which is in its record in the control store. In both
+//! cases the group's leader changes the members (see [`breakwater_consensus::Group::settle`]), and only then the
+//! table's record. So a node is named in the record, and keeps its copy, as long as the group counts on it.
+//!
+//! A leader confirms its leadership before it reads the record, and acts on that record only in the same term. Its
+//! successors therefore see every cancellation that it saw, and none of them promotes a target that it gave up.
 
+mod goal;
+
+use super::context::Context;
 use super::replicas::{Replicas, wanted};
-use crate::tables::{PartitionRecord, TableRecord};
-use breakwater_consensus::Group;
-use breakwater_meta::records::{NODES, NodeRecord, from_stored};
-use breakwater_meta::{Compare, MetaClient, Mirror, Op, Txn};
-use breakwater_types::{GroupId, NodeName, RaftNodeId};
+use crate::tables::{self, MoveRecord, Replica, TableRecord};
+use breakwater_consensus::{Group, RateLimit};
+use breakwater_meta::{Compare, Op, Txn};
+use breakwater_types::{GroupId, NodeName, faults};
+use goal::{Disks, Goal, goal, members, on_current_disks};
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-/// Groups that a node repairs at the same time: each may send a snapshot.
-const AT_ONCE: usize = 4;
-/// Between two looks while a group isn't as it should be.
-const SOON: Duration = Duration::from_secs(1);
-/// Between two looks otherwise: it goes through all groups.
-const EVERY: Duration = Duration::from_secs(5);
-const PATIENCE: Duration = Duration::from_secs(2);
+/// Groups that a node repairs at the same time: each may send a snapshot. The control plane limits moves.
+const REPAIRS_MAX: usize = 4;
+/// The time between two scans of all groups while a replica is moving, while one needs repair, and otherwise.
+const MOVING_INTERVAL: Duration = Duration::from_millis(250);
+const REPAIRING_INTERVAL: Duration = Duration::from_secs(1);
+const IDLE_INTERVAL: Duration = Duration::from_secs(5);
+const STORE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a leader waits for its successor's election.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 
 struct Repairer {
-    meta: MetaClient,
-    tables: Arc<Mirror>,
-    nodes: Arc<Mirror>,
+    me: NodeName,
     permits: Arc<Semaphore>,
-    under_way: Mutex<HashSet<GroupId>>,
+    in_progress: Mutex<HashSet<GroupId>>,
+    move_rate: Arc<RateLimit>,
 }
 
-/// The ids that nodes have now.
-fn ids(nodes: &Mirror) -> HashMap<NodeName, RaftNodeId> {
-    let records = nodes.scan_prefix(NODES).into_iter().filter_map(|entry| from_stored::<NodeRecord>(&entry.value).ok());
-    records.map(|record| (record.name, record.raft_id)).collect()
+/// What a table's record says about the members of one group.
+#[derive(PartialEq)]
+struct Recorded {
+    replicas: Vec<Replica>,
+    moving: Option<MoveRecord>,
 }
 
-/// The partition as it should be recorded: where a node isn't known, what is recorded stays.
-fn up_to_date(partition: &PartitionRecord, ids: &HashMap<NodeName, RaftNodeId>) -> PartitionRecord {
-    let mut partition = partition.clone();
-    for replica in &mut partition.replicas {
-        if let Some(id) = ids.get(&replica.node) {
-            replica.raft_id = *id;
-        }
+impl Recorded {
+    fn of(table: &TableRecord, group: GroupId) -> Option<Recorded> {
+        Some(Recorded { replicas: table.find(group)?.1.replicas.clone(), moving: table.move_of(group).cloned() })
     }
-    partition
+}
+
+fn disks(context: &Context) -> Disks {
+    context.dynamo_nodes().into_iter().map(|node| (node.name, node.raft_id)).collect()
 }
 
 /// Runs as long as the node does.
-pub(super) async fn follow(replicas: Weak<Replicas>, tables: Arc<Mirror>, nodes: Arc<Mirror>, meta: MetaClient) {
-    let (mut nodes_changed, mut tables_changed) = (nodes.changed(), tables.changed());
-    let permits = Arc::new(Semaphore::new(AT_ONCE));
-    let repairer = Arc::new(Repairer { meta, tables, nodes, permits, under_way: Mutex::default() });
+pub(super) async fn follow(replicas: Weak<Replicas>, context: Arc<Context>) {
+    let (mut nodes_changed, mut tables_changed) = (context.nodes.changed(), context.tables.changed());
+    let repairer = Arc::new(Repairer {
+        me: context.transport.name().clone(),
+        permits: Arc::new(Semaphore::new(REPAIRS_MAX)),
+        in_progress: Mutex::default(),
+        move_rate: RateLimit::new(context.settings.scaling.move_bytes_per_second),
+    });
+    drop(context);
+    let mut preferred = HashMap::new();
     loop {
         let Some(replicas) = replicas.upgrade() else { return };
-        let pause = if repairer.look(&replicas) { EVERY } else { SOON };
-        drop(replicas);
+        let Some(context) = replicas.context.upgrade() else { return };
+        let interval = repairer.scan(&replicas, &context, &mut preferred);
+        drop((replicas, context));
         tokio::select! {
             more = nodes_changed.changed() => if more.is_err() { return },
             more = tables_changed.changed() => if more.is_err() { return },
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep(interval) => {}
         }
     }
 }
 
 impl Repairer {
-    /// Whether all groups are as they should be.
-    fn look(self: &Arc<Self>, replicas: &Replicas) -> bool {
-        let Ok(here) = wanted(&self.tables, replicas.me()) else { return false };
-        let ids = ids(&self.nodes);
-        let mut settled = true;
+    /// Starts the changes that groups need, and returns the time until the next scan. `preferred` holds each group's
+    /// preferred leader as of the previous scan.
+    fn scan(
+        self: &Arc<Self>,
+        replicas: &Replicas,
+        context: &Arc<Context>,
+        preferred: &mut HashMap<GroupId, NodeName>,
+    ) -> Duration {
+        let Ok(here) = wanted(&context.tables, &self.me) else { return REPAIRING_INTERVAL };
+        preferred.retain(|id, _| here.contains_key(id));
+        let disks = disks(context);
+        let mut interval = IDLE_INTERVAL;
         for (id, (table, place)) in here {
             let (Some(record), Some(group)) = (table.partition(place), replicas.group(id)) else { continue };
-            let target = up_to_date(record, &ids);
-            let members: BTreeMap<_, _> = target.replicas.iter().map(|r| (r.raft_id, r.node.clone())).collect();
-            // Every replica looks: a group that rests without a leader must wake, and elect one.
-            let differs = group.differs(&members) || target != *record;
-            settled &= !differs;
-            if !group.is_leader() || !differs {
+            if let Some(first) = record.replicas.first()
+                && preferred.insert(id, first.node.clone()).is_some_and(|previous| previous != first.node)
+            {
+                // A resting group would keep its leader.
+                group.touch();
+            }
+            let is_moving = table.move_of(id).is_some();
+            let current = on_current_disks(&record.replicas, &disks);
+            let known = group.member_ids();
+            if !is_moving && current == record.replicas && (known.is_empty() || known == members(&current)) {
                 continue;
             }
-            let Ok(permit) = self.permits.clone().try_acquire_owned() else { return false };
-            if !self.under_way.lock().insert(id) {
+            interval = interval.min(if is_moving { MOVING_INTERVAL } else { REPAIRING_INTERVAL });
+            // Every replica does this: a group that rests without a leader must wake, and elect one.
+            group.touch();
+            if !group.is_leader() {
                 continue;
             }
-            let this = self.clone();
+            let permit = (!is_moving).then(|| self.permits.clone().try_acquire_owned());
+            if matches!(permit, Some(Err(_))) || !self.in_progress.lock().insert(id) {
+                continue;
+            }
+            let (this, context) = (self.clone(), context.clone());
             tokio::spawn(async move {
-                if let Err(why) = this.repair(&group, &table, &target, &members).await {
-                    tracing::info!(group = %id, why, "members stay as they are for now");
+                if let Err(error) = this.change_members(&context, &group, &table).await {
+                    tracing::info!(group = %id, error, "failed to change members, will retry");
+                    tokio::time::sleep(MOVING_INTERVAL).await;
                 }
-                this.under_way.lock().remove(&id);
+                this.in_progress.lock().remove(&id);
                 drop(permit);
             });
         }
-        settled
+        interval
     }
 
-    async fn repair(
-        &self,
-        group: &Group,
-        table: &TableRecord,
-        target: &PartitionRecord,
-        members: &BTreeMap<RaftNodeId, NodeName>,
-    ) -> Result<(), String> {
-        group.settle(members).await?;
-        let key = crate::tables::key(&table.scope, &table.name);
-        let entry = self.tables.get(&key).ok_or("the table is gone")?;
-        let mut now = TableRecord::from_stored(&entry.value)?;
-        let partition = now.partitions_mut().find(|p| p.group == target.group).ok_or("the partition is gone")?;
-        if partition.replicas == target.replicas {
-            return Ok(());
-        }
-        partition.replicas.clone_from(&target.replicas);
-        let txn = Txn {
-            compares: vec![Compare::ModRevision(key.clone(), entry.mod_revision)],
-            success: vec![Op::put(key, now.to_stored()?)],
-            failure: vec![],
+    async fn change_members(&self, context: &Context, group: &Group, table: &TableRecord) -> Result<(), String> {
+        let id = group.id();
+        let lead = group.lead().await.map_err(|e| e.to_string())?;
+        let (table, revision) = read(context, table).await?;
+        let Some(recorded) = Recorded::of(&table, id) else { return Ok(()) };
+        let moving = recorded.moving.as_ref();
+        let (voters, replicas) = match goal(&self.me, &group.voters(), &recorded.replicas, moving, &disks(context)) {
+            Goal::StepDown(successors) => return step_down(group, &successors).await,
+            Goal::Settle { voters, replicas } => (voters, replicas),
         };
-        let outcome = self.meta.txn(txn, Instant::now() + PATIENCE).await.map_err(|e| e.to_string())?;
-        if outcome.succeeded {
-            // The next look must not see what was replaced.
-            self.tables.wait_for(outcome.revision, Instant::now() + PATIENCE).await;
+        if let Some(moving) = moving {
+            group.limit_snapshots(moving.to.raft_id, self.move_rate.clone());
+            faults::point("move.before_settle").map_err(|e| e.to_string())?;
+        }
+        let is_current = || {
+            let is_unchanged = |now: Arc<TableRecord>| Recorded::of(&now, id).as_ref() == Some(&recorded);
+            group.leader().term == lead.term()
+                && (context.tables.revision() < revision
+                    || context.known_table(&table.scope, &table.name).is_some_and(is_unchanged))
+        };
+        group.settle_while(&voters, &is_current).await?;
+        let Some(replicas) = replicas.filter(|replicas| moving.is_some() || *replicas != recorded.replicas) else {
+            return Ok(());
+        };
+        if group.lead().await.map_err(|e| e.to_string())? != lead {
+            return Err("the leader changed".to_owned());
+        }
+        if moving.is_some() {
+            faults::point("move.before_record").map_err(|e| e.to_string())?;
+        }
+        let is_completed = replicas != recorded.replicas;
+        record(context, &table, id, &recorded, replicas).await?;
+        if let Some(MoveRecord { from, to, .. }) = moving {
+            let outcome = if is_completed { "completed" } else { "cancelled" };
+            tracing::info!(group = %id, %from, to = %to.node, outcome, "move ended");
         }
         Ok(())
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::tables::Replica;
+/// Reads a table's record linearizably.
+async fn read(context: &Context, table: &TableRecord) -> Result<(Arc<TableRecord>, u64), String> {
+    let found = context.table_now(&table.scope, &table.name).await.map_err(|e| e.to_string())?;
+    found.ok_or_else(|| "the table was deleted".to_owned())
+}
 
-    #[test]
-    fn only_ids_of_known_nodes_change() {
-        let replica = |n: u64| Replica {
-            node: format!("dynamo-node-{n}").parse().unwrap(),
-            zone: "az-a".parse().unwrap(),
-            raft_id: n,
-        };
-        let replicas = vec![replica(1), replica(2), replica(3)];
-        let partition = PartitionRecord { group: GroupId(1_000), hash_start: 0, hash_end: 9, replicas };
-        assert_eq!(up_to_date(&partition, &HashMap::new()), partition);
-        let ids = HashMap::from([(replica(2).node, 22), (replica(3).node, 3), (replica(7).node, 7)]);
-        let target = up_to_date(&partition, &ids);
-        assert_eq!(target.replicas.iter().map(|r| r.raft_id).collect::<Vec<_>>(), [1, 22, 3]);
+async fn step_down(group: &Group, successors: &[NodeName]) -> Result<(), String> {
+    faults::point("move.before_transfer").map_err(|e| e.to_string())?;
+    let before = group.leader();
+    group.step_down(successors).await?;
+    let changed = tokio::time::timeout(TRANSFER_TIMEOUT, group.leader_changed(&before)).await;
+    changed.map(|_| ()).map_err(|_| "timed out transferring leadership".to_owned())
+}
+
+/// Stores a group's replicas and removes its move, unless the record of either has changed.
+async fn record(
+    context: &Context,
+    table: &TableRecord,
+    group: GroupId,
+    expected: &Recorded,
+    replicas: Vec<Replica>,
+) -> Result<(), String> {
+    let (table, revision) = read(context, table).await?;
+    if Recorded::of(&table, group).as_ref() != Some(expected) {
+        return Err("the group's record changed concurrently".to_owned());
     }
+    let mut table = TableRecord::clone(&table);
+    table.moves.retain(|moving| moving.group != group);
+    if let Some(partition) = table.partitions_mut().find(|partition| partition.group == group) {
+        partition.replicas = replicas;
+    }
+    let key = tables::key(&table.scope, &table.name);
+    let compares = vec![Compare::ModRevision(key.clone(), revision)];
+    let txn = Txn { compares, success: vec![Op::put(key, table.to_stored()?)], failure: vec![] };
+    let outcome = context.meta.txn(txn, Instant::now() + STORE_TIMEOUT).await.map_err(|e| e.to_string())?;
+    if !outcome.succeeded {
+        return Err("the table's record changed concurrently".to_owned());
+    }
+    // The next scan must not see what was replaced.
+    context.tables.wait_for(outcome.revision, Instant::now() + STORE_TIMEOUT).await;
+    Ok(())
 }

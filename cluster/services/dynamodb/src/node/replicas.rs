@@ -8,13 +8,13 @@ use super::table_keys::TableKeys;
 use super::{feeder, load, repair, split_parent};
 use crate::partition::{Machine, Partition};
 use crate::rpc::{self, PartitionCall};
-use crate::tables::{self, PartitionRecord, Place, Role, TableRecord, TableStatus};
+use crate::tables::{self, Place, Role, TableRecord, TableStatus, is_on_disk};
 use breakwater_consensus::{Group, Groups, MemberStatus};
-use breakwater_meta::records::{LeaderRecord, leader_key, to_stored};
+use breakwater_meta::records::{LeaderRecord, NodeRecord, leader_key, to_stored};
 use breakwater_meta::{MetaClient, Mirror, Op, Txn};
 use breakwater_metrics::Minute;
 use breakwater_transport::{Handler, Inbound, Kind, Refusal, Transport};
-use breakwater_types::{Formats, GroupId, NodeKind, NodeName, SharedClock};
+use breakwater_types::{Formats, GroupId, NodeKind, NodeName, RaftNodeId, SharedClock};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
@@ -39,10 +39,18 @@ pub struct Replicas {
 
 /// The groups of a node as `/status` shows them.
 pub fn status_of(groups: &Groups, what: impl Fn(GroupId) -> String) -> Value {
+    describe(groups, what, &[])
+}
+
+/// A member's `raft_id` is that of its disk, so that it equals its host's unless the host has lost the replica.
+fn describe(groups: &Groups, what: impl Fn(GroupId) -> String, nodes: &[NodeRecord]) -> Value {
     let mut all: Vec<_> = groups.all().into_iter().map(|g| g.status()).collect();
     all.sort_by_key(|s| s.group);
-    let member =
-        |m: &MemberStatus| json!({"node": m.node, "raft_id": m.raft_id, "voter": m.voter, "healthy": m.healthy});
+    let member = |m: &MemberStatus| {
+        let disk = nodes.iter().find(|node| node.name == m.node && is_on_disk(m.raft_id, node.raft_id));
+        json!({"node": m.node, "raft_id": disk.map_or(m.raft_id, |node| node.raft_id), "member_id": m.raft_id,
+               "voter": m.voter, "healthy": m.healthy})
+    };
     let groups: Vec<Value> = all
         .into_iter()
         .map(|s| {
@@ -65,15 +73,14 @@ impl Replicas {
         formats: Arc<Formats>,
     ) -> Arc<Self> {
         let me = transport.name().clone();
-        let (tables, nodes) = (context.tables.clone(), context.nodes.clone());
+        let (tables, shared) = (context.tables.clone(), context.clone());
         let (context, keys) = (Arc::downgrade(context), TableKeys::new(transport.clone()));
         let replicas = RwLock::default();
         let consumption = Arc::default();
-        let replicas =
-            Arc::new(Replicas { me, groups, meta: meta.clone(), clock, formats, context, keys, replicas, consumption });
+        let replicas = Arc::new(Replicas { me, groups, meta, clock, formats, context, keys, replicas, consumption });
         transport.register(Kind::Item, &[NodeKind::Control, NodeKind::Dynamo], Arc::new(Calls(replicas.clone())));
         transport.register(Kind::Written, &[NodeKind::Dax], Arc::new(WritesHandler(replicas.clone())));
-        tokio::spawn(repair::follow(Arc::downgrade(&replicas), tables.clone(), nodes, meta));
+        tokio::spawn(repair::follow(Arc::downgrade(&replicas), shared));
         tokio::spawn(replicas.clone().follow(tables));
         replicas
     }
@@ -110,7 +117,8 @@ impl Replicas {
         let places =
             tables.iter().flat_map(|(_, table)| table.places().map(move |(place, p)| (p.group, (table, place))));
         let places: HashMap<_, _> = places.collect();
-        status_of(&self.groups, |id| {
+        let nodes = self.context.upgrade().map(|context| context.dynamo_nodes()).unwrap_or_default();
+        let what = |id: GroupId| {
             let Some((table, place)) = places.get(&id) else { return format!("group {}", id.0) };
             let index = place.index.and_then(|number| table.global_index(number));
             let index = index.map(|index| format!(" index {}", index.definition.name)).unwrap_or_default();
@@ -119,7 +127,8 @@ impl Replicas {
                 Role::Child => format!("table {}{index} new group {}", table.name, id.0),
                 Role::Retired => format!("table {}{index} retired group {}", table.name, id.0),
             }
-        })
+        };
+        describe(&self.groups, what, &nodes)
     }
 
     /// Reports the capacity that this node's replicas consume to CloudWatch.
@@ -136,6 +145,7 @@ impl Replicas {
                 changed.mark_unchanged();
                 match wanted(&tables, &self.me) {
                     Ok(wanted) => {
+                        self.remove_moved(&wanted).await;
                         self.open_wanted(&wanted).await;
                         let mut stale: BTreeSet<GroupId> =
                             self.groups.all().iter().map(|g| g.id()).filter(|id| !wanted.contains_key(id)).collect();
@@ -163,6 +173,56 @@ impl Replicas {
         }
     }
 
+    fn member_id(&self, table: &TableRecord, group: GroupId) -> Option<RaftNodeId> {
+        table.member_id(table.find(group)?.1, &self.me, self.groups.me())
+    }
+
+    /// Stops and erases the replicas that have moved away, including those whose successor has already moved here.
+    async fn remove_moved(&self, wanted: &Wanted) {
+        let Some(context) = self.context.upgrade() else { return };
+        let is_wanted = |group: &Group| {
+            let member = |(table, place): &(Arc<TableRecord>, Place)| {
+                table.member_id(table.partition(*place)?, &self.me, self.groups.me())
+            };
+            wanted.get(&group.id()).and_then(member) == Some(group.member_id())
+        };
+        let mut moved = Vec::new();
+        for replica in self.all().into_iter().filter(|replica| !is_wanted(&replica.group)) {
+            let (id, descriptor) = (replica.group.id(), replica.partition.descriptor());
+            let table = context.known_table(&descriptor.scope, &descriptor.table_name);
+            if let Some(table) = table.filter(|table| table.find(id).is_some())
+                && self.member_id(&table, id) != Some(replica.group.member_id())
+            {
+                self.replicas.write().remove(&id);
+                moved.push((table, id, replica.group.member_id()));
+            }
+        }
+        for (table, id, member) in moved {
+            if let Err(error) = self.erase_member(&context, &table, id, member).await {
+                tracing::warn!(group = %id, error, "failed to erase moved replica, will retry");
+                return;
+            }
+        }
+    }
+
+    /// Erases a member's data, once the control store has confirmed that the table's record no longer names it. A
+    /// member is recorded before it stores anything and never returns, so the group can't count on it any more.
+    async fn erase_member(
+        &self,
+        context: &Context,
+        table: &TableRecord,
+        group: GroupId,
+        member: RaftNodeId,
+    ) -> Result<(), String> {
+        let current = context.table_now(&table.scope, &table.name).await.map_err(|e| e.to_string())?;
+        if current.and_then(|(table, _)| self.member_id(&table, group)) == Some(member) {
+            return Err("the mirror of the table's record is outdated".to_owned());
+        }
+        self.groups.remove(group).await.map_err(|e| e.to_string())?;
+        tracing::info!(%group, "erased replica that moved to another node");
+        Ok(())
+    }
+
     async fn open_wanted(self: &Arc<Self>, wanted: &Wanted) {
         for (id, (table, place)) in wanted {
             if !self.replicas.read().contains_key(id)
@@ -187,8 +247,8 @@ impl Replicas {
     }
 
     /// Removes what these groups stored here. A group's record is there before anything of it is, and its number is
-    /// never used again: so a group that isn't recorded now, read linearizably, was deleted. A mirror alone may be
-    /// old, and proves nothing. False where it could not be confirmed, or a removal failed.
+    /// never used again: so a group that isn't recorded for this node now, read linearizably, was deleted or has moved.
+    /// A mirror alone may be old, and proves nothing. False where it could not be confirmed, or a removal failed.
     async fn remove_stale(&self, stale: BTreeSet<GroupId>, tables: &Mirror) -> bool {
         if stale.is_empty() {
             return true;
@@ -227,16 +287,27 @@ impl Replicas {
             return Err("no such partition".to_owned());
         };
         let Some(context) = self.context.upgrade() else { return Ok(()) };
+        // The target of a move has no id if its disk was wiped since. The control plane cancels that move.
+        let Some(member) = table.member_id(record, &self.me, self.groups.me()) else { return Ok(()) };
+        match self.groups.stored_member(record.group).map_err(|e| e.to_string())? {
+            Some(stored) if stored != member => self.erase_member(&context, table, record.group, stored).await?,
+            // A mirror from before the restart may name a member that was erased here, and that must never vote again.
+            None if !context.tables.is_fresh() => return Ok(()),
+            _ => {}
+        }
         let cipher = self.keys.of(&context, table).await?;
         let machine = Arc::new(Machine::new(self.groups.store().clone(), self.clock.clone(), cipher));
         // Once it is active the group exists: a member without a log waits for its leader rather than found it again
         // with members that may be others by now.
         let is_new = place.role == Role::Child || status == TableStatus::Creating && !descriptor.is_child;
-        let founders: BTreeMap<u64, NodeName> = match is_new {
+        // A replica moves only after its group has reported a leader, and has an id other than its disk's.
+        let is_founder = is_new && member == self.groups.me() && !context.has_leader(record.group);
+        let founders: BTreeMap<u64, NodeName> = match is_founder {
             true => record.replicas.iter().map(|r| (r.raft_id, r.node.clone())).collect(),
             false => BTreeMap::new(),
         };
-        let group = self.groups.start(record.group, machine.clone(), founders).await.map_err(|e| e.to_string())?;
+        let group = self.groups.start_as(record.group, member, machine.clone(), founders).await;
+        let group = group.map_err(|e| e.to_string())?;
         let partition = Partition::new(descriptor, machine, Replica::settings(), self.formats.clone());
         let replica = Replica::new(partition, group.clone(), self.clock.clone());
         // Set once, at start.
@@ -248,9 +319,9 @@ impl Replicas {
             replica.feeds.set_desired(table.feed_config());
             tokio::spawn(feeder::maintain(Arc::downgrade(&replica), self.context.clone()));
         }
+        tokio::spawn(prefer_leader(Arc::downgrade(&replica), self.context.clone()));
         self.replicas.write().insert(record.group, replica);
         tokio::spawn(report_leader(Arc::downgrade(&group), self.me.clone(), self.meta.clone()));
-        tokio::spawn(prefer_leader(Arc::downgrade(&group), self.me.clone(), record.clone()));
         Ok(())
     }
 }
@@ -268,7 +339,7 @@ pub(super) fn wanted(tables: &Mirror, me: &NodeName) -> Result<Wanted, String> {
         }
         for (place, partition) in table.places() {
             let is_there = table.status_of(place).is_some_and(|(_, status)| status != TableStatus::Deleting);
-            if is_there && partition.replicas.iter().any(|r| r.node == *me) {
+            if is_there && table.holders(partition).any(|r| r.node == *me) {
                 wanted.insert(partition.group, (table.clone(), place));
             }
         }
@@ -280,7 +351,7 @@ pub(super) fn wanted(tables: &Mirror, me: &NodeName) -> Result<Wanted, String> {
 async fn report_leader(group: std::sync::Weak<Group>, me: NodeName, meta: MetaClient) {
     let mut told = None;
     loop {
-        let Some(group) = group.upgrade() else { return };
+        let Some(group) = group.upgrade().filter(|group| !group.is_removed()) else { return };
         let hint = group.leader();
         if hint.leader.as_ref() == Some(&me) && told != Some(hint.term) {
             let record = LeaderRecord { group: group.id(), node: me.clone(), term: hint.term };
@@ -310,15 +381,19 @@ async fn report_leader(group: std::sync::Weak<Group>, me: NodeName, meta: MetaCl
 }
 
 /// Gives leadership back to the preferred replica when that is there again, so that leaders stay spread over zones.
-async fn prefer_leader(group: std::sync::Weak<Group>, me: NodeName, record: PartitionRecord) {
-    let Some(preferred) = record.replicas.first().map(|r| r.node.clone()) else { return };
-    if preferred == me {
-        return;
-    }
+async fn prefer_leader(replica: Weak<Replica>, context: Weak<Context>) {
     loop {
         tokio::time::sleep(Duration::from_secs(5)).await;
-        let Some(group) = group.upgrade() else { return };
-        if group.is_leader() && group.is_awake() {
+        let (Some(replica), Some(context)) = (replica.upgrade(), context.upgrade()) else { return };
+        let (group, descriptor) = (&replica.group, replica.partition.descriptor());
+        if group.is_leader()
+            && group.is_awake()
+            && let Some(table) = context.known_table(&descriptor.scope, &descriptor.table_name)
+            // A new leader would start the move's snapshot again.
+            && table.move_of(group.id()).is_none()
+            && let Some(preferred) = table.find(group.id()).and_then(|(_, p)| Some(p.replicas.first()?.node.clone()))
+            && preferred != *context.transport.name()
+        {
             match group.transfer_leader(&preferred).await {
                 Ok(()) => {
                     tracing::info!(group = %group.id(), to = %preferred, "leadership handed to the preferred replica")

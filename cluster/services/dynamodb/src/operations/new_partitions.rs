@@ -1,12 +1,13 @@
 //! Places partitions for a new table or index, and numbers their groups.
 
 use super::errors::from_meta;
+use crate::balancing::nodes_for_new_replicas;
 use crate::node::Context;
 use crate::tables::placement::{Candidate, place};
-use crate::tables::{self, Billing, NEXT_GROUP, PartitionRecord, TableRecord};
+use crate::tables::{Billing, NEXT_GROUP, PartitionRecord, Role};
 use breakwater_aws::AwsError;
 use breakwater_meta::{Compare, Op};
-use breakwater_types::GroupId;
+use breakwater_types::{GroupId, NodeName};
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 
@@ -46,17 +47,22 @@ impl NewPartitions {
         };
         let held = held_replicas(ctx);
         let candidate = |node: breakwater_meta::records::NodeRecord| {
-            let replicas = held.get(node.name.as_str()).copied().unwrap_or(0);
-            Some(Candidate { zone: node.zone?, raft_id: node.raft_id, replicas, node: node.name })
+            let replicas = held.get(&node.name).copied().unwrap_or(0);
+            Some(Candidate { zone: node.zone?, raft_id: node.raft_id, replicas, siblings: 0, node: node.name })
         };
-        Ok(NewPartitions { candidates: ctx.dynamo_nodes().into_iter().filter_map(candidate).collect(), revision, next })
+        let nodes = nodes_for_new_replicas(ctx, deadline).await.map_err(from_meta)?;
+        Ok(NewPartitions { candidates: nodes.into_iter().filter_map(candidate).collect(), revision, next })
     }
 
+    /// Successive calls prefer different nodes, and different zones for their leaders.
     pub fn place(&mut self, count: u32) -> Result<Vec<PartitionRecord>, AwsError> {
         let placed = place(self.candidates.clone(), count, self.next).map_err(AwsError::unavailable)?;
         self.next += u64::from(count);
         for replica in placed.iter().flat_map(|partition| &partition.replicas) {
-            self.candidates.iter_mut().filter(|c| c.node == replica.node).for_each(|c| c.replicas += 1);
+            if let Some(candidate) = self.candidates.iter_mut().find(|c| c.node == replica.node) {
+                candidate.replicas += 1;
+                candidate.siblings += 1;
+            }
         }
         Ok(placed)
     }
@@ -71,13 +77,12 @@ impl NewPartitions {
 }
 
 /// Counts the replicas on each node.
-fn held_replicas(ctx: &Context) -> BTreeMap<String, usize> {
+fn held_replicas(ctx: &Context) -> BTreeMap<NodeName, usize> {
     let mut held = BTreeMap::new();
-    for entry in ctx.tables.scan_prefix(tables::ALL) {
-        if let Ok(table) = TableRecord::from_stored(&entry.value) {
-            for replica in table.places().flat_map(|(_, partition)| &partition.replicas) {
-                *held.entry(replica.node.to_string()).or_default() += 1;
-            }
+    for (_, table) in ctx.all_tables() {
+        let current = table.places().filter(|(place, _)| place.role != Role::Retired);
+        for replica in current.flat_map(|(_, partition)| &partition.replicas) {
+            *held.entry(replica.node.clone()).or_default() += 1;
         }
     }
     held

@@ -1,7 +1,7 @@
 //! The parts of a table's record that describe splits and moves.
 
 use super::record::{PartitionRecord, Replica, TableRecord};
-use breakwater_types::{GroupId, NodeName};
+use breakwater_types::{GroupId, NodeName, RaftNodeId};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,16 +42,57 @@ pub struct RetiredPartition {
     pub is_archived: bool,
 }
 
-/// A replica that is moving to another node of its zone. It may get fields at its end.
+/// A replica that is moving to another node of its zone. The control plane adds the record. Only the group's leader
+/// removes it, because only the group's log decides which node votes. It may get fields at its end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveRecord {
     pub group: GroupId,
     pub from: NodeName,
     pub to: Replica,
     pub planned_unix_ms: i64,
+    /// The target must not become a voter. If it is one already, the move completes anyway. It is never reset.
+    pub is_cancelled: bool,
+}
+
+/// The bits of a Raft id that identify a disk. The others distinguish the replicas that moved to it.
+const DISK_BITS: RaftNodeId = 0xffff_ffff_0000_0000;
+
+/// Whether a member of a group lives on the disk with this id.
+pub fn is_on_disk(member: RaftNodeId, disk: RaftNodeId) -> bool {
+    member & DISK_BITS == disk & DISK_BITS
+}
+
+/// Returns a new id for a replica that moves to a disk. It differs from the id that the group's founders use there.
+pub fn new_member_id(disk: RaftNodeId) -> RaftNodeId {
+    disk ^ rand::random_range(1..=!DISK_BITS)
+}
+
+impl Replica {
+    /// Returns the id that this replica has on its node's current disk. After a wipe, that is the id of the new disk.
+    pub fn id_on(&self, disk: RaftNodeId) -> RaftNodeId {
+        if is_on_disk(self.raft_id, disk) { self.raft_id } else { disk }
+    }
 }
 
 impl TableRecord {
+    pub fn move_of(&self, group: GroupId) -> Option<&MoveRecord> {
+        self.moves.iter().find(|moving| moving.group == group)
+    }
+
+    /// Returns a partition's replicas, and the target of its move.
+    pub fn holders<'t>(&'t self, partition: &'t PartitionRecord) -> impl Iterator<Item = &'t Replica> {
+        partition.replicas.iter().chain(self.move_of(partition.group).map(|moving| &moving.to))
+    }
+
+    /// Returns the id under which a node with this disk is a member of a group, if it should be one.
+    pub fn member_id(&self, partition: &PartitionRecord, node: &NodeName, disk: RaftNodeId) -> Option<RaftNodeId> {
+        if let Some(replica) = partition.replicas.iter().find(|replica| replica.node == *node) {
+            return Some(replica.id_on(disk));
+        }
+        let target = &self.move_of(partition.group)?.to;
+        (target.node == *node && is_on_disk(target.raft_id, disk)).then_some(target.raft_id)
+    }
+
     pub fn split_of(&self, parent: GroupId) -> Option<&SplitRecord> {
         self.splits.iter().find(|split| split.parent == parent)
     }
@@ -99,5 +140,20 @@ impl TableRecord {
         let mut moves = std::mem::take(&mut self.moves);
         moves.retain(|moving| self.find(moving.group).is_some());
         self.moves = moves;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_moved_replica_has_its_own_id_until_its_disk_is_wiped() {
+        let (disk, new_disk) = (0x1234_5678_9abc_def0, 0x2234_5678_9abc_def0);
+        let replica = |raft_id| Replica { node: "a1".parse().unwrap(), zone: "az-a".parse().unwrap(), raft_id };
+        let moved = new_member_id(disk);
+        assert_ne!(moved, disk);
+        assert_eq!([disk, moved].map(|id| replica(id).id_on(disk)), [disk, moved]);
+        assert_eq!([disk, moved].map(|id| replica(id).id_on(new_disk)), [new_disk, new_disk]);
     }
 }

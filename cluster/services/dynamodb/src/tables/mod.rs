@@ -6,7 +6,7 @@ pub mod limits;
 pub mod placement;
 pub mod record;
 
-pub use layout_changes::{MoveRecord, RetiredPartition, SplitReason, SplitRecord};
+pub use layout_changes::{MoveRecord, RetiredPartition, SplitReason, SplitRecord, is_on_disk, new_member_id};
 pub use record::{
     Billing, EncryptionRecord, GlobalIndexRecord, PartitionRecord, Place, RecoveryRecord, Replica, Role, StreamRecord,
     TableRecord, TableStatus,

@@ -1,7 +1,7 @@
 //! Where a new table's replicas stand: pure.
 //!
-//! Each partition has one replica in each zone, on the node of that zone that holds fewest; preferred leaders are
-//! spread in turn over the zones, and within a zone go where the replica is.
+//! Each partition has one replica in each zone. The nodes of a zone take turns, starting with the one that holds
+//! fewest; preferred leaders are spread in turn over the zones, and within a zone go where the replica is.
 
 use super::record::{PartitionRecord, Replica};
 use breakwater_types::{GroupId, NodeName, RaftNodeId, Zone};
@@ -17,6 +17,8 @@ pub struct Candidate {
     pub raft_id: RaftNodeId,
     /// Replicas that it holds already.
     pub replicas: usize,
+    /// How many of those belong to the same table or split, whose load should be spread.
+    pub siblings: usize,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -62,9 +64,10 @@ pub fn place(
             let mut replicas: Vec<Replica> = zones
                 .iter_mut()
                 .take(REPLICAS)
-                .filter_map(|zone| zone.iter_mut().min_by_key(|c| c.replicas))
+                .filter_map(|zone| zone.iter_mut().min_by_key(|c| (c.siblings, c.replicas)))
                 .map(|candidate| {
                     candidate.replicas += 1;
+                    candidate.siblings += 1;
                     Replica { node: candidate.node.clone(), zone: candidate.zone.clone(), raft_id: candidate.raft_id }
                 })
                 .collect();
@@ -91,6 +94,7 @@ mod tests {
                     zone: format!("az-{z}").parse().unwrap(),
                     raft_id: (z * 10 + i) as u64,
                     replicas: 0,
+                    siblings: 0,
                 })
             })
             .collect()
@@ -99,6 +103,16 @@ mod tests {
     #[test]
     fn two_zones_are_too_few() {
         assert_eq!(place(candidates(&[3, 3]), 1, 1), Err(TooFewZones { zones: 2 }));
+    }
+
+    #[test]
+    fn siblings_get_different_nodes_although_one_node_is_emptier() {
+        let mut nodes = candidates(&[2, 2, 2]);
+        nodes.iter_mut().step_by(2).for_each(|node| node.replicas = 9);
+        let placed = place(nodes, 2, 7).unwrap();
+        assert!(placed[0].replicas.iter().all(|replica| replica.node.as_str().ends_with("-1")));
+        assert!(placed[1].replicas.iter().all(|replica| replica.node.as_str().ends_with("-0")));
+        assert_ne!(placed[0].replicas[0].zone, placed[1].replicas[0].zone);
     }
 
     proptest! {
