@@ -1,7 +1,7 @@
-"""Tables in the console: their items, found by key and by any index, and the indexes' state."""
+"""Tables in the console: their items, found by key and by any index, the indexes' state, and partitions."""
 
 import pytest
-from calls import make_table
+from calls import chaos, make_table
 from conftest import ONCE
 
 
@@ -52,6 +52,16 @@ def test_items_are_found_by_key_and_by_any_index(at, person, account, table):
     assert {(row[0], row[1]) for row in at.rows(items)} == {("p0", "<b>red")}
     at.open("table?name=no-such-table")
     assert "ResourceNotFoundException" in at.notice
+
+
+def test_partitions_of_the_table_and_its_indexes_are_listed(at, person, account, table):
+    chaos("split", table)
+    at.sign_in(account, person, page=f"table?name={table}")
+    rows = at.rows("[aria-label='Partitions of the table']")
+    assert [row[:2] for row in rows] == [["0", "00000000–7fffffff"], ["1", "80000000–ffffffff"]]
+    for *_, replicas, leader, in_progress in rows:
+        assert len(replicas.split(", ")) == 3 and leader in replicas.split(", ") and in_progress == "–"
+    assert [row[:2] for row in at.rows("[aria-label='Partitions of index by-colour']")] == [["0", "00000000–ffffffff"]]
 
 
 def test_who_may_not_read_is_told(at, iam, person, account, table):

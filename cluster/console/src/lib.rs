@@ -43,12 +43,16 @@ const FAILURES_FORGOTTEN_PER_S: f64 = 0.2;
 /// What one page may take of the control store's time.
 const PATIENCE: Duration = Duration::from_secs(5);
 
+/// Describes the partitions of the table with an ARN, and those of its global indexes. AWS's API has no call for that.
+pub type DescribePartitions = Box<dyn Fn(&str) -> Vec<serde_json::Value> + Send + Sync>;
+
 pub struct Console {
     iam: Arc<iam::Context>,
     recorder: Arc<dyn Recorder>,
     region: Region,
     sealer: Sealer,
     addresses: Addresses,
+    partitions: DescribePartitions,
     /// Set when it is built: it has the console itself as a part.
     front: OnceLock<Weak<Front>>,
 }
@@ -59,9 +63,10 @@ impl Console {
         recorder: Arc<dyn Recorder>,
         region: Region,
         keys: Vec<(u32, Zeroizing<Vec<u8>>)>,
+        partitions: DescribePartitions,
     ) -> Arc<Console> {
         let (sealer, addresses) = (Sealer::new(keys), Addresses::new(FAILURES_AT_ONCE, FAILURES_FORGOTTEN_PER_S));
-        Arc::new(Console { iam, recorder, region, sealer, addresses, front: OnceLock::new() })
+        Arc::new(Console { iam, recorder, region, sealer, addresses, partitions, front: OnceLock::new() })
     }
 
     pub fn route(self: &Arc<Self>) -> Arc<dyn Route> {

@@ -24,6 +24,7 @@ pub mod sign_out;
 pub mod stacks;
 pub mod table;
 mod table_items;
+mod table_partitions;
 pub mod tables;
 pub mod topics;
 pub mod user;

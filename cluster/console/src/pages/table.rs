@@ -1,6 +1,7 @@
-//! One table, with its status, its indexes, and the items of the table or of an index.
+//! One table, with its status, its indexes, its partitions, and the items of the table or of an index.
 
 use super::table_items::{Keys, Search, items};
+use super::table_partitions::partitions;
 use super::*;
 use breakwater_types::rfc3339;
 use layout::{or_dash, part, scrolled, time};
@@ -22,6 +23,8 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
         Ok(found) => (Some(found), None),
         Err(notice) => (None, Some(notice)),
     };
+    // DescribeTable has succeeded, which is the permission that the partitions need.
+    let maps = (visitor.console.partitions)(text(&table, "TableArn"));
     let content = html! {
         (part("Table", Ok(state(&table, &expiry))))
         (part("Indexes", Ok(indexes(name, &table))))
@@ -36,6 +39,7 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
                 }
             }
         }
+        (part("Partitions", Ok(partitions(&maps))))
     };
     let status = if notice.is_some() { StatusCode::BAD_REQUEST } else { StatusCode::OK };
     Reply::page(status, layout::page(visitor, name, "tables", notice.as_ref(), &content))

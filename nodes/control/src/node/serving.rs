@@ -73,7 +73,10 @@ pub async fn open_front(
 ) -> Result<(Server, Arc<Front>)> {
     let (common, platform) = (&settings.common, &base.platform);
     let console_keys = console::keys(&platform.meta, Instant::now() + START_TIMEOUT).await?;
-    let console = Console::new(identities.iam.clone(), base.spool.clone(), common.region.clone(), console_keys);
+    let tables = base.tables.clone();
+    let partitions = Box::new(move |arn: &str| breakwater_dynamodb::splitting::describe_table(&tables, arn));
+    let console =
+        Console::new(identities.iam.clone(), base.spool.clone(), common.region.clone(), console_keys, partitions);
     let listener = Listener::bind(common.at(settings.front_port)).await.context("front port")?;
     let (scope, ready) = (Scope::new(common.account.clone(), common.region.clone()), pages.clone());
     let mut built = None;

@@ -8,10 +8,13 @@ mod plan;
 mod policy;
 mod retirement;
 mod task;
-pub(crate) mod view;
+mod view;
 
 #[cfg(test)]
 mod tests;
+
+pub use policy::mark_raised_throughput;
+pub use view::describe_table;
 
 use crate::node::Context;
 use breakwater_node::Pages;
@@ -21,6 +24,7 @@ use std::sync::Arc;
 /// Starts the task that plans splits, and serves the operator's actions.
 pub fn start(context: &Arc<Context>, tasks: &Tasks, pages: &Pages) {
     tasks.spawn(task::SplitTask { context: context.clone() });
+    pages.register(plan::register_metrics);
     admin::serve(context, pages, "/dynamodb/split", admin::split);
     admin::serve(context, pages, "/dynamodb/partitions", admin::partitions);
 }

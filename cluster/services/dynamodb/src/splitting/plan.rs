@@ -7,11 +7,32 @@ use crate::tables::{self, PartitionRecord, Role, SplitReason, SplitRecord, Table
 use breakwater_aws::AwsError;
 use breakwater_meta::{Compare, Op, Txn};
 use breakwater_types::GroupId;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::registry::Registry;
+use std::sync::LazyLock;
 use tokio::time::Instant;
 
 /// The groups of a table and its indexes, including retired ones. Each takes about 200 bytes of the table's record,
 /// which must stay well under the control store's limit of 1 MiB.
 pub const GROUPS_MAX: usize = 2_048;
+
+type ReasonLabel = [(&'static str, &'static str); 1];
+
+static PLANNED: LazyLock<Family<ReasonLabel, Counter>> = LazyLock::new(Family::default);
+
+pub fn register_metrics(registry: &mut Registry) {
+    registry.register("dynamodb_splits_planned", "Partition splits that this node has planned", PLANNED.clone());
+}
+
+pub fn reason_name(reason: SplitReason) -> &'static str {
+    match reason {
+        SplitReason::Size => "size",
+        SplitReason::Load => "load",
+        SplitReason::Throughput => "throughput",
+        SplitReason::Request => "request",
+    }
+}
 
 /// A split to start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +62,12 @@ pub enum Obstacle {
     SingleHash,
 }
 
+/// An index that was created together with its table has nothing to backfill, even while an import fills the table.
+fn is_backfilling(table: &TableRecord) -> bool {
+    let mut building = table.global_indexes.iter().filter(|index| index.is_being_built());
+    building.any(|index| table.status != TableStatus::Creating || index.created_unix_ms > table.created_unix_ms)
+}
+
 /// Returns the partition of a group if it can be split now.
 pub fn splittable(table: &TableRecord, group: GroupId) -> Result<&PartitionRecord, Obstacle> {
     let (place, partition) = table.find(group).ok_or(Obstacle::NotServing)?;
@@ -49,7 +76,7 @@ pub fn splittable(table: &TableRecord, group: GroupId) -> Result<&PartitionRecor
         (place.role != Role::Serving || is_deleted || table.status == TableStatus::Deleting, Obstacle::NotServing),
         (table.split_of(group).is_some(), Obstacle::Splitting),
         (table.moves.iter().any(|moving| moving.group == group), Obstacle::Moving),
-        (table.global_indexes.iter().any(|index| index.is_being_built()), Obstacle::Backfilling),
+        (is_backfilling(table), Obstacle::Backfilling),
         (table.parent_of(group).is_some_and(|parent| !parent.is_drained), Obstacle::ParentNotDrained),
         (table.encryption.as_ref().is_some_and(|key| key.unusable_unix_ms.is_some()), Obstacle::KeyUnusable),
         (partition.hash_start == partition.hash_end, Obstacle::SingleHash),
@@ -105,7 +132,9 @@ pub async fn start_splits(
     let outcome = ctx.meta.txn(txn, deadline).await.map_err(from_meta)?;
     if outcome.succeeded {
         for SplitPlan { parent, reason, .. } in plans {
-            tracing::info!(table = table.name, group = %parent, ?reason, "planned split");
+            let reason = reason_name(*reason);
+            PLANNED.get_or_create(&[("reason", reason)]).inc();
+            tracing::info!(table = table.name, group = %parent, reason, "planned split");
         }
     }
     Ok(outcome.succeeded.then_some(outcome.revision))

@@ -2,7 +2,7 @@
 
 use super::plan::{SplitPlan, room_for_splits, splittable};
 use crate::node::{PartitionLoad, PartitionSize};
-use crate::tables::{PartitionRecord, SplitReason, TableRecord};
+use crate::tables::{Billing, PartitionRecord, SplitReason, TableRecord};
 use breakwater_types::{GroupId, TableScaling};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -91,7 +91,7 @@ pub fn decide<'l>(
                 others.push((partition, observed.must_wait));
             }
         }
-        let missing = (table.partitions_requested(index, scaling) as usize).saturating_sub(count);
+        let missing = partitions_required(table, index, scaling).saturating_sub(count);
         declared.extend(widest(table, others, missing));
     }
     large.sort_by_key(|(bytes, _)| Reverse(*bytes));
@@ -118,14 +118,28 @@ fn widest(table: &TableRecord, mut partitions: Vec<(&PartitionRecord, bool)>, co
     partitions.into_iter().take(count).map(halve).collect()
 }
 
-impl TableRecord {
-    /// Returns the number of partitions that the table or a global index must be split into for its declared throughput.
-    fn partitions_requested(&self, index: Option<u32>, scaling: &TableScaling) -> u32 {
-        match self.throughput_of(index) {
-            Some((_, limits)) if limits.warm_read_units.or(limits.warm_write_units).is_some() => {
-                self.partitions_needed(index, scaling)
-            }
-            _ => 1,
+/// Returns the number of partitions that a table or global index is split into for its declared throughput.
+fn partitions_required(table: &TableRecord, index: Option<u32>, scaling: &TableScaling) -> usize {
+    let was_raised = table.throughput_of(index).is_some_and(|(_, limits)| limits.was_raised);
+    if was_raised { table.partitions_needed(index, scaling) as usize } else { 1 }
+}
+
+/// Marks the table and the global indexes whose declared throughput an update has raised beyond their partitions.
+pub fn mark_raised_throughput(before: &TableRecord, after: &mut TableRecord, scaling: &TableScaling) {
+    let declared = |table: &TableRecord, index| {
+        let (billing, limits) = table.throughput_of(index)?;
+        let (read_units, write_units) = match billing {
+            Billing::OnDemand => (0, 0),
+            Billing::Provisioned { read_units, write_units } => (read_units, write_units),
+        };
+        Some([read_units, write_units, limits.warm_read_units.unwrap_or(0), limits.warm_write_units.unwrap_or(0)])
+    };
+    for index in before.global_indexes.iter().map(|index| Some(index.number)).chain([None]) {
+        let (Some(old), Some(new)) = (declared(before, index), declared(after, index)) else { continue };
+        let is_raised = old.into_iter().zip(new).any(|(old, new)| new > old);
+        if is_raised && after.partitions_needed(index, scaling) as usize > after.map(index).map_or(0, <[_]>::len) {
+            let index = after.global_indexes.iter_mut().find(|candidate| Some(candidate.number) == index);
+            index.map_or(&mut after.limits, |index| &mut index.limits).was_raised = true;
         }
     }
 }

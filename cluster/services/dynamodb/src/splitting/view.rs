@@ -1,20 +1,23 @@
 //! Describes a table's partitions for operators.
 
+use super::plan::reason_name;
 use crate::node::{Context, Loads};
-use crate::tables::{PartitionRecord, SplitReason, TableRecord};
+use crate::tables::{PartitionRecord, TableRecord};
+use breakwater_types::Scope;
 use serde_json::{Value, json};
 
-fn reason_name(reason: SplitReason) -> &'static str {
-    match reason {
-        SplitReason::Size => "size",
-        SplitReason::Load => "load",
-        SplitReason::Throughput => "throughput",
-        SplitReason::Request => "request",
-    }
+/// Describes the partition maps of the table with this ARN. It returns nothing if this node doesn't know the table yet.
+pub fn describe_table(ctx: &Context, arn: &str) -> Vec<Value> {
+    let find = || {
+        let mut parts = arn.splitn(6, ':').skip(3);
+        let (region, account) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+        ctx.known_table(&Scope::new(account, region), parts.next()?.strip_prefix("table/")?)
+    };
+    find().map(|table| describe(ctx, &table, &ctx.stats.loads())).unwrap_or_default()
 }
 
 /// Returns one description for the table's partition map, and one for each global index's.
-pub(crate) fn describe(ctx: &Context, table: &TableRecord, loads: &Loads) -> Vec<Value> {
+pub(super) fn describe(ctx: &Context, table: &TableRecord, loads: &Loads) -> Vec<Value> {
     let partition = |(ordinal, partition): (usize, &PartitionRecord)| {
         let group = partition.group;
         let size = ctx.stats.size(group);

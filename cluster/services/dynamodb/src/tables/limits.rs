@@ -34,6 +34,9 @@ pub struct ThroughputLimits {
     pub warm_write_units: Option<u64>,
     /// The table's value applies to its indexes too. Theirs is unused.
     pub enforcement: Enforcement,
+    /// Whether an update has raised the declared throughput beyond the partitions. Only then do they split for it, so
+    /// that tables of earlier releases don't split merely because of the upgrade.
+    pub was_raised: bool,
 }
 
 impl ThroughputLimits {
