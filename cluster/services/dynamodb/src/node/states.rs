@@ -6,7 +6,7 @@ use super::context::{Context, Front};
 use super::load::stats_key;
 use crate::backups::record::{is_backed_up, restore_key};
 use crate::operations::restore_table_from_backup::restore_of;
-use crate::tables::{self, GlobalIndexRecord, PartitionRecord, Place, TableRecord, TableStatus, feed_key};
+use crate::tables::{self, GlobalIndexRecord, PartitionRecord, Place, Role, TableRecord, TableStatus, feed_key};
 use breakwater_meta::records::{from_stored, leader_key};
 use breakwater_meta::{Compare, Entry, Op, Txn};
 use std::time::Duration;
@@ -16,6 +16,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The interval while an index is being built. No watch reports its progress, so it is polled.
 const BACKFILL_POLL_INTERVAL: Duration = Duration::from_millis(200);
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The control store takes 1,024 operations in a transaction, fewer than the reports of a large table need.
+const OPERATIONS_MAX: usize = 1_000;
 
 pub async fn reconcile(acts: impl Fn() -> bool + Send, front: Front) {
     let context = front.context();
@@ -89,7 +91,8 @@ async fn advance(context: &Context, entry: &Entry, mut table: TableRecord) -> Re
             success.push(Op::put(entry.key.to_vec(), table.to_stored()?));
         }
         TableStatus::Creating => {
-            if !table.places().all(|(_, partition)| context.has_leader(partition.group)) {
+            // A restore or an import may keep splitting partitions, and the table doesn't wait for their children.
+            if !table.places().all(|(place, p)| place.role != Role::Serving || context.has_leader(p.group)) {
                 return Ok(());
             }
             if let Some(restore) = restore_of(context, &table) {
@@ -113,10 +116,15 @@ async fn advance(context: &Context, entry: &Entry, mut table: TableRecord) -> Re
                 return Ok(());
             }
             // Replicas delete themselves when they see that the record is gone. Group numbers are never reused.
+            success.extend(delete_reports(table.places().map(|(_, partition)| partition)));
             success.push(Op::Delete { key: entry.key.to_vec() });
             success.push(Op::Delete { key: restore_key(&table.scope, &table.name) });
-            success.extend(delete_reports(table.places().map(|(_, partition)| partition)));
         }
+    }
+    // Only reports precede the change of the record, and their groups are being deleted whatever becomes of it.
+    while success.len() > OPERATIONS_MAX {
+        let txn = Txn { success: success.drain(..OPERATIONS_MAX / 2).collect(), ..Txn::default() };
+        context.meta.txn(txn, Instant::now() + STORE_TIMEOUT).await.map_err(|e| e.to_string())?;
     }
     let compares = vec![Compare::ModRevision(entry.key.to_vec(), entry.mod_revision)];
     let txn = Txn { compares, success, failure: vec![] };
