@@ -3,7 +3,7 @@
 
 use breakwater_node::Named;
 use breakwater_signatures::Signer;
-use breakwater_types::{NodeName, Region, SharedClock};
+use breakwater_types::{Region, SharedClock};
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use http::{Request, StatusCode};
@@ -22,6 +22,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 
@@ -60,7 +61,7 @@ type Sender = SendRequest<Full<Bytes>>;
 
 pub struct DynamoDb {
     /// The front doors, nearest first.
-    fronts: Vec<Named>,
+    fronts: watch::Sender<Vec<Named>>,
     region: Region,
     clock: SharedClock,
     tls: TlsConnector,
@@ -97,12 +98,21 @@ fn tls(identity_dir: &Path, clock: &SharedClock) -> anyhow::Result<TlsConnector>
 impl DynamoDb {
     pub fn new(identity_dir: &Path, fronts: Vec<Named>, region: Region, clock: SharedClock) -> anyhow::Result<Self> {
         let tls = tls(identity_dir, &clock)?;
+        let fronts = watch::Sender::new(fronts);
         Ok(DynamoDb { fronts, region, clock, tls, idle: Mutex::default(), slow: Mutex::default() })
     }
 
-    /// Returns the names of the data nodes.
-    pub fn nodes(&self) -> impl Iterator<Item = NodeName> {
-        self.fronts.iter().map(|front| front.name.clone())
+    /// Returns the data nodes, which change when one is added or removed.
+    pub fn fronts(&self) -> watch::Receiver<Vec<Named>> {
+        self.fronts.subscribe()
+    }
+
+    pub fn set_fronts(&self, fronts: Vec<Named>) {
+        if *self.fronts.borrow() == fronts {
+            return;
+        }
+        self.idle.lock().retain(|(address, _)| fronts.iter().any(|front| front.address == *address));
+        self.fronts.send_replace(fronts);
     }
 
     fn is_slow(&self, address: SocketAddr) -> bool {
@@ -134,11 +144,12 @@ impl DynamoDb {
                 return Ok((address, sender));
             }
         }
-        let mut fronts: Vec<&Named> = self.fronts.iter().filter(|front| !tried.contains(&front.address)).collect();
+        let mut fronts = self.fronts.borrow().clone();
+        fronts.retain(|front| !tried.contains(&front.address));
         fronts.sort_by_key(|front| self.is_slow(front.address));
         let mut reason = "no data node is reachable".to_owned();
         for front in fronts {
-            match tokio::time::timeout(CONNECT_TIMEOUT, self.connect(front)).await {
+            match tokio::time::timeout(CONNECT_TIMEOUT, self.connect(&front)).await {
                 Ok(Ok(sender)) => return Ok((front.address, sender)),
                 Ok(Err(e)) => reason = format!("{}: {e}", front.name),
                 Err(_) => self.avoid(front.address),
@@ -189,7 +200,7 @@ impl DynamoDb {
                 let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
                 Ok::<_, hyper::Error>((status, body.map(|body| body.to_bytes()).map_err(|e| e.to_string())))
             };
-            let can_retry_elsewhere = reads && tried.len() < self.fronts.len();
+            let can_retry_elsewhere = reads && tried.len() < self.fronts.borrow().len();
             match tokio::time::timeout(if can_retry_elsewhere { READ_TIMEOUT } else { RESPONSE_TIMEOUT }, exchange)
                 .await
             {

@@ -51,8 +51,15 @@ impl FollowedTables {
 impl Node {
     /// Polls all data nodes for writes. Each reports on the partitions that it leads.
     pub async fn follow_tables(&self) {
-        let from = self.host.dynamodb.nodes();
-        join_all(from.map(|node| self.follow_node(node))).await;
+        let mut fronts = self.host.dynamodb.fronts();
+        loop {
+            let nodes: Vec<NodeName> = fronts.borrow_and_update().iter().map(|front| front.name.clone()).collect();
+            // A poll that is dropped loses nothing: the next one starts from the same positions.
+            tokio::select! {
+                _ = join_all(nodes.into_iter().map(|node| self.follow_node(node))) => return,
+                _ = fronts.changed() => {}
+            }
+        }
     }
 
     async fn follow_node(&self, node: NodeName) {

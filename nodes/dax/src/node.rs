@@ -5,14 +5,14 @@ use crate::control::Control;
 use crate::dynamodb::DynamoDb;
 use crate::listener;
 use crate::metrics::{self, CacheMetrics, Nodes};
-use crate::settings::Settings;
+use crate::settings::{Settings, read_dynamos};
 use anyhow::{Context, Result};
 use breakwater_bootstrap::JoiningNode;
 use breakwater_dax_contract::{CLUSTERS, ClusterRecord, LISTS, NodeRequest};
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{NODES, from_message, from_stored, to_stored};
 use breakwater_metrics::{MetricSender, Minute, publish};
-use breakwater_node::{Pages, Shutdown};
+use breakwater_node::{Pages, Shutdown, Source};
 use breakwater_transport::{Handler, Inbound, Kind, Refusal};
 use breakwater_types::{NodeKind, NodeName};
 use breakwater_uring::Workers;
@@ -31,6 +31,7 @@ use tokio::time::Instant;
 const START_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// How often clusters are reconciled and their other nodes are probed.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
     let common = &settings.common;
@@ -47,6 +48,7 @@ pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
     tracing::info!("ready");
     tokio::select! {
         () = clusters.follow() => {}
+        () = follow_dynamos(&clusters.host.dynamodb) => {}
         () = shutdown.asked() => {}
     }
     pages.not_ready("stopping");
@@ -55,6 +57,19 @@ pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
     }
     stop.send_replace(true);
     Ok(())
+}
+
+/// Follows the setting `dynamos`, which changes when a data node is added or removed.
+async fn follow_dynamos(dynamodb: &DynamoDb) {
+    loop {
+        let dynamos =
+            tokio::task::spawn_blocking(|| read_dynamos(&mut Source::from_process())).await.unwrap_or_default();
+        // The list is empty if the file can't be read.
+        if !dynamos.is_empty() {
+            dynamodb.set_fronts(dynamos);
+        }
+        tokio::time::sleep(RELOAD_INTERVAL).await;
+    }
 }
 
 /// Applies invalidations from other dax-nodes, and reports which clusters have a node here.

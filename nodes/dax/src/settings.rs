@@ -14,12 +14,16 @@ pub struct Settings {
     pub io_uring: bool,
 }
 
+pub fn read_dynamos(source: &mut Source) -> Vec<Named> {
+    source.required("dynamos", "front doors of dynamo nodes; read again every second")
+}
+
 impl Settings {
     pub fn read(source: &mut Source) -> Self {
         let common = Common::read_with_spare_core(source);
         source.check(!common.control.is_empty(), "control: names no control node");
         Settings {
-            dynamos: source.required("dynamos", "front doors of dynamo nodes"),
+            dynamos: read_dynamos(source),
             cache_mb: source.or("cache_mb", 256, "cache size of each cluster's node, in megabytes"),
             connections_max: source.or("connections_max", 4_096, "maximum open connections of a cluster's node"),
             follow_tables: source.or("follow_tables", true, "invalidate cached items when a write bypasses DAX"),

@@ -4,7 +4,7 @@ use crate::liveness::{HUNG_MIN, Liveness, Observation, Reported, evaluate};
 use breakwater_node::Named;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -33,6 +33,8 @@ pub struct Backend {
     probes: Mutex<Probes>,
     /// A connection attempt has failed since the last response.
     is_suspect: AtomicBool,
+    /// False once it has been taken off the list. It is probed until its last connection has ended.
+    is_listed: AtomicBool,
     pub open: AtomicUsize,
     /// It takes from this edge whose connections are; a build of before doesn't, and would read HTTP in it.
     reads_proxy_header: AtomicBool,
@@ -81,6 +83,30 @@ impl Probes {
 }
 
 impl Backend {
+    fn new(named: &Named) -> Backend {
+        Backend {
+            name: named.name.to_string(),
+            address: named.address,
+            liveness: watch::Sender::new(Liveness::Down),
+            probes: Mutex::default(),
+            is_suspect: AtomicBool::new(false),
+            is_listed: AtomicBool::new(true),
+            open: AtomicUsize::new(0),
+            reads_proxy_header: AtomicBool::new(false),
+        }
+    }
+
+    fn is(&self, named: &Named) -> bool {
+        self.name == named.name.as_str() && self.address == named.address
+    }
+
+    /// A front door that is off the list is treated like one that is stopping.
+    fn observe(&self, now: Instant) -> Observation {
+        let observed = self.probes.lock().observe(now);
+        let is_leaving = observed.reported == Reported::Ready && !self.is_listed.load(Ordering::Relaxed);
+        if is_leaving { Observation { reported: Reported::NotReady, ..observed } } else { observed }
+    }
+
     pub fn reads_proxy_header(&self) -> bool {
         self.reads_proxy_header.load(Ordering::Relaxed)
     }
@@ -109,7 +135,7 @@ impl Backend {
 }
 
 pub struct Backends {
-    all: Vec<Arc<Backend>>,
+    all: RwLock<Vec<Arc<Backend>>>,
     turn: Mutex<usize>,
 }
 
@@ -142,7 +168,7 @@ impl Health {
 async fn probe(backends: Arc<Backends>, backend: Arc<Backend>) {
     let mut outstanding = FuturesUnordered::new();
     let (address, mut next) = (backend.address, Instant::now());
-    loop {
+    while !backends.drop_if_unused(&backend) {
         let now = Instant::now();
         if now >= next {
             next = now + PROBE_INTERVAL;
@@ -171,34 +197,53 @@ async fn probe(backends: Arc<Backends>, backend: Arc<Backend>) {
 }
 
 impl Backends {
-    pub fn watch(named: Vec<Named>) -> Arc<Self> {
-        let all: Vec<_> = named
-            .into_iter()
-            .map(|n| {
-                Arc::new(Backend {
-                    name: n.name.to_string(),
-                    address: n.address,
-                    liveness: watch::Sender::new(Liveness::Down),
-                    probes: Mutex::default(),
-                    is_suspect: AtomicBool::new(false),
-                    open: AtomicUsize::new(0),
-                    reads_proxy_header: AtomicBool::new(false),
-                })
-            })
-            .collect();
-        let backends = Arc::new(Backends { all, turn: Mutex::new(0) });
-        for backend in &backends.all {
-            tokio::spawn(probe(backends.clone(), backend.clone()));
-        }
+    pub fn watch(named: &[Named]) -> Arc<Self> {
+        let backends = Arc::new(Backends { all: RwLock::default(), turn: Mutex::new(0) });
+        backends.set(named);
         backends
+    }
+
+    /// Replaces the list of front doors. Those that aren't on it keep their connections, but get no new ones.
+    pub fn set(self: &Arc<Self>, named: &[Named]) {
+        let mut all = self.all.write();
+        for backend in all.iter() {
+            backend.is_listed.store(named.iter().any(|named| backend.is(named)), Ordering::Relaxed);
+        }
+        for named in named {
+            if !all.iter().any(|backend| backend.is(named)) {
+                let backend = Arc::new(Backend::new(named));
+                all.push(backend.clone());
+                tokio::spawn(probe(self.clone(), backend));
+            }
+        }
+        drop(all);
+        self.evaluate();
+    }
+
+    /// Drops a front door that is off the list and has no connections. Returns whether it did.
+    fn drop_if_unused(&self, backend: &Arc<Backend>) -> bool {
+        let is_unused = || !backend.is_listed.load(Ordering::Relaxed) && backend.open.load(Ordering::Relaxed) == 0;
+        if !is_unused() {
+            return false;
+        }
+        let mut all = self.all.write();
+        // It may have been listed again meanwhile.
+        let is_unused = is_unused();
+        if is_unused {
+            all.retain(|other| !Arc::ptr_eq(other, backend));
+            // A connection that has just chosen it must choose again.
+            backend.liveness.send_replace(Liveness::Alive);
+        }
+        is_unused
     }
 
     fn evaluate(&self) {
         // Held so that an older evaluation cannot overwrite a newer one.
         let _exclusive = self.turn.lock();
         let now = Instant::now();
-        let observed: Vec<Observation> = self.all.iter().map(|b| b.probes.lock().observe(now)).collect();
-        for (index, backend) in self.all.iter().enumerate() {
+        let all = self.all.read();
+        let observed: Vec<Observation> = all.iter().map(|b| b.observe(now)).collect();
+        for (index, backend) in all.iter().enumerate() {
             let new = evaluate(&observed, index);
             let changed = backend.liveness.send_if_modified(|old| std::mem::replace(old, new) != new);
             if changed && matches!(new, Liveness::Hung | Liveness::Down) {
@@ -208,7 +253,7 @@ impl Backends {
     }
 
     pub fn any_alive(&self) -> bool {
-        self.all.iter().any(|b| b.takes_connections())
+        self.all.read().iter().any(|b| b.takes_connections())
     }
 
     /// The front doors that take connections: the one with the fewest first, in turn where several have as few.
@@ -218,8 +263,9 @@ impl Backends {
             *turn = turn.wrapping_add(1);
             *turn
         };
-        let n = self.all.len().max(1);
-        let accepting = self.all.iter().enumerate().filter(|(_, b)| b.takes_connections());
+        let all = self.all.read();
+        let n = all.len().max(1);
+        let accepting = all.iter().enumerate().filter(|(_, b)| b.takes_connections());
         let mut order: Vec<(usize, &Arc<Backend>)> = accepting.map(|(i, b)| ((i + turn) % n, b)).collect();
         order.sort_by_cached_key(|(place, b)| {
             (b.is_suspect.load(Ordering::Relaxed), b.open.load(Ordering::Relaxed), *place)
@@ -229,6 +275,7 @@ impl Backends {
 
     pub fn status(&self) -> Vec<Value> {
         self.all
+            .read()
             .iter()
             .map(|b| {
                 let alive = matches!(*b.liveness.borrow(), Liveness::Accepting | Liveness::Alive);
@@ -251,5 +298,24 @@ mod tests {
         assert_eq!(read("HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n"), Some((true, false)));
         assert_eq!(read("HTTP/1.1 503 Service Unavailable\r\n\r\n"), Some((false, false)));
         assert_eq!(read(""), None);
+    }
+
+    #[tokio::test]
+    async fn a_front_door_that_is_taken_off_the_list_keeps_only_its_connections() {
+        // Nothing is probed, because the test never yields.
+        let [a, b] = ["a=127.0.0.1:1", "b=127.0.0.1:2"].map(|text| text.parse::<Named>().unwrap());
+        let backends = Backends::watch(&[a, b.clone()]);
+        let all = backends.all.read().clone();
+        for backend in &all {
+            backend.probes.lock().finish(Instant::now(), Some(true), Instant::now());
+        }
+        all[0].open.store(1, Ordering::Relaxed);
+        backends.set(&[b]);
+        assert_eq!(backends.order().iter().map(|backend| backend.name.as_str()).collect::<Vec<_>>(), ["b"]);
+        assert_eq!(*all[0].liveness.borrow(), Liveness::Alive);
+        assert!(!backends.drop_if_unused(&all[0]));
+        all[0].open.store(0, Ordering::Relaxed);
+        assert!(backends.drop_if_unused(&all[0]) && !backends.drop_if_unused(&all[1]));
+        assert_eq!(backends.status().len(), 1);
     }
 }

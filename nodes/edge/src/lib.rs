@@ -22,6 +22,7 @@ const CONNECTIONS_MAX: usize = 4_096;
 const DATABASE_CONNECTIONS_MAX: usize = 1 << 17;
 /// The client's socket, and the server's socket or the lifeline.
 const FILES_PER_CONNECTION: usize = 2;
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 struct Ports {
     front: SocketAddr,
@@ -48,7 +49,7 @@ fn read(source: &mut Source) -> (Common, Ports) {
         databases: source.optional("databases", "address at which the endpoints of databases are published"),
         controls: source.or("controls", vec![], "pages of control nodes, which know the databases"),
         fronts: source.required("fronts", "front doors of control nodes"),
-        dynamos: source.required("dynamos", "front doors of dynamo nodes"),
+        dynamos: read_dynamos(source),
         connections_max,
         database_connections_max: source.or(
             "database_connections_max",
@@ -58,6 +59,23 @@ fn read(source: &mut Source) -> (Common, Ports) {
         first_byte_ms: source.or("first_byte_ms", 10_000, "in which a client says something"),
     };
     (common, ports)
+}
+
+fn read_dynamos(source: &mut Source) -> Vec<Named> {
+    source.required("dynamos", "front doors of dynamo nodes; read again every second")
+}
+
+/// Follows the setting `dynamos`, which changes when a data node is added or removed.
+async fn follow_dynamos(backends: Arc<Backends>) {
+    loop {
+        tokio::time::sleep(RELOAD_INTERVAL).await;
+        let dynamos =
+            tokio::task::spawn_blocking(|| read_dynamos(&mut Source::from_process())).await.unwrap_or_default();
+        // The list is empty if the file can't be read.
+        if !dynamos.is_empty() {
+            backends.set(&dynamos);
+        }
+    }
 }
 
 /// Runs the node until it is told to stop.
@@ -79,11 +97,12 @@ pub fn main() -> ExitCode {
         let mut backends = Vec::new();
         let (stop, stopping) = tokio::sync::watch::channel(false);
         let mut forwarding = tokio::task::JoinSet::new();
-        let console = ports.console.map(|address| (address, ports.fronts.clone()));
-        let published = [(ports.front, ports.fronts), (ports.dynamodb, ports.dynamos)];
+        let console = ports.console.map(|address| (address, Backends::watch(&ports.fronts)));
+        let dynamos = Backends::watch(&ports.dynamos);
+        tokio::spawn(follow_dynamos(dynamos.clone()));
+        let published = [(ports.front, Backends::watch(&ports.fronts)), (ports.dynamodb, dynamos)];
         for (address, behind) in published.into_iter().chain(console) {
             let listener = breakwater_net::Listener::bind(address).await?;
-            let behind = Backends::watch(behind);
             backends.push(behind.clone());
             let (metrics, stopping) = (metrics.clone(), stopping.clone());
             let first_byte = Duration::from_millis(ports.first_byte_ms);
