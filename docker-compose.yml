@@ -3,6 +3,8 @@
 #
 # BREAKWATER_PORT and BREAKWATER_DYNAMODB_PORT choose other published ports of 127.0.0.1.
 #
+# `scripts/node add ZONE --docker` creates containers like those of x-host: see cluster/launcher/src/containers.rs.
+#
 # Every host is on the backbone, where its address is fixed (by cluster/launcher/src/hosts.rs, which writes it into
 # settings and certificates), and on its zone's network. Names stand in extra_hosts: Docker's own resolver forgets a container that isn't
 # running, and a node must be able to start while another is dead.
@@ -346,6 +348,7 @@ services:
     profiles: [observability]
     volumes:
       - ./scripts/observability/prometheus.yml:/etc/prometheus/prometheus.yml:ro
+      - ${BREAKWATER_ROOT:-./.region}/breakwater/prometheus:/etc/prometheus/targets:ro
     extra_hosts: *names
     networks:
       backbone:

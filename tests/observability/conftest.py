@@ -68,7 +68,9 @@ def addresses():
 def render():
     """The shipped configuration with each name's address put in its place. The label `host` keeps the name."""
     text, known = (SHIPPED / "prometheus.yml").read_text(), addresses()
-    named = set(re.findall(r'"([a-z0-9-]+):940[01]"', text))
+    text = text.replace("/etc/prometheus/targets", str((REGION / "prometheus").resolve()))
+    discovered = "".join(file.read_text() for file in (REGION / "prometheus").glob("*.json"))
+    named = set(re.findall(r'"([a-z0-9-]+):940[01]"', text + discovered))
     assert named == set(known), "the shipped configuration and the region's hosts differ"
     # Containers have names that resolve; here Prometheus is told the address by a relabelling of its own.
     lines = []

@@ -10,6 +10,7 @@ mod init;
 mod input;
 mod kms;
 mod logs;
+mod node;
 mod output;
 mod shell;
 mod status;
@@ -62,6 +63,9 @@ enum Command {
     Logs(logs::Logs),
     /// Injects or reverts a fault.
     Chaos(chaos::Chaos),
+    /// Adds, drains, removes and lists DynamoDB's data nodes.
+    #[command(subcommand)]
+    Node(node::Node),
     /// Creates, lists and deletes the region's AWS accounts.
     #[command(subcommand)]
     Account(account::Account),
@@ -131,6 +135,7 @@ fn run(Cli { args, command }: Cli) -> Result<ExitCode> {
         Command::Status(command) => return command.run(&args),
         Command::Logs(command) => command.run(&args)?,
         Command::Chaos(command) => command.run(&args)?,
+        Command::Node(command) => command.run(&args)?,
         Command::Account(command) => command.run(&args)?,
         Command::HostProfile(command) => command.run(&args)?,
         Command::Image(command) => command.run(args.docker)?,

@@ -1,17 +1,22 @@
 //! Hosts as containers of docker-compose.yml.
 
 use crate::chaos::Action;
+use crate::data_nodes::{CONTAINER_HOST_DIR, DataNode};
 use crate::hosts::{Host, Settings};
 use crate::last_error::last_error;
 use crate::region::{Condition, Driver};
 use anyhow::{Context, Result, bail};
 use breakwater_types::NodeKind;
+use serde_json::Value;
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::process::Command;
 
 pub struct Containers {
     project: String,
+    /// The hosts that docker-compose.yml doesn't have. Their containers are created here.
+    added: BTreeSet<DataNode>,
 }
 
 const DOCKER: &str = "docker";
@@ -31,7 +36,7 @@ fn docker(arguments: &[&str]) -> Result<String> {
 
 impl Containers {
     pub fn new(settings: &Settings) -> Self {
-        Containers { project: settings.name.clone() }
+        Containers { project: settings.name.clone(), added: settings.data_nodes.added.clone() }
     }
 
     fn container(&self, host: &Host) -> String {
@@ -51,17 +56,91 @@ impl Containers {
     fn inspect(&self, host: &Host, format: &str) -> Option<String> {
         docker(&["inspect", "--format", format, &self.container(host)]).ok()
     }
+
+    fn is_added(&self, host: &Host) -> bool {
+        DataNode::parse(host.name.as_str()).is_some_and(|node| self.added.contains(&node))
+    }
+
+    /// Starts the container of an added host. It is created anew, because `docker compose up` may have replaced the image
+    /// and the networks since it last ran.
+    fn start_added(&self, host: &Host) -> Result<()> {
+        let edge = docker(&["inspect", "--format", "{{json .}}", &format!("{}-edge", self.project)])?;
+        let arguments = self.create_arguments(host, &serde_json::from_str(&edge)?)?;
+        self.delete(host)?;
+        docker(&arguments.iter().map(String::as_str).collect::<Vec<_>>())?;
+        let zone =
+            host.zone.as_ref().and_then(|zone| zone.as_str().strip_prefix("az-")).context("the host has no zone")?;
+        let container = self.container(host);
+        docker(&[
+            "network",
+            "connect",
+            "--alias",
+            host.name.as_str(),
+            &self.network(&format!("zone-{zone}")),
+            &container,
+        ])?;
+        docker(&["start", &container]).map(|_| ())
+    }
+
+    /// The arguments that create a container like those of `x-host` in docker-compose.yml. `edge` is the description of the
+    /// edge's container, which has the image, the environment and the folder of hosts that compose has chosen.
+    fn create_arguments(&self, host: &Host, edge: &Value) -> Result<Vec<String>> {
+        let list = |list: &Value| list.as_array().cloned().unwrap_or_default();
+        let mount = list(&edge["Mounts"]).into_iter().find(|mount| mount["Destination"] == CONTAINER_HOST_DIR);
+        let hosts = mount.as_ref().and_then(|mount| mount["Source"].as_str()?.strip_suffix("edge"));
+        let hosts = hosts.context("the edge's container doesn't mount its host's folder")?;
+        let name = host.name.as_str();
+        let mut options = vec![
+            ("--name", self.container(host)),
+            ("--hostname", name.to_owned()),
+            ("--volume", format!("{hosts}{name}:{CONTAINER_HOST_DIR}")),
+            ("--network", self.network("backbone")),
+            ("--ip", host.address.to_string()),
+            ("--network-alias", name.to_owned()),
+            ("--cap-add", "NET_ADMIN".to_owned()),
+            ("--stop-timeout", "12".to_owned()),
+        ];
+        for (option, values) in [("--env", &edge["Config"]["Env"]), ("--add-host", &edge["HostConfig"]["ExtraHosts"])] {
+            options.extend(list(values).iter().filter_map(|value| Some((option, value.as_str()?.to_owned()))));
+        }
+        // With these labels, `docker compose down --remove-orphans` removes the container.
+        let project = edge["Config"]["Labels"]["com.docker.compose.project"].as_str().unwrap_or(&self.project);
+        let labels = [
+            ("project", project),
+            ("service", name),
+            ("oneoff", "False"),
+            ("container-number", "1"),
+            ("config-hash", ""),
+        ];
+        options.extend(labels.map(|(label, value)| ("--label", format!("com.docker.compose.{label}={value}"))));
+        let image = edge["Image"].as_str().context("the edge's container has no image")?;
+        let options = options.into_iter().flat_map(|(option, value)| [option.to_owned(), value]);
+        Ok(["create".to_owned()].into_iter().chain(options).chain([image.to_owned()]).collect())
+    }
 }
 
 impl Driver for Containers {
     fn start(&self, host: &Host) -> Result<()> {
+        if self.is_added(host) && !self.is_up(host) {
+            return self.start_added(host);
+        }
         docker(&["start", &self.container(host)]).map(|_| ())
+    }
+    fn delete(&self, host: &Host) -> Result<()> {
+        if self.inspect(host, "{{.Id}}").is_none() {
+            return Ok(());
+        }
+        docker(&["rm", "--force", &self.container(host)]).map(|_| ())
     }
     fn published(&self, host: &Host, port: u16) -> Option<u16> {
         let addresses = docker(&["port", &self.container(host), &format!("{port}/tcp")]).ok()?;
         addresses.lines().next()?.rsplit(':').next()?.parse().ok()
     }
     fn stop(&self, host: &Host) -> Result<()> {
+        // `docker compose up` doesn't create the containers of added hosts.
+        if self.is_added(host) && !self.is_up(host) {
+            return Ok(());
+        }
         docker(&["stop", "-t", "12", &self.container(host)]).map(|_| ())
     }
     fn kill(&self, host: &Host) -> Result<()> {
@@ -162,5 +241,35 @@ impl Driver for Containers {
     }
     fn page(&self, host: &Host, port: u16) -> Option<SocketAddr> {
         self.is_up(host).then(|| SocketAddr::new(host.address, port))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::hosts::Place;
+    use serde_json::json;
+
+    #[test]
+    fn an_added_host_gets_the_image_environment_and_folder_of_the_other_containers() {
+        let settings = Settings::new("breakwater");
+        let host = Place::Containers.data_host(&settings, DataNode { zone: 'b', number: 2 }).unwrap();
+        let edge = json!({
+            "Image": "sha256:1f",
+            "Config": {"Env": ["BREAKWATER_HOST_APT=true"], "Labels": {"com.docker.compose.project": "main"}},
+            "HostConfig": {"ExtraHosts": ["edge:172.29.0.10"]},
+            "Mounts": [{"Source": "/srv/breakwater/hosts/edge", "Destination": "/var/lib/breakwater"}],
+        });
+        let arguments = Containers::new(&settings).create_arguments(&host, &edge).unwrap().join(" ");
+        for part in [
+            "create --name breakwater-dynamo-node-b2 ",
+            " --volume /srv/breakwater/hosts/dynamo-node-b2:/var/lib/breakwater ",
+            " --network breakwater_backbone --ip 172.29.2.22 ",
+            " --env BREAKWATER_HOST_APT=true --add-host edge:172.29.0.10 ",
+            " --label com.docker.compose.project=main ",
+        ] {
+            assert!(arguments.contains(part), "{part}: {arguments}");
+        }
+        assert!(arguments.ends_with(" sha256:1f"), "{arguments}");
     }
 }

@@ -1,6 +1,7 @@
 //! The hosts of a region and their settings.
 
 use crate::browser_ports::is_restricted;
+use crate::data_nodes::{DataNode, DataNodeChanges};
 use anyhow::{Context, Result, bail};
 use breakwater_types::{AccountId, NodeKind, NodeName, Region as RegionName, Zone};
 use serde::{Deserialize, Serialize};
@@ -55,7 +56,11 @@ pub struct Settings {
     pub listen: Ipv4Addr,
     /// The second byte of the hosts' loopback addresses.
     pub network: u8,
+    /// At the first start.
     pub dynamo_nodes_per_zone: u8,
+    /// Stored in a file of its own.
+    #[serde(skip)]
+    pub data_nodes: DataNodeChanges,
     /// Partitions of a table at least.
     pub partitions_min: u32,
     /// How long items stay after their time to live is over.
@@ -85,6 +90,7 @@ impl Settings {
             listen: loopback(),
             network: if name == "breakwater" { 77 } else { (hash % 150) as u8 + NETWORKS },
             dynamo_nodes_per_zone: 1,
+            data_nodes: DataNodeChanges::default(),
             partitions_min: 1,
             expiry_delay_s: 0,
             engine: "fjall".to_owned(),
@@ -162,6 +168,17 @@ impl Place {
             Place::Containers => Ipv4Addr::new(172, 29, zone as u8, n).into(),
         }
     }
+
+    pub fn data_host(self, settings: &Settings, node: DataNode) -> Result<Host> {
+        let zone =
+            ZONES.iter().position(|letter| *letter == node.zone).context("the data node's zone doesn't exist")?;
+        Ok(Host {
+            name: node.to_string().parse()?,
+            kind: NodeKind::Dynamo,
+            zone: Some(format!("az-{}", node.zone).parse()?),
+            address: self.address(settings, zone + 1, node.address_byte()),
+        })
+    }
 }
 
 /// The hosts, those first that others wait for.
@@ -179,15 +196,8 @@ pub fn hosts(settings: &Settings, place: Place) -> Result<Vec<Host>> {
             address: address(z + 1, 11),
         });
     }
-    for (z, letter) in ZONES.iter().enumerate() {
-        for n in 1..=settings.dynamo_nodes_per_zone {
-            hosts.push(Host {
-                name: format!("dynamo-node-{letter}{n}").parse()?,
-                kind: NodeKind::Dynamo,
-                zone: Some(format!("az-{letter}").parse()?),
-                address: address(z + 1, 20 + n),
-            });
-        }
+    for node in ZONES.into_iter().flat_map(|zone| settings.data_nodes.nodes(zone, settings.dynamo_nodes_per_zone)) {
+        hosts.push(place.data_host(settings, node)?);
     }
     let kinds =
         [(NodeKind::Kms, 31), (NodeKind::Sql, 41), (NodeKind::Dax, 51), (NodeKind::Cache, 61), (NodeKind::Compute, 71)];
@@ -215,6 +225,11 @@ fn list(hosts: &[Host], kind: NodeKind, near: Option<&Zone>, port: u16) -> Strin
     }
     out.push(']');
     out
+}
+
+/// The setting with the data nodes' front doors, for the edge or a dax-node.
+pub fn dynamos_line(settings: &Settings, hosts: &[Host], host: &Host) -> String {
+    format!("dynamos = {}\n", list(hosts, NodeKind::Dynamo, host.zone.as_ref(), settings.front_port(DYNAMODB_PORT)))
 }
 
 /// Where a host finds its things.
@@ -263,7 +278,7 @@ pub fn node_toml(settings: &Settings, hosts: &[Host], host: &Host, layout: &Layo
             let _ = writeln!(out, "databases = \"{bind}\"");
             let _ = writeln!(out, "controls = {}", list(hosts, NodeKind::Control, None, METRICS_PORT));
             let _ = writeln!(out, "fronts = {}", list(hosts, NodeKind::Control, None, fronts));
-            let _ = writeln!(out, "dynamos = {}", list(hosts, NodeKind::Dynamo, None, dynamos));
+            out.push_str(&dynamos_line(settings, hosts, host));
         }
         NodeKind::Control | NodeKind::Dynamo => {
             let _ = writeln!(out, "rpc_port = {RPC_PORT}");
@@ -312,7 +327,7 @@ pub fn node_toml(settings: &Settings, hosts: &[Host], host: &Host, layout: &Layo
             let _ = writeln!(out, "rpc_port = {RPC_PORT}");
             let _ = writeln!(out, "control = {}", list(hosts, NodeKind::Control, near, RPC_PORT));
             let _ = writeln!(out, "join = {}", list(hosts, NodeKind::Control, near, JOIN_PORT));
-            let _ = writeln!(out, "dynamos = {}", list(hosts, NodeKind::Dynamo, near, dynamos));
+            out.push_str(&dynamos_line(settings, hosts, host));
         }
         NodeKind::Cache => {
             let _ = writeln!(out, "rpc_port = {RPC_PORT}");

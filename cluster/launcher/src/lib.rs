@@ -13,6 +13,7 @@ pub mod cli;
 mod containers;
 mod control_calls;
 mod data_folder;
+pub mod data_nodes;
 mod fault_records;
 mod hints;
 mod host_commands;

@@ -3,6 +3,7 @@
 use crate::admin_key::AdminKey;
 use crate::browser_ports::is_restricted;
 use crate::chaos::Action;
+use crate::data_nodes::{DataNodeChanges, write_prometheus_targets};
 use crate::hints::Hints;
 use crate::hosts::{DYNAMODB_PORT, FRONT_PORT, Host, METRICS_PORT, NETWORKS, Place, Settings, hosts};
 use crate::pages::AdminError;
@@ -59,6 +60,10 @@ pub trait Driver: Send + Sync {
     fn arm(&self, host: &Host, plan: &str) -> Result<()>;
     /// Removes all that a host stores, which must not be running. Its identity and its settings stay.
     fn wipe(&self, host: &Host) -> Result<()>;
+    /// Ends what is left of a host that has been removed from the region. Its folder stays.
+    fn delete(&self, host: &Host) -> Result<()> {
+        self.kill(host)
+    }
     fn is_up(&self, host: &Host) -> bool;
     /// Whether the host runs with the programs and settings that a start would give it now.
     fn is_current(&self, host: &Host) -> Result<bool> {
@@ -109,6 +114,10 @@ pub struct Region {
     pub hosts: Vec<Host>,
     pub driver: Box<dyn Driver>,
     pub hints: Hints,
+    pub(crate) place: Place,
+    pub(crate) binaries: PathBuf,
+    /// The temporary settings that the region was opened with.
+    extra: String,
 }
 
 /// The administrator's access key as control nodes load it at their first start.
@@ -239,21 +248,29 @@ impl Region {
             Err(_) if docker => settings,
             Err(_) => Settings { network: free_network(settings.network), ..settings },
         };
-        let hosts = hosts(&settings, if docker { Place::Containers } else { Place::Processes })?;
+        let settings = Settings { data_nodes: DataNodeChanges::load(&root)?, ..settings };
+        let place = if docker { Place::Containers } else { Place::Processes };
+        let hosts = hosts(&settings, place)?;
         let hints = Hints::new(&root, &settings.name, docker);
         let driver: Box<dyn Driver> = if docker {
             Box::new(Containers::new(&settings))
         } else {
             Box::new(Processes {
                 root: root.clone(),
-                binaries,
+                binaries: binaries.clone(),
                 settings: settings.clone(),
                 hosts: hosts.clone(),
                 hints: hints.clone(),
                 extra: lines(extra),
             })
         };
-        Ok(Region { root, settings, hosts, driver, hints })
+        Ok(Region { root, settings, hosts, driver, hints, place, binaries, extra: extra.to_owned() })
+    }
+
+    /// Returns the region with the hosts that it has now.
+    pub fn reopen(&self) -> Result<Self> {
+        let docker = self.place == Place::Containers;
+        Self::open_with(self.root.clone(), self.settings.clone(), self.binaries.clone(), docker, &self.extra)
     }
 
     /// An error where nothing was ever started under this name.
@@ -478,17 +495,26 @@ impl Region {
 pub fn initialise_for_containers(root: &Path, settings: &Settings, host_dir: &Path) -> Result<()> {
     let hosts = hosts(settings, Place::Containers)?;
     initialise(root, settings, &hosts, None)?;
-    let binaries = Path::new("/usr/local/bin");
-    for host in &hosts {
-        let dir = host.dir(root);
-        for sub in ["log", "run", "data", "identity"] {
-            create_folder(&dir.join(sub))?;
-        }
-        let layout = crate::hosts::Layout { dir: host_dir, place: Place::Containers, binaries, extra: "" };
-        fs::write(dir.join("node.toml"), crate::hosts::node_toml(settings, &hosts, host, &layout)?)?;
-        fs::write(dir.join("agent.toml"), crate::hosts::agent_toml(settings, &hosts, host, &layout)?)?;
-    }
+    hosts.iter().try_for_each(|host| write_container_settings(root, settings, &hosts, host, host_dir))?;
+    write_prometheus_targets(root, &hosts)?;
     write_private(&root.join("region.json"), &serde_json::to_vec_pretty(settings)?)
+}
+
+pub(crate) fn write_container_settings(
+    root: &Path,
+    settings: &Settings,
+    hosts: &[Host],
+    host: &Host,
+    host_dir: &Path,
+) -> Result<()> {
+    let dir = host.dir(root);
+    for sub in ["log", "run", "data", "identity"] {
+        create_folder(&dir.join(sub))?;
+    }
+    let binaries = Path::new("/usr/local/bin");
+    let layout = crate::hosts::Layout { dir: host_dir, place: Place::Containers, binaries, extra: "" };
+    fs::write(dir.join("node.toml"), crate::hosts::node_toml(settings, hosts, host, &layout)?)?;
+    Ok(fs::write(dir.join("agent.toml"), crate::hosts::agent_toml(settings, hosts, host, &layout)?)?)
 }
 
 #[cfg(test)]

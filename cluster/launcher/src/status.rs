@@ -1,9 +1,10 @@
 //! What every host says of itself, as a table.
 
+mod group_rows;
 mod partitions;
 mod problems;
 
-pub use partitions::format_partitions;
+pub use partitions::{format_bytes, format_partitions};
 
 use crate::hosts::{AGENT_PORT, METRICS_PORT};
 use crate::{Condition, Region, pages};
@@ -102,9 +103,11 @@ impl Status {
             .iter()
             .flat_map(|host| host.groups.iter().map(move |group| (host, group)))
             .filter(|(host, group)| {
-                let named = group["what"]
-                    .as_str()
-                    .is_some_and(|w| w.strip_prefix(what).is_some_and(|rest| rest.is_empty() || rest.starts_with(' ')));
+                let named = group["what"].as_str().is_some_and(|w| {
+                    // A table's leader is that of a partition that serves requests.
+                    let is_serving = problems::Stage::of(w) == problems::Stage::Serving;
+                    w.strip_prefix(what).is_some_and(|rest| rest.is_empty() || (rest.starts_with(' ') && is_serving))
+                });
                 named && group["leader"].as_str() == Some(&host.name)
             })
             .map(|(host, group)| (host.name.clone(), group.clone()))
@@ -145,17 +148,7 @@ impl Status {
                 reason.as_deref().unwrap_or("")
             );
         }
-        let groups = problems::groups(&self.hosts);
-        if !groups.is_empty() {
-            let _ = writeln!(out, "\n{:<42} {:<18} {:<16} TERM", "GROUP", "LEADER", "HEALTHY");
-            for group in groups.iter().take(ROWS_MAX) {
-                let leader = group.leader.unwrap_or("nobody");
-                let _ = writeln!(out, "{:<42} {leader:<18} {:<16} {}", group.name, group.members(), group.term);
-            }
-            if groups.len() > ROWS_MAX {
-                let _ = writeln!(out, "… and {} more", groups.len() - ROWS_MAX);
-            }
-        }
+        out.push_str(&group_rows::format(&problems::groups(&self.hosts)));
         let instances: String = self.hosts.iter().filter_map(HostStatus::instances_row).collect();
         if !instances.is_empty() {
             let _ = write!(out, "\nINSTANCES\n{instances}");
@@ -195,7 +188,7 @@ impl HostStatus {
         (!parts.is_empty()).then(|| format!("- {}: {}\n", self.name, parts.join("; ")))
     }
 
-    fn state(&self) -> &str {
+    pub(crate) fn state(&self) -> &str {
         match &self.condition {
             Some(condition) => &condition.state,
             None if self.ready && self.rebuilding => "rebuilding",
@@ -371,6 +364,58 @@ mod tests {
             assert!(row(&status.table(), "meta").contains("2/3"));
             assert_eq!(status.problems, ["meta has 2 of 3 replicas; down or behind: c"]);
         }
+    }
+
+    /// Four hosts that report the same groups, each given as its description, its leader and its members.
+    fn with_groups(groups: &[(&str, Option<&str>, Value)]) -> Status {
+        let group = |(id, (what, leader, members)): (usize, &(&str, Option<&str>, Value))| json!({"group": id, "what": what, "role": "follower", "leader": leader, "term": id, "members": members});
+        let groups: Vec<Value> = groups.iter().enumerate().map(group).collect();
+        Status::of(["a", "b", "c", "d"].map(|name| HostStatus { groups: groups.clone(), ..host(name, "a") }).into())
+    }
+
+    /// Healthy voters on a, b and c, and `others`.
+    fn members(others: &[Value]) -> Value {
+        let voters = ["a", "b", "c"].map(|node| json!({"node": node, "voter": true, "healthy": true}));
+        voters.iter().chain(others).cloned().collect()
+    }
+
+    #[test]
+    fn splits_and_moves_are_shown_and_are_no_problems() {
+        let status = with_groups(&[
+            ("table t partition 0", Some("a"), members(&[json!({"node": "d", "voter": false, "healthy": false})])),
+            ("table t partition 1", Some("a"), members(&[json!({"node": "d", "voter": true, "healthy": false})])),
+            ("table t new group 2", None, members(&[])),
+            ("table t new group 3", Some("b"), members(&[])),
+            ("table t retired group 4", Some("c"), members(&[])),
+            ("group 5", None, members(&[])),
+        ]);
+        assert_eq!(status.problems, [""; 0]);
+        let expected = "… and 1 retired by splits\n\nIN PROGRESS\n- table t: 1 split\n\
+                        - table t partition 0: moving a replica to d\n- table t partition 1: moving a replica\n";
+        assert!(status.table().ends_with(expected), "{}", status.table());
+        assert_eq!(status.leaders("table t")[0].1["what"], "table t partition 1");
+    }
+
+    #[test]
+    fn a_group_is_one_row_even_if_its_replicas_name_it_differently() {
+        let mut status = with_groups(&[("table t partition 0", Some("a"), members(&[]))]);
+        status.hosts[1].groups[0]["what"] = "table t partition 1".into();
+        status.hosts[3].groups[0] = json!({"group": 0, "what": "group 0", "term": 0, "members": []});
+        let status = Status::of(status.hosts);
+        assert_eq!(status.table().matches("3/3").count(), 1);
+        assert_eq!(status.problems, [""; 0]);
+    }
+
+    #[test]
+    fn an_unhealthy_group_is_among_the_rows_of_a_large_table() {
+        let names: Vec<String> = (0..300).map(|n| format!("table t partition {n}")).collect();
+        let groups: Vec<_> =
+            names.iter().map(|name| (name.as_str(), (!name.ends_with(" 299")).then_some("a"), members(&[]))).collect();
+        let table = with_groups(&groups).table();
+        let rows: Vec<&str> = table.lines().filter(|line| line.starts_with("table t ")).collect();
+        assert_eq!(rows.len(), ROWS_MAX);
+        assert!(rows[2].starts_with("table t partition 2 ") && rows[ROWS_MAX - 1].contains("nobody"), "{table}");
+        assert!(table.contains("… and 260 more"));
     }
 
     #[test]

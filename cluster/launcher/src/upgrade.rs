@@ -71,13 +71,15 @@ pub fn discard_progress(region: &Region) {
     let _ = fs::remove_file(region.root.join(PROGRESS_FILE));
 }
 
-/// Two upgrades at once would stop two hosts at once.
-fn lock(region: &Region) -> Result<File> {
+/// Two upgrades at once would stop two hosts at once, and so would the removal of a data node during an upgrade.
+pub(crate) fn lock(region: &Region) -> Result<File> {
     let path = region.root.join("upgrade.lock");
     let file = File::create(&path).with_context(|| path.display().to_string())?;
     match file.try_lock() {
         Ok(()) => Ok(file),
-        Err(TryLockError::WouldBlock) => bail!("another upgrade of this region is running"),
+        Err(TryLockError::WouldBlock) => {
+            bail!("another upgrade of this region is running, or a data node is being added or removed")
+        }
         Err(TryLockError::Error(e)) => Err(e).with_context(|| path.display().to_string()),
     }
 }

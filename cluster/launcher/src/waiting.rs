@@ -24,13 +24,24 @@ impl Region {
 
     /// Waits until all hosts are ready, and reports which ones are not.
     pub fn wait_ready(&self, timeout: Duration, report: &mut dyn FnMut(&str)) -> Result<()> {
-        self.wait(timeout, report, &mut |_| Ok(()))
+        self.wait(&self.hosts, timeout, report, &mut |_| Ok(()))
     }
 
     /// Like [`Region::wait_ready`], but fails early with the last error of a host that can't start.
     pub fn wait_started(&self, timeout: Duration, before: &RestartCounts, report: &mut dyn FnMut(&str)) -> Result<()> {
+        self.wait_for_hosts(&self.hosts, timeout, before, report)
+    }
+
+    /// Like [`Region::wait_started`], for some of the hosts.
+    pub(crate) fn wait_for_hosts(
+        &self,
+        hosts: &[Host],
+        timeout: Duration,
+        before: &RestartCounts,
+        report: &mut dyn FnMut(&str),
+    ) -> Result<()> {
         let mut last_check = Instant::now();
-        self.wait(timeout, report, &mut |waiting| {
+        self.wait(hosts, timeout, report, &mut |waiting| {
             if last_check.elapsed() < CRASH_CHECK_INTERVAL {
                 return Ok(());
             }
@@ -62,13 +73,14 @@ impl Region {
 
     fn wait(
         &self,
+        hosts: &[Host],
         timeout: Duration,
         report: &mut dyn FnMut(&str),
         check: &mut dyn FnMut(&[&Host]) -> Result<()>,
     ) -> Result<()> {
         let deadline = Instant::now() + timeout;
         let mut reported = String::new();
-        let hosts: Vec<&Host> = self.hosts.iter().filter(|host| !self.driver.awaits_upgrade(host)).collect();
+        let hosts: Vec<&Host> = hosts.iter().filter(|host| !self.driver.awaits_upgrade(host)).collect();
         loop {
             let waiting: Vec<(&Host, String)> =
                 hosts.iter().filter_map(|host| Some((*host, self.why_not_ready(host)?))).collect();

@@ -107,7 +107,7 @@ impl TableOptions {
         if done > 0 {
             say(&format!("split {}", partitions(done)));
         }
-        let logs = region.hints.command("logs dynamo-node");
+        let logs = region.hints.command("logs");
         ensure!(
             done == groups.len(),
             "the split of {} was cancelled: {logs} shows why",

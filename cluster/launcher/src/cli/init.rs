@@ -1,6 +1,7 @@
 //! `breakwater init`.
 
 use super::RegionArgs;
+use crate::data_nodes::DataNodeChanges;
 use crate::{Settings, initialise_for_containers};
 use anyhow::Result;
 use clap::Args;
@@ -15,6 +16,8 @@ pub struct Init {
 
 impl Init {
     pub fn run(&self, args: &RegionArgs) -> Result<()> {
-        initialise_for_containers(&args.folder()?, &Settings::new(&args.name), &self.host_dir)
+        let root = args.folder()?;
+        let settings = Settings { data_nodes: DataNodeChanges::load(&root)?, ..Settings::new(&args.name) };
+        initialise_for_containers(&root, &settings, &self.host_dir)
     }
 }

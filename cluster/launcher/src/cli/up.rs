@@ -5,7 +5,7 @@ use super::input::hidden_line;
 use super::output::say;
 use crate::node_settings::{Change, NodeSettings};
 use crate::programs::is_installed;
-use crate::{AdminKey, Region, StartOptions, find_programs, host_commands, names};
+use crate::{AdminKey, Region, StartOptions, data_nodes, find_programs, host_commands, names};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use std::time::{Duration, Instant};
@@ -101,6 +101,8 @@ impl Up {
         if let Some(note) = note_on_node_settings(&region, args.docker) {
             report(&note);
         }
+        // An interrupted `node remove` may have taken a node off the lists.
+        data_nodes::publish(&region)?;
         let before = region.restart_counts();
         region.start(&mut report)?;
         region.wait_started(READY_TIMEOUT, &before, &mut report)?;

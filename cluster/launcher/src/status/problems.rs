@@ -4,6 +4,34 @@ use super::{HostStatus, Status};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The number of replicas of a partition that isn't moving.
+const REPLICAS: usize = 3;
+
+/// Where a group is in its life, according to the description that a data node gives it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// A partition, or a group of the control nodes.
+    Serving,
+    /// `table T new group N`: a split is filling it.
+    Child,
+    /// `table T retired group N`: it has been split.
+    Retired,
+    /// `group N`: no table has it, so its replicas are about to be deleted.
+    Unlisted,
+}
+
+impl Stage {
+    pub fn of(description: &str) -> Stage {
+        let mut words = description.rsplit(' ').skip(1);
+        match (words.next(), words.next()) {
+            (Some("group"), Some("new")) => Stage::Child,
+            (Some("group"), Some("retired")) => Stage::Retired,
+            (Some("group"), None) => Stage::Unlisted,
+            _ => Stage::Serving,
+        }
+    }
+}
+
 /// A Raft group, from the reports of all its replicas.
 pub(super) struct GroupHealth<'a> {
     pub name: &'a str,
@@ -11,14 +39,29 @@ pub(super) struct GroupHealth<'a> {
     pub leader: Option<&'a str>,
     pub term: u64,
     pub voters: usize,
-    pub learners: usize,
+    pub learners: Vec<&'a str>,
+    pub stage: Stage,
+    /// It has members on more hosts than it has replicas.
+    pub is_moving: bool,
     /// Voters that are down, stopped or behind.
     pub unhealthy: Vec<&'a str>,
     pub is_resting: bool,
 }
 
+/// Replicas describe a partition differently until all of them have seen a split, so only its number identifies it.
 fn id(group: &Value) -> Option<(&str, Option<u64>)> {
-    Some((group["what"].as_str()?, group["group"].as_u64()))
+    let (what, number) = (group["what"].as_str()?, group["group"].as_u64());
+    let is_partition = number.is_some() && (what.starts_with("table ") || Stage::of(what) == Stage::Unlisted);
+    Some((if is_partition { "" } else { what }, number))
+}
+
+fn listed_name(group: &Value) -> Option<&str> {
+    group["what"].as_str().filter(|name| Stage::of(name) != Stage::Unlisted)
+}
+
+/// Puts partition 2 before partition 10.
+fn sort_key(name: &str) -> (&str, Option<u64>) {
+    name.rsplit_once(' ').and_then(|(rest, last)| Some((rest, Some(last.parse().ok()?)))).unwrap_or((name, None))
 }
 
 /// Returns the groups in the order of their names.
@@ -27,10 +70,14 @@ pub(super) fn groups(hosts: &[HostStatus]) -> Vec<GroupHealth<'_>> {
         hosts.iter().filter(|host| host.is_reached()).map(|host| (host.name.as_str(), host)).collect();
     let mut stopped = BTreeSet::new();
     let mut best = BTreeMap::new();
+    let mut listed_names = BTreeMap::new();
     for (host, group) in hosts.iter().flat_map(|host| host.groups.iter().map(move |group| (host, group))) {
         let Some(id) = id(group) else { continue };
         if group["role"] == "stopped" {
             stopped.insert((id, host.name.as_str()));
+        }
+        if let Some(name) = listed_name(group) {
+            listed_names.insert(id, name);
         }
         // Prefer the report with the newest term, and within that term the leader's, which knows the followers.
         let rank = (group["term"].as_u64(), group["leader"] == *host.name);
@@ -42,24 +89,32 @@ pub(super) fn groups(hosts: &[HostStatus]) -> Vec<GroupHealth<'_>> {
     let mut all = Vec::new();
     for (id, (_, group)) in best {
         let running = |node: &str| reachable.get(node).filter(|_| !stopped.contains(&(id, node)));
+        let name = listed_name(group).or(listed_names.get(&id).copied()).or(group["what"].as_str()).unwrap_or_default();
+        let stage = Stage::of(name);
         // A leader detects a lost member only after a delay, and not at all while the group is idle. A host with a
         // different Raft id has lost the member's data.
         let is_healthy = |member: &Value| {
             let host = member["node"].as_str().and_then(running);
-            member["healthy"] != false && host.is_some_and(|host| host.raft_id == member["raft_id"].as_u64())
+            // The followers of a child lag while the split fills it.
+            let is_current = member["healthy"] != false || stage == Stage::Child;
+            is_current && host.is_some_and(|host| host.raft_id == member["raft_id"].as_u64())
         };
         let members = group["members"].as_array().map_or(&[][..], Vec::as_slice);
         let voters: Vec<&Value> = members.iter().filter(|member| member["voter"] == true).collect();
+        let nodes: BTreeSet<&str> = members.iter().filter_map(|member| member["node"].as_str()).collect();
         all.push(GroupHealth {
-            name: id.0,
+            name,
+            stage,
+            is_moving: name.starts_with("table ") && nodes.len() > REPLICAS,
             leader: group["leader"].as_str().filter(|leader| running(leader).is_some()),
             term: group["term"].as_u64().unwrap_or_default(),
             voters: voters.len(),
-            learners: members.len() - voters.len(),
+            learners: members.iter().filter(|m| m["voter"] != true).filter_map(|m| m["node"].as_str()).collect(),
             unhealthy: voters.iter().filter(|m| !is_healthy(m)).filter_map(|m| m["node"].as_str()).collect(),
             is_resting: group["role"] == "resting",
         });
     }
+    all.sort_by_key(|group| sort_key(group.name));
     all
 }
 
@@ -70,16 +125,24 @@ impl GroupHealth<'_> {
             (true, 0) => format!("{}, at rest", self.voters),
             (_, unhealthy) => format!("{}/{}", self.voters - unhealthy, self.voters),
         };
-        if self.learners > 0 { format!("{members} +{} learns", self.learners) } else { members }
+        if self.learners.is_empty() { members } else { format!("{members} +{} learns", self.learners.len()) }
     }
 
-    fn problem(&self) -> Option<String> {
-        let (name, voters) = (self.name, self.voters);
-        if !self.unhealthy.is_empty() {
-            let (healthy, hosts) = (voters - self.unhealthy.len(), self.unhealthy.join(", "));
-            return Some(format!("{name} has {healthy} of {voters} replicas; down or behind: {hosts}"));
+    pub fn problem(&self) -> Option<String> {
+        if self.stage == Stage::Unlisted {
+            return None;
         }
-        self.leader.is_none().then(|| format!("{name} has no leader"))
+        let (name, voters) = (self.name, self.voters);
+        let healthy = voters - self.unhealthy.len();
+        // The fourth voter of a move may be catching up, or may be the replica that is being replaced.
+        if healthy < voters && (!self.is_moving || healthy < REPLICAS) {
+            return Some(format!(
+                "{name} has {healthy} of {voters} replicas; down or behind: {}",
+                self.unhealthy.join(", ")
+            ));
+        }
+        // A child serves no requests, and needs a moment for its first election.
+        (self.leader.is_none() && self.stage != Stage::Child).then(|| format!("{name} has no leader"))
     }
 }
 
