@@ -105,8 +105,8 @@ def test_names_are_checked(dynamodb, name, fragment):
 
 def test_an_operation_that_we_lack_says_so(dynamodb):
     with pytest.raises(ClientError) as info:
-        dynamodb.list_exports()
-    assert error_of(info) == ("UnknownOperationException", "ListExports is not available in this region yet")
+        dynamodb.list_global_tables()
+    assert error_of(info) == ("UnknownOperationException", "ListGlobalTables is not available in this region yet")
 
 
 def test_what_is_off_is_described_as_off(dynamodb):

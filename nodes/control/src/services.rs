@@ -134,5 +134,6 @@ fn start_table_tasks(
     platform.transport.register(Kind::TableKeys, &[NodeKind::Dynamo], Arc::new(handler));
     let interval = settings.table_keys_every;
     platform.tasks.spawn(dynamodb::node::KeyStateTask { context: tables.clone(), keys: keys.clone(), interval });
+    dynamodb::transfers::start(platform, tables.clone());
     platform.tasks.spawn(dynamodb::backups::BackupTask { context: tables.clone(), blobs: platform.blobs.clone() });
 }

@@ -35,7 +35,13 @@ const BY_CONTROL_NODES: &[&str] = &[
     "CreateTable",
     "DeleteBackup",
     "DescribeBackup",
+    "DescribeExport",
+    "DescribeImport",
+    "ExportTableToPointInTime",
+    "ImportTable",
     "ListBackups",
+    "ListExports",
+    "ListImports",
     "RestoreTableFromBackup",
     "UpdateTable",
 ];

@@ -23,6 +23,7 @@ pub mod splitting;
 mod streams;
 pub mod tables;
 mod transactions;
+pub mod transfers;
 
 pub use operations::SERVICE;
 pub use streams::SERVICE as STREAMS;

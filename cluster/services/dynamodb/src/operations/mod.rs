@@ -1,12 +1,12 @@
 //! DynamoDB's operations, one a file, and the list from which everything else is derived.
 
-mod attribute_names;
+pub mod attribute_names;
 mod backups;
 mod batch_execute_statement;
 mod batch_get_item;
 mod batch_write_item;
 pub mod conditions;
-mod create_table;
+pub mod create_table;
 mod delete_item;
 mod delete_table;
 mod describe_continuous_backups;
@@ -51,6 +51,7 @@ pub mod validate;
 pub mod write;
 
 use crate::node::Context;
+use crate::transfers::{exports, imports};
 use breakwater_aws::{Protocol, Service, entry};
 
 pub static SERVICE: Service<Context> = Service {
@@ -76,15 +77,22 @@ static OPERATIONS: &[breakwater_aws::OperationEntry<Context>] = &[
     entry::<describe_continuous_backups::DescribeContinuousBackups>(),
     entry::<describe_contributor_insights::DescribeContributorInsights>(),
     entry::<describe_endpoints::DescribeEndpoints>(),
+    entry::<exports::DescribeExport>(),
+    entry::<imports::DescribeImport>(),
     entry::<describe_kinesis_streaming_destination::DescribeKinesisStreamingDestination>(),
     entry::<describe_limits::DescribeLimits>(),
     entry::<describe_table::DescribeTable>(),
     entry::<describe_time_to_live::DescribeTimeToLive>(),
     entry::<execute_statement::ExecuteStatement>(),
     entry::<execute_transaction::ExecuteTransaction>(),
+    entry::<exports::ExportTableToPointInTime>()
+        .refuses(&["IncrementalExportSpecification", "S3SseKmsKeyId"], errors::invalid),
     entry::<get_item::GetItem>(),
     entry::<get_resource_policy::GetResourcePolicy>(),
+    entry::<imports::ImportTable>(),
     entry::<backups::ListBackups>(),
+    entry::<exports::ListExports>(),
+    entry::<imports::ListImports>(),
     entry::<list_tables::ListTables>(),
     entry::<list_tags_of_resource::ListTagsOfResource>(),
     entry::<put_item::PutItem>(),
@@ -104,19 +112,13 @@ static OPERATIONS: &[breakwater_aws::OperationEntry<Context>] = &[
 const MISSING: &[&str] = &[
     "CreateGlobalTable",
     "DeleteResourcePolicy",
-    "DescribeExport",
     "DescribeGlobalTable",
     "DescribeGlobalTableSettings",
-    "DescribeImport",
     "DescribeTableReplicaAutoScaling",
     "DisableKinesisStreamingDestination",
     "EnableKinesisStreamingDestination",
-    "ExportTableToPointInTime",
-    "ImportTable",
     "ListContributorInsights",
-    "ListExports",
     "ListGlobalTables",
-    "ListImports",
     "PutResourcePolicy",
     "RestoreTableToPointInTime",
     "UpdateContinuousBackups",
