@@ -9,11 +9,13 @@ hold.
 import pathlib
 import random
 import sys
+import textwrap
 import threading
 import time
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 import boto3
@@ -27,6 +29,8 @@ from serializable import Transaction, violation  # noqa: E402
 KEYS = [f"list-{n}" for n in range(12)]
 CLIENTS = 8
 PAUSE_S = 0.02
+# Transactions whose coordinator died are finished within a second; this is a round over all of them.
+RESOLUTION_S = 3
 VIOLATION = 3
 # What certainly did nothing.
 REFUSED = {
@@ -37,7 +41,7 @@ Item = dict[str, dict]
 
 
 class BrokenStreamError(Exception):
-    """A record's old image is not what the record before it left."""
+    """A record doesn't continue the one before it, or the lineage of shards is wrong."""
 
 
 def make(dynamodb: BaseClient) -> list[str]:
@@ -155,40 +159,82 @@ def scan(dynamodb: BaseClient, **arguments: Any) -> dict[str, list[Item]]:
         start = {"ExclusiveStartKey": page["LastEvaluatedKey"]}
 
 
+def shards_parents_first(streams: BaseClient, arn: str) -> list[dict]:
+    remaining: list[dict] = []
+    start: dict[str, Any] = {}
+    while True:
+        page = patiently(streams.describe_stream, StreamArn=arn, **start)["StreamDescription"]
+        remaining += page["Shards"]
+        if "LastEvaluatedShardId" not in page:
+            break
+        start = {"ExclusiveStartShardId": page["LastEvaluatedShardId"]}
+    ordered: list[dict] = []
+    while remaining:
+        listed = {None, *(shard["ShardId"] for shard in ordered)}
+        ready = [shard for shard in remaining if shard.get("ParentShardId") in listed]
+        if not ready:
+            raise BrokenStreamError(f"the parent of {remaining[0]} isn't listed")
+        ordered += ready
+        remaining = [shard for shard in remaining if shard not in ready]
+    return ordered
+
+
+def changes_of(streams: BaseClient, arn: str, shard: str, has_children: bool) -> Iterator[dict]:
+    """Reads a shard to its end, which one with children must have, or else until it is idle."""
+    start: dict[str, Any] = {"StreamArn": arn, "ShardId": shard, "ShardIteratorType": "TRIM_HORIZON"}
+    iterator = patiently(streams.get_shard_iterator, **start)["ShardIterator"]
+    empty_pages = 0
+    while empty_pages < 3 and iterator:
+        page = patiently(streams.get_records, ShardIterator=iterator)
+        yield from (record["dynamodb"] for record in page["Records"])
+        iterator = page.get("NextShardIterator")
+        empty_pages = 0 if page["Records"] else empty_pages + 1
+    if has_children and iterator:
+        raise BrokenStreamError(f"{shard} has children, but doesn't end")
+
+
 def replay(streams: BaseClient, arn: str) -> dict[str, list[Item]]:
-    """The table as its stream tells it: each old image must be what came before."""
+    """Rebuilds the table from its stream. Each record of a key must continue the one before, in its shard or a descendant."""
     state: dict[str, Item] = {}
-    for shard in patiently(streams.describe_stream, StreamArn=arn)["StreamDescription"]["Shards"]:
-        start = {"StreamArn": arn, "ShardId": shard["ShardId"], "ShardIteratorType": "TRIM_HORIZON"}
-        iterator = patiently(streams.get_shard_iterator, **start)["ShardIterator"]
-        quiet = 0
-        while quiet < 3 and iterator:
-            answer = patiently(streams.get_records, ShardIterator=iterator)
-            for record in answer["Records"]:
-                change = record["dynamodb"]
-                key = change["Keys"]["pk"]["S"]
-                if state.get(key) != change.get("OldImage"):
-                    raise BrokenStreamError(f"{key} was {state.get(key)}, and its stream goes on from {change.get('OldImage')}")
+    latest: dict[str, tuple[str, int]] = {}
+    shards = shards_parents_first(streams, arn)
+    parents = {shard.get("ParentShardId") for shard in shards}
+    lineages: dict[str | None, set[str]] = {None: set()}
+    for shard in shards:
+        name = shard["ShardId"]
+        lineages[name] = {name, *lineages[shard.get("ParentShardId")]}
+        for change in changes_of(streams, arn, name, name in parents):
+            key, number = change["Keys"]["pk"]["S"], int(change["SequenceNumber"])
+            previous_shard, previous_number = latest.get(key, (name, -1))
+            if previous_shard not in lineages[name] or previous_number >= number:
+                raise BrokenStreamError(f"{key} has record {number} of {name} after {previous_number} of {previous_shard}")
+            latest[key] = name, number
+            before, old_image = state.pop(key, None), change.get("OldImage")
+            if before != old_image:
+                raise BrokenStreamError(f"{key} was {brief(before)}, and {name} continues from {brief(old_image)}")
+            if "NewImage" in change:
                 state[key] = change["NewImage"]
-            iterator = answer.get("NextShardIterator")
-            quiet = 0 if answer["Records"] else quiet + 1
     return {key: [item] for key, item in state.items()}
 
 
-def until_equal(what: str, read: Callable[[], dict], expected: dict, seconds: int = 30) -> str | None:
+def brief(value: object) -> str:
+    return textwrap.shorten(str(value), 2000)
+
+
+def until_equal(what: str, read: Callable[[], dict], expected: dict, seconds: float) -> str | None:
     end = time.monotonic() + seconds
     while (found := read()) != expected:
         if time.monotonic() > end:
-            differing = [key for key in {*found, *expected} if found.get(key) != expected.get(key)]
-            return f"{what} differs from the table in {differing[:5]}: {found.get(differing[0])}, {expected.get(differing[0])}"
+            keys = [key for key in {*found, *expected} if found.get(key) != expected.get(key)]
+            return f"{what} differs from the table in {keys[:5]}: {brief(found.get(keys[0]))}, {brief(expected.get(keys[0]))}"
         time.sleep(0.2)
     return None
 
 
-def check(dynamodb: BaseClient, streams: BaseClient, tables: list[str], history: list[Transaction]) -> list[str]:
-    """What is wrong."""
-    # Transactions whose coordinator died are finished within a second; this is a round over all of them.
-    time.sleep(3)
+def check(
+    dynamodb: BaseClient, streams: BaseClient, tables: list[str], history: list[Transaction], lag_s_max: float = 30
+) -> list[str]:
+    """Returns the violations. The clients must have stopped RESOLUTION_S before."""
     wrong: list[str | None] = []
     for key in KEYS:
         # What nothing is derived from, so that the lists stay.
@@ -205,25 +251,25 @@ def check(dynamodb: BaseClient, streams: BaseClient, tables: list[str], history:
     arn = patiently(dynamodb.describe_table, TableName=table)["Table"]["LatestStreamArn"]
     wrong += [
         f"not serializable: {broken}" if broken else None,
-        until_equal("by-last", lambda: scan(dynamodb, TableName=table, IndexName="by-last"), items),
-        until_equal("by-who", lambda: scan(dynamodb, TableName=table, IndexName="by-who"), keys_only),
+        until_equal("by-last", lambda: scan(dynamodb, TableName=table, IndexName="by-last"), items, lag_s_max),
+        until_equal("by-who", lambda: scan(dynamodb, TableName=table, IndexName="by-who"), keys_only, lag_s_max),
     ]
     try:
-        wrong.append(until_equal("the stream", lambda: replay(streams, arn), items))
+        wrong.append(until_equal("the stream", lambda: replay(streams, arn), items, lag_s_max))
     except BrokenStreamError as e:
         wrong.append(f"the stream is broken: {e}")
     return [what for what in wrong if what]
 
 
+def connect(session: boto3.Session, service: str, attempts: int) -> BaseClient:
+    retries = {"mode": "standard", "total_max_attempts": attempts}
+    config = Config(retries=retries, connect_timeout=2, read_timeout=12, max_pool_connections=2 * CLIENTS)
+    return session.client(service, config=config)
+
+
 def main() -> int:
     seconds, seed = float(sys.argv[1]), int(sys.argv[2]) if len(sys.argv) > 2 else 1
-    session = boto3.Session()
-
-    def client(service: str, attempts: int) -> BaseClient:
-        retries = {"mode": "standard", "total_max_attempts": attempts}
-        config = Config(retries=retries, connect_timeout=2, read_timeout=12, max_pool_connections=CLIENTS)
-        return session.client(service, config=config)
-
+    client = partial(connect, boto3.Session())
     dynamodb, without_retries, streams = client("dynamodb", 4), client("dynamodb", 1), client("dynamodbstreams", 4)
     tables = make(client("dynamodb", 10))
     clients = [Client(dynamodb, without_retries, tables, number, seed) for number in range(CLIENTS)]
@@ -235,6 +281,7 @@ def main() -> int:
         thread.join()
     history = [one for client in clients for one in client.history]
     done = sum(1 for one in history if one.ended is not None)
+    time.sleep(RESOLUTION_S)
     wrong = check(dynamodb, streams, tables, history)
     result = "; ".join(wrong) or "serializable; indexes and stream equal the table"
     print(f"seed {seed}: {done} transactions done, {len(history) - done} unknown: {result}")
