@@ -30,9 +30,8 @@ pub struct CallCounter {
 }
 
 impl CallCounter {
-    /// Publishes the counts to the control nodes each minute.
-    pub fn start(platform: &Platform, control: Vec<NodeName>, next: Arc<dyn Usage>) -> Self {
-        let minute = Arc::new(Minute::default());
+    /// Publishes the counts, and whatever else `minute` collects, to the control nodes each minute.
+    pub fn start(platform: &Platform, control: Vec<NodeName>, minute: Arc<Minute>, next: Arc<dyn Usage>) -> Self {
         publish(MetricSender::new(platform.transport.clone(), control), platform.clock.clone(), minute.clone());
         CallCounter { next, minute, counters: RwLock::default() }
     }

@@ -80,6 +80,7 @@ impl Node {
             series: stores.series.clone(),
         };
         health.watch(&base.platform, services::start(&base.platform, settings, parts, pages)?);
+        breakwater_dynamodb::throughput::serve(&base.tables, pages);
         serving::register_metrics(&base, &stores, &identities, pages);
         let (server, front) = serving::open_front(settings, &network, &base, &identities, pages).await?;
         Ok(Node { network, stores, server, front })

@@ -213,6 +213,7 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
     let meta_of_trails = meta.clone();
     let replicas = Replicas::start(groups.clone(), &transport, meta, &context, clock.clone(), formats.clone());
     pages.register(|registry| registry.register_collector(Box::new(IndexMetrics::new(&replicas))));
+    pages.register(|registry| registry.register_collector(Box::new(replicas.throughput_metrics())));
     let minute = Arc::new(Minute::default());
     publish(MetricSender::new(transport.clone(), control.clone()), clock.clone(), minute.clone());
     replicas.report_consumption(minute);

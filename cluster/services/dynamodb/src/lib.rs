@@ -22,6 +22,7 @@ pub mod rpc;
 pub mod splitting;
 mod streams;
 pub mod tables;
+pub mod throughput;
 mod transactions;
 pub mod transfers;
 

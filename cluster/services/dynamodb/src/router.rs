@@ -105,7 +105,13 @@ impl Router {
         self.learnt.write().retain(|group, _| is_there(*group));
     }
 
-    async fn ask(
+    /// The name of this node.
+    pub(crate) fn node(&self) -> &NodeName {
+        self.transport.name()
+    }
+
+    /// Sends a call to one node, once.
+    pub(crate) async fn ask(
         &self,
         node: &NodeName,
         group: GroupId,
@@ -233,7 +239,8 @@ impl Router {
                         && let PartitionResponse::BatchWrite(answers) = &mut response
                     {
                         // An earlier attempt may still do what this one was too busy for.
-                        for answer in answers.iter_mut().filter(|a| matches!(a, Err(PartitionError::Throttled))) {
+                        for answer in answers.iter_mut().filter(|a| a.as_ref().is_err_and(PartitionError::is_throttled))
+                        {
                             *answer = Err(PartitionError::Unknown("throttled after an unknown outcome".to_owned()));
                         }
                     }
@@ -250,7 +257,7 @@ impl Router {
                 Ok(Err(PartitionError::Stopped(text))) => why = text,
                 Ok(Err(PartitionError::Unknown(text))) => unknown = Some(text),
                 // An earlier attempt may have been done: that this one wasn't is no answer.
-                Ok(Err(e @ PartitionError::Throttled)) if unknown.is_some() => why = e.to_string(),
+                Ok(Err(e)) if e.is_throttled() && unknown.is_some() => why = e.to_string(),
                 // The partition's last word. A condition that fails after an attempt of unknown outcome may have been
                 // made false by that attempt itself only if the request were not remembered: it is.
                 Ok(Err(
@@ -260,7 +267,8 @@ impl Router {
                     | PartitionError::ItemCollectionSizeLimitExceeded
                     | PartitionError::Trimmed
                     | PartitionError::Locked { .. }
-                    | PartitionError::Throttled),
+                    | PartitionError::Throttled
+                    | PartitionError::Exceeded(_)),
                 )) => return Err(RouteError::Partition(e)),
                 Err(CallError::NotSent(text)) => why = text,
                 // The handler ended badly, perhaps after the write was proposed.
@@ -339,7 +347,8 @@ impl Router {
                         | PartitionError::WrongPartition
                         | PartitionError::Trimmed
                         | PartitionError::Locked { .. }
-                        | PartitionError::Throttled),
+                        | PartitionError::Throttled
+                        | PartitionError::Exceeded(_)),
                     )) => {
                         return Err(RouteError::Partition(e));
                     }

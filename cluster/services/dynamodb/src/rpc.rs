@@ -4,6 +4,8 @@
 
 use crate::partition::split::{FillPage, FillProgress, Handover};
 use crate::tables::PartitionRecord;
+use crate::throughput::Exceeded;
+use crate::throughput::buckets::Tokens;
 use breakwater_items::expression::{Condition, IndexCondition, KeyCondition, Projection, Update};
 use breakwater_items::key::PrimaryKey;
 use breakwater_items::schema::{GlobalIndex, TableSchema};
@@ -90,6 +92,10 @@ pub enum PartitionRequest {
         number: u32,
         after: Option<u64>,
     },
+    /// As `Observe`, for the second read of a transaction. It consumes no capacity, and is never throttled.
+    Recheck(Vec<PrimaryKey>),
+    /// To the node that holds the table's token buckets, whichever its group. It returns their balances.
+    Debit(Tokens),
 }
 
 /// Items in key order, in their stored encoding.
@@ -356,6 +362,7 @@ pub enum PartitionResponse {
     Children(Vec<PartitionRecord>),
     Dump(DumpPage),
     Archive(ArchivePage),
+    Balances(Tokens),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -455,6 +462,16 @@ pub enum PartitionError {
     /// A transaction is under way that may write the item; nothing was done.
     #[error("a transaction is ongoing for the item")]
     Locked { token: String },
+    /// A throughput limit was reached; nothing was done. It needs the format `SPLITS`.
+    #[error("a throughput limit was exceeded")]
+    Exceeded(Box<Exceeded>),
+}
+
+impl PartitionError {
+    /// Whether the request was refused because of overload or a throughput limit.
+    pub fn is_throttled(&self) -> bool {
+        matches!(self, PartitionError::Throttled | PartitionError::Exceeded(_))
+    }
 }
 
 #[derive(Debug, thiserror::Error)]

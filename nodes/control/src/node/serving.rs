@@ -82,9 +82,10 @@ pub async fn open_front(
     let mut built = None;
     pages.register(|registry| {
         let (keys, authorizer) = (platform.secret_keys.clone(), platform.authorizer.clone());
+        let minute = base.tables.minute.get_or_init(Arc::default).clone();
         let builder = FrontBuilder::new(scope, keys, authorizer, base.spool.clone(), platform.clock.clone(), registry)
             .ready(move || ready.is_ready())
-            .usage(Arc::new(CallCounter::start(platform, settings.control_nodes(), identities.usages.clone())))
+            .usage(Arc::new(CallCounter::start(platform, settings.control_nodes(), minute, identities.usages.clone())))
             .route(console::PATH, console.route());
         built = Some(std::mem::take(&mut *platform.mounts.lock()).add_to(builder).build());
     });

@@ -1,4 +1,4 @@
-//! Reports the capacity that this node's partitions consume to CloudWatch.
+//! Measures the capacity that this node's partitions consume, and reports it to CloudWatch.
 
 use super::context::Context;
 use crate::rpc::{
@@ -6,19 +6,22 @@ use crate::rpc::{
 };
 use crate::tables::Billing;
 use crate::tables::record::SLOTS;
+use crate::throughput::metrics::Consumed;
+use crate::throughput::throttles::Throttles;
 use breakwater_items::capacity::{read_units, transactional_read_units, write_units};
 use breakwater_metrics::{MetricName, Minute, Unit};
+use breakwater_types::GroupId;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use uuid::Uuid;
+use tokio::time::Instant;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// Provisioned capacity is reported once in this many intervals, which is every five minutes.
 const PROVISIONED_INTERVALS: u32 = 30;
 
-/// The capacity that a table or global index has consumed.
+/// The capacity that a partition has consumed.
 #[derive(Debug, Default)]
 struct ConsumedUnits {
     read: f64,
@@ -58,7 +61,7 @@ pub(crate) fn units_of(request: &PartitionRequest, answer: &PartitionAnswer) -> 
             read(read_units(page.examined_bytes, *consistent) + fetched)
         }
         (PartitionResponse::IndexPage(found), _) => read(read_units(found.page.examined_bytes, false)),
-        (PartitionResponse::Observed(items), _) => {
+        (PartitionResponse::Observed(items), PartitionRequest::Observe(_)) => {
             read(items.iter().map(|item| transactional_read_units(item.size_bytes.into())).sum())
         }
         (PartitionResponse::Write(done), _) => write(units_of_write(done)),
@@ -81,14 +84,18 @@ impl ConsumedUnits {
     }
 }
 
-#[derive(Debug, Default)]
-pub(super) struct Consumption(Mutex<HashMap<Uuid, ConsumedUnits>>);
+#[derive(Default)]
+pub(super) struct Consumption {
+    /// Since the last report.
+    by_group: Mutex<HashMap<GroupId, ConsumedUnits>>,
+    pub(super) throttles: Throttles,
+}
 
 impl Consumption {
-    pub(super) fn record(&self, call: &PartitionCall, response: &PartitionAnswer) {
+    pub(super) fn record(&self, group: GroupId, call: &PartitionCall, response: &PartitionAnswer) {
         let units = units_of(&call.request, response);
-        let mut all = self.0.lock();
-        let used = all.entry(call.table_id).or_default();
+        let mut all = self.by_group.lock();
+        let used = all.entry(group).or_default();
         used.read += units.read;
         used.written += units.write;
         match response {
@@ -121,43 +128,71 @@ impl Consumption {
         }
     }
 
-    fn report(&self, context: &Context, minute: &Minute) {
-        let mut all = std::mem::take(&mut *self.0.lock());
+    fn report(&self, context: &Context, minute: &Minute, (interval_s, now_s): (f64, f64)) {
+        let mut all = std::mem::take(&mut *self.by_group.lock());
         if all.is_empty() {
             return;
         }
         for (_, table) in context.all_tables() {
-            let account = &table.scope.account;
+            let (mut consumed, mut failed_conditions) = (Vec::new(), 0.0);
+            let mut written_indexes: BTreeMap<u8, f64> = BTreeMap::new();
+            for (place, partition) in table.places() {
+                let Some(used) = all.remove(&partition.group) else { continue };
+                let group = Some(partition.group);
+                consumed.push(Consumed { index: place.index, group, read: used.read, write: used.written });
+                failed_conditions += used.failed_conditions;
+                for (slot, units) in used.written_indexes {
+                    *written_indexes.entry(slot).or_default() += units;
+                }
+            }
+            if consumed.is_empty() {
+                continue;
+            }
             let add = |index: Option<&str>, name: &str, value: f64| {
                 // As at AWS, zeros aren't reported.
                 if value > 0.0 {
                     let mut dimensions = vec![("TableName", table.name.as_str())];
                     dimensions.extend(index.map(|index| ("GlobalSecondaryIndexName", index)));
-                    minute.add(MetricName::new(account, "AWS/DynamoDB", name, &dimensions), Unit::COUNT, value);
+                    let metric = MetricName::new(&table.scope.account, "AWS/DynamoDB", name, &dimensions);
+                    minute.add(metric, Unit::COUNT, value);
                 }
             };
-            let used = all.remove(&table.id).unwrap_or_default();
-            add(None, "ConsumedReadCapacityUnits", used.read);
-            add(None, "ConsumedWriteCapacityUnits", used.written);
-            add(None, "ConditionalCheckFailedRequests", used.failed_conditions);
+            let of_table = || consumed.iter().filter(|used| used.index.is_none());
+            add(None, "ConsumedReadCapacityUnits", of_table().map(|used| used.read).sum());
+            add(None, "ConsumedWriteCapacityUnits", of_table().map(|used| used.write).sum());
+            add(None, "ConditionalCheckFailedRequests", failed_conditions);
             for index in &table.global_indexes {
-                let name = Some(index.definition.name.as_str());
-                let read = all.remove(&index.id).unwrap_or_default().read;
+                let (name, number) = (Some(index.definition.name.as_str()), Some(index.number));
+                let read = consumed.iter().filter(|used| used.index == number).map(|used| used.read).sum();
+                let write = written_indexes.get(&index.slot).copied().unwrap_or(0.0);
                 add(name, "ConsumedReadCapacityUnits", read);
-                add(name, "ConsumedWriteCapacityUnits", used.written_indexes.get(&index.slot).copied().unwrap_or(0.0));
+                add(name, "ConsumedWriteCapacityUnits", write);
+                consumed.push(Consumed { index: number, group: None, read: 0.0, write });
+            }
+            let scaling = &context.settings.scaling;
+            if !table.is_enforced(scaling) {
+                self.throttles.metrics.observe((&table, scaling), &consumed, (interval_s, now_s));
             }
         }
     }
 
-    /// Runs until the node's context is dropped.
+    /// Reports consumption and follows the tables' throughput limits, until the node's context is dropped.
     pub(super) async fn run(self: Arc<Self>, context: Weak<Context>, minute: Arc<Minute>) {
+        if let Some(context) = context.upgrade() {
+            context.minute.get_or_init(|| minute.clone());
+        }
+        tokio::join!(self.throttles.follow(context.clone()), self.report_periodically(context, &minute));
+    }
+
+    async fn report_periodically(&self, context: Weak<Context>, minute: &Minute) {
         let mut rounds = (0..PROVISIONED_INTERVALS).cycle();
+        let started = Instant::now();
         loop {
             tokio::time::sleep(REPORT_INTERVAL).await;
             let Some(context) = context.upgrade() else { return };
-            self.report(&context, &minute);
+            self.report(&context, minute, (REPORT_INTERVAL.as_secs_f64(), started.elapsed().as_secs_f64()));
             if rounds.next() == Some(0) {
-                Self::report_provisioned(&context, &minute);
+                Self::report_provisioned(&context, minute);
             }
         }
     }

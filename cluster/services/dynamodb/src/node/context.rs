@@ -8,6 +8,7 @@ use breakwater_build::boxed;
 use breakwater_kms_contract::Keys;
 use breakwater_meta::records::{LEADERS, LeaderRecord, NODES, NodeRecord, from_stored, leader_key};
 use breakwater_meta::{MetaClient, MetaError, Mirror};
+use breakwater_metrics::Minute;
 use breakwater_storage::Engine;
 use breakwater_transport::Transport;
 use breakwater_types::{AccountId, Formats, NodeKind, NodeName, Region, Scope, SharedClock, Zone};
@@ -46,6 +47,8 @@ pub struct Context {
     pub stats: Stats,
     /// The way to KMS, which control nodes have.
     pub keys: OnceLock<Arc<Keys>>,
+    /// Collects this node's metrics for CloudWatch.
+    pub minute: OnceLock<Arc<Minute>>,
     leaders: Arc<Mirror>,
     /// Decoded records by key, with the revision that they were decoded from.
     decoded: RwLock<HashMap<Vec<u8>, Decoded>>,
@@ -190,6 +193,7 @@ impl Front {
             router,
             stats,
             keys: OnceLock::new(),
+            minute: OnceLock::new(),
             leaders,
             decoded: RwLock::default(),
         });

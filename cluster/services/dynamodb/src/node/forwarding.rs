@@ -34,12 +34,14 @@ pub(super) fn is_forwarded(request: &PartitionRequest) -> bool {
         | PartitionRequest::Prepare(_)
         | PartitionRequest::Finish { .. }
         | PartitionRequest::Observe(_)
+        | PartitionRequest::Recheck(_)
         | PartitionRequest::Dump { .. } => true,
         PartitionRequest::Stream(_)
         | PartitionRequest::Records(_)
         | PartitionRequest::Fill(_)
         | PartitionRequest::Open(_)
         | PartitionRequest::Children
+        | PartitionRequest::Debit(_)
         | PartitionRequest::ReadArchive { .. } => false,
     }
 }
@@ -115,7 +117,8 @@ impl<'a> Forwarder<'a> {
             PartitionRequest::Scan(_) | PartitionRequest::ScanIndex(_) => return self.scan(request.clone()).await,
             PartitionRequest::Feed(part) => return self.feed(part).await,
             PartitionRequest::Prepare(part) => return self.prepare(part).await,
-            PartitionRequest::Observe(keys) => return self.observe(keys).await.map(PartitionResponse::Observed),
+            PartitionRequest::Observe(keys) => return self.observe(keys, PartitionRequest::Observe).await,
+            PartitionRequest::Recheck(keys) => return self.observe(keys, PartitionRequest::Recheck).await,
             _ => {
                 let responses =
                     try_join_all(self.children.iter().map(|child| self.call(child, request.clone()))).await?;
@@ -277,26 +280,33 @@ impl<'a> Forwarder<'a> {
     }
 
     /// The caller expects items of one moment. Those of two children are read twice, and count as locked if they differ.
-    async fn observe(&self, keys: &[PrimaryKey]) -> Result<Vec<Observed>, PartitionError> {
-        let observe = async |Part { child, positions, elements }| match self
-            .call(child, PartitionRequest::Observe(elements))
-            .await?
-        {
-            PartitionResponse::Observed(items) => Ok(positions.into_iter().zip(items)),
-            _ => Err(unexpected()),
-        };
-        let first = try_join_all(self.divide_keys(keys).into_iter().map(&observe)).await?;
+    async fn observe(&self, keys: &[PrimaryKey], request: ObserveRequest) -> PartitionAnswer {
+        let first = self.observe_children(keys, request).await?;
         let is_divided = first.len() > 1;
         let mut items = in_order(first.into_iter().flatten());
         if is_divided {
-            let second = try_join_all(self.divide_keys(keys).into_iter().map(&observe)).await?;
+            let second = self.observe_children(keys, PartitionRequest::Recheck).await?;
             for (item, again) in items.iter_mut().zip(in_order(second.into_iter().flatten())) {
                 item.is_locked |= again.is_locked || again.stamp != item.stamp;
             }
         }
-        Ok(items)
+        Ok(PartitionResponse::Observed(items))
+    }
+
+    async fn observe_children(
+        &self,
+        keys: &[PrimaryKey],
+        request: ObserveRequest,
+    ) -> Result<Vec<Vec<(usize, Observed)>>, PartitionError> {
+        let observe = async |Part { child, positions, elements }| match self.call(child, request(elements)).await? {
+            PartitionResponse::Observed(items) => Ok(positions.into_iter().zip(items).collect()),
+            _ => Err(unexpected()),
+        };
+        try_join_all(self.divide_keys(keys).into_iter().map(observe)).await
     }
 }
+
+type ObserveRequest = fn(Vec<PrimaryKey>) -> PartitionRequest;
 
 enum WriteRoute {
     /// The parent applied it before it closed.

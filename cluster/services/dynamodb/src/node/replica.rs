@@ -105,7 +105,11 @@ impl Replica {
             PartitionRequest::Finish { id, commit } => {
                 self.finish(*id, *commit, deadline).await.map(|()| PartitionResponse::Finished)
             }
-            PartitionRequest::Observe(keys) => self.observe(keys).await.map(PartitionResponse::Observed),
+            PartitionRequest::Observe(keys) | PartitionRequest::Recheck(keys) => {
+                self.observe(keys).await.map(PartitionResponse::Observed)
+            }
+            // The node answers it, before it looks for a replica.
+            PartitionRequest::Debit(_) => Err(PartitionError::WrongPartition),
             PartitionRequest::AwaitConfig(number) => {
                 self.configured(*number, deadline).await.map(PartitionResponse::Fed)
             }

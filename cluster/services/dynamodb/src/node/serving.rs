@@ -1,5 +1,6 @@
 //! The path of a call through a data node, from its group number to the replica that answers or forwards it.
 
+use super::admission::Admission;
 use super::forwarding::is_forwarded;
 use super::replica::Replica;
 use super::replicas::Replicas;
@@ -7,6 +8,7 @@ use crate::partition::split::Phase;
 use crate::rpc::{PartitionAnswer, PartitionCall, PartitionError, PartitionRequest};
 use breakwater_build::boxed;
 use breakwater_types::GroupId;
+use prometheus_client::collector::Collector;
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -23,6 +25,9 @@ impl Replicas {
     /// Answers a call for a replica of this node.
     #[boxed]
     pub async fn answer(&self, group: GroupId, call: &PartitionCall, deadline: Instant) -> PartitionAnswer {
+        if let PartitionRequest::Debit(debits) = &call.request {
+            return self.consumption.throttles.apply_debits(call.table_id, debits);
+        }
         let Some(replica) = self.get(group) else { return Err(PartitionError::NotLeader { leader: None, term: 0 }) };
         if call.table_id != replica.partition.descriptor().table_id {
             return Err(PartitionError::WrongPartition);
@@ -41,9 +46,18 @@ impl Replicas {
     }
 
     async fn answer_locally(&self, replica: &Arc<Replica>, call: &PartitionCall, deadline: Instant) -> PartitionAnswer {
-        let answer = replica.answer(call, deadline).await;
+        let answer = match self.consumption.throttles.get(call.table_id) {
+            None => replica.answer(call, deadline).await,
+            // Boxed, so that the future of other requests doesn't grow.
+            Some(limited) => Box::pin(Admission::new(replica, limited).answer(call, deadline)).await,
+        };
         replica.record_load(call, &answer);
-        self.consumption.record(call, &answer);
+        self.consumption.record(replica.partition.descriptor().group, call, &answer);
         answer
+    }
+
+    /// Returns the Prometheus metrics of throughput limits.
+    pub fn throughput_metrics(&self) -> impl Collector + use<> {
+        self.consumption.throttles.metrics.clone()
     }
 }

@@ -7,6 +7,7 @@ use super::partiql_reads::read;
 use super::shapes::{ConsumedCapacity, Meter};
 use super::validate::{Constraints, RETURN_CONSUMED, RETURN_ON_FAILURE};
 use crate::node::Context;
+use crate::throughput::counted::{count_throttled, throttled_table};
 use breakwater_aws::{Access, Arn, AwsError, Call, Decisions, Operation, Part, Plane};
 use breakwater_items::Item;
 use breakwater_items::json::{WireValue, serialize_option_item};
@@ -71,6 +72,9 @@ struct Failure {
     message: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     item: Option<Value>,
+    /// Whether a throughput limit refused the statement.
+    #[serde(skip)]
+    is_throttled: bool,
 }
 
 impl Entry {
@@ -82,6 +86,7 @@ impl Entry {
             "ValidationException" => "ValidationError",
             "ProvisionedThroughputExceededException" => "ProvisionedThroughputExceeded",
             "ThrottlingException" => "ThrottlingError",
+            "RequestLimitExceeded" => "RequestLimitExceeded",
             "ResourceNotFoundException" => "ResourceNotFound",
             "AccessDeniedException" => "AccessDenied",
             "DuplicateItemException" => "DuplicateItem",
@@ -90,8 +95,13 @@ impl Entry {
                 "InternalServerError"
             }
         };
+        let is_throttled = throttled_table(&e).is_some();
         let item = e.extra.and_then(|mut extra| extra.remove("Item"));
-        Entry { error: Some(Failure { code, message: e.message.into_owned(), item }), table_name, item: None }
+        Entry {
+            error: Some(Failure { code, message: e.message.into_owned(), item, is_throttled }),
+            table_name,
+            item: None,
+        }
     }
 }
 
@@ -223,6 +233,12 @@ impl Operation for BatchExecuteStatement {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Response, AwsError> {
         let members = request.statements.unwrap_or_default().into_iter();
         let done = futures::future::join_all(members.map(|member| run(ctx, call, member))).await;
+        // As at AWS, a batch counts as throttled only if all of its statements were.
+        if done.iter().all(|(entry, _)| entry.error.as_ref().is_some_and(|error| error.is_throttled))
+            && let Some(table) = done.first().and_then(|(entry, _)| entry.table_name.as_deref())
+        {
+            count_throttled(ctx, call, table, Self::NAME);
+        }
         let mut consumed: BTreeMap<String, Meter> = BTreeMap::new();
         let mut responses = Vec::with_capacity(done.len());
         for (entry, used) in done {

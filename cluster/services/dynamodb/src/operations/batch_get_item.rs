@@ -10,7 +10,8 @@ use super::write::{NotDone, data_table, deadline, not_all};
 use crate::node::Context;
 use crate::router::RouteError;
 use crate::rpc::{GetRead, GotItem, PartitionError, PartitionRequest, PartitionResponse};
-use crate::tables::TableRecord;
+use crate::tables::{PartitionRecord, TableRecord};
+use crate::throughput::rules::Limit;
 use breakwater_aws::{Access, Arn, AwsError, Call, ConditionKeys, Operation, Plane};
 use breakwater_items::Item;
 use breakwater_items::expression::{ExpressionKind, Projection};
@@ -123,28 +124,44 @@ impl Reading {
                 .iter()
                 .find(|p| p.group.0 == group)
                 .ok_or_else(|| AwsError::internal("no partition"))?;
-            let read = PartitionRequest::Get(GetRead {
-                keys: keys.iter().map(|(primary, _)| primary.clone()).collect(),
-                projection: self.projection.clone(),
-                consistent: self.consistent,
-            });
-            let answered = ctx.router.read(&self.table, partition, self.consistent, read, deadline(call)).await;
-            match answered {
-                Ok(PartitionResponse::Get(got)) if got.len() == keys.len() => {
-                    Ok(keys.iter().map(|(_, key)| key.clone()).zip(got.into_iter().map(Ok)).collect())
-                }
-                Ok(_) => Err(AwsError::internal("an answer to another question")),
-                Err(RouteError::Partition(PartitionError::Throttled)) => {
-                    Ok(keys.iter().map(|(_, key)| (key.clone(), Err(NotDone::Throttled))).collect::<Found>())
-                }
-                Err(RouteError::Unavailable(why)) => {
-                    Ok(keys.iter().map(|(_, key)| (key.clone(), Err(NotDone::Unavailable(why.clone())))).collect())
-                }
-                Err(e) => Err(from_route(e)),
+            let found = self.read_chunk(ctx, call, partition, keys).await?;
+            let is_hot = |(_, got): &(Item, Result<_, NotDone>)| {
+                matches!(got, Err(NotDone::Exceeded(exceeded)) if exceeded.limit == Limit::Key)
+            };
+            if keys.len() == 1 || !found.iter().any(is_hot) {
+                return Ok::<Found, AwsError>(found);
             }
+            // A hot key must not leave the others of its partition unprocessed.
+            let alone = keys.chunks(1).map(|key| self.read_chunk(ctx, call, partition, key));
+            Ok(futures::future::try_join_all(alone).await?.into_iter().flatten().collect())
         });
         let parts = futures::future::try_join_all(parts).await?;
         Ok(parts.into_iter().flatten().collect())
+    }
+
+    async fn read_chunk(
+        &self,
+        ctx: &Context,
+        call: &Call,
+        partition: &PartitionRecord,
+        keys: &[&(PrimaryKey, Item)],
+    ) -> Result<Found, AwsError> {
+        let read = PartitionRequest::Get(GetRead {
+            keys: keys.iter().map(|(primary, _)| primary.clone()).collect(),
+            projection: self.projection.clone(),
+            consistent: self.consistent,
+        });
+        let not_done = match ctx.router.read(&self.table, partition, self.consistent, read, deadline(call)).await {
+            Ok(PartitionResponse::Get(got)) if got.len() == keys.len() => {
+                return Ok(keys.iter().map(|(_, key)| key.clone()).zip(got.into_iter().map(Ok)).collect());
+            }
+            Ok(_) => return Err(AwsError::internal("an answer to another question")),
+            Err(RouteError::Partition(PartitionError::Throttled)) => NotDone::Throttled,
+            Err(RouteError::Partition(PartitionError::Exceeded(exceeded))) => NotDone::Exceeded(exceeded),
+            Err(RouteError::Unavailable(why)) => NotDone::Unavailable(why),
+            Err(e) => return Err(from_route(e)),
+        };
+        Ok(keys.iter().map(|(_, key)| (key.clone(), Err(not_done.clone()))).collect())
     }
 }
 

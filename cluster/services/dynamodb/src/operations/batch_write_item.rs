@@ -178,6 +178,9 @@ impl Writing {
                 for ((at, mut write), answer) in left.into_iter().zip(answers) {
                     match answer {
                         Ok(done) => outcomes.push((at, Ok(done))),
+                        Err(PartitionError::Exceeded(exceeded)) if !unsure.contains(&at) => {
+                            outcomes.push((at, Err(NotDone::Exceeded(exceeded))));
+                        }
                         // AWS's model has no conflict here: the client sends the item again.
                         Err(PartitionError::Throttled | PartitionError::Locked { .. }) if !unsure.contains(&at) => {
                             outcomes.push((at, Err(NotDone::Throttled)));
@@ -186,6 +189,7 @@ impl Writing {
                             e @ (PartitionError::NotLeader { .. }
                             | PartitionError::NotApplied(_)
                             | PartitionError::Throttled
+                            | PartitionError::Exceeded(_)
                             | PartitionError::Locked { .. }
                             | PartitionError::Unknown(_)
                             | PartitionError::Stopped(_)),

@@ -4,7 +4,7 @@ use super::conditions::request_tags;
 use super::encryption::{self, SseSpecification};
 use super::errors::{from_meta, invalid};
 use super::global_indexes;
-use super::new_partitions::{NewPartitions, count_for};
+use super::new_partitions::NewPartitions;
 use super::shapes::{Tag, description};
 use super::stream_specification::{self, StreamSpecification};
 use super::table_schema::{
@@ -12,8 +12,10 @@ use super::table_schema::{
     constrain_throughput,
 };
 use super::tag_resource::{TAGS_MAX, too_many_tags};
+use super::throughput::{OnDemandThroughput, RequestedLimits, WarmThroughput};
 use super::validate::{Constraints, own_table, table_arn, table_name};
 use crate::node::Context;
+use crate::tables::limits::{ThroughputLimits, initial_partitions};
 use crate::tables::{self, Billing, TableRecord, TableStatus};
 use breakwater_audit::outbox;
 use breakwater_aws::{Access, Arn, AwsError, Call, ConditionKeys, Operation, Part, Plane};
@@ -46,8 +48,8 @@ pub struct Request {
     table_class: Option<String>,
     deletion_protection_enabled: Option<bool>,
     resource_policy: Option<String>,
-    warm_throughput: Option<Value>,
-    on_demand_throughput: Option<Value>,
+    warm_throughput: Option<WarmThroughput>,
+    on_demand_throughput: Option<OnDemandThroughput>,
     global_table_source_arn: Option<String>,
     /// That of `sse_specification`.
     #[serde(skip)]
@@ -89,15 +91,14 @@ impl Request {
         )
     }
 
+    fn limits(&self) -> RequestedLimits {
+        RequestedLimits { on_demand: self.on_demand_throughput, warm: self.warm_throughput }
+    }
+
     /// What AWS can and we can't: said, never ignored.
     fn refuse_missing(&self) -> Result<(), AwsError> {
-        global_indexes::refuse_missing(self.global_secondary_indexes.as_deref().unwrap_or_default())?;
         let missing = if self.resource_policy.is_some() {
             "ResourcePolicy"
-        } else if self.warm_throughput.is_some() {
-            "WarmThroughput"
-        } else if self.on_demand_throughput.is_some() {
-            "OnDemandThroughput"
         } else if self.global_table_source_arn.is_some() {
             "GlobalTableSourceArn"
         } else {
@@ -155,8 +156,9 @@ impl Operation for CreateTable {
         request.refuse_missing()?;
         request.sse_specification.as_ref().map_or(Ok(()), SseSpecification::validate)?;
         let billing = billing(request.billing_mode.as_deref(), request.provisioned_throughput)?;
+        request.limits().create(ThroughputLimits::default(), billing, None)?;
         for index in request.global_secondary_indexes.iter().flatten() {
-            global_indexes::throughput(&index.index_name, index.provisioned_throughput, billing)?;
+            global_indexes::requested(index, billing)?;
         }
         stream_specification::view(request.stream_specification.as_ref())?;
         request.compile().map(|_| ())
@@ -219,6 +221,10 @@ pub async fn create_with(
         global_indexes::check_format(ctx, "StreamSpecification")?;
     }
     let billing = billing(request.billing_mode.as_deref(), request.provisioned_throughput)?;
+    let of_indexes = request.global_secondary_indexes.iter().flatten().map(Index::limits);
+    of_indexes.chain([request.limits()]).try_for_each(|limits| limits.check_format(ctx))?;
+    let (limits, scaling) =
+        (request.limits().create(ThroughputLimits::default(), billing, None)?, &ctx.settings.scaling);
     let name = own_table(&call.scope, request.table_name.as_deref())?.to_owned();
     let encryption = match &request.key {
         Some(key) => {
@@ -228,7 +234,7 @@ pub async fn create_with(
         None => None,
     };
     let key = tables::key(&call.scope, &name);
-    let count = count_for(billing).max(ctx.settings.partitions_min);
+    let count = initial_partitions(billing, &limits, scaling).max(ctx.settings.partitions_min);
     let deadline = Instant::now() + Duration::from_secs(8);
     loop {
         let mut places = NewPartitions::begin(ctx, deadline).await?;
@@ -259,15 +265,20 @@ pub async fn create_with(
             retired: Vec::new(),
             moves: Vec::new(),
             recovery: None,
-            limits: Default::default(),
+            limits: limits.clone(),
         };
         if let Some(view) = view {
             stream_specification::open(&mut table, view, call.clock.unix_ms());
         }
         for (definition, index) in global.iter().zip(request.global_secondary_indexes.iter().flatten()) {
-            let units = global_indexes::throughput(&index.index_name, index.provisioned_throughput, billing)?;
-            let created = table.created_unix_ms;
-            global_indexes::add(&mut table, definition.clone(), units, &mut places, created)?;
+            let (throughput, created) = (global_indexes::requested(index, billing)?, table.created_unix_ms);
+            global_indexes::add_with_limits(
+                &mut table,
+                definition.clone(),
+                throughput,
+                (&mut places, scaling),
+                created,
+            )?;
         }
         let (ops, answer) = complete(&mut table)?;
         let value = table.to_stored().map_err(AwsError::internal)?;

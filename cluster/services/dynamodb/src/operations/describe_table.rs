@@ -3,9 +3,11 @@
 use super::conditions::until_known;
 use super::errors::{from_meta, no_such_table};
 use super::shapes::description;
+use super::throughput::warm_description;
 use super::validate::{Constraints, own_table, table_arn};
 use crate::node::Context;
-use crate::tables::{Billing, TableRecord, TableStatus};
+use crate::tables::limits::index_billing;
+use crate::tables::{TableRecord, TableStatus};
 use breakwater_aws::{Access, Arn, AwsError, Call, Operation, Plane};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -17,9 +19,6 @@ pub struct DescribeTable;
 
 /// A table that is being made or deleted usually is so within a second: a client that waits for it then needs one look.
 const SETTLED: Duration = Duration::from_secs(1);
-/// What AWS gives every on-demand table to begin with.
-const ON_DEMAND_READS: u64 = 12_000;
-const ON_DEMAND_WRITES: u64 = 4_000;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -76,15 +75,10 @@ impl Operation for DescribeTable {
             TableStatus::Creating | TableStatus::Deleting => (0, 0),
         });
         if table.status == TableStatus::Active {
-            let (reads, writes) = match table.billing {
-                Billing::OnDemand => (ON_DEMAND_READS, ON_DEMAND_WRITES),
-                Billing::Provisioned { read_units, write_units } => (read_units, write_units),
-            };
-            let warm = |(reads, writes): (u64, u64)| json!({"ReadUnitsPerSecond": reads, "WriteUnitsPerSecond": writes, "Status": "ACTIVE"});
-            description["WarmThroughput"] = warm((reads, writes));
+            description["WarmThroughput"] = warm_description(table.billing, &table.limits);
             for (place, index) in table.global_indexes.iter().enumerate() {
-                let units = index.throughput.unwrap_or((ON_DEMAND_READS, ON_DEMAND_WRITES));
-                description["GlobalSecondaryIndexes"][place]["WarmThroughput"] = warm(units);
+                let warm = warm_description(index_billing(index.throughput), &index.limits);
+                description["GlobalSecondaryIndexes"][place]["WarmThroughput"] = warm;
             }
         }
         if let Some(restored) = super::restore_table_from_backup::restored(ctx, &table) {

@@ -65,6 +65,7 @@ pub fn from_partition(e: PartitionError) -> AwsError {
             "The level of configured provisioned throughput for the table was exceeded. Consider increasing your \
              provisioning level with the UpdateTable API.",
         ),
+        PartitionError::Exceeded(exceeded) => exceeded.error(),
         PartitionError::Locked { .. } => {
             capital(AwsError::client("TransactionConflictException", "Transaction is ongoing for the item"))
         }

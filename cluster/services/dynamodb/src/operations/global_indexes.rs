@@ -2,14 +2,16 @@
 
 use super::create_table::billing;
 use super::errors::invalid;
-use super::new_partitions::{NewPartitions, count_for};
+use super::new_partitions::NewPartitions;
 use super::shapes::{projection, seconds};
 use super::table_schema::{Index, Throughput};
 use crate::node::Context;
+use crate::tables::limits::{ThroughputLimits, index_billing, initial_partitions};
 use crate::tables::record::SLOTS;
 use crate::tables::{Billing, GlobalIndexRecord, TableRecord, TableStatus};
 use breakwater_aws::AwsError;
 use breakwater_items::schema::{GlobalIndex, KeyAttribute};
+use breakwater_types::TableScaling;
 use breakwater_types::formats::FEEDS;
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -56,14 +58,17 @@ pub fn follows(table: Billing, units: Option<(u64, u64)>) -> Option<(u64, u64)> 
     }
 }
 
-pub fn refuse_missing(indexes: &[Index]) -> Result<(), AwsError> {
-    match indexes.iter().find_map(Index::missing) {
-        Some(missing) => Err(invalid(format!("{INVALID}{missing} of an index is not supported by this region yet"))),
-        None => Ok(()),
-    }
+/// The provisioned read and write units of an index, and its other limits.
+pub type IndexThroughput = (Option<(u64, u64)>, ThroughputLimits);
+
+/// Validates the throughput that a request gives a new index.
+pub fn requested(index: &Index, table: Billing) -> Result<IndexThroughput, AwsError> {
+    let units = throughput(&index.index_name, index.provisioned_throughput, table)?;
+    let limits = index.limits().create(ThroughputLimits::default(), index_billing(units), Some(&index.index_name))?;
+    Ok((units, limits))
 }
 
-/// Adds an index to a table's record, with partitions of its own.
+/// Adds an index without limits of its own.
 pub fn add(
     table: &mut TableRecord,
     definition: GlobalIndex,
@@ -71,10 +76,20 @@ pub fn add(
     places: &mut NewPartitions,
     now_unix_ms: i64,
 ) -> Result<(), AwsError> {
+    let throughput = (throughput, ThroughputLimits::default());
+    add_with_limits(table, definition, throughput, (places, &TableScaling::default()), now_unix_ms)
+}
+
+/// Adds an index to a table's record, with partitions of its own.
+pub fn add_with_limits(
+    table: &mut TableRecord,
+    definition: GlobalIndex,
+    (throughput, limits): IndexThroughput,
+    (places, scaling): (&mut NewPartitions, &TableScaling),
+    now_unix_ms: i64,
+) -> Result<(), AwsError> {
     let is_free = |slot: &u8| !table.global_indexes.iter().any(|index| index.slot == *slot);
     let slot = SLOTS.into_iter().find(is_free).ok_or_else(|| AwsError::internal("no slot for an index"))?;
-    let billing = throughput
-        .map_or(Billing::OnDemand, |(read_units, write_units)| Billing::Provisioned { read_units, write_units });
     let number = table.next_number();
     table.global_indexes.push(GlobalIndexRecord {
         number,
@@ -82,13 +97,13 @@ pub fn add(
         slot,
         salt: rand::random(),
         definition,
-        partitions: places.place(count_for(billing))?,
+        partitions: places.place(initial_partitions(index_billing(throughput), &limits, scaling))?,
         status: TableStatus::Creating,
         created_unix_ms: now_unix_ms,
         throughput,
         increased_unix_ms: None,
         decreased_unix_ms: None,
-        limits: Default::default(),
+        limits,
     });
     Ok(())
 }
@@ -119,6 +134,7 @@ pub fn description(table: &TableRecord, index: &GlobalIndexRecord, (items, bytes
         "ItemCount": items,
         "IndexArn": format!("{}/index/{}", table.arn(), index.definition.name),
     });
+    super::throughput::describe(&mut description, index_billing(index.throughput), &index.limits);
     if index.is_being_built() && table.status == TableStatus::Active {
         description["Backfilling"] = true.into();
     }

@@ -2,17 +2,19 @@
 //! throughput changes.
 
 use super::errors::invalid;
-use super::global_indexes::{add, throughput};
+use super::global_indexes::{add_with_limits, requested, throughput};
 use super::new_partitions::NewPartitions;
 use super::table_schema::{
     AttributeDefinition, Definitions, GLOBAL_INDEXES_MAX, Index, Throughput, check_name, check_projected,
     constrain_throughput,
 };
+use super::throughput::{OnDemandThroughput, RequestedLimits, WarmThroughput};
 use super::validate::Constraints;
+use crate::tables::limits::index_billing;
 use crate::tables::{Billing, GlobalIndexRecord, TableRecord, TableStatus};
 use breakwater_aws::AwsError;
+use breakwater_types::TableScaling;
 use serde::Deserialize;
-use serde_json::Value;
 
 const INVALID: &str = "One or more parameter values were invalid: ";
 
@@ -29,8 +31,21 @@ pub struct IndexUpdate {
 struct ThroughputUpdate {
     index_name: String,
     provisioned_throughput: Option<Throughput>,
-    on_demand_throughput: Option<Value>,
-    warm_throughput: Option<Value>,
+    on_demand_throughput: Option<OnDemandThroughput>,
+    warm_throughput: Option<WarmThroughput>,
+}
+
+impl ThroughputUpdate {
+    fn limits(&self) -> RequestedLimits {
+        RequestedLimits { on_demand: self.on_demand_throughput, warm: self.warm_throughput }
+    }
+}
+
+impl IndexUpdate {
+    pub fn limits(&self) -> RequestedLimits {
+        let updated = self.update.as_ref().map(ThroughputUpdate::limits);
+        self.create.as_ref().map(Index::limits).or(updated).unwrap_or_default()
+    }
 }
 
 #[derive(Clone, Deserialize)]
@@ -48,10 +63,6 @@ fn one_at_a_time() -> AwsError {
 
 fn no_index() -> AwsError {
     AwsError::client("ResourceNotFoundException", "Requested resource not found")
-}
-
-fn unsupported(what: &str) -> AwsError {
-    invalid(format!("{INVALID}{what} of an index is not supported by this region yet"))
 }
 
 pub fn constrain(constraints: &mut Constraints, updates: &[IndexUpdate]) {
@@ -79,16 +90,6 @@ pub fn validate(updates: &[IndexUpdate]) -> Result<(), AwsError> {
                 "{INVALID}Only one GlobalSecondaryIndexUpdate action is allowed in each member, and one is required"
             )));
         }
-        if let Some(missing) = update.create.as_ref().and_then(Index::missing) {
-            return Err(unsupported(missing));
-        }
-        match &update.update {
-            Some(ThroughputUpdate { on_demand_throughput: Some(_), .. }) => {
-                return Err(unsupported("OnDemandThroughput"));
-            }
-            Some(ThroughputUpdate { warm_throughput: Some(_), .. }) => return Err(unsupported("WarmThroughput")),
-            _ => {}
-        }
     }
     match updates.iter().filter(|update| update.update.is_none()).count() {
         0 | 1 => Ok(()),
@@ -106,7 +107,7 @@ pub fn apply(
     table: &mut TableRecord,
     updates: &[IndexUpdate],
     definitions: &[AttributeDefinition],
-    places: Option<&mut NewPartitions>,
+    (places, scaling): (Option<&mut NewPartitions>, &TableScaling),
     now_unix_ms: i64,
 ) -> Result<(), AwsError> {
     let find = |table: &TableRecord, name: &str| {
@@ -115,8 +116,12 @@ pub fn apply(
     };
     for update in updates.iter().filter_map(|update| update.update.as_ref()) {
         let position = find(table, &update.index_name)?;
-        let units = throughput(&update.index_name, update.provisioned_throughput, table.billing)?;
-        set_throughput(&mut table.global_indexes[position], units, now_unix_ms)?;
+        let index = &mut table.global_indexes[position];
+        if update.provisioned_throughput.is_some() || update.limits().is_empty() {
+            let units = throughput(&update.index_name, update.provisioned_throughput, table.billing)?;
+            set_throughput(index, units, now_unix_ms)?;
+        }
+        update.limits().update(&mut index.limits, index_billing(index.throughput), Some(&update.index_name))?;
     }
     for name in updates.iter().filter_map(|update| Some(&update.delete.as_ref()?.index_name)) {
         let position = find(table, name)?;
@@ -149,8 +154,7 @@ pub fn apply(
         let local = table.schema.local_indexes.iter().map(|index| &index.projection);
         let global = table.global_indexes.iter().map(|index| &index.definition.projection);
         check_projected(local.chain(global).chain([&definition.projection]))?;
-        let units = throughput(&index.index_name, index.provisioned_throughput, table.billing)?;
-        add(table, definition, units, places, now_unix_ms)?;
+        add_with_limits(table, definition, requested(index, table.billing)?, (places, scaling), now_unix_ms)?;
         table.attributes = definitions.attributes;
     }
     // Attribute definitions that no key uses any more are removed with their index.
@@ -187,9 +191,12 @@ fn set_throughput(index: &mut GlobalIndexRecord, units: Option<(u64, u64)>, now_
 
 /// Applies a change of the table's billing mode to its indexes. Provisioned indexes need their own throughput.
 pub fn follow_billing(table: &mut TableRecord, updates: &[IndexUpdate]) -> Result<(), AwsError> {
-    let is_updated =
-        |name: &str| updates.iter().filter_map(|update| update.update.as_ref()).any(|update| update.index_name == name);
+    let is_updated = |name: &str| {
+        let mut updates = updates.iter().filter_map(|update| update.update.as_ref());
+        updates.any(|update| update.index_name == name && update.provisioned_throughput.is_some())
+    };
     for index in &mut table.global_indexes {
+        super::throughput::follow_billing(&mut index.limits, table.billing);
         match table.billing {
             Billing::OnDemand => index.throughput = None,
             Billing::Provisioned { .. } if index.throughput.is_none() && !is_updated(&index.definition.name) => {

@@ -41,6 +41,7 @@ pub mod shapes;
 pub mod stream_specification;
 mod table_schema;
 mod tag_resource;
+pub mod throughput;
 mod transact_get_items;
 mod transact_write_items;
 mod untag_resource;
@@ -51,6 +52,7 @@ pub mod validate;
 pub mod write;
 
 use crate::node::Context;
+use crate::throughput::counted::Counted;
 use crate::transfers::{exports, imports};
 use breakwater_aws::{Protocol, Service, entry};
 
@@ -66,12 +68,12 @@ pub static SERVICE: Service<Context> = Service {
 
 static OPERATIONS: &[breakwater_aws::OperationEntry<Context>] = &[
     entry::<batch_execute_statement::BatchExecuteStatement>(),
-    entry::<batch_get_item::BatchGetItem>(),
-    entry::<batch_write_item::BatchWriteItem>(),
+    entry::<Counted<batch_get_item::BatchGetItem>>(),
+    entry::<Counted<batch_write_item::BatchWriteItem>>(),
     entry::<backups::CreateBackup>(),
     entry::<create_table::CreateTable>().ignores(&["GlobalTableSettingsReplicationMode"]),
     entry::<backups::DeleteBackup>(),
-    entry::<delete_item::DeleteItem>(),
+    entry::<Counted<delete_item::DeleteItem>>(),
     entry::<delete_table::DeleteTable>(),
     entry::<backups::DescribeBackup>(),
     entry::<describe_continuous_backups::DescribeContinuousBackups>(),
@@ -83,11 +85,11 @@ static OPERATIONS: &[breakwater_aws::OperationEntry<Context>] = &[
     entry::<describe_limits::DescribeLimits>(),
     entry::<describe_table::DescribeTable>(),
     entry::<describe_time_to_live::DescribeTimeToLive>(),
-    entry::<execute_statement::ExecuteStatement>(),
-    entry::<execute_transaction::ExecuteTransaction>(),
+    entry::<Counted<execute_statement::ExecuteStatement>>(),
+    entry::<Counted<execute_transaction::ExecuteTransaction>>(),
     entry::<exports::ExportTableToPointInTime>()
         .refuses(&["IncrementalExportSpecification", "S3SseKmsKeyId"], errors::invalid),
-    entry::<get_item::GetItem>(),
+    entry::<Counted<get_item::GetItem>>(),
     entry::<get_resource_policy::GetResourcePolicy>(),
     entry::<imports::ImportTable>(),
     entry::<backups::ListBackups>(),
@@ -95,15 +97,15 @@ static OPERATIONS: &[breakwater_aws::OperationEntry<Context>] = &[
     entry::<imports::ListImports>(),
     entry::<list_tables::ListTables>(),
     entry::<list_tags_of_resource::ListTagsOfResource>(),
-    entry::<put_item::PutItem>(),
-    entry::<query::Query>(),
+    entry::<Counted<put_item::PutItem>>(),
+    entry::<Counted<query::Query>>(),
     entry::<restore_table_from_backup::RestoreTableFromBackup>().ignores(&["OnDemandThroughputOverride"]),
-    entry::<scan::Scan>(),
+    entry::<Counted<scan::Scan>>(),
     entry::<tag_resource::TagResource>(),
-    entry::<transact_get_items::TransactGetItems>(),
-    entry::<transact_write_items::TransactWriteItems>(),
+    entry::<Counted<transact_get_items::TransactGetItems>>(),
+    entry::<Counted<transact_write_items::TransactWriteItems>>(),
     entry::<untag_resource::UntagResource>(),
-    entry::<update_item::UpdateItem>(),
+    entry::<Counted<update_item::UpdateItem>>(),
     entry::<update_table::UpdateTable>(),
     entry::<update_time_to_live::UpdateTimeToLive>(),
 ];

@@ -190,6 +190,7 @@ pub fn description(table: &TableRecord, holds: impl Fn(&[PartitionRecord]) -> (u
             description["BillingModeSummary"]["LastUpdateToPayPerRequestDateTime"] = seconds(at).into();
         }
     }
+    super::throughput::describe(&mut description, table.billing, &table.limits);
     if let Some(encryption) = &table.encryption {
         if encryption.is_chosen {
             description["SSEDescription"] = encryption::description(encryption);

@@ -1,13 +1,13 @@
 //! Validates and compiles the keys, indexes and projections of CreateTable and UpdateTable requests.
 
 use super::errors::invalid;
+use super::throughput::{OnDemandThroughput, RequestedLimits, WarmThroughput};
 use super::validate::Constraints;
 use breakwater_aws::AwsError;
 use breakwater_items::schema::{
     GlobalIndex, IndexProjection, KeyAttribute, KeySchema, KeyType, LocalIndex, TableSchema,
 };
 use serde::Deserialize;
-use serde_json::Value;
 use std::collections::BTreeSet;
 
 #[derive(Clone, Deserialize)]
@@ -39,8 +39,8 @@ pub struct Index {
     key_schema: Vec<KeyElement>,
     projection: Projection,
     pub provisioned_throughput: Option<Throughput>,
-    on_demand_throughput: Option<Value>,
-    warm_throughput: Option<Value>,
+    on_demand_throughput: Option<OnDemandThroughput>,
+    warm_throughput: Option<WarmThroughput>,
 }
 
 #[derive(Clone, Deserialize)]
@@ -270,13 +270,8 @@ impl Index {
         Ok(GlobalIndex { name: self.index_name.clone(), hash, range, projection: self.projection.compile()? })
     }
 
-    /// Returns the name of a member that is set but not supported.
-    pub fn missing(&self) -> Option<&'static str> {
-        match self {
-            Index { on_demand_throughput: Some(_), .. } => Some("OnDemandThroughput"),
-            Index { warm_throughput: Some(_), .. } => Some("WarmThroughput"),
-            _ => None,
-        }
+    pub fn limits(&self) -> RequestedLimits {
+        RequestedLimits { on_demand: self.on_demand_throughput, warm: self.warm_throughput }
     }
 
     /// `at` is the path of the list member, such as `localSecondaryIndexes.1.member`.

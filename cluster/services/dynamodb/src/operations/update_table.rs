@@ -10,6 +10,7 @@ use super::new_partitions::NewPartitions;
 use super::shapes::description;
 use super::stream_specification::{self, StreamSpecification};
 use super::table_schema::{AttributeDefinition, Throughput, constrain_definitions, constrain_throughput};
+use super::throughput::{self, OnDemandThroughput, RequestedLimits, WarmThroughput};
 use super::validate::{Constraints, own_table, table_arn, table_name};
 use crate::node::Context;
 use crate::tables::{self, Billing, TableRecord, TableStatus};
@@ -39,14 +40,20 @@ pub struct Request {
     replica_updates: Option<Vec<Value>>,
     table_class: Option<String>,
     deletion_protection_enabled: Option<bool>,
-    on_demand_throughput: Option<Value>,
-    warm_throughput: Option<Value>,
+    on_demand_throughput: Option<OnDemandThroughput>,
+    warm_throughput: Option<WarmThroughput>,
     multi_region_consistency: Option<Value>,
     global_table_witness_updates: Option<Value>,
     global_table_settings_replication_mode: Option<Value>,
     /// That of `sse_specification`.
     #[serde(skip)]
     key: Option<Arc<Key>>,
+}
+
+impl Request {
+    fn limits(&self) -> RequestedLimits {
+        RequestedLimits { on_demand: self.on_demand_throughput, warm: self.warm_throughput }
+    }
 }
 
 impl Operation for UpdateTable {
@@ -72,8 +79,6 @@ impl Operation for UpdateTable {
         constraints.finish()?;
         for (given, name) in [
             (request.replica_updates.is_some(), "ReplicaUpdates"),
-            (request.on_demand_throughput.is_some(), "OnDemandThroughput"),
-            (request.warm_throughput.is_some(), "WarmThroughput"),
             (request.multi_region_consistency.is_some(), "MultiRegionConsistency"),
             (request.global_table_witness_updates.is_some(), "GlobalTableWitnessUpdates"),
             (request.global_table_settings_replication_mode.is_some(), "GlobalTableSettingsReplicationMode"),
@@ -90,6 +95,7 @@ impl Operation for UpdateTable {
             && request.deletion_protection_enabled.is_none()
             && request.stream_specification.is_none()
             && request.sse_specification.is_none()
+            && request.limits().is_empty()
             && updates.is_empty();
         if nothing {
             return Err(invalid(
@@ -121,9 +127,10 @@ impl Operation for UpdateTable {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let name = own_table(&call.scope, request.table_name.as_deref())?.to_owned();
-        let now = call.clock.unix_ms();
+        let (now, limits) = (call.clock.unix_ms(), request.limits());
         let updates = request.global_secondary_index_updates.unwrap_or_default();
         let definitions = request.attribute_definitions.unwrap_or_default();
+        updates.iter().map(IndexUpdate::limits).chain([limits]).try_for_each(|limits| limits.check_format(ctx))?;
         let creates = index_updates::creates(&updates);
         if creates {
             check_format(ctx, "GlobalSecondaryIndexes")?;
@@ -156,11 +163,12 @@ impl Operation for UpdateTable {
                 set_billing(table, new, now)?;
                 index_updates::follow_billing(table, &updates)?;
             }
+            limits.update(&mut table.limits, table.billing, None)?;
             if let Some(stream) = &request.stream_specification {
                 stream_specification::change(table, stream, now)?;
             }
             if !updates.is_empty() {
-                index_updates::apply(table, &updates, &definitions, places, now)?;
+                index_updates::apply(table, &updates, &definitions, (places, &ctx.settings.scaling), now)?;
             }
             if let Some((before, after)) = &encryption {
                 if table.encryption != *before {
@@ -181,7 +189,7 @@ impl Operation for UpdateTable {
     }
 }
 
-/// Partitions stay as they are: throughput is what a table declares, not yet what bounds it.
+/// Partitions stay as they are. If the new throughput needs more, they are split in the background.
 fn set_billing(table: &mut TableRecord, new: Billing, now_unix_ms: i64) -> Result<(), AwsError> {
     match (table.billing, new) {
         (Billing::Provisioned { read_units: r, write_units: w }, Billing::Provisioned { read_units, write_units }) => {
@@ -203,6 +211,7 @@ fn set_billing(table: &mut TableRecord, new: Billing, now_unix_ms: i64) -> Resul
         }
     }
     table.billing = new;
+    throughput::follow_billing(&mut table.limits, new);
     Ok(())
 }
 

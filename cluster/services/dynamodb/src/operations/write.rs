@@ -9,6 +9,7 @@ use crate::rpc::{
     ItemWrite, PartitionError, PartitionRequest, PartitionResponse, ReturnValues, WriteAction, WriteDone,
 };
 use crate::tables::{TableRecord, TableStatus};
+use crate::throughput::Exceeded;
 use breakwater_aws::{AwsError, Call};
 use breakwater_items::Item;
 use breakwater_items::expression::Condition;
@@ -122,6 +123,7 @@ pub fn answer(table: &TableRecord, key: &PrimaryKey, options: &Options<'_>, done
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NotDone {
     Throttled,
+    Exceeded(Box<Exceeded>),
     Unavailable(String),
 }
 
@@ -131,13 +133,14 @@ pub fn not_all<'a>(outcomes: impl Iterator<Item = Option<&'a NotDone>>) -> Resul
     for outcome in outcomes {
         match outcome {
             None => return Ok(()),
-            Some(NotDone::Throttled) => why = why.or(Some(&NotDone::Throttled)),
+            Some(NotDone::Throttled | NotDone::Exceeded(_)) => why = why.or(outcome),
             unavailable => why = unavailable,
         }
     }
     match why {
         None => Ok(()),
         Some(NotDone::Throttled) => Err(from_partition(PartitionError::Throttled)),
+        Some(NotDone::Exceeded(exceeded)) => Err(exceeded.error()),
         Some(NotDone::Unavailable(why)) => Err(AwsError::unavailable(why)),
     }
 }

@@ -78,6 +78,7 @@ pub fn cancelled(reasons: Vec<Option<PartitionError>>, actions: &[Action]) -> Aw
             PartitionError::Locked { .. } => "TransactionConflict",
             PartitionError::ItemCollectionSizeLimitExceeded => "ItemCollectionSizeLimitExceeded",
             PartitionError::Throttled => "ThrottlingError",
+            PartitionError::Exceeded(exceeded) => exceeded.cancellation_code(),
             _ => "ValidationError",
         };
         let message = from_partition(e.clone()).message.into_owned();
@@ -87,10 +88,19 @@ pub fn cancelled(reasons: Vec<Option<PartitionError>>, actions: &[Action]) -> Aw
         }
         (code, description)
     };
+    let exceeded = reasons.iter().find_map(|reason| match reason {
+        Some(PartitionError::Exceeded(exceeded)) => Some(exceeded.clone()),
+        _ => None,
+    });
     let (codes, entries): (Vec<&str>, Vec<Value>) = reasons.into_iter().enumerate().map(reason).unzip();
     let message =
         format!("Transaction cancelled, please refer cancellation reasons for specific reasons [{}]", codes.join(", "));
-    capital(AwsError::client("TransactionCanceledException", message)).with_extra("CancellationReasons", entries.into())
+    let error = capital(AwsError::client("TransactionCanceledException", message));
+    let error = error.with_extra("CancellationReasons", entries.into());
+    match exceeded {
+        Some(exceeded) => exceeded.annotate(error),
+        None => error,
+    }
 }
 
 fn mismatch() -> AwsError {

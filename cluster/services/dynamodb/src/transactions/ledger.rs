@@ -47,6 +47,10 @@ fn scope(ctx: &Context) -> Result<Scope, AwsError> {
     Ok(Scope { account, ..(*ctx.settings.scope).clone() })
 }
 
+pub fn is_ledger(table: &TableRecord) -> bool {
+    table.scope.account.as_str() == ACCOUNT
+}
+
 /// Returns the ledger table if it is active.
 fn active_table(ctx: &Context) -> Option<Arc<TableRecord>> {
     ctx.known_table(&scope(ctx).ok()?, NAME).filter(|table| table.status == TableStatus::Active)

@@ -3,11 +3,13 @@
 
 use crate::node::Context;
 use crate::operations::errors::from_route;
+use crate::router::RouteError;
 use crate::rpc::{Observed, PartitionError, PartitionRequest, PartitionResponse};
 use crate::tables::{PartitionRecord, TableRecord};
 use crate::transactions::coordinator::cancelled;
 use breakwater_aws::AwsError;
 use breakwater_items::key::{PrimaryKey, partition_hash};
+use breakwater_types::formats;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,16 +29,21 @@ async fn observe(
     ctx: &Context,
     targets: &[ItemRead],
     parts: &Parts<'_>,
+    request: fn(Vec<PrimaryKey>) -> PartitionRequest,
     deadline: Instant,
 ) -> Result<Vec<Observed>, AwsError> {
     let read_part = |(table, partition, positions): &(&TableRecord, &PartitionRecord, Vec<usize>)| {
         let keys = positions.iter().map(|position| targets[*position].key.clone()).collect();
         let (id, partition, positions) = (table.id, (*partition).clone(), positions.clone());
         async move {
-            let read = PartitionRequest::Observe(keys);
-            match ctx.router.leader_by_id(id, &partition, read, deadline).await.map_err(from_route)? {
-                PartitionResponse::Observed(found) => Ok::<_, AwsError>((positions, found)),
-                _ => Err(AwsError::internal("unexpected response type")),
+            match ctx.router.leader_by_id(id, &partition, request(keys), deadline).await {
+                Ok(PartitionResponse::Observed(found)) => Ok((positions, found)),
+                Ok(_) => Err(AwsError::internal("unexpected response type")),
+                Err(RouteError::Partition(e @ PartitionError::Exceeded(_))) => {
+                    let reason = |position| positions.contains(&position).then(|| e.clone());
+                    Err(cancelled((0..targets.len()).map(reason).collect(), &[]))
+                }
+                Err(e) => Err(from_route(e)),
             }
         }
     };
@@ -59,7 +66,7 @@ pub async fn read(ctx: &Context, targets: &[ItemRead], deadline: Instant) -> Res
         if attempt > 0 {
             tokio::time::sleep(RETRY_DELAY).await;
         }
-        let first = observe(ctx, targets, &parts, deadline).await?;
+        let first = observe(ctx, targets, &parts, PartitionRequest::Observe, deadline).await?;
         if cfg!(feature = "broken-derived") {
             return Ok(first);
         }
@@ -71,7 +78,9 @@ pub async fn read(ctx: &Context, targets: &[ItemRead], deadline: Instant) -> Res
         if parts.len() == 1 {
             return Ok(first);
         }
-        let second = observe(ctx, targets, &parts, deadline).await?;
+        let can_recheck = ctx.settings.formats.active() >= formats::SPLITS;
+        let request = if can_recheck { PartitionRequest::Recheck } else { PartitionRequest::Observe };
+        let second = observe(ctx, targets, &parts, request, deadline).await?;
         busy = first.iter().zip(&second).map(|(one, two)| two.is_locked || one.stamp != two.stamp).collect();
         if !busy.contains(&true) {
             return Ok(second);
