@@ -224,18 +224,31 @@ pub fn remove(region: &Region, name: &str, now: bool, report: &mut dyn FnMut(&st
     let remaining: Vec<Host> = region.hosts.iter().filter(|other| *other != host).cloned().collect();
     lists::publish(&region, &remaining)?;
     lists::wait_for_edge(&region, host, false);
-    if !region.driver.is_down(host) {
+    let was_running = !region.driver.is_down(host);
+    if was_running {
         report(&format!("stopping {name}"));
         region.driver.power_off(host)?;
     }
-    // The control nodes don't know a node that never started.
-    if call(&region, "list", None)?.iter().any(|node| node.node == name) {
-        call(&region, "remove", Some(&host.name))?;
+    if let Err(e) = deregister(&region, host) {
+        publish(&region)?;
+        if was_running {
+            report(&format!("starting {name} again"));
+            region.driver.start(host)?;
+        }
+        return Err(e);
     }
     let mut changes = region.settings.data_nodes.clone();
     changes.remove(node);
     changes.save(&region.root)?;
     delete_host(&region.reopen()?, node)
+}
+
+fn deregister(region: &Region, host: &Host) -> Result<()> {
+    // The control nodes don't know a node that never started.
+    if call(region, "list", None)?.iter().any(|node| node.node == host.name.as_str()) {
+        call(region, "remove", Some(&host.name))?;
+    }
+    Ok(())
 }
 
 /// Deletes what is left of a node that is no longer among the region's hosts.
