@@ -262,6 +262,9 @@ pub async fn change_named(
         let mut changed = (*table).clone();
         let mut places = if places { Some(NewPartitions::begin(ctx, deadline).await?) } else { None };
         edit(&mut changed, places.as_mut())?;
+        if ctx.settings.formats.active() >= breakwater_types::formats::SPLITS {
+            crate::splitting::mark_raised_throughput(&table, &mut changed, &ctx.settings.scaling);
+        }
         let answer = answer(&changed);
         let mut success = outbox::ops(call, &answer)?;
         let key = tables::key(&call.scope, name);
