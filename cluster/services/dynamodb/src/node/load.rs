@@ -109,7 +109,8 @@ impl Replica {
     /// Reports a changed size if a report is due, or if the partition has become large enough to split. Returns false
     /// if the report has to be repeated.
     async fn report_size(self: &Arc<Self>, context: &Context, is_due: bool) -> Result<bool, String> {
-        if !self.group.is_leader() || self.partition.phase() != Phase::Serving {
+        // A leader that is cut off from its group would keep overwriting its successor's reports.
+        if !self.group.is_leader() || !self.group.in_touch() || self.partition.phase() != Phase::Serving {
             return Ok(true);
         }
         let (group, descriptor) = (self.group.id(), self.partition.descriptor());
