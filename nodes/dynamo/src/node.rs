@@ -43,6 +43,7 @@ const BY_CONTROL_NODES: &[&str] = &[
     "ListExports",
     "ListImports",
     "RestoreTableFromBackup",
+    "RestoreTableToPointInTime",
     "UpdateTable",
 ];
 

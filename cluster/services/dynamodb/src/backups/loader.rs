@@ -255,11 +255,9 @@ impl<'a> TableLoader<'a> {
         let mut places = NewPartitions::begin(self.ctx, deadline).await.map_err(|e| with_cause(&e))?;
         let now = self.ctx.settings.clock.unix_ms();
         for index in std::mem::take(&mut self.restore.indexes) {
-            global_indexes::add(&mut table, index.definition, index.throughput, &mut places, now)
+            let (throughput, placement) = ((index.throughput, index.limits), (&mut places, &self.ctx.settings.scaling));
+            global_indexes::add_with_limits(&mut table, index.definition, throughput, placement, now)
                 .map_err(|e| with_cause(&e))?;
-            if let Some(added) = table.global_indexes.last_mut() {
-                added.limits = index.limits;
-            }
         }
         self.restore.is_filled = true;
         let key = tables::key(&table.scope, &table.name);

@@ -5,9 +5,13 @@
 //!
 //! Start reading at [`record`], then `worker`. [`loader`] fills a table for restores and imports, and [`dump`] reads one.
 
+mod back_up;
 pub mod dump;
+pub(crate) mod files;
+mod json_files;
 pub mod loader;
 pub mod record;
+pub(crate) mod restore;
 mod worker;
 
 pub use worker::BackupTask;

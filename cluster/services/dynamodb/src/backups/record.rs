@@ -1,13 +1,15 @@
 //! The stored records of backups and restores.
 
 use crate::node::Context;
-use crate::recovery::record::Replay;
+use crate::operations::encryption::is_inaccessible;
+use crate::operations::global_indexes::follows;
+use crate::recovery::record::{Archive, ArchiveId, DAY_MS, Replay};
 use crate::tables::limits::ThroughputLimits;
-use crate::tables::{TableRecord, TableStatus};
+use crate::tables::{Billing, GlobalIndexRecord, TableRecord, TableStatus};
 use breakwater_items::schema::GlobalIndex;
 use breakwater_meta::records::{from_stored, growing, to_stored};
 use breakwater_meta::{Compare, Entry, MetaClient, MetaError, Op, RangeRequest, Txn};
-use breakwater_types::Scope;
+use breakwater_types::{Scope, formats};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -17,6 +19,7 @@ use uuid::Uuid;
 pub const BACKUPS: &str = "dynamodb/backup/";
 pub const RESTORES: &str = "dynamodb/restore/";
 const PAGE: usize = 500;
+const SYSTEM_BACKUP_DAYS: i64 = 35;
 pub const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A new table starts with at most this many partitions.
 const PARTITIONS_MAX: u64 = 256;
@@ -32,6 +35,11 @@ pub fn backup_key(scope: &Scope, id: &str) -> Vec<u8> {
 /// The key is by table name, so the record may belong to an earlier table with the same name.
 pub fn restore_key(scope: &Scope, table: &str) -> Vec<u8> {
     format!("{}/{RESTORES}{table}", scope.key_prefix()).into_bytes()
+}
+
+/// Returns the table name in a restore's key.
+pub fn table_of(restore_key: &[u8]) -> String {
+    String::from_utf8_lossy(restore_key).rsplit('/').next().unwrap_or_default().to_owned()
 }
 
 /// Returns the prefix of a backup's blobs.
@@ -57,16 +65,46 @@ pub struct Backup {
     pub table: Vec<u8>,
     pub created_unix_ms: i64,
     pub state: State,
-    /// The number of blobs. Each is compressed, has one item per line in DynamoDB's JSON, and is catalogued in the same
-    /// transaction as this record.
+    /// The number of blobs. Each is catalogued in the same transaction as this record.
     pub files: u32,
     /// The table position at which the next file starts.
     pub cursor: Option<Vec<u8>>,
     pub items: u64,
     pub bytes: u64,
+    /// Whether its files are those of `files`, rather than of `json_files`. It is set from the format `SPLITS` on.
+    pub has_frames: bool,
+    /// Present for the system backup of a deleted table.
+    pub expires_unix_ms: Option<i64>,
 }
 
 impl Backup {
+    pub fn new(ctx: &Context, table: &TableRecord, name: String) -> Result<Self, String> {
+        let now = ctx.settings.clock.unix_ms();
+        Ok(Backup {
+            id: format!("{now:014}-{:08x}", rand::random::<u32>()),
+            name,
+            table: table.to_stored()?,
+            created_unix_ms: now,
+            state: State::Creating,
+            files: 0,
+            cursor: None,
+            items: 0,
+            bytes: 0,
+            has_frames: ctx.settings.formats.active() >= formats::SPLITS,
+            expires_unix_ms: None,
+        })
+    }
+
+    /// Returns the backup that is taken when a table with point-in-time recovery is deleted.
+    pub fn of_deleted(ctx: &Context, table: &TableRecord) -> Result<Self, String> {
+        let backup = Backup::new(ctx, table, format!("{}$DeletedTableBackup", table.name))?;
+        Ok(Backup { expires_unix_ms: Some(backup.created_unix_ms + SYSTEM_BACKUP_DAYS * DAY_MS), ..backup })
+    }
+
+    pub fn is_expired(&self, now_unix_ms: i64) -> bool {
+        self.expires_unix_ms.is_some_and(|expires| expires <= now_unix_ms)
+    }
+
     pub fn source(&self) -> Result<TableRecord, String> {
         TableRecord::from_stored(&self.table)
     }
@@ -93,6 +131,18 @@ pub struct PlannedIndex {
     pub throughput: Option<(u64, u64)>,
     #[serde(with = "crate::tables::extensible")]
     pub limits: ThroughputLimits,
+}
+
+impl PlannedIndex {
+    /// Returns the global indexes of a source, for a restored table with this billing.
+    pub fn all_of(source: &TableRecord, billing: Billing) -> Vec<Self> {
+        let plan = |index: &GlobalIndexRecord| PlannedIndex {
+            definition: index.definition.clone(),
+            throughput: follows(billing, index.throughput),
+            limits: index.limits.restored(billing),
+        };
+        source.global_indexes.iter().filter(|index| index.status != TableStatus::Deleting).map(plan).collect()
+    }
 }
 
 /// The stored record of a table that is filled by a restore or an import. It is deleted with the table.
@@ -197,9 +247,32 @@ pub async fn all<T: serde::de::DeserializeOwned>(
     }
 }
 
-/// Whether a backup of the table is in progress. The table can't be deleted until it ends.
+/// Returns the restores and imports of an account whose tables aren't filled yet.
+pub async fn restores_in_progress(
+    meta: &MetaClient,
+    scope: &Scope,
+    deadline: Instant,
+) -> Result<Vec<Restore>, MetaError> {
+    let mut restores: Vec<Restore> = all(meta, &restore_key(scope, ""), deadline).await?;
+    restores.retain(|restore| !restore.is_filled);
+    Ok(restores)
+}
+
+/// Whether a backup of the table is in progress, so that the table can't be deleted. A backup that waits for the table's
+/// KMS key doesn't count, because the key may never be usable again.
 pub async fn is_backed_up(meta: &MetaClient, table: &TableRecord, deadline: Instant) -> Result<bool, MetaError> {
     let all: Vec<Backup> = all(meta, &backups(&table.scope), deadline).await?;
     let is_its = |backup: &Backup| backup.source().is_ok_and(|source| source.id == table.id);
-    Ok(all.iter().any(|backup| backup.state == State::Creating && is_its(backup)))
+    Ok(!is_inaccessible(table) && all.iter().any(|backup| backup.state == State::Creating && is_its(backup)))
+}
+
+/// Whether a table that is being deleted has to stay for a backup, or for a restore that needs its last changes.
+pub async fn is_being_read(meta: &MetaClient, table: &TableRecord, deadline: Instant) -> Result<bool, MetaError> {
+    if let Some(id) = ArchiveId::of(table).filter(|_| !is_inaccessible(table))
+        && let Some(entry) = meta.get(&id.key(&table.scope), deadline).await?
+        && from_stored::<Archive>(&entry.value).map_err(MetaError::Invalid)?.is_behind()
+    {
+        return Ok(true);
+    }
+    is_backed_up(meta, table, deadline).await
 }

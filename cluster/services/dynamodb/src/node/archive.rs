@@ -1,6 +1,9 @@
 //! Reads what backups and point-in-time recovery store: a partition's items, and its changes.
 
 use super::replica::{Replica, blocking, read_error};
+use crate::partition::command::Command;
+use crate::partition::journal::hlc_ms;
+use crate::partition::locks::HeldLock;
 use crate::partition::storage_error;
 use crate::rpc::{ArchivePage, ArchivedChange, DumpPage, PartitionError};
 use bytes::Bytes;
@@ -16,12 +19,24 @@ impl Replica {
         self.unless_closed(blocking(move || this.partition.dump(|| this.group.prefix(), &start)).await)
     }
 
+    /// A transaction may be acknowledged while it still holds locks, and its changes have the time of its Prepare.
+    fn oldest_prepared_unix_ms(&self) -> Option<i64> {
+        let oldest = |held: &HeldLock| match Command::decode(&held.lock.command) {
+            Ok(command) => command.effects.iter().map(|effects| hlc_ms(effects.hlc) as i64).min(),
+            Err(_) => Some(0),
+        };
+        self.partition.machine().locks_for(0).iter().filter_map(oldest).min()
+    }
+
     pub(super) async fn read_archive(
         self: &Arc<Self>,
         number: u32,
         after: Option<u64>,
     ) -> Result<ArchivePage, PartitionError> {
         let now_unix_ms = self.clock.unix_ms();
+        self.group.lead().await.map_err(read_error)?;
+        let complete_unix_ms = self.oldest_prepared_unix_ms().map_or(now_unix_ms, |oldest| oldest.min(now_unix_ms));
+        // A lock is released just before its changes appear in the feed. This waits until they have.
         self.group.lead().await.map_err(read_error)?;
         // The order matters: the feed of a partition that is seen as closed has its final end.
         let children = self.children().map(|children| children.map(|child| child.group));
@@ -51,7 +66,7 @@ impl Replica {
             after,
             upto: slice.upto,
             changes: changes.map(|c| ArchivedChange { hlc: c.hlc, key: c.key, item: c.new }).collect(),
-            complete_unix_ms: is_complete.then_some(now_unix_ms),
+            complete_unix_ms: is_complete.then_some(complete_unix_ms),
             children: children.filter(|_| is_complete),
         })
     }

@@ -4,7 +4,7 @@
 
 use super::context::{Context, Front};
 use super::load::stats_key;
-use crate::backups::record::{is_backed_up, restore_key};
+use crate::backups::record::{is_being_read, restore_key};
 use crate::operations::restore_table_from_backup::restore_of;
 use crate::tables::{self, GlobalIndexRecord, PartitionRecord, Place, Role, TableRecord, TableStatus, feed_key};
 use breakwater_meta::records::{from_stored, leader_key};
@@ -111,8 +111,8 @@ async fn advance(context: &Context, entry: &Entry, mut table: TableRecord) -> Re
             success.push(Op::put(entry.key.to_vec(), table.to_stored()?));
         }
         TableStatus::Deleting => {
-            let backed_up = is_backed_up(&context.meta, &table, Instant::now() + STORE_TIMEOUT).await;
-            if backed_up.map_err(|e| e.to_string())? {
+            let is_read = is_being_read(&context.meta, &table, Instant::now() + STORE_TIMEOUT).await;
+            if is_read.map_err(|e| e.to_string())? {
                 return Ok(());
             }
             // Replicas delete themselves when they see that the record is gone. Group numbers are never reused.

@@ -33,6 +33,12 @@ pub fn context(scope: &Scope, table: &str) -> EncryptionContext {
     EncryptionContext::of(&[("aws:dynamodb:subscriberId", &account), ("aws:dynamodb:tableName", table)])
 }
 
+/// Returns the table that a data key was generated for. A hidden copy has the data key of its source.
+fn key_owner<'t>(scope: &Scope, table: &'t str) -> (Scope, &'t str) {
+    let (account, table) = crate::recovery::copy::source_of(table).unwrap_or((scope.account.clone(), table));
+    (Scope { account, ..scope.clone() }, table)
+}
+
 /// A data node's request for a table's data key.
 #[derive(Serialize, Deserialize)]
 struct DataKeyRequest {
@@ -52,9 +58,10 @@ async fn open(ctx: &Context, keys: &Keys, request: &DataKeyRequest, deadline: In
     };
     let encryption = table.as_ref().filter(|table| table.id == request.id).and_then(|table| table.encryption.as_ref());
     let encryption = encryption.ok_or_else(|| AwsError::unavailable("the table has no data key"))?;
-    let key = keys.find(&request.scope.account, &encryption.key_arn, deadline).await?;
+    let (scope, name) = key_owner(&request.scope, &request.table);
+    let key = keys.find(&scope.account, &encryption.key_arn, deadline).await?;
     key.must_be_enabled()?;
-    let context = context(&request.scope, &request.table);
+    let context = context(&scope, name);
     keys.decrypt(&key, Algorithm::SymmetricDefault, &context, &encryption.wrapped, deadline).await
 }
 
@@ -125,7 +132,8 @@ fn control_nodes(ctx: &Context) -> Vec<NodeName> {
 }
 
 fn is_usable(keys: &Keys, table: &TableRecord, encryption: &EncryptionRecord) -> bool {
-    keys.named(&table.scope.account, &encryption.key_arn).is_ok_and(|key| key.must_be_enabled().is_ok())
+    let (scope, _) = key_owner(&table.scope, &table.name);
+    keys.named(&scope.account, &encryption.key_arn).is_ok_and(|key| key.must_be_enabled().is_ok())
 }
 
 /// Records in each table whether its KMS key is usable, which front doors check.

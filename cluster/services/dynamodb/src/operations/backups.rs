@@ -3,10 +3,10 @@
 
 use super::conditions::{until_known, until_known_by_arn};
 use super::errors::{from_meta, invalid};
-use super::global_indexes;
 use super::shapes::{description, seconds};
 use super::validate::{Constraints, own_table, table_arn, table_name};
-use crate::backups::record::{Backup, Restore, State, all, backup_key, backups, restore_key};
+use super::{encryption, global_indexes};
+use crate::backups::record::{Backup, State, backup_key, backups, restores_in_progress};
 use crate::node::Context;
 use crate::tables::{self, Billing, TableRecord, TableStatus};
 use breakwater_audit::outbox;
@@ -14,7 +14,7 @@ use breakwater_aws::{Access, Arn, AwsError, Call, Operation, Plane};
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Compare, Entry, Op, RangeRequest, Txn};
 use breakwater_types::Scope;
-use breakwater_types::formats::BACKUPS;
+use breakwater_types::formats::{BACKUPS, SPLITS};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -68,15 +68,23 @@ pub(super) async fn find(ctx: &Context, call: &Call, arn: &str) -> Result<(Backu
     }
 }
 
+fn backup_type(backup: &Backup) -> &'static str {
+    if backup.expires_unix_ms.is_some() { "SYSTEM" } else { "USER" }
+}
+
 fn details(scope: &Scope, table: &TableRecord, backup: &Backup) -> Value {
-    json!({
+    let mut details = json!({
         "BackupArn": arn_of(scope, &table.name, &backup.id),
         "BackupName": backup.name,
         "BackupCreationDateTime": seconds(backup.created_unix_ms),
         "BackupStatus": if backup.state == State::Available { "AVAILABLE" } else { "CREATING" },
-        "BackupType": "USER",
+        "BackupType": backup_type(backup),
         "BackupSizeBytes": backup.bytes,
-    })
+    });
+    if let Some(expires) = backup.expires_unix_ms {
+        details["BackupExpiryDateTime"] = seconds(expires).into();
+    }
+    details
 }
 
 /// Returns the `BackupDescription`.
@@ -109,6 +117,9 @@ fn describe_backup(scope: &Scope, backup: &Backup) -> Result<Value, AwsError> {
     }
     if let Some(stream) = table_json.get("StreamSpecification") {
         features["StreamDescription"] = stream.clone();
+    }
+    if let Some(encryption) = table_json.get("SSEDescription") {
+        features["SSEDescription"] = encryption.clone();
     }
     Ok(
         json!({"BackupDetails": details(scope, &table, backup), "SourceTableDetails": source, "SourceTableFeatureDetails": features}),
@@ -155,7 +166,6 @@ impl Operation for CreateBackup {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
         global_indexes::check_for(ctx, Self::NAME, BACKUPS)?;
         let name = own_table(&call.scope, request.table_name.as_deref())?;
-        let now = call.clock.unix_ms();
         while Instant::now() < call.deadline {
             let found = ctx.table_now(&call.scope, name).await.map_err(from_meta)?;
             let missing = || AwsError::client("TableNotFoundException", format!("Table not found: {name}"));
@@ -167,21 +177,11 @@ impl Operation for CreateBackup {
                 ));
             }
             if table.encryption.as_ref().is_some_and(|encryption| encryption.is_chosen) {
-                return Err(invalid(
-                    "Backups of tables that are encrypted under a KMS key are not available in this region yet",
-                ));
+                global_indexes::check_for(ctx, "A backup of a table with a KMS key", SPLITS)?;
+                encryption::must_be_accessible(&table)?;
             }
-            let backup = Backup {
-                id: format!("{now:014}-{:08x}", rand::random::<u32>()),
-                name: request.backup_name.clone().unwrap_or_default(),
-                table: table.to_stored().map_err(AwsError::internal)?,
-                created_unix_ms: now,
-                state: State::Creating,
-                files: 0,
-                cursor: None,
-                items: 0,
-                bytes: 0,
-            };
+            let backup_name = request.backup_name.clone().unwrap_or_default();
+            let backup = Backup::new(ctx, &table, backup_name).map_err(AwsError::internal)?;
             let response = json!({"BackupDetails": details(&call.scope, &table, &backup)});
             let key = backup_key(&call.scope, &backup.id);
             let value = to_stored(&backup).map_err(AwsError::internal)?;
@@ -272,9 +272,13 @@ impl Operation for DeleteBackup {
             if backup.state != State::Available {
                 return Err(in_use("being created"));
             }
-            let restores: Vec<Restore> =
-                all(&ctx.meta, &restore_key(&call.scope, ""), call.deadline).await.map_err(from_meta)?;
-            if restores.iter().any(|restore| restore.backup == backup.id && !restore.is_filled) {
+            if backup.expires_unix_ms.is_some() {
+                return Err(invalid(format!(
+                    "Invalid Request: The system backup {arn} can't be deleted. It expires automatically"
+                )));
+            }
+            let restores = restores_in_progress(&ctx.meta, &call.scope, call.deadline).await.map_err(from_meta)?;
+            if restores.iter().any(|restore| restore.backup == backup.id) {
                 return Err(in_use("being restored"));
             }
             let mut deleted = describe_backup(&call.scope, &backup)?;
@@ -333,9 +337,7 @@ impl Operation for ListBackups {
             Some(arn) => Some(id_of(&call.scope, arn).ok_or_else(|| no_backup(arn))?),
             None => None,
         };
-        if request.backup_type.as_deref().is_some_and(|kind| !["USER", "ALL"].contains(&kind)) {
-            return Ok(json!({"BackupSummaries": []}));
-        }
+        let type_filter = request.backup_type.as_deref().unwrap_or("USER");
         let (mut range, mut summaries, mut last) =
             (RangeRequest::prefix(&backups(&call.scope), PAGE), Vec::new(), None);
         if let Some(after) = after {
@@ -348,6 +350,7 @@ impl Operation for ListBackups {
                 let table = backup.source().map_err(AwsError::internal)?;
                 let created = backup.created_unix_ms as f64 / 1_000.0;
                 let fits = backup.state != State::Deleted
+                    && ["ALL", backup_type(&backup)].contains(&type_filter)
                     && table_filter.is_none_or(|name| name == table.name)
                     && request.time_range_lower_bound.is_none_or(|since| created >= since)
                     && request.time_range_upper_bound.is_none_or(|until| created < until);

@@ -1,14 +1,17 @@
 //! DeleteTable.
 
 use super::conditions::until_known;
+use super::encryption::is_inaccessible;
 use super::errors::{from_meta, invalid, no_such_table};
+use super::restore_target::restore_of;
 use super::shapes::description;
 use super::validate::{Constraints, own_table, table_arn};
-use crate::backups::record::is_backed_up;
+use crate::backups::record::{Backup, backup_key, is_backed_up};
 use crate::node::Context;
 use crate::tables::{self, TableStatus};
 use breakwater_audit::outbox;
 use breakwater_aws::{Access, Arn, AwsError, Call, Operation, Plane};
+use breakwater_meta::records::to_stored;
 use breakwater_meta::{Compare, Op, Txn};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -56,6 +59,10 @@ impl Operation for DeleteTable {
             let (table, revision) = found.ok_or_else(|| no_such_table(name))?;
             match table.status {
                 TableStatus::Active => {}
+                // A restore that waits for a KMS key may never end.
+                TableStatus::Creating
+                    if restore_of(ctx, &table).is_some_and(|restore| restore.is_blocked || is_inaccessible(&table)) => {
+                }
                 TableStatus::Creating => {
                     let message =
                         format!("Attempt to change a resource which is still in use: Table is being created: {name}");
@@ -81,13 +88,14 @@ impl Operation for DeleteTable {
             deleting.status = TableStatus::Deleting;
             let answer = json!({"TableDescription": description(&deleting, |_| (0, 0))});
             let key = tables::key(&call.scope, name);
+            let mut ops = vec![Op::put(key.clone(), deleting.to_stored().map_err(AwsError::internal)?)];
+            if table.recovery.is_some() && !is_inaccessible(&table) {
+                let backup = Backup::of_deleted(ctx, &table).map_err(AwsError::internal)?;
+                ops.push(Op::put(backup_key(&call.scope, &backup.id), to_stored(&backup).map_err(AwsError::internal)?));
+            }
             let txn = Txn {
-                compares: vec![Compare::ModRevision(key.clone(), revision)],
-                success: [
-                    vec![Op::put(key, deleting.to_stored().map_err(AwsError::internal)?)],
-                    outbox::ops(call, &answer)?,
-                ]
-                .concat(),
+                compares: vec![Compare::ModRevision(key, revision)],
+                success: [ops, outbox::ops(call, &answer)?].concat(),
                 failure: vec![],
             };
             let outcome = ctx.meta.txn(txn, deadline).await.map_err(from_meta)?;

@@ -2,15 +2,20 @@
 
 use super::errors::invalid;
 use crate::node::{Context, key_context};
+use crate::partition::Cipher;
 use crate::tables::{EncryptionRecord, TableRecord};
 use breakwater_aws::{AwsError, Call, Part};
 use breakwater_kms_contract::spec::{Algorithm, KeyUsage};
 use breakwater_kms_contract::{Key, Keys};
+use breakwater_types::Scope;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
 
 const INVALID: &str = "One or more parameter values were invalid: ";
+const KMS_TIMEOUT: Duration = Duration::from_secs(5);
 /// The permissions that the caller needs on a customer managed key.
 pub const KEY_ACTIONS: &[&str] = &["kms:Decrypt", "kms:GenerateDataKey"];
 
@@ -42,7 +47,7 @@ impl SseSpecification {
     }
 }
 
-fn refused(e: AwsError) -> AwsError {
+pub(super) fn refused(e: AwsError) -> AwsError {
     match &*e.code {
         "NotFoundException" | "DisabledException" | "KMSInvalidStateException" | "InvalidKeyUsageException" => {
             invalid(format!("KMS validation error: {}", e.message))
@@ -117,6 +122,35 @@ pub async fn changed(
     let opening = Keys::decrypt_request(&from, algorithm, &context, &before.wrapped)?;
     let wrapped = keys.re_encrypt(opening, &to, algorithm, &context, call.deadline).await?;
     Ok(EncryptionRecord { key_arn: to.arn.clone(), wrapped, is_chosen: key.is_some(), unusable_unix_ms: None })
+}
+
+/// Returns the KMS key that wraps a data key, or `None` if it no longer exists.
+pub async fn key_of(ctx: &Context, call: &Call, record: &EncryptionRecord) -> Result<Option<Arc<Key>>, AwsError> {
+    match keys(ctx)?.find(&call.scope.account, &record.key_arn, call.deadline).await {
+        Err(e) if e.code == "NotFoundException" => Ok(None),
+        found => found.map(Some),
+    }
+}
+
+/// Decrypts the data key of a table, if it has one. Only control nodes can.
+pub async fn data_key(
+    ctx: &Context,
+    scope: &Scope,
+    table: &str,
+    record: Option<&EncryptionRecord>,
+) -> Result<Option<Arc<Cipher>>, AwsError> {
+    let Some(record) = record else { return Ok(None) };
+    let (keys, deadline) = (keys(ctx)?, Instant::now() + KMS_TIMEOUT);
+    let key = keys.find(&scope.account, &record.key_arn, deadline).await?;
+    key.must_be_enabled()?;
+    let context = key_context(scope, table);
+    let secret = keys.decrypt(&key, Algorithm::SymmetricDefault, &context, &record.wrapped, deadline).await?;
+    Ok(Some(Arc::new(Cipher::new(&secret.0).ok_or_else(|| AwsError::internal("not a data key"))?)))
+}
+
+/// Whether the table's KMS key is currently unusable.
+pub fn is_inaccessible(table: &TableRecord) -> bool {
+    table.encryption.as_ref().is_some_and(|encryption| encryption.unusable_unix_ms.is_some())
 }
 
 /// Fails if the table's KMS key is currently unusable.

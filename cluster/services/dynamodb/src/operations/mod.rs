@@ -6,10 +6,10 @@ mod batch_execute_statement;
 mod batch_get_item;
 mod batch_write_item;
 pub mod conditions;
+mod continuous_backups;
 pub mod create_table;
 mod delete_item;
 mod delete_table;
-mod describe_continuous_backups;
 mod describe_contributor_insights;
 mod describe_endpoints;
 mod describe_kinesis_streaming_destination;
@@ -36,6 +36,8 @@ mod put_item;
 mod query;
 pub mod read;
 pub mod restore_table_from_backup;
+mod restore_table_to_point_in_time;
+mod restore_target;
 mod scan;
 pub mod shapes;
 pub mod stream_specification;
@@ -76,7 +78,7 @@ static OPERATIONS: &[breakwater_aws::OperationEntry<Context>] = &[
     entry::<Counted<delete_item::DeleteItem>>(),
     entry::<delete_table::DeleteTable>(),
     entry::<backups::DescribeBackup>(),
-    entry::<describe_continuous_backups::DescribeContinuousBackups>(),
+    entry::<continuous_backups::DescribeContinuousBackups>(),
     entry::<describe_contributor_insights::DescribeContributorInsights>(),
     entry::<describe_endpoints::DescribeEndpoints>(),
     entry::<exports::DescribeExport>(),
@@ -99,12 +101,14 @@ static OPERATIONS: &[breakwater_aws::OperationEntry<Context>] = &[
     entry::<list_tags_of_resource::ListTagsOfResource>(),
     entry::<Counted<put_item::PutItem>>(),
     entry::<Counted<query::Query>>(),
-    entry::<restore_table_from_backup::RestoreTableFromBackup>().ignores(&["OnDemandThroughputOverride"]),
+    entry::<restore_table_from_backup::RestoreTableFromBackup>(),
+    entry::<restore_table_to_point_in_time::RestoreTableToPointInTime>(),
     entry::<Counted<scan::Scan>>(),
     entry::<tag_resource::TagResource>(),
     entry::<Counted<transact_get_items::TransactGetItems>>(),
     entry::<Counted<transact_write_items::TransactWriteItems>>(),
     entry::<untag_resource::UntagResource>(),
+    entry::<continuous_backups::UpdateContinuousBackups>(),
     entry::<Counted<update_item::UpdateItem>>(),
     entry::<update_table::UpdateTable>(),
     entry::<update_time_to_live::UpdateTimeToLive>(),
@@ -122,8 +126,6 @@ const MISSING: &[&str] = &[
     "ListContributorInsights",
     "ListGlobalTables",
     "PutResourcePolicy",
-    "RestoreTableToPointInTime",
-    "UpdateContinuousBackups",
     "UpdateContributorInsights",
     "UpdateGlobalTable",
     "UpdateGlobalTableSettings",

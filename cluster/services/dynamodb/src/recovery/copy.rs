@@ -23,7 +23,7 @@ const ACCOUNT: &str = "000000000000";
 /// A copy's name is `copy:ACCOUNT:TABLE:ID`. No other table has a colon in its name.
 const PREFIX: &str = "copy:";
 
-fn scope(ctx: &Context) -> Result<Scope, String> {
+pub(super) fn scope(ctx: &Context) -> Result<Scope, String> {
     Ok(Scope { account: AccountId::new(ACCOUNT).map_err(|e| e.to_string())?, ..(*ctx.settings.scope).clone() })
 }
 

@@ -5,9 +5,14 @@
 //! in order. A restore loads the newest base that ended before its time. Then it replays the segments from the start of
 //! that base on, and skips the changes from its time on.
 //!
-//! Start reading at [`record`]. [`window`] returns the restorable times, and [`copy`] provides the items of one of them.
+//! Start reading at [`record`], then `archiver`, `pull` and `replay`. [`crate::backups::BackupTask`] runs their steps.
+//! [`window`] returns the restorable times, and [`copy`] provides the items of one of them.
 
+pub(crate) mod archiver;
 pub mod copy;
+mod pull;
 pub mod record;
+pub(crate) mod replay;
+pub(crate) mod schedule;
 
 pub use record::{Window, window};

@@ -15,6 +15,12 @@ use uuid::Uuid;
 /// This key prefix is relative to an account and region.
 pub const ARCHIVES: &str = "dynamodb/archive/";
 pub const DAY_MS: i64 = 86_400_000;
+/// The metadata of a segment that has the time of its oldest change.
+pub const OLDEST_CHANGE: &str = "oldest-unix-ms";
+/// Fewer changes than this are no reason for a new base, however small the last one is.
+const CHANGED_BYTES_MIN: u64 = 1 << 20;
+/// A table that has changed gets a new base after this time, so that older files can expire.
+const BASE_DAYS_MAX: u32 = 7;
 
 /// Identifies an archive within an account and region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +43,23 @@ impl ArchiveId {
     /// The prefix of its blobs. They have the account as a path segment, so they are deleted with the account.
     pub fn folder(self, scope: &Scope) -> String {
         format!("recovery/{}/{}/{}-{}/", scope.account, scope.region, self.table, self.number)
+    }
+
+    pub fn bases(self, scope: &Scope) -> String {
+        format!("{}bases/", self.folder(scope))
+    }
+
+    pub fn base_file(self, scope: &Scope, base: u32, file: u32) -> String {
+        format!("{}{base:010}-{file:010}", self.bases(scope))
+    }
+
+    pub fn segments(self, scope: &Scope) -> String {
+        format!("{}segments/", self.folder(scope))
+    }
+
+    /// The prefix of a segment's versions, of which the last one counts.
+    pub fn segment(self, scope: &Scope, number: u64) -> String {
+        format!("{}{number:020}-", self.segments(scope))
     }
 }
 
@@ -144,6 +167,28 @@ impl Archive {
         (earliest_unix_ms <= now_unix_ms).then_some(Window { earliest_unix_ms, latest_unix_ms: now_unix_ms })
     }
 
+    /// Makes the next changes start a new segment.
+    pub fn close_segment(&mut self) {
+        if self.open_versions > 0 {
+            (self.next_segment, self.open_versions) = (self.next_segment + 1, 0);
+        }
+    }
+
+    /// Whether a base should start: the first one, or one that shortens restores or lets old files expire.
+    pub fn needs_base(&self, period_days: u32, gap_ms_min: i64, now_unix_ms: i64) -> bool {
+        self.next_base.is_none()
+            && self.bases.last().is_none_or(|last| {
+                let age_ms = now_unix_ms - last.ended_unix_ms;
+                let is_outgrown = self.changed_bytes > last.bytes.max(CHANGED_BYTES_MIN) && age_ms >= gap_ms_min;
+                is_outgrown || self.changed_bytes > 0 && age_ms >= i64::from(period_days.min(BASE_DAYS_MAX)) * DAY_MS
+            })
+    }
+
+    /// Whether the whole recovery period is restorable without the oldest base.
+    pub fn has_expired_base(&self, period_days: u32, now_unix_ms: i64) -> bool {
+        self.bases.get(1).is_some_and(|next| next.ended_unix_ms <= now_unix_ms - i64::from(period_days) * DAY_MS)
+    }
+
     pub fn base_for(&self, at_unix_ms: i64) -> Option<&Base> {
         self.bases.iter().rfind(|base| base.ended_unix_ms <= at_unix_ms)
     }
@@ -205,4 +250,62 @@ pub async fn request_replay(
         ],
         op: archive.put(&table.scope).map_err(AwsError::internal)?,
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    const HOUR_MS: i64 = 3_600_000;
+
+    fn archive(ends_unix_ms: &[i64]) -> Archive {
+        let base = |(number, end): (u32, &i64)| Base { number, ended_unix_ms: *end, bytes: 8 << 20, ..Base::default() };
+        let empty = Archive::new(ArchiveId { table: Uuid::from_u128(1), number: 1 }, "t".to_owned());
+        Archive { bases: (0..).zip(ends_unix_ms).map(base).collect(), ..empty }
+    }
+
+    #[test]
+    fn a_record_reads_back_and_is_not_mistaken_for_a_table() {
+        let archive = Archive { next_base: Some(Base::default()), ..archive(&[5, 9]) };
+        let stored = to_stored(&archive).unwrap();
+        assert_eq!(from_stored::<Archive>(&stored).unwrap(), archive);
+        assert!(TableRecord::from_stored(&stored).is_err());
+    }
+
+    #[test]
+    fn a_restore_uses_the_newest_base_that_ended_by_its_time() {
+        let archive = archive(&[1_000, 5_000]);
+        let number = |at| archive.base_for(at).map(|base| base.number);
+        assert_eq!([999, 1_000, 4_999, 5_000].map(number), [None, Some(0), Some(0), Some(1)]);
+        assert_eq!(archive.window(1, 999), None);
+        assert_eq!(
+            archive.window(1, 2 * DAY_MS),
+            Some(Window { earliest_unix_ms: DAY_MS, latest_unix_ms: 2 * DAY_MS })
+        );
+    }
+
+    #[test]
+    fn only_a_table_that_has_changed_gets_another_base() {
+        assert!(archive(&[]).needs_base(35, HOUR_MS, 0));
+        let needs = |changed_bytes, now| Archive { changed_bytes, ..archive(&[0]) }.needs_base(35, HOUR_MS, now);
+        assert!(!needs(0, 100 * DAY_MS));
+        assert!(!needs(1, 6 * DAY_MS) && needs(1, 7 * DAY_MS));
+        assert!(!needs(9 << 20, HOUR_MS - 1) && needs(9 << 20, HOUR_MS) && !needs(7 << 20, HOUR_MS));
+    }
+
+    proptest! {
+        #[test]
+        fn expiry_leaves_the_window_restorable(
+            ends in prop::collection::btree_set(0..50 * DAY_MS, 1..8), period in 1u32..36, now in 50 * DAY_MS..90 * DAY_MS
+        ) {
+            let mut archive = archive(&Vec::from_iter(ends));
+            let window = archive.window(period, now).unwrap();
+            while archive.has_expired_base(period, now) {
+                archive.bases.remove(0);
+            }
+            prop_assert_eq!(archive.window(period, now), Some(window));
+            prop_assert_eq!(archive.base_for(window.earliest_unix_ms), archive.bases.first());
+        }
+    }
 }
