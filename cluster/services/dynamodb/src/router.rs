@@ -79,8 +79,24 @@ impl Router {
         if let Some(node) = self.learnt.read().get(&partition.group) {
             return Some(node.clone());
         }
+        self.reported_leader(partition)
+    }
+
+    fn reported_leader(&self, partition: &PartitionRecord) -> Option<NodeName> {
         let entry = self.leaders.get(&leader_key(partition.group))?;
         from_stored::<LeaderRecord>(&entry.value).ok().map(|record| record.node)
+    }
+
+    /// Returns the reported leader if this record doesn't name it. All replicas of an outdated record may have moved.
+    fn moved_leader(&self, partition: &PartitionRecord) -> Option<NodeName> {
+        self.reported_leader(partition).filter(|leader| partition.replicas.iter().all(|r| r.node != *leader))
+    }
+
+    /// Returns the node to try when the previous one named no leader.
+    fn next_in_turn(&self, partition: &PartitionRecord, turn: usize) -> Option<NodeName> {
+        let moved = self.moved_leader(partition);
+        let count = partition.replicas.len() + usize::from(moved.is_some());
+        partition.replicas.get(turn % count.max(1)).map(|replica| replica.node.clone()).or(moved)
     }
 
     fn learn(&self, group: GroupId, leader: Option<NodeName>) {
@@ -196,8 +212,7 @@ impl Router {
                 Ok(Err(e)) => return Err(RouteError::Partition(e)),
                 Err(e) => return Err(RouteError::Unknown(e.to_string())),
             };
-            let replica = || partition.replicas.get(turn % partition.replicas.len().max(1)).map(|r| r.node.clone());
-            self.learn(partition.group, next.or_else(replica));
+            self.learn(partition.group, next.or_else(|| self.next_in_turn(partition, turn)));
             if Instant::now() + PAUSE_MAX >= deadline {
                 return Err(RouteError::Unavailable(why));
             }
@@ -289,9 +304,7 @@ impl Router {
             self.learn(partition.group, next);
             if !redirected {
                 // What the control store says of the leader may be what just failed: the replicas in turn, then.
-                if let Some(replica) = partition.replicas.get(turn % partition.replicas.len().max(1)) {
-                    self.learn(partition.group, Some(replica.node.clone()));
-                }
+                self.learn(partition.group, self.next_in_turn(partition, turn));
             }
             if Instant::now() + pause >= deadline {
                 return Err(match unknown {
@@ -368,6 +381,7 @@ impl Router {
             tokio::time::sleep(pause).await;
             pause = (pause * 3 / 2).min(PAUSE_MAX);
             refused.clear();
+            leader = self.moved_leader(partition);
         }
     }
 

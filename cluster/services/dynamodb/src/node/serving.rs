@@ -51,6 +51,10 @@ impl Replicas {
             // Boxed, so that the future of other requests doesn't grow.
             Some(limited) => Box::pin(Admission::new(replica, limited).answer(call, deadline)).await,
         };
+        if replica.group.is_removed() && !matches!(answer, Err(PartitionError::NotLeader { .. })) {
+            // The request may have read a store that was being erased.
+            return Err(PartitionError::Unknown("the replica was removed from this node".to_owned()));
+        }
         replica.record_load(call, &answer);
         self.consumption.record(replica.partition.descriptor().group, call, &answer);
         answer
