@@ -14,6 +14,8 @@ FAULTS_SOURCE = pathlib.Path(__file__).resolve().parents[2] / "cluster/types/src
 POINTS = sorted(set(re.findall(r'"((?:split|move)\.[a-z_]+)"', FAULTS_SOURCE.read_text())))
 # Points that every page of a copy passes, in both children, fail less often so that the copy makes progress.
 FREQUENT_POINTS = {"split.before_copy", "split.before_fill", "split.before_replay"}
+# Routers retry these errors without logging them, so only a crash proves that the point has fired.
+UNLOGGED_POINTS = {"split.before_fill"}
 # A split then closes with changes that are not yet copied, with changes that indexes lack, and with transactions in progress.
 WIDER_WINDOWS = {
     "split.before_close": "delay:60@1",
@@ -61,30 +63,34 @@ class LayoutChanges:
                 self.moves += 1
         return maps
 
-    def request(self, action: str, partition_map: dict) -> dict | None:
-        idle = [one for one in partition_map["partitions"] if not one["split"] and not one["move"]]
-        if not idle:
-            return None
+    def request(self, action: str, partition_map: dict) -> dict:
+        idle = idle_partitions(partition_map)
         # A wider range is more likely to hold checked keys.
         widths = [int(one["hash_end"], 16) - int(one["hash_start"], 16) + 1.0 for one in idle]
         [partition] = self.random.choices(idle, widths)
         index = {"index": partition_map["index"]} if partition_map["index"] else {}
         return self.region.operate(action, table=partition_map["table"], partition=partition["ordinal"], **index)
 
-    def step(self, action: str, is_overtime: bool) -> None:
+    def request_split(self, is_overtime: bool) -> None:
         maps = self.observe()
-        if action == "split":
-            smallest = min(maps, key=lambda one: (sum(2 if p["split"] else 1 for p in one["partitions"]), self.random.random()))
+        if candidates := [one for one in maps if idle_partitions(one)]:
+            smallest = min(candidates, key=lambda one: (len(one["partitions"]) + count_of("split", [one]), self.random.random()))
             if len(smallest["partitions"]) < PARTITIONS_PER_MAP_MAX or is_overtime and not count_of("split", maps):
                 self.request("split", smallest)
-        elif count_of("move", maps) < MOVES_IN_PROGRESS_MAX and (move := self.request("move", self.random.choice(maps))):
+
+    def request_move(self) -> None:
+        maps = self.observe()
+        # A moving partition can't be split, so each map keeps one that can.
+        candidates = [one for one in maps if len(idle_partitions(one)) > 1]
+        if candidates and count_of("move", maps) < MOVES_IN_PROGRESS_MAX:
+            move = self.request("move", self.random.choice(candidates))
             self.requested_moves[move["group"]] = move
 
     def run(self, stop: threading.Event, overtime: threading.Event) -> None:
         while not stop.is_set():
-            for action in ("split", "move"):
+            for request in (lambda: self.request_split(overtime.is_set()), self.request_move):
                 try:
-                    self.step(action, overtime.is_set())
+                    request()
                 except AdminError as error:
                     self.last_refusal = str(error)
                 stop.wait(LAYOUT_INTERVAL_S)
@@ -92,6 +98,10 @@ class LayoutChanges:
     def missing(self) -> list[str]:
         missing = [f"{SPLITS_PER_MAP_MIN} splits of {name}" for name, count in self.splits.items() if count < SPLITS_PER_MAP_MIN]
         return missing + ([f"{MOVES_MIN} moves"] if self.moves < MOVES_MIN else [])
+
+
+def idle_partitions(partition_map: dict) -> list[dict]:
+    return [one for one in partition_map["partitions"] if not one["split"] and not one["move"]]
 
 
 def count_of(change: str, maps: list[dict]) -> int:
@@ -107,6 +117,10 @@ def crash_points(seed: int) -> list[str]:
     return [order[(first + n) % len(order)] for n in range(CRASHES_PER_SEED)]
 
 
+def has_fired(fired: Counter[tuple[str, str]], point: str) -> bool:
+    return bool(fired["error", point] or fired["crash", point])
+
+
 class Faults:
     """Kills one node at a time, from outside or at a fault point, while the other points fail or delay."""
 
@@ -114,9 +128,15 @@ class Faults:
         self.region, self.tables, self.seed, self.only_delays = region, tables, seed, only_delays
         self.random = random.Random(f"{seed}/faults")
         self.pending_crashes = [] if only_delays else crash_points(seed)
+        self.required_errors: set[str] = set()
         self.fired: Counter[tuple[str, str]] = Counter()
         self.kills: Counter[str] = Counter()
         self.crashed: set[str] = set()
+
+    def require(self, points: set[str]) -> None:
+        """Makes the seed continue until these points have fired."""
+        self.required_errors = points - UNLOGGED_POINTS
+        self.pending_crashes += sorted(points & UNLOGGED_POINTS - set(self.pending_crashes))
 
     def plan(self, crashes: list[str]) -> str:
         actions = dict(WIDER_WINDOWS)
@@ -208,4 +228,5 @@ class Faults:
 
     def missing(self) -> list[str]:
         missing = [f"a crash at {point}" for point in self.pending_crashes]
+        missing += [f"an error at {point}" for point in sorted(self.required_errors) if not has_fired(self.fired, point)]
         return missing + ([] if self.kills or self.only_delays else ["a kill"])

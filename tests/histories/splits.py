@@ -22,7 +22,7 @@ import boto3
 import derived
 from derived import VIOLATION, patiently
 from split_clients import Ballast, Counters, Scans, ShortLivedKeys, write_initial_ballast
-from split_faults import POINTS, Faults, LayoutChanges, name_of
+from split_faults import POINTS, Faults, LayoutChanges, has_fired, name_of
 from split_region import AdminError, Region
 
 TRANSACTION_CLIENTS = 5
@@ -36,7 +36,7 @@ class Clients:
     def __init__(self, profile: str) -> None:
         connect = partial(derived.connect, boto3.Session(profile_name=profile))
         self.dynamodb, self.without_retries = connect("dynamodb", 4), connect("dynamodb", 1)
-        self.streams = connect("dynamodbstreams", 4)
+        self.streams, self.for_setup = connect("dynamodbstreams", 4), connect("dynamodb", 10)
 
 
 def repeat(action: Callable[[], None], pause_s: float, stop: threading.Event) -> None:
@@ -92,7 +92,7 @@ class Seed:
     def __init__(self, region: Region, clients: Clients, number: int, options: argparse.Namespace) -> None:
         self.region, self.clients, self.number, self.options = region, clients, number, options
         dynamodb = clients.dynamodb
-        self.tables = derived.make(dynamodb)
+        self.tables = derived.make(clients.for_setup)
         indexed, self.plain = self.tables
         for table in self.tables:
             write_initial_ballast(dynamodb, table)
@@ -114,9 +114,8 @@ class Seed:
     def transactions_done(self) -> int:
         return sum(1 for client in self.appenders for one in client.history if one.ended is not None)
 
-    def missing(self, required_errors: set[str]) -> list[str]:
+    def missing(self) -> list[str]:
         missing = self.layout.missing() + self.faults.missing()
-        missing += [f"an error at {point}" for point in sorted(required_errors) if not self.faults.fired["error", point]]
         return missing + ([f"{TRANSACTIONS_MIN} transactions"] if self.transactions_done() < TRANSACTIONS_MIN else [])
 
     def start_registers(self) -> subprocess.Popen[str]:
@@ -141,7 +140,7 @@ class Seed:
         elif result["verdict"] != "clean":
             self.failures.append(f"registers: {result['why']}")
 
-    def disrupt(self, required_errors: set[str]) -> None:
+    def disrupt(self) -> None:
         """Runs clients and faults until the time is over and nothing is missing."""
         stop, overtime, began = threading.Event(), threading.Event(), time.monotonic()
         with ThreadPoolExecutor(len(self.loops) + 2) as pool:
@@ -150,7 +149,7 @@ class Seed:
             try:
                 time.sleep(self.options.seconds)
                 overtime.set()
-                while (missing := self.missing(required_errors)) and not any(task.done() for task in tasks):
+                while (missing := self.missing()) and not any(task.done() for task in tasks):
                     if time.monotonic() - began > SEED_TIMEOUT_S:
                         self.failures.append(f"never happened: {', '.join(missing)}; last refusal: {self.layout.last_refusal}")
                         break
@@ -173,10 +172,10 @@ class Seed:
         source = {"IndexName": index} if index else {"ConsistentRead": True}
         return len(derived.scan(self.clients.dynamodb, TableName=table, ProjectionExpression="pk", **source))
 
-    def run(self, required_errors: set[str]) -> None:
+    def run(self) -> None:
         registers = self.start_registers()
         try:
-            self.disrupt(required_errors)
+            self.disrupt()
             stopped = time.monotonic()
             self.violations += wait_for_none(partial(unfinished_change, self.region))
             self.check_registers(registers)
@@ -197,8 +196,8 @@ class Seed:
             maps = [(one["table"], one["index"]) for one in self.layout.observe()]
             violations = wait_for_none(partial(self.wrong_item_count, {one: self.recount(*one) for one in maps}))
         for table in [] if violations else self.tables:
-            with suppress(self.clients.dynamodb.exceptions.ResourceNotFoundException):
-                self.clients.dynamodb.delete_table(TableName=table)
+            with suppress(self.clients.for_setup.exceptions.ResourceNotFoundException):
+                self.clients.for_setup.delete_table(TableName=table)
         return [f"seed {self.number}: VIOLATION: {violation}" for violation in violations]
 
     def summary(self) -> str:
@@ -244,9 +243,9 @@ def main() -> int:
     for number in options.seeds:
         began = time.monotonic()
         seed = Seed(region, clients, number, options)
-        # The last seed continues until every point has failed at least once in this run.
-        is_last = number == options.seeds[-1] and not options.only_delays
-        seed.run({point for point in POINTS if is_last and not fired["error", point]})
+        if number == options.seeds[-1] and not options.only_delays:
+            seed.faults.require({point for point in POINTS if not has_fired(fired, point)})
+        seed.run()
         fired += seed.faults.fired
         splits_by_size += len(seed.layout.parents_by_size)
         problems = [f"VIOLATION: {text}" for text in seed.violations] + [f"FAILED: {text}" for text in seed.failures]
