@@ -4,7 +4,7 @@ import gzip
 import json
 
 import pytest
-from calls import outcome, until
+from calls import make_table, outcome, until
 from identities import ONCE, Person, name, policy
 
 PATIENCE_S = 40
@@ -178,6 +178,31 @@ def test_policies_name_a_rules_arn_and_its_tags(session, config, iam):
     assert outcome(own.delete_config_rule, ConfigRuleName=other["ConfigRuleName"]) == "OK"
     config.delete_config_rule(ConfigRuleName=rule)
     person.remove()
+
+
+def test_a_table_complies_while_point_in_time_recovery_is_enabled(config, recorder, dynamodb):
+    table, rule, kind = make_table(dynamodb), name("recovery"), "AWS::DynamoDB::Table"
+    config.put_config_rule(ConfigRule={
+        "ConfigRuleName": rule, "Source": {"Owner": "AWS", "SourceIdentifier": "DYNAMODB_PITR_ENABLED"},
+        "Scope": {"ComplianceResourceTypes": [kind], "ComplianceResourceId": table}})
+
+    def compliance():
+        [result] = config.describe_compliance_by_config_rule(ConfigRuleNames=[rule])["ComplianceByConfigRules"]
+        return result["Compliance"]["ComplianceType"]
+
+    def switch(is_enabled, expected):
+        dynamodb.update_continuous_backups(
+            TableName=table, PointInTimeRecoverySpecification={"PointInTimeRecoveryEnabled": is_enabled})
+        until(compliance, lambda result: result == expected, PATIENCE_S)
+        backups = json.loads(history(config, kind, table)[0]["supplementaryConfiguration"]["ContinuousBackups"])
+        return backups["pointInTimeRecoveryDescription"]
+
+    until(compliance, lambda result: result == "NON_COMPLIANT", PATIENCE_S)
+    # The restorable times advance by themselves, so they would make every scan record a change.
+    assert switch(True, "COMPLIANT") == {"pointInTimeRecoveryStatus": "ENABLED", "recoveryPeriodInDays": 35}
+    assert switch(False, "NON_COMPLIANT") == {"pointInTimeRecoveryStatus": "DISABLED"}
+    config.delete_config_rule(ConfigRuleName=rule)
+    dynamodb.delete_table(TableName=table)
 
 
 def test_users_are_recorded_by_their_ids(config, recorder, iam):

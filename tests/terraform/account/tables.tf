@@ -58,6 +58,10 @@ resource "aws_dynamodb_table" "orders" {
     non_key_attributes = ["note"]
   }
 
+  point_in_time_recovery {
+    enabled = var.changed
+  }
+
   tags = {
     Team = var.changed ? "billing" : "sales"
   }
@@ -73,6 +77,11 @@ resource "aws_dynamodb_table" "sessions" {
     type = "B"
   }
 
+  attribute {
+    name = "user"
+    type = "S"
+  }
+
   stream_enabled   = true
   stream_view_type = var.changed ? "NEW_IMAGE" : "NEW_AND_OLD_IMAGES"
 
@@ -82,6 +91,23 @@ resource "aws_dynamodb_table" "sessions" {
   }
 
   point_in_time_recovery {
-    enabled = false
+    enabled                 = true
+    recovery_period_in_days = var.changed ? 7 : 14
+  }
+
+  on_demand_throughput {
+    max_read_request_units  = var.changed ? 200 : 100
+    max_write_request_units = 50
+  }
+
+  global_secondary_index {
+    name            = "by-user"
+    hash_key        = "user"
+    projection_type = "KEYS_ONLY"
+
+    on_demand_throughput {
+      max_read_request_units  = 30
+      max_write_request_units = var.changed ? 60 : 50
+    }
   }
 }

@@ -171,16 +171,14 @@ mod tests {
     #[test]
     fn properties_that_earlier_releases_ignored_neither_block_nor_replace() {
         let stored = json!({"Tablename": "a", "ImportSourceSpecification": {"InputFormat": "CSV"},
-            "PointInTimeRecoverySpecification": {"PointInTimeRecoveryEnabled": true}});
+            "ResourcePolicy": {"PolicyDocument": {"Version": "2012-10-17"}}});
         let removed = compare("AWS::DynamoDB::Table", stored.clone(), json!({}));
         assert_eq!((removed.is_replacement(), removed.refusal("T")), (false, None));
         let mut protected = stored.clone();
         protected["DeletionProtectionEnabled"] = true.into();
         let retained = compare("AWS::DynamoDB::Table", stored.clone(), protected);
         assert_eq!((retained.is_replacement(), retained.refusal("T")), (false, None));
-        assert!(
-            retained.notice().ends_with("[ImportSourceSpecification, PointInTimeRecoverySpecification, Tablename]")
-        );
+        assert!(retained.notice().ends_with("[ImportSourceSpecification, ResourcePolicy, Tablename]"));
         assert!(compare("AWS::DynamoDB::Table", json!({}), stored).refusal("T").unwrap().contains("key [Tablename]"));
     }
 }

@@ -98,7 +98,13 @@ const TABLE: ResourceType = ResourceType {
     )],
     tags: Some(("ListTagsOfResource", |arn| json!({"ResourceArn": arn}), "/Tags")),
     are_tags_by_arn: true,
-    volatile: &["ItemCount", "TableSizeBytes", "IndexSizeBytes"],
+    volatile: &[
+        "ItemCount",
+        "TableSizeBytes",
+        "IndexSizeBytes",
+        "EarliestRestorableDateTime",
+        "LatestRestorableDateTime",
+    ],
     ..DEFAULT
 };
 

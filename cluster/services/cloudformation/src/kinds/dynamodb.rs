@@ -3,6 +3,12 @@
 use super::*;
 
 const INDEXES: &str = "GlobalSecondaryIndexes";
+const RECOVERY: &str = "PointInTimeRecoverySpecification";
+const ON_DEMAND: &str = "OnDemandThroughput";
+const WARM: &str = "WarmThroughput";
+const RECOVERY_DAYS_DEFAULT: u32 = 35;
+/// In UpdateTable, this value removes a maximum of [`ON_DEMAND`].
+const NO_MAXIMUM: i32 = -1;
 
 /// The properties in the form that the API uses.
 fn converted(mut properties: Properties) -> Properties {
@@ -36,6 +42,43 @@ fn update_time_to_live(update: &Update<'_>) -> Vec<Step> {
     }
     let disable = current.map(|attribute| time_to_live(update.id, attribute, false));
     disable.into_iter().chain(new.map(|attribute| time_to_live(update.id, attribute, true))).collect()
+}
+
+/// The period of point-in-time recovery in days, if that is enabled.
+fn recovery_days(properties: &Properties) -> Option<Value> {
+    let specification = properties.get(RECOVERY).filter(|given| given["PointInTimeRecoveryEnabled"] == true)?;
+    Some(specification.get("RecoveryPeriodInDays").cloned().unwrap_or(RECOVERY_DAYS_DEFAULT.into()))
+}
+
+fn recovery(id: &str, days: Option<Value>) -> Step {
+    let specification = match days {
+        Some(days) => json!({"PointInTimeRecoveryEnabled": true, "RecoveryPeriodInDays": days}),
+        None => json!({"PointInTimeRecoveryEnabled": false}),
+    };
+    ("UpdateContinuousBackups", json!({"TableName": id, RECOVERY: specification}))
+}
+
+fn update_recovery(update: &Update<'_>) -> Option<Step> {
+    let days = recovery_days(&update.new.effective);
+    (days != recovery_days(&update.old.effective)).then(|| recovery(update.id, days))
+}
+
+/// The changes of the on-demand maximums and the warm throughput of a table or an index, each as a request's members.
+fn changed_limits(update: &Update<'_>, old: &Properties, new: &Properties) -> Vec<Properties> {
+    let mut maximums = entries(new, ON_DEMAND);
+    // A switch to provisioned capacity removes the maximums by itself.
+    if update.new.value("BillingMode").is_some_and(|mode| mode == "PAY_PER_REQUEST") {
+        for (name, _) in entries(old, ON_DEMAND) {
+            maximums.entry(name).or_insert(NO_MAXIMUM.into());
+        }
+    }
+    // Warm throughput can't be lowered, so it stays when the property is removed or its change is rolled back.
+    let warm = if update.is_rollback { Properties::new() } else { entries(new, WARM) };
+    [(ON_DEMAND, maximums), (WARM, warm)]
+        .into_iter()
+        .filter(|(name, members)| old.get(*name) != new.get(*name) && !members.is_empty())
+        .map(|(name, members)| Properties::from_iter([(name.to_owned(), members.into())]))
+        .collect()
 }
 
 /// The view type of a stream can't be changed: the stream is closed, and a new one is opened.
@@ -104,12 +147,23 @@ fn update_table(update: &Update<'_>) -> Vec<Step> {
     }
     steps.extend(modify("UpdateTable", changes, json!({"TableName": update.id})));
 
+    let of_table = changed_limits(update, &update.old.canonical, &update.new.canonical).into_iter();
+    steps.extend(of_table.filter_map(|change| modify("UpdateTable", change, json!({"TableName": update.id}))));
+    for index in new.iter().filter(|index| is_unchanged(index)) {
+        let (Some(Value::Object(old)), Value::Object(new)) = (named(old, index), index) else { continue };
+        for change in changed_limits(update, old, new) {
+            let change = json!({"Update": renamed(&change, &[], json!({"IndexName": index["IndexName"]}))});
+            steps.push(("UpdateTable", json!({"TableName": update.id, "GlobalSecondaryIndexUpdates": [change]})));
+        }
+    }
+
     // An index that isn't in the old properties exists if an interrupted attempt created it.
     let is_missing =
         |index: &&Value| !is_unchanged(index) && (named(old, index).is_some() || named(current, index).is_none());
     steps.extend(new.iter().filter(is_missing).map(|index| step(json!({"Create": index}))));
     steps.extend(update_stream(update));
     steps.extend(update_time_to_live(update));
+    steps.extend(update_recovery(update));
     steps
 }
 
@@ -135,7 +189,8 @@ pub const TABLE: Kind = Kind {
     naming: Some(Naming { property: "TableName", chars_max: 255, is_lowercase: false }),
     create: |properties| Some(("CreateTable", converted(properties.clone()).into())),
     complete: |id, properties| {
-        Vec::from_iter(expiry_attribute(properties).map(|attribute| time_to_live(id, attribute, true)))
+        let expiry = expiry_attribute(properties).map(|attribute| time_to_live(id, attribute, true));
+        expiry.into_iter().chain(recovery_days(properties).map(|days| recovery(id, Some(days)))).collect()
     },
     find: |id| Some(("DescribeTable", json!({"TableName": id}))),
     description_pointer: "/Table",
@@ -150,7 +205,7 @@ pub const TABLE: Kind = Kind {
             "ContributorInsightsSpecification": {"Enabled": false}, "TimeToLiveSpecification": {"Enabled": false},
             "PointInTimeRecoverySpecification": {},
             "PointInTimeRecoverySpecification/PointInTimeRecoveryEnabled": false,
-            "PointInTimeRecoverySpecification/RecoveryPeriodInDays": 35})
+            "PointInTimeRecoverySpecification/RecoveryPeriodInDays": RECOVERY_DAYS_DEFAULT})
     },
     unordered: &[
         "AttributeDefinitions",
@@ -159,16 +214,7 @@ pub const TABLE: Kind = Kind {
         "LocalSecondaryIndexes",
         "LocalSecondaryIndexes/Projection/NonKeyAttributes",
     ],
-    refused: &[
-        "GlobalSecondaryIndexes/OnDemandThroughput",
-        "GlobalSecondaryIndexes/WarmThroughput",
-        "ImportSourceSpecification",
-        "OnDemandThroughput",
-        "PointInTimeRecoverySpecification",
-        "ResourcePolicy",
-        "StreamSpecification/ResourcePolicy",
-        "WarmThroughput",
-    ],
+    refused: &["ImportSourceSpecification", "ResourcePolicy", "StreamSpecification/ResourcePolicy"],
     ignored: &[
         "ContributorInsightsSpecification",
         "GlobalSecondaryIndexes/ContributorInsightsSpecification",
