@@ -215,6 +215,7 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
     let replicas = Replicas::start(groups.clone(), &transport, meta, &context, clock.clone(), formats.clone());
     pages.register(|registry| registry.register_collector(Box::new(IndexMetrics::new(&replicas))));
     pages.register(|registry| registry.register_collector(Box::new(replicas.throughput_metrics())));
+    pages.register(|registry| replicas.register_move_metrics(registry));
     let minute = Arc::new(Minute::default());
     publish(MetricSender::new(transport.clone(), control.clone()), clock.clone(), minute.clone());
     replicas.report_consumption(minute);

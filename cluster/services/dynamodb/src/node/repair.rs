@@ -17,6 +17,9 @@ use breakwater_meta::{Compare, Op, Txn};
 use breakwater_types::{GroupId, NodeName, faults};
 use goal::{Disks, Goal, goal, members, on_current_disks};
 use parking_lot::Mutex;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::registry::Registry;
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -33,8 +36,18 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a leader waits for its successor's election.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Counts the moves that ended under this node's leadership, by outcome.
+pub(super) type EndedMoves = Family<[(&'static str, &'static str); 1], Counter>;
+
+impl Replicas {
+    pub fn register_move_metrics(&self, registry: &mut Registry) {
+        registry.register("dynamodb_moves", "Moves of replicas that ended, by outcome", self.ended_moves.clone());
+    }
+}
+
 struct Repairer {
     me: NodeName,
+    ended_moves: EndedMoves,
     permits: Arc<Semaphore>,
     in_progress: Mutex<HashSet<GroupId>>,
     move_rate: Arc<RateLimit>,
@@ -58,10 +71,11 @@ fn disks(context: &Context) -> Disks {
 }
 
 /// Runs as long as the node does.
-pub(super) async fn follow(replicas: Weak<Replicas>, context: Arc<Context>) {
+pub(super) async fn follow(replicas: Weak<Replicas>, context: Arc<Context>, ended_moves: EndedMoves) {
     let (mut nodes_changed, mut tables_changed) = (context.nodes.changed(), context.tables.changed());
     let repairer = Arc::new(Repairer {
         me: context.transport.name().clone(),
+        ended_moves,
         permits: Arc::new(Semaphore::new(REPAIRS_MAX)),
         in_progress: Mutex::default(),
         move_rate: RateLimit::new(context.settings.scaling.move_bytes_per_second),
@@ -165,6 +179,7 @@ impl Repairer {
         record(context, &table, id, &recorded, replicas).await?;
         if let Some(MoveRecord { from, to, .. }) = moving {
             let outcome = if is_completed { "completed" } else { "cancelled" };
+            self.ended_moves.get_or_create(&[("outcome", outcome)]).inc();
             tracing::info!(group = %id, %from, to = %to.node, outcome, "move ended");
         }
         Ok(())

@@ -35,6 +35,7 @@ pub struct Replicas {
     keys: TableKeys,
     replicas: RwLock<HashMap<GroupId, Arc<Replica>>>,
     pub(super) consumption: Arc<Consumption>,
+    pub(super) ended_moves: repair::EndedMoves,
 }
 
 /// The groups of a node as `/status` shows them.
@@ -77,10 +78,21 @@ impl Replicas {
         let (context, keys) = (Arc::downgrade(context), TableKeys::new(transport.clone()));
         let replicas = RwLock::default();
         let consumption = Arc::default();
-        let replicas = Arc::new(Replicas { me, groups, meta, clock, formats, context, keys, replicas, consumption });
+        let replicas = Arc::new(Replicas {
+            me,
+            groups,
+            meta,
+            clock,
+            formats,
+            context,
+            keys,
+            replicas,
+            consumption,
+            ended_moves: repair::EndedMoves::default(),
+        });
         transport.register(Kind::Item, &[NodeKind::Control, NodeKind::Dynamo], Arc::new(Calls(replicas.clone())));
         transport.register(Kind::Written, &[NodeKind::Dax], Arc::new(WritesHandler(replicas.clone())));
-        tokio::spawn(repair::follow(Arc::downgrade(&replicas), shared));
+        tokio::spawn(repair::follow(Arc::downgrade(&replicas), shared, replicas.ended_moves.clone()));
         tokio::spawn(replicas.clone().follow(tables));
         replicas
     }
