@@ -4,28 +4,12 @@ use super::errors::from_meta;
 use crate::balancing::nodes_for_new_replicas;
 use crate::node::Context;
 use crate::tables::placement::{Candidate, place};
-use crate::tables::{Billing, NEXT_GROUP, PartitionRecord, Role};
+use crate::tables::{NEXT_GROUP, PartitionRecord, Role};
 use breakwater_aws::AwsError;
 use breakwater_meta::{Compare, Op};
 use breakwater_types::{GroupId, NodeName};
 use std::collections::BTreeMap;
 use tokio::time::Instant;
-
-/// The capacity units that one partition serves at AWS.
-const PARTITION_READS: u64 = 3_000;
-const PARTITION_WRITES: u64 = 1_000;
-const PARTITIONS_MAX: u32 = 256;
-
-/// Returns the number of partitions that the provisioned throughput needs.
-pub fn count_for(billing: Billing) -> u32 {
-    let declared = match billing {
-        Billing::OnDemand => 1,
-        Billing::Provisioned { read_units, write_units } => {
-            (read_units as f64 / PARTITION_READS as f64 + write_units as f64 / PARTITION_WRITES as f64).ceil() as u64
-        }
-    };
-    u32::try_from(declared).unwrap_or(u32::MAX).clamp(1, PARTITIONS_MAX)
-}
 
 /// Allocates group numbers from the region's counter. The allocation takes effect when a transaction with
 /// [`NewPartitions::compare`] and [`NewPartitions::take`] succeeds.
