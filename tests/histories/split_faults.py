@@ -6,6 +6,7 @@ import re
 import threading
 import time
 from collections import Counter
+from collections.abc import Callable
 from contextlib import suppress
 
 from split_region import AdminError, Region
@@ -26,6 +27,7 @@ CRASHES_PER_SEED = 2
 SPLITS_PER_MAP_MIN = 2
 # Size alone splits a map further. The limit keeps a slow seed from getting ever slower.
 PARTITIONS_PER_MAP_MAX = 8
+SPLITS_IN_PROGRESS_MAX = 4
 MOVES_MIN = 2
 MOVES_IN_PROGRESS_MAX = 3
 LAYOUT_INTERVAL_S = 0.25
@@ -40,8 +42,8 @@ def name_of(partition_map: dict) -> str:
 class LayoutChanges:
     """Requests splits and moves continuously, and counts those that complete."""
 
-    def __init__(self, region: Region, tables: list[str], seed: int) -> None:
-        self.region, self.tables = region, tables
+    def __init__(self, region: Region, tables: list[str], seed: int, has_pending_points: Callable[[], bool]) -> None:
+        self.region, self.tables, self.has_pending_points = region, tables, has_pending_points
         self.random = random.Random(f"{seed}/layout")
         self.splits: dict[str, int] = {}
         self.parents_by_size: set[int] = set()
@@ -73,9 +75,11 @@ class LayoutChanges:
 
     def request_split(self, is_overtime: bool) -> None:
         maps = self.observe()
-        if candidates := [one for one in maps if idle_partitions(one)]:
+        candidates = [one for one in maps if idle_partitions(one)]
+        if candidates and count_of("split", maps) < SPLITS_IN_PROGRESS_MAX:
             smallest = min(candidates, key=lambda one: (len(one["partitions"]) + count_of("split", [one]), self.random.random()))
-            if len(smallest["partitions"]) < PARTITIONS_PER_MAP_MAX or is_overtime and not count_of("split", maps):
+            limit = SPLITS_PER_MAP_MIN + 1 if is_overtime else PARTITIONS_PER_MAP_MAX
+            if len(smallest["partitions"]) < limit or self.has_pending_points() and not count_of("split", maps):
                 self.request("split", smallest)
 
     def request_move(self) -> None:

@@ -96,15 +96,15 @@ class Seed:
         indexed, self.plain = self.tables
         for table in self.tables:
             write_initial_ballast(dynamodb, table)
-        self.layout = LayoutChanges(region, self.tables, number)
         self.faults = Faults(region, self.tables, number, options.only_delays)
+        self.layout = LayoutChanges(region, self.tables, number, lambda: bool(self.faults.missing()))
         self.appenders = [
             derived.Client(dynamodb, clients.without_retries, self.tables, n, number) for n in range(TRANSACTION_CLIENTS)
         ]
         self.counters = Counters(clients.without_retries, self.plain, number)
         self.scans = Scans(dynamodb, self.plain)
-        others: list[Ballast | ShortLivedKeys | Counters | Scans] = [self.counters, self.scans]
-        others += [Ballast(dynamodb, self.tables, number), ShortLivedKeys(dynamodb, indexed, number)]
+        self.ballast = Ballast(dynamodb, self.tables, number)
+        others: list[ShortLivedKeys | Counters | Scans] = [ShortLivedKeys(dynamodb, indexed, number), self.counters, self.scans]
         self.loops = [(client.once, derived.PAUSE_S) for client in self.appenders]
         self.loops += [(client.once, client.PAUSE_S) for client in others]
         self.violations: list[str] = []
@@ -143,9 +143,11 @@ class Seed:
     def disrupt(self) -> None:
         """Runs clients and faults until the time is over and nothing is missing."""
         stop, overtime, began = threading.Event(), threading.Event(), time.monotonic()
-        with ThreadPoolExecutor(len(self.loops) + 2) as pool:
+        with ThreadPoolExecutor(len(self.loops) + 3) as pool:
             tasks = [pool.submit(repeat, action, pause_s, stop) for action, pause_s in self.loops]
             tasks += [pool.submit(self.layout.run, stop, overtime), pool.submit(self.faults.run, stop, overtime)]
+            # More data would only slow down a seed that is already late.
+            ballast = pool.submit(repeat, self.ballast.once, Ballast.PAUSE_S, overtime)
             try:
                 time.sleep(self.options.seconds)
                 overtime.set()
@@ -155,8 +157,9 @@ class Seed:
                         break
                     time.sleep(0.1)
             finally:
+                overtime.set()
                 stop.set()
-        for task in tasks:
+        for task in [*tasks, ballast]:
             task.result()
 
     def wrong_item_count(self, recounts: dict[tuple[str, str | None], int]) -> str | None:
