@@ -1,5 +1,6 @@
 from calls import make_table
 from own_region import wait_for
+from transfers import KEYS
 
 from derived.account import PLAIN, Account, Transport
 from derived.fixtures import TAGS, Fixtures, Members, Resource
@@ -41,14 +42,21 @@ def create(account: Account) -> Fixtures:
         "ExecuteTransaction": {"TransactStatements": [select]}}
     restore = {"RestoreTableFromBackup": {"BackupArn": backup, "TargetTableName": "copy"}}
     index = {"TableName": table, "IndexName": INDEX}
+    # Requests are authorized before a transfer is looked up, so these needn't exist.
+    import_arn, export_arn = (f"{arn}/{kind}/01658528578619-c4d4e311" for kind in ("import", "export"))
+    transfers: dict[str, Members] = {
+        "ImportTable": {"TableCreationParameters": {"TableName": table, **KEYS}},
+        "ExportTableToPointInTime": {"TableArn": arn}}
     return Fixtures(
         [
-            Resource("table", arn, {"TableName": table, "ResourceArn": arn}, nested_names(table) | statements),
-            Resource("table", arn, {"TableName": arn, "ResourceArn": arn}, nested_names(arn) | statements),
+            Resource("table", arn, {"TableName": table, "ResourceArn": arn}, nested_names(table) | statements | transfers),
+            Resource("table", arn, {"TableName": arn, "ResourceArn": arn}, nested_names(arn) | statements | transfers),
             Resource("index", f"{arn}/index/{INDEX}", index, only=("ExecuteStatement", "Query", "Scan"), names_in={
                 "Query": index | {"KeyConditionExpression": "holder = :value"},
                 "ExecuteStatement": {"Statement": f'SELECT * FROM "{table}"."{INDEX}"'}}),
             Resource("backup", backup, {"BackupArn": backup}, restore),
+            Resource("import", import_arn, {"ImportArn": import_arn}),
+            Resource("export", export_arn, {"ExportArn": export_arn}),
             Resource("stream", stream, {"StreamArn": stream, "ShardId": shard, "ShardIterator": iterator}),
         ],
         values={"Key": KEY, "Item": KEY, "Tags": TAGS, "ShardIteratorType": "LATEST", "ReturnValues": "ALL_OLD"},
@@ -56,6 +64,8 @@ def create(account: Account) -> Fixtures:
             "CreateTable": {
                 "KeySchema": [{"AttributeName": "pk", "KeyType": "HASH"}], "BillingMode": "PAY_PER_REQUEST",
                 "AttributeDefinitions": [{"AttributeName": "pk", "AttributeType": "S"}]},
+            "ExportTableToPointInTime": {"S3Bucket": "no-such-bucket"},
+            "ImportTable": {"S3BucketSource": {"S3Bucket": "no-such-bucket"}, "InputFormat": "CSV"},
             "Query": {"KeyConditionExpression": "pk = :value", "ExpressionAttributeValues": {":value": KEY["pk"]}},
             "UpdateTable": {"DeletionProtectionEnabled": False},
         },
