@@ -249,9 +249,10 @@ def test_an_import_is_validated_as_a_new_table_is(dynamodb, hash_table):
 
 def test_exports_that_cannot_work_are_refused(dynamodb, hash_table, recoverable):
     _, arn = recoverable
+    without_recovery = dynamodb.describe_table(TableName=hash_table)["Table"]["TableArn"]
     now = datetime.datetime.now(datetime.UTC)
     for members, code in [
-        ({"TableArn": dynamodb.describe_table(TableName=hash_table)["Table"]["TableArn"]}, "PointInTimeRecoveryUnavailableException"),
+        ({"TableArn": without_recovery}, "PointInTimeRecoveryUnavailableException"),
         ({"TableArn": arn + "-missing"}, "TableNotFoundException"),
         ({"ExportTime": now - datetime.timedelta(hours=1)}, "InvalidExportTimeException"),
         ({"ExportTime": now + datetime.timedelta(hours=1)}, "InvalidExportTimeException"),

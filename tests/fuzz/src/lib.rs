@@ -9,6 +9,7 @@ mod advisories;
 mod documents;
 mod expressions;
 mod federation;
+mod imports;
 mod log;
 mod monitoring;
 mod patterns;
@@ -35,6 +36,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "expression", run: expressions::run },
     Target { name: "filter", run: patterns::filter },
     Target { name: "form", run: access::form },
+    Target { name: "import", run: imports::run },
     Target { name: "jwt", run: federation::jwt },
     Target { name: "key", run: values::key },
     Target { name: "log", run: log::run },
