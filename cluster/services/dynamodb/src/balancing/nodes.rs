@@ -121,15 +121,13 @@ pub(super) fn has_choice(nodes: &Nodes) -> bool {
 
 /// Returns the best nodes of each zone. A draining or unreachable node is among them only if its zone has no better.
 pub(crate) async fn nodes_for_new_replicas(ctx: &Context, deadline: Instant) -> Result<Vec<NodeRecord>, MetaError> {
-    let mut records = ctx.dynamo_nodes();
     if !has_choice(&with_states(ctx, [])) {
-        return Ok(records);
+        return Ok(ctx.dynamo_nodes());
     }
     let mut nodes = read(ctx, deadline).await?;
     nodes.retain(|_, node| node.disk.is_some() && node.state != NodeState::Removed);
     ping(ctx, &mut nodes, PLACEMENT_PING_TIMEOUT).await;
     let rank = |node: &Node| (!node.is_reachable, node.state);
     let is_best = |node: &Node| nodes.values().all(|other| other.zone != node.zone || rank(node) <= rank(other));
-    records.retain(|record| nodes.get(&record.name).is_some_and(is_best));
-    Ok(records)
+    Ok(ctx.dynamo_nodes().into_iter().filter(|record| nodes.get(&record.name).is_some_and(is_best)).collect())
 }
