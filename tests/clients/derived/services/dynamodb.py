@@ -11,7 +11,9 @@ INDEX = "by-owner"
 
 def nested_names(table: str) -> dict[str, Members]:
     item = {"TableName": table, "Key": KEY}
+    source = "SourceTableArn" if table.startswith("arn:") else "SourceTableName"
     return {
+        "RestoreTableToPointInTime": {source: table, "TargetTableName": "copy"},
         "BatchGetItem": {"RequestItems": {table: {"Keys": [KEY], "ProjectionExpression": "pk"}}},
         "BatchWriteItem": {"RequestItems": {table: [{"PutRequest": {"Item": KEY}}]}},
         "TransactGetItems": {"TransactItems": [{"Get": item | {"ProjectionExpression": "pk"}}]},
@@ -67,6 +69,7 @@ def create(account: Account) -> Fixtures:
             "ExportTableToPointInTime": {"S3Bucket": "no-such-bucket"},
             "ImportTable": {"S3BucketSource": {"S3Bucket": "no-such-bucket"}, "InputFormat": "CSV"},
             "Query": {"KeyConditionExpression": "pk = :value", "ExpressionAttributeValues": {":value": KEY["pk"]}},
+            "RestoreTableToPointInTime": {"UseLatestRestorableTime": True},
             "UpdateTable": {"DeletionProtectionEnabled": False},
         },
         key_members={
