@@ -68,18 +68,6 @@ pub fn requested(index: &Index, table: Billing) -> Result<IndexThroughput, AwsEr
     Ok((units, limits))
 }
 
-/// Adds an index without limits of its own.
-pub fn add(
-    table: &mut TableRecord,
-    definition: GlobalIndex,
-    throughput: Option<(u64, u64)>,
-    places: &mut NewPartitions,
-    now_unix_ms: i64,
-) -> Result<(), AwsError> {
-    let throughput = (throughput, ThroughputLimits::default());
-    add_with_limits(table, definition, throughput, (places, &TableScaling::default()), now_unix_ms)
-}
-
 /// Adds an index to a table's record, with partitions of its own.
 pub fn add_with_limits(
     table: &mut TableRecord,
