@@ -62,6 +62,11 @@ def unfinished_change(region: Region) -> str | None:
     return next((f"a split or move is stuck in {name}: {p}" for name, p in partitions if p["split"] or p["move"]), None)
 
 
+def remaining_table(region: Region) -> str | None:
+    """The region's own ledger of transactions stays."""
+    return next((f"{name_of(one)} isn't deleted" for one in region.partition_maps() if one["table"] != "transactions"), None)
+
+
 def misplaced_group(region: Region) -> str | None:
     """Compares the groups that data nodes run with those that the tables' records name."""
     maps = region.partition_maps()
@@ -265,7 +270,7 @@ def main() -> int:
                 print(*violations)
                 return VIOLATION
         previous = seed
-    if leftovers := wait_for_none(lambda: "the tables aren't deleted" if region.partition_maps() else misplaced_group(region)):
+    if leftovers := wait_for_none(lambda: remaining_table(region) or misplaced_group(region)):
         print(f"VIOLATION: {leftovers[0]}")
         return VIOLATION
     if not options.only_delays:
