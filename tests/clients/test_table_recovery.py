@@ -281,7 +281,7 @@ def test_a_restore_survives_a_killed_leader_and_all_files_are_deleted_afterwards
     with started(archive_interval_s=1, split_bytes=4 << 20, retired_partition_s=1) as region:
         dynamodb = region.dynamodb()
         tables = Tables(dynamodb)
-        table = tables.create()
+        table = retried(tables.create)
         put_all(dynamodb, table, large_orders(120, total=1))
         set_recovery(dynamodb, table)
         good = large_orders(200, total=2)
@@ -311,7 +311,7 @@ def test_a_restore_has_the_writes_before_its_time_and_none_after_it():
     with started(archive_interval_s=1, retired_partition_s=1) as region:
         dynamodb = region.dynamodb()
         tables, began, ended = Tables(dynamodb), {}, {}
-        table = tables.create()
+        table = retried(tables.create)
 
         def write(number):
             began[number] = time.time()
