@@ -8,7 +8,7 @@ import socket
 import pytest
 from calls import make_table
 from ec2_lab import long_only, poll
-from own_region import OwnRegion
+from own_region import OwnRegion, retried
 from table_load import item, steady_load
 
 ZONES = "abc"
@@ -90,7 +90,8 @@ def region():
 def busy_table(region, **options):
     """Yields a table under load from a client without retries. No request may fail, be lost or be applied twice."""
     client = region.dynamodb()
-    table = make_table(client, **options)
+    # The control store of a region that has just started may still be busy.
+    table = retried(lambda: make_table(client, **options))
     client.put_item(TableName=table, Item=item("first", 1))
 
     def call(number):
