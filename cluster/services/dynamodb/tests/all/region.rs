@@ -28,6 +28,8 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 pub struct Region {
     pub context: Arc<Context>,
+    /// The control node's front door, to which data nodes relay imports and exports.
+    control: Arc<Context>,
     scope: Arc<Scope>,
     clock: SharedClock,
     groups: Vec<Arc<Groups>>,
@@ -164,10 +166,10 @@ impl Region {
         }
         let front = fronts.get(1).context("a data node")?.clone();
         let reconciler = front_of(&control, &clock, partitions_min, &control.record.name).await?;
-        tokio::spawn(reconcile(|| true, reconciler));
+        tokio::spawn(reconcile(|| true, reconciler.clone()));
         let scope = front.context().settings.scope.clone();
         let groups = std::iter::once(control.groups).chain(data.into_iter().map(|member| member.groups)).collect();
-        Ok(Region { context: front.context(), scope, clock, groups, fronts, dir })
+        Ok(Region { context: front.context(), control: reconciler.context(), scope, clock, groups, fronts, dir })
     }
 
     fn call_of(&self) -> Call {
@@ -199,7 +201,9 @@ impl Region {
         let entry =
             all.into_iter().find(|entry| entry.name == operation).unwrap_or_else(|| panic!("no operation {operation}"));
         let call = self.call_of();
-        let answer = entry.invoke(&self.context, &call, body.into_bytes().into(), &RootOnly).await?;
+        let is_relayed = operation.contains("Import") || operation.contains("Export");
+        let context = if is_relayed { &self.control } else { &self.context };
+        let answer = entry.invoke(context, &call, body.into_bytes().into(), &RootOnly).await?;
         if answer.is_empty() {
             return Ok(Value::Null);
         }

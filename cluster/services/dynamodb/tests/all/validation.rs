@@ -455,7 +455,10 @@ async fn hostile_bodies_are_answered() -> anyhow::Result<()> {
             let shown: String = body.chars().take(80).collect();
             match region.raw(entry.name, body.clone()).await {
                 Ok(answer) => {
-                    let answers = matches!(entry.name, "ListBackups" | "ListTables" | "Scan" | "DeleteTable");
+                    let answers = matches!(
+                        entry.name,
+                        "ListBackups" | "ListExports" | "ListImports" | "ListTables" | "Scan" | "DeleteTable"
+                    );
                     assert!(answers || entry.name.starts_with("Describe"), "{} {shown}: {answer}", entry.name);
                     if entry.name == "DeleteTable" {
                         region.until_gone("table").await;
