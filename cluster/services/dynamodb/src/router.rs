@@ -314,7 +314,9 @@ impl Router {
             }
             tokio::time::sleep(pause).await;
             pause = (pause * 3 / 2).min(PAUSE_MAX);
-            age(&mut call.request, older_ms, began);
+            if unknown.is_some() || older_ms > 0 {
+                age(&mut call.request, older_ms, began);
+            }
         }
     }
 

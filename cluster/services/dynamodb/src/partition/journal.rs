@@ -229,6 +229,8 @@ pub struct Journal {
     last_hlc: u64,
     forgotten_ns: Option<i64>,
     totals: Totals,
+    /// Boot time and wall clock time at which it was loaded.
+    loaded: (i64, i64),
 }
 
 impl Journal {
@@ -236,8 +238,8 @@ impl Journal {
         let range = layout::journal_all(prefix);
         let head = range.start.len();
         let damaged = |what: String| StorageError::Corrupt { place: "journal".to_owned(), what };
-        let mut journal = Journal::default();
-        let (now_ns, now_ms) = (boot_ns(clock), clock.unix_ms());
+        let now_ns = boot_ns(clock);
+        let mut journal = Journal { loaded: (now_ns, clock.unix_ms()), ..Journal::default() };
         for entry in store.scan(range, Direction::Forward)? {
             let (key, value) = entry?;
             let first_sequence = key
@@ -246,9 +248,7 @@ impl Journal {
                 .map(u64::from_be_bytes)
                 .ok_or_else(|| damaged(format!("a key of {} bytes", key.len())))?;
             let record = JournalRecord::decode(&value).map_err(damaged)?;
-            let newest_ms = record.changes.iter().map(|change| hlc_ms(change.hlc)).max().unwrap_or(0) as i64;
-            let age_ns = now_ms.saturating_sub(newest_ms).max(0).saturating_mul(1_000_000);
-            journal.keep(first_sequence, &record, value.len(), now_ns.saturating_sub(age_ns));
+            journal.keep(first_sequence, &record, value.len(), now_ns);
             journal.totals = record.totals;
         }
         // What came before was applied no later than this.
@@ -257,7 +257,12 @@ impl Journal {
         Ok(journal)
     }
 
-    fn keep(&mut self, first_sequence: u64, record: &JournalRecord, bytes: usize, applied_ns: i64) {
+    fn keep(&mut self, first_sequence: u64, record: &JournalRecord, bytes: usize, now_ns: i64) {
+        // A record from before the load, also one that a new replica replays, dates from when it was written.
+        let (loaded_ns, loaded_ms) = self.loaded;
+        let newest_ms = record.changes.iter().map(|change| hlc_ms(change.hlc)).max().unwrap_or(0) as i64;
+        let age_ns = loaded_ms.saturating_sub(newest_ms).saturating_mul(1_000_000);
+        let applied_ns = if age_ns > 0 { loaded_ns.saturating_sub(age_ns) } else { now_ns };
         for change in &record.changes {
             // A copy: a slice would keep the whole command in memory.
             self.answers.insert(change.request_id, Box::from(&change.answer[..]));

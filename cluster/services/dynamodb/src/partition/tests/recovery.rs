@@ -73,6 +73,20 @@ fn a_retry_that_may_be_forgotten_is_never_applied() {
 }
 
 #[test]
+fn a_new_replica_that_has_just_replayed_an_old_log_accepts_recent_retries() {
+    let mut old = Replica::new(plain());
+    for id in 1..=3 {
+        old.write(&add(id, 1)).unwrap();
+        old.clock.advance_ms(61_000);
+    }
+    let (descriptor, engine) = (old.partition.descriptor().clone(), MemoryEngine::new(1));
+    let mut new = Replica::open(descriptor, Settings::default(), engine, old.prefix, old.log, old.clock);
+    new.write(&ItemWrite { age_ms: 100, ..add(4, 1) }).unwrap();
+    let forgotten = new.write(&ItemWrite { age_ms: 183_000, ..add(1, 1) });
+    assert!(matches!(forgotten, Err(PartitionError::Unknown(_))), "{forgotten:?}");
+}
+
+#[test]
 fn what_is_old_is_forgotten_with_the_next_command() {
     let mut replica = Replica::new(plain());
     for id in 1..=3 {
