@@ -183,6 +183,8 @@ impl Replica {
         let Some(consumer) = machine.consumer(index) else { return Ok(Next::Idle) };
         let (end, config) = (*machine.fed().borrow(), machine.config_number());
         if !self.group.is_leader() {
+            // An old position would look like a lagging index, and throttle writes, once this replica is the leader.
+            self.feeds.retain(|consumer| consumer != index);
             // After a restart of all replicas a group elects a leader only when it is used.
             if consumer.position < end && self.group.leader().leader.is_none() {
                 self.group.touch();
