@@ -74,7 +74,7 @@ pub async fn prepare(
 }
 
 pub enum CopyState {
-    Filling,
+    Filling(Arc<TableRecord>),
     Ready(Arc<TableRecord>),
     /// It was deleted, or the restore has failed for good.
     Gone,
@@ -83,7 +83,7 @@ pub enum CopyState {
 pub async fn state(ctx: &Context, name: &str) -> Result<CopyState, AwsError> {
     let found = ctx.table(&scope(ctx).map_err(AwsError::internal)?, name).await.map_err(from_meta)?;
     Ok(found.map_or(CopyState::Gone, |table| match table.status {
-        TableStatus::Creating => CopyState::Filling,
+        TableStatus::Creating => CopyState::Filling(table),
         TableStatus::Active => CopyState::Ready(table),
         TableStatus::Deleting => CopyState::Gone,
     }))

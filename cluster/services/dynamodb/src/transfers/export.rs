@@ -117,7 +117,9 @@ async fn ready_copy(ctx: &Context, export: &Transfer<Export>) -> Result<Arc<Tabl
     };
     match copy::state(ctx, &export.job.copy).await? {
         CopyState::Ready(table) => check_key(&table).map(|()| table),
-        CopyState::Filling => {
+        CopyState::Filling(table) => {
+            // The source may be deleted, or have another key by now.
+            check_key(&table)?;
             let source = ctx.known_table(&export.scope, &export.table_name);
             source.filter(|source| source.id == export.table_id).map_or(Ok(()), |source| check_key(&source))?;
             Err(Stop::Paused)

@@ -4,9 +4,9 @@ use super::{
     admit, constrain_bucket, constrain_length, constrain_token, describe, find, list, repeated, select, unsupported,
     validate_arn, validate_list, without_nulls,
 };
-use crate::node::Context;
+use crate::node::{Context, key_context};
 use crate::operations::conditions::{until_known, until_known_by_arn};
-use crate::operations::encryption::must_be_accessible;
+use crate::operations::encryption::{key_of, must_be_accessible};
 use crate::operations::errors::from_meta;
 use crate::operations::global_indexes::check_for;
 use crate::operations::shapes::seconds;
@@ -18,7 +18,8 @@ use crate::transfers::export::{Export, holder_key};
 use crate::transfers::manifests;
 use crate::transfers::record::{Transfer, new_id};
 use breakwater_audit::outbox;
-use breakwater_aws::{Access, Arn, AwsError, Call, Operation, Plane};
+use breakwater_aws::{Access, Arn, AwsError, Call, Operation, Part, Plane};
+use breakwater_kms_contract::Key;
 use breakwater_meta::{Op, Txn};
 use breakwater_types::formats::SPLITS;
 use serde::Deserialize;
@@ -45,6 +46,9 @@ pub struct ExportRequest {
     s3_sse_algorithm: Option<String>,
     export_format: Option<String>,
     export_type: Option<String>,
+    /// The table's KMS key and name, which are looked up before the request is authorized.
+    #[serde(skip)]
+    key: Option<(Arc<Key>, String)>,
 }
 
 pub struct ExportTableToPointInTime;
@@ -58,6 +62,7 @@ impl Operation for ExportTableToPointInTime {
     const ACCESS: Access = Access::Write;
     const PLANE: Plane = Plane::Control;
     const RESOURCE_TYPE: &'static str = "table";
+    const FURTHER_ACTIONS: &'static [&'static str] = &["kms:Decrypt"];
 
     fn validate(_call: &Call, request: &ExportRequest) -> Result<(), AwsError> {
         let mut constraints = Constraints::default();
@@ -86,7 +91,20 @@ impl Operation for ExportTableToPointInTime {
     }
 
     async fn prepare(ctx: &Arc<Context>, call: &Call, request: &mut ExportRequest) -> Result<(), AwsError> {
-        until_known(ctx, call, request.table_arn.as_deref()).await
+        until_known(ctx, call, request.table_arn.as_deref()).await?;
+        let Ok(name) = own_table(&call.scope, request.table_arn.as_deref()) else { return Ok(()) };
+        let found = ctx.table_now(&call.scope, name).await.map_err(from_meta)?;
+        if let Some(encryption) = found.as_ref().and_then(|(table, _)| table.encryption.as_ref()) {
+            request.key = key_of(ctx, call, encryption).await?.map(|key| (key, name.to_owned()));
+        }
+        Ok(())
+    }
+
+    /// An export stores the items without the table's key, so that key's policy has to allow it.
+    fn parts<'r>(_ctx: &Context, call: &Call, request: &'r ExportRequest) -> Vec<Part<'r>> {
+        Vec::from_iter(request.key.as_ref().and_then(|(key, table)| {
+            key.permission("kms:Decrypt", "dynamodb", &call.principal.account, key_context(&call.scope, table))
+        }))
     }
 
     fn resources(_ctx: &Context, call: &Call, request: &ExportRequest) -> Vec<Arn> {
@@ -157,6 +175,9 @@ async fn start(ctx: &Context, call: &Call, request: &ExportRequest) -> Result<Va
             return response(&earlier);
         }
         let (table, (copy, at_unix_ms)) = copy?;
+        if table.encryption.as_ref().map(|record| &record.key_arn) != request.key.as_ref().map(|(key, _)| &key.arn) {
+            return Err(AwsError::unavailable("the table's KMS key changed during the request"));
+        }
         let expired = admit::<Export>(ctx, call).await?;
         let export = Transfer {
             scope: table.scope.clone(),
