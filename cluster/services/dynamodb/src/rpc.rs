@@ -113,9 +113,10 @@ pub struct ArchivePage {
     pub after: u64,
     pub upto: u64,
     pub changes: Vec<ArchivedChange>,
-    /// Present if the page reaches the end of the feed. Every write that this partition acknowledged before this time is
-    /// at a position up to `upto`.
-    pub complete_unix_ms: Option<i64>,
+    /// The feed's last position. Every write that this partition acknowledged before `complete_unix_ms` is at a position
+    /// up to this one.
+    pub end: u64,
+    pub complete_unix_ms: i64,
     /// Present if the page reaches the end of a partition that was split. Later changes are in these groups.
     pub children: Option<[GroupId; 2]>,
 }

@@ -61,13 +61,13 @@ impl Replica {
         }
         // Changes without a kind only backfill an index.
         let changes = slice.changes.into_iter().map(|(_, change)| change).filter(|change| change.kind.is_some());
-        let is_complete = slice.upto >= end;
         Ok(ArchivePage {
             after,
             upto: slice.upto,
             changes: changes.map(|c| ArchivedChange { hlc: c.hlc, key: c.key, item: c.new }).collect(),
-            complete_unix_ms: is_complete.then_some(complete_unix_ms),
-            children: children.filter(|_| is_complete),
+            end,
+            complete_unix_ms,
+            children: children.filter(|_| slice.upto >= end),
         })
     }
 }

@@ -206,7 +206,8 @@ impl Replica {
         let deadline = deadline.min(Instant::now() + DRAIN_TIMEOUT);
         loop {
             let moved = self.feeds.moved.notified();
-            if self.has_sent(index, end) {
+            // A held child's parent still has changes for the index.
+            if !machine.split().borrow().is_held() && self.has_sent(index, end) {
                 return Ok(end);
             }
             if tokio::time::timeout_at(deadline, moved).await.is_err() {

@@ -24,6 +24,8 @@ const FOLLOWER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// A split that makes no progress for this long is cancelled, so that its log doesn't grow without bound.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// So is one that can't catch up with the writes, or can't close, for this long after the items are copied.
+const REPLAY_TIMEOUT: Duration = Duration::from_secs(900);
 /// How long new transactions are held back for prepared ones to finish. It is below the timeout of locks.
 const LOCKS_TIMEOUT: Duration = Duration::from_millis(250);
 
@@ -130,6 +132,8 @@ struct SplitRun {
     /// The progress that each child last reported, or `None` once it is open.
     progress: [Option<FillProgress>; 2],
     advanced: Instant,
+    /// When items were last being copied.
+    copied: Instant,
     /// When the split may next try to close.
     close_after: Instant,
     /// When this leader proposed to close.
@@ -141,7 +145,7 @@ impl SplitRun {
     fn new(attempt: u64) -> Self {
         let (now, start) = (Instant::now(), Some(FillProgress::default()));
         let progress = [start.clone(), start];
-        SplitRun { attempt, progress, advanced: now, close_after: now, closing: None, are_open: false }
+        SplitRun { attempt, progress, advanced: now, copied: now, close_after: now, closing: None, are_open: false }
     }
 
     /// Takes the next step, and returns the time to wait before the one after it.
@@ -162,7 +166,9 @@ impl SplitRun {
                 this.remove_plan(context, attempt).await?;
                 return Ok(RETRY_DELAY);
             }
-            None | Some(Stage::Copying) if self.advanced.elapsed() > STALL_TIMEOUT => {
+            None | Some(Stage::Copying)
+                if self.advanced.elapsed() > STALL_TIMEOUT || self.copied.elapsed() > REPLAY_TIMEOUT =>
+            {
                 tracing::warn!(group = %this.group.id(), "split makes no progress, cancelling it");
                 this.split_step(SplitStep::Abandon { attempt }).await?;
             }
@@ -202,6 +208,9 @@ impl SplitRun {
         let has_caught_up = filled.0? & filled.1?;
         if self.progress != before {
             self.advanced = Instant::now();
+        }
+        if self.progress.iter().any(|progress| matches!(progress, Some(FillProgress::Items(_)))) {
+            self.copied = Instant::now();
         }
         Ok(has_caught_up)
     }

@@ -35,6 +35,8 @@ struct Batch {
 struct Progress {
     /// The partitions that have more changes. Children have higher numbers than their parents.
     remaining: BTreeSet<GroupId>,
+    /// Each partition's end as of its first page, with its time. Without that bound, a busy one would be read forever.
+    targets: BTreeMap<GroupId, (u64, i64)>,
     /// The partitions that couldn't be read, and their descendants.
     failed: BTreeSet<GroupId>,
     error: Option<String>,
@@ -62,7 +64,10 @@ impl Progress {
 
     fn record(&mut self, group: GroupId, page: &ArchivePage) {
         self.has_changes |= page.upto > page.after;
-        let Some(complete_unix_ms) = page.complete_unix_ms else { return };
+        let (end, complete_unix_ms) = *self.targets.entry(group).or_insert((page.end, page.complete_unix_ms));
+        if page.upto < end {
+            return;
+        }
         self.remaining.remove(&group);
         match page.children {
             Some(children) => {
@@ -220,5 +225,28 @@ impl Archiver<'_> {
             archive.changed_bytes = 0;
         }
         self.commit(None).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pull_ends_although_the_feed_grows_faster_than_it_is_read() {
+        let (group, mut progress) = (GroupId(1_000), Progress::default());
+        progress.remaining.insert(group);
+        let page = |after, end, complete_unix_ms| ArchivePage {
+            after,
+            upto: after + 10,
+            changes: Vec::new(),
+            end,
+            complete_unix_ms,
+            children: None,
+        };
+        progress.record(group, &page(0, 15, 1));
+        assert!(progress.remaining.contains(&group));
+        progress.record(group, &page(10, 40, 2));
+        assert_eq!((progress.remaining.len(), progress.complete_unix_ms), (0, Some(1)));
     }
 }
