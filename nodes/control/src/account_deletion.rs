@@ -39,6 +39,10 @@ fn removal(entry: &Entry, account: &AccountId) -> Option<Result<Op, String>> {
     if !entry.key.starts_with(b"aws/") {
         return Some(Ok(Op::Delete { key: entry.key.to_vec() }));
     }
+    // A copy belongs to an export, which may be another account's.
+    if breakwater_dynamodb::recovery::copy::is_copy(&table.name) {
+        return None;
+    }
     // The record must stay in this status until the table's replicas have been removed.
     let deleting = TableRecord { status: TableStatus::Deleting, ..table };
     Some(deleting.to_stored().map(|value| Op::put(entry.key.to_vec(), value)))

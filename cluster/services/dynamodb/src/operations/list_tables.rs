@@ -53,7 +53,7 @@ impl Operation for ListTables {
             .scan_prefix(&prefix)
             .into_iter()
             .map(|entry| String::from_utf8_lossy(&entry.key[prefix.len()..]).into_owned())
-            .filter(|name| *name > after)
+            .filter(|name| *name > after && !crate::recovery::copy::is_copy(name))
             .collect();
         let more = names.len() > limit;
         names.truncate(limit);

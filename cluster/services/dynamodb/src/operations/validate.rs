@@ -187,7 +187,8 @@ fn is_foreign(scope: &Scope, given: &str) -> bool {
 /// The name of a table here: never one of the same name where an ARN means another.
 pub fn own_table<'a>(scope: &Scope, given: Option<&'a str>) -> Result<&'a str, AwsError> {
     let given = given.unwrap_or("");
-    if is_foreign(scope, given) { Err(no_table()) } else { Ok(table_name(given)) }
+    let name = table_name(given);
+    if is_foreign(scope, given) || crate::recovery::copy::is_copy(name) { Err(no_table()) } else { Ok(name) }
 }
 
 pub fn table_arn(scope: &Scope, given: Option<&str>) -> Vec<Arn> {

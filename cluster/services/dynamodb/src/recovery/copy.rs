@@ -1,6 +1,6 @@
 //! Hidden copies of a table as of a point in time, for exports.
 //!
-//! A copy is a restored table of a reserved account, so no API lists or reaches it. It has no indexes, and it is
+//! A copy is a restored table with a name that no API accepts or lists. It has no indexes, and it is
 //! encrypted with its source's data key. Start it with [`prepare`], poll [`state`] until it is ready, read it with
 //! [`crate::backups::dump::dump_page`], and [`delete`] it. It never changes once it is ready.
 
@@ -18,13 +18,17 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-/// No real account can have this id.
+/// AWS gives no account this id, but an operator can.
 const ACCOUNT: &str = "000000000000";
 /// A copy's name is `copy:ACCOUNT:TABLE:ID`. No other table has a colon in its name.
 const PREFIX: &str = "copy:";
 
 pub(super) fn scope(ctx: &Context) -> Result<Scope, String> {
     Ok(Scope { account: AccountId::new(ACCOUNT).map_err(|e| e.to_string())?, ..(*ctx.settings.scope).clone() })
+}
+
+pub fn is_copy(name: &str) -> bool {
+    name.starts_with(PREFIX)
 }
 
 /// Returns the account and the name of the table that a hidden copy was made of.

@@ -48,7 +48,7 @@ fn scope(ctx: &Context) -> Result<Scope, AwsError> {
 }
 
 pub fn is_ledger(table: &TableRecord) -> bool {
-    table.scope.account.as_str() == ACCOUNT
+    table.scope.account.as_str() == ACCOUNT && table.name == NAME
 }
 
 /// Returns the ledger table if it is active.
