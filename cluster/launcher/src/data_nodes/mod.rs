@@ -213,6 +213,8 @@ pub fn remove(region: &Region, name: &str, now: bool, report: &mut dyn FnMut(&st
     if !now && is_member && Status::gather_from(region, &[host]).hosts.iter().all(|status| status.is_well()) {
         // Without the lock, so that a node can be added meanwhile.
         drain(region, name, report)?;
+    } else if !now && is_member {
+        report(&format!("{name} is not ready, so it is removed without a drain"));
     }
 
     let _lock = upgrade::lock(region)?;

@@ -12,8 +12,7 @@ pub(super) const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the partitions that nodes hold replicas of, which excludes those that are being deleted.
 pub(super) fn live_places(table: &TableRecord) -> impl Iterator<Item = (Place, &PartitionRecord)> {
-    let is_live = |place| table.status_of(place).is_some_and(|(_, status)| status != TableStatus::Deleting);
-    table.places().filter(move |(place, _)| table.status != TableStatus::Deleting && is_live(*place))
+    table.places().filter(|(place, _)| table.has_replicas(*place))
 }
 
 /// Whether a node that doesn't have the table's data key yet would fail to get it.

@@ -346,14 +346,8 @@ pub(super) fn wanted(tables: &Mirror, me: &NodeName) -> Result<Wanted, String> {
     let mut wanted = HashMap::new();
     for entry in tables.scan_prefix(tables::ALL).iter().filter(|entry| tables::is_key(&entry.key)) {
         let table = Arc::new(TableRecord::from_stored(&entry.value)?);
-        // A deleted table with recovery is still read for its system backup, so its replicas stay as long as its record.
-        if table.status == TableStatus::Deleting && table.recovery.is_none() {
-            continue;
-        }
         for (place, partition) in table.places() {
-            let is_there = place.index.is_none()
-                || table.status_of(place).is_some_and(|(_, status)| status != TableStatus::Deleting);
-            if is_there && table.holders(partition).any(|r| r.node == *me) {
+            if table.has_replicas(place) && table.holders(partition).any(|r| r.node == *me) {
                 wanted.insert(partition.group, (table.clone(), place));
             }
         }

@@ -2,6 +2,7 @@
 //! request them from a control node.
 
 use super::context::Context;
+use crate::balancing::removed_key;
 use crate::partition::Cipher;
 use crate::tables::{self, EncryptionRecord, TableRecord};
 use breakwater_aws::AwsError;
@@ -75,6 +76,11 @@ impl Handler for TableKeysHandler {
     fn handle(self: Arc<Self>, call: Inbound) -> BoxFuture<'static, Result<Bytes, (Refusal, String)>> {
         Box::pin(async move {
             let request: DataKeyRequest = from_message(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
+            // The certificate of a removed node stays valid until it expires.
+            let removal = self.context.meta.get(&removed_key(&call.from.name), call.deadline).await;
+            if removal.map_err(|e| (Refusal::Failed, e.to_string()))?.is_some() {
+                return Err((Refusal::Failed, "the node has been removed".to_owned()));
+            }
             let opened = open(&self.context, &self.keys, &request, call.deadline).await;
             let key = opened.map_err(|e| (Refusal::Failed, format!("{}: {}", e.code, e.message)))?;
             to_stored(&key).map(Bytes::from).map_err(|e| (Refusal::Failed, e))

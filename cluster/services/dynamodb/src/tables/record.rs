@@ -268,6 +268,13 @@ impl TableRecord {
         }
     }
 
+    /// Whether nodes hold a partition's replicas. A deleted table with recovery is still read for its system backup, so its
+    /// replicas stay as long as its record.
+    pub fn has_replicas(&self, place: Place) -> bool {
+        let is_live = |number| self.global_index(number).is_some_and(|index| index.status != TableStatus::Deleting);
+        (self.status != TableStatus::Deleting || self.recovery.is_some()) && place.index.is_none_or(is_live)
+    }
+
     pub fn descriptor(&self, place: Place) -> Option<PartitionDescriptor> {
         let partition = self.partition(place)?;
         let index = place.index.and_then(|number| self.global_index(number));
