@@ -107,4 +107,5 @@ def test_a_query_without_a_sort_key_has_one_page(dynamodb, hash_table, key):
     query = {"TableName": hash_table, "KeyConditionExpression": "pk = :k", "ExpressionAttributeValues": {":k": item["pk"]}}
     page = dynamodb.query(**query, Limit=1, ConsistentRead=True)
     assert page["Items"] == [item] and "LastEvaluatedKey" not in page
-    assert rejection(dynamodb.query, **query, ExclusiveStartKey=item) == "The provided exclusive start key is invalid"
+    message = "The query can return at most one row and cannot be restarted"
+    assert rejection(dynamodb.query, **query, ExclusiveStartKey=item) == message

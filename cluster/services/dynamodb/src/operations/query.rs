@@ -172,7 +172,7 @@ impl Operation for Query {
         // Such a query reads at most one item, so AWS neither accepts a start key nor returns one.
         let is_single_item = key.range.is_none();
         if is_single_item && exclusive_start.is_some() {
-            return Err(invalid("The provided exclusive start key is invalid"));
+            return Err(invalid("The query can return at most one row and cannot be restarted"));
         }
         let read = QueryRead {
             index: index.map(|(ordinal, _)| ordinal),
