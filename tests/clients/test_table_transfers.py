@@ -312,6 +312,7 @@ def test_transfers_continue_after_the_control_leader_is_killed(region):
     done = ended_import(dynamodb, started)
     assert counts(done) == (count + 1, count, 1)
 
+    region.chaos("start", "control-node")
     region.wait_whole()
     table_arn = enable_recovery(dynamodb, name_of(done))
 
