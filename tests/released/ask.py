@@ -47,6 +47,8 @@ def told(session: boto3.Session, access_key: tuple[str, str]) -> dict[str, Any]:
         ExpressionAttributeValues={":c": {"S": "c3"}},
     )
     account = iam.get_account_authorization_details()
+    # Auto Scaling creates its role about ten seconds after an upgraded region starts.
+    account["RoleDetailList"] = [role for role in account["RoleDetailList"] if "application-autoscaling" not in role["Path"]]
     created = [{"AttributeKey": "EventName", "AttributeValue": "CreateRole"}]
     one = {"customer": {"S": "c1"}, "order": {"S": "0001"}}
     return {
