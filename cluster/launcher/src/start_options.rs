@@ -79,8 +79,12 @@ impl Region {
         ];
         let others: Vec<String> = others.into_iter().flatten().collect();
         if !others.is_empty() {
+            let alternative = match others.iter().any(|other| other.starts_with("--dynamo-nodes")) {
+                true => format!("; {} adds a data node and loses nothing", self.hints.command("node add ZONE")),
+                false => String::new(),
+            };
             bail!(
-                "the region {:?} already exists with {}: to change that, remove it and its data with {}",
+                "the region {:?} already exists with {}: to change that, remove it and its data with {}{alternative}",
                 own.name,
                 others.join(" "),
                 self.hints.command("down --wipe")
