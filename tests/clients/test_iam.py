@@ -724,6 +724,14 @@ def test_no_operation_is_reached_without_a_policy_and_each_refusal_leaves_an_eve
                 arguments["AttributeDefinitions"] = [{"AttributeName": "pk", "AttributeType": "S"}]
             if operation in ("CreateTable", "UpdateTable"):
                 arguments["BillingMode"] = "PAY_PER_REQUEST"
+            if operation == "ImportTable":
+                arguments["InputFormat"] = "CSV"
+                arguments["TableCreationParameters"] = {
+                    "TableName": "imported", "BillingMode": "PAY_PER_REQUEST",
+                    "KeySchema": [{"AttributeName": "pk", "KeyType": "HASH"}],
+                    "AttributeDefinitions": [{"AttributeName": "pk", "AttributeType": "S"}]}
+            if operation == "RestoreTableToPointInTime":
+                arguments |= {"SourceTableName": table, "UseLatestRestorableTime": True}
             statement = {"Statement": f"SELECT * FROM \"{table}\" WHERE pk = 'mine'"}
             if operation == "ExecuteStatement":
                 arguments = statement
