@@ -266,13 +266,17 @@ def test_an_on_demand_maximum_applies_without_enforcement(client):
 
 def test_a_batch_is_processed_as_far_as_the_capacity_goes(client):
     table = make_table(client, OnDemandThroughput={"MaxWriteRequestUnits": 25})
-    puts = [{"PutRequest": {"Item": item(10, f"key-{n}")}} for n in range(6)]
-    assert client.batch_write_item(RequestItems={table: puts})["UnprocessedItems"] == {
-        table: puts[3:]
-    }
-    assert (
-        client.scan(TableName=table, ConsistentRead=True, Select="COUNT")["Count"] == 3
-    )
+
+    def partly_processed():
+        puts = [{"PutRequest": {"Item": item(10)}} for _ in range(6)]
+        left = client.batch_write_item(RequestItems={table: puts})["UnprocessedItems"]
+        return (puts, left) if left else None
+
+    # A data node learns of a new table's limit a moment after the table is active, and debits nothing until then.
+    puts, left = wait_for("the limit", partly_processed)
+    assert left == {table: puts[3:]}
+    scan = client.scan(TableName=table, ConsistentRead=True)
+    assert [put["PutRequest"]["Item"] in scan["Items"] for put in puts] == [True] * 3 + [False] * 3
 
 
 def test_a_read_of_several_partitions_is_not_refused_by_its_own_cost(region, client):
