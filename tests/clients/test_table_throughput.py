@@ -302,11 +302,15 @@ def test_a_read_of_several_partitions_is_not_refused_by_its_own_cost(region, cli
         lambda: not refusal(client.scan, TableName=table, ConsistentRead=True),
     )
     reads = [{"Get": {"TableName": table, "Key": key_of(key)}} for key in keys]
-    client.update_table(TableName=table, OnDemandThroughput={"MaxReadRequestUnits": 30})
-    wait_for(
-        "a transaction succeeds",
-        lambda: not error_of(client.transact_get_items, TransactItems=reads),
-    )
+    # The transaction costs 40 units, and each partition's part of it less than the limit.
+    client.update_table(TableName=table, OnDemandThroughput={"MaxReadRequestUnits": 39})
+
+    def succeeds_after_backoff():
+        # A cancelled attempt is charged for the partition that admitted it, so the bucket needs time to fill.
+        time.sleep(2.5)
+        return not error_of(client.transact_get_items, TransactItems=reads)
+
+    wait_for("a transaction succeeds", succeeds_after_backoff)
 
 
 def test_an_index_in_debt_refuses_only_the_writes_that_change_it(client):
