@@ -61,7 +61,7 @@ impl Containers {
         DataNode::parse(host.name.as_str()).is_some_and(|node| self.added.contains(&node))
     }
 
-    /// Starts the container of an added host. It is created anew, because `docker compose up` may have replaced the image
+    /// Starts the container of an added host. It is recreated, because `docker compose up` may have replaced the image
     /// and the networks since it last ran.
     fn start_added(&self, host: &Host) -> Result<()> {
         let edge = docker(&["inspect", "--format", "{{json .}}", &format!("{}-edge", self.project)])?;

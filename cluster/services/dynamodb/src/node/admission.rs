@@ -143,7 +143,7 @@ impl<'a> Admission<'a> {
         }
     }
 
-    /// Refuses a write that would change an index in debt. Only the stored item tells which indexes it changes.
+    /// Refuses a write that would change an index in debt. Only the stored item shows which indexes it changes.
     fn admit_to_indexes(&self, write: &ItemWrite) -> Result<(), PartitionError> {
         let return_values = match write.action {
             WriteAction::Update { .. } => ReturnValues::AllNew,

@@ -1,6 +1,6 @@
 //! Writes a table's items as of a point in time to S3. They are read from a hidden copy ([`crate::recovery::copy`]).
 //!
-//! The copy never changes, and files end at the same items whoever writes them. So a file that a deposed leader writes
+//! The copy never changes, and files end at the same items on any leader. So a file that a deposed leader writes
 //! late has the bytes that the manifest describes.
 
 use super::manifests;
