@@ -5,6 +5,7 @@ use crate::call::{Call, Federated, Identity, Principal};
 use crate::error::AwsError;
 use breakwater_policy::{Context, Policy};
 use breakwater_types::AccountId;
+use std::pin::Pin;
 use std::sync::Arc;
 
 /// The policy of the resource itself.
@@ -33,6 +34,40 @@ pub trait Authorizer: Send + Sync + 'static {
     /// The caller's unique id, as `AIDA…`; empty where it isn't known.
     fn unique_id(&self, principal: &Principal) -> String {
         principal.session.as_ref().map(|session| session.user_id.clone()).unwrap_or_default()
+    }
+
+    /// The check that authorized management calls pass before they change anything.
+    fn admission(&self) -> Option<&dyn Admission> {
+        None
+    }
+}
+
+/// Rejects a call for what it would do, whichever principal makes it.
+pub trait Admission: Send + Sync + 'static {
+    /// `service` is the prefix of the service's IAM actions, and `request` is the operation's JSON.
+    fn admit<'a>(
+        &'a self,
+        call: &'a Call,
+        service: &'static str,
+        operation: &'static str,
+        request: &'a [u8],
+    ) -> Pin<Box<dyn Future<Output = Result<(), AwsError>> + Send + 'a>>;
+}
+
+/// Adds an [`Admission`] to an authorizer.
+pub struct WithAdmission(pub Arc<dyn Authorizer>, pub Arc<dyn Admission>);
+
+impl Authorizer for WithAdmission {
+    fn authorize(&self, call: &Call, action: &'static str, resource: &Arn, about: &About<'_>) -> Result<(), AwsError> {
+        self.0.authorize(call, action, resource, about)
+    }
+
+    fn unique_id(&self, principal: &Principal) -> String {
+        self.0.unique_id(principal)
+    }
+
+    fn admission(&self) -> Option<&dyn Admission> {
+        Some(&*self.1)
     }
 }
 

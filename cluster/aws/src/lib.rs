@@ -22,7 +22,7 @@ pub mod usage;
 
 pub use arn::Arn;
 pub use audit::{Event, Recorder, Unrecorded};
-pub use authorize::{About, Authorizer, ResourcePolicy, RootOnly, not_authorized};
+pub use authorize::{About, Admission, Authorizer, ResourcePolicy, RootOnly, WithAdmission, not_authorized};
 pub use breakwater_policy::Context as ConditionKeys;
 pub use call::{Call, Federated, Identity, Principal, Provenance, RequestId};
 pub use error::{AwsError, Fault, Namespace};

@@ -384,11 +384,17 @@ fn invoke<'a, O: Operation>(
 ) -> Invoked<'a> {
     Box::pin(async move {
         let mut request = O::decode(&body)?;
-        drop(body);
+        // A data call's body may be large, and is freed here.
+        let change = (O::PLANE == Plane::Control && !O::READ_ONLY).then_some(body);
         O::validate(call, &request)?;
         O::prepare(ctx, call, &mut request).await?;
         let decisions = authorize::<O>(ctx, call, &request, authorizer)?;
         O::decided(&mut request, decisions)?;
+        if let Some(body) = change
+            && let Some(admission) = authorizer.admission()
+        {
+            admission.admit(call, O::ACTION.split(':').next().unwrap_or_default(), O::NAME, &body).await?;
+        }
         let response = O::handle(ctx, call, request).await?;
         O::encode(&response)
     })

@@ -3,7 +3,7 @@
 use crate::client::{Clients, Gateway};
 use crate::task::Tasks;
 use crate::vpcs::Vpcs;
-use breakwater_aws::{Authorizer, Recorder, Service};
+use breakwater_aws::{Admission, Authorizer, Recorder, Service};
 use breakwater_blobs::Blobs;
 use breakwater_front::{FrontBuilder, Route};
 use breakwater_meta::{MetaClient, Mirror};
@@ -61,6 +61,11 @@ impl Platform {
     /// Serves pages under a path that begins with `/_`.
     pub fn route(&self, prefix: &'static str, route: Arc<dyn Route>) {
         self.mounts.lock().mounts.push(Box::new(move |builder| builder.route(prefix, route)));
+    }
+
+    /// Adds the check that the management calls of all services pass. A node has one.
+    pub fn admit_with(&self, admission: Arc<dyn Admission>) {
+        self.mounts.lock().mounts.push(Box::new(move |builder| builder.admission(admission)));
     }
 
     /// Starts a local copy of the control store's keys under a prefix.

@@ -10,7 +10,7 @@ use crate::mounts::Mounts;
 use crate::relay::Relay;
 use crate::unchecked::{UNCHECKED, Unguarded, anybody};
 use breakwater_aws::audit::Recorder;
-use breakwater_aws::authorize::Authorizer;
+use breakwater_aws::authorize::{Admission, Authorizer, WithAdmission};
 use breakwater_aws::call::Principal;
 use breakwater_aws::operation::Service;
 use breakwater_aws::usage::{Unnoted, Usage};
@@ -63,6 +63,12 @@ impl FrontBuilder {
     /// Notes who uses what.
     pub fn usage(mut self, usage: Arc<dyn Usage>) -> Self {
         self.0.usage = usage;
+        self
+    }
+
+    /// Checks each management call that changes something, after it is authorized.
+    pub fn admission(mut self, admission: Arc<dyn Admission>) -> Self {
+        self.0.authorizer = Arc::new(WithAdmission(self.0.authorizer, admission));
         self
     }
 
