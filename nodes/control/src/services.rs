@@ -82,7 +82,7 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
     let instance_role = Box::new(move |instance: &_| roles.principal(instance));
     breakwater_ssm::start(
         platform,
-        breakwater_ssm::Parts { keys, iam, ec2: ec2.mirror(), first_account, instance_role },
+        breakwater_ssm::Parts { keys: keys.clone(), iam, ec2: ec2.mirror(), first_account, instance_role },
     );
     breakwater_inspector2::start(platform, ec2.mirror(), pages);
     let sns = breakwater_sns::start(platform, sns_settings(settings)?).map_err(anyhow::Error::msg)?;
@@ -90,7 +90,7 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
     let dax = breakwater_dax::start(platform, settings.dax);
     let (caches, cache_handler) = breakwater_elasticache::start(platform, settings.caches);
     let s3 = breakwater_s3::start(platform);
-    breakwater_config::start(platform, node.audit.clone(), s3.clone());
+    breakwater_config::start(platform, node.audit.clone(), s3.clone(), sns.clone());
     let plan_instance_action: breakwater_cloudwatch::PlanInstanceAction =
         Box::new(move |account, action, id, deadline| {
             let ec2 = ec2.clone();

@@ -10,7 +10,8 @@ use breakwater_aws::AwsError;
 use breakwater_build::boxed;
 use breakwater_meta::records::to_stored;
 use breakwater_meta::{Compare, Op, Txn};
-use breakwater_types::AccountId;
+use breakwater_policy::{Policy, Statement, Use};
+use breakwater_types::{AccountId, Region};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,6 +48,23 @@ fn managed_key_policy(account: &AccountId, service: &str) -> String {
         "Resource": "*",
     });
     json!({"Version": "2012-10-17", "Id": format!("auto-{service}-2"), "Statement": [statement]}).to_string()
+}
+
+/// Returns the statements that let an account's principals use an AWS managed key through its service. They exist only
+/// for services that call KMS as their caller, and that offer no way to make calls of the caller's choice.
+pub(crate) fn use_through_service(key: &KeyRecord, account: &AccountId, region: &Region) -> Vec<Statement> {
+    let Some(service @ ("elasticache" | "rds" | "s3" | "sns")) = key.service.as_deref() else { return Vec::new() };
+    let document = json!({"Version": "2012-10-17", "Statement": {
+        "Effect": "Allow",
+        "Principal": {"AWS": "*"},
+        "Action": ["kms:CreateGrant", "kms:Decrypt", "kms:DescribeKey", "kms:GenerateDataKey*"],
+        "Resource": "*",
+        "Condition": {"StringEquals": {
+            "kms:CallerAccount": account.as_str(),
+            "kms:ViaService": format!("{service}.{region}.amazonaws.com"),
+        }},
+    }});
+    Policy::parse(&document.to_string(), Use::Resource).map(|policy| policy.statements).unwrap_or_default()
 }
 
 impl Keys {

@@ -1,6 +1,7 @@
 //! Looks up keys in a control node's mirror of the control store, and caches them with their compiled policies.
 
 use crate::ciphertext::Header;
+use crate::creation::use_through_service;
 use crate::key::{Key, aliases};
 use crate::nodes::KmsNodes;
 use crate::record::{AliasRecord, GrantRecord, KeyRecord, PREFIX, account_of_key, alias_key, grants_prefix, key_key};
@@ -8,7 +9,7 @@ use breakwater_aws::AwsError;
 use breakwater_build::boxed;
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{Entry, MetaClient, Mirror};
-use breakwater_policy::{Policy, Use};
+use breakwater_policy::{Policy, Statement, Use};
 use breakwater_types::{AccountId, Region, SharedClock};
 use parking_lot::RwLock;
 use std::collections::HashMap;
@@ -42,12 +43,13 @@ pub(crate) fn invalid_ciphertext() -> AwsError {
 }
 
 /// Combines a key's policy with its grants. A policy that can't be parsed allows nothing.
-fn effective_policy(record: &KeyRecord, grants: &[GrantRecord]) -> Policy {
+fn effective_policy(record: &KeyRecord, grants: &[GrantRecord], implied: Vec<Statement>) -> Policy {
     let policy = Policy::parse(&record.policy, Use::Resource).unwrap_or_else(|e| {
         tracing::error!(key = %record.id, error = %e, "failed to parse key policy, it allows nothing");
         Policy { id: None, statements: Vec::new() }
     });
     let mut policy = policy.bound_to(&record.principal_ids);
+    policy.statements.extend(implied);
     for grant in grants {
         match grant.statements() {
             Ok(statements) => policy.statements.extend(statements),
@@ -95,7 +97,7 @@ impl Keys {
         let key = Arc::new(Key {
             arn: self.arn(account, id),
             account: account.clone(),
-            policy: Arc::new(effective_policy(&record, &grants)),
+            policy: Arc::new(effective_policy(&record, &grants, use_through_service(&record, account, &self.region))),
             record,
             mirror: self.mirror.clone(),
             revisions,

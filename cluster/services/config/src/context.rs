@@ -6,7 +6,7 @@ use breakwater_aws::Authorizer;
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{Entry, MetaClient, MetaError, RangeRequest, Txn};
 use breakwater_resources::{Api, Client, Clients, Location, Page, Paging, Record, RoleRequest, Tagged, Tagging, Tags};
-use breakwater_types::{Scope, SharedClock};
+use breakwater_types::{Formats, Scope, SharedClock};
 use futures::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
@@ -85,6 +85,9 @@ pub struct Context {
     pub authorizer: Arc<dyn Authorizer>,
     /// For deliveries that a bucket's policy allows to the service, not to the recorder's role.
     pub buckets: Arc<breakwater_s3::Context>,
+    /// For notifications, which are committed together with what they report.
+    pub topics: Arc<breakwater_sns::Context>,
+    pub formats: Arc<Formats>,
 }
 
 pub fn error(code: &'static str, message: impl Into<String>) -> AwsError {

@@ -191,6 +191,8 @@ impl Scanner<'_> {
             tags: tags(&tag_list),
             configuration: camel_case(configuration).to_string(),
             supplementary,
+            relationships: Vec::new(),
+            causes: Vec::new(),
         }))
     }
 }

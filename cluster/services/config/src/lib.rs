@@ -7,6 +7,7 @@ mod compliance;
 mod context;
 mod delivery;
 mod discovery;
+mod evaluator;
 mod items;
 mod managed_rules;
 mod prelude;

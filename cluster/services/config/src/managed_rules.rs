@@ -392,6 +392,8 @@ mod tests {
             tags: tags.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect(),
             configuration: "{}".to_owned(),
             supplementary: BTreeMap::new(),
+            relationships: Vec::new(),
+            causes: Vec::new(),
         }
     }
 

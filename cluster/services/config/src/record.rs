@@ -128,6 +128,29 @@ pub struct Item {
     /// JSON, like the values of `supplementary`.
     pub configuration: String,
     pub supplementary: BTreeMap<String, String>,
+    /// Set from format 8 on, like `causes`.
+    pub relationships: Vec<Relationship>,
+    /// The management calls that led to this state, oldest first.
+    pub causes: Vec<Cause>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Relationship {
+    /// For example, `Is attached to Instance`.
+    pub name: String,
+    pub kind: String,
+    /// Empty if only the related resource's name is known.
+    pub resource_id: String,
+    /// Empty if only its id is known.
+    pub resource_name: String,
+}
+
+/// A management call that changed a resource.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cause {
+    /// CloudTrail's `eventID`.
+    pub event_id: String,
+    pub unix_ms: i64,
 }
 
 impl Item {

@@ -94,8 +94,6 @@ impl OnKey for CreateGrant {
         if let Some(retiring) = &request.retiring_principal {
             keys.set("kms:RetiringPrincipal", retiring.as_str());
         }
-        // The region's services use keys with their callers' permissions, and create no grants.
-        keys.set("kms:GrantIsForAWSResource", "false");
         if let Some(constraints) = &request.constraints {
             constraints.set_conditions(keys);
         }

@@ -104,6 +104,11 @@ pub fn permission<'r>(
         if let Some(alias) = key_id.rsplit(':').next().filter(|resource| resource.starts_with("alias/")) {
             keys.set("kms:RequestAlias", alias);
         }
+        if action == "kms:CreateGrant" {
+            // Stacks and runbooks also call on a principal's behalf, but with requests that the principal wrote.
+            let is_for_resource = matches!(via, Some("elasticache" | "rds"));
+            keys.set("kms:GrantIsForAWSResource", is_for_resource.to_string());
+        }
         own_conditions(keys);
     });
     Part { action, resource: Arn::raw(key.arn.clone()), conditions, policy: Some(key.resource_policy()), owner: None }

@@ -1,9 +1,9 @@
 //! Evaluates the recorded configurations against an account's rules.
 
 use super::record_resources::{Account, AccountState};
-use crate::managed_rules::{self, ManagedRule, Subject};
+use crate::evaluator::Evaluator;
 use crate::prelude::*;
-use crate::record::{Compliance, Evaluation, Item, Rule, Status};
+use crate::record::{Evaluation, Item, Rule};
 use breakwater_resources::TaskError;
 use std::collections::HashMap;
 
@@ -41,11 +41,8 @@ impl Account<'_> {
 
     /// If `is_all`, the items are those of all resources, and the rule's other results are deleted.
     async fn evaluate_rule(&self, rule: &Rule, items: &[Item], is_all: bool) -> Result<(), TaskError> {
-        let definition = rule.definition();
-        let Some(managed) = definition["Source"]["SourceIdentifier"].as_str().and_then(managed_rules::find) else {
-            return Ok(());
-        };
-        let items: Vec<&Item> = items.iter().filter(|item| managed.applies_to(&item.kind)).collect();
+        let Some(evaluator) = Evaluator::new(rule) else { return Ok(()) };
+        let items: Vec<&Item> = items.iter().filter(|item| evaluator.applies_to(&item.kind)).collect();
         if items.is_empty() && !is_all {
             return Ok(());
         }
@@ -58,8 +55,17 @@ impl Account<'_> {
         for item in items {
             let key = Keys(&self.scope).result(&rule.name, &item.kind, &item.id);
             let previous = results.remove(&key);
-            match evaluate_item(rule, managed, &definition, item, now_unix_ms) {
-                Some(evaluation) => {
+            match evaluator.evaluate(&self.scope, item, now_unix_ms) {
+                Some((compliance, annotation)) => {
+                    let evaluation = Evaluation {
+                        rule: rule.name.clone(),
+                        kind: item.kind.clone(),
+                        id: item.id.clone(),
+                        compliance,
+                        captured_unix_ms: item.captured_unix_ms,
+                        recorded_unix_ms: now_unix_ms,
+                        annotation,
+                    };
                     let is_same = |previous: &Evaluation| {
                         Evaluation { recorded_unix_ms: now_unix_ms, ..previous.clone() } == evaluation
                     };
@@ -80,30 +86,4 @@ impl Account<'_> {
         }
         Ok(())
     }
-}
-
-/// Returns None if the rule doesn't apply to the resource.
-fn evaluate_item(
-    rule: &Rule,
-    managed: &ManagedRule,
-    definition: &Value,
-    item: &Item,
-    now_unix_ms: i64,
-) -> Option<Evaluation> {
-    if item.status == Status::Deleted || !managed_rules::is_in_scope(managed, &definition["Scope"], item) {
-        return None;
-    }
-    let parameters = definition["InputParameters"].as_str().and_then(|text| serde_json::from_str(text).ok());
-    let configuration = serde_json::from_str(&item.configuration).unwrap_or_default();
-    let subject = Subject { item, configuration, parameters: &parameters.unwrap_or_default() };
-    let (compliance, annotation) = (managed.evaluate)(&subject);
-    (compliance != Compliance::NotApplicable).then(|| Evaluation {
-        rule: rule.name.clone(),
-        kind: item.kind.clone(),
-        id: item.id.clone(),
-        compliance,
-        captured_unix_ms: item.captured_unix_ms,
-        recorded_unix_ms: now_unix_ms,
-        annotation: annotation.to_owned(),
-    })
 }

@@ -1,0 +1,1 @@
+//! The subset of SQL that AWS Config's advanced queries use.
