@@ -4,6 +4,7 @@ use crate::prelude::*;
 use crate::record::{Item, Status};
 use crate::resource_types::{Query, ResourceType};
 use breakwater_resources::Client;
+use breakwater_types::{Formats, Scope};
 use std::collections::HashSet;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -67,6 +68,9 @@ pub struct Discovered {
 
 pub struct Scanner<'a> {
     pub client: &'a Client,
+    pub scope: &'a Scope,
+    /// The active format. Relationships, and the types that came with them, are read from format 8 on.
+    pub formats: &'a Formats,
     pub now_unix_ms: i64,
 }
 
@@ -114,6 +118,12 @@ impl Scanner<'_> {
 
     /// Reads all resources of a type.
     pub async fn scan(&self, kind: &ResourceType) -> Result<Discovered, AwsError> {
+        tracing::trace!(
+            account = self.scope.account.as_str(),
+            active = self.formats.active(),
+            kind = kind.name,
+            "scanning"
+        );
         let ((operation, list), (response_token, request_token)) = (kind.list, kind.next);
         let (mut request, mut discovered) = (json!({}), Discovered::default());
         loop {

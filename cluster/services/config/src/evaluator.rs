@@ -25,13 +25,12 @@ impl Evaluator {
     }
 
     /// Returns the compliance and its annotation, or None if the rule doesn't apply to the resource.
-    pub fn evaluate(&self, _account: &Scope, item: &Item, _now_unix_ms: i64) -> Option<(Compliance, String)> {
+    pub fn evaluate(&self, account: &Scope, item: &Item, now_unix_ms: i64) -> Option<(Compliance, String)> {
         if item.status == Status::Deleted || !managed_rules::is_in_scope(self.managed, &self.scope, item) {
             return None;
         }
-        let configuration = serde_json::from_str(&item.configuration).unwrap_or_default();
-        let (compliance, annotation) =
-            (self.managed.evaluate)(&Subject { item, configuration, parameters: &self.parameters });
+        let subject = Subject::new(account, item, &self.parameters, now_unix_ms);
+        let (compliance, annotation) = self.managed.evaluate(&subject);
         (compliance != Compliance::NotApplicable).then(|| (compliance, annotation.to_owned()))
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::prelude::*;
 use crate::record::{Compliance, Item};
+use breakwater_types::Scope;
 
 /// The result of a rule, with an annotation if the resource isn't compliant.
 pub type Outcome = (Compliance, &'static str);
@@ -11,9 +12,17 @@ pub struct Subject<'i> {
     pub item: &'i Item,
     pub configuration: Value,
     pub parameters: &'i Map<String, Value>,
+    /// The account and Region of the resource.
+    pub scope: &'i Scope,
+    pub now_unix_ms: i64,
 }
 
-impl Subject<'_> {
+impl<'i> Subject<'i> {
+    pub fn new(scope: &'i Scope, item: &'i Item, parameters: &'i Map<String, Value>, now_unix_ms: i64) -> Self {
+        let configuration = serde_json::from_str(&item.configuration).unwrap_or_default();
+        Subject { item, configuration, parameters, scope, now_unix_ms }
+    }
+
     fn supplementary(&self, name: &str) -> Value {
         self.item.supplementary.get(name).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
     }
@@ -59,6 +68,30 @@ pub struct ManagedRule {
 impl ManagedRule {
     pub fn applies_to(&self, kind: &str) -> bool {
         self.kinds.contains(&kind)
+    }
+
+    pub fn evaluate(&self, subject: &Subject<'_>) -> Outcome {
+        (self.evaluate)(subject)
+    }
+
+    /// Whether AWS triggers the rule on a schedule, so that it accepts a `MaximumExecutionFrequency`.
+    pub fn is_periodic(&self) -> bool {
+        ["CMK_BACKING_KEY_ROTATION_ENABLED", "IAM_USER_MFA_ENABLED", "KMS_CMK_NOT_SCHEDULED_FOR_DELETION"]
+            .contains(&self.name)
+    }
+
+    /// Checks a rule's parsed `InputParameters`.
+    pub fn validate(&self, parameters: &Map<String, Value>) -> Result<(), AwsError> {
+        let invalid = |message: String| Err(error("InvalidParameterValueException", message));
+        let mut unknown = parameters.clone();
+        unknown.retain(|name, _| !self.parameters.contains(&name.as_str()));
+        if !unknown.is_empty() {
+            return invalid(format!("Unknown parameters provided in the inputParameters: {}", Value::Object(unknown)));
+        }
+        if self.name == "REQUIRED_TAGS" && !parameters.contains_key("tag1Key") {
+            return invalid("Missing required parameter: tag1Key".to_owned());
+        }
+        Ok(())
     }
 }
 
@@ -360,6 +393,11 @@ pub fn find(name: &str) -> Option<&'static ManagedRule> {
     MANAGED_RULES.iter().find(|rule| rule.name == name)
 }
 
+/// Whether AWS has a managed rule with this identifier that can't apply here, because the region lacks its service.
+pub fn is_known_elsewhere(name: &str) -> bool {
+    ["LAMBDA_INSIDE_VPC", "REDSHIFT_REQUIRE_TLS_SSL"].contains(&name)
+}
+
 /// Whether a resource is within a rule's scope.
 pub fn is_in_scope(rule: &ManagedRule, scope: &Value, item: &Item) -> bool {
     let kinds = scope["ComplianceResourceTypes"].as_array();
@@ -403,7 +441,8 @@ mod tests {
         let Value::Object(parameters) = parameters else { unreachable!() };
         let evaluate = |tags: &[(&str, &str)]| {
             let item = item("AWS::S3::Bucket", tags);
-            required_tags(&Subject { item: &item, configuration: json!({}), parameters: &parameters }).0
+            let scope = Scope::new("123456789012".parse().unwrap(), "us-east-1".parse().unwrap());
+            required_tags(&Subject::new(&scope, &item, &parameters, 0)).0
         };
         assert_eq!(evaluate(&[("stage", "live"), ("team", "")]), Compliance::Compliant);
         assert_eq!(evaluate(&[("stage", "old"), ("team", "")]), Compliance::NonCompliant);

@@ -1,5 +1,6 @@
 //! The resource types that are recorded, and the operations that list and describe them.
 
+use breakwater_aws::AwsError;
 use serde_json::{Value, json};
 
 /// An operation, a function that builds its request for one resource, and a JSON pointer into its response.
@@ -244,6 +245,32 @@ const TRAIL: ResourceType = ResourceType {
 
 pub static RESOURCE_TYPES: [&ResourceType; 11] =
     [&ALARM, &BUCKET, &DATABASE, &KEY, &ROLE, &SECRET, &STACK, &TABLE, &TOPIC, &TRAIL, &USER];
+
+/// The pseudo type whose only item holds what the rules about an account as a whole need.
+pub const ACCOUNT_TYPE: &str = "AWS::::Account";
+
+/// Returns every type that is scanned.
+pub fn all() -> &'static [&'static ResourceType] {
+    &RESOURCE_TYPES
+}
+
+impl ResourceType {
+    /// Whether a call with this `eventSource` may change the items of this type.
+    pub fn is_affected_by(&self, event_source: &str) -> bool {
+        self.source == event_source
+    }
+
+    /// Whether its items are resources to the user: listed, counted, queried, delivered and notified.
+    pub fn is_recorded(&self) -> bool {
+        self.name != ACCOUNT_TYPE
+    }
+
+    /// Whether a scan's error sets the recorder's status to `Failure`. A role that was written for the types of an
+    /// earlier release isn't allowed to read those that were added since.
+    pub fn fails_recorder(&self, e: &AwsError) -> bool {
+        e.status >= 500 || RESOURCE_TYPES.iter().any(|original| original.name == self.name)
+    }
+}
 
 /// Whether a type is recorded only with `includeGlobalResourceTypes`.
 pub fn is_global(kind: &str) -> bool {

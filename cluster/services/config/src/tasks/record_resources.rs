@@ -159,7 +159,8 @@ impl Account<'_> {
             }
         };
         for kind in kinds {
-            let scanner = Scanner { client: &client, now_unix_ms: self.ctx.clock.unix_ms() };
+            let (scope, formats, now_unix_ms) = (&self.scope, &*self.ctx.formats, self.ctx.clock.unix_ms());
+            let scanner = Scanner { client: &client, scope, formats, now_unix_ms };
             match scanner.scan(kind).await {
                 Ok(mut discovered) => {
                     state.errors.remove(kind.name);
