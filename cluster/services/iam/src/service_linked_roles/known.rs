@@ -14,7 +14,7 @@ const fn known(service: &'static str, role: &'static str, policy: &'static str, 
     Known { service, role, policy, suffix }
 }
 
-pub const ALL: [Known; 15] = [
+pub const ALL: [Known; 16] = [
     known("autoscaling.amazonaws.com", "AWSServiceRoleForAutoScaling", "AutoScalingServiceRolePolicy", true),
     known("cloudtrail.amazonaws.com", "AWSServiceRoleForCloudTrail", "CloudTrailServiceRolePolicy", false),
     known("config.amazonaws.com", "AWSServiceRoleForConfig", "AWSConfigServiceRolePolicy", false),
@@ -61,6 +61,12 @@ pub const ALL: [Known; 15] = [
         "rds.application-autoscaling.amazonaws.com",
         "AWSServiceRoleForApplicationAutoScaling_RDSCluster",
         "AWSApplicationAutoscalingRDSClusterPolicy",
+        false,
+    ),
+    known(
+        "remediation.config.amazonaws.com",
+        "AWSServiceRoleForConfigRemediation",
+        "AWSConfigRemediationServiceRolePolicy",
         false,
     ),
     known(
