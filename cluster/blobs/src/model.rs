@@ -7,8 +7,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// A blob goes through memory as a whole: what is larger takes several.
-pub const BLOB_BYTES_MAX: usize = 64 << 20;
+/// A blob goes through memory as a whole: what is larger takes several. The limit is 64 MiB, plus room for the
+/// authentication tags of contents that were encrypted. That room may be used only from the format `RECOVERY`.
+pub const BLOB_BYTES_MAX: usize = (64 << 20) + (4 << 10);
 /// A chunk fits well into one call between nodes.
 pub const CHUNK_BYTES_MAX: usize = 1 << 20;
 pub const KEY_BYTES_MAX: usize = 1_024;
