@@ -66,7 +66,7 @@ enum Command {
     /// Adds, drains, removes and lists DynamoDB's data nodes.
     #[command(subcommand)]
     Node(node::Node),
-    /// Creates, lists and deletes the region's AWS accounts.
+    /// Creates, lists and deletes the region's AWS accounts, and resets their root users.
     #[command(subcommand)]
     Account(account::Account),
     /// Shows or sets the instance profile of a host, whose role's credentials the host's metadata service serves.

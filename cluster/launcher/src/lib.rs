@@ -30,6 +30,7 @@ mod profile;
 mod programs;
 mod public_keys;
 mod region;
+mod root_reset;
 mod sandbox;
 mod shell;
 mod signed_calls;

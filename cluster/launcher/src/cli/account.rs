@@ -3,8 +3,9 @@
 use super::RegionArgs;
 use super::output::{print, say};
 use crate::names;
+use crate::root_reset::ResetRequest;
 use anyhow::Result;
-use clap::Subcommand;
+use clap::{ArgGroup, Subcommand};
 
 #[derive(Subcommand)]
 pub enum Account {
@@ -27,6 +28,21 @@ pub enum Account {
     },
     /// Lists the accounts.
     List,
+    /// Resets lost or stolen credentials of an account's root user, and ends its console sessions.
+    #[command(group(ArgGroup::new("credentials").required(true).multiple(true)))]
+    ResetRoot {
+        /// The 12-digit account ID.
+        account: String,
+        /// Generate a new password, and write it to the region's folder.
+        #[arg(long, group = "credentials")]
+        password: bool,
+        /// Delete the root user's MFA devices.
+        #[arg(long, group = "credentials")]
+        mfa: bool,
+        /// Delete the root user's access keys.
+        #[arg(long, group = "credentials")]
+        access_keys: bool,
+    },
 }
 
 impl Account {
@@ -49,6 +65,20 @@ impl Account {
                 say(&format!("Deleted account {account} and all its resources."));
             }
             Account::List => region.accounts()?.iter().try_for_each(|account| print(account))?,
+            Account::ResetRoot { account, password, mfa, access_keys } => {
+                let summary =
+                    region.reset_root(&ResetRequest { account: account.parse()?, password, mfa, access_keys })?;
+                say(&format!("Reset the root user of account {account}.\n"));
+                if let Some(path) = summary.password_file {
+                    say(&format!("  New password           {}", path.display()));
+                }
+                if mfa {
+                    say(&format!("  Deleted MFA devices    {}", summary.deleted_devices));
+                }
+                if access_keys {
+                    say(&format!("  Deleted access keys    {}", summary.deleted_keys));
+                }
+            }
         }
         Ok(())
     }

@@ -22,6 +22,7 @@ mod pem;
 mod policies;
 mod prelude;
 pub mod roles;
+pub mod root_user;
 pub mod saml_providers;
 pub mod secrets;
 mod server_certificates;
@@ -277,6 +278,7 @@ impl Context {
     /// The ARN of what has this name, with its path as this node has heard it; as if at `/` where it isn't known.
     fn arn(&self, call: &Call, kind: Kind, name: Option<&str>) -> Arn {
         let account = &call.principal.account;
+        let name = name.filter(|_| !(kind == Kind::User && root_user::is_meant(&call.principal.identity, name)));
         let Some(name) = name else { return Arn::raw(call.principal.arn.clone()) };
         let entry = self.mirror.get(&records::key(account, kind, name));
         let known = entry.and_then(|entry| match kind {

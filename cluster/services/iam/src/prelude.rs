@@ -4,6 +4,7 @@ pub use super::account::room_for;
 pub use super::attach::Attach;
 pub use super::check::{self, Tag};
 pub use super::policies::DOCUMENT_MAX;
+pub(crate) use super::root_user::{self, Owner};
 pub use super::shapes::{self, key_id, unique_id};
 pub use super::store::{self, Change, Context, put};
 pub use super::{any_arn, errors, mfa, named_or_self, new_arn, user_or_caller};

@@ -131,13 +131,17 @@ pub fn instance_profile(account: &AccountId, profile: &InstanceProfile, its_role
     shape
 }
 
-pub fn access_key(user: &str, key: &AccessKey) -> Value {
-    json!({
-        "UserName": user,
+/// The root user's keys have no user name.
+pub fn access_key(user: Option<&str>, key: &AccessKey) -> Value {
+    let mut shape = json!({
         "AccessKeyId": key.id,
         "Status": if key.active { "Active" } else { "Inactive" },
         "CreateDate": time(key.created_unix_s),
-    })
+    });
+    if let Some(user) = user {
+        shape["UserName"] = user.into();
+    }
+    shape
 }
 
 /// What each policy is used for, by ARN.

@@ -29,6 +29,7 @@ use tokio::time::Instant;
 pub fn serve_admin(settings: &Settings, platform: &Platform, pages: &Pages) {
     let Platform { meta, clock, formats, blobs, region, .. } = platform;
     breakwater_iam::accounts::serve(pages, meta, clock, formats);
+    breakwater_iam::root_user::reset::serve(pages, platform);
     account_deletion::serve(pages, meta, &settings.common.account);
     instances::serve(pages, meta, formats, region);
     breakwater_cloudtrail::exports::serve(pages, blobs);

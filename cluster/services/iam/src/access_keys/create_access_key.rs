@@ -2,6 +2,7 @@
 
 use crate::prelude::*;
 use crate::secrets;
+use breakwater_types::formats::RECOVERY;
 
 const KEYS_MAX: usize = 2;
 
@@ -28,19 +29,22 @@ impl Operation for CreateAccessKey {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-        let name = user_or_caller(call, request.user_name.as_deref(), 128)?;
+        let owner = Owner::named_or_caller(call, request.user_name.as_deref())?;
+        if owner == Owner::Root {
+            ctx.needs_format(RECOVERY)?;
+        }
         let id = key_id("AKIA");
         let secret = secrets::new_secret();
         ctx.change(call, || async {
-            let mut user = ctx.named::<User>(call, Kind::User, name).await?;
-            if user.record.access_keys.len() >= KEYS_MAX {
+            let mut user = owner.get(ctx, call).await?;
+            if user.access_keys().len() >= KEYS_MAX {
                 return Err(errors::quota("AccessKeysPerUser", KEYS_MAX));
             }
             let key = AccessKey { id: id.clone(), active: true, created_unix_s: ctx.now() };
-            let mut shape = shapes::access_key(&user.record.name, &key);
+            let mut shape = shapes::access_key(user.user_name(), &key);
             shape["SecretAccessKey"] = secret.as_str().into();
-            let arn = records::arn(&call.principal.account, Kind::User, &user.record.path, &user.record.name);
-            user.record.access_keys.push(key);
+            let arn = user.arn(&call.principal.account);
+            user.access_keys().push(key);
             let ops = vec![user.put()?, secrets::put(&id, &secret, &call.principal.account, &arn)?];
             Ok(Change { compares: vec![user.unchanged()], ops, response: json!({"AccessKey": shape}) })
         })

@@ -27,13 +27,13 @@ impl Operation for DeleteAccessKey {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-        let name = user_or_caller(call, request.user_name.as_deref(), 128)?;
+        let owner = Owner::named_or_caller(call, request.user_name.as_deref())?;
         let id = check::required(request.access_key_id.as_deref(), "accessKeyId")?;
         ctx.change(call, || async {
-            let mut user = ctx.named::<User>(call, Kind::User, name).await?;
-            let before = user.record.access_keys.len();
-            user.record.access_keys.retain(|key| key.id != id);
-            if user.record.access_keys.len() == before {
+            let mut user = owner.get(ctx, call).await?;
+            let before = user.access_keys().len();
+            user.access_keys().retain(|key| key.id != id);
+            if user.access_keys().len() == before {
                 return Err(secrets::no_such_key(id));
             }
             let mut ops = secrets::delete(id).to_vec();

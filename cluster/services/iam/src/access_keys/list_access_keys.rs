@@ -28,10 +28,11 @@ impl Operation for ListAccessKeys {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-        let name = user_or_caller(call, request.user_name.as_deref(), 128)?;
+        let owner = Owner::named_or_caller(call, request.user_name.as_deref())?;
         let max = check::max_items(request.max_items)?;
-        let user = ctx.named::<User>(call, Kind::User, name).await?;
-        let page = store::page(user.record.access_keys, |key| key.id.clone(), request.marker.as_deref(), max);
-        Ok(page.into_json("AccessKeyMetadata", |key| shapes::access_key(&user.record.name, &key)))
+        let mut user = owner.get(ctx, call).await?;
+        let keys = std::mem::take(user.access_keys());
+        let page = store::page(keys, |key| key.id.clone(), request.marker.as_deref(), max);
+        Ok(page.into_json("AccessKeyMetadata", |key| shapes::access_key(user.user_name(), &key)))
     }
 }

@@ -1,4 +1,4 @@
-//! Access keys of users.
+//! Access keys of users, and of the root user.
 
 mod create_access_key;
 mod delete_access_key;

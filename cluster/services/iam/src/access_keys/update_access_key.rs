@@ -28,7 +28,7 @@ impl Operation for UpdateAccessKey {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-        let name = user_or_caller(call, request.user_name.as_deref(), 128)?;
+        let owner = Owner::named_or_caller(call, request.user_name.as_deref())?;
         let id = check::required(request.access_key_id.as_deref(), "accessKeyId")?;
         let active = match check::required(request.status.as_deref(), "status")? {
             "Active" => true,
@@ -39,8 +39,8 @@ impl Operation for UpdateAccessKey {
             }
         };
         ctx.change(call, || async {
-            let mut user = ctx.named::<User>(call, Kind::User, name).await?;
-            let Some(key) = user.record.access_keys.iter_mut().find(|key| key.id == id) else {
+            let mut user = owner.get(ctx, call).await?;
+            let Some(key) = user.access_keys().iter_mut().find(|key| key.id == id) else {
                 return Err(secrets::no_such_key(id));
             };
             let mut ops = Vec::new();

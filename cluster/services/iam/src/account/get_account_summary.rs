@@ -2,16 +2,13 @@
 
 use super::quotas;
 use super::set_security_token_service_preferences::token_version;
-use crate::passwords::login::{self, Login};
 use crate::prelude::*;
 use crate::server_certificates::{self, ServerCertificate};
 use breakwater_aws::query::ENTRIES;
 
 /// Quotas of AWS's that hold here too, and what this region's accounts don't have.
-const FIXED: [(&str, usize); 16] = [
+const FIXED: [(&str, usize); 14] = [
     ("AccessKeysPerUserQuota", 2),
-    ("AccountAccessKeysPresent", 0),
-    ("AccountMFAEnabled", 0),
     ("AccountSigningCertificatesPresent", 0),
     ("AssumeRolePolicySizeQuota", 2_048),
     ("AttachedPoliciesPerGroupQuota", 10),
@@ -71,8 +68,9 @@ impl Operation for GetAccountSummary {
         set("ServerCertificates", certificates.len());
         set("ServerCertificatesQuota", server_certificates::CERTIFICATES_MAX);
         set("GlobalEndpointTokenVersion", token_version(ctx, call).await? as usize);
-        let root = ctx.find::<Login>(call, login::key(&call.principal.account, login::ROOT)).await?;
-        set("AccountPasswordPresent", usize::from(root.is_some()));
+        set("AccountPasswordPresent", usize::from(root_user::find_login(ctx, call).await?.is_some()));
+        set("AccountAccessKeysPresent", usize::from(!root_user::get(ctx, call).await?.record.access_keys.is_empty()));
+        set("AccountMFAEnabled", usize::from(devices.iter().any(root_user::has_device)));
         for (name, number) in FIXED {
             set(name, number);
         }

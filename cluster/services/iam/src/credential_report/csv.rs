@@ -14,6 +14,7 @@ const COLUMNS: &str = "user,arn,user_creation_time,password_enabled,password_las
     cert_1_last_rotated,cert_2_active,cert_2_last_rotated,additional_credentials_info";
 
 const NONE: &str = "N/A";
+const UNSUPPORTED: &str = "not_supported";
 /// Of a password that nobody has signed in with.
 const UNUSED: &str = "no_information";
 
@@ -49,12 +50,19 @@ fn certificate(certificate: Option<&SigningCertificate>) -> [String; 2] {
     }
 }
 
-/// The account's root, whose keys and certificates don't exist here.
-fn root(account: &str, created_unix_s: i64, login: Option<&Login>) -> String {
+/// The account's root, which has no signing certificates here.
+fn root(
+    account: &str,
+    created_unix_s: i64,
+    login: Option<&Login>,
+    has_mfa: bool,
+    keys: &[AccessKey],
+    used: &HashMap<String, LastUsed>,
+) -> String {
     let mut cells = vec!["<root_account>".to_owned(), format!("arn:aws:iam::{account}:root"), time(created_unix_s)];
-    let used = login.map_or_else(|| NONE.to_owned(), |login| login.used_unix_s.map_or_else(|| UNUSED.to_owned(), time));
-    cells.extend(["not_supported", &used, "not_supported", "not_supported", "false"].map(str::to_owned));
-    cells.extend(key(None, &HashMap::new()).into_iter().chain(key(None, &HashMap::new())));
+    let [_, last_used, last_changed, _] = password(login, None);
+    cells.extend([UNSUPPORTED.to_owned(), last_used, last_changed, UNSUPPORTED.to_owned(), has_mfa.to_string()]);
+    cells.extend(key(keys.first(), used).into_iter().chain(key(keys.get(1), used)));
     cells.extend(certificate(None).into_iter().chain(certificate(None)));
     cells.push(String::new());
     cells.join(",")
@@ -69,6 +77,7 @@ pub async fn report(ctx: &Context, call: &Call) -> Result<String, AwsError> {
     let account = &call.principal.account;
     let users: Vec<User> = ctx.all(call, &store::prefix(call, Kind::User)).await?;
     let devices: Vec<MfaDevice> = ctx.all(call, &store::prefix(call, Kind::Mfa)).await?;
+    let root_has_mfa = devices.iter().any(root_user::has_device);
     let with_mfa: BTreeSet<String> = devices.into_iter().filter_map(|d| d.user).map(|u| u.to_lowercase()).collect();
     let used: HashMap<String, LastUsed> =
         ctx.all_with_names::<LastUsed>(call, &last_use::access_keys(account)).await?.into_iter().collect();
@@ -78,7 +87,9 @@ pub async fn report(ctx: &Context, call: &Call) -> Result<String, AwsError> {
     let login_of = |id: &str| logins.get(id).copied();
     let policy = policy::of(ctx, call).await?;
     let created = users.iter().map(|user| user.created_unix_s).min().unwrap_or_default();
-    let mut lines = vec![COLUMNS.to_owned(), root(account.as_str(), created, login_of(account.as_str()))];
+    let root_keys = root_user::get(ctx, call).await?.record.access_keys;
+    let root = root(account.as_str(), created, login_of(account.as_str()), root_has_mfa, &root_keys, &used);
+    let mut lines = vec![COLUMNS.to_owned(), root];
     for user in &users {
         let mut cells = vec![
             user.name.clone(),
@@ -107,7 +118,7 @@ mod tests {
     fn every_line_has_the_columns() {
         let columns = COLUMNS.split(',').count();
         assert_eq!(columns, 23);
-        assert_eq!(root("111122223333", 0, None).split(',').count(), columns);
+        assert_eq!(root("111122223333", 0, None, false, &[], &HashMap::new()).split(',').count(), columns);
         let count =
             3 + password(None, None).len() + 1 + 2 * key(None, &HashMap::new()).len() + 2 * certificate(None).len() + 1;
         assert_eq!(count, columns);

@@ -18,6 +18,12 @@ fn owner(ctx: &Context, call: &Call, id: &str) -> Option<User> {
     users.find(|user| user.access_keys.iter().any(|key| key.id == id))
 }
 
+/// The root user's keys don't exist for other callers.
+async fn is_root_users_own(ctx: &Context, call: &Call, id: &str) -> Result<bool, AwsError> {
+    Ok(root_user::is_meant(&call.principal.identity, None)
+        && root_user::get(ctx, call).await?.record.access_keys.iter().any(|key| key.id == id))
+}
+
 impl Operation for GetAccessKeyLastUsed {
     type Context = Context;
     type Request = Request;
@@ -38,13 +44,17 @@ impl Operation for GetAccessKeyLastUsed {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let id = check::required(request.access_key_id.as_deref(), "accessKeyId")?;
-        let user = owner(ctx, call, id).ok_or_else(|| secrets::no_such_key(id))?;
-        let last = match ctx.key_last_used(call, id).await? {
+        let mut response = match owner(ctx, call, id) {
+            Some(user) => json!({"UserName": user.name}),
+            None if is_root_users_own(ctx, call, id).await? => json!({}),
+            None => return Err(secrets::no_such_key(id)),
+        };
+        response["AccessKeyLastUsed"] = match ctx.key_last_used(call, id).await? {
             Some(last) => json!({
                 "LastUsedDate": shapes::time(last.unix_s), "ServiceName": last.service, "Region": last.region,
             }),
             None => json!({"ServiceName": "N/A", "Region": "N/A"}),
         };
-        Ok(json!({"UserName": user.name, "AccessKeyLastUsed": last}))
+        Ok(response)
     }
 }

@@ -27,11 +27,12 @@ impl Operation for DeactivateMfaDevice {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-        let name = user_or_caller(call, request.user_name.as_deref(), 128)?;
+        let owner = Owner::named_or_caller(call, request.user_name.as_deref())?;
+        let name = owner.name();
         let serial = mfa::serial(request.serial_number.as_deref())?;
         let account = &call.principal.account;
         ctx.change(call, || async {
-            ctx.named::<User>(call, Kind::User, name).await?;
+            owner.get(ctx, call).await?;
             let mut device = device::device_of(ctx, call, name, serial).await?;
             device.record.user = None;
             device.record.enabled_unix_s = None;

@@ -1,7 +1,9 @@
 //! EnableMFADevice.
 
 use super::device;
+use crate::passwords::login;
 use crate::prelude::*;
+use breakwater_types::formats::RECOVERY;
 
 /// A user may have so many.
 const DEVICES_MAX: usize = 8;
@@ -34,12 +36,16 @@ impl Operation for EnableMfaDevice {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-        let name = check::name(request.user_name.as_deref(), "userName", 128)?;
+        let owner = Owner::named(call, request.user_name.as_deref())?;
+        if owner == Owner::Root {
+            ctx.needs_format(RECOVERY)?;
+        }
+        let name = owner.name();
         let serial = mfa::serial(request.serial_number.as_deref())?;
         let codes = device::codes(request.authentication_code1.as_deref(), request.authentication_code2.as_deref())?;
         let account = &call.principal.account;
         ctx.change(call, || async {
-            let user = ctx.named::<User>(call, Kind::User, name).await?;
+            let user = owner.get(ctx, call).await?;
             let mut device = mfa::device(ctx, call, serial).await?;
             if device.record.user.is_some() {
                 let message = format!("MFA Device is already in use: {serial}");
@@ -54,12 +60,20 @@ impl Operation for EnableMfaDevice {
             if !seed.record.enable(codes, now) {
                 return Err(device::wrong_codes());
             }
-            device.record.user = Some(user.record.name.clone());
+            device.record.user = Some(user.user_name().unwrap_or(name).to_owned());
             device.record.enabled_unix_s = Some(now);
             let index = store::user_mfa_key(account, name, &device.record.name);
             // The user is written too: whoever deletes her meanwhile, or enables another device, notices.
-            let ops = vec![user.put()?, device.put()?, seed.put()?, put(index, &device.record.name)?];
-            let compares = vec![user.unchanged(), device.unchanged(), seed.unchanged()];
+            let mut ops = vec![user.put()?, device.put()?, seed.put()?, put(index, &device.record.name)?];
+            let mut compares = vec![user.unchanged(), device.unchanged(), seed.unchanged()];
+            if owner == Owner::Root
+                && let Some(mut login) = root_user::find_login(ctx, call).await?
+            {
+                // This ends the root user's console sessions.
+                login.record.generation = login::after_enrolment(login.record.generation);
+                compares.push(login.unchanged());
+                ops.push(login.put()?);
+            }
             Ok(Change { compares, ops, response: json!({}) })
         })
         .await

@@ -24,13 +24,13 @@ async fn read(meta: &MetaClient, account: &AccountId, user: &str, deadline: Inst
     Ok(serials)
 }
 
-/// Their serial numbers; the root user has none. Linearizable.
+/// Their serial numbers; `user` is None for the root user. Linearizable.
 pub async fn enabled(
     ctx: &Context,
     account: &AccountId,
     user: Option<&str>,
     deadline: Instant,
 ) -> Result<Vec<String>, AwsError> {
-    let Some(user) = user else { return Ok(Vec::new()) };
+    let user = user.unwrap_or(root_user::NAME);
     read(&ctx.meta, account, user, deadline).await.map_err(|e| errors::unavailable(&e.to_string()))
 }

@@ -29,10 +29,11 @@ impl Operation for ListMfaDevices {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-        let name = user_or_caller(call, request.user_name.as_deref(), 128)?;
+        let owner = Owner::named_or_caller(call, request.user_name.as_deref())?;
+        let name = owner.name();
         let max = check::max_items(request.max_items)?;
         let account = &call.principal.account;
-        ctx.named::<User>(call, Kind::User, name).await?;
+        owner.get(ctx, call).await?;
         let names: Vec<String> = ctx.all(call, &store::user_mfa_prefix(account, name)).await?;
         let mut devices = Vec::new();
         for device in names {

@@ -48,8 +48,9 @@ impl Operation for ListVirtualMfaDevices {
             let mut shape = json!({"SerialNumber": device::arn(account, device)});
             if let (Some(user), Some(enabled)) = (&device.user, device.enabled_unix_s) {
                 shape["EnableDate"] = shapes::time(enabled).into();
-                let user = ctx.find::<User>(call, records::key(account, Kind::User, user)).await?;
-                if let Some(user) = user {
+                if root_user::has_device(device) {
+                    shape["User"] = root_user::describe(ctx, call).await?;
+                } else if let Some(user) = ctx.find::<User>(call, records::key(account, Kind::User, user)).await? {
                     shape["User"] = shapes::user(account, &user.record, false);
                 }
             }

@@ -18,6 +18,7 @@ mod verify;
 pub use create_virtual_mfa_device::CreateVirtualMfaDevice;
 pub use deactivate_mfa_device::DeactivateMfaDevice;
 pub use delete_virtual_mfa_device::DeleteVirtualMfaDevice;
+pub(crate) use device::{arn, seed_key};
 pub use device::{device, serial};
 pub use enable_mfa_device::EnableMfaDevice;
 pub use enabled::enabled;

@@ -31,12 +31,12 @@ impl Operation for ResyncMfaDevice {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-        let name = check::name(request.user_name.as_deref(), "userName", 128)?;
+        let owner = Owner::named(call, request.user_name.as_deref())?;
         let serial = mfa::serial(request.serial_number.as_deref())?;
         let codes = device::codes(request.authentication_code1.as_deref(), request.authentication_code2.as_deref())?;
         ctx.commit(call, || async {
-            ctx.named::<User>(call, Kind::User, name).await?;
-            let device = device::device_of(ctx, call, name, serial).await?;
+            owner.get(ctx, call).await?;
+            let device = device::device_of(ctx, call, owner.name(), serial).await?;
             let mut seed = device::seed(ctx, call, &device.record).await?;
             if !seed.record.resynchronise(codes, ctx.now()) {
                 return Err(device::wrong_codes());

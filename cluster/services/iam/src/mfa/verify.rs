@@ -39,7 +39,11 @@ pub async fn verify(
              and associated with this user.",
         )
     };
-    let Identity::User(user) = &call.principal.identity else { return Err(unknown()) };
+    let user = match &call.principal.identity {
+        Identity::User(user) => user,
+        Identity::Root => root_user::NAME,
+        Identity::Role(_) | Identity::Federated(_) | Identity::Anonymous => return Err(unknown()),
+    };
     let (right, _) = ctx
         .note(call, || async {
             let device = device_of(ctx, call, user, serial).await.map_err(|e| match &*e.code {

@@ -116,6 +116,12 @@ impl Login {
     }
 }
 
+/// Returns the generation of the root user's [`Login`] after it has enabled an MFA device. The console computes it to
+/// renew the enrolling session. Reading it instead could let that session survive a concurrent reset.
+pub fn after_enrolment(generation: u64) -> u64 {
+    generation.wrapping_add(1)
+}
+
 pub fn no_such(user: &str) -> AwsError {
     AwsError::new("NoSuchEntity", 404, format!("Login Profile for User {user} cannot be found."))
 }
