@@ -15,6 +15,8 @@ from selenium.webdriver.chrome.service import Service
 
 sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "clients"))
 from calls import outcome  # noqa: E402
+from config_recorder import start_recorder  # noqa: E402
+from derived.account import Account  # noqa: E402
 from people import ADMINISTRATOR, PASSWORD, Browser, name  # noqa: E402
 
 ONCE = Config(retries={"total_max_attempts": 1}, read_timeout=20)
@@ -81,6 +83,15 @@ def driver(chromium):
 @pytest.fixture
 def at(driver, endpoint):
     return Browser(driver, endpoint)
+
+
+@pytest.fixture(scope="session")
+def recorded(endpoint):
+    """A temporary account in which AWS Config records everything."""
+    own = Account(endpoint)
+    start_recorder(own)
+    yield own
+    own.delete()
 
 
 @pytest.fixture

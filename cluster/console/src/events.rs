@@ -80,7 +80,10 @@ fn event(region: &str, asked: &Asked, unix_ms: i64, of: &SignIn<'_>) -> Event {
     if let Some(device) = of.mfa {
         more["MFAIdentifier"] = device.into();
     }
-    record["additionalEventData"] = more;
+    // This event isn't about a sign-in.
+    if of.name != "PasswordUpdated" {
+        record["additionalEventData"] = more;
+    }
     record["eventID"] = audit::uuid(id).into();
     record["readOnly"] = false.into();
     record["eventType"] = "AwsConsoleSignIn".into();

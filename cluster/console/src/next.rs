@@ -2,7 +2,7 @@
 //! anybody's link may have put it: only a page of this console's that is read is gone on to.
 
 /// Those that are worth it: not signing in and out, nor what is posted.
-const PAGES: [&str; 42] = [
+const PAGES: [&str; 46] = [
     "users",
     "user",
     "roles",
@@ -30,6 +30,9 @@ const PAGES: [&str; 42] = [
     "dashboard",
     "compliance",
     "rule",
+    "resource-compliance",
+    "resources",
+    "resource",
     "buckets",
     "bucket",
     "topics",
@@ -45,6 +48,7 @@ const PAGES: [&str; 42] = [
     "events",
     "event",
     "password",
+    "credentials",
 ];
 /// Longer ones are forgotten: it stands in a sealed cookie too.
 const BYTES_MAX: usize = 1_000;

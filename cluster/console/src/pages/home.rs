@@ -10,8 +10,12 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
     };
     let session = &visitor.session;
     let hint = match (&session.person.user, session.mfa_unix_s) {
-        (None, _) => Some(html! {
+        (None, mfa) => Some(html! {
             p { "You are the account's root user, who may do everything. Use it in emergencies only, and as an IAM user otherwise." }
+            @if mfa.is_none() {
+                p { "You signed in with a password alone. "
+                    a href={(PATH) "/credentials"} { "Enrol an MFA device" } " to protect the account." }
+            }
         }),
         (Some(user), None) => Some(html! {
             p { "You signed in with a password alone. "
@@ -46,8 +50,9 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
                 }
             }
         }
-        @if session.person.user.is_some() {
-            p { a href={(PATH) "/password"} { "Change password" } }
+        p.links {
+            a href={(PATH) "/credentials"} { "Security credentials" }
+            a href={(PATH) "/password"} { "Change password" }
         }
     };
     let notice = hint.map(Notice::Hint).or_else(|| {

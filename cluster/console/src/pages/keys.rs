@@ -20,7 +20,7 @@ pub async fn create(visitor: &Visitor<'_>) -> Reply {
                     button.minor type="button" data-copies="secret" hidden { "Copy" } }
             }
         }
-        p { a href=(layout::address("user", "name", user)) { "Back to " (user) } }
+        p { a href={(PATH) "/" (super::credentials::page_of(visitor, user))} { "Back to " (user) } }
     };
     page(visitor, "New access key", "users", &content)
 }
@@ -42,6 +42,5 @@ pub async fn change(visitor: &Visitor<'_>) -> Reply {
 
 /// To the user's page, which says what was done.
 pub fn back(visitor: &Visitor<'_>, user: &str, done: &str) -> Reply {
-    let mark = visitor.console.mark(&visitor.session, done);
-    Reply::go(&format!("user?name={}&done={done}&mark={mark}", breakwater_iam::shapes::encoded(user)))
+    super::credentials::back(visitor, &visitor.session, user, done)
 }

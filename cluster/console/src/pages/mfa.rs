@@ -3,6 +3,7 @@
 use super::keys::back;
 use super::*;
 use breakwater_iam::mfa::{address, qr_png};
+use breakwater_iam::passwords::login;
 use data_encoding::{BASE32_NOPAD, BASE64};
 use zeroize::Zeroizing;
 
@@ -80,11 +81,22 @@ pub async fn enable(visitor: &Visitor<'_>) -> Reply {
         "AuthenticationCode2": visitor.asked.field("code2"),
     });
     match visitor.call("iam", "EnableMFADevice", request).await {
+        Ok(_) if super::credentials::is_root(visitor, user) => renewed(visitor, user),
         Ok(_) => back(visitor, user, "enrolled"),
         Err(e) if seed.len() <= SEED_SIGNS_MAX && BASE32_NOPAD.decode(seed.as_bytes()).is_ok() => {
             show(visitor, &Fresh { user, serial, seed }, Some(&e))
         }
         Err(e) => super::user::with_error(visitor, user, &e).await,
+    }
+}
+
+/// Enrolment has ended all of the root user's sessions. This one continues with a new cookie.
+fn renewed(visitor: &Visitor<'_>, user: &str) -> Reply {
+    let mut session = visitor.session.clone();
+    session.generation = login::after_enrolment(session.generation);
+    match visitor.console.sealed(&session) {
+        Some((name, value, seconds)) => back(visitor, user, "enrolled").with_cookie(name, value, seconds),
+        None => Reply::go("sign-in?ended=1"),
     }
 }
 

@@ -3,6 +3,7 @@
 pub mod buckets;
 pub mod caches;
 pub mod compliance;
+pub mod credentials;
 pub mod databases;
 pub mod event;
 pub mod events;

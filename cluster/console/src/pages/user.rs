@@ -3,7 +3,8 @@
 use super::*;
 use layout::{button, confirmed, part, scrolled, time};
 
-const DONE: [(&str, &str); 5] = [
+const DONE: [(&str, &str); 6] = [
+    ("changed", "Your password was changed."),
     ("key-deleted", "The access key was deleted."),
     ("key-changed", "The access key was changed."),
     ("enrolled", "The MFA device was enrolled. From now on a code of it is asked for when you sign in."),
@@ -13,15 +14,21 @@ const DONE: [(&str, &str); 5] = [
 
 pub async fn show(visitor: &Visitor<'_>) -> Reply {
     let name = visitor.asked.query.get("name").unwrap_or_default();
+    of(visitor, name, StatusCode::OK, done_notice(visitor)).await
+}
+
+pub fn done_notice(visitor: &Visitor<'_>) -> Option<Notice> {
     let done = visitor.done();
-    let done = DONE.iter().find(|(code, _)| Some(*code) == done).map(|(_, words)| Notice::Done((*words).to_owned()));
-    of(visitor, name, StatusCode::OK, done).await
+    DONE.iter().find(|(code, _)| Some(*code) == done).map(|(_, words)| Notice::Done((*words).to_owned()))
 }
 
 /// After something that failed.
 pub async fn with_error(visitor: &Visitor<'_>, name: &str, e: &AwsError) -> Reply {
     let status = StatusCode::from_u16(e.status).unwrap_or(StatusCode::BAD_REQUEST);
-    of(visitor, name, status, Some(Notice::from(e))).await
+    match super::credentials::is_root(visitor, name) {
+        true => super::credentials::render(visitor, status, Some(Notice::from(e))).await,
+        false => of(visitor, name, status, Some(Notice::from(e))).await,
+    }
 }
 
 async fn of(visitor: &Visitor<'_>, name: &str, status: StatusCode, notice: Option<Notice>) -> Reply {
@@ -53,7 +60,7 @@ async fn of(visitor: &Visitor<'_>, name: &str, status: StatusCode, notice: Optio
         (part("Access keys", keys.map(|answer| access_keys(visitor, name, &answer))))
         (part("MFA devices", match devices {
             Err(e) if is_denied(&e) && is_own(visitor, name) => Ok(html! { p { (who_may_enrol(visitor, name)) } }),
-            devices => devices.map(|answer| mfa_devices(visitor, name, &answer)),
+            devices => devices.map(|answer| mfa_devices(visitor, name, name, &answer)),
         }))
         (part("Groups", groups.map(|answer| groups_of(&answer))))
         (part("Attached policies", policies.map(|answer| attached(&answer))))
@@ -112,7 +119,7 @@ fn facts(user: &Value, login: Result<&Value, &AwsError>) -> Markup {
     }
 }
 
-fn access_keys(visitor: &Visitor<'_>, name: &str, answer: &Value) -> Markup {
+pub fn access_keys(visitor: &Visitor<'_>, name: &str, answer: &Value) -> Markup {
     let keys = list(answer, "AccessKeyMetadata");
     html! {
         @if keys.is_empty() { p.faint { "There are none." } } @else {
@@ -149,7 +156,7 @@ fn keys_table(visitor: &Visitor<'_>, name: &str, keys: &[Value]) -> Markup {
     }
 }
 
-fn mfa_devices(visitor: &Visitor<'_>, name: &str, answer: &Value) -> Markup {
+pub fn mfa_devices(visitor: &Visitor<'_>, name: &str, new_device: &str, answer: &Value) -> Markup {
     let devices = list(answer, "MFADevices");
     html! {
         @if devices.is_empty() { p.faint { "There are none." } } @else {
@@ -160,7 +167,7 @@ fn mfa_devices(visitor: &Visitor<'_>, name: &str, answer: &Value) -> Markup {
             input type="hidden" name="user" value=(name);
             div.row {
                 label { "Name of a new device"
-                    input name="device" value=(name) required maxlength="226" pattern="[\\w+=,.@\\-]+" autocomplete="off"; }
+                    input name="device" value=(new_device) required maxlength="226" pattern="[\\w+=,.@\\-]+" autocomplete="off"; }
                 p.go { button { "Enrol MFA device" } }
             }
         }
