@@ -6,6 +6,7 @@
 
 mod access;
 mod advisories;
+mod compliance;
 mod documents;
 mod expressions;
 mod federation;
@@ -36,6 +37,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "expression", run: expressions::run },
     Target { name: "filter", run: patterns::filter },
     Target { name: "form", run: access::form },
+    Target { name: "guard", run: compliance::guard },
     Target { name: "import", run: imports::run },
     Target { name: "jwt", run: federation::jwt },
     Target { name: "key", run: values::key },
@@ -52,6 +54,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "saml", run: federation::saml },
     Target { name: "schedule", run: patterns::schedule },
     Target { name: "search", run: monitoring::search },
+    Target { name: "select", run: compliance::select },
     Target { name: "signature", run: signatures::run },
     Target { name: "statement", run: statements::run },
     Target { name: "stored", run: values::stored },

@@ -66,6 +66,7 @@ fn every_target_has_a_test() {
         "expression",
         "filter",
         "form",
+        "guard",
         "import",
         "jwt",
         "key",
@@ -82,6 +83,7 @@ fn every_target_has_a_test() {
         "saml",
         "schedule",
         "search",
+        "select",
         "signature",
         "statement",
         "stored",
@@ -106,5 +108,6 @@ targets! {
     dax 200_000, expression 500_000, form 300_000, jwt 100_000, key 1_000_000, log 3_000, number 1_000_000, policy 200_000,
     proxy 1_000_000, record 1_000_000, saml 20_000, signature 200_000, statement 200_000, stored 1_000_000, token 300_000,
     value 500_000, filter 50_000, math 20_000, pattern 3_000, rule 100_000, schedule 100_000, search 50_000, widget 2_000,
-    template 10_000, regex 20_000, document 10_000, advisory 20_000, runbook 10_000, import 20_000,
+    template 10_000, regex 20_000, document 10_000, advisory 20_000, runbook 10_000, import 20_000, guard 50_000,
+    select 50_000,
 }

@@ -12,7 +12,7 @@ pub fn literal(scanner: &mut Scanner<'_>) -> Parsed<Option<Data>> {
         return Ok(Some(Data::Text(text)));
     }
     if let Some(text) = scanner.delimited('/')? {
-        return match Pattern::new(&text, &mut scanner.patterns) {
+        return match Pattern::new(&escape_braces(&text), &mut scanner.patterns) {
             Ok(pattern) => Ok(Some(Data::Regex(Box::new(pattern)))),
             Err(e) => Err(scanner.error_at(start, format!("invalid regular expression: {e}"))),
         };
@@ -36,6 +36,23 @@ pub fn literal(scanner: &mut Scanner<'_>) -> Parsed<Option<Data>> {
         _ => None,
     });
     if constant.is_some() { Ok(constant) } else { number(scanner) }
+}
+
+/// In Guard, a brace that begins no repetition is an ordinary character, as in `/{{resolve:/`. In Java it is an error.
+fn escape_braces(pattern: &str) -> String {
+    let mut escaped = String::new();
+    // Whether the previous character begins an escape, or is a letter of one that takes braces, as in `\p{L}`.
+    let (mut is_after_backslash, mut takes_braces) = (false, false);
+    for (at, c) in pattern.char_indices() {
+        let is_repetition = pattern[at + c.len_utf8()..].starts_with(|next: char| next.is_ascii_digit());
+        if c == '{' && !is_after_backslash && !takes_braces && !is_repetition {
+            escaped.push('\\');
+        }
+        escaped.push(c);
+        takes_braces = is_after_backslash && "pPx".contains(c);
+        is_after_backslash = !is_after_backslash && c == '\\';
+    }
+    escaped
 }
 
 fn required(scanner: &mut Scanner<'_>) -> Parsed<Data> {

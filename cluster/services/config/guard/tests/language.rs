@@ -40,6 +40,7 @@ fn clauses_have_the_expected_status() {
         ("configuration.none[*] == 1", Fail),
         ("not configuration.encrypted == true", Pass),
         ("configuration.groupName == /^W/ or configuration.groupName == /(?i)^W/", Pass),
+        (r"configuration.groupName != /{{a}}\{/  configuration.groupName == /^\p{L}{3}$/", Pass),
         ("configuration.zones == 'a'", Fail),
         ("some configuration.zones[*] == 'a'", Pass),
         ("configuration.zones == ['a', 'b']  configuration.zones.1 == 'b'  configuration.zones[0] == 'a'", Pass),
