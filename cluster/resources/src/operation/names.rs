@@ -3,7 +3,7 @@
 use crate::resource_kind::ResourceKind;
 
 const ACTION_BYTES_MAX: usize = 96;
-const NAMES_MAX: usize = 32;
+const NAMES_MAX: usize = 40;
 
 /// An IAM action, as `rds:CreateDBInstance`.
 pub struct Action {
