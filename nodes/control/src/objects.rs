@@ -1,8 +1,9 @@
 //! Lets trails deliver their files to buckets of S3.
 
+use breakwater_aws::AwsError;
 use breakwater_blobs::Also;
-use breakwater_cloudtrail::delivery::{self, Delivered};
-use breakwater_s3::{Context, File, Plan};
+use breakwater_cloudtrail::delivery::{self, BucketEntry, Delivered};
+use breakwater_s3::{Context, File, Plan, PlannedDelivery, Sender};
 use breakwater_types::AccountId;
 use futures::future::BoxFuture;
 use std::sync::Arc;
@@ -15,13 +16,14 @@ impl delivery::Buckets for Buckets {
         account: &'a AccountId,
         bucket: &'a str,
         file: Delivered<'a>,
-    ) -> BoxFuture<'a, Result<Also, String>> {
-        let Delivered { key, blob, contents, described } = file;
+    ) -> BoxFuture<'a, Result<BucketEntry, AwsError>> {
+        let Delivered { key, blob, contents, described, trail_arn } = file;
         Box::pin(async move {
-            let file = File { key, blob, contents, headers: described };
-            let Plan { compares, ops } =
-                self.0.plan_delivery(account, bucket, file).await.map_err(|e| e.to_string())?;
-            Ok(Also { compares, ops })
+            let sender = Sender { service: "cloudtrail.amazonaws.com", account };
+            let file = File { key, blob, contents, headers: described, source_arn: trail_arn };
+            let PlannedDelivery { plan: Plan { compares, ops }, encrypted } =
+                self.0.plan_delivery(sender, bucket, file).await?;
+            Ok(BucketEntry { also: Also { compares, ops }, encrypted })
         })
     }
 }

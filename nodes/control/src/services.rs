@@ -85,11 +85,11 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
         breakwater_ssm::Parts { keys: keys.clone(), iam, ec2: ec2.mirror(), first_account, instance_role },
     );
     breakwater_inspector2::start(platform, ec2.mirror(), pages);
-    let sns = breakwater_sns::start(platform, sns_settings(settings)?).map_err(anyhow::Error::msg)?;
+    let sns = breakwater_sns::start(platform, sns_settings(settings)?, keys.clone()).map_err(anyhow::Error::msg)?;
     let (rds, sql_handler) = breakwater_rds::start(platform, settings.databases, sns.clone(), secrets);
     let dax = breakwater_dax::start(platform, settings.dax);
     let (caches, cache_handler) = breakwater_elasticache::start(platform, settings.caches);
-    let s3 = breakwater_s3::start(platform);
+    let s3 = breakwater_s3::start(platform, keys.clone());
     breakwater_config::start(platform, node.audit.clone(), s3.clone(), sns.clone());
     let plan_instance_action: breakwater_cloudwatch::PlanInstanceAction =
         Box::new(move |account, action, id, deadline| {

@@ -3,7 +3,7 @@
 use super::*;
 use breakwater_aws::authorize::About;
 use breakwater_iam::shapes;
-use breakwater_sns::{TopicPermissions, undelivered};
+use breakwater_sns::{TopicPermissions, decrypt_undelivered, undelivered};
 use breakwater_types::Scope;
 use layout::{moment, or_dash, part, scrolled};
 
@@ -53,7 +53,7 @@ fn subscriptions(response: &Value) -> Markup {
     html! { @if all.is_empty() { p.faint { "There are no subscriptions." } } @else { (scrolled("Subscriptions", &rows)) } }
 }
 
-/// Shows subjects and texts only to visitors who are allowed to subscribe to the topic.
+/// Shows subjects and texts only to visitors who are allowed to subscribe to the topic, and to use its KMS key.
 async fn undelivered_messages(visitor: &Visitor<'_>, name: &str, arn: &str) -> Result<Markup, AwsError> {
     let console = visitor.console;
     let scope = Scope::new(visitor.session.person.account.clone(), console.region.clone());
@@ -62,7 +62,7 @@ async fn undelivered_messages(visitor: &Visitor<'_>, name: &str, arn: &str) -> R
         TopicPermissions::find(meta, &scope, name, deadline),
         undelivered(meta, &scope, name, deadline)
     );
-    let (rules, all) = read.map_err(|e| AwsError::unavailable(e.to_string()))?;
+    let (rules, mut all) = read.map_err(|e| AwsError::unavailable(e.to_string()))?;
     let may_read = rules.is_some_and(|rules| {
         let about = About {
             conditions: &|keys| rules.conditions(keys),
@@ -72,6 +72,9 @@ async fn undelivered_messages(visitor: &Visitor<'_>, name: &str, arn: &str) -> R
         };
         visitor.may("sns:Subscribe", arn, &about)
     });
+    if may_read {
+        decrypt_undelivered(&mut all, arn, |request| visitor.call("kms", "Decrypt", request)).await;
+    }
     let rows = html! {
         table #undelivered {
             thead {

@@ -1,5 +1,6 @@
 //! Delivered files, for the region's operator, through the admin socket of a control node: until S3 serves them.
 
+use crate::delivery::ENCRYPTION_METADATA;
 use breakwater_blobs::{BlobInfo, Blobs};
 use breakwater_node::Pages;
 use bytes::Bytes;
@@ -52,6 +53,9 @@ async fn get(blobs: Arc<Blobs>, body: Bytes) -> Result<Value, String> {
     let asked: Get = serde_json::from_slice(&body).map_err(|e| e.to_string())?;
     let found = blobs.get(&format!("{OBJECTS}{}", asked.path), Instant::now() + PATIENCE).await;
     let (info, content) = found.map_err(|e| e.to_string())?.ok_or_else(|| format!("there is no {}", asked.path))?;
+    if info.metadata.contains_key(ENCRYPTION_METADATA) {
+        return Err(format!("{} is encrypted with its bucket's KMS key; read it through S3", asked.path));
+    }
     let mut answer = shape(&info);
     answer["content"] = BASE64.encode(&content).into();
     Ok(answer)

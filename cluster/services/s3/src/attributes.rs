@@ -1,5 +1,6 @@
 //! Reads an object's headers, metadata and tags from requests, and adds them to responses.
 
+use crate::encryption::add_encryption;
 use crate::errors::invalid_argument;
 use crate::lifecycle::add_expiration;
 use crate::prelude::*;
@@ -139,7 +140,8 @@ pub fn http_date(unix_ms: i64) -> Option<String> {
 
 /// Returns the response to a write.
 pub fn write_response(bucket: &Bucket, key: &str, object: &Object) -> Value {
-    let mut response = json!({"ETag": quoted(&object.etag), "ServerSideEncryption": "AES256"});
+    let mut response = json!({"ETag": quoted(&object.etag)});
+    add_encryption(&mut response, object.encryption.as_ref());
     add_version(&mut response, bucket, object);
     add_checksum(&mut response, object.checksum.as_ref());
     add_expiration(&mut response, bucket, key, object);
@@ -162,8 +164,8 @@ impl Object {
             "ETag": quoted(&self.etag),
             "LastModified": self.written_unix_ms.div_euclid(1_000),
             "Metadata": self.attributes.metadata,
-            "ServerSideEncryption": "AES256",
         });
+        add_encryption(&mut response, self.encryption.as_ref());
         for (name, value) in &self.attributes.headers {
             response[name] = serde_json::from_str(value).map_err(AwsError::internal)?;
         }

@@ -45,6 +45,9 @@ const WRITE_MEMBER_KEYS: &[(&str, &str)] = &[
     ("s3:if-none-match", "IfNoneMatch"),
     ("s3:x-amz-server-side-encryption-customer-algorithm", "SSECustomerAlgorithm"),
 ];
+/// The members of CreateMultipartUpload whose keys are also set for the upload's parts and its completion. Clients
+/// can't repeat them there, so a policy that requires encryption would otherwise deny every multipart upload.
+const UPLOAD_MEMBERS: [&str; 3] = ["ServerSideEncryption", "SSECustomerAlgorithm", "SSEKMSKeyId"];
 /// The keys that nodes set before the format `RECOVERY`.
 const OLD_FORMAT_KEYS: &[&str] = &[
     VERSION_ID,
@@ -131,10 +134,25 @@ pub fn set_existing_object_tags(keys: &mut ConditionKeys, tags: &Tags) {
     }
 }
 
+/// Selects [`UPLOAD_MEMBERS`].
+pub fn upload_members(members: &Map<String, Value>) -> BTreeMap<String, String> {
+    let pair = |name: &&str| Some(((*name).to_owned(), members.get(*name)?.as_str()?.to_owned()));
+    UPLOAD_MEMBERS.iter().filter_map(pair).collect()
+}
+
+/// Sets the keys of the members that [`upload_members`] has selected.
+pub fn set_encryption_keys(keys: &mut ConditionKeys, members: &BTreeMap<String, String>) {
+    for (key, member) in MEMBER_KEYS.iter().chain(WRITE_MEMBER_KEYS) {
+        if let Some(value) = members.get(*member) {
+            keys.set(*key, value.as_str());
+        }
+    }
+}
+
 /// Sets those of the `listed` keys that come from the members of a request.
 pub fn set_member_keys(keys: &mut ConditionKeys, operation: &str, listed: &[&str], members: &Map<String, Value>) {
     for (key, member) in MEMBER_KEYS.iter().chain(WRITE_MEMBER_KEYS) {
-        if let Some(value) = members.get(*member).filter(|_| listed.contains(key)) {
+        if let Some(value) = members.get(*member).filter(|value| !value.is_null() && listed.contains(key)) {
             keys.set(*key, value.as_str().map_or_else(|| value.to_string(), str::to_owned));
         }
     }

@@ -1,8 +1,10 @@
 //! Reads an object's contents, or a range of them.
 
+use crate::encryption::{BlobCipher, ObjectKey, Segment};
 use crate::errors::{from_blobs, invalid_argument, invalid_request};
 use crate::prelude::*;
 use breakwater_aws::content::{Body, ContentResponse, Piece};
+use breakwater_blobs::OpenBlob;
 use breakwater_build::boxed;
 use breakwater_types::AccountId;
 use bytes::{Bytes, BytesMut};
@@ -85,18 +87,54 @@ fn error_of(e: Box<dyn std::error::Error + Send + Sync>) -> AwsError {
     e.downcast::<AwsError>().map_or_else(AwsError::internal, |e| *e)
 }
 
+/// An object that the caller may read.
+#[derive(Clone, Copy)]
+pub struct Readable<'a> {
+    /// The owner of its bucket.
+    pub account: &'a AccountId,
+    pub object: &'a Object,
+    /// None for SSE-S3.
+    pub key: Option<&'a ObjectKey>,
+}
+
 impl Context {
+    /// Returns the start of a range, up to the end of its first chunk. It is empty at the end of the blob.
+    async fn read_chunk(&self, blob: &OpenBlob, range: Range<u64>) -> Result<Bytes, AwsError> {
+        self.blobs.read(blob, range, Instant::now() + READ_TIMEOUT).await.map_err(|e| from_blobs(&e))
+    }
+
+    /// Like [`Context::read_chunk`], for a range of an encrypted blob's plaintext.
+    async fn read_segment(&self, blob: &OpenBlob, cipher: &BlobCipher, range: &Range<u64>) -> Result<Bytes, AwsError> {
+        let (mut unread, mut sealed) = (Segment::at(range.start).sealed_range(), Vec::new());
+        loop {
+            let data = self.read_chunk(blob, unread.clone()).await?;
+            if data.is_empty() {
+                return cipher.open(sealed, range);
+            }
+            unread.start += data.len() as u64;
+            sealed.extend_from_slice(&data);
+        }
+    }
+
     /// Sends the chunks of the ranges, until the receiver is dropped.
     #[boxed]
-    async fn read(&self, ranges: Vec<(String, Range<u64>)>, chunks: &mpsc::Sender<Piece>) -> Result<(), AwsError> {
+    async fn read(
+        &self,
+        ranges: Vec<(String, Range<u64>)>,
+        key: Option<ObjectKey>,
+        chunks: &mpsc::Sender<Piece>,
+    ) -> Result<(), AwsError> {
         // All are opened first: an open blob stays readable if the object is replaced during a long download.
         let names: Vec<&str> = ranges.iter().map(|(name, _)| name.as_str()).collect();
         let opened = self.blobs.open_all(&names, Instant::now() + READ_TIMEOUT).await.map_err(|e| from_blobs(&e))?;
         let blobs = opened.ok_or_else(|| AwsError::unavailable("the object was just replaced"))?;
         for ((name, mut range), blob) in ranges.into_iter().zip(blobs) {
+            let cipher = key.as_ref().map(|key| key.blob_cipher(&name)).transpose()?;
             while !range.is_empty() {
-                let read = self.blobs.read(&blob, range.clone(), Instant::now() + READ_TIMEOUT).await;
-                let data = read.map_err(|e| from_blobs(&e))?;
+                let data = match &cipher {
+                    Some(cipher) => self.read_segment(&blob, cipher, &range).await?,
+                    None => self.read_chunk(&blob, range.clone()).await?,
+                };
                 if data.is_empty() {
                     return Err(AwsError::internal(format!("{name} is shorter than the object's recorded size")));
                 }
@@ -109,11 +147,15 @@ impl Context {
         Ok(())
     }
 
-    fn chunks(self: &Arc<Self>, account: &AccountId, object: &Object, range: Range<u64>) -> mpsc::Receiver<Piece> {
+    fn chunks(
+        self: &Arc<Self>,
+        Readable { account, object, key }: Readable<'_>,
+        range: Range<u64>,
+    ) -> mpsc::Receiver<Piece> {
         let (sender, receiver) = mpsc::channel(READ_AHEAD_CHUNKS);
-        let (ctx, ranges) = (self.clone(), blob_ranges(account, object, range));
+        let (ctx, ranges, key) = (self.clone(), blob_ranges(account, object, range), key.cloned());
         tokio::spawn(async move {
-            if let Err(e) = ctx.read(ranges, &sender).await {
+            if let Err(e) = ctx.read(ranges, key, &sender).await {
                 let cause = e.cause.as_deref().unwrap_or_default();
                 tracing::warn!(error = %e, cause, "failed to read object, aborting the response");
                 // Sending fails if the client has disconnected.
@@ -124,14 +166,9 @@ impl Context {
     }
 
     /// Reads a range into memory.
-    async fn buffered(
-        self: &Arc<Self>,
-        account: &AccountId,
-        object: &Object,
-        range: Range<u64>,
-    ) -> Result<Bytes, AwsError> {
+    async fn buffered(self: &Arc<Self>, source: Readable<'_>, range: Range<u64>) -> Result<Bytes, AwsError> {
         let length = range.end - range.start;
-        let mut chunks = self.chunks(account, object, range);
+        let mut chunks = self.chunks(source, range);
         let mut buffered = BytesMut::new();
         while let Some(chunk) = chunks.recv().await {
             buffered.extend_from_slice(&chunk.map_err(error_of)?);
@@ -143,11 +180,10 @@ impl Context {
     }
 
     /// Reads a range of at most [`COPY_BYTES_MAX`] for a copy. The permit accounts for its memory.
-    pub async fn read_for_copy(
+    pub(crate) async fn read_for_copy(
         self: &Arc<Self>,
         call: &Call,
-        account: &AccountId,
-        object: &Object,
+        source: Readable<'_>,
         range: Range<u64>,
     ) -> Result<(Bytes, OwnedSemaphorePermit), AwsError> {
         let length = range.end - range.start;
@@ -160,20 +196,19 @@ impl Context {
         let permit = self.copies.clone().acquire_many_owned((length >> 10) as u32 + 1);
         let permit = tokio::time::timeout_at(call.deadline, permit).await.map_err(|_| errors::conflict())?;
         let permit = permit.map_err(AwsError::internal)?;
-        Ok((self.buffered(account, object, range).await?, permit))
+        Ok((self.buffered(source, range).await?, permit))
     }
 
-    pub async fn response_body(
+    pub(crate) async fn response_body(
         self: &Arc<Self>,
-        account: &AccountId,
-        object: &Object,
+        source: Readable<'_>,
         range: Range<u64>,
         status: Option<StatusCode>,
     ) -> Result<ContentResponse, AwsError> {
         let body = if range.end - range.start <= BUFFERED_BYTES_MAX {
-            Body::Whole(self.buffered(account, object, range).await?)
+            Body::Whole(self.buffered(source, range).await?)
         } else {
-            let mut rest = self.chunks(account, object, range);
+            let mut rest = self.chunks(source, range);
             let first = rest.recv().await.ok_or_else(|| AwsError::internal("the object has no contents"))?;
             Body::Pieces { first: first.map_err(error_of)?, rest }
         };

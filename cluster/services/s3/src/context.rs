@@ -7,6 +7,7 @@ use breakwater_blobs::Blobs;
 use breakwater_build::boxed;
 use breakwater_meta::{MetaClient, Txn};
 use breakwater_resources::Store;
+use breakwater_service_keys::{DataKeyCache, ServiceKeys};
 use breakwater_types::{Formats, Region, SharedClock, formats};
 use tokio::sync::Semaphore;
 
@@ -18,6 +19,8 @@ pub struct Context {
     pub formats: Arc<Formats>,
     /// Limits the memory that copies in progress use. A permit is 1 KiB.
     pub copies: Arc<Semaphore>,
+    pub keys: ServiceKeys,
+    pub bucket_keys: DataKeyCache,
 }
 
 /// The permits of [`Context::copies`], which suffice for a few copies of the maximum size.
@@ -28,9 +31,13 @@ impl Context {
         Store { meta: &self.meta, conflict }
     }
 
-    /// Whether every node understands ABAC, repeated Sids in policies, and all condition keys.
+    /// Whether every node understands ABAC, repeated Sids in policies, all condition keys, and encrypted objects.
     pub fn is_upgraded(&self) -> bool {
         self.formats.active() >= formats::RECOVERY
+    }
+
+    pub fn check_upgraded(&self) -> Result<(), AwsError> {
+        if self.is_upgraded() { Ok(()) } else { Err(AwsError::unavailable("the region still has older nodes")) }
     }
 
     pub async fn find_bucket(&self, call: &Call, name: &str) -> Result<Option<Versioned<Bucket>>, AwsError> {

@@ -24,6 +24,15 @@ pub struct File<'a> {
     pub contents: &'a [u8],
     /// Header names are in lower case.
     pub headers: &'a BTreeMap<String, String>,
+    /// The resource that delivers it: `aws:SourceArn` in the policy of the bucket's KMS key.
+    pub source_arn: &'a str,
+}
+
+#[derive(Default)]
+pub struct PlannedDelivery {
+    pub plan: Plan,
+    /// If the bucket's default is SSE-KMS, the blob must hold this instead of the file's contents.
+    pub encrypted: Option<Bytes>,
 }
 
 fn attributes_from(headers: &BTreeMap<String, String>) -> Attributes {
@@ -72,18 +81,27 @@ impl Context {
     /// account has no such bucket.
     pub fn plan_delivery<'a>(
         &'a self,
-        account: &'a AccountId,
+        sender: Sender<'a>,
         bucket: &'a str,
         file: File<'a>,
-    ) -> BoxFuture<'a, Result<Plan, AwsError>> {
+    ) -> BoxFuture<'a, Result<PlannedDelivery, AwsError>> {
         Box::pin(async move {
+            let account = sender.account;
             let call = self.internal_call(account);
             let found = self.find_bucket(&call, bucket).await?.map(|found| found.record);
-            let Some(bucket) = found.filter(|bucket| bucket.account == *account) else { return Ok(Plan::default()) };
+            let Some(bucket) = found.filter(|bucket| bucket.account == *account) else {
+                return Ok(PlannedDelivery::default());
+            };
             let mut object = Object::new(attributes_from(file.headers));
             (object.bytes, object.etag) = (file.contents.len() as u64, hex::encode(md5(file.contents)));
             object.external_blob = Some(file.blob.to_owned());
-            self.plan_write(&call, &bucket, (file.key, &Condition::default()), &mut object).await
+            let (source, mut encrypted) = ((sender, file.source_arn), None);
+            if let Some(key) = self.new_delivery_key(&call, source, (&bucket, file.key), &Map::new()).await? {
+                key.seal_record(&mut object)?;
+                encrypted = Some(key.seal_contents(file.blob, Bytes::copy_from_slice(file.contents)).await?);
+            }
+            let plan = self.plan_write(&call, &bucket, (file.key, &Condition::default()), &mut object).await?;
+            Ok(PlannedDelivery { plan, encrypted })
         })
     }
 }
@@ -97,23 +115,46 @@ pub struct Sender<'a> {
 }
 
 impl Context {
-    /// Writes an object if the bucket's policy allows the service to.
+    /// Writes an object with the bucket's default encryption, if the bucket's policy allows the service to.
     pub fn put_for<'a>(
+        &'a self,
+        sender: Sender<'a>,
+        target: (&'a str, &'a str),
+        headers: &'a BTreeMap<String, String>,
+        contents: Bytes,
+    ) -> BoxFuture<'a, Result<(), AwsError>> {
+        self.put_encrypted_for(sender, target, headers, contents, None)
+    }
+
+    /// Like [`Context::put_for`], with an optional KMS key in place of the bucket's default. The policy of either key
+    /// must allow the service `kms:GenerateDataKey`. Errors of the key are `AccessDenied` and `KMS.…`.
+    pub fn put_encrypted_for<'a>(
         &'a self,
         sender: Sender<'a>,
         (bucket, key): (&'a str, &'a str),
         headers: &'a BTreeMap<String, String>,
         contents: Bytes,
+        kms_key_arn: Option<&'a str>,
     ) -> BoxFuture<'a, Result<(), AwsError>> {
         Box::pin(async move {
             let call = self.internal_call(sender.account);
             let found = self.find_bucket(&call, bucket).await?.ok_or_else(|| errors::no_bucket(bucket))?.record;
-            if !policies::allows_delivery(sender, &found, key) {
+            let mut members = Map::new();
+            if let Some(arn) = kms_key_arn {
+                members.insert("ServerSideEncryption".to_owned(), json!("aws:kms"));
+                members.insert("SSEKMSKeyId".to_owned(), json!(arn));
+            }
+            if !policies::allows_delivery(sender, &found, key, &members) {
                 return Err(errors::denied());
             }
+            // The service acts for the account as a whole, and not for one of its resources.
+            let source_arn = call.scope.arn(sender.service.trim_end_matches(".amazonaws.com"), "*");
+            let object_key = self.new_delivery_key(&call, (sender, &source_arn), (&found, key), &members).await?;
             let mut object = Object::new(attributes_from(headers));
             (object.bytes, object.etag) = (contents.len() as u64, hex::encode(md5(&contents)));
-            self.write_object(&call, &found, (key, &Condition::default()), object, contents).await.map(|_| ())
+            self.write_object(&call, &found, (key, &Condition::default()), object, contents, object_key.as_ref())
+                .await
+                .map(|_| ())
         })
     }
 }

@@ -79,6 +79,10 @@ pub fn invalid_argument(message: impl Into<String>) -> AwsError {
     AwsError::client("InvalidArgument", message.into())
 }
 
+pub fn invalid_header(header: &str, message: impl Into<String>) -> AwsError {
+    invalid_argument(message).with_extra("ArgumentName", json!(header))
+}
+
 pub fn invalid_request(message: impl Into<String>) -> AwsError {
     AwsError::client("InvalidRequest", message.into())
 }
@@ -113,5 +117,15 @@ pub fn from_blobs(e: &BlobError) -> AwsError {
             AwsError::new("InsufficientCapacity", 507, format!("Insufficient capacity: {reason}."))
         }
         e => AwsError::internal(e),
+    }
+}
+
+/// S3 passes on the errors of KMS with a prefix, as `KMS.DisabledException`.
+pub fn from_kms(e: AwsError) -> AwsError {
+    match &*e.code {
+        _ if e.status >= 500 => AwsError::unavailable(format_args!("failed to call KMS: {e}")),
+        "AccessDeniedException" | "AccessDenied" => AwsError { message: e.message, ..denied() },
+        "ThrottlingException" => conflict(),
+        code => AwsError::client(format!("KMS.{code}"), e.message),
     }
 }

@@ -1,7 +1,7 @@
 //! S3. The contents of objects are encrypted blobs (`breakwater_blobs`) in at least two zones. Everything else is in
 //! the control store.
 //!
-//! Start reading at [`record`], then `versions` and `on_bucket`.
+//! Start reading at [`record`], then `versions` and `on_bucket`. `encryption` adds SSE-KMS and SSE-C.
 
 mod attributes;
 mod buckets;
@@ -11,11 +11,13 @@ mod contents;
 mod context;
 mod deletions;
 mod delivery;
+mod encryption;
 pub(crate) mod errors;
 mod lifecycle;
 mod listing;
 mod members;
 mod multipart;
+mod multipart_listing;
 mod object_tags;
 mod objects;
 mod on_bucket;
@@ -28,7 +30,7 @@ mod tasks;
 mod versions;
 
 pub use context::{COPIES_KIB_MAX, Context};
-pub use delivery::{File, Sender};
+pub use delivery::{File, PlannedDelivery, Sender};
 pub use start::start;
 pub use versions::Plan;
 
@@ -89,11 +91,11 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     bucket_entry::<buckets::HeadBucket>(),
     bucket_entry::<objects::HeadObject>(),
     entry::<buckets::ListBuckets>(),
-    bucket_entry::<multipart::ListMultipartUploads>(),
+    bucket_entry::<multipart_listing::ListMultipartUploads>(),
     bucket_entry::<listing::ListObjectVersions>(),
     bucket_entry::<listing::ListObjects>(),
     bucket_entry::<listing::ListObjectsV2>(),
-    bucket_entry::<multipart::ListParts>(),
+    bucket_entry::<multipart_listing::ListParts>(),
     bucket_entry::<settings::PutBucketAbac>(),
     bucket_entry::<settings::PutBucketEncryption>(),
     bucket_entry::<settings::PutBucketLifecycleConfiguration>(),

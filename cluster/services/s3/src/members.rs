@@ -35,15 +35,14 @@ impl Members {
         .reads(&["ACL", "ChecksumAlgorithm", "Metadata", "ServerSideEncryption", "StorageClass", "Tagging"])
         .refuses(&["GrantFullControl", "GrantRead", "GrantReadACP", "GrantWriteACP"])
         .refuses(&["ObjectLockLegalHoldStatus", "ObjectLockMode", "ObjectLockRetainUntilDate"])
-        .refuses(CUSTOMER_KEY)
-        .refuses(&["SSEKMSEncryptionContext", "SSEKMSKeyId"])
-        .ignores(&["BucketKeyEnabled"]);
+        .reads(CUSTOMER_KEY)
+        .reads(&["BucketKeyEnabled", "SSEKMSEncryptionContext", "SSEKMSKeyId"]);
 
     /// Adds the members that describe the source of a copy.
     pub const fn with_copy_source(self) -> Members {
         self.reads(&["CopySource", "CopySourceIfMatch", "CopySourceIfNoneMatch", "ExpectedSourceBucketOwner"])
             .reads(&["CopySourceIfModifiedSince", "CopySourceIfUnmodifiedSince"])
-            .refuses(&["CopySourceSSECustomerAlgorithm", "CopySourceSSECustomerKey", "CopySourceSSECustomerKeyMD5"])
+            .reads(&["CopySourceSSECustomerAlgorithm", "CopySourceSSECustomerKey", "CopySourceSSECustomerKeyMD5"])
     }
 
     pub const fn reads(self, names: &[&'static str]) -> Members {
@@ -112,16 +111,6 @@ fn check(members: &Map<String, Value>) -> Result<(), AwsError> {
     if let Some((_, header)) = DIRECTORY_BUCKETS_ONLY.iter().find(|(member, _)| members.contains_key(*member)) {
         return Err(unimplemented_header(header));
     }
-    if text("ServerSideEncryption").is_some_and(|encryption| encryption != "AES256") {
-        return Err(not_implemented("Encryption of objects under KMS keys"));
-    }
-    if text("SSEKMSKeyId").or(text("SSEKMSEncryptionContext")).is_some() {
-        let message = "Server Side Encryption with AWS KMS managed key requires HTTP header x-amz-server-side-encryption : aws:kms";
-        return Err(invalid_argument(message).with_extra("ArgumentName", json!("x-amz-server-side-encryption")));
-    }
-    if has_prefix("SSECustomer") || has_prefix("CopySourceSSECustomer") {
-        return Err(not_implemented("Encryption of objects under keys that the client provides"));
-    }
     if text("ACL").is_some_and(|acl| !["private", "bucket-owner-full-control"].contains(&acl)) || has_prefix("Grant") {
         return Err(AwsError::client("AccessControlListNotSupported", "The bucket does not allow ACLs"));
     }
@@ -167,10 +156,6 @@ mod tests {
         for (member, value, code) in [
             ("ACL", "private", ""),
             ("ACL", "public-read", "AccessControlListNotSupported"),
-            ("ServerSideEncryption", "AES256", ""),
-            ("ServerSideEncryption", "aws:kms", "NotImplemented"),
-            ("SSEKMSEncryptionContext", "e30=", "InvalidArgument"),
-            ("CopySourceSSECustomerKey", "a", "NotImplemented"),
             ("ObjectLockLegalHoldStatus", "ON", "InvalidRequest"),
             ("ChecksumType", "COMPOSITE", ""),
             ("ChecksumXXHASH3", "a", "InvalidRequest"),

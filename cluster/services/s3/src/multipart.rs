@@ -4,11 +4,12 @@ use crate::attributes::{add_checksum, quoted, write_response};
 use crate::checksums::{
     algorithm_of, check, check_supported, combine_crcs, composite, md5, member_of, request_checksum, value_of,
 };
-use crate::contents::copy_range;
+use crate::conditions::upload_members;
+use crate::contents::{Readable, copy_range};
+use crate::encryption::{CustomerKey, Encrypted, ObjectKey, add_context, add_encryption};
 use crate::errors::{invalid_argument, invalid_request, no_upload};
-use crate::listing::{check_encoding, encode_key};
 use crate::members::{CHECKSUMS, CUSTOMER_KEY, UNSUPPORTED_CHECKSUMS, WRITE_CONDITIONS};
-use crate::objects::{copy_source, owner_id, sent};
+use crate::objects::{copy_source, sent};
 use crate::prelude::*;
 use crate::record::{
     Attributes, Checksum, Garbage, PendingDeletion, Piece, Upload, UploadedPart, part_key, parts, pending_key,
@@ -23,9 +24,9 @@ const PART_BYTES_MIN: u64 = 5 << 20;
 /// How long a client can repeat the completion or the abort of an upload.
 const REPEAT_WINDOW_MS: i64 = 15 * 60_000;
 const ATTEMPTS_MAX: usize = 10;
-const DEFAULT_CHECKSUM: &str = "ChecksumCRC64NVME";
+pub const DEFAULT_CHECKSUM: &str = "ChecksumCRC64NVME";
 
-fn text<'m>(members: &'m Map<String, Value>, name: &str) -> &'m str {
+pub fn text<'m>(members: &'m Map<String, Value>, name: &str) -> &'m str {
     members.get(name).and_then(Value::as_str).unwrap_or_default()
 }
 
@@ -33,7 +34,7 @@ fn unquoted(etag: &str) -> &str {
     etag.trim_matches('"')
 }
 
-async fn find(
+pub async fn find(
     ctx: &Context,
     call: &Call,
     bucket: &Bucket,
@@ -42,6 +43,59 @@ async fn find(
     let id = text(&input.members, "UploadId");
     let found = ctx.store().find(call, bucket.upload(&input.key, id)).await?;
     found.ok_or_else(|| no_upload(id))
+}
+
+/// Returns an upload's parts with their checksums in plaintext, and the upload's key.
+///
+/// As at AWS, the client's key is optional unless checksums are in use. Without it, the parts have no checksums.
+pub async fn read_parts(
+    ctx: &Context,
+    call: &Call,
+    bucket: &Bucket,
+    upload: &Upload,
+    members: &Map<String, Value>,
+) -> Result<(Vec<UploadedPart>, Option<ObjectKey>), AwsError> {
+    let (encryption, customer_key) = (upload.encryption.as_ref(), CustomerKey::of(call, members)?);
+    let mut all: Vec<UploadedPart> = ctx.store().all(call, &parts(&bucket.account, &upload.id)).await?;
+    let lacks_key = encryption.is_some_and(|encryption| !encryption.is_kms()) && customer_key.is_none();
+    if lacks_key && upload.checksum.is_empty() && request_checksum(members).is_none() {
+        all.iter_mut().for_each(|part| part.checksum = None);
+        return Ok((all, None));
+    }
+    let key = ctx.existing_key(call, Encrypted::Upload, encryption, customer_key).await?;
+    if let Some(key) = &key {
+        all.iter_mut().try_for_each(|part| key.open_checksum(&mut part.checksum))?;
+    }
+    Ok((all, key))
+}
+
+impl Context {
+    /// Returns the members of an upload's first request that policies see in its later ones. After the completion they
+    /// come from its response, so that a client can repeat it.
+    #[breakwater_build::boxed]
+    pub(crate) async fn policy_members(
+        &self,
+        call: &Call,
+        bucket: &Bucket,
+        (key, id): (&str, &str),
+    ) -> Result<BTreeMap<String, String>, AwsError> {
+        if let Some(upload) = self.store().find::<Upload>(call, bucket.upload(key, id)).await? {
+            return Ok(upload.record.policy_members);
+        }
+        let response = stored_completion(self, call, bucket, id).await?;
+        Ok(response.as_ref().and_then(Value::as_object).map(upload_members).unwrap_or_default())
+    }
+}
+
+/// Returns the response to the recent completion of an upload.
+async fn stored_completion(ctx: &Context, call: &Call, bucket: &Bucket, id: &str) -> Result<Option<Value>, AwsError> {
+    let found = ctx.store().find::<PendingDeletion>(call, pending_key(&bucket.account, id)).await?;
+    match found.map(|found| found.record.garbage) {
+        Some(Garbage::Parts { response, .. }) if !response.is_empty() => {
+            serde_json::from_str(&response).map(Some).map_err(AwsError::internal)
+        }
+        _ => Ok(None),
+    }
 }
 
 pub struct CreateMultipartUpload;
@@ -77,13 +131,15 @@ impl OnBucket for CreateMultipartUpload {
             attributes: Attributes::of(&input.members)?,
             checksum: member.to_owned(),
             is_full_object,
+            encryption: ctx.new_key(call, &bucket, &input).await?.map(|key| key.encryption),
+            policy_members: if ctx.is_upgraded() { upload_members(&input.members) } else { BTreeMap::new() },
         };
         let record = put(bucket.upload(&input.key, &upload.id), &upload)?;
         for attempt in 0..ATTEMPTS_MAX {
             if ctx.write(call, vec![Compare::Exists(bucket.open_key())], vec![record.clone()]).await? {
-                let mut response = json!({
-                    "Bucket": bucket.name, "Key": input.key, "UploadId": upload.id, "ServerSideEncryption": "AES256",
-                });
+                let mut response = json!({"Bucket": bucket.name, "Key": input.key, "UploadId": upload.id});
+                add_encryption(&mut response, upload.encryption.as_ref());
+                add_context(&mut response, upload.encryption.as_ref());
                 if !algorithm.is_empty() {
                     response["ChecksumAlgorithm"] = json!(algorithm);
                     response["ChecksumType"] = json!(if is_full_object { "FULL_OBJECT" } else { "COMPOSITE" });
@@ -96,18 +152,21 @@ impl OnBucket for CreateMultipartUpload {
     }
 }
 
+/// Returns the part with its checksum in plaintext, and the members of the response that describe its encryption.
 async fn store_part(
     ctx: &Arc<Context>,
     call: &Call,
     bucket: &Bucket,
     input: &Input<NoFields>,
-    content: Bytes,
-) -> Result<UploadedPart, AwsError> {
+    mut content: Bytes,
+) -> Result<(UploadedPart, Value), AwsError> {
     let number = input.members.get("PartNumber").and_then(Value::as_u64).unwrap_or_default();
     let message = "Part number must be an integer between 1 and 10000, inclusive";
     let number = u16::try_from(number).ok().filter(|number| (1..=PARTS_MAX).contains(&u64::from(*number)));
     let number = number.ok_or_else(|| invalid_argument(message))?;
     let upload = find(ctx, call, bucket, input).await?;
+    let (encryption, customer_key) = (upload.record.encryption.as_ref(), CustomerKey::of(call, &input.members)?);
+    let key = ctx.existing_key(call, Encrypted::Upload, encryption, customer_key).await?;
     let expected = Some(upload.record.checksum.as_str()).filter(|member| !member.is_empty());
     if let (Some(expected), Some((sent, _))) = (expected, request_checksum(&input.members))
         && expected != sent
@@ -127,13 +186,18 @@ async fn store_part(
         };
     }
     let piece = Piece { id: rand::random(), bytes: content.len() as u64 };
-    let part = UploadedPart {
+    let mut part = UploadedPart {
         number,
         piece,
         etag: computed.etag,
         written_unix_ms: ctx.clock.unix_ms(),
-        checksum: Some(checksum),
+        checksum: Some(checksum.clone()),
     };
+    if let Some(key) = key {
+        part.etag = key.etag(&part.etag);
+        key.seal_checksum(&mut part.checksum)?;
+        content = key.seal_contents(&piece.blob(&bucket.account), content).await?;
+    }
     let record_key = part_key(&bucket.account, &upload.record.id, number);
     for _ in 0..ATTEMPTS_MAX {
         let previous = ctx.store().find::<UploadedPart>(call, record_key.clone()).await?;
@@ -146,7 +210,9 @@ async fn store_part(
         let plan = Plan { compares: vec![Compare::Exists(upload.key.clone()), unchanged], ops };
         let written = ctx.commit_with_contents(call, bucket, plan, &[piece], &content).await?;
         if written {
-            return Ok(part);
+            let mut response = json!({});
+            add_encryption(&mut response, encryption);
+            return Ok((UploadedPart { checksum: Some(checksum), ..part }, response));
         }
         find(ctx, call, bucket, input).await?;
     }
@@ -162,7 +228,7 @@ impl OnBucket for UploadPart {
         .reads(&["Body", "ChecksumAlgorithm", "ContentLength", "ContentMD5", "PartNumber"])
         .reads(CHECKSUMS)
         .refuses(UNSUPPORTED_CHECKSUMS)
-        .refuses(CUSTOMER_KEY);
+        .reads(CUSTOMER_KEY);
 
     async fn handle(
         ctx: &Arc<Context>,
@@ -170,8 +236,8 @@ impl OnBucket for UploadPart {
         bucket: Bucket,
         input: Input<NoFields>,
     ) -> Result<Value, AwsError> {
-        let part = store_part(ctx, call, &bucket, &input, sent(call)).await?;
-        let mut response = json!({"ETag": quoted(&part.etag), "ServerSideEncryption": "AES256"});
+        let (part, mut response) = store_part(ctx, call, &bucket, &input, sent(call)).await?;
+        response["ETag"] = json!(quoted(&part.etag));
         if let Some((member, value)) = request_checksum(&input.members) {
             response[member] = json!(value);
         }
@@ -185,7 +251,7 @@ impl OnBucket for UploadPartCopy {
     type Request = NoFields;
     on_bucket!(UploadPartCopy, Access::Write, Plane::Data, "PutObject");
     const MEMBERS: &'static Members =
-        &Members::UPLOAD.with_copy_source().reads(&["CopySourceRange", "PartNumber"]).refuses(CUSTOMER_KEY);
+        &Members::UPLOAD.with_copy_source().reads(&["CopySourceRange", "PartNumber"]).reads(CUSTOMER_KEY);
     const FURTHER_ACTIONS: &'static [&'static str] = &["s3:GetObject", "s3:GetObjectVersion"];
 
     async fn handle(
@@ -195,18 +261,20 @@ impl OnBucket for UploadPartCopy {
         input: Input<NoFields>,
     ) -> Result<Value, AwsError> {
         find(ctx, call, &bucket, &input).await?;
-        let (from, object) = copy_source(&input)?;
+        let (from, mut object) = copy_source(&input)?;
+        let key = ctx.unlock(call, &mut object, CustomerKey::of_copy_source(call, &input.members)?).await?;
         let range = match text(&input.members, "CopySourceRange") {
             "" => 0..object.bytes,
             header => copy_range(header, object.bytes)?,
         };
-        let (content, _permit) = ctx.read_for_copy(call, &from.account, &object, range).await?;
-        let part = store_part(ctx, call, &bucket, &input, content).await?;
+        let source = Readable { account: &from.account, object: &object, key: key.as_ref() };
+        let (content, _permit) = ctx.read_for_copy(call, source, range).await?;
+        let (part, mut response) = store_part(ctx, call, &bucket, &input, content).await?;
         let mut result = json!({"ETag": quoted(&part.etag), "LastModified": seconds(part.written_unix_ms)});
         if let Some(Checksum { member, value, .. }) = &part.checksum {
             result[member] = json!(value);
         }
-        let mut response = json!({"CopyPartResult": result, "ServerSideEncryption": "AES256"});
+        response["CopyPartResult"] = result;
         if from.versioning != Versioning::Never {
             response["CopySourceVersionId"] = json!(object.id());
         }
@@ -250,22 +318,23 @@ fn select_parts(requested: &[Value], all: &[UploadedPart]) -> Result<Vec<Uploade
     Ok(selected)
 }
 
-fn assemble(upload: &Upload, selected: &[UploadedPart]) -> Result<Object, AwsError> {
+fn assemble(upload: &Upload, selected: &[UploadedPart]) -> Object {
     let digests: Vec<u8> = selected.iter().flat_map(|part| hex::decode(&part.etag).unwrap_or_default()).collect();
     let member = if upload.checksum.is_empty() { DEFAULT_CHECKSUM } else { &upload.checksum };
     let values: Option<Vec<(String, u64)>> = selected
         .iter()
         .map(|part| Some((part.checksum.as_ref().filter(|c| c.member == member)?.value.clone(), part.piece.bytes)))
         .collect();
-    let values = values.ok_or_else(|| AwsError::internal("a part has no checksum"))?;
-    let value = if upload.is_full_object { combine_crcs(member, &values) } else { composite(member, &values) };
+    let combine = if upload.is_full_object { combine_crcs } else { composite };
+    let value = values.and_then(|values| combine(member, &values));
     let mut object = Object::new(upload.attributes.clone());
     object.bytes = selected.iter().map(|part| part.piece.bytes).sum();
     object.etag = format!("{}-{}", hex::encode(md5(&digests)), selected.len());
     object.checksum =
         value.map(|value| Checksum { member: member.to_owned(), value, is_full_object: upload.is_full_object });
     object.pieces = selected.iter().map(|part| part.piece).filter(|piece| piece.bytes > 0).collect();
-    Ok(object)
+    object.encryption = upload.encryption.clone();
+    object
 }
 
 pub struct CompleteMultipartUpload;
@@ -278,7 +347,7 @@ impl OnBucket for CompleteMultipartUpload {
         .reads(CHECKSUMS)
         .reads(WRITE_CONDITIONS)
         .refuses(UNSUPPORTED_CHECKSUMS)
-        .refuses(CUSTOMER_KEY);
+        .reads(CUSTOMER_KEY);
 
     async fn handle(
         ctx: &Arc<Context>,
@@ -334,23 +403,14 @@ async fn complete(
     let deletion_key = pending_key(&bucket.account, id);
     let upload = match find(ctx, call, bucket, input).await {
         Ok(upload) => upload,
-        Err(e) if e.status == 404 => {
-            // The request may be a retry whose first response was lost.
-            let found =
-                ctx.store().find::<PendingDeletion>(call, deletion_key).await?.map(|found| found.record.garbage);
-            return match found {
-                Some(Garbage::Parts { response, .. }) if !response.is_empty() => {
-                    serde_json::from_str(&response).map(Some).map_err(AwsError::internal)
-                }
-                _ => Err(e),
-            };
-        }
+        // The request may be a retry whose first response was lost.
+        Err(e) if e.status == 404 => return stored_completion(ctx, call, bucket, id).await?.ok_or(e).map(Some),
         Err(e) => return Err(e),
     };
-    let all: Vec<UploadedPart> = ctx.store().all(call, &parts(&bucket.account, id)).await?;
+    let (all, key) = read_parts(ctx, call, bucket, &upload.record, &input.members).await?;
     let requested = input.members.get("MultipartUpload").and_then(|upload| upload["Parts"].as_array());
     let selected = select_parts(requested.map_or(&[], Vec::as_slice), &all)?;
-    let mut object = assemble(&upload.record, &selected)?;
+    let mut object = assemble(&upload.record, &selected);
     if let Some((member, value)) = request_checksum(&input.members)
         && let Some(checksum) = object.checksum.as_ref().filter(|checksum| checksum.member == member)
         && checksum.value != value
@@ -360,8 +420,14 @@ async fn complete(
     }
     check_expectations(&input.members, &upload.record, &object)?;
     let condition = Condition::of(&input.members)?;
+    let checksum = object.checksum.clone();
+    if let Some(key) = &key {
+        key.seal_checksum(&mut object.checksum)?;
+    }
     let mut plan = ctx.plan_write(call, bucket, (&input.key, &condition), &mut object).await?;
-    let response = completion_response(bucket, &input.key, &object);
+    // The stored response isn't encrypted, so it must not have the checksum of an encrypted object.
+    object.checksum = checksum.clone().filter(|_| key.is_none());
+    let mut response = completion_response(bucket, &input.key, &object);
     let pending = PendingDeletion {
         not_before_unix_ms: ctx.clock.unix_ms() + REPEAT_WINDOW_MS,
         garbage: Garbage::Parts {
@@ -370,6 +436,7 @@ async fn complete(
             response: response.to_string(),
         },
     };
+    add_checksum(&mut response, checksum.as_ref());
     plan.compares.push(upload.unchanged());
     plan.ops.extend([upload.delete(), put(deletion_key, &pending)?]);
     Ok(ctx.write(call, plan.compares, plan.ops).await?.then_some(response))
@@ -419,114 +486,6 @@ pub async fn abort(ctx: &Context, call: &Call, bucket: &Bucket, upload: &Version
     };
     ctx.write(call, vec![upload.unchanged()], vec![upload.delete(), parts, put(aborted_key(bucket, id), &aborted)?])
         .await
-}
-
-pub struct ListParts;
-
-impl OnBucket for ListParts {
-    type Request = NoFields;
-    on_bucket!(ListParts, Access::Read, Plane::Data, "ListMultipartUploadParts");
-    const MEMBERS: &'static Members = &Members::UPLOAD.reads(&["MaxParts", "PartNumberMarker"]).refuses(CUSTOMER_KEY);
-
-    async fn handle(
-        ctx: &Arc<Context>,
-        call: &Call,
-        bucket: Bucket,
-        input: Input<NoFields>,
-    ) -> Result<Value, AwsError> {
-        let upload = find(ctx, call, &bucket, &input).await?.record;
-        let number = |name: &str| input.members.get(name).and_then(Value::as_u64);
-        let (after, limit) =
-            (number("PartNumberMarker").unwrap_or(0), number("MaxParts").unwrap_or(1_000).min(1_000) as usize);
-        let mut all: Vec<UploadedPart> = ctx.store().all(call, &parts(&bucket.account, &upload.id)).await?;
-        all.retain(|part| u64::from(part.number) > after);
-        let is_truncated = all.len() > limit;
-        all.truncate(limit);
-        let descriptions = all.iter().map(|part| {
-            let (etag, written) = (quoted(&part.etag), seconds(part.written_unix_ms));
-            let mut description =
-                json!({"PartNumber": part.number, "ETag": etag, "Size": part.piece.bytes, "LastModified": written});
-            if let Some(Checksum { member, value, .. }) = &part.checksum {
-                description[member] = json!(value);
-            }
-            description
-        });
-        let mut response = json!({
-            "Bucket": bucket.name, "Key": input.key, "UploadId": upload.id, "MaxParts": limit,
-            "IsTruncated": is_truncated, "Parts": descriptions.collect::<Value>(),
-            "Owner": {"ID": owner_id(&bucket)}, "Initiator": {"ID": owner_id(&bucket)},
-            "StorageClass": "STANDARD", "PartNumberMarker": after,
-        });
-        if let Some(last) = all.last() {
-            response["NextPartNumberMarker"] = json!(last.number);
-        }
-        if !upload.checksum.is_empty() {
-            response["ChecksumAlgorithm"] = json!(algorithm_of(&upload.checksum));
-        }
-        let mut kind = json!({});
-        add_checksum(
-            &mut kind,
-            Some(&Checksum {
-                member: DEFAULT_CHECKSUM.to_owned(),
-                value: String::new(),
-                is_full_object: upload.is_full_object,
-            }),
-        );
-        response["ChecksumType"] = kind["ChecksumType"].take();
-        Ok(response)
-    }
-}
-
-pub struct ListMultipartUploads;
-
-impl OnBucket for ListMultipartUploads {
-    type Request = NoFields;
-    on_bucket!(ListMultipartUploads, Access::List, Plane::Control, "ListBucketMultipartUploads");
-    const MEMBERS: &'static Members = &Members::BUCKET
-        .reads(&["EncodingType", "KeyMarker", "MaxUploads", "Prefix", "UploadIdMarker"])
-        .refuses(&["Delimiter"])
-        .ignores(&["RequestPayer"]);
-
-    async fn handle(
-        ctx: &Arc<Context>,
-        call: &Call,
-        bucket: Bucket,
-        input: Input<NoFields>,
-    ) -> Result<Value, AwsError> {
-        let member = |name: &str| text(&input.members, name);
-        let encoding = input.members.get("EncodingType").and_then(Value::as_str);
-        check_encoding(encoding)?;
-        let encoded = |key: &str| encode_key(encoding, key);
-        let limit = input.members.get("MaxUploads").and_then(Value::as_u64).unwrap_or(1_000).min(1_000) as usize;
-        let mut all: Vec<(String, Upload)> = ctx.store().all_with_names(call, &bucket.uploads()).await?;
-        let marker = match (member("KeyMarker"), member("UploadIdMarker")) {
-            ("", _) => String::new(),
-            (key, "") => format!("{key}\0\u{7f}"),
-            (key, id) => format!("{key}\0{id}"),
-        };
-        all.retain(|(name, _)| name.starts_with(member("Prefix")) && *name > marker);
-        let is_truncated = all.len() > limit;
-        all.truncate(limit);
-        let key = |name: &str| name.rsplit_once('\0').map_or(name, |(key, _)| key).to_owned();
-        let descriptions = all.iter().map(|(name, upload)| {
-            json!({
-                "Key": encoded(&key(name)), "UploadId": upload.id, "Initiated": seconds(upload.initiated_unix_ms),
-                "StorageClass": "STANDARD",
-                "Owner": {"ID": owner_id(&bucket)}, "Initiator": {"ID": owner_id(&bucket)},
-            })
-        });
-        let (next_key, next_id) = all.last().map(|(name, upload)| (key(name), upload.id.clone())).unwrap_or_default();
-        let mut response = json!({
-            "Bucket": bucket.name, "Prefix": encoded(member("Prefix")), "KeyMarker": encoded(member("KeyMarker")),
-            "UploadIdMarker": member("UploadIdMarker"), "MaxUploads": limit, "IsTruncated": is_truncated,
-            "Uploads": descriptions.collect::<Value>(),
-            "NextKeyMarker": encoded(&next_key), "NextUploadIdMarker": next_id,
-        });
-        if let Some(encoding) = encoding {
-            response["EncodingType"] = json!(encoding);
-        }
-        Ok(response)
-    }
 }
 
 #[cfg(test)]

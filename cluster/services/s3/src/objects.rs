@@ -2,12 +2,13 @@
 
 use crate::attributes::{quoted, write_response};
 use crate::checksums::check;
-use crate::contents::range;
+use crate::contents::{Readable, range};
+use crate::encryption::{CustomerKey, add_context};
 use crate::errors::{invalid_request, precondition};
 use crate::lifecycle::add_expiration;
 use crate::members::{CHECKSUMS, CUSTOMER_KEY, UNSUPPORTED_CHECKSUMS, WRITE_CONDITIONS};
 use crate::prelude::*;
-use crate::record::Attributes;
+use crate::record::{Attributes, Encryption};
 use crate::versions::Condition;
 use breakwater_aws::content::{Body, ContentResponse};
 use bytes::Bytes;
@@ -50,8 +51,11 @@ impl OnBucket for PutObject {
         let content = sent(call);
         let computed = check(&input.members, None, &content).await?;
         (object.bytes, object.etag, object.checksum) = (content.len() as u64, computed.etag, Some(computed.checksum));
-        let object = ctx.write_object(call, &bucket, (&input.key, &condition), object, content).await?;
-        Ok(write_response(&bucket, &input.key, &object))
+        let key = ctx.new_key(call, &bucket, &input).await?;
+        let object = ctx.write_object(call, &bucket, (&input.key, &condition), object, content, key.as_ref()).await?;
+        let mut response = write_response(&bucket, &input.key, &object);
+        add_context(&mut response, object.encryption.as_ref());
+        Ok(response)
     }
 }
 
@@ -65,6 +69,10 @@ impl ReadOptions<'_> {
 
     fn time(&self, name: &str) -> Option<i64> {
         self.0.get(name).and_then(Value::as_f64).map(|seconds| seconds as i64)
+    }
+
+    fn wants_checksum(&self) -> bool {
+        self.text("ChecksumMode") == Some("ENABLED")
     }
 
     /// Evaluates the preconditions in the order of RFC 9110, section 13.2.2.
@@ -85,7 +93,7 @@ impl ReadOptions<'_> {
     }
 
     fn response(&self, bucket: &Bucket, object: &Object) -> Result<(Value, std::ops::Range<u64>), AwsError> {
-        let mut response = object.describe(bucket, self.text("ChecksumMode") == Some("ENABLED"))?;
+        let mut response = object.describe(bucket, self.wants_checksum())?;
         for name in
             ["CacheControl", "ContentDisposition", "ContentEncoding", "ContentLanguage", "ContentType", "Expires"]
         {
@@ -143,7 +151,7 @@ const READ_MEMBERS: Members = Members::OBJECT
     .reads(&["IfMatch", "IfModifiedSince", "IfNoneMatch", "IfUnmodifiedSince"])
     .reads(&["ResponseCacheControl", "ResponseContentDisposition", "ResponseContentEncoding"])
     .reads(&["ResponseContentLanguage", "ResponseContentType", "ResponseExpires"])
-    .refuses(CUSTOMER_KEY);
+    .reads(CUSTOMER_KEY);
 
 pub struct GetObject;
 
@@ -162,7 +170,8 @@ impl OnBucket for GetObject {
         bucket: Bucket,
         input: Input<NoFields>,
     ) -> Result<Value, AwsError> {
-        let object = input.object()?;
+        let mut object = input.object()?;
+        let key = ctx.unlock(call, &mut object, CustomerKey::of(call, &input.members)?).await?;
         let options = ReadOptions(&input.members);
         options.check(&object)?;
         let (mut response, requested) = options.response(&bucket, &object)?;
@@ -170,7 +179,8 @@ impl OnBucket for GetObject {
             add_expiration(&mut response, &bucket, &input.key, &object);
         }
         let status = response.get("ContentRange").map(|_| StatusCode::PARTIAL_CONTENT);
-        respond(call, ctx.response_body(&bucket.account, &object, requested, status).await?);
+        let source = Readable { account: &bucket.account, object: &object, key: key.as_ref() };
+        respond(call, ctx.response_body(source, requested, status).await?);
         Ok(response)
     }
 }
@@ -187,13 +197,18 @@ impl OnBucket for HeadObject {
     const HIDES_MISSING_OBJECT: bool = true;
 
     async fn handle(
-        _ctx: &Arc<Context>,
+        ctx: &Arc<Context>,
         call: &Call,
         bucket: Bucket,
         input: Input<NoFields>,
     ) -> Result<Value, AwsError> {
-        let object = input.object()?;
-        let options = ReadOptions(&input.members);
+        let mut object = input.object()?;
+        let (options, customer_key) = (ReadOptions(&input.members), CustomerKey::of(call, &input.members)?);
+        // With SSE-KMS, only the checksum needs the key.
+        let is_kms = object.encryption.as_ref().is_some_and(Encryption::is_kms);
+        if !is_kms || options.wants_checksum() || customer_key.is_some() {
+            ctx.unlock(call, &mut object, customer_key).await?;
+        }
         options.check(&object)?;
         let (mut response, _) = options.response(&bucket, &object)?;
         if input.version.is_none() {
@@ -246,7 +261,9 @@ impl OnBucket for CopyObject {
         input: Input<NoFields>,
     ) -> Result<Value, AwsError> {
         let condition = Condition::of(&input.members)?;
-        let (source_bucket, original) = copy_source(&input)?;
+        let (source_bucket, mut original) = copy_source(&input)?;
+        let source_key = ctx.unlock(call, &mut original, CustomerKey::of_copy_source(call, &input.members)?).await?;
+        let key = ctx.new_key(call, &bucket, &input).await?;
         let directive = |name: &str| input.members.get(name).and_then(Value::as_str).unwrap_or("COPY") == "REPLACE";
         let mut attributes = Attributes::of(&input.members)?;
         let is_itself = source_bucket.id == bucket.id
@@ -255,7 +272,9 @@ impl OnBucket for CopyObject {
         let changes = directive("MetadataDirective")
             || attributes.storage_class != original.attributes.storage_class
             || redirect.is_some()
-            || input.members.contains_key("ServerSideEncryption");
+            || input.members.contains_key("ServerSideEncryption")
+            || source_key.is_some()
+            || key.is_some();
         if is_itself && !changes {
             let message = "This copy request is illegal because it is trying to copy an object to itself without changing the \
                            object's metadata, storage class, website redirect location or encryption attributes.";
@@ -271,7 +290,8 @@ impl OnBucket for CopyObject {
         if !directive("TaggingDirective") {
             attributes.tags = original.attributes.tags.clone();
         }
-        let (content, _permit) = ctx.read_for_copy(call, &source_bucket.account, &original, 0..original.bytes).await?;
+        let source = Readable { account: &source_bucket.account, object: &original, key: source_key.as_ref() };
+        let (content, _permit) = ctx.read_for_copy(call, source, 0..original.bytes).await?;
         let requested = original.checksum.as_ref().map(|checksum| checksum.member.as_str());
         let algorithm_member: Map<String, Value> = input
             .members
@@ -282,8 +302,9 @@ impl OnBucket for CopyObject {
         let computed = check(&algorithm_member, requested.filter(|_| algorithm_member.is_empty()), &content).await?;
         let mut object = Object::new(attributes);
         (object.bytes, object.etag, object.checksum) = (original.bytes, computed.etag, Some(computed.checksum));
-        let object = ctx.write_object(call, &bucket, (&input.key, &condition), object, content).await?;
+        let object = ctx.write_object(call, &bucket, (&input.key, &condition), object, content, key.as_ref()).await?;
         let mut response = write_response(&bucket, &input.key, &object);
+        add_context(&mut response, object.encryption.as_ref());
         let mut result = json!({"ETag": response["ETag"].take(), "LastModified": seconds(object.written_unix_ms)});
         crate::attributes::add_checksum(&mut result, object.checksum.as_ref());
         if let Value::Object(members) = &mut response {
@@ -338,7 +359,7 @@ impl OnBucket for GetObjectAttributes {
     on_bucket!(GetObjectAttributes, Access::Read, Plane::Data);
     const MEMBERS: &'static Members = &Members::OBJECT
         .reads(&["ObjectAttributes", "VersionId"])
-        .refuses(CUSTOMER_KEY)
+        .reads(CUSTOMER_KEY)
         .ignores(&["MaxParts", "PartNumberMarker"]);
     const LOADS_OBJECT: bool = true;
     const VERSION_ACTION: Option<&'static str> = Some("s3:GetObjectVersionAttributes");
@@ -346,12 +367,13 @@ impl OnBucket for GetObjectAttributes {
     const HIDES_MISSING_OBJECT: bool = true;
 
     async fn handle(
-        _ctx: &Arc<Context>,
-        _call: &Call,
+        ctx: &Arc<Context>,
+        call: &Call,
         bucket: Bucket,
         input: Input<NoFields>,
     ) -> Result<Value, AwsError> {
-        let object = input.object()?;
+        let mut object = input.object()?;
+        ctx.unlock(call, &mut object, CustomerKey::of(call, &input.members)?).await?;
         let requested = input.members.get("ObjectAttributes").and_then(Value::as_array).cloned().unwrap_or_default();
         let is_requested = |name: &str| requested.iter().any(|one| one == name);
         let mut response = json!({"LastModified": object.written_unix_ms.div_euclid(1_000)});

@@ -3,7 +3,7 @@
 
 use crate::errors::{invalid_request, no_bucket};
 use crate::prelude::*;
-use crate::{checksums, conditions, members, policies};
+use crate::{checksums, conditions, encryption, members, policies};
 use breakwater_aws::{ConditionKeys, Decisions, OperationEntry, Part, ResourcePolicy};
 use breakwater_resources::Names;
 use serde::de::{DeserializeOwned, Deserializer};
@@ -138,6 +138,8 @@ pub struct Input<R> {
     target: Option<Target>,
     source_target: Option<Target>,
     may_list: bool,
+    /// How the upload that the request adds to is encrypted, as members of its first request.
+    upload_members: BTreeMap<String, String>,
     /// Empty for an operation on the bucket.
     pub key: String,
     pub version: Option<String>,
@@ -183,6 +185,7 @@ impl<'de, R: DeserializeOwned> Deserialize<'de> for Input<R> {
             target: None,
             source_target: None,
             may_list: true,
+            upload_members: BTreeMap::new(),
             key: text("Key").unwrap_or_default(),
             version: text("VersionId"),
             source: source.transpose()?,
@@ -210,6 +213,7 @@ impl<T: OnBucket> Adapter<T> {
         let conditions = move |keys: &mut ConditionKeys| {
             let listed = Self::KEYS.as_slice();
             conditions::set_request_keys(keys, content.as_deref(), received_unix_ms, &target.bucket.account);
+            conditions::set_encryption_keys(keys, &input.upload_members);
             conditions::set_member_keys(keys, T::NAME, listed, &input.members);
             conditions::set_bucket_tags(keys, &target.bucket);
             let Some(ObjectName { version, if_match, .. }) = object else { return };
@@ -262,7 +266,12 @@ impl<T: OnBucket> Operation for Adapter<T> {
         let name = input.members.get("Bucket").and_then(Value::as_str).unwrap_or_default();
         let object = T::LOADS_OBJECT.then(|| (&*input.key, input.version.as_deref()));
         let owner = input.members.get("ExpectedBucketOwner");
-        input.target = Some(Target::load(ctx, call, T::NAME, name, owner, object).await?);
+        let target = Target::load(ctx, call, T::NAME, name, owner, object).await?;
+        if T::ACTION == "s3:PutObject" && T::MEMBERS.has("UploadId") {
+            let id = input.members.get("UploadId").and_then(Value::as_str).unwrap_or_default();
+            input.upload_members = ctx.policy_members(call, &target.bucket, (&input.key, id)).await?;
+        }
+        input.target = Some(target);
         if let Some(Source { bucket, key, version }) = input.source.as_ref().filter(|_| T::MEMBERS.has("CopySource")) {
             let (owner, object) = (input.members.get("ExpectedSourceBucketOwner"), Some((&**key, version.as_deref())));
             input.source_target = Some(Target::load(ctx, call, T::NAME, bucket, owner, object).await?);
@@ -318,7 +327,8 @@ impl<T: OnBucket> Operation for Adapter<T> {
             input.target.as_ref().ok_or_else(|| AwsError::internal("the bucket wasn't loaded"))?.bucket.clone();
         T::MEMBERS.apply(&mut input.members)?;
         checksums::check_document(call, T::NAME == "CompleteMultipartUpload").await?;
-        T::handle(ctx, call, bucket, input).await
+        let key_digest = input.members.get("SSECustomerKeyMD5").cloned();
+        Ok(encryption::add_key_digest(T::handle(ctx, call, bucket, input).await?, key_digest))
     }
 }
 

@@ -64,13 +64,14 @@ pub fn check(document: &str, bucket: &Bucket, is_upgraded: bool) -> Result<(), A
     Ok(())
 }
 
-/// Whether the policy allows a service to put an object for an account.
-pub fn allows_delivery(sender: Sender<'_>, bucket: &Bucket, key: &str) -> bool {
+/// Whether the policy allows a service to put an object for an account. `members` request its encryption.
+pub fn allows_delivery(sender: Sender<'_>, bucket: &Bucket, key: &str, members: &Map<String, Value>) -> bool {
     let stored = bucket.policy.as_deref().and_then(|document| for_authorization(document, &bucket.principal_ids));
     let Some(ResourcePolicy { policy, .. }) = stored else { return false };
     let mut keys = ConditionKeys::default();
     conditions::set_request_keys(&mut keys, None, 0, &bucket.account);
     conditions::set_bucket_tags(&mut keys, bucket);
+    conditions::set_encryption_keys(&mut keys, &conditions::upload_members(members));
     keys.set("s3:ObjectCreationOperation", "true");
     keys.set("aws:PrincipalIsAWSService", "true");
     keys.set("aws:PrincipalServiceName", sender.service);

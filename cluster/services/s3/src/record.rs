@@ -116,6 +116,7 @@ pub fn random_id() -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Piece {
     pub id: [u8; 16],
+    /// The size of the plaintext. An encrypted blob is slightly longer.
     pub bytes: u64,
 }
 
@@ -129,6 +130,7 @@ impl Piece {
 pub struct Checksum {
     /// The name of the request member, as `ChecksumCRC32`.
     pub member: String,
+    /// In the records of encrypted objects and parts it is encrypted too, because it reveals short contents.
     pub value: String,
     /// Whether it covers the object's contents rather than the checksums of its parts.
     pub is_full_object: bool,
@@ -143,6 +145,33 @@ pub struct Attributes {
     pub tags: BTreeMap<String, String>,
     /// Empty for STANDARD.
     pub storage_class: String,
+}
+
+/// How to derive the key of an object with SSE-KMS or SSE-C.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Encryption {
+    /// Random. It gives each object its own key, although objects share bucket keys and clients' keys.
+    pub salt: [u8; 32],
+    pub source: KeySource,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum KeySource {
+    Kms(WrappedKey),
+    /// The fingerprint is a salted HMAC under the client's key. Nothing else of that key is stored.
+    Customer {
+        fingerprint: [u8; 32],
+    },
+}
+
+/// A data key of KMS.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WrappedKey {
+    pub key_arn: String,
+    /// The complete encryption context, including `aws:s3:arn`.
+    pub context: BTreeMap<String, String>,
+    pub ciphertext: Vec<u8>,
+    pub is_bucket_key: bool,
 }
 
 /// A version of an object, or a delete marker.
@@ -161,6 +190,8 @@ pub struct Object {
     pub pieces: Vec<Piece>,
     /// Replaces the pieces by another service's blob, which isn't deleted with the object.
     pub external_blob: Option<String>,
+    /// None for SSE-S3: only the blob store encrypts the contents.
+    pub encryption: Option<Encryption>,
 }
 
 impl Object {
@@ -176,6 +207,7 @@ impl Object {
             attributes,
             pieces: Vec::new(),
             external_blob: None,
+            encryption: None,
         }
     }
 
@@ -201,6 +233,10 @@ pub struct Upload {
     /// The member name of the parts' checksums. Empty if the client chose no algorithm.
     pub checksum: String,
     pub is_full_object: bool,
+    /// The parts and the completed object share it.
+    pub encryption: Option<Encryption>,
+    /// The members of CreateMultipartUpload that set condition keys for the upload's later requests.
+    pub policy_members: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,6 +1,7 @@
 //! Operations that read and change a bucket's configuration.
 
 use crate::attributes::{BUCKET_TAGS_MAX, describe_tags, tag_set};
+use crate::encryption::{CONFIGURATION as ENCRYPTION, Rule};
 use crate::errors::not_implemented;
 use crate::lifecycle::{self, LIFECYCLE, SIZE};
 use crate::objects::owner_acl;
@@ -12,7 +13,6 @@ pub const PUBLIC_ACCESS: &str = "PublicAccessBlockConfiguration";
 /// This setting exists only while attribute-based access control is enabled.
 pub const ABAC: &str = "AbacStatus";
 pub const OWNERSHIP: &str = "OwnershipControls";
-const ENCRYPTION: &str = "ServerSideEncryptionConfiguration";
 
 /// The Block Public Access settings of new buckets.
 pub fn block_all_public_access() -> Value {
@@ -216,10 +216,7 @@ setting!(DeleteBucketPolicy, Access::PermissionsManagement, "DeleteBucketPolicy"
         .await
 });
 
-setting!(GetBucketEncryption, Access::Read, "GetEncryptionConfiguration", |it| {
-    let rule = json!({"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}, "BucketKeyEnabled": false});
-    Ok(stored_setting(it.bucket, ENCRYPTION)?.unwrap_or(json!({ENCRYPTION: {"Rules": [rule]}})))
-});
+setting!(GetBucketEncryption, Access::Read, "GetEncryptionConfiguration", |it| Ok(Rule::of(it.bucket)?.describe()));
 
 setting!(
     PutBucketEncryption,
@@ -227,21 +224,11 @@ setting!(
     "PutEncryptionConfiguration",
     members = Members::DOCUMENT.reads(&[ENCRYPTION]),
     |it| {
-        let rules =
-            it.members.get(ENCRYPTION).and_then(|requested| requested["Rules"].as_array()).cloned().unwrap_or_default();
-        let is_sse_s3 = |rule: &Value| rule["ApplyServerSideEncryptionByDefault"]["SSEAlgorithm"] == "AES256";
-        if !rules.iter().all(is_sse_s3) {
-            return Err(not_implemented("Encryption of objects under KMS keys"));
+        let rule = Rule::parse(it.members.get(ENCRYPTION).unwrap_or(&Value::Null))?;
+        if rule.is_kms() {
+            it.ctx.check_upgraded()?;
         }
-        let has_key = |rule: &Value| {
-            rule["ApplyServerSideEncryptionByDefault"]["KMSMasterKeyID"].as_str().is_some_and(|key| !key.is_empty())
-        };
-        if rules.iter().any(has_key) {
-            let message =
-                "a KMSMasterKeyID is not applicable if the default sse algorithm is not aws:kms or aws:kms:dsse";
-            return Err(errors::invalid_argument(message));
-        }
-        store_setting(it.ctx, it.call, it.bucket, it.members, ENCRYPTION).await
+        it.ctx.change_bucket(it.call, it.bucket, &|changed| rule.store(changed)).await
     }
 );
 

@@ -3,10 +3,12 @@
 use crate::tasks::{ApplyLifecycleRules, CollectGarbage};
 use crate::{COPIES_KIB_MAX, Context, SERVICE};
 use breakwater_resources::Platform;
+use breakwater_service_keys::{DataKeyCache, Keys, ServiceKeys};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
-pub fn start(platform: &Platform) -> Arc<Context> {
+pub fn start(platform: &Platform, keys: Arc<Keys>) -> Arc<Context> {
+    let keys = ServiceKeys::new(platform, keys, "s3.amazonaws.com");
     let context = Arc::new(Context {
         meta: platform.meta.clone(),
         blobs: platform.blobs.clone(),
@@ -14,6 +16,8 @@ pub fn start(platform: &Platform) -> Arc<Context> {
         region: platform.region.clone(),
         formats: platform.formats.clone(),
         copies: Arc::new(Semaphore::new(COPIES_KIB_MAX)),
+        bucket_keys: DataKeyCache::new(keys.clone()),
+        keys,
     });
     platform.tasks.spawn(CollectGarbage(context.clone()));
     platform.tasks.spawn(ApplyLifecycleRules(context.clone()));

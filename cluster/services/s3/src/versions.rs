@@ -3,6 +3,7 @@
 //! Each change is one transaction. It fails if the key was changed concurrently, and also deletes contents that are no
 //! longer referenced.
 
+use crate::encryption::ObjectKey;
 use crate::errors::{conflict, from_blobs, no_bucket, no_key, no_version, precondition};
 use crate::prelude::*;
 use crate::record::{Garbage, NULL, PendingDeletion, Piece, Versioning, bucket_key, pending_key, random_id};
@@ -221,24 +222,32 @@ impl Context {
         Ok(found.record)
     }
 
-    /// Stores an object with `content`, or with the pieces that it already has.
+    /// Stores an object with `content`, encrypted if there is a key. The result has its checksum in plaintext.
     #[boxed]
-    pub async fn write_object(
+    pub(crate) async fn write_object(
         &self,
         call: &Call,
         bucket: &Bucket,
         (key, condition): (&str, &Condition),
         mut new: Object,
-        content: Bytes,
+        mut content: Bytes,
+        object_key: Option<&ObjectKey>,
     ) -> Result<Object, AwsError> {
         let mut bucket = bucket.clone();
         if !content.is_empty() {
             new.pieces = vec![Piece { id: rand::random(), bytes: content.len() as u64 }];
         }
+        let checksum = new.checksum.clone();
+        if let Some(object_key) = object_key {
+            object_key.seal_record(&mut new)?;
+            if let Some(piece) = new.pieces.first() {
+                content = object_key.seal_contents(&piece.blob(&bucket.account), content).await?;
+            }
+        }
         for attempt in 0..ATTEMPTS_MAX {
             let plan = self.plan_write(call, &bucket, (key, condition), &mut new).await?;
             if self.commit_with_contents(call, &bucket, plan, &new.pieces, &content).await? {
-                return Ok(new);
+                return Ok(Object { checksum, ..new });
             }
             bucket = self.reload_bucket(call, &bucket, attempt).await?;
         }

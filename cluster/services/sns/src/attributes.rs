@@ -11,6 +11,7 @@ use breakwater_policy::{Policy, Use};
 /// AWS's limit for a filter policy, the largest of the attributes.
 const VALUE_BYTES_MAX: usize = 256 << 10;
 const DISPLAY_CHARS_MAX: usize = 100;
+const KEY_ID_BYTES_MAX: usize = 2_048;
 const CONTENT_TYPE: &str = "text/plain; charset=UTF-8";
 const ACTIONS: [&str; 8] = [
     "SNS:GetTopicAttributes",
@@ -144,7 +145,9 @@ pub fn set_topic(topic: &mut Topic, name: &str, value: &str) -> Result<(), AwsEr
         }
         "ArchivePolicy" => return Err(invalid_attribute("ArchivePolicy is not supported in this Region")),
         _ if is_sample_rate(name) && value == "0" => return Ok(()),
-        "KmsMasterKeyId" => return Err(invalid_attribute("KmsMasterKeyId is not supported in this Region")),
+        // As at AWS, the key isn't looked up until a message is published.
+        "KmsMasterKeyId" if value.len() <= KEY_ID_BYTES_MAX => {}
+        "KmsMasterKeyId" => return Err(invalid_attribute("KmsMasterKeyId: the value is too long")),
         _ if is_sample_rate(name) || name.ends_with("FeedbackRoleArn") => {
             return Err(invalid_attribute(format!("{name}: delivery status logging is not supported in this Region")));
         }

@@ -9,7 +9,8 @@ use crate::signing::Signer;
 use breakwater_aws::Arn;
 use breakwater_meta::{MetaClient, Mirror};
 use breakwater_resources::{Api, Location, ResourceKind};
-use breakwater_types::formats::{Formats, METRICS};
+use breakwater_service_keys::{DataKeyCache, ServiceKeys};
+use breakwater_types::formats::{Formats, METRICS, RECOVERY};
 use breakwater_types::{AccountId, Region, SharedClock};
 use futures::future::BoxFuture;
 use std::sync::OnceLock;
@@ -36,6 +37,8 @@ pub struct Context {
     pub backlog: Backlog,
     /// It is set shortly after the node has started.
     pub signer: OnceLock<Signer>,
+    pub keys: ServiceKeys,
+    pub data_keys: DataKeyCache,
 }
 
 pub fn invalid(what: impl std::fmt::Display) -> AwsError {
@@ -137,6 +140,14 @@ impl Context {
     /// Rejects queues and FIFO topics during an upgrade, because nodes of an older release would drop their messages.
     pub fn check_format(&self) -> Result<(), AwsError> {
         match self.formats.active() >= METRICS {
+            true => Ok(()),
+            false => Err(AwsError::unavailable("the region still has nodes of an older build")),
+        }
+    }
+
+    /// Rejects a KMS key during an upgrade, because nodes of an older release would store messages without it.
+    pub(crate) fn check_encryption_format(&self, topic: &Topic) -> Result<(), AwsError> {
+        match topic.key_id().is_none() || self.formats.active() >= RECOVERY {
             true => Ok(()),
             false => Err(AwsError::unavailable("the region still has nodes of an older build")),
         }

@@ -10,6 +10,7 @@ mod attributes;
 mod backlog;
 mod confirmation;
 mod context;
+mod encryption;
 mod envelope;
 mod fifo;
 pub mod filter;
@@ -36,7 +37,7 @@ pub use context::Context;
 pub use service_message::ServiceMessage;
 pub use start::{Settings, start};
 pub use topic_permissions::TopicPermissions;
-pub use undelivered::{Undelivered, undelivered};
+pub use undelivered::{Undelivered, decrypt_undelivered, undelivered};
 
 use breakwater_aws::{OperationEntry, Protocol, Service};
 use breakwater_resources::{AddTags, ListTags, RemoveTags, resource_entry};

@@ -1,10 +1,12 @@
 //! Publish and PublishBatch.
 
 use crate::attributes::filter;
+use crate::encryption::{MessageKey, from_kms};
 use crate::fifo::{self, Next};
 use crate::filter::{Budget, BudgetExceeded, attribute_values};
 use crate::prelude::*;
 use crate::record::{Delivery, Message, MessageKind, delivery_key, message_key};
+use breakwater_service_keys::Actor;
 use std::cell::LazyCell;
 use uuid::Uuid;
 
@@ -115,12 +117,17 @@ impl MessageInput {
                 .collect::<Result<_, AwsError>>()?,
             kind: MessageKind::Notification,
             order: None,
+            sealed: None,
         })
     }
 }
 
 /// Returns the writes that store a message and its deliveries. There are none if no subscription matches.
-pub fn deliveries(subscriptions: &[Subscription], message: &Message) -> Result<Vec<Op>, AwsError> {
+pub fn deliveries(
+    subscriptions: &[Subscription],
+    message: &Message,
+    key: Option<&MessageKey>,
+) -> Result<Vec<Op>, AwsError> {
     // Each is parsed once for all filter policies. A body that isn't a JSON object matches nothing; so does a message
     // without attributes.
     let body = LazyCell::new(|| serde_json::from_str(message.texts.get("default")?).ok().filter(Value::is_object));
@@ -142,7 +149,7 @@ pub fn deliveries(subscriptions: &[Subscription], message: &Message) -> Result<V
         }
     }
     if !ops.is_empty() {
-        ops.push(put(message_key(&message.id), message)?);
+        ops.push(put(message_key(&message.id), &message.seal(key)?)?);
     }
     Ok(ops)
 }
@@ -162,6 +169,8 @@ struct Destination {
     scope: Scope,
     topic: Topic,
     subscriptions: Vec<Subscription>,
+    /// None if the topic has no KMS key.
+    key: Option<MessageKey>,
 }
 
 impl Context {
@@ -169,7 +178,14 @@ impl Context {
         let (scope, Versioned { record: topic, .. }) = self.topic(call, arn).await?;
         let subscriptions = self.subscriptions(call, &scope, &topic.name).await?;
         self.check_backlog(&scope.account)?;
-        Ok(Destination { scope, topic, subscriptions })
+        let key = match self.topic_key(&scope, &topic, call.deadline).await.map_err(from_kms)? {
+            Some(key) => {
+                let topic_arn = Namespace(&scope).topic_arn(&topic.name);
+                Some(self.publisher_key(Actor::Caller(call), &key, &topic_arn).await.map_err(from_kms)?)
+            }
+            None => None,
+        };
+        Ok(Destination { scope, topic, subscriptions, key })
     }
 
     /// Returns the message's id once the message and its deliveries are stored. Each message has its own transaction,
@@ -181,13 +197,13 @@ impl Context {
         input: &MessageInput,
         receipt: Option<&[u8]>,
     ) -> Result<Value, AwsError> {
-        let Destination { scope, topic, subscriptions } = destination;
+        let Destination { scope, topic, subscriptions, key } = destination;
         let message = input.message(scope, topic, self.clock.unix_ms())?;
         let (group, id) = (input.message_group_id.as_deref(), input.message_deduplication_id.as_deref());
         if let Some(ids) = fifo::ids(topic, group, id, &input.message)? {
             return self.publish_in_order(call, destination, message, &ids, receipt).await;
         }
-        let ops = deliveries(subscriptions, &message)?;
+        let ops = deliveries(subscriptions, &message, key.as_ref())?;
         let response = json!({"MessageId": message.id});
         if !ops.is_empty() {
             let change = || Change { compares: vec![], ops: ops.clone(), response: response.clone() };
@@ -199,7 +215,7 @@ impl Context {
     async fn publish_in_order(
         &self,
         call: &Call,
-        Destination { scope, topic, subscriptions }: &Destination,
+        Destination { scope, topic, subscriptions, key }: &Destination,
         message: Message,
         ids: &(String, String),
         receipt: Option<&[u8]>,
@@ -222,7 +238,7 @@ impl Context {
             };
             let response = describe(&message.id, order.sequence);
             message.order = Some(order);
-            ops.extend(deliveries(subscriptions, &message)?);
+            ops.extend(deliveries(subscriptions, &message, key.as_ref())?);
             Ok(with_receipt(Change { compares, ops, response }, receipt))
         };
         self.store().note(call, plan).await.map(|(response, _)| response)

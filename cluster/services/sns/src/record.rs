@@ -27,6 +27,13 @@ pub struct Topic {
     pub principal_ids: PrincipalIds,
 }
 
+impl Topic {
+    /// The id, alias or ARN of the KMS key for new messages.
+    pub fn key_id(&self) -> Option<&str> {
+        self.attributes.get("KmsMasterKeyId").map(String::as_str)
+    }
+}
+
 /// The `locate` of [`crate::Context`] resolves the ARNs of topics, which may be in another account.
 pub const TOPIC: ResourceKind =
     ResourceKind { not_found: |_| no_topic(), ..ResourceKind::tagged::<Topic>(&API, "topic") };
@@ -93,6 +100,18 @@ pub struct Message {
     pub kind: MessageKind,
     /// Only messages of FIFO topics have one.
     pub order: Option<Order>,
+    /// In a topic with a KMS key, this holds the subject, the texts, the attributes and the deduplication id. Their own
+    /// fields are then empty.
+    pub sealed: Option<Sealed>,
+}
+
+/// A value that is encrypted under a data key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sealed {
+    /// The topic's key at the time of publishing.
+    pub key_arn: String,
+    pub wrapped_key: Vec<u8>,
+    pub ciphertext: Vec<u8>,
 }
 
 /// The position of a message in its FIFO topic.

@@ -1,13 +1,16 @@
 //! Messages that the region's own services publish, such as CloudWatch's alarm notifications.
 
 use crate::context::{Context, SnsArn};
+use crate::encryption::{MessageKey, from_kms};
 use crate::fifo::is_fifo;
 use crate::publish::{SUBJECT_CHARS_MAX, deliveries};
 use crate::record::{Message, MessageKind, Namespace, Subscription, Topic};
+use breakwater_aws::AwsError;
 use breakwater_build::boxed;
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{MetaError, Op, RangeRequest};
 use breakwater_policy::{Caller, CallerKind, Context as ConditionKeys, Named, Policy, Question, Sources, Use, decide};
+use breakwater_service_keys::{Actor, Authority, ServiceCall};
 use breakwater_types::Scope;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
@@ -64,6 +67,27 @@ impl ServiceMessage<'_> {
         decide(&question, &sources).is_allowed()
     }
 
+    /// Returns the data key for the message, if the topic has a KMS key.
+    async fn key(
+        &self,
+        ctx: &Context,
+        scope: &Scope,
+        topic: &Topic,
+        deadline: Instant,
+    ) -> Result<Result<Option<MessageKey>, AwsError>, MetaError> {
+        let key = match ctx.topic_key(scope, topic, deadline).await {
+            Ok(Some(key)) => key,
+            Err(e) if e.status >= 500 => return Err(MetaError::NotApplied(e.to_string())),
+            other => return Ok(other.map(|_| None)),
+        };
+        // An outage of KMS must not stop the caller's own change, such as a failover. So it rejects the message, and
+        // leaves the caller half of its time.
+        let deadline = deadline - deadline.saturating_duration_since(Instant::now()) / 2;
+        let authority = Authority::KeyPolicy { principal: self.service, source_arn: self.source_arn };
+        let publisher = Actor::Service(ServiceCall { authority, account: &self.scope.account, deadline });
+        Ok(ctx.publisher_key(publisher, &key, self.topic_arn).await.map(Some))
+    }
+
     /// Returns the writes that publish the message. The caller adds them to its own transaction, so the message is
     /// published exactly if that commits. The inner error is the reason why the topic rejects the message.
     #[boxed]
@@ -85,6 +109,10 @@ impl ServiceMessage<'_> {
         if let Err(full) = ctx.check_backlog(&scope.account) {
             return Ok(Err(full.message.into_owned()));
         }
+        let key = match self.key(ctx, &scope, &topic, deadline).await?.map_err(from_kms) {
+            Ok(key) => key,
+            Err(e) => return Ok(Err(format!("Failed to use the topic's KMS key: {}: {}", e.code, e.message))),
+        };
         let message = Message {
             id: Uuid::new_v4().to_string(),
             topic: topic.name,
@@ -94,10 +122,11 @@ impl ServiceMessage<'_> {
             attributes: BTreeMap::new(),
             kind: MessageKind::Notification,
             order: None,
+            sealed: None,
             scope: scope.clone(),
         };
         let subscriptions: Vec<Subscription> = all(ctx, &namespace.subscriptions(name), deadline).await?;
-        Ok(deliveries(&subscriptions, &message).map_err(|e| e.message.into_owned()))
+        Ok(deliveries(&subscriptions, &message, key.as_ref()).map_err(|e| e.message.into_owned()))
     }
 }
 

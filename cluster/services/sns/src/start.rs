@@ -9,6 +9,7 @@ use crate::tasks::{CollectGarbage, Deliver, LoadSigningKey};
 use crate::{Context, SERVICE};
 use breakwater_meta::records::{NODES, NodeRecord, from_stored};
 use breakwater_resources::Platform;
+use breakwater_service_keys::{DataKeyCache, Keys, ServiceKeys};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -22,7 +23,8 @@ pub struct Settings {
     pub ca_pem: Vec<u8>,
 }
 
-pub fn start(platform: &Platform, settings: Settings) -> Result<Arc<Context>, String> {
+pub fn start(platform: &Platform, settings: Settings, keys: Arc<Keys>) -> Result<Arc<Context>, String> {
+    let keys = ServiceKeys::new(platform, keys, "sns.amazonaws.com");
     let context = Arc::new(Context {
         pending: platform.mirror(b"sns/"),
         meta: platform.meta.clone(),
@@ -34,6 +36,8 @@ pub fn start(platform: &Platform, settings: Settings) -> Result<Arc<Context>, St
         fifo_publishers: KeyedLimit::new(1),
         backlog: Default::default(),
         signer: Default::default(),
+        data_keys: DataKeyCache::new(keys.clone()),
+        keys,
     });
     let nodes = platform.nodes.clone();
     let host_of = move |address| {

@@ -108,6 +108,7 @@ pub fn confirmation(
         attributes: BTreeMap::new(),
         kind,
         order: None,
+        sealed: None,
     };
     let delivery = Delivery { subscription: subscription.clone() };
     Ok([put(message_key(&message.id), &message)?, put(delivery_key(&message.id, &subscription.id), &delivery)?])

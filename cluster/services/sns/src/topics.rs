@@ -67,6 +67,7 @@ impl ResourceOperation for CreateTopic {
         for (name, value) in &request.attributes {
             set_topic(&mut topic, name, value)?;
         }
+        ctx.check_encryption_format(&topic)?;
         if let Some(policy) = topic.attributes.get("Policy") {
             topic.principal_ids = resolve_principals(ctx, call, policy).await?;
         }
@@ -173,6 +174,7 @@ impl ResourceOperation for SetTopicAttributes {
             let (_, mut stored) = ctx.topic(call, &request.topic_arn).await?;
             let (name, value) = (&request.attribute_name, &request.attribute_value);
             set_topic(&mut stored.record, name, value).map_err(without_reason_prefix)?;
+            ctx.check_encryption_format(&stored.record)?;
             if name == "Policy" {
                 stored.record.principal_ids = resolve_principals(ctx, call, value).await?;
             }

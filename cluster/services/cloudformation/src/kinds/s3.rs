@@ -19,6 +19,7 @@ fn encryption(id: &str, properties: &Properties) -> Option<Step> {
     let rules = properties.get("BucketEncryption")?["ServerSideEncryptionConfiguration"].as_array()?;
     let rule = |rule: &Value| {
         json!({"ApplyServerSideEncryptionByDefault": rule["ServerSideEncryptionByDefault"],
+               "BlockedEncryptionTypes": rule["BlockedEncryptionTypes"],
                "BucketKeyEnabled": rule.get("BucketKeyEnabled").cloned().unwrap_or(false.into())})
     };
     let rules: Vec<Value> = rules.iter().map(rule).collect();
@@ -150,7 +151,6 @@ pub const BUCKET: Kind = Kind {
     ],
     ignored: &[
         "AnalyticsConfigurations",
-        "BucketEncryption/ServerSideEncryptionConfiguration/BlockedEncryptionTypes",
         "BucketNamePrefix",
         "BucketNamespace",
         "DefaultStorageClass",

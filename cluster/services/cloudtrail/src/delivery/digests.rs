@@ -1,7 +1,7 @@
 //! Chains of digests: each names the files since the one before, and that one.
 
 use super::files::{self, Told};
-use super::round::{described, error_code};
+use super::round::{PutError, described};
 use super::state::{PAGE, STEP, State};
 use super::{Delivery, keys};
 use breakwater_audit::trails::{self, Delivery as Progress, LastDigest, LogFile, Trail};
@@ -130,12 +130,12 @@ impl Delivery {
             ("x-amz-meta-signature", signature.as_str()),
             ("x-amz-meta-signature-algorithm", files::SIGNATURE_ALGORITHM),
         ]);
-        let Err(e) = self.put(state, file, metadata, ops).await? else { return Ok(()) };
-        if let Some(code) = error_code(&e).filter(|code| state.progress.digest_error.as_deref() != Some(code)) {
-            let progress = Progress { digest_error: Some(code.to_owned()), ..state.progress.clone() };
+        let Err(PutError { code, reason }) = self.put(state, file, metadata, ops).await else { return Ok(()) };
+        if code.is_some() && code != state.progress.digest_error {
+            let progress = Progress { digest_error: code, ..state.progress.clone() };
             self.note(state, progress, vec![]).await?;
         }
-        Err(e.to_string())
+        Err(reason)
     }
 }
 

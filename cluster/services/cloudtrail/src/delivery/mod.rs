@@ -15,9 +15,11 @@ mod task;
 pub(crate) use task::DeliveryTask;
 
 use breakwater_audit::AuditService;
+use breakwater_aws::AwsError;
 use breakwater_blobs::{Also, Blobs};
 use breakwater_meta::MetaClient;
 use breakwater_types::{AccountId, Region, SharedClock};
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use keys::SigningKey;
 use std::collections::{BTreeMap, HashMap};
@@ -42,8 +44,17 @@ pub trait Buckets: Send + Sync + 'static {
         account: &'a AccountId,
         bucket: &'a str,
         file: Delivered<'a>,
-    ) -> BoxFuture<'a, Result<Also, String>>;
+    ) -> BoxFuture<'a, Result<BucketEntry, AwsError>>;
 }
+
+pub struct BucketEntry {
+    pub also: Also,
+    /// Replaces the blob's contents if the bucket's default is SSE-KMS.
+    pub encrypted: Option<Bytes>,
+}
+
+/// The metadata of a blob has this key if only S3 can decrypt it.
+pub(crate) const ENCRYPTION_METADATA: &str = "x-amz-server-side-encryption";
 
 /// A file on its way into a bucket.
 #[derive(Clone, Copy)]
@@ -53,6 +64,7 @@ pub struct Delivered<'a> {
     pub contents: &'a [u8],
     /// Headers in lower case.
     pub described: &'a BTreeMap<String, String>,
+    pub trail_arn: &'a str,
 }
 
 pub struct Delivery {

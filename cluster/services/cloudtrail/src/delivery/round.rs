@@ -2,14 +2,15 @@
 
 use super::place::{Place, place, settles};
 use super::state::{Known, State};
-use super::{Delivered, Delivery, files};
+use super::{BucketEntry, Delivered, Delivery, ENCRYPTION_METADATA, files};
 use breakwater_audit::trails::{self, Delivery as Progress, Trail};
 use breakwater_audit::{Arrivals, AuditService};
 use breakwater_aws::Event;
-use breakwater_blobs::{BlobError, BlobInfo};
+use breakwater_blobs::BlobError;
 use breakwater_meta::Op;
 use breakwater_meta::records::to_stored;
 use breakwater_resources::{Pass, TaskError};
+use breakwater_types::Scope;
 use rand::Rng;
 use rand::distr::Alphanumeric;
 use std::collections::BTreeMap;
@@ -22,8 +23,14 @@ const PUT: Duration = Duration::from_secs(60);
 /// An idle trail's cursor is written down when it has got so far.
 const CURSOR_STEP: u64 = 100_000;
 
+pub(super) struct PutError {
+    /// The error for the trail's status. None if the trail was changed concurrently.
+    pub(super) code: Option<String>,
+    pub(super) reason: String,
+}
+
 /// What of a failed put the trail's status tells: as S3's errors are called.
-pub(super) fn error_code(e: &BlobError) -> Option<&'static str> {
+fn error_code(e: &BlobError) -> Option<&'static str> {
     match e {
         // Somebody else has changed the trail, or delivers it: nothing failed.
         BlobError::CompareFailed => None,
@@ -133,17 +140,17 @@ impl Delivery {
         if state.trail.validated {
             ops.push(Op::put(trails::file_key(&state.trail, progress.files), to_stored(&named)?));
         }
-        match self.put(state, file, described([]), ops).await? {
-            Ok(_) => {
+        match self.put(state, file, described([]), ops).await {
+            Ok(()) => {
                 tracing::debug!(name = state.trail.name, count, up_to, "events are delivered");
                 Ok(more)
             }
-            Err(e) => {
-                if let Some(code) = error_code(&e).filter(|code| state.progress.error.as_deref() != Some(code)) {
-                    let progress = Progress { error: Some(code.to_owned()), ..state.progress.clone() };
+            Err(PutError { code, reason }) => {
+                if code.is_some() && code != state.progress.error {
+                    let progress = Progress { error: code, ..state.progress.clone() };
                     self.note(state, progress, vec![]).await?;
                 }
-                Err(e.to_string())
+                Err(reason)
             }
         }
     }
@@ -155,16 +162,25 @@ impl Delivery {
         &self,
         state: &State,
         file: files::File,
-        described: BTreeMap<String, String>,
+        mut described: BTreeMap<String, String>,
         ops: Vec<Op>,
-    ) -> Result<Result<BlobInfo, BlobError>, String> {
+    ) -> Result<(), PutError> {
         let (account, bucket) = (&state.trail.account, &state.trail.bucket);
         let blob = format!("s3/{bucket}/{}", file.object);
-        let delivered = Delivered { key: &file.object, blob: &blob, contents: &file.compressed, described: &described };
-        let mut also = self.buckets.entry(account, bucket, delivered).await?;
+        let trail_arn = &crate::shapes::arn(&Scope::new(account.clone(), self.region.clone()), &state.trail.name);
+        let delivered =
+            Delivered { key: &file.object, blob: &blob, contents: &file.compressed, described: &described, trail_arn };
+        let entry = self.buckets.entry(account, bucket, delivered).await;
+        let BucketEntry { mut also, encrypted } =
+            entry.map_err(|e| PutError { code: Some(e.code.to_string()), reason: e.to_string() })?;
+        if encrypted.is_some() {
+            described.insert(ENCRYPTION_METADATA.to_owned(), "aws:kms".to_owned());
+        }
         also.compares.extend(state.unchanged());
         also.ops.extend(ops);
-        Ok(self.blobs.put(&blob, file.compressed.into(), described, also, Instant::now() + PUT).await)
+        let contents = encrypted.unwrap_or_else(|| file.compressed.into());
+        let stored = self.blobs.put(&blob, contents, described, also, Instant::now() + PUT).await;
+        stored.map(drop).map_err(|e| PutError { code: error_code(&e).map(str::to_owned), reason: e.to_string() })
     }
 }
 

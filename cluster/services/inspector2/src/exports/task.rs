@@ -61,28 +61,20 @@ fn error_code(error: &AwsError) -> &'static str {
     match &*error.code {
         code if code.starts_with("AccessDenied") => "INVALID_PERMISSIONS",
         "NoSuchBucket" | "InvalidBucketName" => "BUCKET_NOT_FOUND",
-        "MalformedKey" => "MALFORMED_KMS_KEY",
+        code if code.starts_with("KMS.") => "MALFORMED_KMS_KEY",
         report::NO_FINDINGS => "NO_FINDINGS_FOUND",
         _ => "INTERNAL_ERROR",
     }
 }
 
-/// S3 can't encrypt with the key yet. Checking it keeps a request that would fail at AWS from succeeding here.
-async fn check_key(client: &Client, key_arn: &str) -> Result<(), AwsError> {
-    let input = json!({"KeyId": key_arn, "KeySpec": "AES_256"});
-    match client.call::<Value>("kms", "GenerateDataKeyWithoutPlaintext", input).await {
-        Ok(_) => Ok(()),
-        Err(e) if is_transient(&e) || e.code.starts_with("AccessDenied") => Err(e),
-        Err(e) => Err(AwsError::client("MalformedKey", format!("The KMS key can't be used: {}", e.message))),
-    }
-}
-
 async fn write(ctx: &Context, client: &Client, scope: &Scope, export: &Export) -> Result<(), AwsError> {
-    check_key(client, &export.destination.kms_key_arn).await?;
     let prefix = export.destination.key_prefix.as_deref().unwrap_or_default().trim_end_matches('/');
     let object = |name: String, content_type: &str| {
         let key = if prefix.is_empty() { name } else { format!("{prefix}/{name}") };
-        json!({"Bucket": export.destination.bucket_name, "Key": key, "ContentType": content_type})
+        json!({
+            "Bucket": export.destination.bucket_name, "Key": key, "ContentType": content_type,
+            "ServerSideEncryption": "aws:kms", "SSEKMSKeyId": export.destination.kms_key_arn,
+        })
     };
     let (format_name, render): (_, sbom::Render) = match export.format {
         Format::Csv | Format::Json => {

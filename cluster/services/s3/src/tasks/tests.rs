@@ -3,6 +3,7 @@
 use super::{ApplyLifecycleRules, CollectGarbage};
 use crate::prelude::*;
 use crate::record::{PendingDeletion, UploadedPart, bucket_key, part_key, pending_key};
+use breakwater_kms_contract::{Keys, KmsNodes, record};
 use breakwater_service_testkit::TestNode;
 use std::collections::HashMap;
 
@@ -10,7 +11,11 @@ const UNREADABLE: [u8; 1] = [0xff];
 
 async fn start_with_bucket() -> (TestNode, Arc<Context>, Bucket) {
     let node = TestNode::start().await.unwrap();
-    let ctx = crate::start(&node.platform);
+    let platform = &node.platform;
+    let (mirror, nodes) =
+        (platform.mirror(record::PREFIX), KmsNodes::new(platform.transport.clone(), platform.nodes.clone(), None));
+    let keys = Keys::new(mirror, nodes, platform.meta.clone(), platform.region.clone(), platform.clock.clone());
+    let ctx = crate::start(platform, Arc::new(keys));
     node.invoke("s3", "CreateBucket", json!({"Bucket": "photos"})).await.unwrap();
     let bucket = node.get(&bucket_key("photos")).await.unwrap().unwrap();
     (node, ctx, bucket)

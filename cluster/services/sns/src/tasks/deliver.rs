@@ -5,12 +5,13 @@
 
 use crate::attributes;
 use crate::context::Context;
+use crate::encryption::MessageKey;
 use crate::http::{SendError, Sender};
 use crate::keyed_limit::KeyedLimit;
 use crate::protocols::Protocols;
 use crate::record::{DELIVERIES, Delivery, Message, MessageKind, Namespace, Subscription, Topic, message_key};
 use crate::retry_policy::RetryPolicy;
-use crate::undelivered;
+use crate::undelivered::{self, Undelivered};
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{Compare, MetaError, Mirror, Op, Txn};
 use breakwater_resources::{Leadership, Pass, Task, TaskError, crash_guard};
@@ -27,6 +28,11 @@ const ENDPOINT_CONCURRENCY_MAX: usize = 8;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 const DEAD_LETTER_ATTEMPTS: usize = 5;
+/// How long after publishing an encrypted message waits for its key: as long as deliveries to queues are retried.
+const KEY_WAIT_MS_MAX: i64 = 23 * 86_400_000;
+const KEY_RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
+/// How often a delivery that waits for its key checks that its subscription still exists.
+const SUBSCRIPTION_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 
 struct Job {
     key: Vec<u8>,
@@ -180,13 +186,59 @@ impl Dispatcher {
             Outcome::LostLeadership => false,
             Outcome::Delivered | Outcome::Unsubscribed => self.finish(job, None).await,
             Outcome::Failed(_) if job.message.kind != MessageKind::Notification => self.finish(job, None).await,
-            Outcome::Failed(reason) => {
-                let failure = if self.send_to_dead_letter_queue(job).await { None } else { Some(reason) };
-                self.finish(job, failure).await
-            }
+            Outcome::Failed(reason) => self.give_up(job, reason).await,
         };
         self.in_flight.lock().remove(&job.key);
         is_finished
+    }
+
+    /// Moves a failed delivery to the dead-letter queue, or else retains it. Returns false if this node has lost the
+    /// leadership.
+    async fn give_up(&self, job: &Job, reason: String) -> bool {
+        let key = match self.wait_for_key(job).await {
+            Ok(key) => key,
+            Err(Outcome::LostLeadership) => return false,
+            Err(_) => None,
+        };
+        if let Ok(message) = job.message.open(key.as_ref())
+            && self.send_to_dead_letter_queue(&message, &job.subscription).await
+        {
+            return self.finish(job, None).await;
+        }
+        let now_ms = self.ctx().clock.unix_ms();
+        self.finish(job, Some(Undelivered::new(&job.message, key.as_ref(), &job.subscription, reason, now_ms))).await
+    }
+
+    /// Returns the data key of an encrypted message. It waits while the KMS key is unusable or KMS is unreachable, and
+    /// that uses up none of the delivery's retries.
+    async fn wait_for_key(&self, job: &Job) -> Result<Option<MessageKey>, Outcome> {
+        let (ctx, message) = (self.ctx(), &job.message);
+        let (mut delay, mut last_check) = (RETRY_DELAY, None::<Instant>);
+        loop {
+            let error = match ctx.delivery_key(message, Instant::now() + STORE_TIMEOUT).await {
+                Ok(_) if last_check.is_some() && !self.is_subscribed(job).await => return Err(Outcome::Unsubscribed),
+                Ok(key) => return Ok(key),
+                Err(error) => error,
+            };
+            if !self.leadership.is_leader() {
+                return Err(Outcome::LostLeadership);
+            }
+            if ctx.clock.unix_ms() - message.unix_ms > KEY_WAIT_MS_MAX {
+                tracing::warn!(message = message.id, %error, "failed to decrypt message, giving up");
+                return Err(Outcome::Failed(format!("the message's KMS key is unusable: {}", error.message)));
+            }
+            if last_check.is_none() {
+                tracing::info!(message = message.id, %error, "failed to decrypt message, will retry");
+            }
+            if last_check.is_none_or(|at| at.elapsed() > SUBSCRIPTION_CHECK_INTERVAL) {
+                if !self.is_subscribed(job).await {
+                    return Err(Outcome::Unsubscribed);
+                }
+                last_check = Some(Instant::now());
+            }
+            tokio::time::sleep(delay).await;
+            delay = (delay * 2).min(KEY_RETRY_DELAY_MAX);
+        }
     }
 
     async fn deliver(&self, job: &Job) -> Outcome {
@@ -201,6 +253,10 @@ impl Dispatcher {
         let endpoint = self.endpoint_permits.of(&subscription.endpoint);
         let arn = Namespace(&message.scope).subscription_arn(&message.topic, &subscription.id);
         for retry in 0.. {
+            let key = match self.wait_for_key(job).await {
+                Ok(key) => key,
+                Err(outcome) => return outcome,
+            };
             // The endpoint's own permit comes first, so that an unresponsive endpoint can't use up the shared permits.
             let (Ok(own), Ok(shared)) = (endpoint.acquire().await, self.permits.acquire().await) else { break };
             if !self.leadership.is_leader() {
@@ -209,7 +265,12 @@ impl Dispatcher {
             if retry > 0 && message.kind == MessageKind::Notification && !self.is_subscribed(job).await {
                 return Outcome::Unsubscribed;
             }
-            let reason = match self.protocols.send(message, subscription, topic.as_ref(), &content_type).await {
+            // Only deliveries that hold a permit have a decrypted copy of their message.
+            let sent = match message.open(key.as_ref()) {
+                Ok(message) => self.protocols.send(&message, subscription, topic.as_ref(), &content_type).await,
+                Err(_) => Err(SendError::Permanent("the encrypted message is damaged".to_owned())),
+            };
+            let reason = match sent {
                 Ok(()) => return Outcome::Delivered,
                 Err(SendError::Permanent(reason)) => {
                     tracing::warn!(
@@ -240,7 +301,7 @@ impl Dispatcher {
                 delay_s,
                 "failed to deliver message, will retry"
             );
-            drop((own, shared));
+            drop((own, shared, key));
             tokio::time::sleep(delay).await;
         }
         Outcome::LostLeadership
@@ -253,8 +314,7 @@ impl Dispatcher {
     }
 
     /// Sends an undeliverable message to the subscription's dead-letter queue. Returns whether that succeeded.
-    async fn send_to_dead_letter_queue(&self, job: &Job) -> bool {
-        let Job { message, subscription, .. } = job;
+    async fn send_to_dead_letter_queue(&self, message: &Message, subscription: &Subscription) -> bool {
         let policy = subscription.attributes.get("RedrivePolicy");
         let Some(endpoint) = policy.and_then(|policy| undelivered::target(policy)) else { return false };
         let queue = Subscription { protocol: "sqs".to_owned(), endpoint, ..subscription.clone() };
@@ -276,9 +336,9 @@ impl Dispatcher {
 
     /// Deletes a delivery. With a `failure`, the same transaction stores the message as undelivered, unless its topic
     /// was deleted. Returns false if this node loses the leadership first.
-    async fn finish(&self, job: &Job, failure: Option<String>) -> bool {
+    async fn finish(&self, job: &Job, failure: Option<Undelivered>) -> bool {
         while self.leadership.is_leader() {
-            if self.remove(job, failure.clone()).await.is_ok() {
+            if self.remove(job, failure.as_ref()).await.is_ok() {
                 // `dispatch` would start the delivery again until the mirror has the deletion.
                 let mut changed = self.ctx().pending.changed();
                 let until = Instant::now() + STORE_TIMEOUT;
@@ -292,11 +352,11 @@ impl Dispatcher {
         false
     }
 
-    async fn remove(&self, job: &Job, failure: Option<String>) -> Result<(), MetaError> {
+    async fn remove(&self, job: &Job, failure: Option<&Undelivered>) -> Result<(), MetaError> {
         let delete = Op::Delete { key: job.key.clone() };
-        let Some(reason) = failure else { return self.write(vec![delete]).await };
-        let (meta, now) = (&self.ctx().meta, (self.ctx().clock.unix_ms(), Instant::now() + STORE_TIMEOUT));
-        let mut ops = undelivered::retain(meta, &job.message, &job.subscription, reason, now).await?;
+        let Some(record) = failure else { return self.write(vec![delete]).await };
+        let (meta, deadline) = (&self.ctx().meta, Instant::now() + STORE_TIMEOUT);
+        let mut ops = undelivered::retain(meta, &job.message, &job.subscription, record, deadline).await?;
         ops.push(delete.clone());
         let topic = Namespace(&job.message.scope).topic(&job.message.topic);
         let txn = Txn { compares: vec![Compare::Exists(topic)], success: ops, failure: vec![delete] };
