@@ -139,6 +139,7 @@ impl Execution {
         let is_prepared = !is_created || !(kind.complete)(name, &properties).is_empty();
         if let Some((operation, request)) = (kind.prepare)(&properties).filter(|_| is_prepared) {
             let response = self.call(kind, operation, request).await.map_err(failed)?;
+            (kind.check_prepared)(&properties, &response).map_err(|reason| Stop::Failed(reason.to_owned()))?;
             (kind.add_prepared)(&mut properties, &response);
         }
         if !is_created {

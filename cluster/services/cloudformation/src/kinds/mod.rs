@@ -69,6 +69,8 @@ pub struct Kind {
     /// call is repeated for `complete` if an earlier attempt created the resource.
     pub prepare: fn(&Properties) -> Option<Step>,
     pub add_prepared: fn(&mut Properties, &Value),
+    /// Fails the creation, with this reason, if that response conflicts with the properties.
+    pub check_prepared: fn(&Properties, &Value) -> Result<(), &'static str>,
     pub create: fn(&Properties) -> Option<Step>,
     pub id: Id,
     /// Calls after the creation. They must be idempotent.
@@ -119,6 +121,7 @@ const DEFAULT: Kind = Kind {
     naming: None,
     prepare: |_| None,
     add_prepared: |_, _| {},
+    check_prepared: |_, _| Ok(()),
     create: |_| None,
     id: Id::Name,
     complete: |_, _| vec![],

@@ -68,6 +68,30 @@ fn effect(name: &str, old: &Properties, new: &Properties) -> Option<Effect> {
     })
 }
 
+/// A copy inherits its encryption, so a template that asks for encryption must have a source that provides it.
+fn describe_source(properties: &Properties) -> Option<Step> {
+    let is_requested = properties.get("StorageEncrypted").is_some_and(|value| value == true || value == "true");
+    if !is_requested && !has(properties, "KmsKeyId") {
+        None
+    } else if has(properties, SOURCE) {
+        Some(("DescribeDBInstances", json!({"DBInstanceIdentifier": properties[SOURCE]})))
+    } else {
+        has(properties, SNAPSHOT).then(|| ("DescribeDBSnapshots", json!({SNAPSHOT: properties[SNAPSHOT]})))
+    }
+}
+
+fn check_source(properties: &Properties, response: &Value) -> Result<(), &'static str> {
+    let key = response["DBInstances"][0]["KmsKeyId"].as_str().or(response["DBSnapshots"][0]["KmsKeyId"].as_str());
+    let key = key.ok_or("The source is unencrypted. Copy a snapshot of it with a KMS key, and restore that copy.")?;
+    // RDS itself checks the key of a replica.
+    match properties.get("KmsKeyId").and_then(Value::as_str).filter(|_| !has(properties, SOURCE)) {
+        Some(requested) if !key.ends_with(requested) => {
+            Err("A restored instance has the KMS key of its snapshot. Omit KmsKeyId, or specify that key's ARN.")
+        }
+        _ => Ok(()),
+    }
+}
+
 fn modify_instance(id: &str, changes: Properties) -> Option<Step> {
     modify("ModifyDBInstance", changes, json!({"DBInstanceIdentifier": id, "ApplyImmediately": true}))
 }
@@ -97,6 +121,8 @@ pub const INSTANCE: Kind = Kind {
     service: "rds",
     model: "rds",
     naming: Some(Naming { property: "DBInstanceIdentifier", chars_max: 63, is_lowercase: true }),
+    prepare: describe_source,
+    check_prepared: check_source,
     create: |properties| {
         let operation = if has(properties, SOURCE) {
             "CreateDBInstanceReadReplica"
@@ -128,9 +154,9 @@ pub const INSTANCE: Kind = Kind {
     description_pointer: "/DBInstances/0",
     is_ready: |description| description["DBInstanceStatus"] == "available",
     is_failed: |description| {
-        description["DBInstanceStatus"]
-            .as_str()
-            .is_some_and(|state| state.contains("fail") || state.starts_with("incompatible-"))
+        description["DBInstanceStatus"].as_str().is_some_and(|state| {
+            state.contains("fail") || state.starts_with("incompatible-") || state.starts_with("inaccessible-")
+        })
     },
     attributes: |_, description| {
         json!({"Endpoint.Address": description["Endpoint"]["Address"],
@@ -156,14 +182,12 @@ pub const INSTANCE: Kind = Kind {
         "DomainIAMRoleName",
         "DomainOu",
         "EnablePerformanceInsights",
-        "KmsKeyId",
         "MasterUserAuthenticationType",
         "MasterUserSecret",
         "RestoreTime",
         "SourceDBClusterIdentifier",
         "SourceDBInstanceAutomatedBackupsArn",
         "SourceDbiResourceId",
-        "StorageEncrypted",
         "TdeCredentialArn",
         "TdeCredentialPassword",
         "UseLatestRestorableTime",
