@@ -258,10 +258,25 @@ def test_exports_that_cannot_work_are_refused(dynamodb, hash_table, recoverable)
         ({"ExportTime": now + datetime.timedelta(hours=1)}, "InvalidExportTimeException"),
         ({"ExportFormat": "ION"}, "ValidationException"),
         ({"ExportType": "INCREMENTAL_EXPORT"}, "ValidationException"),
-        ({"S3SseAlgorithm": "KMS"}, "ValidationException"),
+        ({"S3SseAlgorithm": "KMS", "S3SseKmsKeyId": "alias/a key"}, "ValidationException"),
         ({"S3SseKmsKeyId": "alias/key"}, "ValidationException"),
     ]:
         assert outcome(dynamodb.export_table_to_point_in_time, **{"TableArn": arn, "S3Bucket": "bucket"} | members) == code
+
+
+def test_an_export_under_a_kms_key_is_imported_only_with_that_key(dynamodb, s3, bucket, recoverable, imported, new_key, new_user):
+    (table, arn), key = recoverable, new_key()
+    dynamodb.put_item(TableName=table, Item={"pk": {"S": "a"}})
+    members = {"S3SseAlgorithm": "KMS", "S3SseKmsKeyId": key}
+    export = ended_export(dynamodb, dynamodb.export_table_to_point_in_time(TableArn=arn, S3Bucket=bucket, **members))
+    assert export["ExportStatus"] == "COMPLETED" and members.items() <= export.items()
+    summary = json.loads(read(s3, bucket, export["ExportManifest"]))
+    assert (summary["s3SseAlgorithm"], summary["s3SseKmsKeyId"]) == ("KMS", key)
+    for entry in s3.list_objects_v2(Bucket=bucket)["Contents"]:
+        assert s3.head_object(Bucket=bucket, Key=entry["Key"])["SSEKMSKeyId"] == key
+    assert items_of(dynamodb, name_of(imported(data_import(export)))).keys() == {"a"}
+    user = new_user(allow(["dynamodb:*", "s3:*"], "*")).client("dynamodb")
+    assert ended_import(dynamodb, user.import_table(**data_import(export)))["FailureCode"] == "S3AccessDenied"
 
 
 def test_exports_need_permission_to_write_and_are_idempotent(dynamodb, s3, bucket, recoverable, new_user):

@@ -85,6 +85,14 @@ resource "aws_dynamodb_table" "sessions" {
   stream_enabled   = true
   stream_view_type = var.changed ? "NEW_IMAGE" : "NEW_AND_OLD_IMAGES"
 
+  dynamic "server_side_encryption" {
+    for_each = var.changed ? aws_kms_key.data[*].arn : []
+    content {
+      enabled     = true
+      kms_key_arn = server_side_encryption.value
+    }
+  }
+
   ttl {
     attribute_name = "expires"
     enabled        = true

@@ -96,6 +96,10 @@ pub enum PartitionRequest {
     Recheck(Vec<PrimaryKey>),
     /// To the node that holds the table's token buckets, whichever its group. It returns their balances.
     Debit(Tokens),
+    /// To any replica: whether it has its table's data key. This and the next request need the format `RECOVERY`.
+    HasKey,
+    /// Encrypts the next range of the values that were stored before the table got its key.
+    Encrypt,
 }
 
 /// Items in key order, in their stored encoding.
@@ -364,6 +368,9 @@ pub enum PartitionResponse {
     Dump(DumpPage),
     Archive(ArchivePage),
     Balances(Tokens),
+    HasKey(bool),
+    /// Whether all values are encrypted.
+    Encrypted(bool),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

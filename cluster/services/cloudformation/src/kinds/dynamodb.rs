@@ -105,6 +105,16 @@ fn has_throughput(description: &Value, throughput: &Value) -> bool {
     ["ReadCapacityUnits", "WriteCapacityUnits"].iter().all(|name| current[name] == throughput[name])
 }
 
+fn has_encryption(description: &Value, desired: &Value) -> bool {
+    let key = desired["KMSMasterKeyId"].as_str();
+    match description["SSEDescription"]["KMSMasterKeyArn"].as_str() {
+        Some(arn) => {
+            desired["Enabled"] == true && key.is_some_and(|key| arn == key || arn.ends_with(&format!(":key/{key}")))
+        }
+        None => desired["Enabled"] == false,
+    }
+}
+
 /// UpdateTable creates or deletes one index per call.
 fn update_table(update: &Update<'_>) -> Vec<Step> {
     let (old, new) = (list(&update.old.canonical, INDEXES), list(&update.new.canonical, INDEXES));
@@ -124,6 +134,10 @@ fn update_table(update: &Update<'_>) -> Vec<Step> {
 
     let mut changes =
         converted(update.changes(&["BillingMode", "DeletionProtectionEnabled", "SSESpecification", "TableClass"]));
+    // DynamoDB refuses the key that a table already has, as after an interrupted attempt or in a rollback.
+    if changes.get("SSESpecification").is_some_and(|desired| has_encryption(&update.description, desired)) {
+        changes.remove("SSESpecification");
+    }
     let is_provisioned = update.new.value("BillingMode").is_some_and(|mode| mode == "PROVISIONED");
     let is_switched = update.differs("BillingMode");
     if is_provisioned && (is_switched || update.differs("ProvisionedThroughput")) {
@@ -196,7 +210,9 @@ pub const TABLE: Kind = Kind {
     description_pointer: "/Table",
     is_ready: |description| {
         let mut indexes = description["GlobalSecondaryIndexes"].as_array().into_iter().flatten();
-        description["TableStatus"] == "ACTIVE" && indexes.all(|index| index["IndexStatus"] == "ACTIVE")
+        description["TableStatus"] == "ACTIVE"
+            && description["SSEDescription"]["Status"] != "UPDATING"
+            && indexes.all(|index| index["IndexStatus"] == "ACTIVE")
     },
     attributes: |_, description| json!({"Arn": description["TableArn"], "StreamArn": description["LatestStreamArn"]}),
     defaults: |_| {

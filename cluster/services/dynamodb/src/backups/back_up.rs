@@ -58,7 +58,9 @@ async fn write_file(ctx: &Context, blobs: &Blobs, entry: &Entry, mut backup: Bac
     } else if is_inaccessible(&table) {
         return Ok(false);
     } else {
-        let cipher = data_key(ctx, &table.scope, &table.name, table.encryption.as_ref()).await;
+        // A restore knows only the saved record, so a key that the table got since then isn't used.
+        let encryption = table.encryption.as_ref().filter(|_| saved.encryption.is_some());
+        let cipher = data_key(ctx, &table.scope, &table.name, encryption).await;
         DumpFile::read(ctx, &table, &Codec(cipher.map_err(|e| with_cause(&e))?), backup.cursor.take()).await?
     };
     let name = backup.file(&table.scope, backup.files);

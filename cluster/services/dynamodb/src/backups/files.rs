@@ -85,6 +85,16 @@ impl Codec {
         from_message(&encoded)
     }
 
+    /// Encrypts a position in the table for a stored record, because it is an item's key.
+    pub fn seal_cursor(&self, cursor: Vec<u8>) -> Vec<u8> {
+        self.0.as_ref().map(|cipher| cipher.seal(&cursor).into()).unwrap_or(cursor)
+    }
+
+    /// A cursor from before the table had a key is returned unchanged. It starts with a hash, so it may look encrypted.
+    pub fn open_cursor(&self, cursor: Vec<u8>) -> Vec<u8> {
+        self.0.as_ref().and_then(|cipher| cipher.open(cursor.clone().into()).ok()).map_or(cursor, Vec::from)
+    }
+
     pub async fn frame(&self, changes: Vec<Change>) -> Result<Vec<u8>, String> {
         let codec = self.clone();
         blocking(move || codec.encode(&changes)).await
@@ -132,7 +142,7 @@ pub async fn write_all(loader: &mut TableLoader<'_>, writes: Vec<WriteAction>) -
 #[derive(Default)]
 pub struct DumpFile {
     pub contents: Vec<u8>,
-    /// Where the next file starts, or `None` at the end of the table.
+    /// Where the next file starts ([`Codec::seal_cursor`]), or `None` at the end of the table.
     pub next: Option<Vec<u8>>,
     pub items: u64,
     /// The size of the items, as AWS counts it.
@@ -148,14 +158,14 @@ impl DumpFile {
         codec: &Codec,
         start: Option<Vec<u8>>,
     ) -> Result<Self, String> {
-        let mut file = DumpFile { next: start, ..DumpFile::default() };
+        let mut file = DumpFile { next: start.map(|start| codec.open_cursor(start)), ..DumpFile::default() };
         loop {
             let page = dump_page(ctx, table, file.next.take().map(Bytes::from)).await?;
             file.next = page.next.map(Vec::from);
-            let codec = codec.clone();
-            file = blocking(move || file.append(&codec, page.items).map(|()| file)).await?;
+            let owned = codec.clone();
+            file = blocking(move || file.append(&owned, page.items).map(|()| file)).await?;
             if file.next.is_none() || file.bytes >= FILE_BYTES {
-                return Ok(file);
+                return Ok(DumpFile { next: file.next.map(|next| codec.seal_cursor(next)), ..file });
             }
         }
     }
@@ -247,6 +257,16 @@ mod tests {
             let writes = codec.next_writes(&mut file, 10).unwrap();
             assert_eq!(writes, [WriteAction::Put { item: item("a") }, WriteAction::Delete { key: key("a") }]);
             assert!(file.is_empty());
+        }
+    }
+
+    #[test]
+    fn cursors_open_whether_or_not_they_were_sealed() {
+        let codec = Codec(Cipher::new(&[1; 32]).map(Arc::new));
+        for cursor in [vec![0; 40], vec![0xE5; 40]] {
+            let sealed = codec.seal_cursor(cursor.clone());
+            assert!(!sealed.windows(cursor.len()).any(|part| part == cursor));
+            assert_eq!([sealed, cursor.clone()].map(|stored| codec.open_cursor(stored)), [cursor.clone(), cursor]);
         }
     }
 

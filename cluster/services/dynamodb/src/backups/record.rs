@@ -83,7 +83,8 @@ impl Backup {
         Ok(Backup {
             id: format!("{now:014}-{:08x}", rand::random::<u32>()),
             name,
-            table: table.to_stored()?,
+            // All files of the backup are encrypted, even if some of the table's values aren't yet.
+            table: TableRecord { is_encrypting: false, ..table.clone() }.to_stored()?,
             created_unix_ms: now,
             state: State::Creating,
             files: 0,
@@ -205,6 +206,7 @@ pub fn restored_table(source: &TableRecord, name: &str, now_unix_ms: i64) -> Tab
         feeds: 0,
         last_number: 0,
         encryption: None,
+        is_encrypting: false,
         splits: Vec::new(),
         retired: Vec::new(),
         moves: Vec::new(),

@@ -42,6 +42,8 @@ pub(super) fn is_forwarded(request: &PartitionRequest) -> bool {
         | PartitionRequest::Open(_)
         | PartitionRequest::Children
         | PartitionRequest::Debit(_)
+        | PartitionRequest::HasKey
+        | PartitionRequest::Encrypt
         | PartitionRequest::ReadArchive { .. } => false,
     }
 }

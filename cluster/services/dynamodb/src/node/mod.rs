@@ -6,6 +6,7 @@ mod cache_invalidation;
 mod commits;
 mod consumption;
 mod context;
+mod encrypting;
 mod expirer;
 mod feeder;
 mod feeds;
@@ -26,6 +27,7 @@ mod table_keys;
 mod transactions;
 
 pub use context::{Context, Front, FrontSettings};
+pub use encrypting::EncryptionTask;
 pub use index_metrics::IndexMetrics;
 pub use load::{Loads, PartitionLoad, PartitionSize, Rate, ReplicaLoad, Stats, stats_key};
 pub use rebuilding::work_without_me;

@@ -124,6 +124,8 @@ impl Replica {
             PartitionRequest::ReadArchive { number, after } => {
                 self.read_archive(*number, *after).await.map(PartitionResponse::Archive)
             }
+            PartitionRequest::HasKey => Ok(PartitionResponse::HasKey(self.partition.machine().has_key())),
+            PartitionRequest::Encrypt => self.encrypt_next().await.map(PartitionResponse::Encrypted),
             // A read of no keys checks that the group has a quorum, in any phase of a split.
             request @ PartitionRequest::Get(get) if get.keys.is_empty() => self.read(request).await,
             request @ (PartitionRequest::Get(_)

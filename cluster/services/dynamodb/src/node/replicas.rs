@@ -237,6 +237,11 @@ impl Replicas {
 
     async fn open_wanted(self: &Arc<Self>, wanted: &Wanted) {
         for (id, (table, place)) in wanted {
+            if table.encryption.is_some()
+                && let Err(error) = self.supply_key(table, *id).await
+            {
+                tracing::warn!(group = %id, error, "failed to give a replica its table's data key, will retry");
+            }
             if !self.replicas.read().contains_key(id)
                 && let Err(e) = self.open(table, *place).await
             {
@@ -249,6 +254,23 @@ impl Replicas {
                 replica.splits.follow_record(table, *id);
             }
         }
+    }
+
+    /// Gives a replica the key that its table got after the replica started. One that has stopped for lack of the key
+    /// is closed, so that it is opened again.
+    async fn supply_key(&self, table: &TableRecord, group: GroupId) -> Result<(), String> {
+        let (Some(replica), Some(context)) = (self.get(group), self.context.upgrade()) else { return Ok(()) };
+        let machine = replica.partition.machine();
+        if machine.has_missed_key() {
+            tracing::info!(%group, "restarting replica with its table's data key");
+            self.replicas.write().remove(&group);
+            self.groups.stop(group).await;
+        } else if !machine.has_key()
+            && let Some(cipher) = self.keys.of(&context, table).await?
+        {
+            machine.add_key(cipher);
+        }
+        Ok(())
     }
 
     async fn stored(&self) -> Result<BTreeSet<GroupId>, String> {
@@ -308,7 +330,12 @@ impl Replicas {
             _ => {}
         }
         let cipher = self.keys.of(&context, table).await?;
-        let machine = Arc::new(Machine::new(self.groups.store().clone(), self.clock.clone(), cipher));
+        // While the table is being encrypted, other replicas may lack the key. The log then decides when sealing starts.
+        let sealing = cipher.clone().filter(|_| !table.is_encrypting);
+        let machine = Arc::new(Machine::new(self.groups.store().clone(), self.clock.clone(), sealing));
+        if let Some(cipher) = cipher {
+            machine.add_key(cipher);
+        }
         // Once it is active the group exists: a member without a log waits for its leader rather than found it again
         // with members that may be others by now.
         let is_new = place.role == Role::Child || status == TableStatus::Creating && !descriptor.is_child;

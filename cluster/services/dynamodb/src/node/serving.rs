@@ -15,7 +15,10 @@ use tokio::time::Instant;
 /// Whether a child of a split answers the request only once it is open.
 fn needs_open(request: &PartitionRequest) -> bool {
     match request {
-        PartitionRequest::Fill(_) | PartitionRequest::Open(_) => false,
+        PartitionRequest::Fill(_)
+        | PartitionRequest::Open(_)
+        | PartitionRequest::HasKey
+        | PartitionRequest::Encrypt => false,
         PartitionRequest::Get(get) => !get.keys.is_empty(),
         _ => true,
     }

@@ -49,10 +49,10 @@ struct DataKeyRequest {
 }
 
 async fn open(ctx: &Context, keys: &Keys, request: &DataKeyRequest, deadline: Instant) -> Result<Secret, AwsError> {
-    let cached = ctx.known_table(&request.scope, &request.table).filter(|table| table.id == request.id);
-    let table = match cached {
+    let cached = ctx.known_table(&request.scope, &request.table);
+    let table = match cached.filter(|table| table.id == request.id && table.encryption.is_some()) {
         Some(table) => Some(table),
-        // Another control node may have just created the table.
+        // Another control node may have just created the table, or given it a key.
         None => {
             ctx.table_now(&request.scope, &request.table).await.map_err(AwsError::unavailable)?.map(|(table, _)| table)
         }

@@ -266,6 +266,7 @@ pub async fn create_with(
             moves: Vec::new(),
             recovery: None,
             limits: limits.clone(),
+            is_encrypting: false,
         };
         if let Some(view) = view {
             stream_specification::open(&mut table, view, call.clock.unix_ms());

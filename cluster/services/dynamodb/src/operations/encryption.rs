@@ -1,6 +1,7 @@
 //! `SSESpecification`: the KMS key that encrypts a table's data key.
 
 use super::errors::invalid;
+use super::global_indexes::check_for;
 use crate::node::{Context, key_context};
 use crate::partition::Cipher;
 use crate::tables::{EncryptionRecord, TableRecord};
@@ -8,6 +9,7 @@ use breakwater_aws::{AwsError, Call, Part};
 use breakwater_kms_contract::spec::{Algorithm, KeyUsage};
 use breakwater_kms_contract::{Key, Keys};
 use breakwater_types::Scope;
+use breakwater_types::formats::RECOVERY;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -92,8 +94,8 @@ pub async fn new_record(ctx: &Context, call: &Call, table: &str, key: &Key) -> R
     Ok(EncryptionRecord { key_arn: key.arn.clone(), wrapped, is_chosen: true, unusable_unix_ms: None })
 }
 
-/// Re-encrypts the table's data key with another KMS key. The items are not rewritten. `key` is `None` if the table
-/// returns to DynamoDB's default key, which descriptions omit.
+/// Re-encrypts the table's data key with another KMS key, or generates one if the table has none. `key` is `None` if the
+/// table returns to DynamoDB's default key, which descriptions omit.
 pub async fn changed(
     ctx: &Context,
     call: &Call,
@@ -101,12 +103,9 @@ pub async fn changed(
     key: Option<&Arc<Key>>,
 ) -> Result<EncryptionRecord, AwsError> {
     let Some(before) = &table.encryption else {
-        return Err(match key {
-            None => invalid(format!("{INVALID}Table is already encrypted by default")),
-            Some(_) => invalid(format!(
-                "{INVALID}a table that was created without SSESpecification can't use a KMS key in this region yet"
-            )),
-        });
+        let key = key.ok_or_else(|| invalid(format!("{INVALID}Table is already encrypted by default")))?;
+        check_for(ctx, "Giving an existing table a KMS key", RECOVERY)?;
+        return new_record(ctx, call, &table.name, key).await;
     };
     let keys = keys(ctx)?;
     let to = match key {
@@ -169,8 +168,9 @@ pub fn must_be_accessible(table: &TableRecord) -> Result<(), AwsError> {
 }
 
 /// Returns the `SSEDescription`.
-pub fn description(encryption: &EncryptionRecord) -> Value {
-    let mut description = json!({"Status": "ENABLED", "SSEType": "KMS", "KMSMasterKeyArn": encryption.key_arn});
+pub fn description(encryption: &EncryptionRecord, is_encrypting: bool) -> Value {
+    let status = if is_encrypting { "UPDATING" } else { "ENABLED" };
+    let mut description = json!({"Status": status, "SSEType": "KMS", "KMSMasterKeyArn": encryption.key_arn});
     if let Some(at) = encryption.unusable_unix_ms {
         description["InaccessibleEncryptionDateTime"] = super::shapes::seconds(at).into();
     }

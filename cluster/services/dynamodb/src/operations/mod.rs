@@ -89,8 +89,7 @@ static OPERATIONS: &[breakwater_aws::OperationEntry<Context>] = &[
     entry::<describe_time_to_live::DescribeTimeToLive>(),
     entry::<Counted<execute_statement::ExecuteStatement>>(),
     entry::<Counted<execute_transaction::ExecuteTransaction>>(),
-    entry::<exports::ExportTableToPointInTime>()
-        .refuses(&["IncrementalExportSpecification", "S3SseKmsKeyId"], errors::invalid),
+    entry::<exports::ExportTableToPointInTime>().refuses(&["IncrementalExportSpecification"], errors::invalid),
     entry::<Counted<get_item::GetItem>>(),
     entry::<get_resource_policy::GetResourcePolicy>(),
     entry::<imports::ImportTable>(),

@@ -193,7 +193,7 @@ pub fn description(table: &TableRecord, holds: impl Fn(&[PartitionRecord]) -> (u
     super::throughput::describe(&mut description, table.billing, &table.limits);
     if let Some(encryption) = &table.encryption {
         if encryption.is_chosen {
-            description["SSEDescription"] = encryption::description(encryption);
+            description["SSEDescription"] = encryption::description(encryption, table.is_encrypting);
         }
         if encryption.unusable_unix_ms.is_some() && table.status == TableStatus::Active {
             description["TableStatus"] = "INACCESSIBLE_ENCRYPTION_CREDENTIALS".into();

@@ -175,6 +175,7 @@ impl Operation for UpdateTable {
                     let message = format!("Attempt to change a resource which is still in use: Table is being updated: {name}");
                     return Err(AwsError::client("ResourceInUseException", message));
                 }
+                table.is_encrypting |= before.is_none();
                 table.encryption = Some(after.clone());
             }
             if let Some(class) = &request.table_class {

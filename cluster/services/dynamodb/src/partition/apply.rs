@@ -8,7 +8,7 @@ use super::feed::{self, Consumer, Feed, FeedContext, Slice, Span, Step};
 use super::journal::{self, ChangeRecord, IndexTotals, Journal, Retention, Totals, WrittenKeys, boot_ns, hlc_at};
 use super::layout;
 use super::locks::{HeldLock, Locks, Removals};
-use super::sealed::{Cipher, SealedStore};
+use super::sealed::Cipher;
 use super::split::{Handover, Phase, Source, SplitState, Splitting, Stage};
 use super::wire::{Malformed, Reader, put_varint};
 use breakwater_consensus::{Applying, KeyPrefix, StateMachine};
@@ -17,10 +17,14 @@ use breakwater_types::{SharedClock, faults};
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 
+mod encryption;
 mod split_steps;
+
+pub use encryption::EncryptStep;
 
 const COLLECTION_FORMAT: u8 = 1;
 
@@ -77,9 +81,13 @@ struct Memory {
 
 /// A replica's state machine; give it to `Groups`, and to the [`super::Partition`] that evaluates.
 pub struct Machine {
-    store: Arc<dyn Engine>,
-    /// Of a table with a data key.
-    cipher: Option<Arc<Cipher>>,
+    /// Returns values as they are stored.
+    raw_store: Arc<dyn Engine>,
+    /// Of a table with a data key: its cipher, and the store that decrypts with it.
+    keyed: OnceLock<(Arc<Cipher>, Arc<dyn Engine>)>,
+    /// Whether commands and values are encrypted when they are written.
+    seals: AtomicBool,
+    has_missed_key: AtomicBool,
     clock: SharedClock,
     memory: Mutex<Memory>,
     /// Position of the newest change whose record is in the store.
@@ -96,13 +104,11 @@ pub struct Machine {
 impl Machine {
     /// The store is the one that the group's state lies in. Usable once the group has called [`StateMachine::open`].
     pub fn new(store: Arc<dyn Engine>, clock: SharedClock, cipher: Option<Arc<Cipher>>) -> Self {
-        let store = match &cipher {
-            Some(cipher) => Arc::new(SealedStore { store, cipher: cipher.clone() }),
-            None => store,
-        };
-        Machine {
-            store,
-            cipher,
+        let machine = Machine {
+            raw_store: store,
+            keyed: OnceLock::new(),
+            seals: AtomicBool::new(cipher.is_some()),
+            has_missed_key: AtomicBool::new(false),
             clock,
             memory: Mutex::default(),
             fed: watch::Sender::default(),
@@ -110,24 +116,28 @@ impl Machine {
             is_locked: watch::Sender::default(),
             split: watch::Sender::default(),
             loaded_from: RwLock::default(),
+        };
+        if let Some(cipher) = cipher {
+            machine.add_key(cipher);
         }
+        machine
     }
 
     pub fn store(&self) -> &Arc<dyn Engine> {
-        &self.store
+        self.keyed.get().map_or(&self.raw_store, |(_, store)| store)
     }
 
     /// A command as it is replicated.
     pub fn sealed(&self, command: Bytes) -> Bytes {
-        match &self.cipher {
+        match self.sealing() {
             Some(cipher) => cipher.seal(&command),
             None => command,
         }
     }
 
     pub fn opened(&self, command: &Bytes) -> Result<Bytes, String> {
-        match &self.cipher {
-            Some(cipher) => cipher.open(command.clone()).map_err(|e| e.to_string()),
+        match self.keyed.get() {
+            Some((cipher, _)) => cipher.open(command.clone()).map_err(|e| e.to_string()),
             None => Ok(command.clone()),
         }
     }
@@ -215,7 +225,7 @@ impl Machine {
     /// Changes after a position; see [`feed::read`].
     pub fn changes_after(&self, prefix: &KeyPrefix, after: u64, most: (usize, usize)) -> Result<Slice, StorageError> {
         let end = *self.fed.borrow();
-        feed::read(&*self.store, prefix, (after, end), most)
+        feed::read(&**self.store(), prefix, (after, end), most)
     }
 
     /// The stream's part of the feed, and up to where records are gone.
@@ -298,7 +308,7 @@ impl Machine {
         after: Option<u64>,
         records_max: usize,
     ) -> Result<WrittenKeys, StorageError> {
-        journal::written_after(&*self.store, prefix, after, records_max)
+        journal::written_after(&**self.store(), prefix, after, records_max)
     }
 
     pub fn last_sequence(&self) -> u64 {
@@ -310,7 +320,7 @@ impl Machine {
         if let Some(bytes) = self.memory.lock().collections.get(collection_key) {
             return Ok(*bytes);
         }
-        stored_collection(&*self.store, prefix, collection_key)
+        stored_collection(&**self.store(), prefix, collection_key)
     }
 }
 
@@ -391,6 +401,8 @@ impl Memory {
     ) -> Result<bool, String> {
         match step {
             Step::Split(step) => self.split_step(step, store, prefix, batch, now_ns),
+            // The machine has applied it, because it changes only how values are stored.
+            Step::Encrypt(_) => Ok(true),
             Step::Trim { .. } => self.feed.apply(step, false, prefix, batch),
             _ if !self.takes_writes() => Ok(false),
             // What is prepared was evaluated under the configuration in force.
@@ -508,8 +520,9 @@ fn count(effects: &Effects, totals: &mut Totals) {
 
 impl StateMachine for Machine {
     fn open(&self, _store: &dyn Engine, prefix: &KeyPrefix) -> Result<(), StorageError> {
+        self.load_encryption(prefix)?;
         // The same store, with its values open.
-        let store = &*self.store;
+        let store = &**self.store();
         let journal = Journal::load(store, prefix, &*self.clock)?;
         let feed = Feed::load(store, prefix)?;
         let locks = Locks::load(store, prefix, boot_ns(&*self.clock))?;
@@ -536,12 +549,21 @@ impl StateMachine for Machine {
 
     fn apply(&self, _at: Applying, command: &Bytes, prefix: &KeyPrefix, batch: &mut Batch) -> Result<Bytes, String> {
         faults::point("partition.apply").map_err(|e| e.to_string())?;
+        if Cipher::is_sealed(command) {
+            self.required_cipher()?;
+        }
         let command = Command::decode(&self.opened(command)?)?;
+        for step in &command.steps {
+            if let Step::Encrypt(step) = step {
+                self.encrypt(step, prefix, batch)?;
+            }
+        }
+        let cipher = self.sealing();
         let now_ns = boot_ns(&*self.clock);
         let mut plain = Batch::new();
-        let target = if self.cipher.is_some() { &mut plain } else { &mut *batch };
-        let result = self.memory.lock().apply(&command, &*self.store, prefix, target, now_ns)?;
-        if let Some(cipher) = &self.cipher {
+        let target = if cipher.is_some() { &mut plain } else { &mut *batch };
+        let result = self.memory.lock().apply(&command, &**self.store(), prefix, target, now_ns)?;
+        if let Some(cipher) = cipher {
             cipher.seal_into(&plain, batch);
         }
         Ok(result.encode())

@@ -287,6 +287,8 @@ pub enum Step {
         since: u64,
     },
     Split(SplitStep),
+    /// Needs the format `RECOVERY`.
+    Encrypt(super::EncryptStep),
 }
 
 impl Step {
@@ -308,7 +310,11 @@ impl Step {
                 64 + lock.command.len() + lock.keys.iter().map(|key| 8 + key.len()).sum::<usize>()
             }
             Step::Split(step) => step.bytes(),
-            Step::Configure { .. } | Step::ConfigureExtended { .. } | Step::Trim { .. } | Step::Unlock { .. } => 0,
+            Step::Configure { .. }
+            | Step::ConfigureExtended { .. }
+            | Step::Trim { .. }
+            | Step::Unlock { .. }
+            | Step::Encrypt(_) => 0,
         }
     }
 }
@@ -595,7 +601,7 @@ impl Feed {
                 return Ok(true);
             }
             // These steps don't affect the feed.
-            Step::Lock { .. } | Step::Unlock { .. } | Step::Split(_) => return Ok(true),
+            Step::Lock { .. } | Step::Unlock { .. } | Step::Split(_) | Step::Encrypt(_) => return Ok(true),
         }
         batch.put(layout::state(prefix, STATE), to_stored(&self.state)?);
         Ok(true)

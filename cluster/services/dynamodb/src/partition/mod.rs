@@ -44,7 +44,7 @@ mod wire;
 #[cfg(test)]
 mod tests;
 
-pub use apply::{ApplyResult, Machine};
+pub use apply::{ApplyResult, EncryptStep, Machine};
 pub use copy::NextPage;
 pub use current::{Origin, check_index_keys};
 pub use evaluate::Evaluated;

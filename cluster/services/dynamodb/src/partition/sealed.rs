@@ -24,6 +24,10 @@ impl Cipher {
         UnboundKey::new(&AES_256_GCM_SIV, key).ok().map(|key| Cipher(LessSafeKey::new(key)))
     }
 
+    pub fn is_sealed(value: &[u8]) -> bool {
+        value.first() == Some(&MARK)
+    }
+
     pub fn seal(&self, plain: &[u8]) -> Bytes {
         let nonce: [u8; NONCE_LEN] = rand::random();
         let mut sealed = Vec::with_capacity(plain.len() + 1 + NONCE_LEN + AES_256_GCM_SIV.tag_len());

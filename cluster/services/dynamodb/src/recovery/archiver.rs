@@ -170,9 +170,12 @@ pub(super) struct Archiver<'a> {
 
 impl Archiver<'_> {
     pub async fn codec(&mut self) -> Result<Codec, String> {
-        if let Some(codec) = &self.codec {
+        // The table may have got a key since the previous file.
+        if let Some(codec) = self.codec.as_ref().filter(|codec| codec.0.is_some()) {
             return Ok(codec.clone());
         }
+        // A restore that was requested before the table had a key needs that key for the next file.
+        self.archive.encryption.clone_from(&self.table.encryption);
         let cipher = data_key(self.ctx, &self.table.scope, &self.table.name, self.table.encryption.as_ref()).await;
         Ok(self.codec.insert(Codec(cipher.map_err(|e| with_cause(&e))?)).clone())
     }

@@ -84,7 +84,7 @@ pub struct Base {
 pub struct Archive {
     pub id: ArchiveId,
     pub table_name: String,
-    /// The table's data key as of the last restore request, for restores that outlast the table.
+    /// The table's data key as of the last file or restore request, for restores that outlast the table.
     pub encryption: Option<EncryptionRecord>,
     /// The complete bases, oldest first.
     #[serde(with = "growing")]

@@ -84,7 +84,7 @@ pub struct TableRecord {
     #[serde(with = "growing")]
     pub streams: Vec<StreamRecord>,
     pub time_to_live: Option<ExpiryConfig>,
-    /// For a table that was made with a KMS key.
+    /// For a table that has, or once had, a KMS key.
     pub encryption: Option<EncryptionRecord>,
     /// Splits in progress, of the table's partitions and of its indexes'.
     #[serde(with = "growing")]
@@ -99,6 +99,8 @@ pub struct TableRecord {
     pub recovery: Option<RecoveryRecord>,
     #[serde(with = "extensible")]
     pub limits: ThroughputLimits,
+    /// The table got its data key after its creation, and still has values that aren't encrypted with it.
+    pub is_encrypting: bool,
 }
 
 /// The point-in-time recovery of a table. It may get fields at its end.

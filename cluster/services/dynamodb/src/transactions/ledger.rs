@@ -95,6 +95,7 @@ pub async fn open(ctx: &Context, deadline: Instant) -> Result<Arc<TableRecord>, 
             moves: Vec::new(),
             recovery: None,
             limits: Default::default(),
+            is_encrypting: false,
         };
         let txn = Txn {
             compares: vec![Compare::Absent(stored.clone()), places.compare()],

@@ -38,6 +38,32 @@ impl Location {
     }
 }
 
+/// How S3 encrypts the objects of an export.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Encryption {
+    #[default]
+    S3,
+    /// Without a key, S3 uses its AWS managed key.
+    Kms(Option<String>),
+}
+
+impl Encryption {
+    /// The value of `S3SseAlgorithm`.
+    pub fn algorithm(&self) -> &'static str {
+        match self {
+            Encryption::S3 => "AES256",
+            Encryption::Kms(_) => "KMS",
+        }
+    }
+
+    pub fn key_id(&self) -> Option<&str> {
+        match self {
+            Encryption::S3 => None,
+            Encryption::Kms(key_id) => key_id.as_deref(),
+        }
+    }
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Object {
@@ -101,8 +127,18 @@ impl Bucket {
         }
     }
 
-    pub async fn write(&self, key: &str, content_type: &str, contents: Vec<u8>) -> Result<(), Stop> {
-        let input = json!({"Key": key, "ContentType": content_type, "ServerSideEncryption": "AES256"});
+    pub async fn write(
+        &self,
+        key: &str,
+        content_type: &str,
+        contents: Vec<u8>,
+        encryption: &Encryption,
+    ) -> Result<(), Stop> {
+        let algorithm = if *encryption == Encryption::S3 { "AES256" } else { "aws:kms" };
+        let mut input = json!({"Key": key, "ContentType": content_type, "ServerSideEncryption": algorithm});
+        if let Some(key_id) = encryption.key_id() {
+            input["SSEKMSKeyId"] = json!(key_id);
+        }
         self.gateway.put_object(self.request("PutObject", input), contents).await.map_err(classify)
     }
 }

@@ -3,12 +3,14 @@
 //! The copy never changes, and files end at the same items on any leader. So a file that a deposed leader writes
 //! late has the bytes that the manifest describes.
 
+use super::bucket::Encryption;
 use super::manifests;
 use super::record::{Failure, Job, Transfer};
 use super::worker::{Node, Stop, Worker};
 use crate::backups::dump::dump_page;
+use crate::backups::files::Codec;
 use crate::node::Context;
-use crate::operations::encryption::must_be_accessible;
+use crate::operations::encryption::{data_key, must_be_accessible};
 use crate::recovery::copy::{self, CopyState};
 use crate::tables::TableRecord;
 use breakwater_items::json::WireItemRef;
@@ -36,12 +38,13 @@ pub struct Export {
     /// Whether `_started` is written.
     is_started: bool,
     pub files: Vec<DataFile>,
-    /// Where in the copy the next file starts.
+    /// Where in the copy the next file starts ([`Codec::seal_cursor`]).
     cursor: Option<Vec<u8>>,
     /// The size of the exported items, as DynamoDB counts it.
     pub item_bytes: u64,
     /// When the last data file was written. It is the export's end time, so that the manifests never differ either.
     completed_unix_ms: Option<i64>,
+    pub encryption: Encryption,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -57,12 +60,18 @@ impl Job for Export {
 }
 
 impl Export {
-    pub fn new(at_unix_ms: i64, copy: String) -> Export {
-        Export { at_unix_ms, copy, ..Export::default() }
+    pub fn new(at_unix_ms: i64, copy: String, encryption: Encryption) -> Export {
+        Export { at_unix_ms, copy, encryption, ..Export::default() }
     }
 
     pub fn item_count(&self) -> u64 {
         self.files.iter().map(|file| u64::from(file.items)).sum()
+    }
+}
+
+impl Worker<Export> {
+    async fn write(&self, key: &str, content_type: &str, contents: Vec<u8>) -> Result<(), Stop> {
+        self.bucket.write(key, content_type, contents, &self.transfer.job.encryption).await
     }
 }
 
@@ -92,7 +101,7 @@ pub async fn run(node: &Node, mut worker: Worker<Export>) -> Result<(), Stop> {
 async fn write_all(node: &Node, worker: &mut Worker<Export>) -> Result<i64, Stop> {
     let ctx = &*node.context;
     if !worker.transfer.job.is_started {
-        worker.bucket.write(&manifests::key(&worker.transfer, "_started"), "text/plain", Vec::new()).await?;
+        worker.write(&manifests::key(&worker.transfer, "_started"), "text/plain", Vec::new()).await?;
         worker.transfer.job.is_started = true;
         worker.save(node, vec![], vec![]).await?;
     }
@@ -106,7 +115,7 @@ async fn write_all(node: &Node, worker: &mut Worker<Export>) -> Result<i64, Stop
         worker.save(node, vec![], vec![]).await?;
     };
     for (key, content_type, contents) in manifests::all(&worker.transfer, completed_unix_ms) {
-        worker.bucket.write(&key, content_type, contents.into_bytes()).await?;
+        worker.write(&key, content_type, contents.into_bytes()).await?;
     }
     Ok(completed_unix_ms)
 }
@@ -137,7 +146,10 @@ async fn write_file(ctx: &Context, worker: &mut Worker<Export>, table: &TableRec
         let message = format!("An export can have at most {FILES_MAX} files of {} MiB", FILE_BYTES >> 20);
         return Err(Stop::Failed(Failure::new("LimitExceeded", message)));
     }
-    let (mut file, mut cursor) = (FileWriter::new(), worker.transfer.job.cursor.clone().map(Bytes::from));
+    let export = &worker.transfer;
+    let codec = Codec(data_key(ctx, &export.scope, &export.table_name, table.encryption.as_ref()).await?);
+    let mut cursor = export.job.cursor.clone().map(|cursor| Bytes::from(codec.open_cursor(cursor)));
+    let mut file = FileWriter::new();
     loop {
         let page = dump_page(ctx, table, cursor).await?;
         let added = tokio::task::spawn_blocking(move || file.add(page.items).map(|left_over| (file, left_over)));
@@ -150,12 +162,12 @@ async fn write_file(ctx: &Context, worker: &mut Worker<Export>, table: &TableRec
     }
     let contents = file.encoder.finish().map_err(Stop::retry)?;
     let md5 = Md5::digest(&contents).into();
-    worker.bucket.write(&manifests::data_key(&worker.transfer, number), "application/x-gzip", contents).await?;
+    worker.write(&manifests::data_key(&worker.transfer, number), "application/x-gzip", contents).await?;
     let job = &mut worker.transfer.job;
     job.files.push(DataFile { items: file.items, md5 });
     job.item_bytes += file.item_bytes;
     job.completed_unix_ms = cursor.is_none().then(|| ctx.settings.clock.unix_ms());
-    job.cursor = cursor.map(Vec::from);
+    job.cursor = cursor.map(|cursor| codec.seal_cursor(cursor.into()));
     Ok(())
 }
 

@@ -1,6 +1,7 @@
 //! A partition over the memory engine, with a log that stands in for Raft.
 
 mod cost;
+mod encryption;
 mod model;
 mod reads;
 mod recovery;

@@ -7,13 +7,13 @@ use super::{
 use crate::node::{Context, key_context};
 use crate::operations::conditions::{until_known, until_known_by_arn};
 use crate::operations::encryption::{key_of, must_be_accessible};
-use crate::operations::errors::from_meta;
+use crate::operations::errors::{from_meta, invalid};
 use crate::operations::global_indexes::check_for;
 use crate::operations::shapes::seconds;
 use crate::operations::validate::{Constraints, own_table, table_arn};
 use crate::recovery::{self, Window, copy};
 use crate::tables::{TableRecord, TableStatus};
-use crate::transfers::bucket::Location;
+use crate::transfers::bucket::{Encryption, Location};
 use crate::transfers::export::{Export, holder_key};
 use crate::transfers::manifests;
 use crate::transfers::record::{Transfer, new_id};
@@ -44,11 +44,21 @@ pub struct ExportRequest {
     s3_bucket_owner: Option<String>,
     s3_prefix: Option<String>,
     s3_sse_algorithm: Option<String>,
+    s3_sse_kms_key_id: Option<String>,
     export_format: Option<String>,
     export_type: Option<String>,
     /// The table's KMS key and name, which are looked up before the request is authorized.
     #[serde(skip)]
     key: Option<(Arc<Key>, String)>,
+}
+
+impl ExportRequest {
+    fn encryption(&self) -> Encryption {
+        match self.s3_sse_algorithm.as_deref() {
+            Some("KMS") => Encryption::Kms(self.s3_sse_kms_key_id.clone()),
+            _ => Encryption::S3,
+        }
+    }
 }
 
 pub struct ExportTableToPointInTime;
@@ -74,8 +84,10 @@ impl Operation for ExportTableToPointInTime {
         constrain_bucket(&mut constraints, "", request.s3_bucket.as_deref(), request.s3_bucket_owner.as_deref());
         let prefix_bytes_max = KEY_BYTES_MAX - manifests::SUFFIX_BYTES_MAX;
         constrain_length(&mut constraints, request.s3_prefix.as_deref(), "s3Prefix", (0, prefix_bytes_max));
+        constraints.one_of(request.s3_sse_algorithm.as_deref(), "s3SseAlgorithm", &["AES256", "KMS"]);
+        let key_id = request.s3_sse_kms_key_id.as_deref();
+        constrain_length(&mut constraints, key_id, "s3SseKmsKeyId", (1, 2_048));
         let choices = [
-            (&request.s3_sse_algorithm, "s3SseAlgorithm", "S3SseAlgorithm", ["AES256", "KMS"]),
             (&request.export_format, "exportFormat", "ExportFormat", ["DYNAMODB_JSON", "ION"]),
             (&request.export_type, "exportType", "ExportType", ["FULL_EXPORT", "INCREMENTAL_EXPORT"]),
         ];
@@ -83,6 +95,12 @@ impl Operation for ExportTableToPointInTime {
             constraints.one_of(given.as_deref(), at, allowed);
         }
         constraints.finish()?;
+        if key_id.is_some() && request.encryption() == Encryption::S3 {
+            return Err(invalid("Invalid Request: S3SseKmsKeyId can be specified only if S3SseAlgorithm is KMS"));
+        }
+        if key_id.is_some_and(|id| !id.bytes().all(|byte| byte.is_ascii_graphic())) {
+            return Err(invalid("Invalid Request: S3SseKmsKeyId is not the ID, alias or ARN of a KMS key"));
+        }
         // Of each pair, only the first is supported.
         match choices.iter().find(|(given, _, _, [_, second])| given.as_deref() == Some(*second)) {
             Some((_, _, member, [_, second])) => Err(unsupported(&format!("{member} {second}"))),
@@ -155,6 +173,8 @@ async fn start(ctx: &Context, call: &Call, request: &ExportRequest) -> Result<Va
         "S3Bucket": request.s3_bucket,
         "S3BucketOwner": request.s3_bucket_owner,
         "S3Prefix": request.s3_prefix,
+        "S3SseAlgorithm": request.s3_sse_algorithm.as_ref().filter(|algorithm| *algorithm == "KMS"),
+        "S3SseKmsKeyId": request.s3_sse_kms_key_id,
     }));
     let (bucket, owner) = (request.s3_bucket.as_deref(), request.s3_bucket_owner.as_deref());
     while Instant::now() < call.deadline {
@@ -190,7 +210,7 @@ async fn start(ctx: &Context, call: &Call, request: &ExportRequest) -> Result<Va
             started_unix_ms: call.clock.unix_ms(),
             ended_unix_ms: None,
             failure: None,
-            job: Export::new(at_unix_ms, copy.name),
+            job: Export::new(at_unix_ms, copy.name, request.encryption()),
         };
         let response = response(&export)?;
         let own = vec![export.put()?, export.put_marker(), Op::put(holder, export.arn().into_bytes())];
@@ -232,7 +252,7 @@ fn description(export: &Transfer<Export>) -> Result<Value, AwsError> {
         "ExportTime": seconds(export.job.at_unix_ms),
         "ExportFormat": "DYNAMODB_JSON",
         "ExportType": "FULL_EXPORT",
-        "S3SseAlgorithm": "AES256",
+        "S3SseAlgorithm": export.job.encryption.algorithm(),
         "ExportManifest": completed.map(|_| manifests::key(export, manifests::SUMMARY)),
         "BilledSizeBytes": completed.map(|job| job.item_bytes),
         "ItemCount": completed.map(Export::item_count),
