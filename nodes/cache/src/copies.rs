@@ -1,15 +1,17 @@
-//! Creates the requested copies of a primary's data, and fetches a copy to seed a new cache.
+//! Creates the requested copies of a primary's data, and fetches the seed and the data key of a cache.
 
 use crate::error::CacheError;
 use crate::node::{ActivePrimary, Host};
 use crate::redis::Session;
+use crate::sealed_dump::DumpCipher;
 use breakwater_cache_contract::copies::{
     ArchiveRequest, ArchiveResponse, CompleteCopy, CopyRecord, CopyState, PIECE_BYTES,
 };
+use breakwater_cache_contract::servers::CacheRecord;
 use breakwater_supervisor::Retry;
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::fs::File;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
@@ -88,13 +90,22 @@ async fn upload(host: &Host, primary: &ActivePrimary, copy: &CopyRecord) -> Resu
     }
 }
 
-/// Writes a copy to a file.
-pub async fn fetch(host: &Host, copy: &CompleteCopy, to: &Path) -> Result<(), CacheError> {
+/// Writes a cache's seed, `copy`, to a file.
+pub async fn fetch(
+    host: &Host,
+    record: &CacheRecord,
+    copy: &CompleteCopy,
+    to: std::io::Result<File>,
+) -> Result<(), CacheError> {
     let failed = |e: std::io::Error| CacheError::context("failed to write the snapshot to disk", e);
-    let mut file = tokio::fs::File::create(to).await.map_err(failed)?;
+    let mut file = tokio::fs::File::from_std(to.map_err(failed)?);
     for number in 0..copy.count {
         let name = copy.piece(number);
-        match call_archive(host, &ArchiveRequest::Get { name: name.clone() }).await? {
+        let request = match record.seed_key {
+            Some(_) => ArchiveRequest::GetSeed { cache: record.id.clone(), number },
+            None => ArchiveRequest::Get { name: name.clone() },
+        };
+        match call_archive(host, &request).await? {
             ArchiveResponse::Data(data) => file.write_all(&data).await.map_err(failed)?,
             _ => return Err(CacheError::MissingPiece(name)),
         }
@@ -102,10 +113,21 @@ pub async fn fetch(host: &Host, copy: &CompleteCopy, to: &Path) -> Result<(), Ca
     file.flush().await.map_err(failed)
 }
 
+pub async fn fetch_key(host: &Host, cache: &str) -> Result<DumpCipher, CacheError> {
+    let cipher = match call_archive(host, &ArchiveRequest::DataKey { cache: cache.to_owned() }).await? {
+        ArchiveResponse::DataKey(key) => DumpCipher::new(&key.0),
+        _ => None,
+    };
+    cipher.ok_or(CacheError::UnexpectedResponse("a data key"))
+}
+
 async fn call_archive(host: &Host, request: &ArchiveRequest) -> Result<ArchiveResponse, CacheError> {
     let failure = |response: &ArchiveResponse| match response {
         ArchiveResponse::Failed(error) => Some(error.clone()),
         _ => None,
     };
-    Ok(host.peers.call_any(&host.control, request, CALL_TIMEOUT, failure).await?)
+    match host.peers.call_any(&host.control, request, CALL_TIMEOUT, failure).await? {
+        ArchiveResponse::KeyUnusable(reason) => Err(CacheError::KeyUnusable(reason)),
+        response => Ok(response),
+    }
 }

@@ -56,6 +56,8 @@ pub enum CacheError {
     CacheNotFound,
     #[error("piece {0} is missing from the snapshot")]
     MissingPiece(String),
+    #[error("the KMS key can't be used: {0}")]
+    KeyUnusable(String),
 
     #[error("the cache isn't in cluster mode")]
     NotSharded,
@@ -83,7 +85,8 @@ impl CacheError {
             | Self::NotInstalled(_)
             | Self::UnknownVersion
             | Self::CacheNotFound
-            | Self::MissingPiece(_) => Retry::AfterChange,
+            | Self::MissingPiece(_)
+            | Self::KeyUnusable(_) => Retry::AfterChange,
             Self::NotSharded => Retry::Never,
         }
     }

@@ -21,6 +21,7 @@ mod metrics;
 mod node;
 mod proxy;
 mod redis;
+mod sealed_dump;
 mod server;
 mod settings;
 

@@ -7,24 +7,24 @@
 //!   instead.
 
 mod configuring;
+mod persistence;
 mod primary;
 mod replica;
 mod resharding;
 mod sharding;
 
-use crate::copies;
 use crate::error::CacheError;
 use crate::lease::PrimaryLease;
 use crate::memcached;
 use crate::node::Host;
 use crate::proxy::{Fence, LeaseFile, Proxy};
 use crate::redis::{self, Session};
+use crate::sealed_dump::DumpCipher;
 use crate::server::{LEASE_FILE, Server};
 use breakwater_cache_contract::servers::{CacheRecord, Engine, Report, User};
 use breakwater_net::Listener;
 use breakwater_supervisor::Retry;
 use configuring::Certificate;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
@@ -36,7 +36,6 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-const STATE: &str = "state.json";
 const POLL_INTERVAL: Duration = Duration::from_millis(150);
 const RETRY_DELAY: Duration = Duration::from_millis(300);
 /// The number of consecutive failed requests after which a server may be restarted.
@@ -44,12 +43,6 @@ const FAILURES_MAX: u32 = 3;
 
 /// A cache's id, and the member's number.
 pub type Key = (String, u8);
-
-/// Stored next to the RDB file that a graceful shutdown saved.
-#[derive(Serialize, Deserialize)]
-struct SavedState {
-    generation: u64,
-}
 
 enum Role {
     /// There is no server.
@@ -93,6 +86,10 @@ struct Member {
     needs_refresh: bool,
     /// In cluster mode, when the server's list of nodes was last checked.
     last_cluster_check: Option<Instant>,
+    /// The cache's data key. It is fetched before the server starts, because KMS may be gone when the region stops.
+    cipher: Option<DumpCipher>,
+    /// With encryption at rest, the file in memory that is the server's standard input.
+    memory_dump: Option<fs::File>,
 }
 
 impl Drop for Member {
@@ -123,6 +120,8 @@ pub async fn supervise(host: Arc<Host>, key: Key, mut stopping: watch::Receiver<
         // The mirror may be stale at first.
         needs_refresh: true,
         last_cluster_check: None,
+        cipher: None,
+        memory_dump: None,
         host,
         key,
     };
@@ -274,6 +273,7 @@ impl Member {
         self.host.primaries.lock().remove(&self.key);
         self.host.granted_leases.revoke(&self.key);
         (self.server, self.session, self.lease, self.applied) = (None, None, None, None);
+        self.memory_dump = None;
         self.rejected.clear();
         self.failures = 0;
         self.role = Role::Unassigned;
@@ -332,39 +332,8 @@ impl Member {
                 tracing::warn!(cache = self.key.0, %error, "failed to reach a cache's server for shutdown");
             }
         }
-        let (session, server) = (self.session.take(), self.server.take());
-        let saved = serde_json::to_vec(&SavedState { generation }).unwrap_or_default();
-        let saves = record.is_some_and(|record| record.saves_on_shutdown);
-        if let (Some(session), Some(server)) = (session, server) {
-            let has_exited = if session.shut_down(saves).await {
-                server.wait_for_exit().await
-            } else {
-                server.kill().await;
-                false
-            };
-            if saves && !has_exited {
-                tracing::warn!(cache = self.key.0, "failed to save a cache, this member will start empty");
-            } else if saves && let Err(e) = breakwater_identity::write_secret(&self.folder.join(STATE), &saved) {
-                tracing::warn!(cache = self.key.0, error = %e, "failed to record saved data, this member will start empty");
-            }
-        }
+        self.shut_down(record.is_some_and(|record| record.saves_on_shutdown), generation).await;
         self.reset();
-    }
-
-    /// Whether the saved data is current, because no other primary has accepted writes since.
-    fn has_current_saved_data(&self, record: &CacheRecord) -> bool {
-        let saved =
-            fs::read(self.folder.join(STATE)).ok().and_then(|text| serde_json::from_slice::<SavedState>(&text).ok());
-        saved.is_some_and(|saved| {
-            let since = record.group.generation.checked_sub(saved.generation);
-            since == Some(0) || since == Some(1) && record.group.is_promoting
-        })
-    }
-
-    /// Marks the saved data as stale. This happens just before the first write, because another attempt to start still
-    /// needs it.
-    fn invalidate_saved_data(&self) {
-        let _ = fs::remove_file(self.folder.join(STATE));
     }
 
     /// Starts Redis, with its saved data if that is current.
@@ -375,32 +344,21 @@ impl Member {
             server.kill().await;
         }
         let failed = |e: std::io::Error| CacheError::context("failed to write the server's files", e);
-        let dump = self.folder.join(redis::DUMP);
-        if !self.has_current_saved_data(record) && dump.exists() {
-            fs::remove_file(&dump).map_err(failed)?;
-        }
-        let is_new = record.group.generation == 1 && record.group.is_promoting && record.group.primary == self.key.1;
-        let seed = record.seed.as_ref().filter(|_| is_new && !dump.exists());
-        if let Some(copy) = seed {
-            let part = dump.with_extension("part");
-            // A partial copy would keep a full disk full.
-            copies::fetch(&self.host, copy, &part).await.inspect_err(|_| drop(fs::remove_file(&part)))?;
-            programs.chown(&part).and_then(|()| fs::rename(&part, &dump)).map_err(failed)?;
-        }
+        let dump = self.prepare_dump(&programs, record).await?;
         programs.chown(&self.folder).map_err(failed)?;
         programs.install_certificate(&self.folder, &self.host.identity).map_err(failed)?;
         self.write_cluster(&programs, record)?;
-        let (server, applied) = self.launch_redis(&programs, record).await?;
-        self.server = Some(server);
+        let (server, applied) = self.launch_redis(&programs, record, dump.memory.as_ref()).await?;
         let session = Session::open(&self.folder, &record.secret).await?;
-        if seed.is_some() {
+        if dump.is_temporary {
             while redis::number(&session.info("persistence").await?, "loading") > 0 {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
-            fs::remove_file(&dump).map_err(failed)?;
+            fs::remove_file(self.folder.join(redis::DUMP)).map_err(failed)?;
+            dump.memory.as_ref().map_or(Ok(()), |memory| memory.set_len(0)).map_err(failed)?;
         }
         session.set_users(&record.users).await?;
-        self.session = Some(session);
+        (self.server, self.session, self.memory_dump) = (Some(server), Some(session), dump.memory);
         self.applied = Some(applied);
         self.rejected.clear();
         Ok(())

@@ -20,6 +20,7 @@ use breakwater_supervisor::{Peers, Records, supervise_all};
 use breakwater_transport::Kind;
 use breakwater_types::{NodeKind, NodeName};
 use parking_lot::Mutex;
+use rustix::process::{Resource, Rlimit, setrlimit};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -69,6 +70,8 @@ impl Host {
 
 pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
     let common = &settings.common;
+    // A core dump of this node would contain data keys, and one of a server, which inherits the limit, its cache.
+    setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) }).context("disabling core dumps")?;
     let pages = Pages::new(json!({"name": common.name, "kind": "cache", "zone": common.zone}));
     breakwater_net::set_source(common.address);
     pages.serve(common.at(common.metrics_port)).await.context("metrics port")?;

@@ -63,6 +63,11 @@ repl-timeout 5
 repl-ping-replica-period 1
 ";
 
+/// The file to which a server writes its data before it renames that to [`DUMP`].
+pub fn temporary_dump(pid: u32) -> String {
+    format!("temp-{pid}.rdb")
+}
+
 /// The name to which an internal command is renamed.
 pub fn internal_name(command: &str) -> String {
     format!("{command}.INTERNAL")
@@ -111,6 +116,10 @@ pub fn config(record: &CacheRecord, n: u8, address: IpAddr, visible_dir: &str) -
     set("unixsocket", SOCKET);
     set("masteruser", INTERNAL_USER);
     set("masterauth", &record.secret);
+    if record.is_encrypted_at_rest() {
+        // A crash report has the arguments of the last command.
+        set("crash-log-enabled", "no");
+    }
     text.push_str(COMMON);
     for command in INTERNAL_COMMANDS {
         text.push_str(&format!("rename-command {command} {}\n", internal_name(command)));

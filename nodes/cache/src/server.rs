@@ -50,16 +50,17 @@ impl Server {
     ) -> Result<Server, CacheError> {
         let (mut command, visible_dir) = programs.command(folder, program);
         command.args(arguments(&visible_dir));
-        Server::launch(command, folder, program, socket, log).await
+        Server::launch(command, folder, program, socket, log, None).await
     }
 
     /// Starts Redis so that it receives the connections that were made to `address` ([`receiver_name`]). If that fails,
-    /// starts it without handover.
+    /// starts it without handover. `input` becomes its standard input.
     pub async fn start_redis(
         programs: &Programs,
         folder: &Path,
         address: SocketAddr,
         log: &Path,
+        input: Option<&File>,
     ) -> Result<Server, CacheError> {
         let program = "redis-server";
         let config = |visible_dir: &str| format!("{visible_dir}/{}", crate::redis::CONFIG);
@@ -74,7 +75,7 @@ impl Server {
             });
             // The proxy already listens on this port, so Redis fails to start unless the library intercepts its `bind`.
             command.args([&config(&visible_dir), "--port", &address.port().to_string()]);
-            match Server::launch(command, folder, program, SOCKET, log).await {
+            match Server::launch(command, folder, program, SOCKET, log, input).await {
                 Ok(server) => return Ok(server),
                 Err(e) => tracing::warn!(
                     error = %e,
@@ -82,7 +83,9 @@ impl Server {
                 ),
             }
         }
-        Server::start(programs, folder, program, |visible_dir| vec![config(visible_dir)], SOCKET, log).await
+        let (mut command, visible_dir) = programs.command(folder, program);
+        command.arg(config(&visible_dir));
+        Server::launch(command, folder, program, SOCKET, log, input).await
     }
 
     async fn launch(
@@ -91,11 +94,13 @@ impl Server {
         program: &str,
         socket: &str,
         log: &Path,
+        input: Option<&File>,
     ) -> Result<Server, CacheError> {
         let failed = |source| SupervisorError::ProgramIo { program: program.to_owned(), source };
         let _ = std::fs::remove_file(folder.join(socket));
         let output = File::options().create(true).append(true).open(log).map_err(failed)?;
-        command.stdin(Stdio::null()).current_dir(folder).env("LC_ALL", "C");
+        let input = input.map(File::try_clone).transpose().map_err(failed)?;
+        command.stdin(input.map_or_else(Stdio::null, Stdio::from)).current_dir(folder).env("LC_ALL", "C");
         // A member's task that panics is restarted, and needs the server's ports.
         command.kill_on_drop(true);
         command.stdout(output.try_clone().map_err(failed)?).stderr(output);
@@ -110,6 +115,11 @@ impl Server {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(server)
+    }
+
+    /// Returns None if the server has exited.
+    pub fn pid(&self) -> Option<u32> {
+        self.child.id()
     }
 
     pub fn is_running(&mut self) -> bool {

@@ -88,7 +88,7 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
     let sns = breakwater_sns::start(platform, sns_settings(settings)?, keys.clone()).map_err(anyhow::Error::msg)?;
     let (rds, sql_handler) = breakwater_rds::start(platform, settings.databases, sns.clone(), secrets);
     let dax = breakwater_dax::start(platform, settings.dax);
-    let (caches, cache_handler) = breakwater_elasticache::start(platform, settings.caches);
+    let (caches, cache_handler) = breakwater_elasticache::start(platform, settings.caches, keys.clone());
     let s3 = breakwater_s3::start(platform, keys.clone());
     breakwater_config::start(platform, node.audit.clone(), s3.clone(), sns.clone());
     let plan_instance_action: breakwater_cloudwatch::PlanInstanceAction =
@@ -134,6 +134,7 @@ fn start_table_tasks(
     platform.transport.register(Kind::TableKeys, &[NodeKind::Dynamo], Arc::new(handler));
     let interval = settings.table_keys_every;
     platform.tasks.spawn(dynamodb::node::KeyStateTask { context: tables.clone(), keys: keys.clone(), interval });
+    platform.tasks.spawn(dynamodb::node::EncryptionTask { context: tables.clone() });
     dynamodb::transfers::start(platform, tables.clone());
     platform.tasks.spawn(dynamodb::backups::BackupTask { context: tables.clone(), blobs: platform.blobs.clone() });
 }

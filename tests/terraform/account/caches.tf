@@ -31,6 +31,7 @@ resource "aws_elasticache_replication_group" "pages" {
   automatic_failover_enabled = true
   transit_encryption_enabled = true
   at_rest_encryption_enabled = true
+  kms_key_id                 = one(aws_kms_key.data[*].arn)
   auth_token                 = "a-token-of-16-chars"
   parameter_group_name       = aws_elasticache_parameter_group.pages[0].name
   subnet_group_name          = aws_elasticache_subnet_group.inner[0].name

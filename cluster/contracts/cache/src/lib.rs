@@ -3,5 +3,6 @@
 //! This crate must not: know AWS's API, or a cache's protocol.
 
 pub mod copies;
+pub mod keys;
 pub mod servers;
 pub mod shards;

@@ -1,6 +1,7 @@
 //! Redis and memcached caches. A cache consists of members, each of which is a server on a different host.
 
 use crate::copies::CompleteCopy;
+use crate::keys::WrappedKey;
 use crate::shards::{Range, Shard, expand};
 use breakwater_failover::Group;
 use breakwater_types::NodeName;
@@ -138,9 +139,19 @@ pub struct CacheRecord {
     pub shard: Option<Shard>,
     /// The slots that the shard should own after resharding. If the list is empty, the shard is deleted afterwards.
     pub desired_slots: Option<Vec<Range>>,
+    /// The key of a cache with encryption at rest. It and the next field are set from format 8 on. Before, such a cache
+    /// was never saved.
+    pub data_key: Option<WrappedKey>,
+    /// The key of `seed`, if that is encrypted.
+    pub seed_key: Option<WrappedKey>,
 }
 
 impl CacheRecord {
+    /// Whether the cache's contents must never be on a disk in plaintext.
+    pub fn is_encrypted_at_rest(&self) -> bool {
+        self.data_key.is_some() || !self.saves_on_shutdown
+    }
+
     pub fn member(&self, n: u8) -> Option<&Member> {
         self.members.iter().find(|member| member.n == n)
     }

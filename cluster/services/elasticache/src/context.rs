@@ -9,6 +9,7 @@ use breakwater_cache_contract::servers::{self, CACHES_MAX, Published, number_key
 use breakwater_meta::MetaClient;
 use breakwater_resources::vpcs::Vpcs;
 use breakwater_resources::{Api, Location, Page};
+use breakwater_service_keys::ServiceKeys;
 use breakwater_types::SharedClock;
 use breakwater_types::formats::{Formats, RECOVERY};
 use futures::future::BoxFuture;
@@ -21,6 +22,7 @@ pub struct Context {
     pub blobs: Arc<Blobs>,
     pub formats: Arc<Formats>,
     pub vpcs: Arc<Vpcs>,
+    pub keys: ServiceKeys,
 }
 
 impl ServiceContext for Context {

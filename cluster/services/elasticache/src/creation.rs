@@ -135,8 +135,8 @@ impl CreateOptions {
         if engine != Engine::Redis && (self.snapshot_name.is_some() || self.snapshot_retention_limit > Some(0)) {
             return Err(invalid_combination("Snapshots are not supported for the engine memcached."));
         }
-        if self.kms_key_id.is_some() {
-            return Err(unsupported("A customer managed key (KmsKeyId)"));
+        if self.kms_key_id.is_some() && self.at_rest_encryption_enabled != Some(true) {
+            return Err(invalid_combination("The KmsKeyId parameter requires AtRestEncryptionEnabled."));
         }
         if !self.user_group_ids.is_empty()
             && (self.auth_token.is_some() || self.transit_encryption_enabled != Some(true))
@@ -179,11 +179,13 @@ impl CreateOptions {
         {
             return Err(not_in_cluster_mode("A snapshot"));
         }
-        let (snapshot, seed) = match self.snapshot_name.as_deref() {
+        let (snapshot, seed, seed_key) = match self.snapshot_name.as_deref() {
             Some(identifier) => {
-                ctx.complete_snapshot(call, identifier).await.map(|(snapshot, copy)| (Some(snapshot), Some(copy)))?
+                let (snapshot, copy, key) = ctx.complete_snapshot(call, identifier).await?;
+                ctx.authorize_decryption(call, key.as_ref()).await?;
+                (Some(snapshot), Some(copy), key)
             }
-            None => (None, None),
+            None => (None, None, None),
         };
         let node_type = self.cache_node_type.or_else(|| snapshot.map(|snapshot| snapshot.node_type));
         let node_type = node_type.ok_or_else(|| invalid_parameter("The parameter CacheNodeType must be provided."))?;
@@ -253,7 +255,7 @@ impl CreateOptions {
             config.parameter_group.clear();
         }
         let (settings, memory_bytes) = settings(ctx, call, &config).await?;
-        let servers = CacheRecord {
+        let mut servers = CacheRecord {
             id: config.id.clone(),
             number: 0,
             name: new.name,
@@ -276,7 +278,16 @@ impl CreateOptions {
             final_copy: None,
             shard: None,
             desired_slots: None,
+            data_key: None,
+            seed_key,
         };
+        if self.kms_key_id.is_some() || config.is_encrypted && ctx.can_store_new_fields() {
+            // A repeated request leaves no grant behind.
+            if ctx.find_cache(call, kind, &config.name).await?.is_some() {
+                return Err((kind.already_exists)(&config.name));
+            }
+            ctx.encrypt_cache(call, (kind, self.kms_key_id.as_deref()), &mut servers).await?;
+        }
         let servers = match new.shards.is_empty() {
             true => vec![servers],
             false => ctx.create_shards(&config, &servers, &new.shards, &[]).await?,

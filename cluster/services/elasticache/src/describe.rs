@@ -1,5 +1,6 @@
 //! The descriptions of caches in responses, with their statuses.
 
+use crate::encryption::describe_key;
 use crate::health::{CREATION_MS_MAX, Fault};
 use crate::options::LogDelivery;
 use crate::prelude::*;
@@ -247,6 +248,7 @@ impl ShardView<'_> {
             "ClusterMode": state(has_cluster_mode),
             "Engine": engine_name(config.engine),
         });
+        describe_key(&mut description, servers.data_key.as_ref());
         if has_cluster_mode {
             description["ConfigurationEndpoint"] = self.endpoint(0);
         }

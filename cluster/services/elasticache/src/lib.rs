@@ -13,6 +13,7 @@ mod context;
 mod creation;
 mod deletion;
 mod describe;
+mod encryption;
 mod endpoints;
 mod engines;
 mod errors;

@@ -1,12 +1,15 @@
 //! CreateSnapshot, CopySnapshot, DescribeSnapshots and DeleteSnapshot. A snapshot's data is a copy that the primary's
-//! host creates ([`breakwater_cache_contract::copies`]). CopySnapshot shares that data with its source.
+//! host creates ([`breakwater_cache_contract::copies`]). CopySnapshot shares that data with its source, unless it
+//! names another KMS key.
 
 use crate::conditions;
 use crate::describe::engine_name;
+use crate::encryption::describe_key;
 use crate::kinds::of_kind;
 use crate::prelude::*;
 use crate::validation::validate_name;
 use breakwater_cache_contract::copies::{CompleteCopy, CopyRecord, CopyState, copy_key};
+use breakwater_cache_contract::keys::WrappedKey;
 use breakwater_resources::seconds;
 use breakwater_types::Scope;
 use futures::future::try_join_all;
@@ -61,7 +64,13 @@ impl Tagged for SnapshotRecord {
     }
 }
 
-/// Returns a new snapshot of a cache, and the request for its data. It inherits the cache's tags.
+/// Returns the request for the data of a snapshot.
+fn new_copy(owner: Vec<u8>, cache: String, data_key: Option<WrappedKey>) -> CopyRecord {
+    let id = format!("{:032x}", rand::random::<u128>());
+    CopyRecord { id, cache, state: CopyState::Requested, owners: vec![owner], data_key, source: None }
+}
+
+/// Returns a new snapshot of a cache, and the request for its data. It inherits the cache's tags and data key.
 pub fn new_snapshot(
     scope: &Scope,
     name: String,
@@ -69,12 +78,7 @@ pub fn new_snapshot(
     (kind, config, servers): (ResourceKind, &CacheConfig, &CacheRecord),
     member: u8,
 ) -> (SnapshotRecord, CopyRecord) {
-    let copy = CopyRecord {
-        id: format!("{:032x}", rand::random::<u128>()),
-        cache: servers.id.clone(),
-        state: CopyState::Requested,
-        owners: vec![SNAPSHOT.key(scope, &name)],
-    };
+    let copy = new_copy(SNAPSHOT.key(scope, &name), servers.id.clone(), servers.data_key.clone());
     let snapshot = SnapshotRecord {
         is_automated: name.starts_with(AUTOMATED_PREFIX),
         name,
@@ -154,6 +158,7 @@ fn describe(scope: &Scope, snapshot: &SnapshotRecord, copy: Option<&CopyRecord>)
         description["NumCacheNodes"] = 1.into();
     }
     description["NodeSnapshots"] = json!([node]);
+    describe_key(&mut description, copy.and_then(|copy| copy.data_key.as_ref()));
     description
 }
 
@@ -167,16 +172,16 @@ impl Context {
         self.store().find(call, copy_key(&snapshot.copy)).await
     }
 
-    /// Returns a snapshot that can be restored, with its data.
+    /// Returns a snapshot that can be restored, with its data and the key of that.
     pub async fn complete_snapshot(
         &self,
         call: &Call,
         identifier: &str,
-    ) -> Result<(SnapshotRecord, CompleteCopy), AwsError> {
+    ) -> Result<(SnapshotRecord, CompleteCopy, Option<WrappedKey>), AwsError> {
         let snapshot = self.get::<SnapshotRecord>(call, identifier).await?.record;
         let copy = self.copy_of(call, &snapshot).await?.map(|stored| stored.record);
         match copy.as_ref().map(|copy| copy.state.clone()) {
-            Some(CopyState::Complete(complete)) => Ok((snapshot, complete)),
+            Some(CopyState::Complete(complete)) => Ok((snapshot, complete, copy.and_then(|copy| copy.data_key))),
             _ => Err(not_available(&snapshot, copy.as_ref())),
         }
     }
@@ -197,7 +202,27 @@ impl Context {
         if self.find::<SnapshotRecord>(call, &name).await?.is_some() {
             return Err((SNAPSHOT.already_exists)(&name));
         }
+        if let Some(key) = &source.2.data_key {
+            self.granted_key(key, call.deadline).await?;
+        }
         Ok(new_snapshot(&call.scope, name, self.clock.unix_ms(), source, member))
+    }
+
+    /// Generates a data key for a new snapshot if `key_id` names a KMS key other than that of its source's data key.
+    async fn requested_key(
+        &self,
+        call: &Call,
+        (name, key_id): (&str, Option<&str>),
+        source_key: Option<&WrappedKey>,
+    ) -> Result<Option<WrappedKey>, AwsError> {
+        let Some(key_id) = key_id else { return Ok(None) };
+        let key = self.resolve_key(call, Some(key_id)).await?;
+        if source_key.is_some_and(|source| source.is_chosen && source.key_arn == key.arn) {
+            return Ok(None);
+        }
+        // The source's KMS key will no longer protect the data, so its policy has to allow this.
+        self.authorize_decryption(call, source_key).await?;
+        self.new_data_key(call, &key, SNAPSHOT.arn(&call.scope, name).to_string()).await.map(Some)
     }
 }
 
@@ -254,9 +279,6 @@ impl ResourceOperation for CreateSnapshot {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
-        if request.kms_key_id.is_some() {
-            return Err(unsupported("A customer managed key (KmsKeyId)"));
-        }
         let name = validate_name("SnapshotName", &request.snapshot_name, NAME_CHARS_MAX)?;
         ctx.commit(call, || async {
             let (kind, StoredGroup { config, shards }, member) = request.source(ctx, call).await?;
@@ -266,8 +288,12 @@ impl ResourceOperation for CreateSnapshot {
             };
             let (source, member) =
                 ((kind, &config.record, &servers.record), member.unwrap_or(servers.record.group.primary));
-            let (mut snapshot, copy) = ctx.manual_snapshot(call, ("SnapshotName", &name), source, member).await?;
+            let (mut snapshot, mut copy) = ctx.manual_snapshot(call, ("SnapshotName", &name), source, member).await?;
             replace_tags(&mut snapshot, &request.tags)?;
+            let requested = (name.as_str(), request.kms_key_id.as_deref());
+            if let Some(key) = ctx.requested_key(call, requested, copy.data_key.as_ref()).await? {
+                copy.data_key = Some(key);
+            }
             let response = json!({"Snapshot": describe(&call.scope, &snapshot, Some(&copy))});
             let compares = vec![Compare::Absent(SNAPSHOT.key(&call.scope, &name))];
             Ok(Change { compares, ops: snapshot_ops(&call.scope, &snapshot, &copy)?, response })
@@ -304,8 +330,8 @@ impl ResourceOperation for CopySnapshot {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CopyRequest) -> Result<Value, AwsError> {
-        if request.target_bucket.is_some() || request.kms_key_id.is_some() {
-            return Err(unsupported("Copying a snapshot with TargetBucket or KmsKeyId"));
+        if request.target_bucket.is_some() {
+            return Err(unsupported("Copying a snapshot with TargetBucket"));
         }
         let name = validate_name("TargetSnapshotName", &request.target_snapshot_name, NAME_CHARS_MAX)?;
         ctx.commit(call, || async {
@@ -325,10 +351,24 @@ impl ResourceOperation for CopySnapshot {
                 ..source
             };
             replace_tags(&mut new, &request.tags)?;
-            copy.record.owners.push(key.clone());
-            let response = json!({"Snapshot": describe(&call.scope, &new, Some(&copy.record))});
-            let compares = vec![copy.unchanged(), Compare::Absent(key.clone())];
-            Ok(Change { compares, ops: vec![put(key, &new)?, copy.put()?], response })
+            let (compares, source_key) =
+                (vec![copy.unchanged(), Compare::Absent(key.clone())], copy.record.data_key.clone());
+            if let Some(source_key) = &source_key {
+                ctx.enabled_key(source_key, call.deadline).await?;
+            }
+            let data_key = ctx.requested_key(call, (&name, request.kms_key_id.as_deref()), source_key.as_ref()).await?;
+            let copy = match copy.record.state {
+                CopyState::Complete(complete) if data_key.is_some() => {
+                    CopyRecord { source: Some((complete, source_key)), ..new_copy(key, String::new(), data_key) }
+                }
+                _ => {
+                    copy.record.owners.push(key);
+                    copy.record
+                }
+            };
+            new.copy.clone_from(&copy.id);
+            let response = json!({"Snapshot": describe(&call.scope, &new, Some(&copy))});
+            Ok(Change { compares, ops: snapshot_ops(&call.scope, &new, &copy)?, response })
         })
         .await
     }

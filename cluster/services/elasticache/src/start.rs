@@ -1,16 +1,20 @@
 //! Starts ElastiCache on a control node.
 
 use crate::archive::ArchiveHandler;
-use crate::tasks::{AutomatedSnapshots, CollectCopies, CollectOrphans, Reconcile};
+use crate::tasks::{
+    AutomatedSnapshots, CollectCopies, CollectOrphans, EncryptCopies, GRANT_CHECKS, Reconcile, RetireGrants,
+};
 use crate::{Context, Hosts, SERVICE};
+use breakwater_cache_contract::copies::COPIES;
 use breakwater_cache_contract::servers::{CACHES, Published};
 use breakwater_resources::Platform;
+use breakwater_service_keys::{Keys, ServiceKeys};
 use breakwater_supervisor::Peers;
 use breakwater_transport::Handler;
 use std::sync::Arc;
 
 /// Also returns the handler for calls of cache-nodes.
-pub fn start(platform: &Platform, published: Published) -> (Arc<Context>, Arc<dyn Handler>) {
+pub fn start(platform: &Platform, published: Published, keys: Arc<Keys>) -> (Arc<Context>, Arc<dyn Handler>) {
     let peers = Peers { transport: platform.transport.clone(), nodes: platform.nodes.clone() };
     let context = Arc::new(Context {
         meta: platform.meta.clone(),
@@ -20,12 +24,15 @@ pub fn start(platform: &Platform, published: Published) -> (Arc<Context>, Arc<dy
         blobs: platform.blobs.clone(),
         formats: platform.formats.clone(),
         vpcs: platform.vpcs.clone(),
+        keys: ServiceKeys::new(platform, keys, "elasticache.amazonaws.com"),
     });
     platform.tasks.spawn(Reconcile(context.clone()));
     platform.tasks.spawn(CollectOrphans(context.clone()));
     platform.tasks.spawn(AutomatedSnapshots(context.clone()));
     platform.tasks.spawn(CollectCopies(context.clone()));
+    platform.tasks.spawn(EncryptCopies { context: context.clone(), copies: platform.mirror(COPIES) });
+    platform.tasks.spawn(RetireGrants { context: context.clone(), checks: platform.mirror(GRANT_CHECKS) });
     platform.vpcs.sources.lock().push(context.clone());
     platform.mount(&SERVICE, &context);
-    (context, Arc::new(ArchiveHandler(platform.blobs.clone())))
+    (context.clone(), Arc::new(ArchiveHandler(context)))
 }

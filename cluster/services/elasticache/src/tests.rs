@@ -4,12 +4,17 @@ use crate::prelude::*;
 use crate::tasks::CollectCopies;
 use breakwater_cache_contract::copies::{CopyRecord, CopyState, copy_key};
 use breakwater_cache_contract::servers::Published;
+use breakwater_kms_contract::{Keys, KmsNodes, record};
 use breakwater_meta::records::to_stored;
 use breakwater_service_testkit::TestNode;
 
-async fn start() -> (TestNode, Arc<Context>) {
+pub async fn start() -> (TestNode, Arc<Context>) {
     let node = TestNode::start().await.unwrap();
-    let (ctx, _) = crate::start(&node.platform, Published { first: ([127, 0, 0, 1], 16_379).into(), own: None });
+    let platform = &node.platform;
+    let kms_nodes = KmsNodes::new(platform.transport.clone(), platform.nodes.clone(), None);
+    let (meta, region, clock) = (platform.meta.clone(), platform.region.clone(), platform.clock.clone());
+    let keys = Arc::new(Keys::new(platform.mirror(record::PREFIX), kms_nodes, meta, region, clock));
+    let (ctx, _) = crate::start(platform, Published { first: ([127, 0, 0, 1], 16_379).into(), own: None }, keys);
     (node, ctx)
 }
 
@@ -18,7 +23,14 @@ async fn garbage_collection_skips_unreadable_records_and_continues() {
     let (node, ctx) = start().await;
     for id in ["unreadable-copy", "unreadable-owner", "without-owner"] {
         let owners = vec![SNAPSHOT.key(&node.scope, id)];
-        let copy = CopyRecord { id: id.to_owned(), cache: String::new(), state: CopyState::Requested, owners };
+        let copy = CopyRecord {
+            id: id.to_owned(),
+            cache: String::new(),
+            state: CopyState::Requested,
+            owners,
+            data_key: None,
+            source: None,
+        };
         node.put(copy_key(id), to_stored(&copy).unwrap()).await.unwrap();
     }
     node.put(copy_key("unreadable-copy"), vec![0xff]).await.unwrap();

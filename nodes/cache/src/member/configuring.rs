@@ -40,6 +40,7 @@ impl Member {
         &self,
         programs: &Programs,
         record: &CacheRecord,
+        input: Option<&fs::File>,
     ) -> Result<(Server, AppliedConfig), CacheError> {
         let (n, host) = (self.key.1, &self.host);
         let (_, visible_dir) = programs.command(&self.folder, "");
@@ -53,7 +54,7 @@ impl Member {
         };
         let (address, log) = (SocketAddr::new(host.address, record.client_port(n)), self.log_file());
         write_config(record)?;
-        match Server::start_redis(programs, &self.folder, address, &log).await {
+        match Server::start_redis(programs, &self.folder, address, &log, input).await {
             Ok(server) => return Ok((server, config_of(record))),
             Err(CacheError::StartFailed { exit_code: Some(_), .. }) => {}
             Err(error) => return Err(error),
@@ -62,7 +63,7 @@ impl Member {
         // value.
         let bare = CacheRecord { settings: Vec::new(), ..record.clone() };
         write_config(&bare)?;
-        Ok((Server::start_redis(programs, &self.folder, address, &log).await?, config_of(&bare)))
+        Ok((Server::start_redis(programs, &self.folder, address, &log, input).await?, config_of(&bare)))
     }
 
     /// Applies the changes that Redis accepts without a restart.

@@ -1,7 +1,7 @@
 //! Garbage collection of snapshot data: copies that no snapshot owns, and pieces that belong to no copy.
 
 use super::{STORE_TIMEOUT, read, write};
-use crate::archive::{BLOB_TIMEOUT, PREFIX};
+use crate::archive::{BLOB_TIMEOUT, PREFIX, copy_id};
 use crate::prelude::*;
 use crate::snapshots::SnapshotRecord;
 use breakwater_cache_contract::copies::{COPIES, CopyRecord, CopyState};
@@ -29,7 +29,8 @@ impl Task for CollectCopies {
         let mut needed = BTreeSet::new();
         for entry in read_entries(ctx, COPIES).await? {
             let mut is_deleted = false;
-            if let Some(copy) = pass.decode(&entry) {
+            if let Some(copy) = pass.decode::<CopyRecord>(&entry) {
+                needed.extend(copy.record.source.as_ref().map(|(source, _)| copy_id(&source.pieces).to_owned()));
                 let work = async { collect(ctx, copy).await.map(|deleted| is_deleted = deleted) };
                 pass.process("task.cache_copy", (&entry.key, entry.mod_revision), work).await;
             }
@@ -51,10 +52,6 @@ impl Task for CollectCopies {
     }
 }
 
-fn copy_id(piece: &str) -> &str {
-    piece.split_once('/').map_or(piece, |(id, _)| id)
-}
-
 /// Deletes a copy that no snapshot owns, and returns whether it did. A pending copy of a deleted cache is marked as
 /// failed, because no host will create it.
 async fn collect(ctx: &Context, mut copy: Versioned<CopyRecord>) -> Result<bool, TaskError> {
@@ -66,6 +63,7 @@ async fn collect(ctx: &Context, mut copy: Versioned<CopyRecord>) -> Result<bool,
         return write(ctx, vec![copy.unchanged()], vec![copy.delete()]).await;
     }
     if copy.record.state == CopyState::Requested
+        && copy.record.source.is_none()
         && read::<CacheRecord>(ctx, &servers::key(&copy.record.cache)).await?.is_none()
     {
         copy.record.state = CopyState::Failed("the cache was deleted".to_owned());

@@ -3,13 +3,17 @@
 mod automated_snapshots;
 mod collect_copies;
 mod collect_orphans;
+mod encrypt_copies;
 pub mod reconcile;
 mod report_events;
+mod retire_grants;
 
 pub use automated_snapshots::AutomatedSnapshots;
 pub use collect_copies::CollectCopies;
 pub use collect_orphans::CollectOrphans;
+pub use encrypt_copies::{EncryptCopies, fail_copy};
 pub use reconcile::Reconcile;
+pub use retire_grants::{CREATION_TIMEOUT_MS, GRANT_CHECKS, RetireGrants, grant_check};
 
 use crate::prelude::*;
 use breakwater_cache_contract::servers::number_key;
@@ -23,7 +27,7 @@ use tokio::time::Instant;
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An unreadable record is an error, so that it is never mistaken for a deleted one.
-async fn read<T: DeserializeOwned>(ctx: &Context, key: &[u8]) -> Result<Option<Versioned<T>>, TaskError> {
+pub async fn read<T: DeserializeOwned>(ctx: &Context, key: &[u8]) -> Result<Option<Versioned<T>>, TaskError> {
     let Some(entry) = ctx.meta.get(key, Instant::now() + STORE_TIMEOUT).await? else { return Ok(None) };
     let record = from_stored(&entry.value).map_err(TaskError::Other)?;
     Ok(Some(Versioned { key: key.to_vec(), revision: entry.mod_revision, record }))
@@ -35,7 +39,8 @@ async fn write(ctx: &Context, compares: Vec<Compare>, success: Vec<Op>) -> Resul
     Ok(ctx.meta.txn(txn, Instant::now() + STORE_TIMEOUT).await?.succeeded)
 }
 
-/// Returns the writes that delete a record of servers and release its number.
+/// Returns the writes that delete a record of servers, release its number, and have its grant checked.
 pub fn delete_servers(servers: &Versioned<CacheRecord>) -> Vec<Op> {
-    vec![servers.delete(), Op::Delete { key: number_key(servers.record.number) }]
+    let deletions = [servers.delete(), Op::Delete { key: number_key(servers.record.number) }];
+    deletions.into_iter().chain(grant_check(&servers.record, 0)).collect()
 }
