@@ -266,7 +266,9 @@ def test_exports_are_written_with_the_permissions_of_their_caller(own_session, i
         if error := get(reportId=report_id).get("errorCode"):
             return error
         [written] = s3.list_objects_v2(Bucket=bucket, Prefix=report_format)["Contents"]
-        return s3.get_object(Bucket=bucket, Key=written["Key"])["Body"].read().decode()
+        exported = s3.get_object(Bucket=bucket, Key=written["Key"])
+        assert exported["SSEKMSKeyId"] == key
+        return exported["Body"].read().decode()
 
     assert {row["Vulnerability Id"] for row in csv.DictReader(io.StringIO(export("CSV")))} == {FIRST, SECOND}
     assert len(json.loads(export("JSON"))["findings"]) == 2

@@ -169,7 +169,7 @@ def test_members_that_guard_an_upload_are_not_ignored(s3, bucket):
     copy = {**upload, "PartNumber": 1, "CopySource": f"{bucket}/k"}
     for wrong in ("bytes=0-21", "bytes=0-5", "bytes=5-5", "bytes=1-", "bytes=-2", "bytes=3-1", "0-2"):
         assert outcome(s3.upload_part_copy, **copy, CopySourceRange=wrong) == "InvalidArgument", wrong
-    assert outcome(s3.upload_part_copy, **copy, SSECustomerAlgorithm="AES256", SSECustomerKey="k" * 32) == "NotImplemented"
+    assert outcome(s3.upload_part_copy, **copy, SSECustomerAlgorithm="AES256", SSECustomerKey="k" * 32) == "InvalidArgument"
     etag = s3.upload_part_copy(**copy, CopySourceRange="bytes=1-4")["CopyPartResult"]["ETag"]
     assert outcome(s3.abort_multipart_upload, **upload, IfMatchInitiatedTime=LONG_AGO) == "NotImplemented"
     complete = {**upload, "MultipartUpload": {"Parts": [{"PartNumber": 1, "ETag": etag}]}}

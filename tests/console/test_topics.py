@@ -21,3 +21,25 @@ def test_a_topic_shows_what_its_subscribers_refused(at, session, person, account
     finally:
         sns.delete_topic(TopicArn=arn)
         subscriber.server.shutdown()
+
+
+def test_an_encrypted_message_is_shown_only_while_its_key_can_be_used(at, session, person, account):
+    sns, kms, topic, subscriber = session.client("sns", config=ONCE), session.client("kms"), name("t"), Subscriber()
+    key = kms.create_key()["KeyMetadata"]["Arn"]
+    arn = sns.create_topic(Name=topic, Attributes={"KmsMasterKeyId": key})["TopicArn"]
+
+    def shown_texts():
+        at.open(f"topic?name={topic}")
+        return [] if "None." in at.text("main") else [row[-1] for row in at.rows("#undelivered")]
+    try:
+        subscribe(sns, arn, subscriber, "/one")
+        subscriber.answers["/one"] = [400]
+        sns.publish(TopicArn=arn, Message="secret")
+        at.sign_in(account, person, page="topics")
+        assert wait_for("the message", shown_texts) == ["secret"]
+        kms.disable_key(KeyId=key)
+        wait_for("the placeholder", lambda: shown_texts() == ["(encrypted)"])
+    finally:
+        sns.delete_topic(TopicArn=arn)
+        kms.schedule_key_deletion(KeyId=key, PendingWindowInDays=7)
+        subscriber.server.shutdown()
