@@ -162,7 +162,7 @@ def test_an_instance_is_modified_rebooted_tagged_and_protected(session, rds):
     ({"AllocatedStorage": 1}, "InvalidParameterCombination"),
     ({"MasterUserPassword": "short"}, "InvalidParameterValue"),
     ({"MasterUsername": "rdsadmin"}, "InvalidParameterValue"),
-    ({"StorageEncrypted": True}, "InvalidParameterCombination"),
+    ({"KmsKeyId": "alias/aws/rds"}, "InvalidParameterCombination"),
     ({"DBParameterGroupName": "none"}, "DBParameterGroupNotFound"),
 ])
 def test_requests_that_cannot_be_served_are_refused(rds, change, code):

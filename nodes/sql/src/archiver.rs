@@ -5,6 +5,7 @@ use crate::error::SqlError;
 use crate::node::Host;
 use crate::pieces::read_piece;
 use crate::session::{Session, position};
+use crate::storage::Storage;
 use crate::wal::{SEGMENT_BYTES, Segment, complete_segments, finished_files, first_missing, names};
 use breakwater_meta::records::{from_stored, to_stored};
 use breakwater_meta::{Op, Txn};
@@ -45,6 +46,7 @@ impl Drop for ArchiverTasks {
 pub struct Archiver {
     pub host: Arc<Host>,
     pub id: String,
+    pub storage: Storage,
     pub files: PathBuf,
     pub programs: Programs,
     pub port: u16,
@@ -204,7 +206,7 @@ impl Archiver {
                 if !folder.join(file).exists() {
                     return Err(SqlError::WalRemoved(file.clone()));
                 }
-                self.host.region.put_piece(format!("{prefix}{file}.{number}"), piece).await?;
+                self.host.region.put_piece(format!("{prefix}{file}.{number}"), piece, self.storage.key.clone()).await?;
             }
             state.archived_files.get_or_insert_default().insert(file.clone());
             state.segments.extend(Segment::parse(file).map(|segment| segment.number));

@@ -42,8 +42,8 @@ struct Progress {
 }
 
 /// Stops the server that builds a snapshot, if there is one, and removes its files.
-pub fn remove_scratch(database_folder: &Path) {
-    let scratch = database_folder.join(SCRATCH);
+pub fn remove_scratch(storage_root: &Path) {
+    let scratch = storage_root.join(SCRATCH);
     clean_up_stale_server(&scratch.join("pg"), 0);
     let _ = fs::remove_dir_all(scratch);
 }
@@ -147,7 +147,7 @@ impl Archiver {
         let rows = session.query("SELECT sum(pg_database_size(oid)) FROM pg_database", QUERY_TIMEOUT).await?;
         let data_bytes = base.bytes.max(number(rows.first().and_then(|row| row.first()))?);
         let log_bytes = Segment::parse(&base.wal_start).map_or(0, |first| end.saturating_sub(first.end()));
-        let folder = host.folder(&self.id);
+        let folder = self.storage.root.clone();
         // Replayed segments are copied into `pg_wal`, and the running server must keep room to write.
         if !ballast::has_room(&folder, data_bytes.saturating_add(log_bytes).saturating_mul(2))? {
             return Err(unrestorable("the disk has no room for a second copy"));
@@ -156,7 +156,8 @@ impl Archiver {
         let (scratch, _guard) = (folder.join(SCRATCH), ScratchGuard(folder));
         let (files, server_log) = (&scratch.join("pg"), &scratch.join("postgres.log"));
         let restore = &Restore { backup: from.backup.clone(), log: Some(RestoreLog { end, ..log }) };
-        Job { host, programs: &self.programs, files, log: server_log, record: &record, restore }.run().await?;
+        let key = self.storage.key.clone();
+        Job { host, programs: &self.programs, files, log: server_log, record: &record, restore, key }.run().await?;
         let (mut tar, visible_dir) = self.programs.command(files, "/bin/tar");
         tar.args(["-c", "-f", "-", "-C", &visible_dir, "."]);
         let (pieces, count, bytes) = self.store_output(backup, "tar", tar).await?;
@@ -223,7 +224,7 @@ impl Archiver {
                 break;
             }
             bytes += piece.len() as u64;
-            self.host.region.put_piece(format!("{pieces}{count:06}"), piece).await?;
+            self.host.region.put_piece(format!("{pieces}{count:06}"), piece, self.storage.key.clone()).await?;
             count += 1;
         }
         if !child.wait().await.map_err(failed)?.success() {

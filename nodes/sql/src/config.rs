@@ -62,6 +62,7 @@ pub struct ServerConfig {
     pub settings: Vec<(String, String)>,
     /// The database's id, if IAM authentication is enabled.
     pub tokens: Option<String>,
+    pub is_encrypted: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -136,6 +137,10 @@ impl ServerConfig {
         }
         if self.is_on("rds.logical_replication") == Some(true) {
             set("wal_level", "logical");
+        }
+        if self.is_encrypted {
+            // FUSE doesn't pass `syncfs` on to the disk.
+            set("recovery_init_sync_method", "fsync");
         }
         // The server receives handed-over connections on the placeholder address.
         set("listen_addresses", &format!("{}, {}", self.address, Preload::PLACEHOLDER_IP));
@@ -218,6 +223,7 @@ mod tests {
             recovery: None,
             settings,
             tokens: None,
+            is_encrypted: false,
         };
         let text = config.text("/x");
         assert!(text.contains("synchronous_standby_names = '\"g1_b\"'\n"));

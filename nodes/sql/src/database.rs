@@ -8,6 +8,7 @@
 //!   copy.
 
 mod copying;
+mod encryption;
 mod primary;
 mod replica;
 mod roles;
@@ -20,10 +21,12 @@ use crate::ballast;
 use crate::config::{Primary, ServerConfig};
 use crate::diagnosis::RunLog;
 use crate::error::SqlError;
+use crate::mount::{self, Mount};
 use crate::node::Host;
 use crate::server::{Server, clean_up_stale_server};
 use crate::session::Session;
-use breakwater_sql_contract::{DatabaseRecord, Report};
+use crate::storage::Storage;
+use breakwater_sql_contract::{DatabaseRecord, Report, StorageKey};
 use breakwater_supervisor::{Programs, Retry};
 use breakwater_types::NodeName;
 use replica::REPLICA_LIMITS;
@@ -82,8 +85,13 @@ impl State {
 struct Database {
     host: Arc<Host>,
     id: String,
+    /// Holds the state file and the ballast, which are never encrypted.
     folder: PathBuf,
+    storage: Storage,
+    /// The server's data directory in `storage`.
     files: PathBuf,
+    mount: Option<Mount>,
+    key: Option<Arc<StorageKey>>,
     state: State,
     server: Option<Server>,
     session: Option<Session>,
@@ -124,10 +132,17 @@ struct Database {
 
 /// Reconciles a database until it is deleted or this node stops.
 pub async fn supervise(host: Arc<Host>, id: &str, mut stopping: watch::Receiver<bool>) {
-    let folder = host.folder(id);
+    let (folder, storage) = (host.folder(id), host.unencrypted_storage(id));
+    // An earlier sql-node may have left processes that hold the key.
+    if let Err(error) = mount::close(&folder).await {
+        tracing::warn!(database = id, %error, "failed to lock encrypted storage, will retry");
+    }
     let mut database = Database {
         id: id.to_owned(),
-        files: folder.join("pg"),
+        files: storage.files(),
+        storage,
+        mount: None,
+        key: None,
         // If the state is unreadable, a replica is copied again, and a primary isn't started.
         state: State::read(&folder).unwrap_or_else(|error| {
             tracing::error!(database = id, %error, "failed to read database state, treating its files as missing");
@@ -167,7 +182,13 @@ pub async fn supervise(host: Arc<Host>, id: &str, mut stopping: watch::Receiver<
     match database.server.take() {
         Some(server) => server.stop().await,
         // A server that is running a restore isn't tracked in `server`.
-        None => drop(tokio::task::spawn_blocking(move || clean_up_stale_server(&database.files, 0)).await),
+        None => {
+            let files = database.files.clone();
+            let _ = tokio::task::spawn_blocking(move || clean_up_stale_server(&files, 0)).await;
+        }
+    }
+    if let Err(error) = database.lock().await {
+        tracing::warn!(database = id, %error, "failed to lock encrypted storage, it closes when this node exits");
     }
 }
 
@@ -242,7 +263,7 @@ impl Database {
         let programs = self.host.programs(&record.version);
         let programs = programs.ok_or_else(|| SqlError::NotInstalled(record.version.clone()))?;
         let is_primary = record.source.is_none() && record.group.primary == me;
-        if is_primary || record.is_stopped {
+        if is_primary || record.is_halted() {
             self.wal_hold = None;
         }
         self.detect_exit().await;
@@ -260,14 +281,17 @@ impl Database {
             })?;
         }
         self.rotate_log();
-        if record.restore_failed {
-            return Ok(true);
-        }
-        if record.is_stopped {
+        if record.is_halted() {
             self.stop().await;
+            self.lock().await?;
             self.report(|report| *report = Report { id: report.id.clone(), ..Report::default() });
             return Ok(true);
         }
+        self.unlock(&record).await?;
+        if record.restore_failed {
+            return Ok(true);
+        }
+        let programs = self.storage.programs(programs);
         let result = match is_primary {
             true => self.reconcile_primary(&programs, revision, &record).await,
             false => self.reconcile_replica(&programs, revision, &record).await,
@@ -317,7 +341,7 @@ impl Database {
     }
 
     fn log(&self) -> PathBuf {
-        self.host.log.join(format!("{}.log", self.id))
+        self.storage.log_folder.join(format!("{}.log", self.id))
     }
 
     /// Copies and truncates the log, because the server keeps appending to the same file.
@@ -344,7 +368,7 @@ impl Database {
         {
             return Ok(true);
         }
-        self.kill().await;
+        self.unmount().await?;
         clean_up_stale_server(&self.files, 0);
         remove_scratch(&self.folder);
         if self.folder.exists() {
@@ -370,8 +394,13 @@ impl Database {
         }
     }
 
-    /// Detects that the server has exited by itself.
+    /// Detects that the server has exited by itself, or has lost its encrypted storage.
     async fn detect_exit(&mut self) {
+        if self.server.is_some() && self.mount.as_ref().is_some_and(Mount::has_exited) {
+            tracing::warn!(database = self.id, "gocryptfs exited unexpectedly, will restart it and the server");
+            self.kill().await;
+            self.exited_at = Some(Instant::now());
+        }
         let Some(server) = &mut self.server else { return };
         if server.is_running() {
             return;
@@ -417,7 +446,8 @@ impl Database {
             settings.push(("default_transaction_read_only".to_owned(), "on".to_owned()));
         }
         let tokens = record.iam_auth_enabled.then(|| record.id.clone());
-        ServerConfig { address, port, standby, primary, recovery: None, settings, tokens }
+        let is_encrypted = record.encryption.is_some();
+        ServerConfig { address, port, standby, primary, recovery: None, settings, tokens, is_encrypted }
     }
 
     /// Updates the record by compare-and-set. Returns false if it was modified concurrently.

@@ -42,12 +42,19 @@ pub enum SqlError {
     WalRemoved(String),
     #[error("the copy was cancelled, because the database or its source has changed")]
     Cancelled,
+    /// The reason is KMS's, or that the database isn't on this host.
+    #[error("{0}")]
+    KeyRefused(String),
+    #[error("the database's encrypted storage is locked")]
+    Locked,
 
     /// Control nodes recognize this error by its prefix.
     #[error("{INCOMPATIBLE_PARAMETERS}{0}")]
     IncompatibleParameters(String),
     #[error("PostgreSQL {0} isn't installed on this host")]
     NotInstalled(String),
+    #[error("encrypted storage can't be mounted: {0}")]
+    EncryptionUnavailable(String),
     #[error("this host is the primary, but has no complete copy of the database")]
     NoCompleteCopy,
     #[error("the database doesn't exist")]
@@ -80,9 +87,12 @@ impl SqlError {
             | Self::NotReady(_)
             | Self::UnexpectedResponse(_)
             | Self::WalRemoved(_)
+            | Self::KeyRefused(_)
+            | Self::Locked
             | Self::Cancelled => Retry::Soon,
             Self::IncompatibleParameters(_)
             | Self::NotInstalled(_)
+            | Self::EncryptionUnavailable(_)
             | Self::NoCompleteCopy
             | Self::DatabaseNotFound
             | Self::MissingPiece(_) => Retry::AfterChange,

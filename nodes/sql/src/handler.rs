@@ -2,7 +2,7 @@
 
 use crate::error::SqlError;
 use crate::node::Host;
-use crate::server_log;
+use crate::{mount, server_log};
 use breakwater_meta::records::{from_message, to_stored};
 use breakwater_sql_contract::{NodeRequest, NodeResponse};
 use breakwater_transport::{Handler, Inbound, Refusal};
@@ -19,6 +19,10 @@ impl EnginesHandler {
             NodeRequest::Parameters { version } => NodeResponse::Parameters(host.parameters(&version).await?),
             NodeRequest::Check { version, settings } => {
                 host.check(&version, &settings).await?;
+                NodeResponse::Done
+            }
+            NodeRequest::CheckEncryption => {
+                mount::check_support(&host.data).await?;
                 NodeResponse::Done
             }
             NodeRequest::Reports => {
@@ -38,9 +42,9 @@ impl EnginesHandler {
                 host.set_verifier(&id, &user, &verifier).await?;
                 NodeResponse::Done
             }
-            NodeRequest::Logs { id } => NodeResponse::Logs(server_log::files(&host.log, &id)),
+            NodeRequest::Logs { id } => NodeResponse::Logs(server_log::files(&host.storage(&id)?.log_folder, &id)),
             NodeRequest::LogPortion { id, file, from, lines_max } => {
-                let folder = host.log.clone();
+                let folder = host.storage(&id)?.log_folder;
                 let read = move || server_log::portion(&folder, &id, &file, from, lines_max);
                 NodeResponse::LogPortion(tokio::task::spawn_blocking(read).await??)
             }

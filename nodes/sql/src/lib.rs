@@ -17,6 +17,7 @@ mod handler;
 mod iam_auth;
 mod installed;
 mod metrics;
+mod mount;
 mod node;
 mod parameters;
 mod pieces;
@@ -26,6 +27,7 @@ mod server;
 mod server_log;
 mod session;
 mod settings;
+mod storage;
 mod wal;
 
 use breakwater_node::{run, settings as read_settings};

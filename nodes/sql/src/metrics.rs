@@ -115,7 +115,7 @@ impl Collector for ServerMetrics {
 }
 
 async fn measure(host: &Host, record: &DatabaseRecord) -> Result<Vec<f64>, SqlError> {
-    let session = Session::open(&host.folder(&record.id).join("pg"), record.port(), "postgres").await?;
+    let session = Session::open(&host.storage(&record.id)?.files(), record.port(), "postgres").await?;
     let all: Vec<&str> = METRICS.iter().map(|(.., sql)| *sql).collect();
     let rows = session.query(&format!("SELECT {}", all.join(", ")), QUERY_TIMEOUT).await?;
     let row = rows.into_iter().next().ok_or(SqlError::UnexpectedResponse("a row"))?;
@@ -135,7 +135,8 @@ fn report(host: &Host, minute: &Minute, record: &DatabaseRecord, values: &[f64])
         }
     }
     let folder = host.folder(&record.id);
-    let server = std::fs::read_to_string(folder.join("pg/postmaster.pid")).ok();
+    let files = host.storage(&record.id).ok().map(|storage| storage.files());
+    let server = files.and_then(|files| std::fs::read_to_string(files.join("postmaster.pid")).ok());
     let server = server.and_then(|text| text.lines().next()?.trim().parse().ok());
     if let Some(busy_s) = server.and_then(cpu_seconds) {
         let name = metric("CPUUtilization");

@@ -10,6 +10,7 @@ use crate::parameters;
 use crate::region::Region;
 use crate::session::{Session, name, position, quoted};
 use crate::settings::Settings;
+use crate::storage::Storage;
 use anyhow::{Context, Result};
 use breakwater_bootstrap::JoiningNode;
 use breakwater_metrics::{MetricSender, Minute, publish};
@@ -45,6 +46,8 @@ pub struct Host {
     pub programs: Mutex<BTreeMap<String, Programs>>,
     /// The databases of which a read replica on this host is taking a copy.
     pub copying: Mutex<BTreeSet<String>>,
+    /// The storage of the encrypted databases that are mounted.
+    pub unlocked: Mutex<BTreeMap<String, Storage>>,
     pub reports: Mutex<BTreeMap<String, Report>>,
     /// The WAL position up to which each database is archived.
     pub archived: Mutex<BTreeMap<String, u64>>,
@@ -59,6 +62,18 @@ impl Host {
     /// The folder of a database on this host.
     pub fn folder(&self, id: &str) -> PathBuf {
         self.data.join(id)
+    }
+
+    pub fn unencrypted_storage(&self, id: &str) -> Storage {
+        Storage::unencrypted(self.folder(id), self.log.clone())
+    }
+
+    /// Fails if the database is encrypted and not mounted.
+    pub fn storage(&self, id: &str) -> Result<Storage, SqlError> {
+        match self.region.databases.get(id)?.is_some_and(|(_, record)| record.encryption.is_some()) {
+            true => self.unlocked.lock().get(id).cloned().ok_or(SqlError::Locked),
+            false => Ok(self.unencrypted_storage(id)),
+        }
     }
 
     /// Returns the programs of the same major version. The host's packages may have been upgraded to a newer minor one.
@@ -87,7 +102,7 @@ impl Host {
 
     async fn session(&self, id: &str) -> Result<Session, SqlError> {
         let (_, record) = self.region.databases.get(id)?.ok_or(SqlError::DatabaseNotFound)?;
-        Session::open(&self.folder(id).join("pg"), record.port(), "postgres").await
+        Session::open(&self.storage(id)?.files(), record.port(), "postgres").await
     }
 
     /// Returns a user's password verifier.
@@ -192,6 +207,7 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
         log: common.run_dir.with_file_name("log"),
         programs: Mutex::new(installed.scan()),
         copying: Mutex::default(),
+        unlocked: Mutex::default(),
         reports: Mutex::default(),
         archived: Mutex::default(),
         metric_values: Mutex::default(),

@@ -1,19 +1,23 @@
-//! Stores files on the control nodes as compressed pieces.
+//! Stores files on the control nodes as compressed pieces, which are encrypted here if their database is.
 
 use crate::error::SqlError;
 use crate::region::Region;
-use breakwater_sql_contract::{ArchiveRequest, ArchiveResponse, NAMES_MAX};
+use breakwater_sql_contract::{ArchiveRequest, ArchiveResponse, NAMES_MAX, StorageKey};
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use std::io::{Read, Write};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncRead;
+use tokio::task::spawn_blocking;
 
 /// The size of a piece before compression.
 pub const BYTES: usize = breakwater_sql_contract::PIECE_BYTES_MAX;
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// A database is down while it waits for its key, so a control node that hangs is passed over sooner.
+const KEY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Reads the next piece. Only the last one is shorter than [`BYTES`].
 pub async fn read_piece(from: &mut (impl AsyncRead + Unpin)) -> std::io::Result<Vec<u8>> {
@@ -38,23 +42,27 @@ fn decompress(data: &[u8]) -> std::io::Result<Vec<u8>> {
     }
 }
 
-/// Runs CPU-heavy work outside the runtime's worker threads.
-async fn run_blocking(
-    data: Vec<u8>,
-    work: impl FnOnce(&[u8]) -> std::io::Result<Vec<u8>> + Send + 'static,
-) -> Result<Vec<u8>, SqlError> {
-    let done = tokio::task::spawn_blocking(move || work(&data)).await;
-    Ok(done??)
+fn failure(response: &ArchiveResponse) -> Option<String> {
+    match response {
+        ArchiveResponse::Failed(error) => Some(error.clone()),
+        _ => None,
+    }
 }
 
 impl Region {
     /// Sends the request to the first control node that can serve it.
     async fn call_archive(&self, request: &ArchiveRequest) -> Result<ArchiveResponse, SqlError> {
-        let failure = |response: &ArchiveResponse| match response {
-            ArchiveResponse::Failed(error) => Some(error.clone()),
-            _ => None,
-        };
         Ok(self.peers.call_any(&self.control, request, CALL_TIMEOUT, failure).await?)
+    }
+
+    /// Fetches the data key of a database on this host.
+    pub async fn data_key(&self, database: &str) -> Result<StorageKey, SqlError> {
+        let request = ArchiveRequest::DataKey { database: database.to_owned() };
+        match self.peers.call_any(&self.control, &request, KEY_TIMEOUT, failure).await? {
+            ArchiveResponse::DataKey(key) => Ok(key),
+            ArchiveResponse::Refused(reason) => Err(SqlError::KeyRefused(reason)),
+            _ => Err(SqlError::UnexpectedResponse("a data key")),
+        }
     }
 
     /// Checks a database user's IAM token. Returns the reason if it is rejected.
@@ -67,19 +75,29 @@ impl Region {
         }
     }
 
-    pub async fn put_piece(&self, name: String, data: Vec<u8>) -> Result<(), SqlError> {
-        let data = Bytes::from(run_blocking(data, compress).await?);
+    pub async fn put_piece(&self, name: String, data: Vec<u8>, key: Option<Arc<StorageKey>>) -> Result<(), SqlError> {
+        let bound_name = name.clone();
+        let encode = move || match key {
+            Some(key) => key.seal(&bound_name, compress(&data)?),
+            None => compress(&data),
+        };
+        let data = Bytes::from(spawn_blocking(encode).await??);
         match self.call_archive(&ArchiveRequest::Put { name, data }).await? {
             ArchiveResponse::Done => Ok(()),
             _ => Err(SqlError::UnexpectedResponse("a response to the archive request")),
         }
     }
 
-    pub async fn piece(&self, name: String) -> Result<Vec<u8>, SqlError> {
-        match self.call_archive(&ArchiveRequest::Get { name: name.clone() }).await? {
-            ArchiveResponse::Data(data) => run_blocking(data.to_vec(), decompress).await,
-            _ => Err(SqlError::MissingPiece(name)),
-        }
+    pub async fn piece(&self, name: String, key: Option<Arc<StorageKey>>) -> Result<Vec<u8>, SqlError> {
+        let ArchiveResponse::Data(data) = self.call_archive(&ArchiveRequest::Get { name: name.clone() }).await? else {
+            return Err(SqlError::MissingPiece(name));
+        };
+        let decode = move || {
+            let Some(key) = key else { return Ok(decompress(&data)?) };
+            let opened = key.open(&name, data.to_vec()).map_err(|error| SqlError::Unrestorable(error.to_string()))?;
+            Ok(decompress(&opened)?)
+        };
+        spawn_blocking(decode).await?
     }
 
     /// Lists the pieces whose names have this prefix, and returns the names without it.

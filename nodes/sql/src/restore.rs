@@ -8,7 +8,7 @@ use crate::node::Host;
 use crate::server::Server;
 use crate::session::Session;
 use crate::wal::{SEGMENT_BYTES, Segment, complete_segments, file_of, first_missing, is_needed};
-use breakwater_sql_contract::{CompleteBackup, DatabaseRecord, Restore, RestoreLog, log_pieces};
+use breakwater_sql_contract::{CompleteBackup, DatabaseRecord, Restore, RestoreLog, StorageKey, log_pieces};
 use breakwater_supervisor::{Programs, SupervisorError};
 use breakwater_types::rfc3339;
 use std::fs;
@@ -16,6 +16,7 @@ use std::io::{Seek, SeekFrom, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Stdio;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -54,6 +55,8 @@ pub struct Job<'a> {
     pub log: &'a Path,
     pub record: &'a DatabaseRecord,
     pub restore: &'a Restore,
+    /// The key of the backup and the WAL, if they are encrypted.
+    pub key: Option<Arc<StorageKey>>,
 }
 
 impl Job<'_> {
@@ -86,7 +89,7 @@ impl Job<'_> {
         };
         let mut write_error = None;
         for number in 0..backup.count {
-            let piece = self.host.region.piece(format!("{}{number:06}", backup.pieces)).await?;
+            let piece = self.host.region.piece(backup.piece_name(number), self.key.clone()).await?;
             if let Err(e) = input.write_all(&piece).await {
                 write_error = Some(e);
                 break;
@@ -120,7 +123,7 @@ impl Job<'_> {
         for name in names {
             let Some((file, _)) = file_of(&name).filter(|(file, _)| is_usable(file)) else { continue };
             let path = folder.join(file);
-            let piece = self.host.region.piece(format!("{prefix}{name}")).await?;
+            let piece = self.host.region.piece(format!("{prefix}{name}"), self.key.clone()).await?;
             let to = path.clone();
             let written = tokio::task::spawn_blocking(move || write_sparse(&to, &piece)).await;
             written??;
@@ -143,6 +146,7 @@ impl Job<'_> {
                 // The user's settings could keep the server from starting, and can be corrected only after the restore.
                 settings: Vec::new(),
                 tokens: None,
+                is_encrypted: record.encryption.is_some(),
             };
             self.programs.install_certificate(self.files, &host.identity)?;
             configure(self.programs, self.files, &config)?;
@@ -150,6 +154,8 @@ impl Job<'_> {
             let mut server = Server::start(self.programs, self.files, None, self.log)?;
             loop {
                 tokio::time::sleep(POLL_INTERVAL).await;
+                // A server outlives its encrypted storage, but is then unreachable.
+                fs::metadata(self.files)?;
                 if !server.is_running() {
                     break;
                 }

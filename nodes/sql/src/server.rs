@@ -22,7 +22,7 @@ pub struct Server {
     pid: u32,
 }
 
-fn send(pid: u32, signal: Signal) {
+pub fn send(pid: u32, signal: Signal) {
     let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
     // The process may have just exited.
     let _ = pid.map(|pid| kill_process(pid, signal));

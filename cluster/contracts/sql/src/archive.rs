@@ -1,7 +1,7 @@
 //! The backups and archived WAL that control nodes store for databases. Both are stored as named pieces, whose contents
 //! only sql-nodes interpret.
 
-use crate::Restore;
+use crate::{Encryption, Restore, StorageKey};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -48,6 +48,11 @@ pub struct BackupRecord {
     pub as_of: Option<Restore>,
     /// The archived WAL has a gap after this backup, which can be rolled forward only this far. Set from format 8 on.
     pub wal_end: Option<ArchiveRecord>,
+    /// The data key of the pieces. Set from format 8 on.
+    pub encryption: Option<Encryption>,
+    /// The id of the backup that a control node copies into this one, to change its key. Such a copy has no `database`.
+    /// Set from format 8 on.
+    pub copy_of: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,6 +73,12 @@ pub struct CompleteBackup {
     /// The first WAL segment that a server needs to recover beyond the backup.
     pub wal_start: String,
     pub completed_unix_ms: i64,
+}
+
+impl CompleteBackup {
+    pub fn piece_name(&self, number: u32) -> String {
+        format!("{}{number:06}", self.pieces)
+    }
 }
 
 impl BackupRecord {
@@ -121,6 +132,10 @@ pub enum ArchiveRequest {
         user: String,
         token: String,
     },
+    /// Returns the data key of a database that the caller hosts. From format 8 on.
+    DataKey {
+        database: String,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -131,4 +146,5 @@ pub enum ArchiveResponse {
     Names(Vec<String>),
     Refused(String),
     Failed(String),
+    DataKey(StorageKey),
 }

@@ -4,12 +4,14 @@
 //! This crate must not: know AWS's API, or how a PostgreSQL server is run.
 
 mod archive;
+mod encryption;
 mod fault;
 
 pub use archive::{
     ARCHIVES, AUTOMATED, ArchiveRecord, ArchiveRequest, ArchiveResponse, BACKUPS, BackupRecord, BackupState,
     CompleteBackup, NAMES_MAX, PIECE_BYTES_MAX, archive_key, backup_key, backup_pieces, log_pieces,
 };
+pub use encryption::{Encryption, KeyState, StorageKey};
 pub use fault::{Fault, FaultKind, INCOMPATIBLE_PARAMETERS};
 
 use breakwater_failover::Group;
@@ -77,6 +79,11 @@ pub struct DatabaseRecord {
     pub is_full: bool,
     /// Set from format 8 on.
     pub fault: Option<Fault>,
+    /// The data key of its files, backups and archived WAL. Set from format 8 on.
+    pub encryption: Option<Encryption>,
+    pub key_state: KeyState,
+    /// The data key of the backup and WAL in `restore`, wrapped with the database's own.
+    pub restore_key: Option<Vec<u8>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,6 +113,11 @@ pub struct Master {
 impl DatabaseRecord {
     pub fn port(&self) -> u16 {
         PORT + self.number
+    }
+
+    /// Whether its servers are to be stopped, at a user's request or because its key is inaccessible.
+    pub fn is_halted(&self) -> bool {
+        self.is_stopped || !self.key_state.is_accessible()
     }
 }
 
@@ -157,6 +169,8 @@ pub enum NodeRequest {
     MarkTime {
         id: String,
     },
+    /// Checks whether the host can mount encrypted storage. From format 8 on.
+    CheckEncryption,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

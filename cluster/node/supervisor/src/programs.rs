@@ -38,6 +38,8 @@ pub struct Programs {
     user: Option<User>,
     /// The servers are killed when this process exits.
     dies_with_parent: bool,
+    /// The process in whose mount namespace they run.
+    namespace: Option<u32>,
 }
 
 impl User {
@@ -59,12 +61,18 @@ impl User {
 
 impl Programs {
     pub fn new(bin: PathBuf, user: Option<User>) -> Self {
-        Programs { bin, user, dies_with_parent: false }
+        Programs { bin, user, dies_with_parent: false, namespace: None }
     }
 
     /// Makes the kernel kill the servers when this process exits.
     pub fn killed_with_parent(self) -> Self {
         Programs { dies_with_parent: true, ..self }
+    }
+
+    /// Runs the programs in the mount namespace of a child process, and in its user namespace unless this process is
+    /// root. Their folders must then be given as paths under `/proc/PID/root`.
+    pub fn in_namespace_of(self, pid: u32) -> Self {
+        Programs { namespace: Some(pid), ..self }
     }
 
     pub fn bin(&self) -> &Path {
@@ -75,7 +83,8 @@ impl Programs {
         let has_permission =
             |path: &Path, bits: u32| fs::metadata(path).is_ok_and(|metadata| metadata.mode() & bits != 0);
         self.user.is_none()
-            || (folder.ancestors().skip(1).all(|folder| has_permission(folder, 0o001))
+            || (self.namespace.is_none()
+                && folder.ancestors().skip(1).all(|folder| has_permission(folder, 0o001))
                 && has_permission(Path::new(NULL), 0o002))
     }
 
@@ -109,9 +118,23 @@ impl Programs {
         Ok(changed)
     }
 
+    /// Returns a command that runs in the programs' namespace.
+    fn enter(&self, program: impl AsRef<OsStr>) -> Command {
+        let Some(pid) = self.namespace else { return Command::new(program) };
+        let mut command = Command::new("nsenter");
+        command.arg(format!("--target={pid}")).arg("--mount");
+        if self.user.is_none() {
+            command.args(["--user", "--preserve-credentials"]);
+        }
+        command.arg("--").arg(program);
+        command
+    }
+
     /// Returns the command for a program, and the path under which the program sees `folder`.
     pub fn command(&self, folder: &Path, program: &str) -> (Command, String) {
         let path = self.bin.join(program);
+        let inner = self.namespace.and_then(|pid| folder.strip_prefix(format!("/proc/{pid}/root")).ok());
+        let folder = &inner.map_or_else(|| folder.to_owned(), |inner| Path::new("/").join(inner));
         let mut wrapper: Vec<String> = Vec::new();
         if let Some(user) = self.user {
             wrapper.extend([
@@ -124,17 +147,17 @@ impl Programs {
             wrapper.push("--pdeathsig=KILL".to_owned());
         }
         if wrapper.is_empty() {
-            return (Command::new(path), folder.display().to_string());
+            return (self.enter(path), folder.display().to_string());
         }
         wrapper.insert(0, "setpriv".to_owned());
         wrapper.push("--".to_owned());
         let wrapper = wrapper.iter().map(OsStr::new);
         if self.is_accessible(folder) {
-            let mut command = Command::new("setpriv");
+            let mut command = self.enter("setpriv");
             command.args(wrapper.skip(1)).arg(path);
             return (command, folder.display().to_string());
         }
-        let mut command = Command::new("unshare");
+        let mut command = self.enter("unshare");
         command.args(["--mount", "--propagation", "private", "--", "sh", "-c", MOUNT_SCRIPT]);
         command.arg(folder).args(wrapper).arg(path);
         (command, MOUNT_POINT.to_owned())

@@ -1,11 +1,13 @@
-//! Stores the pieces of backups and archived WAL as blobs. Only sql-nodes know their contents.
+//! Stores the pieces of backups and archived WAL as blobs. Only sql-nodes interpret their contents.
 
+use crate::context::Context;
 use crate::tokens::TokenVerifier;
 use breakwater_blobs::{Also, BlobError, Blobs};
 use breakwater_meta::records::{from_message, to_stored};
 use breakwater_resources::TaskError;
 use breakwater_sql_contract::{ArchiveRequest, ArchiveResponse, NAMES_MAX};
 use breakwater_transport::{Handler, Inbound, Refusal};
+use breakwater_types::NodeName;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
@@ -15,26 +17,36 @@ use tokio::time::Instant;
 
 const PREFIX: &str = "sql/";
 const BLOB_TIMEOUT: Duration = Duration::from_secs(25);
+/// Shorter than the sql-node's timeout, so that it receives the reason for a failure.
+const KEY_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Serves the calls of sql-nodes: it stores and reads pieces, and verifies IAM tokens.
+pub async fn put(blobs: &Blobs, name: &str, data: Bytes) -> Result<(), BlobError> {
+    let deadline = Instant::now() + BLOB_TIMEOUT;
+    blobs.put(&format!("{PREFIX}{name}"), data, BTreeMap::new(), Also::default(), deadline).await.map(drop)
+}
+
+pub async fn get(blobs: &Blobs, name: &str) -> Result<Option<Bytes>, BlobError> {
+    Ok(blobs.get(&format!("{PREFIX}{name}"), Instant::now() + BLOB_TIMEOUT).await?.map(|(_, data)| data))
+}
+
+/// Serves the calls of sql-nodes: it stores and reads pieces, verifies IAM tokens, and unwraps data keys.
 pub struct NodeHandler {
-    pub blobs: Arc<Blobs>,
+    pub ctx: Arc<Context>,
     pub tokens: TokenVerifier,
 }
 
 impl NodeHandler {
-    async fn respond(&self, request: ArchiveRequest) -> Result<ArchiveResponse, BlobError> {
-        let (blobs, deadline) = (&self.blobs, Instant::now() + BLOB_TIMEOUT);
+    async fn respond(&self, from: &NodeName, request: ArchiveRequest) -> Result<ArchiveResponse, BlobError> {
+        let (blobs, deadline) = (&self.ctx.blobs, Instant::now() + BLOB_TIMEOUT);
         let key = |name: &str| format!("{PREFIX}{name}");
         Ok(match request {
             ArchiveRequest::Put { name, data } => {
-                blobs.put(&key(&name), data, BTreeMap::new(), Also::default(), deadline).await?;
+                put(blobs, &name, data).await?;
                 ArchiveResponse::Done
             }
-            ArchiveRequest::Get { name } => match blobs.get(&key(&name), deadline).await? {
-                Some((_, data)) => ArchiveResponse::Data(data),
-                None => ArchiveResponse::Missing,
-            },
+            ArchiveRequest::Get { name } => {
+                get(blobs, &name).await?.map_or(ArchiveResponse::Missing, ArchiveResponse::Data)
+            }
             ArchiveRequest::Names { prefix, after } => {
                 let after = after.as_deref().map(key);
                 let listed = blobs.list(&key(&prefix), after.as_deref(), NAMES_MAX, deadline).await?;
@@ -45,6 +57,13 @@ impl NodeHandler {
                 Ok(()) => ArchiveResponse::Done,
                 Err(reason) => ArchiveResponse::Refused(reason),
             },
+            ArchiveRequest::DataKey { database } => {
+                match self.ctx.key_for_host(from, &database, Instant::now() + KEY_TIMEOUT).await {
+                    Ok(key) => ArchiveResponse::DataKey(key),
+                    Err(error) if error.status < 500 => ArchiveResponse::Refused(error.message.to_string()),
+                    Err(error) => ArchiveResponse::Failed(format!("KMS is unavailable ({error})")),
+                }
+            }
         })
     }
 }
@@ -54,7 +73,8 @@ impl Handler for NodeHandler {
         Box::pin(async move {
             let request = from_message(&call.payload).map_err(|e| (Refusal::Malformed, e))?;
             drop(call.payload);
-            let response = self.respond(request).await.unwrap_or_else(|e| ArchiveResponse::Failed(e.to_string()));
+            let response =
+                self.respond(&call.from.name, request).await.unwrap_or_else(|e| ArchiveResponse::Failed(e.to_string()));
             to_stored(&response).map(Bytes::from).map_err(|e| (Refusal::Failed, e))
         })
     }

@@ -6,6 +6,7 @@ use breakwater_blobs::Blobs;
 use breakwater_meta::MetaClient;
 use breakwater_resources::vpcs::Vpcs;
 use breakwater_resources::{Api, Location};
+use breakwater_service_keys::ServiceKeys;
 use breakwater_types::{Formats, SharedClock};
 use futures::future::BoxFuture;
 
@@ -20,6 +21,7 @@ pub struct Context {
     pub sns: Arc<breakwater_sns::Context>,
     /// Holds managed master passwords.
     pub secrets: Arc<breakwater_secretsmanager::Context>,
+    pub keys: ServiceKeys,
     pub formats: Arc<Formats>,
     pub vpcs: Arc<Vpcs>,
 }

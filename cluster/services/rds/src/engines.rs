@@ -121,7 +121,7 @@ impl ResourceOperation for DescribeOrderableDBInstanceOptions {
                     "MultiAZCapable": zones.len() > 1,
                     "ReadReplicaCapable": true,
                     "Vpc": true,
-                    "SupportsStorageEncryption": false,
+                    "SupportsStorageEncryption": true,
                     "StorageType": "gp2",
                     "SupportsIAMDatabaseAuthentication": true,
                 });

@@ -6,6 +6,7 @@ use crate::health;
 use crate::prelude::*;
 use crate::subscriptions::{INSTANCES, notification_ops};
 use breakwater_resources::{EventRecord, Period, TaskError, event};
+use breakwater_sql_contract::KeyState;
 
 const REPLICA_PROMOTED: &str = "Promoted Read Replica to a stand-alone database instance.";
 
@@ -24,6 +25,24 @@ pub async fn event_ops(
     let mut ops = notification_ops(ctx, scope, instance, (category, &message), now, deadline).await?;
     ops.push(event(API.name, scope, now, instance, (category, message))?);
     Ok(ops)
+}
+
+fn key_event(before: KeyState, now: &DatabaseRecord) -> Option<Event> {
+    let key = &now.encryption.as_ref().filter(|_| before != now.key_state)?.key_arn;
+    Some(match now.key_state {
+        KeyState::Inaccessible => (
+            "availability",
+            format!(
+                "The DB instance is stopped because its KMS key {key} is inaccessible. It starts when the key is \
+                 enabled. If its grant was revoked, call StartDBInstance."
+            ),
+        ),
+        KeyState::Deleted => {
+            ("failure", format!("The DB instance can't be recovered, because its KMS key {key} has been deleted."))
+        }
+        KeyState::Accessible | KeyState::Recovered if before.is_accessible() => return None,
+        KeyState::Accessible | KeyState::Recovered => ("recovery", format!("The KMS key {key} is accessible again.")),
+    })
 }
 
 /// Returns the events between two polls of a database. `promoting_ms` is the time since its promotion began.
@@ -64,8 +83,9 @@ pub fn between(before: &DatabaseRecord, now: &DatabaseRecord, promoting_ms: Opti
         };
         events.push(("low storage", message));
     }
+    events.extend(key_event(before.key_state, now));
     let kind = |record: &DatabaseRecord| record.fault.as_ref().map(|fault| fault.kind);
-    if kind(before) != kind(now) && !now.is_stopped {
+    if kind(before) != kind(now) && !now.is_halted() {
         events.extend(now.fault.as_ref().map(health::event).or_else(|| health::recovery_event(kind(before)?)));
     }
     if before.failover_requested && !now.failover_requested && !is_new_generation && now.restarts > before.restarts {

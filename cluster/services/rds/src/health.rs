@@ -170,7 +170,7 @@ pub fn status_infos(record: &DatabaseRecord) -> Vec<Value> {
         |kind: &str, text: String| json!({"StatusType": kind, "Normal": false, "Status": "error", "Message": text});
     let is_replica = record.source.is_some();
     match &record.fault {
-        _ if record.is_stopped || record.is_deleted => vec![],
+        _ if record.is_halted() || record.is_deleted => vec![],
         Some(fault) if is_replica => vec![error("read replication", event(fault).1)],
         Some(fault) if fault.kind == FaultKind::NoStandby => vec![error("standby", event(fault).1)],
         Some(fault) => vec![error("instance", event(fault).1)],
@@ -184,7 +184,7 @@ pub fn status_infos(record: &DatabaseRecord) -> Vec<Value> {
 
 /// The predicate of a sentence about a database that is down or has fewer copies than it should.
 fn degradation(record: &DatabaseRecord) -> Option<String> {
-    if record.is_deleted || record.is_stopped || is_creating(record) {
+    if record.is_deleted || record.is_halted() || is_creating(record) {
         return None;
     }
     let Some(Fault { kind, reason }) = &record.fault else {

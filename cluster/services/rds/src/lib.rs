@@ -9,6 +9,7 @@ mod api;
 mod archive;
 mod context;
 mod credentials;
+mod encryption;
 mod endpoints;
 mod engines;
 mod events;
@@ -54,9 +55,7 @@ const FILTERS: &[&str] = &["Filters"];
 static OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<subscriptions::AddSourceIdentifierToSubscription>(),
     resource_entry::<AddTags<Context>>(),
-    resource_entry::<snapshots::CopyDBSnapshot>()
-        .refuses(&["KmsKeyId"], invalid_combination)
-        .ignores(snapshots::COPY_IGNORED),
+    resource_entry::<snapshots::copy::CopyDBSnapshot>().ignores(snapshots::copy::IGNORED),
     resource_entry::<create::CreateDBInstance>().refuses(create::REFUSED, invalid_combination).ignores(create::IGNORED),
     resource_entry::<replicas::CreateDBInstanceReadReplica>()
         .refuses(replicas::REFUSED, invalid_combination)

@@ -14,6 +14,10 @@ async fn call_primary(
     request: impl Fn(String) -> NodeRequest + Send,
 ) -> Result<NodeResponse, AwsError> {
     let database = ctx.instance(call, name).await?.database.ok_or_else(|| (INSTANCE.not_found)(name))?.record;
+    if database.encryption.is_some() && database.is_halted() {
+        let message = format!("The logs of {name} are encrypted, and can be read only while the instance runs.");
+        return Err(AwsError::client("DBInstanceNotReady", message));
+    }
     ctx.hosts.call(&database.group.primary, &request(database.id), NODE_TIMEOUT).await.map_err(AwsError::unavailable)
 }
 

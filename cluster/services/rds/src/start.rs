@@ -3,10 +3,11 @@
 use crate::archive::NodeHandler;
 use crate::credentials::Credentials;
 use crate::hosts::Hosts;
-use crate::tasks::{ExpireBackups, Failover, Orphans, ScheduleBackups};
+use crate::tasks::{CopyBackups, ExpireBackups, Failover, KeyAccess, Orphans, ScheduleBackups};
 use crate::tokens::TokenVerifier;
 use crate::{Context, SERVICE};
 use breakwater_resources::Platform;
+use breakwater_service_keys::{Keys, ServiceKeys};
 use breakwater_signatures::Verifier;
 use breakwater_sql_contract::{BACKUPS, PREFIX};
 use breakwater_transport::Handler;
@@ -19,6 +20,7 @@ pub fn start(
     first_endpoint: SocketAddr,
     sns: Arc<breakwater_sns::Context>,
     secrets: Arc<breakwater_secretsmanager::Context>,
+    keys: Arc<Keys>,
 ) -> (Arc<Context>, Arc<dyn Handler>) {
     let (meta, clock, blobs) = (platform.meta.clone(), platform.clock.clone(), platform.blobs.clone());
     let (transport, nodes) = (platform.transport.clone(), platform.nodes.clone());
@@ -31,7 +33,6 @@ pub fn start(
         first_port: endpoint.1,
         clock: clock.clone(),
     };
-    let handler = Arc::new(NodeHandler { blobs: blobs.clone(), tokens });
     let context = Arc::new(Context {
         meta,
         clock,
@@ -40,13 +41,18 @@ pub fn start(
         blobs,
         sns,
         secrets,
+        keys: ServiceKeys::new(platform, keys, "rds.amazonaws.com"),
         formats: platform.formats.clone(),
         vpcs: platform.vpcs.clone(),
     });
+    let handler = Arc::new(NodeHandler { ctx: context.clone(), tokens });
     context.secrets.databases.get_or_init(|| Arc::new(Credentials(context.clone())));
     platform.tasks.spawn(Failover(context.clone()));
     platform.tasks.spawn(Orphans(context.clone()));
-    platform.tasks.spawn(ScheduleBackups { ctx: context.clone(), backups: platform.mirror(BACKUPS) });
+    platform.tasks.spawn(KeyAccess(context.clone()));
+    let backups = platform.mirror(BACKUPS);
+    platform.tasks.spawn(ScheduleBackups { ctx: context.clone(), backups: backups.clone() });
+    platform.tasks.spawn(CopyBackups { ctx: context.clone(), backups });
     platform.tasks.spawn(ExpireBackups(context.clone()));
     platform.vpcs.sources.lock().push(context.clone());
     platform.mount(&SERVICE, &context);

@@ -31,14 +31,21 @@ fn name_of(arn: &str) -> Option<&str> {
 }
 
 impl Context {
-    /// Generates a secret for an instance's master user.
+    /// Generates a secret for an instance's master user. The caller has authorized the use of `kms_key`.
     #[boxed]
-    pub async fn create_managed(&self, call: &Call, user: &str, instance_arn: &str) -> Result<ManagedSecret, AwsError> {
+    pub async fn create_managed(
+        &self,
+        call: &Call,
+        user: &str,
+        instance_arn: &str,
+        kms_key: Option<&str>,
+    ) -> Result<ManagedSecret, AwsError> {
         let (now, scope) = (self.clock.unix_ms(), &*call.scope);
         let mut record = SecretRecord {
             description: Some("The secret associated with the primary RDS DB instance".to_owned()),
             tags: BTreeMap::from([("aws:rds:primaryDBInstanceArn".to_owned(), instance_arn.to_owned())]),
             owner: Some(OWNER.to_owned()),
+            kms_key: kms_key.map(str::to_owned),
             ..SecretRecord::new(format!("rds!db-{}", Uuid::new_v4()), now)
         };
         let (arn, password) = (record.arn(scope), random());
@@ -46,7 +53,7 @@ impl Context {
         let plaintext = RequestValue { text: Some(text), binary: None }.encoded()?;
         let plaintext = plaintext.ok_or_else(|| AwsError::internal("a secret without a value"))?;
         let version = Uuid::new_v4().to_string();
-        let sealed = self.seal(call, (scope, &record.id, &arn), None, version, &plaintext).await?;
+        let sealed = self.seal(call, (scope, &record.id, &arn), kms_key, version, &plaintext).await?;
         let mut ops = record.add(scope, &sealed, &[CURRENT.to_owned()])?;
         let rotation = RotationRecord {
             secret: record.id,

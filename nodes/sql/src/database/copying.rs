@@ -150,7 +150,7 @@ impl Database {
         let region = &self.host.region;
         let current = |before: &DatabaseRecord| {
             let (_, now) = region.databases.get(&before.id).ok()??;
-            (now.group.generation == before.group.generation && !now.is_stopped).then_some(now)
+            (now.group.generation == before.group.generation && !now.is_halted()).then_some(now)
         };
         let superseded = async {
             while current(source).is_some() && current(record).is_some_and(|now| is_assigned_to(&now, &region.me)) {
@@ -236,7 +236,7 @@ impl Database {
         record: &DatabaseRecord,
         (source, primary): (&DatabaseRecord, &Primary),
     ) -> Result<(), SqlError> {
-        let staging = self.folder.join(STAGING);
+        let staging = self.storage.root.join(STAGING);
         self.remove_staging();
         fs::create_dir_all(staging.join(DATA))?;
         for path in [staging.clone(), staging.join(DATA)] {
@@ -261,13 +261,13 @@ impl Database {
     /// Replaces this host's files with the fetched copy. The server must have stopped.
     fn install(&mut self) -> Result<(), SqlError> {
         let _ = fs::remove_dir_all(&self.files);
-        fs::rename(self.folder.join(STAGING).join(DATA), &self.files)?;
+        fs::rename(self.storage.root.join(STAGING).join(DATA), &self.files)?;
         self.remove_staging();
         self.config = None;
         Ok(())
     }
 
     pub(super) fn remove_staging(&self) {
-        let _ = fs::remove_dir_all(self.folder.join(STAGING));
+        let _ = fs::remove_dir_all(self.storage.root.join(STAGING));
     }
 }

@@ -15,6 +15,7 @@ use breakwater_sql_contract::{DatabaseRecord, Report, Restore, Role};
 use breakwater_supervisor::{Programs, Retry};
 use breakwater_types::NodeName;
 use std::fs;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -92,7 +93,8 @@ impl Database {
         }
         if self.archiver.is_none() {
             let (host, files, programs) = (self.host.clone(), self.files.clone(), programs.clone());
-            self.archiver = Some(Archiver { host, id: self.id.clone(), files, programs, port: record.port() }.start());
+            let (id, storage) = (self.id.clone(), self.storage.clone());
+            self.archiver = Some(Archiver { host, id, storage, files, programs, port: record.port() }.start());
         }
         let others: Vec<NodeName> = record.nodes.iter().filter(|node| **node != self.host.region.me).cloned().collect();
         // A new database becomes available once its standby is in sync, or after a timeout.
@@ -134,7 +136,9 @@ impl Database {
         }
         self.report(|report| report.problem = None);
         let (files, log) = (&self.files, &self.log());
-        let job = restore::Job { host: &self.host, programs, files, log, record, restore };
+        let keys = self.key.as_ref().zip(record.restore_key.as_ref());
+        let key = keys.map(|(own, wrapped)| own.unwrap_key(wrapped).map(Arc::new)).transpose()?;
+        let job = restore::Job { host: &self.host, programs, files, log, record, restore, key };
         let outcome = self.unless_superseded(record, record, job.run()).await;
         let error = match outcome {
             Ok(Ok(())) => {
@@ -161,6 +165,8 @@ impl Database {
         let _ = fs::remove_dir_all(&self.files);
         fs::create_dir_all(&self.files)?;
         programs.chown(&self.files)?;
+        // Syncing each file through gocryptfs takes much longer than syncing the disk once.
+        let is_encrypted = self.mount.is_some();
         let arguments = |visible_dir: &str| {
             let fixed = [
                 "--auth-local=peer",
@@ -174,9 +180,13 @@ impl Database {
                 "-D",
                 visible_dir,
             ];
-            fixed.map(str::to_owned).to_vec()
+            fixed.into_iter().chain(is_encrypted.then_some("--no-sync")).map(str::to_owned).collect()
         };
         programs.run(&self.files, "initdb", arguments, SLOW_OPERATION_TIMEOUT).await?;
+        if is_encrypted {
+            let disk = fs::File::open(&self.folder)?;
+            tokio::task::spawn_blocking(move || rustix::fs::syncfs(disk)).await?.map_err(std::io::Error::from)?;
+        }
         self.save_state(State { is_primary: true, generation: 1, ..State::default() })
     }
 

@@ -23,7 +23,7 @@ pub fn of_stored(instance: &InstanceRecord) -> Vec<(&'static str, String)> {
         (ENGINE, "postgres".to_owned()),
         (MULTI_AZ, instance.multi_az.to_string()),
         (IOPS, instance.details.get("Iops").map_or("0", String::as_str).to_owned()),
-        (ENCRYPTED, false.to_string()),
+        (ENCRYPTED, instance.kms_key.is_some().to_string()),
         (STORAGE_SIZE, instance.storage_gb.to_string()),
         (VPC, true.to_string()),
     ]

@@ -1,8 +1,10 @@
 //! CreateDBInstance, and the steps that it shares with replicas and restores.
 
 use super::conditions::{BACKUP_TARGET, DATABASE_NAME, ENGINE, MANAGES_PASSWORD, PUBLIC};
+use super::modify::secret_key_without_secret;
 use super::new_database;
 use super::options::{CREATE_SECRET, InstanceOptions, set_key};
+use crate::encryption::{NewEncryption, key_name};
 use crate::passwords::verifier;
 use crate::prelude::*;
 use crate::snapshots::first_backup;
@@ -13,12 +15,13 @@ use breakwater_types::formats::RECOVERY;
 
 const USER_CHARS_MAX: usize = 16;
 const DATABASE_CHARS_MAX: usize = 63;
+const RETIRE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[rustfmt::skip]
 pub const REFUSED: &[&str] = &[
     "CustomIamInstanceProfile", "DBClusterIdentifier", "DBSecurityGroups", "Domain", "DomainAuthSecretArn",
-    "DomainDnsIps", "DomainFqdn", "DomainIAMRoleName", "DomainOu", "EnablePerformanceInsights", "KmsKeyId",
-    "MasterUserSecretKmsKeyId", "TdeCredentialArn", "TdeCredentialPassword",
+    "DomainDnsIps", "DomainFqdn", "DomainIAMRoleName", "DomainOu", "EnablePerformanceInsights", "TdeCredentialArn",
+    "TdeCredentialPassword",
 ];
 /// These apply only to other engines, to Performance Insights, or to retained backups.
 #[rustfmt::skip]
@@ -85,9 +88,41 @@ impl Context {
         })
     }
 
-    /// Assigns a port and stores both records, in one transaction with `extra_ops`.
+    /// Creates an instance, with its grant and data key if it is encrypted. `extra_ops` are in the same transaction.
     #[boxed]
     pub async fn create_instance(
+        &self,
+        call: &Call,
+        (mut instance, mut database): (InstanceRecord, DatabaseRecord),
+        encryption: Option<NewEncryption>,
+        extra_ops: &[Op],
+    ) -> Result<Value, AwsError> {
+        let Some(encryption) = encryption else {
+            return self.store_instance(call, &instance, &database, extra_ops).await;
+        };
+        instance.kms_key = Some(encryption.key.arn.clone());
+        let (error, may_exist) = match self.encrypt(call, &encryption, &mut database).await {
+            Err(error) => (error, false),
+            Ok(()) => match self.store_instance(call, &instance, &database, extra_ops).await {
+                Ok(response) => return Ok(response),
+                Err(error) => {
+                    let may_exist = error.status >= 500;
+                    (error, may_exist)
+                }
+            },
+        };
+        let (account, deadline) = (&call.scope.account, Instant::now() + RETIRE_TIMEOUT);
+        if !may_exist
+            && let Err(error) = self.keys.retire_grants(account, &encryption.key.arn, &database.id, deadline).await
+        {
+            tracing::warn!(database = database.id, %error, "failed to retire the grant of an instance that wasn't created");
+        }
+        Err(error)
+    }
+
+    /// Assigns a port and stores both records.
+    #[boxed]
+    async fn store_instance(
         &self,
         call: &Call,
         instance: &InstanceRecord,
@@ -122,6 +157,8 @@ pub struct CreateRequest {
     #[serde(rename = "DBName")]
     database: Option<String>,
     master_username: Option<String>,
+    kms_key_id: Option<String>,
+    master_user_secret_kms_key_id: Option<String>,
     #[serde(flatten)]
     new: NewInstance,
 }
@@ -151,6 +188,12 @@ impl CreateRequest {
         if options.multi_az == Some(true) && self.new.availability_zone.is_some() {
             let message = "Requesting a specific availability zone is not valid for Multi-AZ instances.";
             return Err(invalid_combination(message));
+        }
+        if key_name(self.kms_key_id.as_ref()).is_some() && !options.storage_encrypted {
+            return Err(invalid_combination("KmsKeyId can be specified only if StorageEncrypted is true."));
+        }
+        if key_name(self.master_user_secret_kms_key_id.as_ref()).is_some() && options.manages_password != Some(true) {
+            return Err(secret_key_without_secret());
         }
         Ok(user)
     }
@@ -186,11 +229,17 @@ impl ResourceOperation for CreateDBInstance {
         let mut database =
             request.new.plan(ctx, call, &mut instance, request.engine_version.as_deref(), master).await?;
         database.database = request.database().map(str::to_owned);
+        let mut encryption = None;
+        if request.new.options.storage_encrypted {
+            let key = ctx.kms_key(call, key_name(request.kms_key_id.as_ref())).await?;
+            encryption = Some(NewEncryption { key, backup: None });
+        }
+        instance.secret_key = ctx.secret_key(call, key_name(request.master_user_secret_kms_key_id.as_ref())).await?;
         let mut secret_ops = Vec::new();
         match &request.new.options.master_user_password {
             Some(password) => database.master.verifier = verifier(password),
             None => secret_ops = ctx.create_master_secret(call, &instance, &mut database).await?,
         }
-        ctx.create_instance(call, &instance, &database, &secret_ops).await
+        ctx.create_instance(call, (instance, database), encryption, &secret_ops).await
     }
 }

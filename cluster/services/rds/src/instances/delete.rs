@@ -64,7 +64,8 @@ impl ResourceOperation for DeleteDBInstance {
             let name = instance.record.name.clone();
             // A second request may abandon a final snapshot that waits for a server which is down.
             let may_delete = |database: &DatabaseRecord| {
-                let abandons_snapshot = request.skip_final_snapshot && database.fault.is_some();
+                let is_down = database.fault.is_some() || !database.key_state.is_accessible();
+                let abandons_snapshot = request.skip_final_snapshot && is_down;
                 !database.is_deleted && (!instance.record.is_deleted || abandons_snapshot)
             };
             let Some(mut database) = database.filter(|stored| may_delete(&stored.record)) else {

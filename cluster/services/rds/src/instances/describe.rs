@@ -63,7 +63,7 @@ fn describe(
         "DBInstanceStatus": status,
         "AllocatedStorage": instance.storage_gb,
         "StorageType": instance.storage_type,
-        "StorageEncrypted": false,
+        "StorageEncrypted": instance.kms_key.is_some(),
         "InstanceCreateTime": seconds(instance.created_unix_ms),
         "PreferredBackupWindow": instance.backup_window,
         "PreferredMaintenanceWindow": instance.maintenance_window.to_lowercase(),
@@ -101,6 +101,9 @@ fn describe(
     if let Some(group) = related.subnet_groups.iter().find(|group| group.name == instance.subnet_group) {
         description["DBSubnetGroup"] = group.describe(ctx, scope);
     }
+    if let Some(key) = &instance.kms_key {
+        description["KmsKeyId"] = key.as_str().into();
+    }
     if let Some(source) = &instance.source {
         description["ReadReplicaSourceDBInstanceIdentifier"] = source.as_str().into();
     }
@@ -112,6 +115,9 @@ fn describe(
     }
     if let Some(secret) = &database.secret {
         description["MasterUserSecret"] = json!({"SecretArn": secret, "SecretStatus": "active"});
+        if let Some(key) = &instance.secret_key {
+            description["MasterUserSecret"]["KmsKeyId"] = key.as_str().into();
+        }
     }
     if let Some(name) = &database.database {
         description["DBName"] = name.as_str().into();

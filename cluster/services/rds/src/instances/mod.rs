@@ -15,7 +15,7 @@ pub mod restore;
 use crate::prelude::*;
 use breakwater_build::boxed;
 use breakwater_failover::Group;
-use breakwater_sql_contract::{FaultKind, Master, key};
+use breakwater_sql_contract::{FaultKind, KeyState, Master, key};
 use breakwater_types::NodeName;
 
 /// New fields go at the end.
@@ -53,6 +53,10 @@ pub struct InstanceRecord {
     pub uses_aws_zone_names: bool,
     /// Empty for the default group of its VPC. Set from format 8 on.
     pub security_groups: Vec<String>,
+    /// The ARN of the KMS key of its storage. Set from format 8 on.
+    pub kms_key: Option<String>,
+    /// The ARN of the KMS key of its managed secret, unless that is the default. Set from format 8 on.
+    pub secret_key: Option<String>,
 }
 
 impl Record for InstanceRecord {
@@ -126,6 +130,9 @@ pub fn new_database(id: &str, primary: NodeName, version: String, master: Master
         secret: None,
         is_full: false,
         fault: None,
+        encryption: None,
+        key_state: KeyState::Accessible,
+        restore_key: None,
     }
 }
 
@@ -153,6 +160,8 @@ pub fn status(instance: &InstanceRecord, database: Option<&DatabaseRecord>) -> &
         return "deleting";
     };
     match database.fault.as_ref().map(|fault| fault.kind) {
+        _ if database.key_state == KeyState::Deleted => "inaccessible-encryption-credentials",
+        _ if database.key_state == KeyState::Inaccessible => "inaccessible-encryption-credentials-recoverable",
         _ if database.restore_failed => "incompatible-restore",
         _ if database.is_stopped => "stopped",
         Some(FaultKind::IncompatibleParameters) => "incompatible-parameters",
@@ -194,7 +203,9 @@ impl Instance {
     /// Like [`Instance::available`], but also accepts the states that a modification or a reboot may repair.
     pub fn repairable(self) -> Result<BothRecords, AwsError> {
         let needs_repair = |database: &DatabaseRecord| {
-            database.restore_failed || !database.is_stopped && (database.is_full || database.fault.is_some())
+            database.restore_failed
+                || !database.key_state.is_accessible()
+                || !database.is_stopped && (database.is_full || database.fault.is_some())
         };
         match self.database {
             Some(database) if needs_repair(&database.record) && !self.instance.record.is_deleted => {

@@ -4,6 +4,7 @@ use super::conditions::{MANAGES_PASSWORD, PUBLIC};
 use super::options::{CREATE_SECRET, InstanceOptions, port_unsupported, set_key};
 use super::replicas::multi_az_unsupported;
 use super::status;
+use crate::encryption::key_name;
 use crate::hosts::major_version;
 use crate::passwords::verifier;
 use crate::prelude::*;
@@ -13,7 +14,7 @@ use breakwater_sql_contract::FaultKind;
 #[rustfmt::skip]
 pub const REFUSED: &[&str] = &[
     "DBSecurityGroups", "Domain", "DomainAuthSecretArn", "DomainDnsIps", "DomainFqdn", "DomainIAMRoleName", "DomainOu",
-    "EnablePerformanceInsights", "MasterUserSecretKmsKeyId", "TdeCredentialArn", "TdeCredentialPassword",
+    "EnablePerformanceInsights", "TdeCredentialArn", "TdeCredentialPassword",
 ];
 #[rustfmt::skip]
 pub const IGNORED: &[&str] = &[
@@ -32,10 +33,15 @@ pub struct ModifyRequest {
     #[serde(rename = "DBPortNumber")]
     port: Option<u16>,
     engine_version: Option<String>,
+    master_user_secret_kms_key_id: Option<String>,
     #[serde(default)]
     rotate_master_user_password: bool,
     #[serde(flatten)]
     options: InstanceOptions,
+}
+
+pub fn secret_key_without_secret() -> AwsError {
+    invalid_combination("MasterUserSecretKmsKeyId can be specified only when ManageMasterUserPassword is turned on.")
 }
 
 impl ModifyRequest {
@@ -50,7 +56,9 @@ impl ModifyRequest {
         }
         // While the primary is down, the other host may have the only good copy. A new copy has no password yet.
         let is_up = |kind: FaultKind| matches!(kind, FaultKind::NoStandby | FaultKind::NotReplicating);
-        let has_primary = !database.group.is_promoting && database.fault.as_ref().is_none_or(|fault| is_up(fault.kind));
+        let has_primary = !database.group.is_promoting
+            && !database.is_halted()
+            && database.fault.as_ref().is_none_or(|fault| is_up(fault.kind));
         let changes_hosts = options.multi_az.is_some_and(|multi_az| multi_az != instance.multi_az);
         let changes_password = options.master_user_password.is_some() || options.manages_password == Some(true);
         if changes_hosts && !has_primary || changes_password && database.group.is_promoting {
@@ -75,7 +83,7 @@ impl ModifyRequest {
         &self,
         ctx: &Context,
         call: &Call,
-        instance: &InstanceRecord,
+        instance: &mut InstanceRecord,
         database: &mut DatabaseRecord,
     ) -> Result<Vec<Op>, AwsError> {
         let (password, manages) = (self.options.master_user_password.as_deref(), self.options.manages_password);
@@ -88,13 +96,20 @@ impl ModifyRequest {
             }
             database.master.verifier = verifier(password);
         }
+        let key_name = key_name(self.master_user_secret_kms_key_id.as_ref());
+        let key = ctx.secret_key(call, key_name).await?;
+        if manages == Some(true) && database.secret.is_none() {
+            instance.secret_key = key;
+        } else if key_name.is_some() && (database.secret.is_none() || key != instance.secret_key) {
+            return Err(secret_key_without_secret());
+        }
         match (manages, database.secret.clone()) {
             (Some(true), None) => ctx.create_master_secret(call, instance, database).await,
             (Some(false), Some(_)) if password.is_none() => {
                 Err(invalid_combination("Turning off ManageMasterUserPassword requires a MasterUserPassword."))
             }
             (Some(false), Some(secret)) => {
-                database.secret = None;
+                (database.secret, instance.secret_key) = (None, None);
                 ctx.secrets.delete_managed(&call.scope, &secret, call.deadline).await.map_err(AwsError::unavailable)
             }
             (_, Some(secret)) if self.rotate_master_user_password => ctx.secrets.rotate_now(call, &secret).await,
@@ -115,7 +130,8 @@ impl Context {
         database: &mut DatabaseRecord,
     ) -> Result<Vec<Op>, AwsError> {
         let arn = INSTANCE.arn(&call.scope, &instance.name).to_string();
-        let secret = self.secrets.create_managed(call, &database.master.name, &arn).await?;
+        let secret =
+            self.secrets.create_managed(call, &database.master.name, &arn, instance.secret_key.as_deref()).await?;
         (database.master.verifier, database.secret) = (verifier(&secret.password), Some(secret.arn));
         Ok(secret.ops)
     }
@@ -155,6 +171,9 @@ impl ResourceOperation for ModifyDBInstance {
                 Some(true) if database.nodes.len() == 1 => {
                     let major = Some(major_version(&database.version));
                     let (standby, _) = ctx.hosts.choose(major, 1, None, &database.nodes).await?;
+                    if database.encryption.is_some() {
+                        ctx.check_encryption_support(&standby).await?;
+                    }
                     database.nodes.extend(standby);
                 }
                 Some(false) => {

@@ -37,7 +37,7 @@ pub struct InstanceOptions {
     preferred_backup_window: Option<String>,
     preferred_maintenance_window: Option<String>,
     publicly_accessible: Option<bool>,
-    storage_encrypted: bool,
+    pub storage_encrypted: bool,
     storage_type: Option<String>,
     #[serde(rename = "DBSubnetGroupName")]
     pub subnet_group: Option<String>,
@@ -105,9 +105,6 @@ impl InstanceOptions {
         if self.master_user_password.is_some() && self.manages_password == Some(true) {
             let message = "You can't specify MasterUserPassword when you turn on ManageMasterUserPassword.";
             return Err(invalid_combination(message));
-        }
-        if self.storage_encrypted {
-            return Err(unsupported("Storage encryption (StorageEncrypted)"));
         }
         if self.backup_target.as_deref().is_some_and(|target| target != "region") {
             return Err(unsupported("A BackupTarget other than region"));

@@ -1,6 +1,7 @@
 //! RebootDBInstance, StopDBInstance and StartDBInstance.
 
 use crate::prelude::*;
+use breakwater_sql_contract::KeyState;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -26,6 +27,10 @@ impl ResourceOperation for RebootDBInstance {
             if database.record.restore_failed {
                 let name = &instance.record.name;
                 return Err(invalid_state(format!("Instance {name} could not be restored. Delete it.")));
+            }
+            if !database.record.key_state.is_accessible() {
+                let name = &instance.record.name;
+                return Err(invalid_state(format!("Instance {name} can't be rebooted: its KMS key is inaccessible.")));
             }
             if std::mem::take(&mut instance.record.has_pending_parameters) {
                 database.record.settings = ctx.settings_of(call, &instance.record).await?;
@@ -100,13 +105,23 @@ impl ResourceOperation for StartDBInstance {
         ctx.commit(call, || async {
             let stored = ctx.instance(call, &request.name).await?;
             let (status, instance) = (stored.status(), stored.instance);
-            let Some(mut database) = stored.database.filter(|_| status == "stopped") else {
+            // On AWS, users start an instance after enabling its key. Here it may have started by itself already.
+            let is_startable = |database: &Versioned<DatabaseRecord>| {
+                status == "stopped" || status != "deleting" && database.record.key_state != KeyState::Accessible
+            };
+            let Some(mut database) = stored.database.filter(is_startable) else {
                 let name = &instance.record.name;
                 return Err(invalid_state(format!("Instance {name} cannot be started: it is {status}.")));
             };
-            database.record.is_stopped = false;
+            let record = &mut database.record;
+            if let Some(encryption) = record.encryption.as_ref().filter(|_| !record.key_state.is_accessible()) {
+                // This replaces a grant that was revoked.
+                let key = ctx.kms_key(call, Some(&encryption.key_arn)).await?;
+                ctx.create_grant(call, &key, &record.id).await?;
+            }
             // As after a reboot, the instance becomes available only when its server runs.
-            database.record.restarts += 1;
+            record.restarts += u32::from(record.is_halted());
+            (record.is_stopped, record.key_state) = (false, KeyState::Accessible);
             ctx.instance_change(call, &instance, &database).await
         })
         .await

@@ -2,6 +2,7 @@
 
 use super::conditions::{BACKUP_TARGET, PUBLIC};
 use super::create::NewInstance;
+use crate::encryption::{NewEncryption, key_name};
 use crate::hosts::major_version;
 use crate::prelude::*;
 use crate::snapshots::first_backup;
@@ -14,7 +15,7 @@ const CASCADE_DEPTH_MAX: usize = 3;
 #[rustfmt::skip]
 pub const REFUSED: &[&str] = &[
     "CustomIamInstanceProfile", "Domain", "DomainAuthSecretArn", "DomainDnsIps", "DomainFqdn", "DomainIAMRoleName",
-    "DomainOu", "EnablePerformanceInsights", "KmsKeyId", "SourceDBClusterIdentifier",
+    "DomainOu", "EnablePerformanceInsights", "SourceDBClusterIdentifier",
 ];
 #[rustfmt::skip]
 pub const IGNORED: &[&str] = &[
@@ -64,8 +65,30 @@ pub struct CreateRequest {
     name: String,
     #[serde(rename = "SourceDBInstanceIdentifier")]
     source: String,
+    kms_key_id: Option<String>,
     #[serde(flatten)]
     new: NewInstance,
+}
+
+impl CreateRequest {
+    /// A replica has its own data key, under the KMS key of its source.
+    async fn encryption(
+        &self,
+        ctx: &Context,
+        call: &Call,
+        source: &InstanceRecord,
+    ) -> Result<Option<NewEncryption>, AwsError> {
+        let requested = key_name(self.kms_key_id.as_ref());
+        let Some(inherited) = &source.kms_key else {
+            let message = "You can't create an encrypted read replica of an unencrypted DB instance.";
+            return if requested.is_some() { Err(invalid_combination(message)) } else { Ok(None) };
+        };
+        let key = ctx.kms_key(call, Some(requested.unwrap_or(inherited))).await?;
+        if key.arn != *inherited {
+            return Err(invalid_combination("A read replica in the same Region must use the KMS key of its source."));
+        }
+        Ok(Some(NewEncryption { key, backup: None }))
+    }
 }
 
 pub struct CreateDBInstanceReadReplica;
@@ -95,6 +118,7 @@ impl ResourceOperation for CreateDBInstanceReadReplica {
         let (source, source_database) = ctx.instance(call, &request.source).await?.available()?;
         let (source, source_database) = (source.record, source_database.record);
         check_source(&ctx.instances(call).await?, &source)?;
+        let encryption = request.encryption(ctx, call, &source).await?;
         let mut instance = InstanceRecord {
             class: source.class,
             storage_gb: source.storage_gb,
@@ -117,7 +141,7 @@ impl ResourceOperation for CreateDBInstanceReadReplica {
             iam_auth_enabled: options.iam_auth.unwrap_or(source_database.iam_auth_enabled),
             ..empty
         };
-        ctx.create_instance(call, &instance, &database, &[]).await
+        ctx.create_instance(call, (instance, database), encryption, &[]).await
     }
 }
 

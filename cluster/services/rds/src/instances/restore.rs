@@ -2,10 +2,11 @@
 
 use super::conditions::{BACKUP_TARGET, PUBLIC};
 use super::create::NewInstance;
+use crate::encryption::NewEncryption;
 use crate::hosts::major_version;
 use crate::prelude::*;
 use crate::snapshots::{SnapshotRecord, base_snapshot};
-use breakwater_sql_contract::{ArchiveRecord, NodeRequest, NodeResponse, Restore, RestoreLog, archive_key};
+use breakwater_sql_contract::{ArchiveRecord, Encryption, NodeRequest, NodeResponse, Restore, RestoreLog, archive_key};
 use breakwater_types::rfc3339;
 
 /// How long the primary may take to archive its latest WAL before a restore.
@@ -29,9 +30,15 @@ async fn create(
     ctx: &Context,
     call: &Call,
     (name, new): (&str, &NewInstance),
-    snapshot: SnapshotRecord,
+    (snapshot, backup_key): (SnapshotRecord, Option<Encryption>),
     log: Option<RestoreLog>,
 ) -> Result<Value, AwsError> {
+    let encryption = match backup_key {
+        Some(backup) => {
+            Some(NewEncryption { key: ctx.kms_key(call, Some(&backup.key_arn)).await?, backup: Some(backup) })
+        }
+        None => None,
+    };
     let mut instance = InstanceRecord {
         class: snapshot.class,
         storage_gb: snapshot.storage_gb,
@@ -42,7 +49,8 @@ async fn create(
     // Every minor version can read the backup's files.
     let empty = new.plan(ctx, call, &mut instance, Some(major_version(&snapshot.version)), snapshot.master).await?;
     let restore = Some(Restore { backup: snapshot.backup, log });
-    ctx.create_instance(call, &instance, &DatabaseRecord { database: snapshot.database, restore, ..empty }, &[]).await
+    let database = DatabaseRecord { database: snapshot.database, restore, ..empty };
+    ctx.create_instance(call, (instance, database), encryption, &[]).await
 }
 
 #[derive(Deserialize)]
@@ -75,8 +83,8 @@ impl ResourceOperation for RestoreDBInstanceFromDBSnapshot {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: FromSnapshotRequest) -> Result<Value, AwsError> {
         validation::name("DBInstanceIdentifier", &request.name)?;
         request.new.options.check_copy()?;
-        let (snapshot, _) = ctx.available_snapshot(call, &request.snapshot).await?;
-        create(ctx, call, (&request.name, &request.new), snapshot, None).await
+        let (snapshot, backup) = ctx.available_snapshot(call, &request.snapshot).await?;
+        create(ctx, call, (&request.name, &request.new), (snapshot, backup.record.encryption), None).await
     }
 }
 
@@ -176,6 +184,6 @@ impl ResourceOperation for RestoreDBInstanceToPointInTime {
             master: database.master.clone(),
             ..base.clone()
         };
-        create(ctx, call, (&request.name, &request.new), snapshot, Some(log)).await
+        create(ctx, call, (&request.name, &request.new), (snapshot, database.encryption), Some(log)).await
     }
 }

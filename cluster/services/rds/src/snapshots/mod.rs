@@ -1,6 +1,8 @@
-//! DB snapshots. A snapshot's data is a [`BackupRecord`], which the primary's host creates. Copies share the backup.
+//! DB snapshots. A snapshot's data is a [`BackupRecord`], which the primary's host creates. Copies with the same
+//! key share the backup.
 
 mod consistency;
+pub mod copy;
 
 use crate::hosts::major_version;
 use crate::listing::POLL_INTERVAL;
@@ -8,13 +10,6 @@ use crate::prelude::*;
 use breakwater_build::boxed;
 use breakwater_resources::name_with_time;
 use breakwater_sql_contract::{AUTOMATED, BACKUPS, BackupRecord, BackupState, Master, Restore, backup_key};
-
-/// These concern other Regions, Outposts, or option groups.
-#[rustfmt::skip]
-pub const COPY_IGNORED: &[&str] = &[
-    "CopyOptionGroup", "OptionGroupName", "PreSignedUrl", "SnapshotAvailabilityZone", "SnapshotTarget", "SourceRegion",
-    "TargetCustomAvailabilityZone",
-];
 
 /// It includes the configuration that the instance had. New fields go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +32,8 @@ pub struct SnapshotRecord {
     pub tags: Tags,
     /// The name of the snapshot that it is a copy of.
     pub source: Option<String>,
+    /// The ARN of the KMS key of its backup. Set from format 8 on.
+    pub kms_key: Option<String>,
 }
 
 impl Record for SnapshotRecord {
@@ -53,6 +50,10 @@ impl Tagged for SnapshotRecord {
     }
 }
 
+fn new_backup_id() -> String {
+    format!("{:032x}", rand::random::<u128>())
+}
+
 /// Returns a snapshot of the instance, and the request for its backup.
 pub fn new_snapshot(
     scope: &Scope,
@@ -62,12 +63,14 @@ pub fn new_snapshot(
     database: &DatabaseRecord,
 ) -> (SnapshotRecord, BackupRecord) {
     let backup = BackupRecord {
-        id: format!("{:032x}", rand::random::<u128>()),
+        id: new_backup_id(),
         database: database.id.clone(),
         state: BackupState::Requested,
         owners: vec![SNAPSHOT.key(scope, &name)],
         as_of: None,
         wal_end: None,
+        encryption: database.encryption.clone(),
+        copy_of: None,
     };
     let snapshot = SnapshotRecord {
         is_automated: name.starts_with(AUTOMATED),
@@ -86,6 +89,7 @@ pub fn new_snapshot(
         parameter_group: instance.parameter_group.clone(),
         tags: if instance.copies_tags { instance.tags.clone() } else { Tags::new() },
         source: None,
+        kms_key: instance.kms_key.clone(),
     };
     (snapshot, backup)
 }
@@ -157,7 +161,7 @@ impl SnapshotRecord {
             "LicenseModel": "postgresql-license",
             "SnapshotType": self.snapshot_type(),
             "OptionGroupName": format!("default:postgres-{}", major_version(&self.version)),
-            "Encrypted": false,
+            "Encrypted": self.kms_key.is_some(),
             "DBSnapshotArn": SNAPSHOT.arn(scope, &self.name).to_string(),
             "IAMDatabaseAuthenticationEnabled": false,
             "DbiResourceId": self.database_id,
@@ -167,6 +171,9 @@ impl SnapshotRecord {
         if let Some(backup) = completed {
             description["SnapshotCreateTime"] = seconds(self.created_unix_ms.max(backup.completed_unix_ms));
             description["OriginalSnapshotCreateTime"] = seconds(backup.completed_unix_ms);
+        }
+        if let Some(key) = &self.kms_key {
+            description["KmsKeyId"] = key.as_str().into();
         }
         if let Some(source) = &self.source {
             description["SourceDBSnapshotIdentifier"] = SNAPSHOT.arn(scope, source).to_string().into();
@@ -262,56 +269,6 @@ impl ResourceOperation for CreateDBSnapshot {
             ctx.wait_for_copy(call, &name).await;
         }
         Ok(response)
-    }
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct CopyRequest {
-    #[serde(rename = "SourceDBSnapshotIdentifier")]
-    source: String,
-    #[serde(rename = "TargetDBSnapshotIdentifier")]
-    target: String,
-    #[serde(default)]
-    copy_tags: bool,
-    #[serde(default)]
-    tags: Vec<Tag>,
-}
-
-pub struct CopyDBSnapshot;
-
-impl ResourceOperation for CopyDBSnapshot {
-    operation!(CopyDBSnapshot, CopyRequest, Access::Write, SNAPSHOT);
-    const TAGS: RequestTags<CopyRequest> = RequestTags::Adds(|request| &request.tags);
-    const TAGGED_RESOURCE: usize = 1;
-
-    fn resources(request: &CopyRequest) -> Targets<'_> {
-        Ok(vec![(SNAPSHOT, &request.source), (SNAPSHOT, &request.target)])
-    }
-
-    async fn handle(ctx: &Arc<Context>, call: &Call, request: CopyRequest) -> Result<Value, AwsError> {
-        let name = validation::name("TargetDBSnapshotIdentifier", &request.target)?;
-        ctx.commit(call, || async {
-            let (source, mut backup) = ctx.available_snapshot(call, &request.source).await?;
-            ctx.check_absent::<SnapshotRecord>(call, &name).await?;
-            let key = SNAPSHOT.key(&call.scope, &name);
-            let mut copy = SnapshotRecord {
-                name: name.clone(),
-                created_unix_ms: ctx.clock.unix_ms(),
-                is_automated: false,
-                source: Some(source.name.clone()),
-                ..source
-            };
-            if !request.copy_tags {
-                copy.tags.clear();
-            }
-            API.add_tags(&mut copy.tags, &request.tags)?;
-            backup.record.owners.push(key.clone());
-            let response = json!({"DBSnapshot": copy.describe(&call.scope, Some(&backup.record))});
-            let compares = vec![backup.unchanged(), Compare::Absent(key.clone())];
-            Ok(Change { compares, ops: vec![put(key, &copy)?, backup.put()?], response })
-        })
-        .await
     }
 }
 

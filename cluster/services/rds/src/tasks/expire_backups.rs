@@ -86,7 +86,7 @@ fn first_needed_segment<'i>(inventory: &'i Inventory, database: &str) -> Option<
 }
 
 impl ExpireBackups {
-    /// Returns the ids of the backups, and of the databases' WAL archives, that restores are reading now.
+    /// Returns the ids of the backups, and of the databases' WAL archives, that restores and copies are using now.
     async fn in_use(&self, pass: &Pass) -> Result<BTreeSet<String>, TaskError> {
         let mut ids = BTreeSet::new();
         for Versioned { record, .. } in by_id::<DatabaseRecord>(&self.0, pass, PREFIX).await?.into_values() {
@@ -97,8 +97,14 @@ impl ExpireBackups {
             }
         }
         for Versioned { record, .. } in by_id::<BackupRecord>(&self.0, pass, BACKUPS).await?.into_values() {
-            if let Some(restore) = record.as_of.filter(|_| record.state == BackupState::Requested) {
+            if record.state != BackupState::Requested {
+                continue;
+            }
+            if let Some(restore) = record.as_of {
                 ids.extend([restore.backup, record.database]);
+            }
+            if let Some(source) = record.copy_of {
+                ids.extend([source, record.id]);
             }
         }
         Ok(ids)

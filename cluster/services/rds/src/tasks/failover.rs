@@ -156,9 +156,12 @@ async fn publish_events(ctx: &Context, history: &mut History, record: &DatabaseR
     Ok(())
 }
 
-/// Deletes the database's record, its instance and its managed secret, and frees its port.
+/// Deletes the database's record, its instance, its grant and its managed secret, and frees its port.
 async fn delete_records(ctx: &Context, database: &Versioned<DatabaseRecord>) -> Result<(), TaskError> {
     let record = &database.record;
+    if let Some(encryption) = &record.encryption {
+        ctx.keys.retire_grants(&encryption.account, &encryption.key_arn, &record.id, deadline()).await?;
+    }
     let mut ops = vec![database.delete(), Op::Delete { key: number_key(record.number) }];
     // A recreated account may have another instance of the same name.
     if ctx.read::<InstanceRecord>(&record.owner).await?.is_some_and(|instance| instance.id == record.id) {
@@ -195,7 +198,7 @@ fn next_group(
     record: &DatabaseRecord,
 ) -> Option<(Group<NodeName>, &'static str)> {
     let (group, now) = (&record.group, Instant::now());
-    let standby = group.standby.as_ref().filter(|_| !record.is_stopped)?;
+    let standby = group.standby.as_ref().filter(|_| !record.is_halted())?;
     let primary = reports.server_state(now, &group.primary, record)?;
     let standby = reports.server_state(now, standby, record)?;
     let is_starting = record.restarted != record.restarts;
@@ -218,7 +221,7 @@ fn update_fault(reports: &Reports, history: &mut History, record: &mut DatabaseR
         return false;
     }
     let server = |node: &NodeName| reports.server(node, &record.id).unwrap_or(Server::Unreachable);
-    let observed = if record.is_stopped || record.restore_failed { None } else { observe(record, server) };
+    let observed = if record.is_halted() || record.restore_failed { None } else { observe(record, server) };
     let fault = history.faults.next(std::time::Instant::now(), record.fault.as_ref(), observed);
     let is_changed = fault != record.fault;
     record.fault = fault;

@@ -79,5 +79,5 @@ impl Inventory {
 
 pub fn takes_backups(database: &DatabaseRecord) -> bool {
     let is_deleting = database.is_deleted || database.final_backup.is_some();
-    database.is_archived && !is_deleting && !database.is_stopped && !database.group.is_promoting
+    database.is_archived && !is_deleting && !database.is_halted() && !database.group.is_promoting
 }

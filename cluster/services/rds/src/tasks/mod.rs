@@ -1,13 +1,17 @@
 //! The background tasks of the leading control node.
 
+mod copy_backups;
 mod expire_backups;
 pub mod failover;
 mod inventory;
+mod key_access;
 mod orphans;
 mod schedule_backups;
 
+pub use copy_backups::CopyBackups;
 pub use expire_backups::ExpireBackups;
 pub use failover::Failover;
+pub use key_access::KeyAccess;
 pub use orphans::Orphans;
 pub use schedule_backups::ScheduleBackups;
 

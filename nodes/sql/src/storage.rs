@@ -1,0 +1,42 @@
+//! Where a database's files and server log are on this host.
+
+use crate::mount::Mount;
+use breakwater_sql_contract::StorageKey;
+use breakwater_supervisor::Programs;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// Everything that can hold a user's data is under `root` or in `log_folder`.
+#[derive(Clone)]
+pub struct Storage {
+    pub root: PathBuf,
+    pub log_folder: PathBuf,
+    /// The key of an encrypted database's backups and archived WAL.
+    pub key: Option<Arc<StorageKey>>,
+    /// The process in whose mount namespace the files are.
+    namespace: Option<u32>,
+}
+
+impl Storage {
+    pub fn unencrypted(root: PathBuf, log_folder: PathBuf) -> Storage {
+        Storage { root, log_folder, key: None, namespace: None }
+    }
+
+    pub fn encrypted(mount: &Mount, key: Arc<StorageKey>) -> Storage {
+        Storage { root: mount.root.clone(), log_folder: mount.root.clone(), key: Some(key), namespace: Some(mount.pid) }
+    }
+
+    /// The server's data directory.
+    pub fn files(&self) -> PathBuf {
+        self.root.join("pg")
+    }
+
+    /// Returns programs that can access the files. Those of an encrypted database can't outlive this node, because the
+    /// mount doesn't.
+    pub fn programs(&self, programs: Programs) -> Programs {
+        match self.namespace {
+            Some(pid) => programs.in_namespace_of(pid).killed_with_parent(),
+            None => programs,
+        }
+    }
+}
