@@ -54,6 +54,20 @@ x-control-host: &control-host
     # Public addresses of instances are on the backbone, which this machine reaches.
     BREAKWATER_PUBLIC_ADDRESSES: 172.29.128.1
 
+x-sql-host: &sql-host
+  <<: *host
+  # An encrypted database is a FUSE mount in a namespace of its own. Its server runs without these rights. If they are removed,
+  # only encrypted instances are refused.
+  cap_add: [NET_ADMIN, SYS_ADMIN]
+  # Docker's default AppArmor profile refuses mount.
+  security_opt: [apparmor=unconfined]
+  device_cgroup_rules: ["c 10:229 rwm"]
+  entrypoint: ["/bin/sh", "-c"]
+  command:
+    - |
+      mknod -m 600 /dev/fuse c 10 229
+      exec host-agent --config /var/lib/breakwater/agent.toml
+
 x-compute-host: &compute-host
   <<: *host
   # Instances have namespaces, mounts and cgroups of their own, and their volumes are loop devices. With these rights, root in
@@ -209,7 +223,7 @@ services:
       zone-c:
 
   sql-node-a1:
-    <<: *host
+    <<: *sql-host
     container_name: breakwater-sql-node-a1
     hostname: sql-node-a1
     volumes:
@@ -220,7 +234,7 @@ services:
       zone-a:
 
   sql-node-b1:
-    <<: *host
+    <<: *sql-host
     container_name: breakwater-sql-node-b1
     hostname: sql-node-b1
     volumes:
@@ -231,7 +245,7 @@ services:
       zone-b:
 
   sql-node-c1:
-    <<: *host
+    <<: *sql-host
     container_name: breakwater-sql-node-c1
     hostname: sql-node-c1
     volumes:

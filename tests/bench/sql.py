@@ -2,7 +2,7 @@
 
 Twenty times the host of the primary is killed under write load: measured from the SIGKILL to the end of the first commit through
 the endpoint that was begun after it. At the end each acknowledged commit must be there. Then pgbench, through the endpoint and
-straight to the primary, in turns.
+straight to the primary, in turns. Last, pgbench on a new plain and a new encrypted instance, in turns.
 """
 
 import json
@@ -115,14 +115,35 @@ def endpoint(rds: BaseClient, place: dict) -> dict:
     return ratios
 
 
+def create(rds: BaseClient, name: str, is_encrypted: bool) -> dict:
+    """Returns the endpoint of a new Multi-AZ instance."""
+    rds.create_db_instance(
+        DBInstanceIdentifier=name, Engine="postgres", DBInstanceClass="db.t3.micro", AllocatedStorage=20, MasterUsername="app",
+        MasterUserPassword=PASSWORD, DBName="shop", MultiAZ=True, StorageEncrypted=is_encrypted)
+    rds.get_waiter("db_instance_available").wait(DBInstanceIdentifier=name, WaiterConfig={"Delay": 0.1, "MaxAttempts": 900})
+    return rds.describe_db_instances(DBInstanceIdentifier=name)["DBInstances"][0]["Endpoint"]
+
+
+def encryption(rds: BaseClient) -> float:
+    """The read-write rate of an encrypted instance, relative to a plain one with the same history."""
+    endpoints = {}
+    for name in ("encrypted", "plain"):
+        where = create(rds, name, is_encrypted=name == "encrypted")
+        endpoints[name] = (where["Address"], where["Port"])
+        pgbench(*endpoints[name], "-i", "-q", "-s", "10")
+    rates: dict[str, list[float]] = {name: [] for name in endpoints}
+    for n in range(ROUNDS):
+        for name in sorted(endpoints, reverse=n % 2 == 0):
+            rates[name].append(pgbench(*endpoints[name], "-n", "-c", str(CLIENTS), "-T", str(SECONDS)))
+    encrypted, plain = (statistics.median(rates[name]) for name in endpoints)
+    print(f"| read-write | {encrypted:.0f} | {plain:.0f} | {encrypted / plain:.2f} |", flush=True)
+    return encrypted / plain
+
+
 def main(out: str) -> None:
     session = boto3.Session(profile_name=os.environ["AWS_PROFILE"])
     rds = session.client("rds")
-    rds.create_db_instance(
-        DBInstanceIdentifier=NAME, Engine="postgres", DBInstanceClass="db.t3.micro", AllocatedStorage=20, MasterUsername="app",
-        MasterUserPassword=PASSWORD, DBName="shop", MultiAZ=True)
-    rds.get_waiter("db_instance_available").wait(DBInstanceIdentifier=NAME, WaiterConfig={"Delay": 0.1, "MaxAttempts": 900})
-    where = describe(rds)["Endpoint"]
+    where = create(rds, NAME, is_encrypted=False)
     place = {
         "host": where["Address"], "port": where["Port"], "user": "app", "password": PASSWORD, "dbname": "shop",
         "sslmode": "require", "connect_timeout": 20, "autocommit": True}
@@ -130,6 +151,9 @@ def main(out: str) -> None:
     figures = {"failover": failovers(rds, place)}
     print("\n| pgbench | transactions/s, endpoint | straight | ratio |\n| --- | --- | --- | --- |")
     figures["endpoint"] = endpoint(rds, place)
+    rds.delete_db_instance(DBInstanceIdentifier=NAME, SkipFinalSnapshot=True)
+    print("\n| pgbench | transactions/s, encrypted | plain | ratio |\n| --- | --- | --- | --- |")
+    figures["encryption"] = {"read-write": encryption(rds)}
     with open(out, "w") as file:
         json.dump(figures, file, indent=1)
         file.write("\n")

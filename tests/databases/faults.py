@@ -5,12 +5,13 @@ import json
 import os
 import pathlib
 import random
+import signal
 import subprocess
 import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 
 import boto3
@@ -216,7 +217,24 @@ def fill(host: str, takes_more: bool, seconds: float) -> None:
         raise SystemExit("a client waits for ever")
 
 
-def faults(primary: str, standby: str, dice: random.Random) -> list[tuple[str, Callable[[], None]]]:
+def gocryptfs_of(host: str) -> list[int]:
+    """The processes that serve the encrypted databases of one of this region's hosts."""
+    pids = []
+    for process in pathlib.Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):
+            words = (process / "cmdline").read_bytes().split(b"\0")
+            if words[0] == b"gocryptfs" and any(word.startswith(bytes((HOSTS / host).resolve()) + b"/") for word in words):
+                pids.append(int(process.name))
+    return pids
+
+
+def kill_gocryptfs(host: str) -> None:
+    for pid in gocryptfs_of(host):
+        with suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
+
+
+def faults(primary: str, standby: str, dice: random.Random, is_encrypted: bool) -> list[tuple[str, Callable[[], None]]]:
     long, short = dice.uniform(2, 8), dice.uniform(0.5, 3)
     one = dice.choice([primary, primary, standby])
     away = address(one)
@@ -247,10 +265,15 @@ def faults(primary: str, standby: str, dice: random.Random) -> list[tuple[str, C
         all_faults.append((
             f"the disk of {one} is full for {long:.1f} s{', also when space is freed' if takes_more else ''}",
             lambda: fill(one, takes_more, long)))
+    if is_encrypted:
+        all_faults += [
+            (f"gocryptfs on {one} is killed", lambda: kill_gocryptfs(one)),
+            (f"the sql-node on {one} is killed alone", lambda: breakwater("chaos", "kill-node", one)),
+        ]
     return all_faults
 
 
-def run(seed: int) -> None:
+def run(seed: int, is_encrypted: bool) -> None:
     dice, known = random.Random(seed), None
     with writers() as all_of_them:
         for _ in range(FAULTS):
@@ -258,14 +281,14 @@ def run(seed: int) -> None:
             # One may come while the last one is still being mended.
             hosts = known if known and dice.random() < 0.3 else wait_for("a standby", pair)
             known = hosts
-            what, fault = dice.choice(faults(hosts[0], hosts[1], dice))
+            what, fault = dice.choice(faults(hosts[0], hosts[1], dice, is_encrypted))
             print(f"  {what}", flush=True)
             fault()
         wait_for("a standby", pair)
         before = sum(len(writer.acknowledged) for writer in all_of_them)
         wait_for("writes go on", lambda: sum(len(writer.acknowledged) for writer in all_of_them) > before + 20)
     acknowledged, missing = lost(all_of_them)
-    print(f"seed {seed}: {acknowledged} commits acknowledged, {missing} lost", flush=True)
+    print(f"seed {seed}{', encrypted' if is_encrypted else ''}: {acknowledged} commits acknowledged, {missing} lost", flush=True)
     if missing or not acknowledged:
         raise SystemExit(1)
 
@@ -338,7 +361,7 @@ def finish_copies_after_full_disks() -> None:
         rds.restore_db_instance_from_db_snapshot(DBInstanceIdentifier="restored", DBSnapshotIdentifier=NAME, **there)
         rds.create_db_instance(
             DBInstanceIdentifier="new", Engine="postgres", DBInstanceClass="db.t3.micro", AllocatedStorage=20,
-            MasterUsername="app", MasterUserPassword=PASSWORD, **there)
+            MasterUsername="app", MasterUserPassword=PASSWORD, StorageEncrypted=describe()["StorageEncrypted"], **there)
         for name in names:
             wait_for(f"{name} names the cause", lambda name=name: "disk is full" in described(name)["StatusInfos"][0]["Message"])
     for name in names:
@@ -347,22 +370,44 @@ def finish_copies_after_full_disks() -> None:
     print("copies finish after a full disk", flush=True)
 
 
-def main(first: int, last: int) -> None:
+def create(is_encrypted: bool) -> None:
     rds.create_db_instance(
         DBInstanceIdentifier=NAME, Engine="postgres", DBInstanceClass="db.t3.micro", AllocatedStorage=20, DBName="shop",
-        MasterUsername="app", MasterUserPassword=PASSWORD, MultiAZ=True)
+        MasterUsername="app", MasterUserPassword=PASSWORD, MultiAZ=True, StorageEncrypted=is_encrypted)
     wait_for("the database", lambda: describe()["DBInstanceStatus"] == "available")
     with psycopg.connect(**next(Writer(describe()["Endpoint"]["Port"], None, "on").places())) as connection:
         connection.execute("CREATE TABLE numbers (n bigint PRIMARY KEY)")
         connection.execute("CREATE TABLE big (b bytea)")
     print(json.dumps({"primary, standby": wait_for("a standby", pair)}))
-    for seed in range(first, last + 1):
-        run(seed)
+
+
+def delete() -> None:
+    rds.delete_db_instance(DBInstanceIdentifier=NAME, SkipFinalSnapshot=True)
+    wait_for("no instance is left", lambda: not rds.describe_db_instances()["DBInstances"])
+    wait_for("no mount is left", lambda: not any(gocryptfs_of(host.name) for host in HOSTS.glob("sql-node-*")))
+
+
+def main(first: int, last: int, encrypted: str) -> None:
+    """`encrypted` names the seeds that run against an encrypted database: none, even or all."""
+    seeds = range(first, last + 1)
+    later = [seed for seed in seeds if encrypted == "even" and seed % 2 == 0]
+    create(encrypted == "all")
+    for seed in seeds:
+        if seed not in later:
+            run(seed, encrypted == "all")
     if HAS_DISKS:
         report_full_disks()
         finish_copies_after_full_disks()
     if os.geteuid() == 0:
         find_out_a_standby_in_name_only()
+    if later:
+        # The next database must get the same port.
+        delete()
+        create(is_encrypted=True)
+        for seed in later:
+            run(seed, is_encrypted=True)
+    if encrypted == "all" or later:
+        delete()
 
 
-main(int(sys.argv[1]), int(sys.argv[2]))
+main(int(sys.argv[1]), int(sys.argv[2]), sys.argv[3])
