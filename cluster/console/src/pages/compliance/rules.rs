@@ -78,7 +78,7 @@ async fn is_enforced(calls: &mut OptionalCalls<'_>, rule: &Value) -> Option<bool
     }
     let request = json!({"ResourceArn": arn});
     let tags = all_pages(calls, "which rules are enforced", "config:ListTagsForResource", request, "Tags").await?;
-    Some(tags.iter().any(|tag| tag["Key"] == ENFORCE_TAG))
+    Some(tags.iter().any(|tag| tag["Key"] == ENFORCE_TAG && tag["Value"] != "false"))
 }
 
 /// The name of a conformance pack's rule ends with the pack's id.
