@@ -1,28 +1,84 @@
 //! Calls to other services for the resources of a stack.
 
+use crate::context::STORE_TIMEOUT;
 use crate::dynamic_references;
-use crate::execution::Execution;
 use crate::kinds::Kind;
 use crate::prelude::*;
 use crate::properties::quote;
+use crate::record::receipts_prefix;
+use crate::worker::{POLL_INTERVAL, Worker};
+use breakwater_meta::Txn;
 use breakwater_protocols::{Kind as ShapeKind, Model};
 use breakwater_resources::Attempted;
+use tokio::time::Instant;
 
-impl Execution {
+/// Resources that are created at once may change the same record, such as a role and its policies.
+const CONFLICT_ATTEMPTS_MAX: usize = 20;
+
+impl Worker {
     /// Calls an operation for a resource, with dynamic references resolved and values converted to the types of the
     /// API.
     pub async fn call(&self, kind: &Kind, operation: &'static str, request: Value) -> Result<Value, AwsError> {
         self.attempt(kind, operation, request).await.result
     }
 
-    /// Like [`Execution::call`], for callers that must know whether the call was retried.
-    pub async fn attempt(&self, kind: &Kind, operation: &'static str, mut request: Value) -> Attempted {
+    /// Like [`Worker::call`], for callers that must know whether the call was retried.
+    pub async fn attempt(&self, kind: &Kind, operation: &'static str, request: Value) -> Attempted {
+        self.send(kind, operation, request, None).await
+    }
+
+    /// Like [`Worker::call`], for the one call that creates the resource. If it is repeated, also by the next leader, it
+    /// returns the first response.
+    pub async fn call_once(&self, kind: &Kind, operation: &'static str, request: Value) -> Result<Value, AwsError> {
+        self.send(kind, operation, request, Some(&self.receipt_key())).await.result
+    }
+
+    /// Returns the response of [`Worker::call_once`], or null if no attempt succeeded. None can succeed afterwards.
+    pub async fn close_receipt(&self) -> Result<Value, AwsError> {
+        let (key, deadline) = (self.receipt_key(), Instant::now() + STORE_TIMEOUT);
+        let success = vec![Op::put(key.clone(), Value::Null.to_string().into_bytes())];
+        let txn = Txn { compares: vec![Compare::Absent(key.clone())], success, failure: vec![] };
+        self.ctx.meta.txn(txn, deadline).await.map_err(AwsError::unavailable)?;
+        let entry = self.ctx.meta.get(&key, deadline).await.map_err(AwsError::unavailable)?;
+        Ok(entry.and_then(|entry| serde_json::from_slice(&entry.value).ok()).unwrap_or_default())
+    }
+
+    fn receipt_key(&self) -> Vec<u8> {
+        [&receipts_prefix(&self.stack.scope, &self.stack.id), self.resource.suffix.as_bytes()].concat()
+    }
+
+    async fn send(
+        &self,
+        kind: &Kind,
+        operation: &'static str,
+        mut request: Value,
+        receipt: Option<&[u8]>,
+    ) -> Attempted {
         let resolved = dynamic_references::resolve(&self.client, &mut request).await.map_err(invalid);
-        match resolved.and_then(|()| convert_and_validate(kind, operation, &mut request)) {
-            Ok(()) => self.client.attempt(kind.service, operation, request).await,
-            Err(e) => Attempted { result: Err(e), was_retried: false },
+        if let Err(e) = resolved.and_then(|()| convert_and_validate(kind, operation, &mut request)) {
+            return Attempted { result: Err(e), was_retried: false };
+        }
+        let (mut attempts, mut was_retried) = (1, false);
+        loop {
+            let result = match receipt {
+                Some(receipt) => self.client.call_once(receipt, kind.service, operation, request.clone()).await,
+                None => {
+                    let attempted = self.client.attempt(kind.service, operation, request.clone()).await;
+                    was_retried |= attempted.was_retried;
+                    attempted.result
+                }
+            };
+            if attempts == CONFLICT_ATTEMPTS_MAX || !result.as_ref().is_err_and(is_conflict) {
+                return Attempted { result, was_retried };
+            }
+            attempts += 1;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
+}
+
+fn is_conflict(e: &AwsError) -> bool {
+    e.code.contains("Concurrent") || e.code == "OperationAborted" || e.message.contains("modified concurrently")
 }
 
 fn convert_and_validate(kind: &Kind, operation: &str, request: &mut Value) -> Result<(), AwsError> {

@@ -2,41 +2,77 @@
 
 use crate::calls::{is_missing, status_reason};
 use crate::execution::{Execution, Stop};
-use crate::kinds::{self, Kind};
+use crate::kinds::{self, Id, Kind};
 use crate::prelude::*;
 use crate::properties::Interpreted;
-use crate::provisioning::{POLL_INTERVAL, STABILIZE_TIMEOUT};
+use crate::provisioning::STABILIZE_TIMEOUT;
+use crate::worker::{Worker, Workers};
+use std::collections::BTreeSet;
 use tokio::time::Instant;
 
 impl Execution {
-    /// Deletes resources in the reverse order of their creation.
+    /// Deletes each resource once those that need it are deleted.
     pub async fn remove(&mut self, is_selected: fn(&StackResource) -> bool) -> Result<(), Stop> {
-        let (mut failed, resources) = (Vec::new(), &self.stack.resources);
-        let mut order: Vec<usize> = (0..resources.len()).rev().collect();
-        order.sort_by_key(|index| !kinds::find(&resources[*index].kind).is_some_and(|kind| kind.is_deleted_first));
-        for index in order {
-            let deployed = &self.stack.resources[index];
-            if !is_selected(deployed) || matches!(deployed.status.as_str(), "DELETE_COMPLETE" | "DELETE_SKIPPED") {
-                continue;
-            }
-            if self.is_retained(deployed) {
-                self.set_resource_status(index, "DELETE_SKIPPED", "").await?;
-                continue;
-            }
-            let Some(kind) = kinds::find(&deployed.kind) else { continue };
-            self.set_resource_status(index, "DELETE_IN_PROGRESS", "").await?;
-            match self.delete(index, kind).await {
-                Ok(()) => self.set_resource_status(index, "DELETE_COMPLETE", "").await?,
-                Err(Stop::Failed(reason)) => {
-                    failed.push(self.stack.resources[index].logical.clone());
-                    self.set_resource_status(index, "DELETE_FAILED", reason).await?;
-                }
-                Err(stop) => return Err(stop),
-            }
+        let is_due = |deployed: &StackResource| {
+            is_selected(deployed) && !matches!(deployed.status.as_str(), "DELETE_COMPLETE" | "DELETE_SKIPPED")
+        };
+        let due: Vec<usize> =
+            (0..self.stack.resources.len()).filter(|index| is_due(&self.stack.resources[*index])).collect();
+        let mut waiting: BTreeMap<usize, BTreeSet<usize>> = BTreeMap::new();
+        for &index in &due {
+            waiting.insert(
+                index,
+                due.iter().copied().filter(|other| self.stack.is_deleted_before(*other, index)).collect(),
+            );
         }
-        match failed.is_empty() {
-            true => Ok(()),
-            false => Err(Stop::Failed(format!("The following resource(s) failed to delete: [{}].", failed.join(", ")))),
+        let (mut workers, mut failed) = (Workers::new(self), BTreeSet::new());
+        loop {
+            while workers.has_room() {
+                let ready = waiting.iter().rfind(|(_, blockers)| blockers.is_empty());
+                // After a failed update, the dependencies of two templates may form a cycle.
+                let Some((&index, _)) = ready.or(waiting.last_key_value().filter(|_| workers.is_idle())) else { break };
+                waiting.remove(&index);
+                workers.start(self, index, Worker::remove);
+            }
+            let Some((index, is_deleted)) = workers.next_finished(self).await? else { break };
+            for blockers in waiting.values_mut() {
+                blockers.remove(&index);
+            }
+            failed.extend((!is_deleted).then(|| self.stack.resources[index].logical.clone()));
+        }
+        match Vec::from_iter(failed).join(", ").as_str() {
+            "" => Ok(()),
+            failed => Err(Stop::Failed(format!("The following resource(s) failed to delete: [{failed}]."))),
+        }
+    }
+}
+
+impl Stack {
+    /// Whether the resource at `first` must be deleted before the one at `second`.
+    fn is_deleted_before(&self, first: usize, second: usize) -> bool {
+        let (one, other) = (&self.resources[first], &self.resources[second]);
+        let has_priority =
+            |deployed: &StackResource| kinds::find(&deployed.kind).is_some_and(|kind| kind.is_deleted_first);
+        match (has_priority(one), has_priority(other), self.details.get(&one.suffix)) {
+            (true, false, _) => true,
+            (false, true, _) => false,
+            (_, _, Some(details)) => details.dependencies.contains(&other.logical),
+            // Earlier releases stored only the order of creation.
+            (_, _, None) => first > second,
+        }
+    }
+}
+
+impl Worker {
+    async fn remove(mut self) -> Result<(), Stop> {
+        let Some(kind) = kinds::find(&self.resource.kind).filter(|_| !self.is_retained(&self.resource)) else {
+            return self.set_status("DELETE_SKIPPED", "").await;
+        };
+        self.set_status("DELETE_IN_PROGRESS", "").await?;
+        match self.delete(kind).await {
+            Ok(()) => self.set_status("DELETE_COMPLETE", "").await,
+            Err(Stop::Failed(reason)) => self.fail("DELETE_FAILED", reason).await,
+            Err(stop) => Err(stop),
         }
     }
 
@@ -73,20 +109,31 @@ impl Execution {
         self.stack.status.starts_with("ROLLBACK_") || (self.stack.status.starts_with("UPDATE_ROLLBACK_") && is_new)
     }
 
-    async fn delete(&self, index: usize, kind: &'static Kind) -> Result<(), Stop> {
-        let deployed = &self.stack.resources[index];
+    /// Returns the id of a resource that the previous leader may have created without recording it.
+    async fn unrecorded_id(&self, kind: &Kind, properties: &Map<String, Value>) -> Result<Option<String>, AwsError> {
+        match (&kind.id, self.planned_id(kind, properties)) {
+            _ if !self.resource.may_exist => Ok(None),
+            (_, Some(id)) => Ok(self.describe(kind, &id).await?.map(|_| id)),
+            (Id::Created(pointer), None) => {
+                Ok(self.close_receipt().await?.pointer(pointer).and_then(Value::as_str).map(str::to_owned))
+            }
+            (_, None) => Ok(None),
+        }
+    }
+
+    async fn delete(&mut self, kind: &'static Kind) -> Result<(), Stop> {
         let failed = |e: AwsError| Stop::Failed(status_reason(kind, &e));
         let effective = |resource: &StackResource| Interpreted::new(kind, &resource.properties()).effective;
-        let mut properties = effective(deployed);
-        let id = match (deployed.physical.is_empty(), self.planned_id(index, kind, &properties)) {
-            (false, _) => deployed.physical.clone(),
-            // The previous leader may have created it without recording its id.
-            (true, Some(id)) if deployed.may_exist => match self.describe(kind, &id).await.map_err(failed)? {
-                Some(_) => id,
-                None => return Ok(()),
-            },
-            (true, _) => return Ok(()),
+        let mut properties = effective(&self.resource);
+        if let Some(handler) = kind.handler {
+            return handler.delete(self, &properties).await;
+        }
+        let deployed = &self.resource;
+        let id = match deployed.physical.as_str() {
+            "" => self.unrecorded_id(kind, &properties).await.map_err(failed)?,
+            id => Some(id.to_owned()),
         };
+        let Some(id) = id else { return Ok(()) };
         if let Some(naming) = &kind.naming {
             properties.entry(naming.property).or_insert_with(|| id.clone().into());
         }
@@ -108,10 +155,7 @@ impl Execution {
             if started.elapsed() > STABILIZE_TIMEOUT {
                 return Err(Stop::Failed(format!("{id} did not stabilize.")));
             }
-            if self.is_interrupted() {
-                return Err(Stop::Retry);
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            self.pause().await?;
         }
         Ok(())
     }

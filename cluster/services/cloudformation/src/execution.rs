@@ -4,19 +4,21 @@
 //! have been executed is checked first, or is idempotent.
 
 use crate::context::STORE_TIMEOUT;
-use crate::environment::{Environment, RegionState, mirrored, texts, values};
+use crate::masking;
 use crate::prelude::*;
-use crate::record::Output;
+use crate::record::{ResourceDetails, receipts_prefix};
 use crate::stacks::archive;
-use crate::{imports, masking, outputs};
-use breakwater_meta::Txn;
 use breakwater_meta::records::from_stored;
+use breakwater_meta::{Txn, prefix_end};
 use breakwater_resources::{Leadership, TaskError};
-use breakwater_templates::{Budget, Scope, Template, TemplateError};
+use breakwater_templates::TemplateError;
+use breakwater_types::faults;
+use std::collections::BTreeSet;
 use tokio::time::Instant;
 
-/// The limit of all resource properties of a stack. A record also holds those of replaced resources.
-const PROPERTIES_BYTES_MAX: usize = 256 << 10;
+/// Fault points around each write of a stack's record. Seeded tests don't choose them.
+const BEFORE_SAVE_POINT: &str = "task.stack_before_save";
+const AFTER_SAVE_POINT: &str = "task.stack_after_save";
 
 /// Why an operation stopped.
 pub enum Stop {
@@ -40,7 +42,7 @@ pub struct Execution {
     revision: u64,
     pub stack: Stack,
     /// Values that must not appear in events.
-    secrets: Vec<String>,
+    pub secrets: Vec<String>,
 }
 
 impl Execution {
@@ -65,8 +67,9 @@ impl Execution {
         Ok(())
     }
 
+    /// The time for an event of the stack, which follows those of its resources.
     fn now(&self) -> i64 {
-        self.ctx.clock.unix_ms()
+        self.stack.resources.iter().map(|deployed| deployed.changed_unix_ms).fold(self.ctx.clock.unix_ms(), i64::max)
     }
 
     /// Whether this node is no longer the leader, or the stack was changed by another request.
@@ -75,18 +78,8 @@ impl Execution {
         !self.leadership.is_leader() || mirrored.is_some_and(|entry| entry.mod_revision > self.revision)
     }
 
-    /// Whether the creation has taken longer than its `TimeoutInMinutes`.
-    pub fn is_timed_out(&self) -> bool {
-        let has_passed = |minutes: u32| self.now() - self.stack.started_unix_ms > i64::from(minutes) * 60_000;
-        self.stack.status == "CREATE_IN_PROGRESS" && self.stack.timeout_minutes.is_some_and(has_passed)
-    }
-
-    pub fn is_rollback(&self) -> bool {
-        self.stack.status == "UPDATE_ROLLBACK_IN_PROGRESS"
-    }
-
     /// Stores the stack together with its events.
-    async fn save(&mut self, mut ops: Vec<Op>) -> Result<(), Stop> {
+    pub async fn save(&mut self, mut ops: Vec<Op>) -> Result<(), Stop> {
         if !self.leadership.is_leader() {
             return Err(Stop::Retry);
         }
@@ -95,12 +88,13 @@ impl Execution {
     }
 
     async fn write(&mut self, ops: Vec<Op>) -> Result<(), Stop> {
+        faults::point(BEFORE_SAVE_POINT).map_err(|_| Stop::Retry)?;
         let unchanged = Compare::ModRevision(self.key.clone(), self.revision);
         let txn = Txn { compares: vec![unchanged], success: ops, failure: vec![] };
         match self.ctx.meta.txn(txn, Instant::now() + STORE_TIMEOUT).await {
             Ok(outcome) if outcome.succeeded => {
                 self.revision = outcome.revision;
-                Ok(())
+                faults::point(AFTER_SAVE_POINT).map_err(|_| Stop::Retry)
             }
             _ => Err(Stop::Retry),
         }
@@ -109,26 +103,22 @@ impl Execution {
     async fn set_status(&mut self, status: &str, reason: impl Into<String>) -> Result<(), Stop> {
         let reason = masking::masked(&self.secrets, reason.into());
         (self.stack.status, self.stack.reason) = (status.to_owned(), reason);
-        let event = self.stack.event(self.now()).map_err(|_| Stop::Retry)?;
-        self.save(vec![event]).await
+        let suffixes: BTreeSet<&String> = self.stack.resources.iter().map(|deployed| &deployed.suffix).collect();
+        self.stack.details.retain(|suffix, _| suffixes.contains(suffix));
+        let mut ops = vec![self.stack.event(self.now()).map_err(|_| Stop::Retry)?];
+        ops.extend(status.ends_with("_COMPLETE").then(|| self.delete_receipts()));
+        self.save(ops).await
     }
 
-    /// Records the new status of a resource.
-    pub async fn set_resource_status(
-        &mut self,
-        index: usize,
-        status: &str,
-        reason: impl Into<String>,
-    ) -> Result<(), Stop> {
-        let (now, reason) = (self.now(), masking::masked(&self.secrets, reason.into()));
-        let deployed = &mut self.stack.resources[index];
-        (deployed.status, deployed.reason, deployed.changed_unix_ms) = (status.to_owned(), reason, now);
-        let deployed = &self.stack.resources[index];
-        let event = self
-            .stack
-            .resource_event(deployed, masking::masked_properties(&self.secrets, deployed))
-            .map_err(|_| Stop::Retry)?;
-        self.save(vec![event]).await
+    /// Receipts are needed until every resource that a call may have created is recorded or deleted.
+    fn delete_receipts(&self) -> Op {
+        let start = receipts_prefix(&self.stack.scope, &self.stack.id);
+        Op::DeleteRange { end: prefix_end(&start), start }
+    }
+
+    /// Details are stored from format 8 on.
+    pub fn set_details(&mut self, suffix: &str, details: ResourceDetails) {
+        self.stack.details.extend(self.ctx.if_storable(Some((suffix.to_owned(), details))));
     }
 
     /// Executes the current state, and enters the next one.
@@ -187,7 +177,7 @@ impl Execution {
     async fn finish_deletion(&mut self) -> Result<(), Stop> {
         let now = self.now();
         (self.stack.status, self.stack.reason) = ("DELETE_COMPLETE".to_owned(), String::new());
-        let mut ops = vec![self.stack.event(now).map_err(|_| Stop::Retry)?];
+        let mut ops = vec![self.stack.event(now).map_err(|_| Stop::Retry)?, self.delete_receipts()];
         ops.extend(archive(&mut self.stack, now).map_err(|_| Stop::Retry)?);
         self.write(ops).await
     }
@@ -206,76 +196,5 @@ impl Execution {
         }
         self.stack.plan = self.stack.previous_plan.take().unwrap_or_default();
         self.stack.options = std::mem::take(&mut self.stack.previous_options);
-    }
-
-    /// Creates and updates resources as the template requires. Removed ones are only marked, and deleted during the
-    /// cleanup.
-    async fn build(&mut self) -> Result<(), Stop> {
-        let template = Template::read_stored(&self.stack.plan.template)?;
-        let texts = texts(&self.client, &template, &self.stack.plan).await?;
-        let parameters = values(&template, &texts);
-        let region = RegionState::of(&self.ctx, &mirrored(&self.ctx, &self.stack.scope));
-        self.stack.description.clone_from(&template.description);
-        let order = template.order()?;
-        let (mut desired, mut bytes, budget) = (Vec::new(), 0, Budget::default());
-        for name in &order {
-            let resource = &template.resources[name];
-            let properties = {
-                let environment = Environment::new(&self.stack, &region);
-                let scope = Scope::with_budget(&template, &parameters, &environment, &budget);
-                if !scope.holds(resource.condition.as_deref())? {
-                    continue;
-                }
-                scope.properties(resource)?
-            };
-            bytes += Value::Object(properties.clone()).to_string().len();
-            if bytes > PROPERTIES_BYTES_MAX {
-                let message = format!("The resources' properties have more than {PROPERTIES_BYTES_MAX} bytes.");
-                return Err(Stop::Failed(message));
-            }
-            if self.is_timed_out() {
-                return Err(Stop::Failed("Stack creation time exceeded the specified timeout.".to_owned()));
-            }
-            desired.push(name);
-            self.reconcile(resource, properties).await?;
-        }
-        for deployed in &mut self.stack.resources {
-            deployed.is_obsolete |= !desired.contains(&&deployed.logical);
-        }
-        let position = |deployed: &StackResource| order.iter().position(|name| *name == deployed.logical);
-        self.stack.resources.sort_by_key(|deployed| (!deployed.is_obsolete, position(deployed)));
-        let outputs = {
-            let environment = Environment::new(&self.stack, &region);
-            outputs::of(&template, &Scope::with_budget(&template, &parameters, &environment, &budget))?
-        };
-        let duplicate =
-            outputs.iter().filter_map(|output| region.exporter(output.export.as_ref()?, &self.stack)).next();
-        if let Some((export, stack)) = duplicate {
-            return Err(Stop::Failed(format!("Export with name {export} is already exported by stack {stack}.")));
-        }
-        if !self.is_rollback() {
-            self.check_exports(&outputs).await?;
-        }
-        self.stack.outputs = outputs;
-        Ok(())
-    }
-
-    /// Refuses to remove or change an export that another stack imports.
-    async fn check_exports(&self, outputs: &[Output]) -> Result<(), Stop> {
-        let value =
-            |export: &String| outputs.iter().find(|new| new.export.as_ref() == Some(export)).map(|new| &new.value);
-        let exports = self.stack.outputs.iter().filter_map(|old| Some((old.export.as_ref()?, &old.value)));
-        let changed: Vec<&String> =
-            exports.filter(|(export, old)| value(export) != Some(*old)).map(|(export, _)| export).collect();
-        if changed.is_empty() {
-            return Ok(());
-        }
-        match imports::first_in_use(&self.ctx, &mirrored(&self.ctx, &self.stack.scope), &self.stack, &changed).await {
-            None => Ok(()),
-            Some((export, importer)) => {
-                let verb = if value(&export).is_some() { "updated" } else { "deleted" };
-                Err(Stop::Failed(format!("Export {export} cannot be {verb} as it is in use by {importer}")))
-            }
-        }
     }
 }

@@ -1,12 +1,13 @@
 //! CloudFormation: stacks of resources, created from templates through the operations of the region's other services.
 //!
-//! Operations only record what was requested. The leading control node executes it, resource by resource, with the
-//! permissions of the caller, and records every step, so that the next leader can resume.
+//! Operations only record what was requested. The leading control node executes it with the permissions of the caller,
+//! independent resources at once, and records every step, so that the next leader can resume.
 //!
 //! This crate must not: depend on other services, except through their operations.
 //!
 //! Start reading at [`record`], then [`execution`]; [`comparison`] decides what an update does.
 
+mod building;
 mod calls;
 mod change_sets;
 mod comparison;
@@ -37,6 +38,7 @@ mod templates;
 #[cfg(test)]
 mod tests;
 mod updating;
+mod worker;
 
 pub use context::Context;
 pub use start::start;

@@ -5,7 +5,7 @@ use breakwater_resources::StoredCaller;
 use breakwater_types::Scope;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The prefix of existing stacks.
 pub const PREFIX: &[u8] = b"cloudformation/stack/";
@@ -126,6 +126,15 @@ pub struct Stack {
     /// `RetainExceptOnCreate` of the current operation.
     pub retains_except_on_create: bool,
     pub deletion_mode: Option<String>,
+    /// By the suffix of each resource.
+    pub details: BTreeMap<String, ResourceDetails>,
+}
+
+/// What is stored about a resource from format 8 on. [`StackResource`] can't get more fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ResourceDetails {
+    /// The logical ids of the resources that it needs.
+    pub dependencies: BTreeSet<String>,
 }
 
 /// Fields may be added at the end only.
@@ -179,6 +188,17 @@ impl Stack {
         self.status.ends_with("_IN_PROGRESS") && self.status != "REVIEW_IN_PROGRESS"
     }
 
+    /// Whether an update is being rolled back.
+    pub fn is_rollback(&self) -> bool {
+        self.status == "UPDATE_ROLLBACK_IN_PROGRESS"
+    }
+
+    /// Whether the creation has taken longer than its `TimeoutInMinutes`.
+    pub fn is_timed_out(&self, now_unix_ms: i64) -> bool {
+        let has_passed = |minutes: u32| now_unix_ms - self.started_unix_ms > i64::from(minutes) * 60_000;
+        self.status == "CREATE_IN_PROGRESS" && self.timeout_minutes.is_some_and(has_passed)
+    }
+
     /// The current resource with this logical id.
     pub fn resource(&self, logical: &str) -> Option<&StackResource> {
         self.resources.iter().find(|deployed| deployed.logical == logical && !deployed.is_obsolete)
@@ -208,4 +228,9 @@ pub fn events_prefix(scope: &Scope, stack_id: &str) -> Vec<u8> {
 
 pub fn change_sets_prefix(scope: &Scope, stack_id: &str) -> Vec<u8> {
     format!("{}/cloudformation/change-set/{stack_id}/", scope.key_prefix()).into_bytes()
+}
+
+/// The responses of calls that must not be repeated.
+pub fn receipts_prefix(scope: &Scope, stack_id: &str) -> Vec<u8> {
+    format!("{}/cloudformation/receipt/{stack_id}/", scope.key_prefix()).into_bytes()
 }

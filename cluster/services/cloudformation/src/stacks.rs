@@ -60,6 +60,7 @@ pub fn new_stack(ctx: &Context, call: &Call, name: &str, plan: Plan) -> Stack {
         timeout_minutes: None,
         retains_except_on_create: false,
         deletion_mode: None,
+        details: BTreeMap::new(),
     }
 }
 

@@ -80,9 +80,10 @@ async fn a_stack_of_format_7_keeps_its_zone_names() {
     fixture.execute().await;
     let stack = fixture.stack("old").await;
     assert!(stack.has_aws_zone_names);
-    // The fields of format 8 follow `change_set`: the flag, and seven that are empty and take one byte each.
+    // The fields of format 8 follow `change_set`, and begin with the flag.
     let mut stored = to_stored(&stack).unwrap();
-    assert_eq!(stored.split_off(stored.len() - 8), [1, 0, 0, 0, 0, 0, 0, 0]);
+    let without_flag = to_stored(&Stack { has_aws_zone_names: false, ..stack.clone() }).unwrap();
+    stored.truncate(stored.iter().zip(&without_flag).take_while(|(one, other)| one == other).count());
     fixture.node.put(stack.key(), stored).await.unwrap();
 
     let tags = json!([{"Key": "stage", "Value": "live"}]);

@@ -2,21 +2,21 @@
 
 use crate::calls::{is_missing, status_reason};
 use crate::comparison::Comparison;
-use crate::execution::{Execution, Stop};
+use crate::execution::Stop;
 use crate::kinds::{Effect, Kind, Properties, Update};
 use crate::prelude::*;
+use crate::worker::Worker;
 use breakwater_resources::Attempted;
 
-impl Execution {
+impl Worker {
     pub async fn update(
-        &mut self,
-        index: usize,
+        mut self,
         kind: &'static Kind,
         mut comparison: Comparison,
         mut properties: Properties,
     ) -> Result<(), Stop> {
-        let resource = &self.stack.resources[index];
-        let notice = if self.is_rollback() {
+        let resource = &self.resource;
+        let notice = if self.stack.is_rollback() {
             // A rollback never replaces a resource, and records what it can't restore: a promoted replica stays
             // promoted.
             let names: Vec<&str> = comparison.with(Effect::Refused).collect();
@@ -35,28 +35,34 @@ impl Execution {
             notice
         } else {
             if let Some(reason) = comparison.refusal(&resource.logical) {
-                return self.fail(index, "update", reason).await;
+                return self.fail("UPDATE_FAILED", reason).await;
             }
             comparison.notice()
         };
         // After an interrupted or failed attempt, the resource is somewhere between its old and its new properties.
         let is_partial = !resource.status.ends_with("_COMPLETE");
-        self.set_resource_status(index, "UPDATE_IN_PROGRESS", "").await?;
+        self.set_status("UPDATE_IN_PROGRESS", "").await?;
         let mut is_changed = is_partial;
-        let outcome = self.apply(index, kind, &comparison, is_partial, &mut is_changed).await;
+        let outcome = match kind.handler {
+            Some(handler) => {
+                is_changed = true;
+                handler.update(&mut self, &comparison).await
+            }
+            None => self.apply(kind, &comparison, is_partial, &mut is_changed).await,
+        };
         if let Err(Stop::Retry) = outcome {
             return Err(Stop::Retry);
         }
         // Also after a failure, so that the rollback undoes a partial update.
         if outcome.is_ok() || is_changed {
-            self.stack.resources[index].properties = Value::Object(properties).to_string();
+            self.resource.properties = Value::Object(properties).to_string();
         }
         match outcome {
             Ok(attributes) => {
-                self.stack.resources[index].attributes = attributes.to_string();
-                self.set_resource_status(index, "UPDATE_COMPLETE", notice).await
+                self.resource.attributes = attributes.to_string();
+                self.set_status("UPDATE_COMPLETE", notice).await
             }
-            Err(Stop::Failed(reason)) => self.fail(index, "update", reason).await,
+            Err(Stop::Failed(reason)) => self.fail("UPDATE_FAILED", reason).await,
             Err(stop) => Err(stop),
         }
     }
@@ -64,15 +70,14 @@ impl Execution {
     /// Sends what differs, and returns the attributes. Sets `is_changed` once a call may have changed the resource.
     async fn apply(
         &self,
-        index: usize,
         kind: &Kind,
         comparison: &Comparison,
         is_partial: bool,
         is_changed: &mut bool,
     ) -> Result<Value, Stop> {
-        let (id, failed) = (&self.stack.resources[index].physical, |e: AwsError| Stop::Failed(status_reason(kind, &e)));
+        let (id, failed) = (&self.resource.physical, |e: AwsError| Stop::Failed(status_reason(kind, &e)));
         if comparison.with(Effect::InPlace).next().is_none() {
-            return Ok(serde_json::from_str(&self.stack.resources[index].attributes).unwrap_or_default());
+            return Ok(serde_json::from_str(&self.resource.attributes).unwrap_or_default());
         }
         if is_partial {
             // An earlier call may still be in progress. If the resource has failed, the calls below may repair it.
@@ -89,7 +94,7 @@ impl Execution {
             description: self.describe(kind, id).await.map_err(failed)?.unwrap_or_default(),
             response: Value::Null,
             token: format!("{}-{}", self.stack.id, self.stack.started_unix_ms),
-            is_rollback: self.is_rollback(),
+            is_rollback: self.stack.is_rollback(),
         };
         if let Some((operation, request)) = (kind.lookup)(&update) {
             match self.call(kind, operation, request).await {

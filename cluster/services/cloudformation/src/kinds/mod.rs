@@ -16,8 +16,12 @@ mod update;
 
 pub use update::Update;
 
+use crate::comparison::Comparison;
+use crate::execution::Stop;
 use crate::schema::{self, Schema};
+use crate::worker::Worker;
 use breakwater_types::Scope;
+use futures::future::BoxFuture;
 use serde_json::{Map, Value, json};
 use update::modify;
 
@@ -57,6 +61,19 @@ pub enum Id {
     Described(&'static str),
 }
 
+/// Provisions a type that isn't a fixed sequence of calls. Each method is called again if the leader changes before its
+/// outcome is recorded.
+pub trait Handler: Sync {
+    /// Sets the physical id, and returns the attributes.
+    fn create<'w>(&self, worker: &'w mut Worker, properties: &'w Properties) -> BoxFuture<'w, Result<Value, Stop>>;
+
+    /// Returns the attributes.
+    fn update<'w>(&self, worker: &'w mut Worker, comparison: &'w Comparison) -> BoxFuture<'w, Result<Value, Stop>>;
+
+    /// The creation may have failed, or never begun.
+    fn delete<'w>(&self, worker: &'w mut Worker, properties: &'w Properties) -> BoxFuture<'w, Result<(), Stop>>;
+}
+
 pub struct Kind {
     /// `AWS::SNS::Topic`.
     pub name: &'static str,
@@ -65,6 +82,8 @@ pub struct Kind {
     /// The name of the service's model.
     pub model: &'static str,
     pub naming: Option<Naming>,
+    /// Replaces the calls below.
+    pub handler: Option<&'static dyn Handler>,
     /// A call before the creation, whose response `add_prepared` adds to the properties. The result isn't stored: the
     /// call is repeated for `complete` if an earlier attempt created the resource.
     pub prepare: fn(&Properties) -> Option<Step>,
@@ -119,6 +138,7 @@ const DEFAULT: Kind = Kind {
     service: "",
     model: "",
     naming: None,
+    handler: None,
     prepare: |_| None,
     add_prepared: |_, _| {},
     check_prepared: |_, _| Ok(()),
@@ -146,7 +166,7 @@ const DEFAULT: Kind = Kind {
     is_deletion_asynchronous: false,
 };
 
-static KINDS: [&Kind; 29] = [
+static KINDS: &[&Kind] = &[
     &DEFAULT,
     &caches::CLUSTER,
     &caches::PARAMETER_GROUP,

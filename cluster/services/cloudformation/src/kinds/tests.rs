@@ -80,7 +80,7 @@ fn update(kind: &'static Kind, comparison: &Comparison) -> Vec<Step> {
 #[test]
 fn no_property_is_dropped_silently() {
     let (none, mut dropped) = (Properties::new(), Vec::new());
-    for kind in KINDS.into_iter().filter(|kind| !kind.model.is_empty()) {
+    for kind in KINDS.iter().copied().filter(|kind| !kind.model.is_empty()) {
         let defaults = Interpreted::new(kind, &none);
         for (name, shape) in &kind.schema().properties {
             let given = Properties::from_iter([(name.clone(), example(shape, defaults.value(name)))]);

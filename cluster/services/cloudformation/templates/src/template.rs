@@ -122,7 +122,19 @@ pub struct Template {
 impl Template {
     /// Reads a new template.
     pub fn read(body: &str) -> Result<Template, TemplateError> {
-        let members = document::read(body)?;
+        Template::checked(document::read(body)?)
+    }
+
+    /// Reads a template whose resources may have a further attribute, and returns its values by logical id.
+    pub fn read_with_attribute(body: &str, attribute: &str) -> Result<(Template, Map<String, Value>), TemplateError> {
+        let mut members = document::read(body)?;
+        let resources = members.get_mut("Resources").and_then(Value::as_object_mut).into_iter().flatten();
+        let values = resources.filter_map(|(name, one)| Some((name.clone(), one.as_object_mut()?.remove(attribute)?)));
+        let values = values.collect();
+        Ok((Template::checked(members)?, values))
+    }
+
+    fn checked(members: Map<String, Value>) -> Result<Template, TemplateError> {
         let checked = check_members(&members);
         let template = Template::of(members)?;
         // Macros define members of their own.
@@ -237,19 +249,25 @@ impl Template {
     /// The implicit dependencies of a resource.
     fn implied(&self, name: &str) -> impl Iterator<Item = &String> {
         let is_channel = self.resources[name].kind == "AWS::Config::DeliveryChannel";
-        let needed = self.resources.values().filter(move |other| {
-            is_channel && other.kind == "AWS::Config::ConfigurationRecorder" && !other.needs.contains(name)
-        });
+        let needed = self
+            .resources
+            .values()
+            .take_while(move |_| is_channel)
+            .filter(move |other| other.kind == "AWS::Config::ConfigurationRecorder" && !other.needs.contains(name));
         needed.map(|other| &other.name)
+    }
+
+    /// The resources that must be complete before this one is created or updated.
+    pub fn dependencies(&self, name: &str) -> impl Iterator<Item = &String> {
+        self.resources[name].needs.iter().chain(self.implied(name)).filter(|need| self.resources.contains_key(*need))
     }
 
     /// The logical ids in an order that respects the dependencies.
     pub fn order(&self) -> Result<Vec<String>, TemplateError> {
         // Kahn's algorithm, one level at a time: within a level, resources are sorted by name.
         let (mut waiting, mut dependents) = (BTreeMap::new(), BTreeMap::<&str, Vec<&str>>::new());
-        for (name, resource) in &self.resources {
-            let needs = resource.needs.iter().chain(self.implied(name));
-            let needs: Vec<&String> = needs.filter(|need| self.resources.contains_key(*need)).collect();
+        for name in self.resources.keys() {
+            let needs: Vec<&String> = self.dependencies(name).collect();
             needs.iter().for_each(|need| dependents.entry(need.as_str()).or_default().push(name));
             waiting.insert(name.as_str(), needs.len());
         }

@@ -1,0 +1,269 @@
+//! Brings a stack's resources to what its template requires. A resource starts when those that it needs are complete.
+
+use crate::comparison::Comparison;
+use crate::environment::{Environment, RegionState, mirrored, texts, values};
+use crate::execution::{Execution, Stop};
+use crate::kinds::{self, Properties};
+use crate::prelude::*;
+use crate::record::Output;
+use crate::worker::Workers;
+use crate::{imports, outputs};
+use breakwater_templates::{Budget, Resource, Scope, Template, Values};
+use std::collections::BTreeSet;
+use uuid::Uuid;
+
+/// The limit of all resource properties of a stack. A record also holds those of replaced resources.
+const PROPERTIES_BYTES_MAX: usize = 256 << 10;
+/// The length of the random suffix of generated names.
+const SUFFIX_CHARS: usize = 12;
+
+/// A template with what its functions refer to.
+struct Inputs {
+    template: Template,
+    parameters: Values,
+    region: RegionState,
+    budget: Budget,
+    properties_bytes: usize,
+}
+
+impl Inputs {
+    fn evaluate<T>(&self, stack: &Stack, evaluate: impl FnOnce(&Scope<'_>) -> T) -> T {
+        let environment = Environment::new(stack, &self.region);
+        evaluate(&Scope::with_budget(&self.template, &self.parameters, &environment, &self.budget))
+    }
+
+    /// Returns None if the resource's condition is false.
+    fn properties(&mut self, stack: &Stack, name: &str) -> Result<Option<Properties>, Stop> {
+        let resource = &self.template.resources[name];
+        let properties = self.evaluate(stack, |scope| {
+            scope.holds(resource.condition.as_deref())?.then(|| scope.properties(resource)).transpose()
+        })?;
+        self.properties_bytes += properties.as_ref().map_or(0, |properties| json!(properties).to_string().len());
+        match self.properties_bytes <= PROPERTIES_BYTES_MAX {
+            true => Ok(properties),
+            false => {
+                Err(Stop::Failed(format!("The resources' properties have more than {PROPERTIES_BYTES_MAX} bytes.")))
+            }
+        }
+    }
+}
+
+/// The progress of a build, by logical id.
+#[derive(Default)]
+struct Progress {
+    /// In the order of the template's dependencies.
+    waiting: Vec<String>,
+    /// The resources that are complete, or whose condition is false.
+    finished: BTreeSet<String>,
+    absent: BTreeSet<String>,
+    /// A failure that no resource records.
+    error: Option<String>,
+}
+
+impl Execution {
+    /// Creates and updates resources as the template requires. Removed ones are only marked, and deleted during the
+    /// cleanup.
+    pub async fn build(&mut self) -> Result<(), Stop> {
+        let template = Template::read_stored(&self.stack.plan.template)?;
+        let parameters = values(&template, &texts(&self.client, &template, &self.stack.plan).await?);
+        let region = RegionState::of(&self.ctx, &mirrored(&self.ctx, &self.stack.scope));
+        self.stack.description.clone_from(&template.description);
+        let order = template.order()?;
+        let mut inputs = Inputs { template, parameters, region, budget: Budget::default(), properties_bytes: 0 };
+        let mut progress = Progress { waiting: order.clone(), ..Progress::default() };
+        let (mut workers, mut failed) = (Workers::new(self), self.earlier_failures());
+        loop {
+            // A rollback restores as much as it can.
+            let is_failing = (!failed.is_empty() || progress.error.is_some()) && !self.stack.is_rollback();
+            if is_failing {
+                workers.cancel_creations();
+            }
+            if self.start_ready(&mut inputs, &mut progress, &mut workers, is_failing) {
+                continue;
+            }
+            match workers.next_finished(self).await? {
+                Some((index, true)) => drop(progress.finished.insert(self.stack.resources[index].logical.clone())),
+                Some((index, false)) => failed.push(index),
+                None => break,
+            }
+        }
+        if let Some(reason) = progress.error.or_else(|| self.failure_reason(&failed)) {
+            return Err(Stop::Failed(reason));
+        }
+        for deployed in &mut self.stack.resources {
+            let is_declared = inputs.template.resources.contains_key(&deployed.logical);
+            deployed.is_obsolete |= !is_declared || progress.absent.contains(&deployed.logical);
+        }
+        let position = |deployed: &StackResource| order.iter().position(|name| *name == deployed.logical);
+        self.stack.resources.sort_by_key(|deployed| (!deployed.is_obsolete, position(deployed)));
+        let outputs = inputs.evaluate(&self.stack, |scope| outputs::of(&inputs.template, scope))?;
+        let duplicate = outputs.iter().find_map(|output| inputs.region.exporter(output.export.as_ref()?, &self.stack));
+        if let Some((export, stack)) = duplicate {
+            return Err(Stop::Failed(format!("Export with name {export} is already exported by stack {stack}.")));
+        }
+        if !self.stack.is_rollback() {
+            self.check_exports(&outputs).await?;
+        }
+        self.stack.outputs = outputs;
+        Ok(())
+    }
+
+    /// The resources that failed in this operation before the previous leader could end it.
+    fn earlier_failures(&self) -> Vec<usize> {
+        let has_failed = |deployed: &StackResource| {
+            let is_current = !deployed.is_obsolete && deployed.changed_unix_ms >= self.stack.started_unix_ms;
+            is_current && deployed.status.ends_with("_FAILED") && !self.stack.is_rollback()
+        };
+        (0..self.stack.resources.len()).filter(|index| has_failed(&self.stack.resources[*index])).collect()
+    }
+
+    fn failure_reason(&self, failed: &[usize]) -> Option<String> {
+        let sentence = |(status, verb): (&str, &str)| {
+            let resources = failed.iter().map(|index| &self.stack.resources[*index]);
+            let names: BTreeSet<&str> = resources.filter(|one| one.status == status).map(|one| &*one.logical).collect();
+            let names = Some(Vec::from_iter(names).join(", ")).filter(|names| !names.is_empty())?;
+            Some(format!("The following resource(s) failed to {verb}: [{names}]."))
+        };
+        let sentences = [("CREATE_FAILED", "create"), ("UPDATE_FAILED", "update")].into_iter().filter_map(sentence);
+        (!failed.is_empty()).then(|| Vec::from_iter(sentences).join(" "))
+    }
+
+    /// Starts the resources whose dependencies are finished, and returns whether that caused the build's first error. While
+    /// the build is failing, only what the previous leader began is resumed.
+    fn start_ready(
+        &mut self,
+        inputs: &mut Inputs,
+        progress: &mut Progress,
+        workers: &mut Workers,
+        is_failing: bool,
+    ) -> bool {
+        let mut waiting = std::mem::take(&mut progress.waiting).into_iter();
+        while let Some(name) = waiting.next() {
+            let is_ready = inputs.template.dependencies(&name).all(|other| progress.finished.contains(other));
+            if !is_ready || !workers.has_room() {
+                progress.waiting.push(name);
+                continue;
+            }
+            match self.start(inputs, &name, workers, is_failing) {
+                Ok(Started::Worker | Started::Skipped) => {}
+                Ok(Started::Unchanged) => drop(progress.finished.insert(name)),
+                Ok(Started::Absent) => {
+                    progress.absent.insert(name.clone());
+                    progress.finished.insert(name);
+                }
+                Err(Stop::Failed(reason)) if progress.error.is_none() => {
+                    progress.error = Some(reason);
+                    progress.waiting.extend(waiting);
+                    return true;
+                }
+                Err(_) => {}
+            }
+        }
+        false
+    }
+
+    fn start(
+        &mut self,
+        inputs: &mut Inputs,
+        name: &str,
+        workers: &mut Workers,
+        is_failing: bool,
+    ) -> Result<Started, Stop> {
+        let Some(properties) = inputs.properties(&self.stack, name)? else { return Ok(Started::Absent) };
+        let resource = &inputs.template.resources[name];
+        let kind = kinds::find(&resource.kind)
+            .ok_or_else(|| Stop::Failed(format!("Unrecognized resource types: [{}]", resource.kind)))?;
+        let current =
+            self.stack.resources.iter().position(|deployed| deployed.logical == name && !deployed.is_obsolete);
+        let same_type = current.filter(|index| self.stack.resources[*index].kind == resource.kind);
+        let status = same_type.map_or("", |index| &self.stack.resources[index].status);
+        let (is_complete, is_resumed) = (status.ends_with("_COMPLETE"), status.ends_with("_IN_PROGRESS"));
+        let comparison = same_type.filter(|_| !matches!(status, "CREATE_IN_PROGRESS" | "CREATE_FAILED"));
+        let comparison =
+            comparison.map(|index| Comparison::new(kind, &self.stack.resources[index].properties(), &properties));
+        let is_unchanged = is_complete && comparison.as_ref().is_some_and(|comparison| comparison.changes.is_empty());
+        if !is_unchanged && !is_resumed {
+            if is_failing {
+                return Ok(Started::Skipped);
+            }
+            if self.stack.is_timed_out(self.ctx.clock.unix_ms()) {
+                return Err(Stop::Failed("Stack creation time exceeded the specified timeout.".to_owned()));
+            }
+        }
+        let comparison = comparison.filter(|comparison| self.stack.is_rollback() || !comparison.is_replacement());
+        let is_retained = comparison.is_some() || status == "CREATE_IN_PROGRESS";
+        if let Some(index) = current {
+            set_policies(&mut self.stack.resources[index], resource);
+            self.stack.resources[index].is_obsolete = !is_retained;
+        }
+        let index = current.filter(|_| is_retained).unwrap_or_else(|| self.add(resource, &properties));
+        let suffix = self.stack.resources[index].suffix.clone();
+        let mut details = self.stack.details.get(&suffix).cloned().unwrap_or_default();
+        details.dependencies = inputs.template.dependencies(name).cloned().collect();
+        self.set_details(&suffix, details);
+        match comparison {
+            Some(_) if is_unchanged => {
+                self.stack.resources[index].properties = Value::Object(properties).to_string();
+                return Ok(Started::Unchanged);
+            }
+            Some(comparison) => workers.start(self, index, move |worker| worker.update(kind, comparison, properties)),
+            None => workers.start(self, index, move |worker| worker.create(kind, properties)),
+        }
+        Ok(Started::Worker)
+    }
+
+    /// Adds a resource that has yet to be created, and returns its index.
+    fn add(&mut self, resource: &Resource, properties: &Properties) -> usize {
+        let mut added = StackResource {
+            logical: resource.name.clone(),
+            kind: resource.kind.clone(),
+            physical: String::new(),
+            status: "CREATE_IN_PROGRESS".to_owned(),
+            reason: String::new(),
+            changed_unix_ms: self.ctx.clock.unix_ms(),
+            properties: json!(properties).to_string(),
+            attributes: "{}".to_owned(),
+            deletion_policy: String::new(),
+            replace_policy: String::new(),
+            is_obsolete: false,
+            suffix: Uuid::new_v4().simple().to_string()[..SUFFIX_CHARS].to_uppercase(),
+            may_exist: false,
+        };
+        set_policies(&mut added, resource);
+        self.stack.resources.push(added);
+        self.stack.resources.len() - 1
+    }
+
+    /// Refuses to remove or change an export that another stack imports.
+    async fn check_exports(&self, outputs: &[Output]) -> Result<(), Stop> {
+        let value =
+            |export: &String| outputs.iter().find(|new| new.export.as_ref() == Some(export)).map(|new| &new.value);
+        let exports = self.stack.outputs.iter().filter_map(|old| Some((old.export.as_ref()?, &old.value)));
+        let changed: Vec<&String> =
+            exports.filter(|(export, old)| value(export) != Some(*old)).map(|(export, _)| export).collect();
+        if changed.is_empty() {
+            return Ok(());
+        }
+        match imports::first_in_use(&self.ctx, &mirrored(&self.ctx, &self.stack.scope), &self.stack, &changed).await {
+            None => Ok(()),
+            Some((export, importer)) => {
+                let verb = if value(&export).is_some() { "updated" } else { "deleted" };
+                Err(Stop::Failed(format!("Export {export} cannot be {verb} as it is in use by {importer}")))
+            }
+        }
+    }
+}
+
+enum Started {
+    Worker,
+    Unchanged,
+    /// Its condition is false.
+    Absent,
+    /// The build is failing.
+    Skipped,
+}
+
+fn set_policies(deployed: &mut StackResource, resource: &Resource) {
+    deployed.deletion_policy = resource.deletion_policy.clone().unwrap_or_default();
+    deployed.replace_policy = resource.replace_policy.clone().unwrap_or_default();
+}
