@@ -8,6 +8,12 @@ use std::sync::LazyLock;
 
 const CREATED_UNIX_MS: i64 = 1_767_225_600_000;
 
+macro_rules! remediation {
+    ($name:literal) => {
+        ($name, "Automation", include_str!(concat!("provided/remediation/", $name, ".yaml")))
+    };
+}
+
 /// The name, the type and the content of each.
 const SOURCES: &[(&str, &str, &str)] = &[
     ("AWS-CreateImage", "Automation", include_str!("provided/AWS-CreateImage.yaml")),
@@ -19,6 +25,30 @@ const SOURCES: &[(&str, &str, &str)] = &[
     ("AWS-RunShellScript", "Command", include_str!("provided/AWS-RunShellScript.yaml")),
     ("AWS-StartEC2Instance", "Automation", include_str!("provided/AWS-StartEC2Instance.yaml")),
     ("AWS-StopEC2Instance", "Automation", include_str!("provided/AWS-StopEC2Instance.yaml")),
+    remediation!("AWS-ConfigureS3BucketVersioning"),
+    remediation!("AWS-DisablePublicAccessForSecurityGroup"),
+    remediation!("AWS-DisableS3BucketPublicReadWrite"),
+    remediation!("AWS-EnableS3BucketEncryption"),
+    remediation!("AWS-EnableS3BucketKeys"),
+    remediation!("AWS-ReleaseElasticIP"),
+    remediation!("AWSConfigRemediation-CancelKeyDeletion"),
+    remediation!("AWSConfigRemediation-ConfigureS3BucketPublicAccessBlock"),
+    remediation!("AWSConfigRemediation-DisablePublicAccessToRDSInstance"),
+    remediation!("AWSConfigRemediation-DisableSubnetAutoAssignPublicIP"),
+    remediation!("AWSConfigRemediation-EnableCloudTrailLogFileValidation"),
+    remediation!("AWSConfigRemediation-EnableCopyTagsToSnapshotOnRDSDBInstance"),
+    remediation!("AWSConfigRemediation-EnableEbsEncryptionByDefault"),
+    remediation!("AWSConfigRemediation-EnableEncryptionOnDynamoDbTable"),
+    remediation!("AWSConfigRemediation-EnableKeyRotation"),
+    remediation!("AWSConfigRemediation-EnableMinorVersionUpgradeOnRDSDBInstance"),
+    remediation!("AWSConfigRemediation-EnableMultiAZOnRDSInstance"),
+    remediation!("AWSConfigRemediation-EnablePITRForDynamoDbTable"),
+    remediation!("AWSConfigRemediation-EnableRDSInstanceBackup"),
+    remediation!("AWSConfigRemediation-EnableRDSInstanceDeletionProtection"),
+    remediation!("AWSConfigRemediation-EncryptSNSTopic"),
+    remediation!("AWSConfigRemediation-EnforceEC2InstanceIMDSv2"),
+    remediation!("AWSConfigRemediation-RemoveVPCDefaultSecurityGroupRules"),
+    remediation!("AWSConfigRemediation-SetIAMPasswordPolicy"),
 ];
 
 fn load(&(name, document_type, content): &(&str, &str, &str)) -> Result<(DocumentRecord, VersionRecord), AwsError> {
