@@ -90,7 +90,7 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
     let dax = breakwater_dax::start(platform, settings.dax);
     let (caches, cache_handler) = breakwater_elasticache::start(platform, settings.caches, keys.clone());
     let s3 = breakwater_s3::start(platform, keys.clone());
-    breakwater_config::start(platform, node.audit.clone(), s3.clone(), sns.clone());
+    breakwater_config::start(platform, node.audit.clone(), s3.clone(), sns.clone(), settings.config_history_every);
     let plan_instance_action: breakwater_cloudwatch::PlanInstanceAction =
         Box::new(move |account, action, id, deadline| {
             let ec2 = ec2.clone();

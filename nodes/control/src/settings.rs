@@ -40,6 +40,8 @@ pub struct Settings {
     pub trail_digests_every: Duration,
     /// How long events that happened before a trail was stopped may take to come.
     pub trail_stragglers: Duration,
+    /// How often AWS Config delivers configuration history files.
+    pub config_history_every: Duration,
     /// Of audit events; the oldest go first.
     pub audit_bytes_max: u64,
     /// Of metrics; the oldest become coarser, then go.
@@ -76,6 +78,9 @@ impl Settings {
         source.check(digests_ms >= PERIOD_MS_MIN, "trail_digests_every_ms: too short");
         let stragglers_ms: u64 =
             source.or("trail_stragglers_ms", 900_000, "how long a stopped trail's last events may take to come");
+        let history_ms: u64 =
+            source.or("config_history_every_ms", 300_000, "how often AWS Config delivers history files");
+        source.check(history_ms >= PERIOD_MS_MIN, "config_history_every_ms: too short");
         let table_keys_s: u64 =
             source.or("table_keys_every_s", 10, "how often tables follow the state of their KMS keys");
         source.check(table_keys_s > 0, "table_keys_every_s: too short");
@@ -110,6 +115,7 @@ impl Settings {
             trail_files_every: Duration::from_millis(files_ms),
             trail_digests_every: Duration::from_millis(digests_ms),
             trail_stragglers: Duration::from_millis(stragglers_ms),
+            config_history_every: Duration::from_millis(history_ms),
             audit_bytes_max: source.or("audit_bytes_max", 8 << 30, "bytes of audit events that are kept at most"),
             metrics_bytes_max: source.or("metrics_bytes_max", 4 << 30, "bytes of metrics that are kept at most"),
             disk_reserve_bytes: source

@@ -1,6 +1,8 @@
 //! The delivery channel. An account has one in each Region.
 
-use crate::delivery;
+use crate::delivery::history::{self, HistoryStatus};
+use crate::delivery::{self, Destination};
+use crate::notifications::{StreamStatus, check_topic, stream_status_key};
 use crate::prelude::*;
 use crate::record::Channel;
 use crate::recorder::{DEFAULT_NAME, text};
@@ -21,6 +23,37 @@ pub struct PutRequest {
     delivery_channel: Value,
 }
 
+/// Checks that AWS Config can write to the bucket, with the key, and publish to the topic.
+async fn validate(destination: Destination<'_>) -> Result<(), AwsError> {
+    let (bucket, kms_key) = (destination.bucket(), text(&destination.channel, "s3KmsKeyArn"));
+    let invalid_key = || error("InvalidS3KmsKeyArnException", format!("The KMS key ARN '{kms_key}' is not valid."));
+    if !kms_key.is_empty() && !kms_key.starts_with("arn:aws:kms:") {
+        return Err(invalid_key());
+    }
+    destination.check_writable().await.map_err(|e| match &*e.code {
+        "NoSuchBucket" => error(
+            "NoSuchBucketException",
+            format!("Cannot find a S3 bucket with an empty bucket name or the name '{bucket}'."),
+        ),
+        _ if e.status >= 500 => e,
+        "KMS.NotFoundException" if !kms_key.is_empty() => invalid_key(),
+        _ => error(
+            "InsufficientDeliveryPolicyException",
+            format!("Insufficient delivery policy to s3 bucket: {bucket}, unable to write to bucket: {}", e.message),
+        ),
+    })?;
+    let topic = text(&destination.channel, "snsTopicARN").to_owned();
+    if !topic.is_empty()
+        && let Some(reason) = check_topic(destination).await.map_err(AwsError::unavailable)?
+    {
+        return Err(error(
+            "InvalidSNSTopicARNException",
+            format!("The sns topic arn '{topic}' is not valid: {reason}"),
+        ));
+    }
+    Ok(())
+}
+
 pub struct PutDeliveryChannel;
 
 impl ResourceOperation for PutDeliveryChannel {
@@ -30,33 +63,17 @@ impl ResourceOperation for PutDeliveryChannel {
         let mut definition = request.delivery_channel;
         let name = Some(text(&definition, "name")).filter(|name| !name.is_empty()).unwrap_or(DEFAULT_NAME).to_owned();
         definition["name"] = json!(name);
-        if !text(&definition, "s3KmsKeyArn").is_empty() {
-            return Err(error("ValidationException", "Delivery with a KMS key is not supported in this Region."));
-        }
-        if !text(&definition, "snsTopicARN").is_empty() {
-            return Err(error("ValidationException", "Notifications of AWS Config are not supported in this Region."));
+        if !ctx.has_recovery_format() && ["s3KmsKeyArn", "snsTopicARN"].iter().any(|m| !text(&definition, m).is_empty())
+        {
+            let message = "A channel can have a topic or a KMS key once the Region's upgrade is complete.";
+            return Err(error("ValidationException", message));
         }
         let recorder = ctx.recorder(call).await?.ok_or_else(|| {
             let message = "Configuration recorder is not available to put delivery channel.";
             error("NoAvailableConfigurationRecorderException", message)
         })?;
-        let bucket = text(&definition, "s3BucketName");
-        delivery::check_writable(ctx, &call.scope, &recorder.record.role, &definition).await.map_err(
-            |e| match &*e.code {
-                "NoSuchBucket" => error(
-                    "NoSuchBucketException",
-                    format!("Cannot find a S3 bucket with an empty bucket name or the name '{bucket}'."),
-                ),
-                _ if e.status >= 500 => e,
-                _ => error(
-                    "InsufficientDeliveryPolicyException",
-                    format!(
-                        "Insufficient delivery policy to s3 bucket: {bucket}, unable to write to bucket: {}",
-                        e.message
-                    ),
-                ),
-            },
-        )?;
+        validate(Destination { ctx, scope: &call.scope, role: &recorder.record.role, channel: definition.clone() })
+            .await?;
         let plan = || async {
             let key = Keys(&call.scope).channel();
             let (compare, delivered_unix_ms) = match ctx.channel(call).await? {
@@ -71,7 +88,8 @@ impl ResourceOperation for PutDeliveryChannel {
             };
             let channel =
                 Channel { name: name.clone(), definition: definition.to_string(), delivered_unix_ms, error: None };
-            Ok(Change { compares: vec![compare], ops: vec![put(key, &channel)?], response: json!({}) })
+            let ops = vec![put(key, &channel)?, Op::Delete { key: stream_status_key(&call.scope) }];
+            Ok(Change { compares: vec![compare], ops, response: json!({}) })
         };
         ctx.commit(call, plan).await
     }
@@ -112,22 +130,48 @@ impl ResourceOperation for DescribeDeliveryChannelStatus {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DescribeRequest) -> Result<Value, AwsError> {
         let stored = find(ctx, call, &request.delivery_channel_names).await?;
-        let description = stored.map(|channel| {
-            let definition: Value = serde_json::from_str(&channel.definition).unwrap_or_default();
-            let mut info = json!({"lastStatus": if channel.error.is_some() { "Failure" } else { "Success" }});
-            if let Some(unix_ms) = channel.delivered_unix_ms {
-                info["lastAttemptTime"] = seconds(unix_ms);
-                info["nextDeliveryTime"] = seconds(unix_ms + delivery::interval_ms(&definition));
-            }
-            if let Some((code, message)) = &channel.error {
-                (info["lastErrorCode"], info["lastErrorMessage"]) = (json!(code), json!(message));
-            }
-            json!({"name": channel.name, "configSnapshotDeliveryInfo": info,
-            "configHistoryDeliveryInfo": {"lastStatus": "Not_Applicable"},
-            "configStreamDeliveryInfo": {"lastStatus": "Not_Applicable"}})
-        });
-        Ok(json!({"DeliveryChannelsStatus": Vec::from_iter(description)}))
+        let Some(channel) = stored else { return Ok(json!({"DeliveryChannelsStatus": []})) };
+        let definition: Value = serde_json::from_str(&channel.definition).unwrap_or_default();
+        let mut snapshots = status_info(channel.error.as_ref());
+        if let Some(unix_ms) = channel.delivered_unix_ms {
+            snapshots["lastAttemptTime"] = seconds(unix_ms);
+            snapshots["nextDeliveryTime"] = seconds(unix_ms + delivery::interval_ms(&definition));
+        }
+        let history = ctx.store().find::<HistoryStatus>(call, history::status_key(&call.scope)).await?;
+        let stream = ctx.store().find::<StreamStatus>(call, stream_status_key(&call.scope)).await?;
+        let unused = || json!({"lastStatus": "Not_Applicable"});
+        Ok(json!({"DeliveryChannelsStatus": [{
+            "name": channel.name,
+            "configSnapshotDeliveryInfo": snapshots,
+            "configHistoryDeliveryInfo": history.map_or_else(unused, |status| history_info(ctx, &status.record)),
+            "configStreamDeliveryInfo": stream.map_or_else(unused, |status| stream_info(status.record)),
+        }]}))
     }
+}
+
+fn status_info(error: Option<&(String, String)>) -> Value {
+    match error {
+        Some((code, message)) => json!({"lastStatus": "Failure", "lastErrorCode": code, "lastErrorMessage": message}),
+        None => json!({"lastStatus": "Success"}),
+    }
+}
+
+fn history_info(ctx: &Context, status: &HistoryStatus) -> Value {
+    let mut info = status_info(status.error.as_ref());
+    if let Some(unix_ms) = status.attempted_unix_ms {
+        info["lastAttemptTime"] = seconds(unix_ms);
+        info["nextDeliveryTime"] = seconds(history::next_unix_ms(ctx, unix_ms));
+    }
+    if let Some(unix_ms) = status.succeeded_unix_ms {
+        info["lastSuccessfulTime"] = seconds(unix_ms);
+    }
+    info
+}
+
+fn stream_info(status: StreamStatus) -> Value {
+    let mut info = status_info(status.error.map(|reason| ("InvalidSNSTopicARNException".to_owned(), reason)).as_ref());
+    info["lastStatusChangeTime"] = seconds(status.changed_unix_ms);
+    info
 }
 
 pub struct DeleteDeliveryChannel;
@@ -147,7 +191,9 @@ impl ResourceOperation for DeleteDeliveryChannel {
                 );
                 return Err(error("LastDeliveryChannelDeleteFailedException", message));
             }
-            Ok(Change { compares: vec![stored.unchanged()], ops: vec![stored.delete()], response: json!({}) })
+            let mut ops = vec![stored.delete(), Op::Delete { key: stream_status_key(&call.scope) }];
+            ops.extend(history::clear(&call.scope));
+            Ok(Change { compares: vec![stored.unchanged()], ops, response: json!({}) })
         };
         ctx.commit(call, plan).await
     }
@@ -165,7 +211,7 @@ impl ResourceOperation for DeliverConfigSnapshot {
             error("NoRunningConfigurationRecorderException", "There is no running configuration recorder.")
         })?;
         let id = delivery::new_id();
-        delivery::deliver(ctx, &call.scope, &recorder.role, &id).await.map_err(AwsError::unavailable)?;
+        delivery::deliver(ctx, &call.scope, &recorder, &id).await.map_err(AwsError::unavailable)?;
         Ok(json!({"configSnapshotId": id}))
     }
 }

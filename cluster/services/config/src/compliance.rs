@@ -13,6 +13,14 @@ async fn all_results(ctx: &Context, call: &Call) -> Result<Vec<Evaluation>, AwsE
     ctx.store().all(call, &Keys(&call.scope).results(None)).await
 }
 
+fn by_rule(all: &[Evaluation]) -> BTreeMap<&str, Vec<&Evaluation>> {
+    let mut rules: BTreeMap<&str, Vec<&Evaluation>> = BTreeMap::new();
+    for evaluation in all {
+        rules.entry(&evaluation.rule).or_default().push(evaluation);
+    }
+    rules
+}
+
 /// Combines results into one compliance type, with the number of noncompliant ones.
 fn summary(all: &[&Evaluation]) -> Value {
     let noncompliant = all.iter().filter(|evaluation| evaluation.compliance == Compliance::NonCompliant).count();
@@ -43,9 +51,9 @@ impl ResourceOperation for DescribeComplianceByConfigRule {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: RulesRequest) -> Result<Value, AwsError> {
         let all = all_results(ctx, call).await?;
-        let mut entries = Vec::new();
+        let (mut results, mut entries) = (by_rule(&all), Vec::new());
         for rule in ctx.rules(call, &request.config_rule_names).await? {
-            let compliance = summary(&all.iter().filter(|evaluation| evaluation.rule == rule.name).collect::<Vec<_>>());
+            let compliance = summary(&results.remove(rule.name.as_str()).unwrap_or_default());
             if is_selected(&request.compliance_types, &compliance) {
                 entries.push((rule.name.clone(), json!({"ConfigRuleName": rule.name, "Compliance": compliance})));
             }
@@ -169,17 +177,49 @@ impl ResourceOperation for GetComplianceSummaryByConfigRule {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, _request: EmptyRequest) -> Result<Value, AwsError> {
         let all = all_results(ctx, call).await?;
-        let (mut compliant, mut noncompliant) = (0, 0);
-        for rule in ctx.rules(call, &[]).await? {
-            let results: Vec<&Evaluation> = all.iter().filter(|evaluation| evaluation.rule == rule.name).collect();
-            match summary(&results)["ComplianceType"].as_str() {
-                Some("COMPLIANT") => compliant += 1,
-                Some("NON_COMPLIANT") => noncompliant += 1,
-                _ => {}
-            }
+        let (results, rules) = (by_rule(&all), ctx.rules(call, &[]).await?);
+        let evaluated = rules.iter().filter_map(|rule| results.get(rule.name.as_str()));
+        let outcomes =
+            evaluated.map(|results| results.iter().all(|result| result.compliance != Compliance::NonCompliant));
+        Ok(json!({"ComplianceSummary": counts(outcomes, ctx.clock.unix_ms())}))
+    }
+}
+
+/// Counts the rules or resources that are compliant, and those that aren't.
+fn counts(are_compliant: impl Iterator<Item = bool>, now_unix_ms: i64) -> Value {
+    let (compliant, noncompliant): (Vec<bool>, Vec<bool>) = are_compliant.partition(|is_compliant| *is_compliant);
+    json!({"CompliantResourceCount": capped_count(compliant.len(), RESOURCES_MAX),
+        "NonCompliantResourceCount": capped_count(noncompliant.len(), RESOURCES_MAX),
+        "ComplianceSummaryTimestamp": seconds(now_unix_ms)})
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct TypesRequest {
+    #[serde(default)]
+    resource_types: Vec<String>,
+}
+
+/// Without types it returns one summary of all resources.
+pub struct GetComplianceSummaryByResourceType;
+
+impl ResourceOperation for GetComplianceSummaryByResourceType {
+    operation!(GetComplianceSummaryByResourceType, TypesRequest, Access::Read);
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: TypesRequest) -> Result<Value, AwsError> {
+        let mut resources: BTreeMap<(String, String), bool> = BTreeMap::new();
+        for Evaluation { kind, id, compliance, .. } in all_results(ctx, call).await? {
+            *resources.entry((kind, id)).or_insert(true) &= compliance != Compliance::NonCompliant;
         }
-        Ok(json!({"ComplianceSummary": {"CompliantResourceCount": capped_count(compliant, RESOURCES_MAX),
-        "NonCompliantResourceCount": capped_count(noncompliant, RESOURCES_MAX),
-        "ComplianceSummaryTimestamp": seconds(ctx.clock.unix_ms())}}))
+        let now_unix_ms = ctx.clock.unix_ms();
+        let of_type = |kind: &String| {
+            let outcomes = resources.iter().filter(|((other, _), _)| other == kind).map(|(_, outcome)| *outcome);
+            json!({"ResourceType": kind, "ComplianceSummary": counts(outcomes, now_unix_ms)})
+        };
+        let summaries = match request.resource_types.is_empty() {
+            true => vec![json!({"ComplianceSummary": counts(resources.values().copied(), now_unix_ms)})],
+            false => request.resource_types.iter().map(of_type).collect(),
+        };
+        Ok(json!({"ComplianceSummariesByResourceType": summaries}))
     }
 }

@@ -88,10 +88,23 @@ pub struct Context {
     /// For notifications, which are committed together with what they report.
     pub topics: Arc<breakwater_sns::Context>,
     pub formats: Arc<Formats>,
+    /// The time between two deliveries of configuration history files.
+    pub history_interval: Duration,
 }
 
 pub fn error(code: &'static str, message: impl Into<String>) -> AwsError {
     AwsError::client(code, message.into())
+}
+
+/// Returns the request to assume a recorder's role.
+pub fn role_request(scope: &Scope, role_arn: &str) -> RoleRequest {
+    RoleRequest {
+        scope: scope.clone(),
+        role_arn: role_arn.to_owned(),
+        session_name: "AWSConfig-Describe".to_owned(),
+        source_arn: scope.arn("config", "*"),
+        is_service_linked: false,
+    }
 }
 
 /// Validates the limit of a request, in which 0 stands for the default.
@@ -182,14 +195,12 @@ impl Context {
 
     /// Returns a client with the permissions of a recorder's role. It fails if the role doesn't trust AWS Config.
     pub async fn client(&self, scope: &Scope, role_arn: &str) -> Result<Client, AwsError> {
-        let role = RoleRequest {
-            scope: scope.clone(),
-            role_arn: role_arn.to_owned(),
-            session_name: "AWSConfig-Describe".to_owned(),
-            source_arn: scope.arn("config", "*"),
-            is_service_linked: false,
-        };
-        self.clients.as_role(role).await
+        self.clients.as_role(role_request(scope, role_arn)).await
+    }
+
+    /// Whether the records and fields of format 8 may be stored.
+    pub fn has_recovery_format(&self) -> bool {
+        self.formats.active() >= breakwater_types::formats::RECOVERY
     }
 
     /// Reads a record outside of a request.

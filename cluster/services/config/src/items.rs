@@ -1,15 +1,77 @@
-//! The operations that read configuration items.
+//! Configuration items, and the operations that read them.
 
 use crate::context::ITEMS_API;
 use crate::prelude::*;
-use crate::record::{Item, Status};
-use crate::resource_types::RESOURCE_TYPES;
+use crate::record::{Compliance, Item, Relationship, Rule, Status};
+use crate::resource_types::ACCOUNT_TYPE;
 use breakwater_resources::{Blob, ListQuery, list};
 use breakwater_types::Scope;
 use md5::{Digest, Md5};
 use std::collections::HashMap;
 
+/// The type of the items that record a resource's compliance. Their ids are `TYPE/ID`.
+pub const COMPLIANCE_TYPE: &str = "AWS::Config::ResourceCompliance";
 const BATCH_MAX: usize = 100;
+
+impl Item {
+    /// Returns the item that records the deletion of this item's resource.
+    pub fn deleted(&self, captured_unix_ms: i64) -> Item {
+        Item {
+            status: Status::Deleted,
+            captured_unix_ms,
+            configuration: String::new(),
+            supplementary: BTreeMap::new(),
+            relationships: Vec::new(),
+            causes: Vec::new(),
+            ..self.clone()
+        }
+    }
+}
+
+/// Returns the item that records a resource's results. Without results, it is a deletion.
+pub fn compliance_item(scope: &Scope, target: &Item, results: &[(&Rule, Compliance)], now_unix_ms: i64) -> Item {
+    let rules = Vec::from_iter(results.iter().map(|(rule, compliance)| {
+        json!({"configRuleArn": Keys(scope).rule_arn(&rule.id), "configRuleId": rule.id, "configRuleName": rule.name,
+            "complianceType": compliance.name()})
+    }));
+    let is_compliant = results.iter().all(|(_, compliance)| *compliance != Compliance::NonCompliant);
+    let overall = if is_compliant { Compliance::Compliant } else { Compliance::NonCompliant };
+    let configuration = json!({"complianceType": overall.name(), "targetResourceId": target.id,
+        "targetResourceType": target.kind, "configRuleList": rules});
+    let relationship = Relationship {
+        // AWS's name ends with this space.
+        name: "Is associated with ".to_owned(),
+        kind: target.kind.clone(),
+        resource_id: target.id.clone(),
+        resource_name: String::new(),
+    };
+    let item = Item {
+        kind: COMPLIANCE_TYPE.to_owned(),
+        id: target.resource_key(),
+        name: String::new(),
+        arn: String::new(),
+        zone: String::new(),
+        status: Status::Changed,
+        captured_unix_ms: now_unix_ms,
+        created_unix_ms: None,
+        tags: BTreeMap::new(),
+        configuration: configuration.to_string(),
+        supplementary: BTreeMap::new(),
+        relationships: vec![relationship],
+        causes: Vec::new(),
+    };
+    if results.is_empty() { item.deleted(now_unix_ms) } else { item }
+}
+
+fn describe_relationship(related: &Relationship) -> Value {
+    let mut description = json!({"resourceType": related.kind, "relationshipName": related.name});
+    for (name, value) in [("resourceId", &related.resource_id), ("resourceName", &related.resource_name)] {
+        if !value.is_empty() {
+            description[name] = value.as_str().into();
+        }
+    }
+    description
+}
 
 pub fn describe_item(scope: &Scope, item: &Item) -> Value {
     let status = match item.status {
@@ -31,8 +93,8 @@ pub fn describe_item(scope: &Scope, item: &Item) -> Value {
         "awsRegion": scope.region.as_str(),
         "availabilityZone": item.zone,
         "tags": item.tags,
-        "relatedEvents": [],
-        "relationships": [],
+        "relatedEvents": Vec::from_iter(item.causes.iter().map(|cause| &cause.event_id)),
+        "relationships": Vec::from_iter(item.relationships.iter().map(describe_relationship)),
         "supplementaryConfiguration": item.supplementary,
     });
     if item.status != Status::Deleted {
@@ -42,15 +104,6 @@ pub fn describe_item(scope: &Scope, item: &Item) -> Value {
         description["resourceCreationTime"] = seconds(time);
     }
     description
-}
-
-fn check_supported(kind: &str) -> Result<(), AwsError> {
-    match RESOURCE_TYPES.iter().any(|supported| supported.name == kind) {
-        true => Ok(()),
-        false => {
-            Err(error("ValidationException", format!("Resources of the type {kind} are not recorded in this Region.")))
-        }
-    }
 }
 
 /// Returns a filter that accepts the newest item of each resource, if it is called in the order of the keys.
@@ -80,7 +133,6 @@ impl ResourceOperation for GetResourceConfigHistory {
     operation!(GetResourceConfigHistory, HistoryRequest, Access::Read);
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: HistoryRequest) -> Result<Value, AwsError> {
-        check_supported(&request.resource_type)?;
         let prefix = Keys(&call.scope).items_of(&request.resource_type, &request.resource_id);
         let mut all: Vec<Item> = ctx.store().all(call, &prefix).await?;
         if all.is_empty() {
@@ -124,7 +176,6 @@ impl ResourceOperation for ListDiscoveredResources {
     operation!(ListDiscoveredResources, ListRequest, Access::List);
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ListRequest) -> Result<Value, AwsError> {
-        check_supported(&request.resource_type)?;
         let is_newest = is_newest();
         let is_selected = |item: &Item| {
             is_newest(item)
@@ -217,7 +268,12 @@ impl ResourceOperation for GetDiscoveredResourceCounts {
         let items: Vec<Item> = ctx.store().all(call, &Keys(&call.scope).items(None)).await?;
         let mut counts: HashMap<String, u64> = HashMap::new();
         for item in items.into_iter().filter(is_newest()).filter(|item| item.status != Status::Deleted) {
-            if request.resource_types.is_empty() || request.resource_types.contains(&item.kind) {
+            // Compliance items are counted only on request.
+            let is_selected = match request.resource_types.is_empty() {
+                true => item.kind != COMPLIANCE_TYPE,
+                false => request.resource_types.contains(&item.kind),
+            };
+            if is_selected && item.kind != ACCOUNT_TYPE {
                 *counts.entry(item.kind).or_default() += 1;
             }
         }
@@ -232,5 +288,39 @@ impl ResourceOperation for GetDiscoveredResourceCounts {
         );
         response["totalDiscoveredResources"] = total.into();
         Ok(response)
+    }
+}
+
+#[cfg(test)]
+pub mod tests {
+    use super::*;
+
+    pub fn scope() -> Scope {
+        Scope::new("111122223333".parse().unwrap(), "us-east-1".parse().unwrap())
+    }
+
+    pub fn bucket() -> Item {
+        Item {
+            kind: "AWS::S3::Bucket".to_owned(),
+            id: "b".to_owned(),
+            name: "b".to_owned(),
+            arn: "arn:aws:s3:::b".to_owned(),
+            zone: "Regional".to_owned(),
+            status: Status::Discovered,
+            captured_unix_ms: 1,
+            created_unix_ms: None,
+            tags: BTreeMap::new(),
+            configuration: r#"{"name":"b"}"#.to_owned(),
+            supplementary: BTreeMap::new(),
+            relationships: Vec::new(),
+            causes: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn a_resource_without_results_has_no_compliance() {
+        let item = compliance_item(&scope(), &bucket(), &[], 5);
+        assert_eq!((item.id.as_str(), item.status), ("AWS::S3::Bucket/b", Status::Deleted));
+        assert_eq!(describe_item(&scope(), &item).get("configuration"), None);
     }
 }

@@ -10,13 +10,16 @@ mod discovery;
 mod evaluator;
 mod items;
 mod managed_rules;
+mod notifications;
 mod prelude;
 pub mod record;
 mod recorder;
 mod resource_types;
+mod retention;
 mod rules;
 mod start;
 mod tasks;
+mod writer;
 
 pub use context::Context;
 pub use start::start;
@@ -40,6 +43,7 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<recorder::DeleteConfigurationRecorder>(),
     resource_entry::<channel::DeleteDeliveryChannel>(),
     resource_entry::<rules::DeleteEvaluationResults>(),
+    resource_entry::<retention::DeleteRetentionConfiguration>(),
     resource_entry::<channel::DeliverConfigSnapshot>(),
     resource_entry::<compliance::DescribeComplianceByConfigRule>(),
     resource_entry::<compliance::DescribeComplianceByResource>(),
@@ -49,9 +53,11 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<recorder::DescribeConfigurationRecorders>(),
     resource_entry::<channel::DescribeDeliveryChannelStatus>(),
     resource_entry::<channel::DescribeDeliveryChannels>(),
+    resource_entry::<retention::DescribeRetentionConfigurations>(),
     resource_entry::<compliance::GetComplianceDetailsByConfigRule>(),
     resource_entry::<compliance::GetComplianceDetailsByResource>(),
     resource_entry::<compliance::GetComplianceSummaryByConfigRule>(),
+    resource_entry::<compliance::GetComplianceSummaryByResourceType>(),
     resource_entry::<items::GetDiscoveredResourceCounts>(),
     resource_entry::<items::GetResourceConfigHistory>(),
     resource_entry::<items::ListDiscoveredResources>(),
@@ -59,6 +65,7 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<rules::PutConfigRule>(),
     resource_entry::<recorder::PutConfigurationRecorder>(),
     resource_entry::<channel::PutDeliveryChannel>(),
+    resource_entry::<retention::PutRetentionConfiguration>(),
     resource_entry::<rules::StartConfigRulesEvaluation>(),
     resource_entry::<recorder::StartConfigurationRecorder>(),
     resource_entry::<recorder::StopConfigurationRecorder>(),

@@ -6,6 +6,8 @@
 //! | `rule/NAME` | [`Rule`] |
 //! | `item/TYPE/ID\0ORDER` | [`Item`]: the configurations of a resource, newest first |
 //! | `result/RULE/TYPE/ID` | [`Evaluation`] |
+//! | `history/TYPE/TIME/ID` | [`Item`]: a copy that waits for its history file |
+//! | `history-status`, `stream-status`, `retention` | see `delivery::history`, `notifications` and `retention` |
 
 use breakwater_types::Scope;
 use serde::{Deserialize, Serialize};
@@ -46,6 +48,11 @@ impl Keys<'_> {
 
     pub fn items_of(&self, kind: &str, id: &str) -> Vec<u8> {
         self.key(&format!("item/{kind}/{id}\0"))
+    }
+
+    /// Newer items sort first.
+    pub fn item(&self, kind: &str, id: &str, captured_unix_ms: i64) -> Vec<u8> {
+        self.key(&format!("item/{kind}/{id}\0{:016x}", u64::MAX - captured_unix_ms.unsigned_abs()))
     }
 
     pub fn results(&self, rule: Option<&str>) -> Vec<u8> {
@@ -156,21 +163,17 @@ pub struct Cause {
 impl Item {
     /// Whether the resource is unchanged between two items.
     pub fn is_same(&self, other: &Item) -> bool {
-        let Item { configuration, supplementary, tags, name, .. } = self;
+        let Item { configuration, supplementary, tags, name, relationships, .. } = self;
         *configuration == other.configuration
             && *supplementary == other.supplementary
             && *tags == other.tags
             && *name == other.name
+            && *relationships == other.relationships
     }
 
     /// Identifies the resource among those of all types.
     pub fn resource_key(&self) -> String {
         format!("{}/{}", self.kind, self.id)
-    }
-
-    /// The last part of the key. Newer items sort first.
-    pub fn order(&self) -> String {
-        format!("{:016x}", u64::MAX - self.captured_unix_ms.unsigned_abs())
     }
 }
 

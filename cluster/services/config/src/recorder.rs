@@ -1,5 +1,9 @@
 //! The configuration recorder. An account has one in each Region.
 
+mod group;
+
+pub use group::RecordingGroup;
+
 use crate::context::RECORDER;
 use crate::prelude::*;
 use crate::record::Recorder;
@@ -72,6 +76,7 @@ impl ResourceOperation for PutConfigurationRecorder {
                 "The recording group provided is not valid: allSupported and resourceTypes exclude each other.";
             return Err(error("InvalidRecordingGroupException", message));
         }
+        group::validate_mode(&definition["recordingMode"])?;
         let tags = API.new_tags(&request.tags)?;
         let plan = || async {
             let stored = ctx.recorder(call).await?;

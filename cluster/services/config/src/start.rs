@@ -2,21 +2,24 @@
 
 use crate::SERVICE;
 use crate::context::{Context, PRINCIPAL};
-use crate::tasks::{DeliverSnapshots, RecordResources};
+use crate::tasks::{DeliverHistory, DeliverSnapshots, RecordResources};
 use breakwater_audit::AuditService;
 use breakwater_resources::Platform;
 use std::sync::Arc;
+use std::time::Duration;
 
 pub fn start(
     platform: &Platform,
     audit: Arc<AuditService>,
     buckets: Arc<breakwater_s3::Context>,
     topics: Arc<breakwater_sns::Context>,
+    history_interval: Duration,
 ) {
     let (meta, clock, clients) = (platform.meta.clone(), platform.clock.clone(), platform.clients(PRINCIPAL));
     let (authorizer, formats) = (platform.authorizer.clone(), platform.formats.clone());
-    let context = Arc::new(Context { meta, clock, clients, authorizer, buckets, topics, formats });
-    platform.tasks.spawn(RecordResources { ctx: context.clone(), audit });
-    platform.tasks.spawn(DeliverSnapshots(context.clone()));
+    let context = Arc::new(Context { meta, clock, clients, authorizer, buckets, topics, formats, history_interval });
+    platform.tasks.spawn(RecordResources::new(context.clone(), audit, &platform.gateway));
+    platform.tasks.spawn(DeliverSnapshots::new(context.clone()));
+    platform.tasks.spawn(DeliverHistory::new(context.clone()));
     platform.mount(&SERVICE, &context);
 }

@@ -5,11 +5,13 @@ use crate::encryption::{MessageKey, from_kms};
 use crate::fifo::is_fifo;
 use crate::publish::{SUBJECT_CHARS_MAX, deliveries};
 use crate::record::{Message, MessageKind, Namespace, Subscription, Topic};
-use breakwater_aws::AwsError;
+use breakwater_aws::{About, Arn, Authorizer, AwsError, Call};
 use breakwater_build::boxed;
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{MetaError, Op, RangeRequest};
 use breakwater_policy::{Caller, CallerKind, Context as ConditionKeys, Named, Policy, Question, Sources, Use, decide};
+use breakwater_resources::resource_policies::for_authorization;
+use breakwater_resources::resource_tags;
 use breakwater_service_keys::{Actor, Authority, ServiceCall};
 use breakwater_types::Scope;
 use serde::de::DeserializeOwned;
@@ -67,6 +69,14 @@ impl ServiceMessage<'_> {
         decide(&question, &sources).is_allowed()
     }
 
+    /// Whether the principal of a call may publish, by its own policies and the topic's.
+    fn is_allowed_to(&self, topic: &Topic, (authorizer, call): (&dyn Authorizer, &Call)) -> bool {
+        let conditions = |keys: &mut ConditionKeys| resource_tags(keys, &topic.tags, None);
+        let policy = topic.attributes.get("Policy").and_then(|policy| for_authorization(policy, &topic.principal_ids));
+        let about = About { conditions: &conditions, policy, caller: None, owner: None };
+        authorizer.authorize(call, "sns:Publish", &Arn::raw(self.topic_arn), &about).is_ok()
+    }
+
     /// Returns the data key for the message, if the topic has a KMS key.
     async fn key(
         &self,
@@ -92,6 +102,18 @@ impl ServiceMessage<'_> {
     /// published exactly if that commits. The inner error is the reason why the topic rejects the message.
     #[boxed]
     pub async fn ops(&self, ctx: &Context, deadline: Instant) -> Result<Result<Vec<Op>, String>, MetaError> {
+        self.ops_as(ctx, None, deadline).await
+    }
+
+    /// Like [`ServiceMessage::ops`], for a service that may also publish with the permissions of a role that it has
+    /// assumed. A topic's KMS key must allow the service in either case.
+    #[boxed]
+    pub async fn ops_as(
+        &self,
+        ctx: &Context,
+        role: Option<(&dyn Authorizer, &Call)>,
+        deadline: Instant,
+    ) -> Result<Result<Vec<Op>, String>, MetaError> {
         let Some((scope, name)) = self.topic() else { return Ok(Err("Topic ARN is invalid".to_owned())) };
         let namespace = Namespace(&scope);
         let found = ctx.meta.get(&namespace.topic(name), deadline).await?;
@@ -101,7 +123,7 @@ impl ServiceMessage<'_> {
         if is_fifo(&topic.name) {
             return Ok(Err("Publishing from services to FIFO topics is not supported in this Region".to_owned()));
         }
-        if !self.is_allowed(&topic, &scope) {
+        if !self.is_allowed(&topic, &scope) && !role.is_some_and(|role| self.is_allowed_to(&topic, role)) {
             let reason =
                 format!("{} is not authorized to perform: SNS:Publish on resource: {}", self.service, self.topic_arn);
             return Ok(Err(reason));

@@ -6,8 +6,21 @@ use crate::record::{CHANNEL_KEY, Channel, Recorder};
 use breakwater_resources::{Pass, Task, TaskError};
 use breakwater_types::Scope;
 use std::time::Duration;
+use tokio::sync::Semaphore;
 
-pub struct DeliverSnapshots(pub Arc<Context>);
+/// The number of accounts whose snapshots are delivered at once.
+const CONCURRENCY_MAX: usize = 4;
+
+pub struct DeliverSnapshots {
+    ctx: Arc<Context>,
+    permits: Arc<Semaphore>,
+}
+
+impl DeliverSnapshots {
+    pub fn new(ctx: Arc<Context>) -> DeliverSnapshots {
+        DeliverSnapshots { ctx, permits: Arc::new(Semaphore::new(CONCURRENCY_MAX)) }
+    }
+}
 
 impl Task for DeliverSnapshots {
     const NAME: &'static str = "config.deliver_snapshots";
@@ -18,24 +31,29 @@ impl Task for DeliverSnapshots {
         let mut channels = pass.scan::<Channel>(CHANNEL_KEY);
         while let Some((scope, channel)) = channels.next().await? {
             let definition: Value = serde_json::from_str(&channel.record.definition).unwrap_or_default();
-            let is_due = |last: i64| self.0.clock.unix_ms() >= last + delivery::interval_ms(&definition);
+            let is_due = |last: i64| self.ctx.clock.unix_ms() >= last + delivery::interval_ms(&definition);
             if channel.record.delivered_unix_ms.is_none_or(is_due) {
-                pass.process("task.delivery", channel.id(), self.deliver(&scope, &channel)).await;
+                let (ctx, permits, (key, revision)) = (self.ctx.clone(), self.permits.clone(), channel.id());
+                pass.spawn_worker("task.delivery", (key, revision), async move {
+                    // The semaphore is never closed.
+                    let _permit = permits.acquire().await;
+                    deliver(&ctx, &scope, revision).await
+                });
             }
         }
         Ok(())
     }
 }
 
-impl DeliverSnapshots {
-    async fn deliver(&self, scope: &Scope, channel: &Versioned<Channel>) -> Result<(), TaskError> {
-        let recorder = self.0.read::<Recorder>(Keys(scope).recorder()).await?;
-        let Some(recorder) = recorder.filter(|recorder| recorder.record.is_recording) else { return Ok(()) };
-        if channel.record.delivered_unix_ms.is_some() {
-            return delivery::deliver(&self.0, scope, &recorder.record.role, &delivery::new_id()).await;
-        }
-        // The first snapshot is due one interval from now.
-        let started = Channel { delivered_unix_ms: Some(self.0.clock.unix_ms()), ..channel.record.clone() };
-        Ok(self.0.write(vec![channel.unchanged()], vec![put(channel.key.clone(), &started)?]).await?)
+/// `revision` is that of the channel when its snapshot was found to be due.
+async fn deliver(ctx: &Context, scope: &Scope, revision: u64) -> Result<(), TaskError> {
+    let channel = ctx.read::<Channel>(Keys(scope).channel()).await?.filter(|channel| channel.revision == revision);
+    let recorder = ctx.read::<Recorder>(Keys(scope).recorder()).await?.filter(|recorder| recorder.record.is_recording);
+    let (Some(mut channel), Some(recorder)) = (channel, recorder) else { return Ok(()) };
+    if channel.record.delivered_unix_ms.is_some() {
+        return delivery::deliver(ctx, scope, &recorder.record, &delivery::new_id()).await;
     }
+    // The first snapshot is due one interval from now.
+    channel.record.delivered_unix_ms = Some(ctx.clock.unix_ms());
+    Ok(ctx.write(vec![channel.unchanged()], vec![channel.put()?]).await?)
 }

@@ -1,9 +1,11 @@
 //! The background tasks of the leading control node.
 
+mod deliver_history;
 mod deliver_snapshots;
 mod evaluation;
 mod events;
 mod record_resources;
 
+pub use deliver_history::DeliverHistory;
 pub use deliver_snapshots::DeliverSnapshots;
 pub use record_resources::RecordResources;
