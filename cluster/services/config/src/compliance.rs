@@ -63,7 +63,7 @@ impl ResourceOperation for DescribeComplianceByConfigRule {
     }
 }
 
-fn detail(evaluation: &Evaluation) -> Value {
+pub fn detail(evaluation: &Evaluation) -> Value {
     let qualifier = json!({"ConfigRuleName": evaluation.rule, "ResourceType": evaluation.kind,
         "ResourceId": evaluation.id, "EvaluationMode": "DETECTIVE"});
     let mut description = json!({

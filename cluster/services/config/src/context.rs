@@ -1,7 +1,9 @@
 //! The state that operations and tasks share, and how a request's names resolve to rules and the recorder.
 
+use crate::packs::{self, PACK, PACK_BY_ARN};
 use crate::prelude::*;
 use crate::record::{Channel, Recorder, Rule};
+use crate::remediation::{self, configurations::REMEDIATION};
 use breakwater_aws::Authorizer;
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{Entry, MetaClient, MetaError, RangeRequest, Txn};
@@ -88,6 +90,7 @@ pub struct Context {
     /// For notifications, which are committed together with what they report.
     pub topics: Arc<breakwater_sns::Context>,
     pub formats: Arc<Formats>,
+    pub remediation: remediation::State,
     /// The time between two deliveries of configuration history files.
     pub history_interval: Duration,
 }
@@ -120,13 +123,16 @@ pub fn page<T>(all: Vec<(String, T)>, limit: Option<usize>, token: Option<&str>)
 
 impl ServiceContext for Context {
     const API: &'static Api = &API;
-    const TAGGED_KINDS: &'static [ResourceKind] = &[RULE, RECORDER];
+    const TAGGED_KINDS: &'static [ResourceKind] = &[RULE, RECORDER, PACK];
 
     fn meta(&self) -> &MetaClient {
         &self.meta
     }
 
     fn kind_of(arn: &str) -> Result<ResourceKind, AwsError> {
+        if PACK.matches(arn) {
+            return Ok(PACK_BY_ARN);
+        }
         Ok(if RECORDER.matches(arn) { RECORDER_BY_ARN } else { RULE_BY_ID })
     }
 
@@ -141,6 +147,13 @@ impl ServiceContext for Context {
             let location = |key, arn: String| Ok(Location { key, arn: Arn::raw(arn) });
             // No record is stored under the prefix of rules itself.
             let absent = |arn| location(keys.rules(), arn);
+            if kind == PACK {
+                return Ok(packs::locate(&call.scope, name));
+            }
+            if kind == REMEDIATION {
+                let key = remediation::record::RuleKeys { scope: &call.scope, rule: name }.configuration();
+                return Ok(Location { key, arn: kind.arn(&call.scope, name) });
+            }
             if kind == RECORDER || kind == RECORDER_BY_ARN {
                 let recorder = self.recorder(call).await?;
                 let arn = keys.recorder_arn(recorder.as_ref().map_or(name, |stored| &stored.record.name));

@@ -11,9 +11,11 @@ mod evaluator;
 mod items;
 mod managed_rules;
 mod notifications;
+mod packs;
 mod prelude;
 pub mod record;
 mod recorder;
+mod remediation;
 mod resource_types;
 mod retention;
 mod rules;
@@ -41,8 +43,11 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<items::BatchGetResourceConfig>(),
     resource_entry::<rules::DeleteConfigRule>(),
     resource_entry::<recorder::DeleteConfigurationRecorder>(),
+    resource_entry::<packs::deployment::DeleteConformancePack>(),
     resource_entry::<channel::DeleteDeliveryChannel>(),
     resource_entry::<rules::DeleteEvaluationResults>(),
+    resource_entry::<remediation::configurations::DeleteRemediationConfiguration>(),
+    resource_entry::<remediation::exceptions::DeleteRemediationExceptions>(),
     resource_entry::<retention::DeleteRetentionConfiguration>(),
     resource_entry::<channel::DeliverConfigSnapshot>(),
     resource_entry::<compliance::DescribeComplianceByConfigRule>(),
@@ -51,23 +56,38 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<rules::DescribeConfigRules>(),
     resource_entry::<recorder::DescribeConfigurationRecorderStatus>(),
     resource_entry::<recorder::DescribeConfigurationRecorders>(),
+    resource_entry::<packs::compliance::DescribeConformancePackCompliance>(),
+    resource_entry::<packs::describe::DescribeConformancePackStatus>(),
+    resource_entry::<packs::describe::DescribeConformancePacks>(),
     resource_entry::<channel::DescribeDeliveryChannelStatus>(),
     resource_entry::<channel::DescribeDeliveryChannels>(),
+    resource_entry::<remediation::configurations::DescribeRemediationConfigurations>(),
+    resource_entry::<remediation::exceptions::DescribeRemediationExceptions>(),
+    resource_entry::<remediation::executions::DescribeRemediationExecutionStatus>(),
     resource_entry::<retention::DescribeRetentionConfigurations>(),
     resource_entry::<compliance::GetComplianceDetailsByConfigRule>(),
     resource_entry::<compliance::GetComplianceDetailsByResource>(),
     resource_entry::<compliance::GetComplianceSummaryByConfigRule>(),
     resource_entry::<compliance::GetComplianceSummaryByResourceType>(),
+    resource_entry::<packs::compliance::GetConformancePackComplianceDetails>(),
+    resource_entry::<packs::compliance::GetConformancePackComplianceSummary>(),
     resource_entry::<items::GetDiscoveredResourceCounts>(),
     resource_entry::<items::GetResourceConfigHistory>(),
+    resource_entry::<packs::compliance::ListConformancePackComplianceScores>(),
     resource_entry::<items::ListDiscoveredResources>(),
     resource_entry::<ListTags<Context>>(),
     resource_entry::<rules::PutConfigRule>(),
     resource_entry::<recorder::PutConfigurationRecorder>(),
+    resource_entry::<packs::deployment::PutConformancePack>()
+        .refuses(&["TemplateSSMDocumentDetails"], remediation::invalid),
     resource_entry::<channel::PutDeliveryChannel>(),
+    resource_entry::<packs::process_checks::PutExternalEvaluation>(),
+    resource_entry::<remediation::configurations::PutRemediationConfigurations>(),
+    resource_entry::<remediation::exceptions::PutRemediationExceptions>(),
     resource_entry::<retention::PutRetentionConfiguration>(),
     resource_entry::<rules::StartConfigRulesEvaluation>(),
     resource_entry::<recorder::StartConfigurationRecorder>(),
+    resource_entry::<remediation::executions::StartRemediationExecution>(),
     resource_entry::<recorder::StopConfigurationRecorder>(),
     resource_entry::<AddTags<Context>>(),
     resource_entry::<RemoveTags<Context>>(),

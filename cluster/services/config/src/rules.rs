@@ -7,7 +7,7 @@ use crate::record::Rule;
 use breakwater_aws::About;
 use breakwater_resources::{Page, resource_tags};
 
-const RULES_MAX: usize = 1_000;
+pub const RULES_MAX: usize = 1_000;
 /// DescribeConfigRules has no member for the size of a page.
 const DESCRIBE_PAGE_SIZE: usize = 25;
 
@@ -30,7 +30,7 @@ impl PutRequest {
     }
 }
 
-fn validate(rule: &Value) -> Result<(), AwsError> {
+pub fn validate(rule: &Value) -> Result<(), AwsError> {
     let invalid = |message: String| error("InvalidParameterValueException", message);
     let source = &rule["Source"];
     let name = source["SourceIdentifier"].as_str().unwrap_or_default();
@@ -109,7 +109,10 @@ impl ResourceOperation for PutConfigRule {
                     !["ConfigRuleName", "ConfigRuleArn", "ConfigRuleId", "ConfigRuleState"].contains(&name.as_str())
                 });
             }
+            crate::packs::require_not_owned(&rule)?;
             rule.definition = members_to_store.to_string();
+            // Nor can a request pass a rule off as that of a pack.
+            crate::packs::require_not_owned(&rule)?;
             rule.evaluations_requested += 1;
             Ok(Change { compares: vec![compare], ops: vec![put(key, &rule)?], response: json!({}) })
         };
@@ -245,9 +248,12 @@ impl ResourceOperation for DeleteConfigRule {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: RuleRequest) -> Result<Value, AwsError> {
         let plan = || async {
             let stored = ctx.get::<Rule>(call, &request.config_rule_name).await?;
+            crate::packs::require_not_owned(&stored.record)?;
+            let (no_remediation, delete_exceptions) =
+                crate::remediation::on_delete_rule(ctx, call, &stored.record.name).await?;
             Ok(Change {
-                compares: vec![stored.unchanged()],
-                ops: vec![stored.delete(), delete_results_op(call, &request)],
+                compares: vec![stored.unchanged(), no_remediation],
+                ops: vec![stored.delete(), delete_exceptions, delete_results_op(call, &request)],
                 response: json!({}),
             })
         };

@@ -2,7 +2,7 @@
 
 use crate::SERVICE;
 use crate::context::{Context, PRINCIPAL};
-use crate::tasks::{DeliverHistory, DeliverSnapshots, RecordResources};
+use crate::tasks::{DeliverHistory, DeliverSnapshots, RecordResources, Remediate};
 use breakwater_audit::AuditService;
 use breakwater_resources::Platform;
 use std::sync::Arc;
@@ -17,9 +17,12 @@ pub fn start(
 ) {
     let (meta, clock, clients) = (platform.meta.clone(), platform.clock.clone(), platform.clients(PRINCIPAL));
     let (authorizer, formats) = (platform.authorizer.clone(), platform.formats.clone());
-    let context = Arc::new(Context { meta, clock, clients, authorizer, buckets, topics, formats, history_interval });
+    let remediation = crate::remediation::State::new(platform);
+    let context =
+        Arc::new(Context { meta, clock, clients, authorizer, buckets, topics, formats, remediation, history_interval });
     platform.tasks.spawn(RecordResources::new(context.clone(), audit, &platform.gateway));
     platform.tasks.spawn(DeliverSnapshots::new(context.clone()));
     platform.tasks.spawn(DeliverHistory::new(context.clone()));
+    platform.tasks.spawn(Remediate(context.clone()));
     platform.mount(&SERVICE, &context);
 }

@@ -118,8 +118,10 @@ impl Account<'_> {
         for loaded in rules.iter() {
             let mut rule = loaded.stored.record.clone();
             let Some(requested) = round.requests.get(&(rule.name.clone(), rule.id.clone())) else { continue };
+            // The results of a process check come from PutExternalEvaluation.
+            let is_external = crate::packs::process_checks::is_process_check(&rule.definition());
             for entry in self.ctx.entries(&self.keys().results(Some(&rule.name))).await? {
-                let result = self.unreadable.decode::<Evaluation>(&entry);
+                let result = self.unreadable.decode::<Evaluation>(&entry).filter(|_| !is_external);
                 if let Some(result) = result.filter(|result| !loaded.applies_to(&result.record.kind)) {
                     self.write_result(&mut writer, loaded, Some(&entry), None, result.key).await?;
                 }
@@ -250,6 +252,10 @@ impl Account<'_> {
             is_notified.then(|| Notification::compliance_change(self.scope, &rule.stored.record, old.as_ref(), &new));
         let revision = stored.map_or(0, |entry| entry.mod_revision);
         let compares = vec![Compare::Exists(rule.stored.key.clone()), Compare::ModRevision(key, revision)];
-        writer.add(compares, vec![op], notification).await
+        let mut ops = vec![op];
+        if new.compliance == Compliance::NonCompliant {
+            ops.extend(crate::remediation::on_noncompliant(self.ctx, self.scope, &new.rule)?);
+        }
+        writer.add(compares, ops, notification).await
     }
 }

@@ -5,7 +5,9 @@ mod deliver_snapshots;
 mod evaluation;
 mod events;
 mod record_resources;
+mod remediate;
 
 pub use deliver_history::DeliverHistory;
 pub use deliver_snapshots::DeliverSnapshots;
 pub use record_resources::RecordResources;
+pub use remediate::Remediate;
