@@ -9,6 +9,7 @@ UNSIGNED = ("AssumeRoleWithSAML", "AssumeRoleWithWebIdentity")
 
 # Resource types whose tags no policy can test, by service and type.
 RESOURCE_TYPES = {
+    ("config", "remediation-configuration"): "Remediation configurations have no tags.",
     ("ec2", "import-image-task"): "No operation is authorized on an existing task.",
     ("iam", "group"): "Groups have no tags.",
     ("kms", "alias"): "Aliases have no tags.",
@@ -20,6 +21,7 @@ RESOURCE_TYPES = {
 WITHOUT_RESOURCE = {
     "application-autoscaling": "DescribeScalableTargets DescribeScalingActivities DescribeScalingPolicies "
                                "DescribeScheduledActions",
+    "config": "DeleteRemediationExceptions DescribeRemediationExceptions PutRemediationExceptions StartRemediationExecution",
     "dynamodb": "ListBackups ListStreams",
     "ec2": "DescribeInstanceCreditSpecifications DescribeInstanceStatus DescribeInstances DescribeNetworkInterfaceAttribute",
     "kms": "ListAliases",
