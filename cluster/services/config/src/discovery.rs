@@ -1,45 +1,19 @@
 //! Reads the current configurations of resources from their services.
 
+pub mod json;
+mod reader;
+
 use crate::prelude::*;
-use crate::record::{Item, Status};
-use crate::resource_types::{Query, ResourceType};
+use crate::record::{Item, Relationship, Status};
+use crate::resource_types::{self, Draft, Link, Resource, ResourceType, Source, Target};
 use breakwater_resources::Client;
-use breakwater_types::{Formats, Scope};
+use breakwater_types::{Formats, Scope, formats};
+use json::{select, texts};
+use reader::OptionalReader;
 use std::collections::HashSet;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
-/// Whether an error means that a setting isn't configured, or that the resource was deleted.
-fn is_absent(e: &AwsError) -> bool {
-    e.status == 404
-        || ["NotFound", "NoSuch", "NonExistent", "DoesNotExist", "Unsupported"].iter().any(|part| e.code.contains(part))
-}
-
-/// Converts member names to AWS Config's spelling: `TableName` becomes `tableName`.
-fn camel_case(value: Value) -> Value {
-    match value {
-        Value::Object(members) => {
-            let lower = |name: String| {
-                let mut letters = name.chars();
-                letters.next().map(|first| first.to_ascii_lowercase()).into_iter().chain(letters).collect::<String>()
-            };
-            members.into_iter().map(|(name, value)| (lower(name), camel_case(value))).collect()
-        }
-        Value::Array(all) => all.into_iter().map(camel_case).collect(),
-        value => value,
-    }
-}
-
-fn remove_members(value: &mut Value, names: &[&str]) {
-    match value {
-        Value::Object(members) => {
-            members.retain(|name, _| !names.contains(&name.as_str()));
-            members.values_mut().for_each(|value| remove_members(value, names));
-        }
-        Value::Array(all) => all.iter_mut().for_each(|value| remove_members(value, names)),
-        _ => {}
-    }
-}
+/// The supplementary entry with the operations that the role wasn't allowed, and whose results the item lacks.
+pub const DENIED_OPERATIONS: &str = "DeniedOperations";
 
 /// Reads a list of tags in the spelling of any service.
 fn tags(tag_list: &Value) -> BTreeMap<String, String> {
@@ -48,12 +22,18 @@ fn tags(tag_list: &Value) -> BTreeMap<String, String> {
     tag_list.as_array().into_iter().flatten().filter_map(tag).collect()
 }
 
-/// Reads a time in seconds, or in RFC 3339 format, which IAM's responses have.
-fn unix_ms(value: Option<&Value>) -> Option<i64> {
-    match value? {
-        Value::String(text) => Some(OffsetDateTime::parse(text, &Rfc3339).ok()?.unix_timestamp() * 1_000),
-        value => value.as_f64().map(|seconds| (seconds * 1_000.0) as i64),
-    }
+/// Returns the string at a path that isn't empty.
+fn text_at(value: &Value, path: &str) -> Option<String> {
+    texts(value, path).first().filter(|_| !path.is_empty()).map(|text| (*text).to_owned())
+}
+
+fn relationship(link: &Link, element: &Value) -> Option<Relationship> {
+    Some(Relationship {
+        name: link.name.to_owned(),
+        kind: link.kind.to_owned(),
+        resource_id: (*texts(element, link.id).first().filter(|id| !id.is_empty())?).to_owned(),
+        resource_name: text_at(element, link.resource_name).unwrap_or_default(),
+    })
 }
 
 /// The resources of a type that the recorder may read.
@@ -75,136 +55,181 @@ pub struct Scanner<'a> {
 }
 
 impl Scanner<'_> {
-    async fn call(&self, kind: &ResourceType, operation: &'static str, request: Value) -> Result<Value, AwsError> {
-        self.client.call(kind.service, operation, request).await
-    }
-
-    /// Returns None if the setting or the resource doesn't exist.
-    async fn detail(
-        &self,
-        kind: &ResourceType,
-        (operation, request, pointer): Query,
-        id: &str,
-    ) -> Result<Option<Value>, AwsError> {
-        match self.call(kind, operation, request(id)).await {
-            Ok(response) => Ok(response.pointer(pointer).cloned()),
-            Err(e) if is_absent(&e) => Ok(None),
-            Err(e) => Err(e),
-        }
-    }
-
-    /// Reads all pages of a resource's tags.
-    async fn tags(
-        &self,
-        kind: &ResourceType,
-        (operation, request, pointer): Query,
-        lookup_key: &str,
-    ) -> Result<Value, AwsError> {
-        let (mut request, mut all) = (request(lookup_key), Vec::new());
-        loop {
-            let mut response = match self.call(kind, operation, request.clone()).await {
-                Err(e) if is_absent(&e) => return Ok(all.into()),
-                response => response?,
-            };
-            if let Some(Value::Array(page)) = response.pointer_mut(pointer).map(Value::take) {
-                all.extend(page);
-            }
-            match response["NextToken"].as_str() {
-                Some(next) if !next.is_empty() => request["NextToken"] = next.into(),
-                _ => return Ok(all.into()),
-            }
-        }
+    fn is_upgraded(&self) -> bool {
+        self.formats.active() >= formats::RECOVERY
     }
 
     /// Reads all resources of a type.
     pub async fn scan(&self, kind: &ResourceType) -> Result<Discovered, AwsError> {
-        tracing::trace!(
-            account = self.scope.account.as_str(),
-            active = self.formats.active(),
-            kind = kind.name,
-            "scanning"
-        );
-        let ((operation, list), (response_token, request_token)) = (kind.list, kind.next);
-        let (mut request, mut discovered) = (json!({}), Discovered::default());
-        loop {
-            let mut response = self.call(kind, operation, request.clone()).await?;
-            let page = response.pointer_mut(list).map(Value::take).unwrap_or_default();
-            for listed in page.as_array().into_iter().flatten() {
-                let listed_text = |pointer: &str| {
-                    if pointer.is_empty() { listed.as_str() } else { listed.pointer(pointer)?.as_str() }
-                };
-                let id =
-                    listed_text(kind.id).ok_or_else(|| AwsError::internal(format!("{} without an id", kind.name)))?;
-                let lookup_key =
-                    if kind.lookup_key.is_empty() { id } else { listed_text(kind.lookup_key).unwrap_or(id) };
-                match self.read_item(kind, listed, id, lookup_key).await {
-                    Ok(item) => discovered.items.extend(item),
-                    // The resource's own policy may deny the recorder access.
-                    Err(e) if e.status < 500 => {
-                        discovered.denied.insert(id.to_owned());
-                        discovered.error = Some(e);
-                    }
-                    Err(e) => return Err(e),
+        let mut discovered = Discovered::default();
+        if !kind.is_original && !self.is_upgraded() {
+            return Ok(discovered);
+        }
+        let mut optional = OptionalReader::new(self.client);
+        let Some(list) = kind.list else {
+            discovered.items.extend(self.read_item(kind, json!({}), self.scope.account.as_str(), &mut optional).await?);
+            return Ok(discovered);
+        };
+        for listed in reader::matches(self.client, list, Resource::NONE).await? {
+            let id = texts(&listed, kind.id).first().map(|id| (*id).to_owned());
+            let id = id.ok_or_else(|| AwsError::internal(format!("{} without an id", kind.name)))?;
+            match self.read_item(kind, listed, &id, &mut optional).await {
+                Ok(item) => discovered.items.extend(item),
+                // The resource's own policy may deny the recorder access.
+                Err(e) if e.status < 500 => {
+                    discovered.denied.insert(id);
+                    discovered.error = Some(e);
                 }
-            }
-            match response[response_token].as_str() {
-                Some(next) if !next.is_empty() => request[request_token] = next.into(),
-                _ => return Ok(discovered),
+                Err(e) => return Err(e),
             }
         }
+        Ok(discovered)
     }
 
     /// Returns None if the resource was deleted after it was listed.
     async fn read_item(
         &self,
         kind: &ResourceType,
-        listed: &Value,
+        listed: Value,
         id: &str,
-        lookup_key: &str,
+        optional: &mut OptionalReader<'_>,
     ) -> Result<Option<Item>, AwsError> {
-        let mut configuration = match kind.describe {
-            Some(describe) => match self.detail(kind, describe, lookup_key).await? {
-                Some(described) => described,
-                None => return Ok(None),
-            },
-            None => listed.clone(),
+        let described = match kind.describe {
+            Some(query) => reader::read(self.client, query, Resource { id, arn: "", description: &listed }).await?,
+            None => Some(listed),
         };
-        let arn = configuration.pointer(kind.arn).and_then(Value::as_str);
-        let arn = arn.map_or_else(|| (kind.arn_from_id)(id), str::to_owned);
-        let mut supplementary = BTreeMap::new();
+        let Some(configuration) = described else { return Ok(None) };
+        let arn = arn(self.scope, kind, id, &configuration);
+        let mut draft = Draft { configuration, now_unix_ms: self.now_unix_ms, ..Draft::default() };
+        let resource = Resource { id, arn: &arn, description: &draft.configuration };
         for (name, query) in kind.supplementary {
-            if let Some(mut detail) = self.detail(kind, *query, lookup_key).await? {
-                remove_members(&mut detail, kind.volatile);
-                supplementary.insert((*name).to_owned(), camel_case(detail).to_string());
-            }
+            draft.supplementary.extend(reader::read(self.client, *query, resource).await?.map(|entry| (*name, entry)));
         }
         let tag_list = match kind.tags {
-            Some(query) => self.tags(kind, query, if kind.are_tags_by_arn { &arn } else { lookup_key }).await?,
-            None => configuration.get("TagList").or(configuration.get("Tags")).cloned().unwrap_or_default(),
+            Some(query) => Some(reader::read(self.client, query, resource).await?.unwrap_or_default()),
+            None => None,
         };
-        let text =
-            |pointer: &str| configuration.pointer(pointer).and_then(Value::as_str).unwrap_or_default().to_owned();
-        let zone = if kind.zone.is_empty() { "Regional".to_owned() } else { text(kind.zone) };
-        let created = Some(kind.created).filter(|pointer| !pointer.is_empty());
-        let created = created.and_then(|pointer| unix_ms(configuration.pointer(pointer).or(listed.pointer(pointer))));
-        let name = if kind.name_pointer.is_empty() { id.to_owned() } else { text(kind.name_pointer) };
-        remove_members(&mut configuration, kind.volatile);
-        Ok(Some(Item {
-            kind: kind.name.to_owned(),
-            id: id.to_owned(),
-            name,
-            arn,
-            zone,
-            status: Status::Changed,
-            captured_unix_ms: self.now_unix_ms,
-            created_unix_ms: created,
-            tags: tags(&tag_list),
-            configuration: camel_case(configuration).to_string(),
-            supplementary,
-            relationships: Vec::new(),
-            causes: Vec::new(),
-        }))
+        let is_upgraded = self.is_upgraded();
+        if is_upgraded {
+            read_optional(kind, (id, &arn), &mut draft, optional).await?;
+        }
+        Ok(Some(into_item(kind, (id, arn), draft, tag_list, is_upgraded)))
     }
+}
+
+fn arn(scope: &Scope, kind: &ResourceType, id: &str, description: &Value) -> String {
+    text_at(description, kind.arn).unwrap_or_else(|| match kind.list {
+        Some(list) if !kind.arn_prefix.is_empty() => scope.arn(list.service, &format!("{}{id}", kind.arn_prefix)),
+        _ => id.to_owned(),
+    })
+}
+
+/// Without a list of tags, the item has those of its configuration.
+fn into_item(
+    kind: &ResourceType,
+    (id, arn): (&str, String),
+    draft: Draft,
+    tag_list: Option<Value>,
+    is_upgraded: bool,
+) -> Item {
+    let Draft { configuration, supplementary, relationships, now_unix_ms } = draft;
+    let own_tags = ["TagList", "Tags", "TagSet"].iter().find_map(|member| configuration.get(member));
+    let zone = if kind.zone.is_empty() { Some("Regional".to_owned()) } else { text_at(&configuration, kind.zone) };
+    let stored = |value| stored_form(kind, value, is_upgraded);
+    Item {
+        kind: kind.name.to_owned(),
+        id: id.to_owned(),
+        name: text_at(&configuration, kind.name_path).unwrap_or_else(|| id.to_owned()),
+        arn,
+        zone: zone.unwrap_or_default(),
+        status: Status::Changed,
+        captured_unix_ms: now_unix_ms,
+        created_unix_ms: configuration.pointer(kind.created).and_then(json::unix_ms),
+        tags: tag_list.as_ref().or(own_tags).map(tags).unwrap_or_default(),
+        supplementary: supplementary.into_iter().map(|(name, entry)| (name.to_owned(), stored(entry))).collect(),
+        configuration: stored(configuration),
+        relationships,
+        causes: Vec::new(),
+    }
+}
+
+/// Returns the item that a scan would record for a description in the spelling of the service's API, if the calls for
+/// its supplementary entries returned `responses`, by operation. It has no relationships. Returns None if the type
+/// isn't recorded.
+pub fn item_of(
+    scope: &Scope,
+    kind: &str,
+    description: Value,
+    responses: &BTreeMap<&'static str, Value>,
+    now_unix_ms: i64,
+) -> Option<Item> {
+    let kind = resource_types::all().iter().find(|recorded| recorded.name == kind)?;
+    let extras = kind.extras.iter().filter_map(|extra| match extra {
+        (Target::Entry(name), Source::Call(query)) => Some((*name, *query)),
+        _ => None,
+    });
+    let entries = kind.supplementary.iter().copied().chain(extras).filter_map(|(name, query)| {
+        Some((name, reader::result(query, reader::converted(query, responses.get(query.operation)?))?))
+    });
+    // A table's id is the element of its list, and its name in its description.
+    let id = text_at(&description, if kind.id.is_empty() { "/TableName" } else { kind.id }).unwrap_or_default();
+    let arn = arn(scope, kind, &id, &description);
+    let mut draft =
+        Draft { configuration: description, supplementary: entries.collect(), now_unix_ms, ..Draft::default() };
+    (kind.adjust)(&mut draft);
+    Some(into_item(kind, (&id, arn), draft, None, true))
+}
+
+/// Adds the extras and the relationships of a type to a draft.
+async fn read_optional(
+    kind: &ResourceType,
+    (id, arn): (&str, &str),
+    draft: &mut Draft,
+    reader: &mut OptionalReader<'_>,
+) -> Result<(), AwsError> {
+    reader.denied.clear();
+    for (position, (target, source)) in kind.extras.iter().enumerate() {
+        let resource = Resource { id, arn, description: &draft.configuration };
+        let Some(value) = reader.source(position, *source, resource).await? else { continue };
+        let Value::Object(members) = &mut draft.configuration else { continue };
+        match target {
+            Target::Entry(_) if value.as_array().is_some_and(Vec::is_empty) => {}
+            Target::Entry(name) => drop(draft.supplementary.insert(name, value)),
+            Target::Member(name) => drop(members.insert((*name).to_owned(), value)),
+            Target::Merged => {
+                for (name, member) in value.get(0).unwrap_or(&value).as_object().into_iter().flatten() {
+                    members.entry(name).or_insert_with(|| member.clone());
+                }
+            }
+        }
+    }
+    for (position, link) in (kind.extras.len()..).zip(kind.links) {
+        let resource = Resource { id, arn, description: &draft.configuration };
+        let elements = reader.source(position, link.source, resource).await?.unwrap_or_default();
+        draft.relationships.extend(select(&elements, "/*").into_iter().filter_map(|one| relationship(link, one)));
+    }
+    (kind.adjust)(draft);
+    draft.relationships.sort();
+    draft.relationships.dedup();
+    if !reader.denied.is_empty() {
+        draft.supplementary.insert(DENIED_OPERATIONS, json!(reader.denied));
+    }
+    Ok(())
+}
+
+/// Converts a configuration or a supplementary entry from the form of an API to that of an item.
+fn stored_form(kind: &ResourceType, mut value: Value, is_upgraded: bool) -> String {
+    json::remove_members(&mut value, kind.volatile);
+    if !kind.is_original {
+        json::format_times(&mut value);
+    }
+    if !kind.keeps_spelling {
+        value = json::camel_case(value);
+    }
+    if is_upgraded {
+        json::add_synonyms(&mut value, kind.synonyms);
+    }
+    value.to_string()
 }
 
 #[cfg(test)]
@@ -212,17 +237,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn member_names_are_converted_to_camel_case() {
-        let mut value = json!({"TableName": "T", "DBName": "d", "Keys": [{"AttributeName": "A", "ItemCount": 3}]});
-        remove_members(&mut value, &["ItemCount"]);
-        assert_eq!(camel_case(value), json!({"tableName": "T", "dBName": "d", "keys": [{"attributeName": "A"}]}));
-    }
+    fn a_description_and_its_settings_become_an_item() {
+        let scope = Scope::new("111122223333".parse().unwrap(), "us-east-1".parse().unwrap());
+        let logging = json!({"LoggingEnabled": {"TargetBucket": "logs", "TargetPrefix": "a/"}});
+        let responses = BTreeMap::from([("GetBucketLogging", logging)]);
+        let bucket = item_of(&scope, "AWS::S3::Bucket", json!({"Name": "photos"}), &responses, 0).unwrap();
+        let entry = json!({"destinationBucketName": "logs", "logFilePrefix": "a/"}).to_string();
+        assert_eq!(bucket.supplementary, [("BucketLoggingConfiguration".to_owned(), entry)].into());
 
-    #[test]
-    fn times_are_read_as_numbers_and_as_strings() {
-        assert_eq!(unix_ms(Some(&json!(1_500.5))), Some(1_500_500));
-        assert_eq!(unix_ms(Some(&json!("1970-01-01T00:25:00Z"))), Some(1_500_000));
-        assert_eq!((unix_ms(None), unix_ms(Some(&json!("then")))), (None, None));
+        let description = json!({"VolumeId": "vol-1", "CreateTime": 60, "Tags": [{"Key": "a", "Value": "b"}]});
+        let volume = item_of(&scope, "AWS::EC2::Volume", description, &responses, 0).unwrap();
+        assert_eq!(volume.arn, "arn:aws:ec2:us-east-1:111122223333:volume/vol-1");
+        assert_eq!((volume.created_unix_ms, volume.tags["a"].as_str()), (Some(60_000), "b"));
+        assert!(volume.configuration.contains(r#""createTime":"1970-01-01T00:01:00"#), "{}", volume.configuration);
     }
 
     #[test]

@@ -44,17 +44,9 @@ pub fn validate(rule: &Value) -> Result<(), AwsError> {
         )));
     };
     let text = rule["InputParameters"].as_str().filter(|text| !text.trim().is_empty()).unwrap_or("{}");
-    let mut parameters = serde_json::from_str::<Map<String, Value>>(text)
+    let parameters = serde_json::from_str::<Map<String, Value>>(text)
         .map_err(|_| invalid("Invalid json passed in the InputParameters field.".to_owned()))?;
-    let has_first_tag = parameters.contains_key("tag1Key");
-    parameters.retain(|name, _| !managed.parameters.contains(&name.as_str()));
-    if !parameters.is_empty() {
-        let parameters = Value::Object(parameters);
-        return Err(invalid(format!("Unknown parameters provided in the inputParameters: {parameters}")));
-    }
-    if name == "REQUIRED_TAGS" && !has_first_tag {
-        return Err(invalid("Missing required parameter: tag1Key".to_owned()));
-    }
+    managed.validate(&parameters)?;
     Ok(())
 }
 
