@@ -90,7 +90,15 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
     let dax = breakwater_dax::start(platform, settings.dax);
     let (caches, cache_handler) = breakwater_elasticache::start(platform, settings.caches, keys.clone());
     let s3 = breakwater_s3::start(platform, keys.clone());
-    breakwater_config::start(platform, node.audit.clone(), s3.clone(), sns.clone(), settings.config_history_every);
+    let readers = breakwater_config::Readers::default()
+        .with(&dynamodb::SERVICE, &node.tables)
+        .with(&breakwater_ec2::SERVICE, &ec2)
+        .with(&breakwater_elasticache::SERVICE, &caches)
+        .with(&breakwater_rds::SERVICE, &rds)
+        .with(&breakwater_s3::SERVICE, &s3)
+        .with(&breakwater_sns::SERVICE, &sns);
+    let (audit, history_interval) = (node.audit.clone(), settings.config_history_every);
+    breakwater_config::start(platform, audit, s3.clone(), sns.clone(), keys.clone(), readers, history_interval);
     let plan_instance_action: breakwater_cloudwatch::PlanInstanceAction =
         Box::new(move |account, action, id, deadline| {
             let ec2 = ec2.clone();

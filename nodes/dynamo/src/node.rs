@@ -29,7 +29,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// They may need KMS, or where backups are kept: only control nodes have a way to those.
+/// These need KMS, the storage of backups, or AWS Config's enforced rules, which only control nodes can reach.
 const BY_CONTROL_NODES: &[&str] = &[
     "CreateBackup",
     "CreateTable",
@@ -44,6 +44,9 @@ const BY_CONTROL_NODES: &[&str] = &[
     "ListImports",
     "RestoreTableFromBackup",
     "RestoreTableToPointInTime",
+    "TagResource",
+    "UntagResource",
+    "UpdateContinuousBackups",
     "UpdateTable",
 ];
 

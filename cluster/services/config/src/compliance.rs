@@ -117,7 +117,7 @@ impl ResourceOperation for GetComplianceDetailsByConfigRule {
 pub struct ResourceRequest {
     resource_type: Option<String>,
     resource_id: Option<String>,
-    /// Only proactive evaluations have an id, and there are none.
+    /// Selects the results of a proactive evaluation.
     resource_evaluation_id: Option<String>,
     #[serde(default)]
     compliance_types: Vec<String>,
@@ -127,8 +127,7 @@ pub struct ResourceRequest {
 
 impl ResourceRequest {
     fn matches(&self, evaluation: &Evaluation) -> bool {
-        self.resource_evaluation_id.is_none()
-            && self.resource_type.as_ref().is_none_or(|kind| *kind == evaluation.kind)
+        self.resource_type.as_ref().is_none_or(|kind| *kind == evaluation.kind)
             && self.resource_id.as_ref().is_none_or(|id| *id == evaluation.id)
     }
 }
@@ -162,6 +161,9 @@ impl ResourceOperation for GetComplianceDetailsByResource {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ResourceRequest) -> Result<Value, AwsError> {
         let (prefix, token) = (Keys(&call.scope).results(None), request.next_token.as_deref());
+        if let Some(id) = &request.resource_evaluation_id {
+            return crate::proactive::compliance_details(ctx, call, id, &request.compliance_types, token).await;
+        }
         let query = ListQuery { prefix: &prefix, name_prefix: "", token, limit: API.paging.size_max };
         details(ctx, call, query, &request.compliance_types, |evaluation| request.matches(evaluation)).await
     }

@@ -89,6 +89,8 @@ pub struct Context {
     pub buckets: Arc<breakwater_s3::Context>,
     /// For notifications, which are committed together with what they report.
     pub topics: Arc<breakwater_sns::Context>,
+    /// For resolving the aliases in the requests that rules check.
+    pub keys: Arc<breakwater_kms_contract::Keys>,
     pub formats: Arc<Formats>,
     pub remediation: remediation::State,
     /// The time between two deliveries of configuration history files.

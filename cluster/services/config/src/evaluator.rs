@@ -1,36 +1,221 @@
 //! A rule that is ready to evaluate resources.
 
+use crate::delivery::published_item;
+use crate::items::COMPLIANCE_TYPE;
 use crate::managed_rules::{self, ManagedRule, Subject};
 use crate::prelude::*;
+use crate::proactive;
 use crate::record::{Compliance, Item, Rule, Status};
+use crate::resource_types::ACCOUNT_TYPE;
+use breakwater_guard_language::{self as guard, Policy};
 use breakwater_types::Scope;
+use std::collections::HashSet;
+
+const ANNOTATION_CHARS_MAX: usize = 256;
+/// Begins the annotation of a resource on which a Guard policy failed to run.
+pub const POLICY_ERROR: &str = "The policy can't be evaluated: ";
+
+enum Source {
+    Managed(&'static ManagedRule),
+    /// With the words of its text, as [`normalized`] returns them.
+    Policy(Policy, HashSet<String>),
+}
 
 pub struct Evaluator {
-    managed: &'static ManagedRule,
+    source: Source,
     scope: Value,
     parameters: Map<String, Value>,
+}
+
+/// Guard ignores case and underscores when it looks up a name.
+fn normalized(name: &str) -> String {
+    name.replace('_', "").to_ascii_lowercase()
+}
+
+/// Returns the words of a policy outside of its comments and messages.
+fn words(policy: &str) -> HashSet<String> {
+    let code = policy.split("<<").map(|part| part.split_once(">>").map_or(part, |(_message, rest)| rest));
+    let lines = code.flat_map(str::lines).filter_map(|line| line.split('#').next());
+    lines.flat_map(|line| line.split(|c: char| !c.is_ascii_alphanumeric() && c != '_')).map(normalized).collect()
+}
+
+fn truncated(annotation: &str) -> String {
+    annotation.chars().take(ANNOTATION_CHARS_MAX).collect()
 }
 
 impl Evaluator {
     /// Returns None if this build doesn't know the rule's source.
     pub fn new(rule: &Rule) -> Option<Evaluator> {
         let mut definition = rule.definition();
-        let managed = managed_rules::find(definition["Source"]["SourceIdentifier"].as_str()?)?;
+        let source = match definition["Source"]["Owner"].as_str()? {
+            "CUSTOM_POLICY" => {
+                let text = definition["Source"]["CustomPolicyDetails"]["PolicyText"].as_str()?;
+                Source::Policy(Policy::parse(text).ok()?, words(text))
+            }
+            _ => Source::Managed(managed_rules::find(definition["Source"]["SourceIdentifier"].as_str()?)?),
+        };
         let parameters = definition["InputParameters"].as_str().and_then(|text| serde_json::from_str(text).ok());
-        Some(Evaluator { managed, scope: definition["Scope"].take(), parameters: parameters.unwrap_or_default() })
+        Some(Evaluator { source, scope: definition["Scope"].take(), parameters: parameters.unwrap_or_default() })
+    }
+
+    /// Returns the resource types that the rule's scope names.
+    pub fn scoped_kinds(&self) -> impl Iterator<Item = &str> {
+        self.scope["ComplianceResourceTypes"].as_array().into_iter().flatten().filter_map(Value::as_str)
     }
 
     pub fn applies_to(&self, kind: &str) -> bool {
-        self.managed.applies_to(kind)
+        let is_scoped = self.scoped_kinds().next().is_none() || self.scoped_kinds().any(|scoped| scoped == kind);
+        match &self.source {
+            // As at AWS, a scope doesn't limit a rule about the account. Some of AWS's packs give one to such rules.
+            Source::Managed(managed) => managed.applies_to(kind) && (is_scoped || kind == ACCOUNT_TYPE),
+            Source::Policy(..) => is_scoped && kind != ACCOUNT_TYPE && kind != COMPLIANCE_TYPE,
+        }
+    }
+
+    pub fn supports_proactive_mode(&self) -> bool {
+        match &self.source {
+            Source::Managed(managed) => proactive::supports(managed.name),
+            Source::Policy(..) => true,
+        }
+    }
+
+    /// Whether it is a managed rule whose identifier has one of the prefixes, or a policy that has one of the names.
+    pub fn depends_on(&self, prefixes: &[&str], names: &[&str]) -> bool {
+        match &self.source {
+            Source::Managed(managed) => prefixes.iter().any(|prefix| managed.name.starts_with(prefix)),
+            Source::Policy(_, words) => names.iter().any(|name| words.contains(&normalized(name))),
+        }
+    }
+
+    fn is_in_scope(&self, item: &Item) -> bool {
+        let text = |name: &str| self.scope[name].as_str();
+        let has_tag =
+            |key| item.tags.get(key).is_some_and(|actual| text("TagValue").is_none_or(|value| value == actual));
+        let is_selected =
+            text("TagKey").is_none_or(has_tag) && text("ComplianceResourceId").is_none_or(|id| id == item.id);
+        self.applies_to(&item.kind) && (is_selected || item.kind == ACCOUNT_TYPE)
     }
 
     /// Returns the compliance and its annotation, or None if the rule doesn't apply to the resource.
     pub fn evaluate(&self, account: &Scope, item: &Item, now_unix_ms: i64) -> Option<(Compliance, String)> {
-        if item.status == Status::Deleted || !managed_rules::is_in_scope(self.managed, &self.scope, item) {
+        self.evaluate_proposed(account, item, &Value::Null, now_unix_ms)
+    }
+
+    /// Like [`Evaluator::evaluate`]. A Guard policy also finds CloudFormation's properties in the configuration.
+    pub fn evaluate_proposed(
+        &self,
+        account: &Scope,
+        item: &Item,
+        properties: &Value,
+        now_unix_ms: i64,
+    ) -> Option<(Compliance, String)> {
+        if item.status == Status::Deleted || !self.is_in_scope(item) {
             return None;
         }
-        let subject = Subject::new(account, item, &self.parameters, now_unix_ms);
-        let (compliance, annotation) = self.managed.evaluate(&subject);
-        (compliance != Compliance::NotApplicable).then(|| (compliance, annotation.to_owned()))
+        let policy = match &self.source {
+            Source::Policy(policy, _) => policy,
+            Source::Managed(managed) => {
+                let subject = Subject::new(account, item, &self.parameters, now_unix_ms);
+                let (compliance, annotation) = managed.evaluate(&subject);
+                return (compliance != Compliance::NotApplicable).then(|| (compliance, annotation.to_owned()));
+            }
+        };
+        let mut document = published_item(account, item);
+        document["accountId"] = account.account.as_str().into();
+        document["CONFIG_RULE_PARAMETERS"] = self.parameters.clone().into();
+        if let (Value::Object(configuration), Value::Object(properties)) = (&mut document["configuration"], properties)
+        {
+            configuration.extend(properties.clone());
+        }
+        match policy.evaluate(&document) {
+            Ok(report) => match report.status {
+                guard::Status::Pass => Some((Compliance::Compliant, String::new())),
+                guard::Status::Fail => Some((Compliance::NonCompliant, truncated(&report.failures.join("; ")))),
+                guard::Status::Skip => None,
+            },
+            Err(e) => Some((Compliance::NonCompliant, truncated(&format!("{POLICY_ERROR}{e}")))),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn evaluator(source: Value, scope: Value) -> Evaluator {
+        let rule = Rule {
+            name: "rule".to_owned(),
+            id: String::new(),
+            definition: json!({"Source": source, "Scope": scope}).to_string(),
+            created_unix_ms: 0,
+            evaluations_requested: 0,
+            evaluations_completed: 0,
+            evaluated_unix_ms: None,
+            tags: BTreeMap::new(),
+        };
+        Evaluator::new(&rule).unwrap()
+    }
+
+    fn policy(text: &str) -> Value {
+        json!({"Owner": "CUSTOM_POLICY", "CustomPolicyDetails": {"PolicyText": text}})
+    }
+
+    fn evaluate_bucket(evaluator: &Evaluator) -> Option<(Compliance, String)> {
+        let bucket = Item {
+            kind: "AWS::S3::Bucket".to_owned(),
+            id: "logs".to_owned(),
+            name: "logs".to_owned(),
+            arn: String::new(),
+            zone: String::new(),
+            status: Status::Changed,
+            captured_unix_ms: 0,
+            created_unix_ms: None,
+            tags: [("stage".to_owned(), "live".to_owned())].into(),
+            configuration: "{}".to_owned(),
+            supplementary: BTreeMap::new(),
+            relationships: Vec::new(),
+            causes: Vec::new(),
+        };
+        evaluator.evaluate(&Scope::new("123456789012".parse().unwrap(), "us-east-1".parse().unwrap()), &bucket, 0)
+    }
+
+    #[test]
+    fn a_scope_narrows_both_kinds_of_rules() {
+        let managed = json!({"Owner": "AWS", "SourceIdentifier": "S3_BUCKET_VERSIONING_ENABLED"});
+        for (scope, applies) in [
+            (json!({}), true),
+            (json!({"ComplianceResourceTypes": ["AWS::S3::Bucket"], "ComplianceResourceId": "logs"}), true),
+            (json!({"ComplianceResourceTypes": ["AWS::S3::Bucket"], "ComplianceResourceId": "other"}), false),
+            (json!({"ComplianceResourceTypes": ["AWS::IAM::User"]}), false),
+            (json!({"TagKey": "stage"}), true),
+            (json!({"TagKey": "stage", "TagValue": "test"}), false),
+        ] {
+            for source in [managed.clone(), policy("tags.stage exists")] {
+                assert_eq!(evaluate_bucket(&evaluator(source, scope.clone())).is_some(), applies, "{scope}");
+            }
+        }
+    }
+
+    #[test]
+    fn only_managed_rules_evaluate_the_account_whatever_their_scope() {
+        let managed = json!({"Owner": "AWS", "SourceIdentifier": "EBS_SNAPSHOT_PUBLIC_RESTORABLE_CHECK"});
+        assert!(
+            evaluator(managed, json!({"ComplianceResourceTypes": ["AWS::EC2::Snapshot"]})).applies_to(ACCOUNT_TYPE)
+        );
+        assert!(!evaluator(policy("tags.stage exists"), Value::Null).applies_to(ACCOUNT_TYPE));
+    }
+
+    #[test]
+    fn a_long_message_is_truncated() {
+        let source = policy(&format!("tags.team exists <<{}>>", "é".repeat(300)));
+        assert_eq!(evaluate_bucket(&evaluator(source, Value::Null)), Some((Compliance::NonCompliant, "é".repeat(256))));
+    }
+
+    #[test]
+    fn comments_and_messages_name_no_settings() {
+        let source = policy("# No tags.\nconfiguration.Multi_AZ == true <<Set\nbackupRetentionPeriod.>>");
+        let evaluator = evaluator(source, Value::Null);
+        assert!(evaluator.depends_on(&[], &["multiAZ"]));
+        assert!(!evaluator.depends_on(&["RDS_"], &["tags", "backupRetentionPeriod"]));
     }
 }

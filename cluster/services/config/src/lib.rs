@@ -2,6 +2,7 @@
 //!
 //! Start reading at [`record`], then `tasks`.
 
+mod admission;
 mod channel;
 mod compliance;
 mod context;
@@ -13,6 +14,7 @@ mod managed_rules;
 mod notifications;
 mod packs;
 mod prelude;
+mod proactive;
 pub mod record;
 mod recorder;
 mod remediation;
@@ -23,11 +25,12 @@ mod start;
 mod tasks;
 mod writer;
 
+pub use admission::Readers;
 pub use context::Context;
 pub use start::start;
 
 use breakwater_aws::{OperationEntry, Protocol, Service};
-use breakwater_resources::{AddTags, ListTags, RemoveTags, resource_entry};
+use breakwater_resources::{ListTags, resource_entry};
 
 pub static SERVICE: Service<Context> = Service {
     name: "config",
@@ -71,10 +74,13 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<compliance::GetComplianceSummaryByResourceType>(),
     resource_entry::<packs::compliance::GetConformancePackComplianceDetails>(),
     resource_entry::<packs::compliance::GetConformancePackComplianceSummary>(),
+    resource_entry::<rules::GetCustomRulePolicy>(),
     resource_entry::<items::GetDiscoveredResourceCounts>(),
     resource_entry::<items::GetResourceConfigHistory>(),
+    resource_entry::<proactive::GetResourceEvaluationSummary>(),
     resource_entry::<packs::compliance::ListConformancePackComplianceScores>(),
     resource_entry::<items::ListDiscoveredResources>(),
+    resource_entry::<proactive::ListResourceEvaluations>(),
     resource_entry::<ListTags<Context>>(),
     resource_entry::<rules::PutConfigRule>(),
     resource_entry::<recorder::PutConfigurationRecorder>(),
@@ -88,7 +94,8 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<rules::StartConfigRulesEvaluation>(),
     resource_entry::<recorder::StartConfigurationRecorder>(),
     resource_entry::<remediation::executions::StartRemediationExecution>(),
+    resource_entry::<proactive::StartResourceEvaluation>().ignores(&["EvaluationTimeout"]),
     resource_entry::<recorder::StopConfigurationRecorder>(),
-    resource_entry::<AddTags<Context>>(),
-    resource_entry::<RemoveTags<Context>>(),
+    resource_entry::<rules::TagResource>(),
+    resource_entry::<rules::UntagResource>(),
 ];

@@ -20,7 +20,7 @@ pub mod wildcards;
 pub use subject::Subject;
 
 use crate::prelude::*;
-use crate::record::{Compliance, Item};
+use crate::record::Compliance;
 use subject::Test;
 
 /// The result of a rule, with an annotation if the resource isn't compliant.
@@ -179,20 +179,4 @@ pub fn find(name: &str) -> Option<&'static ManagedRule> {
 /// its resource type.
 pub fn is_known_elsewhere(name: &str) -> bool {
     include_str!("managed_rules/elsewhere.txt").lines().any(|line| line == name)
-}
-
-/// Whether a resource is within a rule's scope.
-pub fn is_in_scope(rule: &ManagedRule, scope: &Value, item: &Item) -> bool {
-    let kinds = scope["ComplianceResourceTypes"].as_array();
-    let text = |name: &str| scope[name].as_str();
-    let has_tag = match (text("TagKey"), text("TagValue")) {
-        (None, _) => true,
-        (Some(key), value) => item.tags.get(key).is_some_and(|actual| value.is_none_or(|value| value == actual)),
-    };
-    // As at AWS, a scope doesn't limit a rule about the account. Some of AWS's packs give one to such rules.
-    let is_account = item.kind == crate::resource_types::ACCOUNT_TYPE;
-    let is_selected = kinds.is_none_or(|kinds| kinds.is_empty() || kinds.iter().any(|kind| *kind == item.kind))
-        && text("ComplianceResourceId").is_none_or(|id| id == item.id)
-        && has_tag;
-    rule.applies_to(&item.kind) && (is_account || is_selected)
 }

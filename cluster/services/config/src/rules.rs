@@ -1,11 +1,19 @@
 //! The operations that change and describe rules.
 
+mod enforcement;
+mod validation;
+
+pub use enforcement::{TagResource, UntagResource, enforced_rules};
+pub use validation::{invalid, validate};
+
 use crate::context::{RULE, RULE_BY_ID};
-use crate::managed_rules;
+use crate::evaluator::POLICY_ERROR;
 use crate::prelude::*;
-use crate::record::Rule;
+use crate::record::{Evaluation, Rule};
 use breakwater_aws::About;
 use breakwater_resources::{Page, resource_tags};
+use breakwater_types::formats::RECOVERY;
+use enforcement::ENFORCE_TAG;
 
 pub const RULES_MAX: usize = 1_000;
 /// DescribeConfigRules has no member for the size of a page.
@@ -30,26 +38,6 @@ impl PutRequest {
     }
 }
 
-pub fn validate(rule: &Value) -> Result<(), AwsError> {
-    let invalid = |message: String| error("InvalidParameterValueException", message);
-    let source = &rule["Source"];
-    let name = source["SourceIdentifier"].as_str().unwrap_or_default();
-    if source["Owner"] != "AWS" {
-        let message = "Custom rules are not available in this Region.";
-        return Err(invalid(message.to_owned()));
-    }
-    let Some(managed) = managed_rules::find(name) else {
-        return Err(invalid(format!(
-            "The sourceIdentifier {name} is invalid. Please refer to the documentation for a list of valid sourceIdentifiers that can be used when AWS is the Owner."
-        )));
-    };
-    let text = rule["InputParameters"].as_str().filter(|text| !text.trim().is_empty()).unwrap_or("{}");
-    let parameters = serde_json::from_str::<Map<String, Value>>(text)
-        .map_err(|_| invalid("Invalid json passed in the InputParameters field.".to_owned()))?;
-    managed.validate(&parameters)?;
-    Ok(())
-}
-
 pub struct PutConfigRule;
 
 impl ResourceOperation for PutConfigRule {
@@ -64,12 +52,15 @@ impl ResourceOperation for PutConfigRule {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: PutRequest) -> Result<Value, AwsError> {
         let definition = &request.config_rule;
         validate(definition)?;
+        if ctx.formats.active() < RECOVERY && !validation::is_original(definition) {
+            return Err(invalid("This rule is available once all nodes of the Region are upgraded."));
+        }
         let tags = API.new_tags(&request.tags)?;
         let name = match (request.text("ConfigRuleName"), request.id()) {
             (None, Some(id)) => ctx.rule_with_id(call, id).await?.map(|rule| rule.name),
             (name, _) => name.map(str::to_owned),
         };
-        let name = &name.ok_or_else(|| error("InvalidParameterValueException", "The ConfigRuleName is missing."))?;
+        let name = &name.ok_or_else(|| invalid("The ConfigRuleName is missing."))?;
         let plan = || async {
             let key = Keys(&call.scope).rule(name);
             let stored: Option<Versioned<Rule>> = ctx.store().find(call, key.clone()).await?;
@@ -106,7 +97,10 @@ impl ResourceOperation for PutConfigRule {
             // Nor can a request pass a rule off as that of a pack.
             crate::packs::require_not_owned(&rule)?;
             rule.evaluations_requested += 1;
-            Ok(Change { compares: vec![compare], ops: vec![put(key, &rule)?], response: json!({}) })
+            // As at AWS, the tags of an existing rule stay as they are. But a request to enforce it must not be dropped.
+            rule.tags.extend(tags.get(ENFORCE_TAG).map(|value| (ENFORCE_TAG.to_owned(), value.clone())));
+            let ops = vec![put(key, &rule)?, enforcement::update_index(ctx, &call.scope, &rule)?];
+            Ok(Change { compares: vec![compare], ops, response: json!({}) })
         };
         ctx.commit(call, plan).await
     }
@@ -144,11 +138,7 @@ async fn rules_page(
     limit: Option<usize>,
 ) -> Result<Page<Rule>, AwsError> {
     let (token, mode) = (request.next_token.as_deref(), request.filters.evaluation_mode.as_deref());
-    let has_mode = |rule: &Rule| {
-        mode.is_none_or(|mode| {
-            rule.definition()["EvaluationModes"].as_array().into_iter().flatten().any(|one| one["Mode"] == mode)
-        })
-    };
+    let has_mode = |rule: &Rule| mode.is_none_or(|mode| rule.has_mode(mode));
     if request.config_rule_names.is_empty() {
         return ctx.page(call, token, Some(page_size(limit)?), has_mode).await;
     }
@@ -164,8 +154,24 @@ impl Rule {
         members.into()
     }
 
+    fn has_mode(&self, mode: &str) -> bool {
+        self.definition()["EvaluationModes"].as_array().into_iter().flatten().any(|one| one["Mode"] == mode)
+    }
+
+    pub fn is_proactive(&self) -> bool {
+        self.has_mode("PROACTIVE")
+    }
+
+    /// Returns the text of a custom policy rule.
+    fn policy_text(&self) -> Option<String> {
+        let source = self.definition()["Source"].take();
+        let text = source["CustomPolicyDetails"]["PolicyText"].as_str();
+        text.filter(|_| source["Owner"] == "CUSTOM_POLICY").map(str::to_owned)
+    }
+
     fn state(&self) -> &'static str {
-        if self.evaluations_requested == self.evaluations_completed { "ACTIVE" } else { "EVALUATING" }
+        let is_idle = self.evaluations_requested == self.evaluations_completed || !self.has_mode("DETECTIVE");
+        if is_idle { "ACTIVE" } else { "EVALUATING" }
     }
 }
 
@@ -186,9 +192,46 @@ impl ResourceOperation for DescribeConfigRules {
             description["ConfigRuleId"] = json!(rule.id);
             description["ConfigRuleArn"] = json!(Keys(&call.scope).rule_arn(&rule.id));
             description["ConfigRuleState"] = json!(rule.state());
+            if let Some(Value::Object(details)) = description.pointer_mut("/Source/CustomPolicyDetails") {
+                details.remove("PolicyText");
+                details.entry("EnableDebugLogDelivery").or_insert(false.into());
+            }
             description
         }))
     }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct PolicyRequest {
+    #[serde(default)]
+    config_rule_name: String,
+}
+
+pub struct GetCustomRulePolicy;
+
+impl ResourceOperation for GetCustomRulePolicy {
+    operation!(GetCustomRulePolicy, PolicyRequest, Access::Read, RULE);
+
+    fn name(request: &PolicyRequest) -> &str {
+        &request.config_rule_name
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: PolicyRequest) -> Result<Value, AwsError> {
+        let rule = ctx.get::<Rule>(call, &request.config_rule_name).await?.record;
+        let message = format!("The ConfigRule '{}' is not a custom policy rule.", rule.name);
+        Ok(json!({"PolicyText": rule.policy_text().ok_or_else(|| error("NoSuchConfigRuleException", message))?}))
+    }
+}
+
+/// Returns the latest result for which a rule's Guard policy failed to run.
+async fn last_policy_error(ctx: &Context, call: &Call, rule: &Rule) -> Result<Option<Evaluation>, AwsError> {
+    if rule.policy_text().is_none() {
+        return Ok(None);
+    }
+    let results: Vec<Evaluation> = ctx.store().all(call, &Keys(&call.scope).results(Some(&rule.name))).await?;
+    let errors = results.into_iter().filter(|one| one.rule == rule.name && one.annotation.starts_with(POLICY_ERROR));
+    Ok(errors.max_by_key(|result| result.recorded_unix_ms))
 }
 
 pub struct DescribeConfigRuleEvaluationStatus;
@@ -202,6 +245,10 @@ impl ResourceOperation for DescribeConfigRuleEvaluationStatus {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: RulesRequest) -> Result<Value, AwsError> {
         let page = rules_page(ctx, call, &request, request.limit).await?;
+        let mut errors = BTreeMap::new();
+        for rule in &page.items {
+            errors.extend(last_policy_error(ctx, call, rule).await?.map(|result| (rule.name.clone(), result)));
+        }
         Ok(API.page_response("ConfigRulesEvaluationStatus", page, |rule| {
             let mut description = json!({
                 "ConfigRuleName": rule.name, "ConfigRuleId": rule.id,
@@ -212,6 +259,11 @@ impl ResourceOperation for DescribeConfigRuleEvaluationStatus {
             if let Some(unix_ms) = rule.evaluated_unix_ms {
                 description["LastSuccessfulEvaluationTime"] = seconds(unix_ms);
                 description["LastSuccessfulInvocationTime"] = seconds(unix_ms);
+            }
+            if let Some(result) = errors.get(&rule.name) {
+                description["LastErrorCode"] = "PolicyEvaluationError".into();
+                description["LastErrorMessage"] = result.annotation.as_str().into();
+                description["LastFailedEvaluationTime"] = seconds(result.recorded_unix_ms);
             }
             description
         }))
@@ -245,7 +297,12 @@ impl ResourceOperation for DeleteConfigRule {
                 crate::remediation::on_delete_rule(ctx, call, &stored.record.name).await?;
             Ok(Change {
                 compares: vec![stored.unchanged(), no_remediation],
-                ops: vec![stored.delete(), delete_exceptions, delete_results_op(call, &request)],
+                ops: vec![
+                    stored.delete(),
+                    enforcement::remove_from_index(&call.scope, &stored.record.name),
+                    delete_exceptions,
+                    delete_results_op(call, &request),
+                ],
                 response: json!({}),
             })
         };

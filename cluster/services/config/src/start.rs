@@ -1,9 +1,11 @@
 //! Starts AWS Config on a control node.
 
 use crate::SERVICE;
+use crate::admission::{Enforcement, Readers};
 use crate::context::{Context, PRINCIPAL};
 use crate::tasks::{DeliverHistory, DeliverSnapshots, RecordResources, Remediate};
 use breakwater_audit::AuditService;
+use breakwater_kms_contract::Keys;
 use breakwater_resources::Platform;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,16 +15,29 @@ pub fn start(
     audit: Arc<AuditService>,
     buckets: Arc<breakwater_s3::Context>,
     topics: Arc<breakwater_sns::Context>,
+    keys: Arc<Keys>,
+    readers: Readers,
     history_interval: Duration,
 ) {
     let (meta, clock, clients) = (platform.meta.clone(), platform.clock.clone(), platform.clients(PRINCIPAL));
     let (authorizer, formats) = (platform.authorizer.clone(), platform.formats.clone());
     let remediation = crate::remediation::State::new(platform);
-    let context =
-        Arc::new(Context { meta, clock, clients, authorizer, buckets, topics, formats, remediation, history_interval });
+    let context = Arc::new(Context {
+        meta,
+        clock,
+        clients,
+        authorizer,
+        buckets,
+        topics,
+        keys,
+        formats,
+        remediation,
+        history_interval,
+    });
     platform.tasks.spawn(RecordResources::new(context.clone(), audit, &platform.gateway));
     platform.tasks.spawn(DeliverSnapshots::new(context.clone()));
     platform.tasks.spawn(DeliverHistory::new(context.clone()));
     platform.tasks.spawn(Remediate(context.clone()));
+    platform.admit_with(Arc::new(Enforcement { ctx: context.clone(), readers }));
     platform.mount(&SERVICE, &context);
 }

@@ -5,7 +5,7 @@
 //! others are the configuration. Times are in seconds, and the evaluation takes place on day 100.
 
 use super::*;
-use crate::record::{Relationship, Status};
+use crate::record::{Item, Relationship, Status};
 use crate::resource_types::tests::{project_file, queries};
 use breakwater_types::Scope;
 use std::collections::BTreeSet;
@@ -107,25 +107,6 @@ fn parameters_are_validated() {
     for accepted in [json!("90"), json!(90), json!("")] {
         assert_eq!(message("ACCESS_KEYS_ROTATED", json!({"maxAccessKeyAge": accepted})), None);
     }
-}
-
-#[test]
-fn a_scope_narrows_a_rule() {
-    let rule = find("REQUIRED_TAGS").unwrap();
-    let bucket = item("AWS::S3::Bucket", &json!({"tags": {"stage": "live"}}));
-    for (scope, matches) in [
-        (json!({}), true),
-        (json!({"ComplianceResourceTypes": ["AWS::S3::Bucket"]}), true),
-        (json!({"ComplianceResourceTypes": ["AWS::IAM::User"]}), false),
-        (json!({"TagKey": "stage", "TagValue": "test"}), false),
-        (json!({"ComplianceResourceTypes": ["AWS::S3::Bucket"], "ComplianceResourceId": "j"}), false),
-    ] {
-        assert_eq!(is_in_scope(rule, &scope, &bucket), matches, "{scope}");
-    }
-    assert!(!is_in_scope(find("RDS_MULTI_AZ_SUPPORT").unwrap(), &json!({}), &bucket));
-    let (account, scope) =
-        (item("AWS::::Account", &json!({})), json!({"ComplianceResourceTypes": ["AWS::EC2::Snapshot"]}));
-    assert!(is_in_scope(find("EBS_SNAPSHOT_PUBLIC_RESTORABLE_CHECK").unwrap(), &scope, &account));
 }
 
 #[test]
