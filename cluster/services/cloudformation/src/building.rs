@@ -64,6 +64,7 @@ impl Execution {
     /// Creates and updates resources as the template requires. Removed ones are only marked, and deleted during the
     /// cleanup.
     pub async fn build(&mut self) -> Result<(), Stop> {
+        self.assume_permissions().await?;
         let template = Template::read_stored(&self.stack.plan.template)?;
         let parameters = values(&template, &texts(&self.client, &template, &self.stack.plan).await?);
         let region = RegionState::of(&self.ctx, &mirrored(&self.ctx, &self.stack.scope));
@@ -73,6 +74,8 @@ impl Execution {
         let mut progress = Progress { waiting: order.clone(), ..Progress::default() };
         let (mut workers, mut failed) = (Workers::new(self), self.earlier_failures());
         loop {
+            self.poll_triggers().await;
+            progress.error = progress.error.or(self.abort_reason.clone());
             // A rollback restores as much as it can.
             let is_failing = (!failed.is_empty() || progress.error.is_some()) && !self.stack.is_rollback();
             if is_failing {
@@ -90,9 +93,16 @@ impl Execution {
         if let Some(reason) = progress.error.or_else(|| self.failure_reason(&failed)) {
             return Err(Stop::Failed(reason));
         }
+        let is_removed = |deployed: &StackResource| {
+            !inputs.template.resources.contains_key(&deployed.logical) || progress.absent.contains(&deployed.logical)
+        };
+        let mut removed = self.stack.resources.iter().filter(|deployed| is_removed(deployed));
+        if let Some(reason) = removed.find_map(|deployed| self.stack.policy_denial("Update:Delete", deployed)) {
+            return Err(Stop::Failed(reason));
+        }
+        self.monitor().await?;
         for deployed in &mut self.stack.resources {
-            let is_declared = inputs.template.resources.contains_key(&deployed.logical);
-            deployed.is_obsolete |= !is_declared || progress.absent.contains(&deployed.logical);
+            deployed.is_obsolete |= is_removed(deployed);
         }
         let position = |deployed: &StackResource| order.iter().position(|name| *name == deployed.logical);
         self.stack.resources.sort_by_key(|deployed| (!deployed.is_obsolete, position(deployed)));
@@ -181,13 +191,28 @@ impl Execution {
         let comparison = same_type.filter(|_| !matches!(status, "CREATE_IN_PROGRESS" | "CREATE_FAILED"));
         let comparison =
             comparison.map(|index| Comparison::new(kind, &self.stack.resources[index].properties(), &properties));
-        let is_unchanged = is_complete && comparison.as_ref().is_some_and(|comparison| comparison.changes.is_empty());
+        let has_changes = comparison.as_ref().is_none_or(|comparison| !comparison.changes.is_empty());
+        // A resumed creation must not update what it has just created.
+        let is_forced = kind.is_always_updated() && self.stack.status != "CREATE_IN_PROGRESS";
+        let is_unchanged = is_complete && !has_changes && !is_forced;
         if !is_unchanged && !is_resumed {
             if is_failing {
                 return Ok(Started::Skipped);
             }
             if self.stack.is_timed_out(self.ctx.clock.unix_ms()) {
                 return Err(Stop::Failed("Stack creation time exceeded the specified timeout.".to_owned()));
+            }
+        }
+        if let (Some(index), Some(comparison)) = (current, &comparison) {
+            if self.stack.skips(name) {
+                workers.start(self, index, move |worker| worker.skip(properties));
+                return Ok(Started::Worker);
+            }
+            let action = if comparison.is_replacement() { "Update:Replace" } else { "Update:Modify" };
+            let denial = self.stack.policy_denial(action, &self.stack.resources[index]);
+            if let Some(reason) = denial.filter(|_| !is_unchanged && !is_resumed) {
+                workers.start(self, index, |mut worker| async move { worker.fail("UPDATE_FAILED", reason).await });
+                return Ok(Started::Worker);
             }
         }
         let comparison = comparison.filter(|comparison| self.stack.is_rollback() || !comparison.is_replacement());

@@ -43,7 +43,7 @@ impl Worker {
         Ok(entry.and_then(|entry| serde_json::from_slice(&entry.value).ok()).unwrap_or_default())
     }
 
-    fn receipt_key(&self) -> Vec<u8> {
+    pub fn receipt_key(&self) -> Vec<u8> {
         [&receipts_prefix(&self.stack.scope, &self.stack.id), self.resource.suffix.as_bytes()].concat()
     }
 

@@ -5,7 +5,10 @@ use crate::describe::parameters;
 use crate::forecast::forecast;
 use crate::prelude::*;
 use crate::record::{ChangeSet, Plan, change_sets_prefix};
-use crate::request::{CHANGE_SET_NAME, CREATE_ACTION, RESOURCE_TYPES, ROLE_ARN, StackInput, TEMPLATE_URL};
+use crate::request::{
+    CHANGE_SET_NAME, CREATE_ACTION, PASS_ROLE, PASSED_TO_SERVICE, RESOURCE_TYPES, ROLE_ARN, StackInput, TEMPLATE_URL,
+    pass_role,
+};
 use crate::stacks::{NO_CHANGES, check_name, check_updatable, new_stack, start_update};
 use breakwater_resources::{ListQuery, list};
 use std::sync::OnceLock;
@@ -56,7 +59,8 @@ impl ResourceOperation for CreateChangeSet {
     operation!(CreateChangeSet, CreateRequest, Access::Write, STACK);
     const TAGS: RequestTags<CreateRequest> = RequestTags::Adds(|request| request.input.tags());
     const CONDITION_KEYS: &'static [&'static str] =
-        &[CHANGE_SET_NAME, CREATE_ACTION, RESOURCE_TYPES, ROLE_ARN, TEMPLATE_URL];
+        &[CHANGE_SET_NAME, CREATE_ACTION, PASSED_TO_SERVICE, RESOURCE_TYPES, ROLE_ARN, TEMPLATE_URL];
+    const FURTHER_ACTIONS: &'static [&'static str] = &[PASS_ROLE];
 
     fn name(request: &CreateRequest) -> &str {
         &request.stack_name
@@ -65,6 +69,10 @@ impl ResourceOperation for CreateChangeSet {
     fn conditions(request: &CreateRequest, keys: &mut ConditionKeys) {
         request.input.conditions(Self::NAME, keys);
         keys.set(CHANGE_SET_NAME, request.change_set_name.as_str());
+    }
+
+    fn further_grants(_call: &Call, request: &CreateRequest) -> Vec<(&'static str, Arn)> {
+        pass_role(request.input.role_arn.as_ref())
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
@@ -95,12 +103,13 @@ impl ResourceOperation for CreateChangeSet {
                     check_name(name)?;
                     let stack = Stack { status: REVIEW.to_owned(), ..new_stack(ctx, call, name, Plan::default()) };
                     compares.push(Compare::Absent(stack.key()));
-                    ops.extend([put(stack.key(), &stack)?, stack.event(stack.created_unix_ms)?]);
+                    ops.extend(stack.put_with_event(stack.created_unix_ms)?);
                     stack
                 }
             };
             let (plan, template) = request.input.plan(ctx, call, Some(&stack.plan)).await?;
             ctx.authorize_tag_removal(call, Self::NAME, &stack, &plan)?;
+            ctx.set_permissions(call, &mut stack.clone(), request.input.role_arn.as_ref()).await?;
             let options = request.input.options(ctx, &stack.options);
             let forecast = forecast(ctx, call, &stack, &plan, &options, &template).await?;
             let has_changes = forecast.has_changes();
@@ -120,6 +129,7 @@ impl ResourceOperation for CreateChangeSet {
                 options,
                 token: ctx.if_storable(request.client_token.clone()),
                 includes_nested_stacks: ctx.if_storable(request.include_nested_stacks),
+                role_arn: request.input.role_arn.clone(),
             };
             let set_key = key(&stack, set_name);
             match ctx.store().find::<ChangeSet>(call, set_key.clone()).await? {
@@ -293,8 +303,9 @@ impl ResourceOperation for ExecuteChangeSet {
                 };
             } else {
                 check_updatable(changed)?;
-                start_update(changed, call, now, plan, options);
+                start_update(changed, now, plan, options);
             }
+            ctx.set_permissions(call, changed, set.record.role_arn.as_ref()).await?;
             changed.token.clone_from(&request.client_request_token);
             changed.retains_except_on_create = ctx.if_storable(request.retain_except_on_create);
             if request.disable_rollback == Some(true) {
@@ -303,7 +314,11 @@ impl ResourceOperation for ExecuteChangeSet {
             changed.change_set = Some(arn(call, &set.record));
             set.record.execution = "EXECUTE_COMPLETE".to_owned();
             let compares = vec![stack.unchanged(), set.unchanged()];
-            Ok(Change { compares, ops: vec![stack.put()?, set.put()?, stack.record.event(now)?], response: json!({}) })
+            Ok(Change {
+                compares,
+                ops: [stack.record.put_with_event(now)?, vec![set.put()?]].concat(),
+                response: json!({}),
+            })
         })
         .await
     }

@@ -4,11 +4,13 @@ use crate::change_sets;
 use crate::prelude::*;
 use crate::record::{ChangeSet, PREFIX, Plan, deleted_key, stack_key, stacks_prefix};
 use crate::request::CREATE_ACTION;
-use breakwater_aws::{About, Arn, Authorizer, Principal};
+use breakwater_aws::{About, Authorizer, Principal};
 use breakwater_meta::{MetaClient, Mirror};
-use breakwater_resources::{Api, Clients, Location, Platform, Record, Tagged, Tagging, Tags, resource_tags};
+use breakwater_resources::{
+    Api, Clients, Location, Platform, Record, RoleRequest, StoredCaller, Tagged, Tagging, Tags, resource_tags,
+};
 use breakwater_templates::TemplateError;
-use breakwater_types::{Formats, SharedClock, formats};
+use breakwater_types::{Formats, Scope, SharedClock, formats};
 use futures::future::BoxFuture;
 use std::time::Duration;
 
@@ -83,7 +85,7 @@ pub fn template_error(e: TemplateError) -> AwsError {
 }
 
 /// Returns the name and id in a stack's ARN, or the name alone.
-fn name_and_id(stack: &str) -> (&str, Option<&str>) {
+pub fn name_and_id(stack: &str) -> (&str, Option<&str>) {
     let from_arn = stack
         .strip_prefix("arn:")
         .and_then(|rest| rest.split_once(":stack/"))
@@ -160,22 +162,81 @@ impl Context {
             return Ok(());
         }
         let conditions = |keys: &mut ConditionKeys| {
-            resource_tags(keys, &stack.plan.tags, None);
             keys.set_many("aws:TagKeys", removed.clone());
             keys.set(CREATE_ACTION, operation);
         };
+        API.tagging.decide(self.authorize(call, "cloudformation:UntagResource", stack, &conditions))
+    }
+
+    /// Authorizes an action that a request implies.
+    pub fn authorize(
+        &self,
+        call: &Call,
+        action: &'static str,
+        stack: &Stack,
+        own_conditions: &dyn Fn(&mut ConditionKeys),
+    ) -> Result<(), AwsError> {
+        let conditions = |keys: &mut ConditionKeys| {
+            resource_tags(keys, &stack.plan.tags, None);
+            own_conditions(keys);
+        };
         let about = About { conditions: &conditions, policy: None, caller: None, owner: None };
-        API.tagging.decide(self.authorizer.authorize(
-            call,
-            "cloudformation:UntagResource",
-            &Arn::raw(stack.arn()),
-            &about,
-        ))
+        self.authorizer.authorize(call, action, &Arn::raw(stack.arn()), &about)
     }
 
     /// Returns a client with the permissions of the principal that changes a stack.
     pub fn client(&self, principal: Arc<Principal>) -> Client {
         self.clients.as_stored_caller(principal).with_attempts(CALL_ATTEMPTS_MAX)
+    }
+
+    /// Returns a client with a stack's permissions: those of its role, or else of the principal that changed it last.
+    pub async fn stack_client(&self, stack: &Stack) -> Result<Client, AwsError> {
+        self.client_as(&stack.scope, &stack.arn(), &stack.caller, stack.role_arn.as_ref()).await
+    }
+
+    pub async fn client_as(
+        &self,
+        scope: &Scope,
+        stack_arn: &str,
+        caller: &StoredCaller,
+        role_arn: Option<&String>,
+    ) -> Result<Client, AwsError> {
+        let Some(role_arn) = role_arn else { return Ok(self.client(caller.principal())) };
+        let role = RoleRequest {
+            scope: scope.clone(),
+            role_arn: role_arn.clone(),
+            session_name: "AWSCloudFormation".to_owned(),
+            source_arn: stack_arn.to_owned(),
+            is_service_linked: false,
+        };
+        match self.clients.as_role(role).await {
+            Ok(client) => Ok(client.with_attempts(CALL_ATTEMPTS_MAX)),
+            Err(e) if e.status >= 500 => Err(e),
+            Err(_) => Err(invalid(format!("Role {role_arn} is invalid or cannot be assumed"))),
+        }
+    }
+
+    /// Sets the permissions of the operation that a call begins. As at AWS, a stack keeps its role if the call names none.
+    pub async fn set_permissions(
+        &self,
+        call: &Call,
+        stack: &mut Stack,
+        role_arn: Option<&String>,
+    ) -> Result<(), AwsError> {
+        stack.caller = StoredCaller::from(&*call.principal);
+        if let Some(role_arn) = role_arn {
+            self.require_format("RoleARN")?;
+            stack.role_arn = Some(role_arn.clone());
+        }
+        self.stack_client(stack).await.map(drop)
+    }
+
+    /// Refuses a feature whose fields older nodes would drop.
+    pub fn require_format(&self, feature: &str) -> Result<(), AwsError> {
+        match self.if_storable(true) {
+            true => Ok(()),
+            false => Err(invalid(format!("{feature} can't be used until every node of the region is upgraded."))),
+        }
     }
 
     /// Returns the value for a field that format 7 lacks, or its default while older nodes may still drop the field.

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 impl Execution {
     /// Deletes each resource once those that need it are deleted.
     pub async fn remove(&mut self, is_selected: fn(&StackResource) -> bool) -> Result<(), Stop> {
+        self.assume_permissions().await?;
         let is_due = |deployed: &StackResource| {
             is_selected(deployed) && !matches!(deployed.status.as_str(), "DELETE_COMPLETE" | "DELETE_SKIPPED")
         };

@@ -44,6 +44,8 @@ fn summary(stack: &Stack) -> Value {
         "CreationTime": seconds(stack.created_unix_ms), "LastUpdatedTime": time(stack.updated_unix_ms),
         "DeletionTime": time(stack.deleted_unix_ms), "StackId": stack.arn(), "StackName": stack.name,
         "StackStatus": stack.status, "StackStatusReason": Some(&stack.reason).filter(|reason| !reason.is_empty()),
+        "ParentId": stack.nesting.as_ref().map(|nesting| &nesting.parent),
+        "RootId": stack.nesting.as_ref().map(|nesting| &nesting.root),
         "DriftInformation": {"StackDriftStatus": "NOT_CHECKED"},
     })
 }
@@ -62,7 +64,7 @@ fn describe_stack(stack: &Stack) -> Value {
         "RetainExceptOnCreate": stack.retains_except_on_create.then_some(true), "DeletionMode": stack.deletion_mode,
         "Capabilities": stack.plan.capabilities, "Outputs": outputs.collect::<Vec<_>>(),
         "Tags": API.describe_tags(&stack.plan.tags),
-        "EnableTerminationProtection": stack.is_protected, "ChangeSetId": stack.change_set,
+        "EnableTerminationProtection": stack.is_protected, "ChangeSetId": stack.change_set, "RoleARN": stack.role_arn,
     });
     if let (Value::Object(all), Value::Object(more)) = (&mut description, more) {
         all.extend(more);

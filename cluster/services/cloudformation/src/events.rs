@@ -1,7 +1,7 @@
 //! Stack events, and DescribeStackEvents.
 
 use crate::prelude::*;
-use crate::record::{Event, STACK_TYPE, events_prefix};
+use crate::record::{Event, NOTIFICATIONS, Notification, STACK_TYPE, events_prefix};
 use uuid::Uuid;
 
 /// The range of the random part of a key.
@@ -9,7 +9,7 @@ const RANDOM_RANGE: u128 = 1 << 16;
 
 impl Stack {
     /// An event of the stack itself.
-    pub fn event(&self, now_unix_ms: i64) -> Result<Op, AwsError> {
+    pub fn event(&self, now_unix_ms: i64) -> Result<Vec<Op>, AwsError> {
         let event = Event {
             id: Uuid::new_v4().to_string(),
             at_unix_ms: now_unix_ms,
@@ -26,7 +26,7 @@ impl Stack {
 
     /// An event of a resource. It sorts before events of the stack with the same time. `properties` must not contain
     /// secrets.
-    pub fn resource_event(&self, deployed: &StackResource, properties: String) -> Result<Op, AwsError> {
+    pub fn resource_event(&self, deployed: &StackResource, properties: String) -> Result<Vec<Op>, AwsError> {
         let event = Event {
             id: format!("{}-{}-{}", deployed.logical, deployed.status, Uuid::new_v4()),
             at_unix_ms: deployed.changed_unix_ms,
@@ -41,10 +41,50 @@ impl Stack {
         self.write(&event, 0)
     }
 
-    fn write(&self, event: &Event, rank: u8) -> Result<Op, AwsError> {
+    fn write(&self, event: &Event, rank: u8) -> Result<Vec<Op>, AwsError> {
         let random = Uuid::new_v4().as_u128() % RANDOM_RANGE;
         let key = format!("{:014}-{rank}{random:05}", event.at_unix_ms);
-        put([events_prefix(&self.scope, &self.id), key.into_bytes()].concat(), event)
+        let mut ops = vec![put([&events_prefix(&self.scope, &self.id), key.as_bytes()].concat(), event)?];
+        if !self.options.notification_arns.is_empty() {
+            ops.push(put([NOTIFICATIONS, key.as_bytes(), self.id.as_bytes()].concat(), &self.notification(event))?);
+        }
+        Ok(ops)
+    }
+
+    /// AWS's format has one `NAME='VALUE'` in each line.
+    fn notification(&self, event: &Event) -> Notification {
+        let seconds = breakwater_types::rfc3339(event.at_unix_ms.div_euclid(1_000));
+        let time = format!("{}.{:03}Z", seconds.trim_end_matches('Z'), event.at_unix_ms.rem_euclid(1_000));
+        let fields = [
+            ("StackId", &*self.arn()),
+            ("Timestamp", &time),
+            ("EventId", &event.id),
+            ("LogicalResourceId", &event.logical),
+            ("Namespace", self.scope.account.as_str()),
+            ("PhysicalResourceId", &event.physical),
+            ("ResourceProperties", if event.properties.is_empty() { "null" } else { &event.properties }),
+            ("ResourceStatus", &event.status),
+            ("ResourceStatusReason", &event.reason),
+            ("ResourceType", &event.kind),
+            ("StackName", &self.name),
+            ("ClientRequestToken", event.token.as_deref().unwrap_or("null")),
+        ]
+        .map(|(name, value)| format!("{name}='{}'\n", value.replace(['\r', '\n'], " ")));
+        Notification {
+            scope: self.scope.clone(),
+            stack_arn: self.arn(),
+            caller: self.caller.clone(),
+            role_arn: self.role_arn.clone(),
+            topics: self.options.notification_arns.clone(),
+            text: fields.concat(),
+        }
+    }
+
+    /// Stores the stack, and an event with its status.
+    pub fn put_with_event(&self, now_unix_ms: i64) -> Result<Vec<Op>, AwsError> {
+        let mut ops = self.event(now_unix_ms)?;
+        ops.push(put(self.key(), self)?);
+        Ok(ops)
     }
 }
 

@@ -43,6 +43,9 @@ pub struct Execution {
     pub stack: Stack,
     /// Values that must not appear in events.
     pub secrets: Vec<String>,
+    /// Why the creation or update must be rolled back although no resource has failed.
+    pub abort_reason: Option<String>,
+    pub next_trigger_poll: Instant,
 }
 
 impl Execution {
@@ -53,8 +56,18 @@ impl Execution {
         let client = ctx.client(stack.caller.principal());
         let plans = [Some(&stack.plan), stack.previous_plan.as_ref()];
         let secrets = plans.into_iter().flatten().flat_map(masking::secrets_of).collect();
-        let mut execution = Execution { ctx, leadership, client, key, revision: entry.mod_revision, stack, secrets };
-        while execution.stack.is_in_progress() {
+        let mut execution = Execution {
+            ctx,
+            leadership,
+            client,
+            key,
+            revision: entry.mod_revision,
+            stack,
+            secrets,
+            abort_reason: None,
+            next_trigger_poll: Instant::now(),
+        };
+        while execution.stack.has_work() {
             match execution.advance().await {
                 Ok(()) => {}
                 Err(Stop::Retry) => return Ok(()),
@@ -105,7 +118,7 @@ impl Execution {
         (self.stack.status, self.stack.reason) = (status.to_owned(), reason);
         let suffixes: BTreeSet<&String> = self.stack.resources.iter().map(|deployed| &deployed.suffix).collect();
         self.stack.details.retain(|suffix, _| suffixes.contains(suffix));
-        let mut ops = vec![self.stack.event(self.now()).map_err(|_| Stop::Retry)?];
+        let mut ops = self.stack.event(self.now()).map_err(|_| Stop::Retry)?;
         ops.extend(status.ends_with("_COMPLETE").then(|| self.delete_receipts()));
         self.save(ops).await
     }
@@ -121,8 +134,17 @@ impl Execution {
         self.stack.details.extend(self.ctx.if_storable(Some((suffix.to_owned(), details))));
     }
 
+    /// Call it before any work on resources. The stack's role may have lost its trust since the operation began.
+    pub async fn assume_permissions(&mut self) -> Result<(), Stop> {
+        let failed = |e: AwsError| if e.status >= 500 { Stop::Retry } else { Stop::Failed(e.message.into_owned()) };
+        self.client = self.ctx.stack_client(&self.stack).await.map_err(failed)?;
+        Ok(())
+    }
+
     /// Executes the current state, and enters the next one.
     async fn advance(&mut self) -> Result<(), Stop> {
+        let is_cancelled = self.stack.update.is_cancelled && self.stack.status == "UPDATE_IN_PROGRESS";
+        self.abort_reason = is_cancelled.then(|| "User Initiated".to_owned());
         match self.stack.status.as_str() {
             "CREATE_IN_PROGRESS" => match self.build().await {
                 Ok(()) => self.set_status("CREATE_COMPLETE", "").await,
@@ -145,13 +167,14 @@ impl Execution {
             "UPDATE_IN_PROGRESS" => match self.build().await {
                 Ok(()) => self.set_status("UPDATE_COMPLETE_CLEANUP_IN_PROGRESS", "").await,
                 Err(Stop::Failed(reason)) => {
-                    self.restore_previous_plan();
+                    self.stack.start_rollback();
                     self.set_status("UPDATE_ROLLBACK_IN_PROGRESS", reason).await
                 }
                 Err(stop) => Err(stop),
             },
             "UPDATE_ROLLBACK_IN_PROGRESS" => match self.build().await {
-                Ok(()) => self.set_status("UPDATE_ROLLBACK_COMPLETE_CLEANUP_IN_PROGRESS", "").await,
+                // A parent stack reports the reason of the failed update.
+                Ok(()) => self.set_status("UPDATE_ROLLBACK_COMPLETE_CLEANUP_IN_PROGRESS", self.nested_reason()).await,
                 Err(Stop::Failed(reason)) => self.set_status("UPDATE_ROLLBACK_FAILED", reason).await,
                 Err(stop) => Err(stop),
             },
@@ -162,6 +185,7 @@ impl Execution {
             },
             status => {
                 let done = status.replace("_CLEANUP_IN_PROGRESS", "");
+                self.release_nested_stacks().await?;
                 match self.remove(|deployed| deployed.is_obsolete).await {
                     Err(Stop::Retry) => Err(Stop::Retry),
                     // As in AWS, resources whose deletion fails here are no longer part of the stack.
@@ -174,27 +198,16 @@ impl Execution {
         }
     }
 
+    fn nested_reason(&self) -> String {
+        if self.stack.update.is_part_of_parents { self.stack.reason.clone() } else { String::new() }
+    }
+
     async fn finish_deletion(&mut self) -> Result<(), Stop> {
         let now = self.now();
         (self.stack.status, self.stack.reason) = ("DELETE_COMPLETE".to_owned(), String::new());
-        let mut ops = vec![self.stack.event(now).map_err(|_| Stop::Retry)?, self.delete_receipts()];
+        let mut ops = self.stack.event(now).map_err(|_| Stop::Retry)?;
+        ops.push(self.delete_receipts());
         ops.extend(archive(&mut self.stack, now).map_err(|_| Stop::Retry)?);
         self.write(ops).await
-    }
-
-    /// Restores the previous template after a failed update. Replaced resources become current again.
-    fn restore_previous_plan(&mut self) {
-        let replaced: Vec<String> = self
-            .stack
-            .resources
-            .iter()
-            .filter(|deployed| deployed.is_obsolete)
-            .map(|deployed| deployed.logical.clone())
-            .collect();
-        for deployed in &mut self.stack.resources {
-            deployed.is_obsolete = !deployed.is_obsolete && replaced.contains(&deployed.logical);
-        }
-        self.stack.plan = self.stack.previous_plan.take().unwrap_or_default();
-        self.stack.options = std::mem::take(&mut self.stack.previous_options);
     }
 }

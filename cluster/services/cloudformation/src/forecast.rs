@@ -71,7 +71,7 @@ fn compare(
                     environment.replaced.borrow_mut().insert(name.clone());
                 }
                 changes.extend(modified(deployed, &comparison, &new));
-                has_other_changes |= old != new;
+                has_other_changes |= old != new || kind.is_always_updated();
                 let policies = (resource.deletion_policy.as_deref(), resource.replace_policy.as_deref());
                 has_other_changes |= (policies.0.unwrap_or_default(), policies.1.unwrap_or_default())
                     != (deployed.deletion_policy.as_str(), deployed.replace_policy.as_str());

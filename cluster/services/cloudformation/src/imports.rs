@@ -36,7 +36,7 @@ async fn imports(ctx: &Context, stack: &Stack, plan: &Plan, region: &RegionState
     let template = Some(&plan.template).filter(|text| text.contains("ImportValue"));
     let Some(Ok(template)) = template.map(|text| Template::read_stored(text)) else { return BTreeSet::new() };
     // The name of an export can come from a parameter of SSM, which the importing stack reads with its own permissions.
-    let client = ctx.client(stack.caller.principal());
+    let client = ctx.stack_client(stack).await.unwrap_or_else(|_| ctx.client(stack.caller.principal()));
     let texts = texts(&client, &template, plan).await.unwrap_or_else(|_| template.with_defaults(&plan.parameters));
     let (parameters, environment) = (values(&template, &texts), Environment::forecast(stack, region));
     let scope = Scope::new(&template, &parameters, &environment);

@@ -23,13 +23,16 @@ mod forecast;
 mod imports;
 mod kinds;
 mod masking;
+mod nesting;
 mod outputs;
 mod prelude;
 mod properties;
 mod provisioning;
 mod record;
 mod request;
+mod rollbacks;
 mod schema;
+mod stack_policies;
 mod stacks;
 mod start;
 mod tasks;
@@ -58,6 +61,8 @@ pub static SERVICE: Service<Context> = Service {
 };
 
 static OPERATIONS: &[OperationEntry<Context>] = &[
+    resource_entry::<rollbacks::CancelUpdateStack>(),
+    resource_entry::<rollbacks::ContinueUpdateRollback>(),
     resource_entry::<change_sets::CreateChangeSet>()
         .refuses(&["ResourcesToImport"], invalid)
         .ignores(&["DeploymentMode", "ImportExistingResources"]),
@@ -70,6 +75,7 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<describe::DescribeStackResources>(),
     resource_entry::<describe::DescribeStacks>(),
     resource_entry::<change_sets::ExecuteChangeSet>(),
+    resource_entry::<stack_policies::GetStackPolicy>(),
     resource_entry::<templates::GetTemplate>().ignores(&["TemplateStage"]),
     resource_entry::<templates::GetTemplateSummary>()
         .refuses(&["StackSetName"], invalid)
@@ -78,6 +84,7 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<exports::ListExports>(),
     resource_entry::<describe::ListStackResources>(),
     resource_entry::<describe::ListStacks>(),
+    resource_entry::<stack_policies::SetStackPolicy>(),
     resource_entry::<stacks::UpdateStack>().ignores(&["DisableRollback"]),
     resource_entry::<stacks::UpdateTerminationProtection>(),
     resource_entry::<templates::ValidateTemplate>(),

@@ -9,6 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The prefix of existing stacks.
 pub const PREFIX: &[u8] = b"cloudformation/stack/";
+/// The prefix of the notifications of all accounts.
+pub const NOTIFICATIONS: &[u8] = b"cloudformation/notification/";
 /// The prefix of deleted stacks, below the account's.
 pub const DELETED: &str = "cloudformation/deleted/";
 
@@ -38,7 +40,7 @@ impl Options {
 }
 
 /// A resource of a stack.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StackResource {
     pub logical: String,
     /// `AWS::SNS::Topic`.
@@ -128,6 +130,45 @@ pub struct Stack {
     pub deletion_mode: Option<String>,
     /// By the suffix of each resource.
     pub details: BTreeMap<String, ResourceDetails>,
+    /// The role whose permissions the stack has, instead of those of `caller`.
+    pub role_arn: Option<String>,
+    pub nesting: Option<Nesting>,
+    /// The stack policy, and the one that replaces it for the current update.
+    pub policy: Option<String>,
+    pub policy_during_update: Option<String>,
+    pub update: UpdateState,
+}
+
+/// The place of a nested stack.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Nesting {
+    /// ARNs.
+    pub parent: String,
+    pub root: String,
+    pub depth: u32,
+}
+
+/// The requests that steer the current update and its rollback.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdateState {
+    /// The parent stack began the update, and has yet to decide between cleanup and rollback.
+    pub is_part_of_parents: bool,
+    pub is_cancelled: bool,
+    /// How often the rollback was continued after a failure.
+    pub continuations: u32,
+    /// `ResourcesToSkip` of the last continuation.
+    pub skipped: Vec<String>,
+}
+
+/// An event that waits to be published with its stack's permissions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Notification {
+    pub scope: Scope,
+    pub stack_arn: String,
+    pub caller: StoredCaller,
+    pub role_arn: Option<String>,
+    pub topics: Vec<String>,
+    pub text: String,
 }
 
 /// What is stored about a resource from format 8 on. [`StackResource`] can't get more fields.
@@ -170,6 +211,7 @@ pub struct ChangeSet {
     /// The client token of the creation.
     pub token: Option<String>,
     pub includes_nested_stacks: bool,
+    pub role_arn: Option<String>,
 }
 
 pub const STACK_TYPE: &str = "AWS::CloudFormation::Stack";
@@ -186,6 +228,11 @@ impl Stack {
     /// Whether an operation is in progress.
     pub fn is_in_progress(&self) -> bool {
         self.status.ends_with("_IN_PROGRESS") && self.status != "REVIEW_IN_PROGRESS"
+    }
+
+    /// Whether an operation is in progress, and isn't waiting for the parent stack.
+    pub fn has_work(&self) -> bool {
+        self.is_in_progress() && !(self.update.is_part_of_parents && self.status.ends_with("_CLEANUP_IN_PROGRESS"))
     }
 
     /// Whether an update is being rolled back.

@@ -4,7 +4,7 @@ use crate::context::template_error;
 use crate::kinds;
 use crate::prelude::*;
 use crate::record::{Options, Plan};
-use crate::template_url;
+use crate::{stack_policies, template_url};
 use breakwater_templates::Template;
 use std::collections::BTreeSet;
 
@@ -12,6 +12,8 @@ const BODY_BYTES_MAX: usize = 51_200;
 
 pub const CHANGE_SET_NAME: &str = "cloudformation:ChangeSetName";
 pub const CREATE_ACTION: &str = "cloudformation:CreateAction";
+pub const PASSED_TO_SERVICE: &str = "iam:PassedToService";
+pub const PASS_ROLE: &str = "iam:PassRole";
 pub const RESOURCE_TYPES: &str = "cloudformation:ResourceTypes";
 pub const ROLE_ARN: &str = "cloudformation:RoleArn";
 pub const STACK_POLICY_URL: &str = "cloudformation:StackPolicyUrl";
@@ -24,9 +26,16 @@ pub fn set_key(keys: &mut ConditionKeys, key: &'static str, member: Option<&Stri
     }
 }
 
-/// Refuses a service role: the stack would have the caller's permissions instead of the role's.
-pub fn refuse_role(role_arn: Option<&String>) -> Result<(), AwsError> {
-    role_arn.map_or(Ok(()), |role| Err(invalid(format!("Role {role} is invalid or cannot be assumed"))))
+pub fn set_role_keys(keys: &mut ConditionKeys, role_arn: Option<&String>) {
+    set_key(keys, ROLE_ARN, role_arn);
+    if role_arn.is_some() {
+        keys.set(PASSED_TO_SERVICE, "cloudformation.amazonaws.com");
+    }
+}
+
+/// The permission that a caller needs to give a stack a role.
+pub fn pass_role(role_arn: Option<&String>) -> Vec<(&'static str, Arn)> {
+    Vec::from_iter(role_arn.map(|role| (PASS_ROLE, Arn::raw(role))))
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -52,7 +61,7 @@ pub struct StackInput {
     capabilities: Vec<String>,
     tags: Option<Vec<Tag>>,
     #[serde(rename = "RoleARN")]
-    role_arn: Option<String>,
+    pub role_arn: Option<String>,
     stack_policy_body: Option<String>,
     #[serde(rename = "StackPolicyURL")]
     stack_policy_url: Option<String>,
@@ -99,19 +108,6 @@ pub fn capabilities(template: &Template) -> (Vec<&'static str>, Vec<&str>) {
     (needed, kinds.into_iter().collect())
 }
 
-/// Whether a stack policy allows every update, as the absence of one does.
-fn allows_everything(policy: &str) -> bool {
-    let policy: Value = serde_json::from_str(policy).unwrap_or_default();
-    let is = |value: &Value, word: &str| value == word || *value == json!([word]);
-    let allows = |statement: &Value| {
-        statement["Effect"] == "Allow"
-            && is(&statement["Action"], "Update:*")
-            && is(&statement["Resource"], "*")
-            && statement.get("Condition").is_none()
-    };
-    policy["Statement"].as_array().is_some_and(|all| !all.is_empty() && all.iter().all(allows))
-}
-
 impl StackInput {
     pub fn tags(&self) -> &[Tag] {
         self.tags.as_deref().unwrap_or_default()
@@ -119,7 +115,7 @@ impl StackInput {
 
     pub fn conditions(&self, operation: &'static str, keys: &mut ConditionKeys) {
         set_key(keys, TEMPLATE_URL, self.template_url.as_ref());
-        set_key(keys, ROLE_ARN, self.role_arn.as_ref());
+        set_role_keys(keys, self.role_arn.as_ref());
         set_key(
             keys,
             STACK_POLICY_URL,
@@ -144,13 +140,21 @@ impl StackInput {
         ctx.if_storable(Options { notification_arns, rollback_configuration })
     }
 
+    /// Returns the stack's new policy, and the one for this update alone.
+    pub async fn policies(&self, ctx: &Context, call: &Call) -> Result<(Option<String>, Option<String>), AwsError> {
+        let read = |body, url| stack_policies::read(ctx, call, Option::as_ref(body), Option::as_ref(url));
+        let policy = read(&self.stack_policy_body, &self.stack_policy_url).await?;
+        Ok((policy, read(&self.stack_policy_during_update_body, &self.stack_policy_during_update_url).await?))
+    }
+
+    /// Whether the request gives a stack policy of either kind.
+    pub fn has_policy(&self) -> bool {
+        let bodies = [&self.stack_policy_body, &self.stack_policy_during_update_body];
+        bodies.into_iter().chain([&self.stack_policy_url, &self.stack_policy_during_update_url]).any(Option::is_some)
+    }
+
     /// Refuses protections that this region lacks, and resources that the request itself excludes.
     fn check_protections(&self, template: &Template, is_stored: bool) -> Result<(), AwsError> {
-        let mut policies = self.stack_policy_body.iter().chain(&self.stack_policy_during_update_body);
-        let has_url = self.stack_policy_url.is_some() || self.stack_policy_during_update_url.is_some();
-        if has_url || !policies.all(|policy| allows_everything(policy)) {
-            return Err(invalid("Stack policies are not supported in this region."));
-        }
         for resource in template.resources.values() {
             let kind = &resource.kind;
             let has_snapshots = kinds::find(kind).is_some_and(|kind| kind.has_snapshots);
@@ -170,7 +174,6 @@ impl StackInput {
 
     /// Validates the request, and returns the new input of the stack with its parsed template.
     pub async fn plan(&self, ctx: &Context, call: &Call, current: Option<&Plan>) -> Result<(Plan, Template), AwsError> {
-        refuse_role(self.role_arn.as_ref())?;
         let text = match (self.use_previous_template, current) {
             (true, Some(current)) => current.template.clone(),
             _ => body(ctx, call, self.template_body.as_ref(), self.template_url.as_ref()).await?,

@@ -1,12 +1,13 @@
 //! CreateStack, UpdateStack, DeleteStack, UpdateTerminationProtection. They record the request; a worker executes it.
 
 use crate::forecast::forecast;
-use crate::imports;
 use crate::prelude::*;
-use crate::record::{Options, Plan, change_sets_prefix, deleted_key, stack_key};
+use crate::record::{Options, Plan, UpdateState, change_sets_prefix, deleted_key, stack_key};
 use crate::request::{
-    CREATE_ACTION, RESOURCE_TYPES, ROLE_ARN, STACK_POLICY_URL, StackInput, TEMPLATE_URL, refuse_role, set_key,
+    CREATE_ACTION, PASS_ROLE, PASSED_TO_SERVICE, RESOURCE_TYPES, ROLE_ARN, STACK_POLICY_URL, StackInput, TEMPLATE_URL,
+    pass_role, set_role_keys,
 };
+use crate::{imports, nesting};
 use breakwater_meta::prefix_end;
 use breakwater_resources::StoredCaller;
 use uuid::Uuid;
@@ -61,6 +62,11 @@ pub fn new_stack(ctx: &Context, call: &Call, name: &str, plan: Plan) -> Stack {
         retains_except_on_create: false,
         deletion_mode: None,
         details: BTreeMap::new(),
+        role_arn: None,
+        nesting: None,
+        policy: None,
+        policy_during_update: None,
+        update: UpdateState::default(),
     }
 }
 
@@ -89,7 +95,8 @@ impl ResourceOperation for CreateStack {
     operation!(CreateStack, CreateRequest, Access::Write, STACK);
     const TAGS: RequestTags<CreateRequest> = RequestTags::Adds(|request| request.input.tags());
     const CONDITION_KEYS: &'static [&'static str] =
-        &[CREATE_ACTION, RESOURCE_TYPES, ROLE_ARN, STACK_POLICY_URL, TEMPLATE_URL];
+        &[CREATE_ACTION, PASSED_TO_SERVICE, RESOURCE_TYPES, ROLE_ARN, STACK_POLICY_URL, TEMPLATE_URL];
+    const FURTHER_ACTIONS: &'static [&'static str] = &[PASS_ROLE];
 
     fn name(request: &CreateRequest) -> &str {
         &request.stack_name
@@ -97,6 +104,10 @@ impl ResourceOperation for CreateStack {
 
     fn conditions(request: &CreateRequest, keys: &mut ConditionKeys) {
         request.input.conditions(Self::NAME, keys);
+    }
+
+    fn further_grants(_call: &Call, request: &CreateRequest) -> Vec<(&'static str, Arn)> {
+        pass_role(request.input.role_arn.as_ref())
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
@@ -110,8 +121,12 @@ impl ResourceOperation for CreateStack {
             (None, Some(true)) => "DO_NOTHING".to_owned(),
             (None, _) => "ROLLBACK".to_owned(),
         };
-        let stack = Stack {
+        let parent = nesting::calling_stack(ctx, call).await?;
+        let mut stack = Stack {
             on_failure,
+            nesting: parent.as_ref().map(|parent| nesting::below(ctx, parent)).transpose()?,
+            role_arn: parent.and_then(|parent| parent.role_arn),
+            policy: request.input.policies(ctx, call).await?.0,
             description: template.description,
             is_protected: request.enable_termination_protection,
             token: request.client_request_token.clone(),
@@ -120,6 +135,7 @@ impl ResourceOperation for CreateStack {
             retains_except_on_create: ctx.if_storable(request.retain_except_on_create),
             ..new_stack(ctx, call, &request.stack_name, plan)
         };
+        ctx.set_permissions(call, &mut stack, request.input.role_arn.as_ref()).await?;
         ctx.commit(call, || async {
             if let Some(stored) = ctx.store().find::<Stack>(call, stack.key()).await? {
                 // A retry of the request succeeds.
@@ -130,7 +146,7 @@ impl ResourceOperation for CreateStack {
                     _ => Err(already_exists(&stack.name)),
                 };
             }
-            let ops = vec![put(stack.key(), &stack)?, stack.event(stack.created_unix_ms)?];
+            let ops = stack.put_with_event(stack.created_unix_ms)?;
             Ok(Change { compares: vec![Compare::Absent(stack.key())], ops, response: json!({"StackId": stack.arn()}) })
         })
         .await
@@ -157,13 +173,13 @@ pub fn check_updatable(stack: &Stack) -> Result<(), AwsError> {
 }
 
 /// Starts an update to `plan`.
-pub fn start_update(stack: &mut Stack, call: &Call, now_unix_ms: i64, plan: Plan, options: Options) {
+pub fn start_update(stack: &mut Stack, now_unix_ms: i64, plan: Plan, options: Options) {
     stack.previous_options = std::mem::replace(&mut stack.options, options);
     stack.previous_plan = Some(std::mem::replace(&mut stack.plan, plan));
     stack.status = "UPDATE_IN_PROGRESS".to_owned();
     stack.reason = "User Initiated".to_owned();
     (stack.started_unix_ms, stack.updated_unix_ms) = (now_unix_ms, now_unix_ms);
-    stack.caller = StoredCaller::from(&*call.principal);
+    (stack.policy_during_update, stack.update) = (None, UpdateState::default());
 }
 
 pub struct UpdateStack;
@@ -172,7 +188,8 @@ impl ResourceOperation for UpdateStack {
     operation!(UpdateStack, UpdateRequest, Access::Write, STACK);
     const TAGS: RequestTags<UpdateRequest> = RequestTags::Adds(|request| request.input.tags());
     const CONDITION_KEYS: &'static [&'static str] =
-        &[CREATE_ACTION, RESOURCE_TYPES, ROLE_ARN, STACK_POLICY_URL, TEMPLATE_URL];
+        &[CREATE_ACTION, PASSED_TO_SERVICE, RESOURCE_TYPES, ROLE_ARN, STACK_POLICY_URL, TEMPLATE_URL];
+    const FURTHER_ACTIONS: &'static [&'static str] = &[PASS_ROLE];
 
     fn name(request: &UpdateRequest) -> &str {
         &request.stack_name
@@ -182,12 +199,21 @@ impl ResourceOperation for UpdateStack {
         request.input.conditions(Self::NAME, keys);
     }
 
+    fn further_grants(_call: &Call, request: &UpdateRequest) -> Vec<(&'static str, Arn)> {
+        pass_role(request.input.role_arn.as_ref())
+    }
+
     async fn handle(ctx: &Arc<Context>, call: &Call, request: UpdateRequest) -> Result<Value, AwsError> {
+        let (policy, policy_during_update) = request.input.policies(ctx, call).await?;
+        let parent = nesting::calling_stack(ctx, call).await?;
         ctx.commit(call, || async {
             let missing = || invalid(format!("Stack [{}] does not exist", request.stack_name));
             let mut stored = ctx.find_stack(call, &request.stack_name).await?.ok_or_else(missing)?;
             let (plan, template) = request.input.plan(ctx, call, Some(&stored.record.plan)).await?;
             ctx.authorize_tag_removal(call, Self::NAME, &stored.record, &plan)?;
+            if stored.record.policy.is_some() && request.input.has_policy() {
+                ctx.authorize(call, "cloudformation:SetStackPolicy", &stored.record, &|_| {})?;
+            }
             let (stack, response) = (&stored.record, json!({"StackId": stored.record.arn()}));
             let options = request.input.options(ctx, &stack.options);
             let refusal = match check_updatable(stack) {
@@ -204,14 +230,17 @@ impl ResourceOperation for UpdateStack {
                 };
             }
             let now = ctx.clock.unix_ms();
-            start_update(&mut stored.record, call, now, plan, options);
-            stored.record.token.clone_from(&request.client_request_token);
-            stored.record.retains_except_on_create = ctx.if_storable(request.retain_except_on_create);
-            Ok(Change {
-                compares: vec![stored.unchanged()],
-                ops: vec![stored.put()?, stored.record.event(now)?],
-                response,
-            })
+            let stack = &mut stored.record;
+            start_update(stack, now, plan, options);
+            stack.token.clone_from(&request.client_request_token);
+            stack.retains_except_on_create = ctx.if_storable(request.retain_except_on_create);
+            stack.policy_during_update.clone_from(&policy_during_update);
+            stack.policy = policy.clone().or(stack.policy.take());
+            if let Some(parent) = &parent {
+                (stack.update.is_part_of_parents, stack.role_arn) = (true, parent.role_arn.clone());
+            }
+            ctx.set_permissions(call, stack, request.input.role_arn.as_ref()).await?;
+            Ok(Change { compares: vec![stored.unchanged()], ops: stored.record.put_with_event(now)?, response })
         })
         .await
     }
@@ -233,18 +262,23 @@ pub struct DeleteStack;
 
 impl ResourceOperation for DeleteStack {
     operation!(DeleteStack, DeleteRequest, Access::Write, STACK);
-    const CONDITION_KEYS: &'static [&'static str] = &[ROLE_ARN];
+    const CONDITION_KEYS: &'static [&'static str] = &[PASSED_TO_SERVICE, ROLE_ARN];
+    const FURTHER_ACTIONS: &'static [&'static str] = &[PASS_ROLE];
 
     fn name(request: &DeleteRequest) -> &str {
         &request.stack_name
     }
 
     fn conditions(request: &DeleteRequest, keys: &mut ConditionKeys) {
-        set_key(keys, ROLE_ARN, request.role_arn.as_ref());
+        set_role_keys(keys, request.role_arn.as_ref());
+    }
+
+    fn further_grants(_call: &Call, request: &DeleteRequest) -> Vec<(&'static str, Arn)> {
+        pass_role(request.role_arn.as_ref())
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DeleteRequest) -> Result<Value, AwsError> {
-        refuse_role(request.role_arn.as_ref())?;
+        let parent = nesting::calling_stack(ctx, call).await?;
         ctx.commit(call, || async {
             let unchanged = Change { compares: vec![], ops: vec![], response: json!({}) };
             let Some(mut stored) = ctx.find_stack(call, &request.stack_name).await? else { return Ok(unchanged) };
@@ -252,7 +286,12 @@ impl ResourceOperation for DeleteStack {
             if stack.status.starts_with("DELETE_") && stack.status != "DELETE_FAILED" {
                 return Ok(unchanged);
             }
-            if stack.is_protected {
+            // A nested stack has the protection of its root, except from its parent.
+            let root = match stack.nesting.as_ref().filter(|_| parent.is_none()) {
+                Some(nesting) => ctx.find_stack(call, &nesting.root).await?,
+                None => None,
+            };
+            if stack.is_protected || root.is_some_and(|root| root.record.is_protected) {
                 let message =
                     format!("Stack [{}] cannot be deleted while TerminationProtection is enabled", stack.name);
                 return Err(invalid(message));
@@ -270,7 +309,7 @@ impl ResourceOperation for DeleteStack {
                 let started = canceled.event(now - 1)?;
                 stack.reason = format!("Export {export} cannot be deleted as it is in use by {importer}");
                 (canceled.status, canceled.reason) = (stack.status.clone(), stack.reason.clone());
-                let ops = vec![started, canceled.event(now)?, stored.put()?];
+                let ops = [started, canceled.event(now)?, vec![stored.put()?]].concat();
                 return Ok(Change { compares: vec![stored.unchanged()], ops, response: json!({}) });
             }
             stack.retained.clone_from(&request.retain_resources);
@@ -280,13 +319,16 @@ impl ResourceOperation for DeleteStack {
             }
             stack.deletion_mode = ctx.if_storable(request.deletion_mode.clone());
             stack.token.clone_from(&request.client_request_token);
-            stack.caller = StoredCaller::from(&*call.principal);
+            if let Some(parent) = &parent {
+                stack.role_arn.clone_from(&parent.role_arn);
+            }
+            ctx.set_permissions(call, stack, request.role_arn.as_ref()).await?;
             stack.started_unix_ms = now;
             stack.reason = "User Initiated".to_owned();
             // A stack under review has no resources yet.
             let is_new = stack.status == "REVIEW_IN_PROGRESS";
             stack.status = if is_new { "DELETE_COMPLETE" } else { "DELETE_IN_PROGRESS" }.to_owned();
-            let mut ops = vec![stack.event(now)?];
+            let mut ops = stack.event(now)?;
             match is_new {
                 true => ops.extend(archive(stack, now)?),
                 false => ops.push(stored.put()?),

@@ -2,7 +2,8 @@
 
 use crate::SERVICE;
 use crate::context::Context;
-use crate::tasks::{ExecuteStacks, ExpireDeletedStacks};
+use crate::record::NOTIFICATIONS;
+use crate::tasks::{ExecuteStacks, ExpireDeletedStacks, PublishEvents};
 use breakwater_resources::Platform;
 use std::sync::Arc;
 
@@ -10,5 +11,6 @@ pub fn start(platform: &Platform) {
     let context = Arc::new(Context::new(platform));
     platform.tasks.spawn(ExecuteStacks(context.clone()));
     platform.tasks.spawn(ExpireDeletedStacks(context.clone()));
+    platform.tasks.spawn(PublishEvents { ctx: context.clone(), pending: platform.mirror(NOTIFICATIONS) });
     platform.mount(&SERVICE, &context);
 }

@@ -67,6 +67,12 @@ impl Worker {
         }
     }
 
+    /// Records the resource as rolled back, without a call.
+    pub async fn skip(mut self, properties: Properties) -> Result<(), Stop> {
+        self.resource.properties = Value::Object(properties).to_string();
+        self.set_status("UPDATE_COMPLETE", "Resource skipped during UpdateRollback").await
+    }
+
     /// Sends what differs, and returns the attributes. Sets `is_changed` once a call may have changed the resource.
     async fn apply(
         &self,

@@ -156,6 +156,10 @@ impl Workers {
                     if execution.is_interrupted() {
                         self.interrupt(Stop::Retry);
                     }
+                    execution.poll_triggers().await;
+                    if execution.abort_reason.is_some() {
+                        self.cancel_creations();
+                    }
                 }
             }
         }
@@ -174,7 +178,7 @@ async fn store(execution: &mut Execution, saves: Vec<Save>) -> Result<(), Stop> 
         resource.reason = masking::masked(&execution.secrets, resource.reason);
         if has_event {
             let properties = masking::masked_properties(&execution.secrets, &resource);
-            events.push(execution.stack.resource_event(&resource, properties).map_err(|_| Stop::Retry)?);
+            events.extend(execution.stack.resource_event(&resource, properties).map_err(|_| Stop::Retry)?);
         }
         execution.set_details(&resource.suffix, details);
         execution.stack.resources[index] = resource;

@@ -10,10 +10,12 @@ mod keys;
 mod rds;
 mod s3;
 mod sns;
+mod stack;
 #[cfg(test)]
 mod tests;
 mod update;
 
+pub use stack::STACK;
 pub use update::Update;
 
 use crate::comparison::Comparison;
@@ -64,6 +66,11 @@ pub enum Id {
 /// Provisions a type that isn't a fixed sequence of calls. Each method is called again if the leader changes before its
 /// outcome is recorded.
 pub trait Handler: Sync {
+    /// Whether an update of the stack, and its rollback, update the resource even if its properties are unchanged.
+    fn is_always_updated(&self) -> bool {
+        false
+    }
+
     /// Sets the physical id, and returns the attributes.
     fn create<'w>(&self, worker: &'w mut Worker, properties: &'w Properties) -> BoxFuture<'w, Result<Value, Stop>>;
 
@@ -168,6 +175,7 @@ const DEFAULT: Kind = Kind {
 
 static KINDS: &[&Kind] = &[
     &DEFAULT,
+    &STACK,
     &caches::CLUSTER,
     &caches::PARAMETER_GROUP,
     &caches::REPLICATION_GROUP,
@@ -211,6 +219,10 @@ impl Kind {
             Id::Given(id) => Some(id(properties)),
             Id::Created(_) => None,
         }
+    }
+
+    pub fn is_always_updated(&self) -> bool {
+        self.handler.is_some_and(|handler| handler.is_always_updated())
     }
 
     pub fn schema(&self) -> &'static Schema {

@@ -22,7 +22,7 @@ impl Task for ExecuteStacks {
 
     async fn run_once(&self, pass: &Pass, (): &mut ()) -> Result<(), TaskError> {
         for stack in pass.decode_all::<Stack>(&self.0.mirror.scan_prefix(PREFIX)) {
-            if stack.record.is_in_progress() {
+            if stack.record.has_work() {
                 let work = Execution::run(self.0.clone(), pass.leadership().clone(), stack.key.clone());
                 pass.spawn_worker("task.stack", stack.id(), work);
             }
