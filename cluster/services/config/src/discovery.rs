@@ -5,7 +5,7 @@ mod reader;
 
 use crate::prelude::*;
 use crate::record::{Item, Relationship, Status};
-use crate::resource_types::{self, Draft, Link, Resource, ResourceType, Source, Target};
+use crate::resource_types::{Draft, Link, Resource, ResourceType, Target};
 use breakwater_resources::Client;
 use breakwater_types::{Formats, Scope, formats};
 use json::{select, texts};
@@ -153,33 +153,6 @@ fn into_item(
     }
 }
 
-/// Returns the item that a scan would record for a description in the spelling of the service's API, if the calls for
-/// its supplementary entries returned `responses`, by operation. It has no relationships. Returns None if the type
-/// isn't recorded.
-pub fn item_of(
-    scope: &Scope,
-    kind: &str,
-    description: Value,
-    responses: &BTreeMap<&'static str, Value>,
-    now_unix_ms: i64,
-) -> Option<Item> {
-    let kind = resource_types::all().iter().find(|recorded| recorded.name == kind)?;
-    let extras = kind.extras.iter().filter_map(|extra| match extra {
-        (Target::Entry(name), Source::Call(query)) => Some((*name, *query)),
-        _ => None,
-    });
-    let entries = kind.supplementary.iter().copied().chain(extras).filter_map(|(name, query)| {
-        Some((name, reader::result(query, reader::converted(query, responses.get(query.operation)?))?))
-    });
-    // A table's id is the element of its list, and its name in its description.
-    let id = text_at(&description, if kind.id.is_empty() { "/TableName" } else { kind.id }).unwrap_or_default();
-    let arn = arn(scope, kind, &id, &description);
-    let mut draft =
-        Draft { configuration: description, supplementary: entries.collect(), now_unix_ms, ..Draft::default() };
-    (kind.adjust)(&mut draft);
-    Some(into_item(kind, (&id, arn), draft, None, true))
-}
-
 /// Adds the extras and the relationships of a type to a draft.
 async fn read_optional(
     kind: &ResourceType,
@@ -235,22 +208,6 @@ fn stored_form(kind: &ResourceType, mut value: Value, is_upgraded: bool) -> Stri
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_description_and_its_settings_become_an_item() {
-        let scope = Scope::new("111122223333".parse().unwrap(), "us-east-1".parse().unwrap());
-        let logging = json!({"LoggingEnabled": {"TargetBucket": "logs", "TargetPrefix": "a/"}});
-        let responses = BTreeMap::from([("GetBucketLogging", logging)]);
-        let bucket = item_of(&scope, "AWS::S3::Bucket", json!({"Name": "photos"}), &responses, 0).unwrap();
-        let entry = json!({"destinationBucketName": "logs", "logFilePrefix": "a/"}).to_string();
-        assert_eq!(bucket.supplementary, [("BucketLoggingConfiguration".to_owned(), entry)].into());
-
-        let description = json!({"VolumeId": "vol-1", "CreateTime": 60, "Tags": [{"Key": "a", "Value": "b"}]});
-        let volume = item_of(&scope, "AWS::EC2::Volume", description, &responses, 0).unwrap();
-        assert_eq!(volume.arn, "arn:aws:ec2:us-east-1:111122223333:volume/vol-1");
-        assert_eq!((volume.created_unix_ms, volume.tags["a"].as_str()), (Some(60_000), "b"));
-        assert!(volume.configuration.contains(r#""createTime":"1970-01-01T00:01:00"#), "{}", volume.configuration);
-    }
 
     #[test]
     fn tags_are_read_in_each_spelling() {

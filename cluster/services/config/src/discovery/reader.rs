@@ -24,12 +24,12 @@ fn is_absent(e: &AwsError) -> bool {
 }
 
 /// Returns the converted matches of a query in one response.
-pub fn converted(query: Query, response: &Value) -> Vec<Value> {
+fn converted(query: Query, response: &Value) -> Vec<Value> {
     select(response, query.path).into_iter().cloned().map(query.convert).filter(|value| !value.is_null()).collect()
 }
 
 /// Returns the list of the matches, or the only match if the query's path has no `*`.
-pub fn result(query: Query, mut matches: Vec<Value>) -> Option<Value> {
+fn result(query: Query, mut matches: Vec<Value>) -> Option<Value> {
     if query.path.contains('*') { Some(matches.into()) } else { matches.pop() }
 }
 

@@ -8,9 +8,6 @@ const fn setting(operation: &'static str, path: &'static str) -> Query {
     query("s3", operation, path).with(|bucket| json!({"Bucket": bucket.id}))
 }
 
-const LOGGING: Query = setting("GetBucketLogging", "/LoggingEnabled")
-    .map(|logging| json!({"DestinationBucketName": logging["TargetBucket"], "LogFilePrefix": logging["TargetPrefix"]}));
-
 pub static TYPES: &[ResourceType] = &[ResourceType {
     name: "AWS::S3::Bucket",
     list: Some(query("s3", "ListBuckets", "/Buckets/*")),
@@ -27,7 +24,6 @@ pub static TYPES: &[ResourceType] = &[ResourceType {
     is_original: true,
     extras: &[
         (Target::Entry("BucketLifecycleConfiguration"), Source::Call(setting("GetBucketLifecycleConfiguration", ""))),
-        (Target::Entry("BucketLoggingConfiguration"), Source::Call(LOGGING)),
         // A change of an alarm isn't worth reading every bucket again, so this waits for the next scan.
         (Target::Entry("Alarms"), Source::Join(ALARMS, "/Dimensions/*/Value", "/Name")),
     ],
