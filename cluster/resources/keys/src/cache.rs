@@ -98,7 +98,7 @@ impl Entries {
 
 /// [`ServiceKeys::generate`] and [`ServiceKeys::decrypt`], with their results cached for each requester.
 ///
-/// Pass a key that [`ServiceKeys::resolve`] has just returned: then disabling it, or changing its policy, takes effect
+/// Pass a key that has just been resolved: then disabling it, or changing its policy, takes effect
 /// at once.
 pub struct DataKeyCache {
     keys: ServiceKeys,

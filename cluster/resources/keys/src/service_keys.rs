@@ -4,7 +4,7 @@ use crate::data_key::DataKey;
 use crate::service_call::{Authority, KeyUse, ServiceCall, grantee};
 use breakwater_aws::{AwsError, Call, Recorder};
 use breakwater_build::boxed;
-use breakwater_kms_contract::record::{GrantRecord, grant_key, grants_prefix};
+use breakwater_kms_contract::record::{GrantRecord, alias_key, grant_key, grants_prefix, key_key};
 use breakwater_kms_contract::spec::{Algorithm, KeySpec, KeyUsage};
 use breakwater_kms_contract::{EncryptionContext, Key, Keys};
 use breakwater_meta::records::from_stored;
@@ -76,6 +76,33 @@ impl ServiceKeys {
             return self.keys.of_service(account, self.service, deadline).await;
         };
         self.keys.catch_up(deadline).await?;
+        self.usable(account, name)
+    }
+
+    /// Like [`Self::resolve`], for every request of a data plane. It sees every earlier change of the key and its alias,
+    /// but not of its grants. It reads just those records, because catching up waits for the mirror's next response
+    /// whenever anything else in the control store has changed.
+    #[boxed]
+    pub async fn resolve_without_grants(
+        &self,
+        account: &AccountId,
+        name: Option<&str>,
+        deadline: Instant,
+    ) -> Result<Arc<Key>, AwsError> {
+        let Some((name, key)) = name.and_then(|name| Some((name, self.keys.named(account, name).ok()?))) else {
+            return self.resolve(account, name, deadline).await;
+        };
+        let alias = name.split_once("alias/").map(|(_, alias)| alias_key(&key.account, alias));
+        for record in alias.into_iter().chain([key_key(&key.account, &key.record.id)]) {
+            let stored = self.meta.get(&record, deadline).await.map_err(AwsError::unavailable)?;
+            if stored.map(|entry| entry.mod_revision) != self.keys.mirror.get(&record).map(|entry| entry.mod_revision) {
+                return self.resolve(account, Some(name), deadline).await;
+            }
+        }
+        self.usable(account, name)
+    }
+
+    fn usable(&self, account: &AccountId, name: &str) -> Result<Arc<Key>, AwsError> {
         let key = self.keys.named(account, &name.chars().take(KEY_NAME_CHARS_MAX).collect::<String>())?;
         key.must_be_usable(KeyUsage::EncryptDecrypt, "GenerateDataKey")?;
         if key.record.spec != KeySpec::SymmetricDefault {

@@ -95,7 +95,7 @@ impl Context {
         deadline: Instant,
     ) -> Result<Option<Arc<Key>>, AwsError> {
         let Some(key_id) = topic.key_id() else { return Ok(None) };
-        self.keys.resolve(&scope.account, Some(key_id), deadline).await.map(Some)
+        self.keys.resolve_without_grants(&scope.account, Some(key_id), deadline).await.map(Some)
     }
 
     /// Returns the data key for a publisher's messages. As at AWS, it needs `kms:GenerateDataKey` and `kms:Decrypt`.
@@ -121,7 +121,7 @@ impl Context {
         let account = &message.scope.account;
         // This reads only the mirror, so deliveries that wait for a disabled key don't load the control store.
         self.keys.keys.named(account, key_arn)?.must_be_enabled()?;
-        let key = self.keys.resolve(account, Some(key_arn), deadline).await?;
+        let key = self.keys.resolve_without_grants(account, Some(key_arn), deadline).await?;
         let actor = Actor::Service(ServiceCall { authority: Authority::Earlier, account, deadline });
         let context = encryption_context(&Namespace(&message.scope).topic_arn(&message.topic));
         let data_key = self.data_keys.decrypt(actor, &key, &context, wrapped_key).await?;

@@ -19,7 +19,9 @@ use crate::record::{Encryption, KeySource, WrappedKey};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use breakwater_build::boxed;
 use breakwater_service_keys::{Actor, Authority, EncryptionContext, Key, ServiceCall};
+use breakwater_types::AccountId;
 use request::{KmsRequest, Requested};
+use tokio::time::Instant;
 
 const HEADER: &str = "x-amz-server-side-encryption";
 const ARN_CONTEXT_KEY: &str = "aws:s3:arn";
@@ -129,8 +131,8 @@ impl Context {
                 self.check_upgraded()?;
                 check_signature_version(call)?;
                 // As at AWS, an alias or a bare id means a key of the requester's account, even in a bucket's default.
-                let key = self.keys.resolve(&call.scope.account, request.key_id.as_deref(), call.deadline).await;
-                self.generate(Actor::Caller(call), &*key.map_err(from_kms)?, request).await.map(Some)
+                let key = self.resolve_key(&call.scope.account, request.key_id.as_deref(), call.deadline).await?;
+                self.generate(Actor::Caller(call), &key, request).await.map(Some)
             }
         }
     }
@@ -146,7 +148,7 @@ impl Context {
         let Requested::Kms(request) = Requested::of(members, None, bucket, key)? else { return Ok(None) };
         self.check_upgraded()?;
         let deadline = call.deadline;
-        let key = self.keys.resolve(&bucket.account, request.key_id.as_deref(), deadline).await.map_err(from_kms)?;
+        let key = self.resolve_key(&bucket.account, request.key_id.as_deref(), deadline).await?;
         // The policy of `aws/s3` can't be changed. It admits whatever writes to the account's buckets through S3.
         let authority = match key.record.service.as_deref() {
             Some("s3") if key.account == bucket.account => Authority::Earlier,
@@ -154,6 +156,15 @@ impl Context {
         };
         let actor = Actor::Service(ServiceCall { authority, account: sender.account, deadline });
         self.generate(actor, &key, request).await.map(Some)
+    }
+
+    async fn resolve_key(
+        &self,
+        account: &AccountId,
+        name: Option<&str>,
+        deadline: Instant,
+    ) -> Result<Arc<Key>, AwsError> {
+        self.keys.resolve_without_grants(account, name, deadline).await.map_err(from_kms)
     }
 
     async fn generate(&self, actor: Actor<'_>, key: &Key, request: KmsRequest) -> Result<ObjectKey, AwsError> {
@@ -191,9 +202,8 @@ impl Context {
             }
         };
         check_signature_version(call)?;
-        let key = self.keys.resolve(&call.scope.account, Some(&wrapped.key_arn), call.deadline).await;
-        let (key, actor) = (key.map_err(from_kms)?, Actor::Caller(call));
-        let context = EncryptionContext(wrapped.context.clone());
+        let key = self.resolve_key(&call.scope.account, Some(&wrapped.key_arn), call.deadline).await?;
+        let (actor, context) = (Actor::Caller(call), EncryptionContext(wrapped.context.clone()));
         if wrapped.is_bucket_key {
             let cached =
                 self.bucket_keys.decrypt(actor, &key, &context, &wrapped.ciphertext).await.map_err(from_kms)?;
