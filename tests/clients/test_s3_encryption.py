@@ -20,6 +20,7 @@ from stack_templates import Stack, resource
 
 MIB = 1 << 20
 CONTENTS = random.Random(1).randbytes(5 * MIB + 100)
+KEY_DIGEST = b64encode(hashlib.md5(b"a" * 32).digest()).decode()
 ANY_S3 = allow("s3:*", "*")
 
 
@@ -27,7 +28,7 @@ ANY_S3 = allow("s3:*", "*")
 def s3(session):
     """Uses TLS, which SSE-C requires."""
     endpoint = session.client("s3").meta.endpoint_url.replace("http:", "https:")
-    return session.client("s3", endpoint_url=endpoint, config=ONCE)
+    return session.client("s3", endpoint_url=endpoint, verify=session._session.get_scoped_config()["ca_bundle"], config=ONCE)
 
 
 @pytest.fixture
@@ -197,7 +198,10 @@ def test_a_multipart_upload_is_encrypted_under_a_policy_that_requires_it(s3, buc
     copied = s3.upload_part_copy(**upload, PartNumber=2, **copy)
     assert [response[marker] for response in (created, sent, copied)] == [first[marker]] * 3
     assert hashlib.md5(CONTENTS).hexdigest() not in sent["ETag"]
-    parts = [{key: part[key] for key in ("PartNumber", "ETag", "ChecksumCRC32")} for part in s3.list_parts(**upload)["Parts"]]
+    # boto3 doesn't encode the key of ListParts.
+    encoded = {"SSECustomerKey": b64encode(b"a" * 32).decode(), "SSECustomerKeyMD5": KEY_DIGEST} if later else {}
+    listed = s3.list_parts(**upload | encoded)["Parts"]
+    parts = [{key: part[key] for key in ("PartNumber", "ETag", "ChecksumCRC32")} for part in listed]
     assert [part["ChecksumCRC32"] for part in parts] == [crc32(CONTENTS), crc32(b"234")]
     completion = {**upload, "MultipartUpload": {"Parts": parts}, "ChecksumCRC32": crc32(CONTENTS + b"234")}
     completed = s3.complete_multipart_upload(**completion)
@@ -211,14 +215,13 @@ def test_a_multipart_upload_is_encrypted_under_a_policy_that_requires_it(s3, buc
 def test_an_object_under_a_clients_key_needs_that_key_and_tls(session, s3, bucket):
     target, copy, mine = {"Bucket": bucket, "Key": "k"}, {"Bucket": bucket, "Key": "copy"}, customer_key("a")
     put = s3.put_object(**target, Body=b"secret", **mine)
-    digest = b64encode(hashlib.md5(b"a" * 32).digest()).decode()
     for response in put, s3.head_object(**target, **mine), s3.get_object(**target, **mine):
-        assert (response["SSECustomerAlgorithm"], response["SSECustomerKeyMD5"]) == ("AES256", digest)
+        assert (response["SSECustomerAlgorithm"], response["SSECustomerKeyMD5"]) == ("AES256", KEY_DIGEST)
         assert "ServerSideEncryption" not in response
     for client, members, code in [
         (s3, {}, "InvalidRequest"),
         (s3, customer_key("b"), "AccessDenied"),
-        (s3, mine | {"SSECustomerKey": b64encode(b"b" * 32).decode(), "SSECustomerKeyMD5": digest}, "InvalidArgument"),
+        (s3, mine | {"SSECustomerKey": b64encode(b"b" * 32).decode(), "SSECustomerKeyMD5": KEY_DIGEST}, "InvalidArgument"),
         (s3, mine | {"SSECustomerKey": "short"}, "InvalidArgument"),
         (s3, mine | {"SSECustomerAlgorithm": "DES"}, "InvalidEncryptionAlgorithmError"),
         (session.client("s3"), mine, "InvalidArgument"),
@@ -265,7 +268,9 @@ def test_a_stack_sets_a_default_and_blocks_clients_keys(session, s3, new_key):
 
 
 @long_only
-def test_the_largest_request_can_be_encrypted(s3, bucket):
+def test_the_largest_request_can_be_encrypted(session, bucket):
+    # Over TLS boto3 sends chunks, whose framing counts towards the limit.
+    s3 = session.client("s3", config=ONCE)
     target, contents = {"Bucket": bucket, "Key": "k"}, random.Random(2).randbytes(64 * MIB)
     s3.put_object(**target, Body=contents, ServerSideEncryption="aws:kms")
     assert read(s3, **target) == contents

@@ -17,7 +17,9 @@ pub const REQUEST_KEYS: &[&str] = &[
     "s3:x-amz-content-sha256",
 ];
 const BUCKET_TAG: &str = "s3:BucketTag/${TagKey}";
+const ENCRYPTION: &str = "s3:x-amz-server-side-encryption";
 pub const IF_MATCH: &str = "s3:if-match";
+const KMS_KEY_ID: &str = "s3:x-amz-server-side-encryption-aws-kms-key-id";
 const OBJECT_CREATION: &str = "s3:ObjectCreationOperation";
 const REQUEST_TAG_KEYS: &str = "s3:RequestObjectTagKeys";
 pub const VERSION_ID: &str = "s3:VersionId";
@@ -34,8 +36,8 @@ const MEMBER_KEYS: &[(&str, &str)] = &[
     ("s3:x-amz-grant-read-acp", "GrantReadACP"),
     ("s3:x-amz-grant-write-acp", "GrantWriteACP"),
     ("s3:x-amz-metadata-directive", "MetadataDirective"),
-    ("s3:x-amz-server-side-encryption", "ServerSideEncryption"),
-    ("s3:x-amz-server-side-encryption-aws-kms-key-id", "SSEKMSKeyId"),
+    (ENCRYPTION, "ServerSideEncryption"),
+    (KMS_KEY_ID, "SSEKMSKeyId"),
     ("s3:x-amz-storage-class", "StorageClass"),
     ("s3:x-amz-website-redirect-location", "WebsiteRedirectLocation"),
 ];
@@ -69,6 +71,11 @@ const fn with_member_keys(mut names: Names, members: &Members, mut keys: &[(&'st
     names
 }
 
+/// Whether an operation uploads a part or completes an upload.
+pub const fn adds_to_upload<T: OnBucket>() -> bool {
+    T::ACTION.eq_ignore_ascii_case("s3:PutObject") && T::MEMBERS.has("UploadId")
+}
+
 /// Derives the keys that an operation can set from its declaration.
 pub const fn keys_of<T: OnBucket>() -> Names {
     let members = T::MEMBERS;
@@ -80,7 +87,8 @@ pub const fn keys_of<T: OnBucket>() -> Names {
         .with_if(members.has("Key") && members.has("Tagging"), &["s3:RequestObjectTag/${TagKey}", REQUEST_TAG_KEYS])
         .with_if(T::ACTION.eq_ignore_ascii_case("s3:PutObject"), &[OBJECT_CREATION])
         .with_if(members.has("VersionId") || is_copy || is_batch, &[VERSION_ID])
-        .with_if(is_batch, &[IF_MATCH]);
+        .with_if(is_batch, &[IF_MATCH])
+        .with_if(adds_to_upload::<T>(), &[ENCRYPTION, KMS_KEY_ID]);
     let names = with_member_keys(names, members, MEMBER_KEYS);
     if matches!(T::ACCESS, Access::Write) { with_member_keys(names, members, WRITE_MEMBER_KEYS) } else { names }
 }

@@ -368,6 +368,10 @@ impl OnBucket for CompleteMultipartUpload {
 
 fn completion_response(bucket: &Bucket, key: &str, object: &Object) -> Value {
     let mut response = write_response(bucket, key, object);
+    if let Value::Object(members) = &mut response {
+        // Unlike those of other writes, this response has no members for SSE-C.
+        members.remove("SSECustomerAlgorithm");
+    }
     response["Bucket"] = json!(bucket.name);
     response["Key"] = json!(key);
     response["Location"] = json!(format!("/{}/{key}", bucket.name));

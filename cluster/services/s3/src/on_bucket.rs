@@ -267,7 +267,7 @@ impl<T: OnBucket> Operation for Adapter<T> {
         let object = T::LOADS_OBJECT.then(|| (&*input.key, input.version.as_deref()));
         let owner = input.members.get("ExpectedBucketOwner");
         let target = Target::load(ctx, call, T::NAME, name, owner, object).await?;
-        if T::ACTION == "s3:PutObject" && T::MEMBERS.has("UploadId") {
+        if conditions::adds_to_upload::<T>() {
             let id = input.members.get("UploadId").and_then(Value::as_str).unwrap_or_default();
             input.upload_members = ctx.policy_members(call, &target.bucket, (&input.key, id)).await?;
         }

@@ -24,6 +24,12 @@ def create(account: Account) -> Fixtures:
         tagging |= {key: object_tags, ("PutObjectTagging", key): {"Tagging": {"TagSet": TAGS}}}
     for key in ("aws:RequestTag/${TagKey}", "aws:TagKeys"):
         tagging["CreateBucket", key] = {"CreateBucketConfiguration": {"Tags": TAGS}}
+    # The later requests of an upload get these keys from its first one.
+    encrypted = s3.create_multipart_upload(
+        Bucket=bucket, Key="encrypted", ServerSideEncryption="aws:kms", SSEKMSKeyId="alias/aws/s3")["UploadId"]
+    encryption: dict[Any, Members] = {
+        (operation, f"s3:x-amz-server-side-encryption{suffix}"): {"Key": "encrypted", "UploadId": encrypted}
+        for operation in ("CompleteMultipartUpload", "UploadPart", "UploadPartCopy") for suffix in ("", "-aws-kms-key-id")}
     return Fixtures(
         [
             Resource("bucket", arn, {"Bucket": bucket}, tag_keys=(RESOURCE_TAG, "s3:BucketTag/${TagKey}")),
@@ -37,6 +43,7 @@ def create(account: Account) -> Fixtures:
             "PutBucketVersioning": {"VersioningConfiguration": {"Status": "Enabled"}},
         },
         key_members={
+            **encryption,
             **tagging,
             "s3:locationconstraint": {"CreateBucketConfiguration": {"LocationConstraint": "eu-west-1"}},
             "s3:VersionId": {
