@@ -21,6 +21,7 @@ mod remediation;
 mod resource_types;
 mod retention;
 mod rules;
+mod select;
 mod start;
 mod tasks;
 mod writer;
@@ -91,6 +92,7 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<remediation::configurations::PutRemediationConfigurations>(),
     resource_entry::<remediation::exceptions::PutRemediationExceptions>(),
     resource_entry::<retention::PutRetentionConfiguration>(),
+    resource_entry::<select::SelectResourceConfig>(),
     resource_entry::<rules::StartConfigRulesEvaluation>(),
     resource_entry::<recorder::StartConfigurationRecorder>(),
     resource_entry::<remediation::executions::StartRemediationExecution>(),

@@ -1,0 +1,58 @@
+//! SelectResourceConfig: advanced queries over the current configuration items.
+
+use crate::delivery::published_item;
+use crate::items::{describe_item, is_newest};
+use crate::prelude::*;
+use crate::record::{Item, Status};
+use crate::resource_types::ACCOUNT_TYPE;
+use breakwater_config_queries::{Query, Results};
+use breakwater_types::Scope;
+
+/// Returns an item with the properties that queries know.
+fn document(scope: &Scope, item: &Item) -> Value {
+    let (mut document, mut published) = (describe_item(scope, item), published_item(scope, item));
+    for name in ["configuration", "supplementaryConfiguration", "configurationItemCaptureTime", "resourceCreationTime"]
+    {
+        document[name] = published[name].take();
+    }
+    let tag = |(key, value): (&String, &String)| json!({"key": key, "value": value, "tag": format!("{key}={value}")});
+    document["tags"] = item.tags.iter().map(tag).collect();
+    document
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct SelectRequest {
+    expression: String,
+    limit: Option<usize>,
+    next_token: Option<String>,
+}
+
+pub struct SelectResourceConfig;
+
+impl ResourceOperation for SelectResourceConfig {
+    operation!(SelectResourceConfig, SelectRequest, Access::Read);
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: SelectRequest) -> Result<Value, AwsError> {
+        let query =
+            Query::parse(&request.expression).map_err(|e| error("InvalidExpressionException", e.to_string()))?;
+        let items: Vec<Item> = ctx.store().all(call, &Keys(&call.scope).items(None)).await?;
+        let (fields, scope) = (query.field_names(), call.scope.clone());
+        let run = move || {
+            let mut results = Results::new(&query);
+            for item in items.into_iter().filter(is_newest()) {
+                if item.status != Status::Deleted && item.kind != ACCOUNT_TYPE {
+                    results.add(&document(&scope, &item));
+                }
+            }
+            results.into_rows()
+        };
+        let rows = tokio::task::spawn_blocking(run).await.map_err(AwsError::internal)?;
+        let numbered = rows.into_iter().enumerate().map(|(number, row)| (format!("{number:09}"), row)).collect();
+        let page = page(numbered, request.limit, request.next_token.as_deref())?;
+        let mut response = API.page_response("Results", page, |row| row.to_string().into());
+        response["QueryInfo"] =
+            json!({"SelectFields": Vec::from_iter(fields.iter().map(|name| json!({"Name": name})))});
+        Ok(response)
+    }
+}
