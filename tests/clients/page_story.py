@@ -20,6 +20,10 @@ def commands(page: str, profile: str, endpoint: str) -> list[pages.Command]:
 
 
 def run_page(session: Any, page: str) -> None:
+    run_commands(page, commands(page, session.profile_name, session.client("ec2").meta.endpoint_url))
+
+
+def run_commands(page: str, steps: list[pages.Command]) -> None:
     folder, aws = machine.new_folder(), pathlib.Path.home() / ".aws"
     environment = {
         "AWS_CONFIG_FILE": str(aws / "config"),
@@ -30,6 +34,5 @@ def run_page(session: Any, page: str) -> None:
         "PATH": f"{pathlib.Path(sys.executable).parent}:{os.environ['PATH']}",
     }
     stop_jobs = pages.Command(0, "trap 'jobs -p | xargs -r kill' EXIT\n")
-    steps = [stop_jobs, *commands(page, session.profile_name, session.client("ec2").meta.endpoint_url)]
-    if failure := machine.run_in(folder, page, steps, ["bash", "page.sh"], environment):
+    if failure := machine.run_in(folder, page, [stop_jobs, *steps], ["bash", "page.sh"], environment):
         pytest.fail(failure, pytrace=False)
