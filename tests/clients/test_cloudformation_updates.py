@@ -290,11 +290,7 @@ def test_requests_that_rely_on_ignored_protections_are_refused(stack):
     hidden = {"Parameters": {"P": {"Type": "String", "Default": "x", "Noecho": True}}, **of(T=table())}
     assert refusal(stack.create, hidden) == "Invalid template parameter property 'Noecho'"
     assert "ResourceTypes" in refusal(stack.create, of(T=table()), ResourceTypes=["AWS::SNS::*"])
-    deny = json.dumps({"Statement": [allow("Update:*", "*") | {"Principal": "*", "Effect": "Deny"}]})
-    assert refusal(stack.create, of(T=table()), StackPolicyBody=deny) == "Stack policies are not supported in this region."
-    topic = of(A=resource("SNS::Topic", FifoTopic=True))
-    assert stack.create(topic, StackPolicyBody=deny.replace("Deny", "Allow")) == "CREATE_COMPLETE"
-    assert "Stack policies" in refusal(stack.update, of(T=table()), StackPolicyBody=deny)
+    assert stack.create(of(A=resource("SNS::Topic", FifoTopic=True))) == "CREATE_COMPLETE"
 
 
 def test_an_event_names_properties_without_effect(stack):

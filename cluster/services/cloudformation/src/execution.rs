@@ -34,6 +34,11 @@ impl From<TemplateError> for Stop {
     }
 }
 
+/// The point is reached in a task of its own, so that a crash there doesn't count as one that the stack has caused.
+async fn fault_point(name: &'static str) -> Result<(), Stop> {
+    tokio::spawn(async move { faults::point(name).ok() }).await.ok().flatten().ok_or(Stop::Retry)
+}
+
 pub struct Execution {
     pub ctx: Arc<Context>,
     leadership: Leadership,
@@ -101,13 +106,13 @@ impl Execution {
     }
 
     async fn write(&mut self, ops: Vec<Op>) -> Result<(), Stop> {
-        faults::point(BEFORE_SAVE_POINT).map_err(|_| Stop::Retry)?;
+        fault_point(BEFORE_SAVE_POINT).await?;
         let unchanged = Compare::ModRevision(self.key.clone(), self.revision);
         let txn = Txn { compares: vec![unchanged], success: ops, failure: vec![] };
         match self.ctx.meta.txn(txn, Instant::now() + STORE_TIMEOUT).await {
             Ok(outcome) if outcome.succeeded => {
                 self.revision = outcome.revision;
-                faults::point(AFTER_SAVE_POINT).map_err(|_| Stop::Retry)
+                fault_point(AFTER_SAVE_POINT).await
             }
             _ => Err(Stop::Retry),
         }

@@ -22,6 +22,7 @@ def create(account: Account) -> Fixtures:
     wait_for("the stack", lambda: client.describe_stacks(StackName=NAME)["Stacks"][0]["StackStatus"] == "CREATE_COMPLETE")
     change_set = client.create_change_set(StackName=NAME, ChangeSetName="change", TemplateBody=template("b"))["Id"]
     topic = client.describe_stack_resources(StackName=NAME)["StackResources"][0]["PhysicalResourceId"]
+    role = account.create_service_role("cloudformation")
     # These requests name the stack only indirectly.
     indirect = dict.fromkeys(
         ("DeleteChangeSet", "DescribeChangeSet", "ExecuteChangeSet", "GetTemplate"), {"ChangeSetName": change_set})
@@ -29,7 +30,7 @@ def create(account: Account) -> Fixtures:
     return Fixtures(
         [Resource("stack", arn, {"StackName": NAME}), Resource("stack", arn, {"StackName": arn}, indirect)],
         values={
-            "ChangeSetName": "change", "RoleARN": account.create_service_role("cloudformation"), "TemplateURL": url,
+            "ChangeSetName": "change", "RoleARN": role, "TemplateURL": url,
             "StackPolicyURL": url, "ResourceTypes": ["AWS::SNS::Topic"]},
-        key_members={"cloudformation:CreateAction": {"Tags": TAGS}},
+        key_members={"cloudformation:CreateAction": {"Tags": TAGS}, "iam:PassedToService": {"RoleARN": role}},
     )

@@ -1,0 +1,64 @@
+"""A nested stack is created, updated, rolled back and deleted while its leader fails at every step."""
+
+import json
+
+import pytest
+from calls import until
+from ec2_lab import long_only
+from nested_stacks import CHILD, parent, upload
+from own_region import OwnRegion, retried
+
+TIMEOUT_S = 900
+CONTROL_NODES = ["control-node-a1", "control-node-b1", "control-node-c1"]
+
+
+@pytest.fixture
+def region():
+    region = OwnRegion()
+    yield region
+    region.remove()
+
+
+@pytest.mark.no_retry
+@pytest.mark.parametrize("faults", [
+    # The worker is dropped, and starts again from the record.
+    pytest.param("seed=38;task.stack_before_save=error@0.3;task.stack_after_save=error@0.3", id="restarts"),
+    # Each leader records one step, makes the calls of the next one, and dies before it can record them.
+    pytest.param("task.stack_before_save=crash#2", id="kills_before", marks=long_only),
+    pytest.param("task.stack_after_save=crash@1", id="kills_after", marks=long_only),
+])
+def test_no_resource_exists_twice_and_none_is_left(region, faults):
+    region.settings = f'control-node: faults = "{faults}"'
+    region.up()
+    stacks, s3, kms, sns, ssm = (region.client(service) for service in ("cloudformation", "s3", "kms", "sns", "ssm"))
+    s3.create_bucket(Bucket="templates")
+    url = upload(s3, "templates", "child.json", CHILD)
+
+    def run(operation, token, **request):
+        retried(lambda: operation(StackName="shop", ClientRequestToken=token, **request))
+        statuses = until(
+            lambda: [one["StackStatus"] for one in retried(stacks.list_stacks)["StackSummaries"] if one["StackName"].startswith("shop")],
+            lambda statuses: not any("_IN_PROGRESS" in status for status in statuses), TIMEOUT_S)
+        return [status for status in statuses if status != "DELETE_COMPLETE"]
+
+    def resources():
+        keys = [kms.describe_key(KeyId=key["KeyId"])["KeyMetadata"] for key in kms.list_keys()["Keys"]]
+        parameters = [ssm.get_parameter(Name=one["Name"])["Parameter"]["Value"] for one in ssm.describe_parameters()["Parameters"]]
+        topics = [topic["TopicArn"] for topic in sns.list_topics()["Topics"]]
+        assert parameters == topics
+        return [key["Description"] for key in keys if key["Enabled"]] + [topic.rsplit("-", 1)[1] for topic in topics]
+
+    def body(version, **more):
+        return json.dumps(parent(url, version, **more))
+
+    assert run(stacks.create_stack, "a", TemplateBody=body("1")) == ["CREATE_COMPLETE"] * 2
+    assert retried(resources) == ["1", "1"]
+    assert run(stacks.update_stack, "b", TemplateBody=body("2")) == ["UPDATE_COMPLETE"] * 2
+    assert retried(resources) == ["2", "2"]
+    assert run(stacks.update_stack, "c", TemplateBody=body("3", is_failing=True)) == ["UPDATE_ROLLBACK_COMPLETE"] * 2
+    assert retried(resources) == ["2", "2"]
+    assert (run(stacks.delete_stack, "d"), retried(resources)) == ([], [])
+    assert run(stacks.create_stack, "e", TemplateBody=body("4", is_failing=True)) == ["ROLLBACK_COMPLETE"]
+    assert retried(resources) == []
+    if "crash" in faults:
+        assert sum(region.status()[host]["restarts"] for host in CONTROL_NODES) >= 50
