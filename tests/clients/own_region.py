@@ -197,7 +197,7 @@ def retried(call):
         try:
             return call()
         except Exception as error:
-            code = getattr(error, "response", {}).get("ResponseMetadata", {}).get("HTTPStatusCode", 500)
+            code = (getattr(error, "response", None) or {}).get("ResponseMetadata", {}).get("HTTPStatusCode", 500)
             if code < 500 or time.monotonic() > deadline:
                 raise
             time.sleep(0.2)

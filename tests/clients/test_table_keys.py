@@ -225,7 +225,7 @@ def test_no_write_is_lost_while_a_table_gets_a_key_under_faults(slow_region):
         region.chaos("kill-node", f"dynamodb-leader:{table}")
         assert encryption(dynamodb, table)["Status"] == "UPDATING"
         count = len(written)
-        wait_for("more writes", lambda: len(written) > count + 20)
+        wait_for("more writes", lambda: errors or len(written) > count + 20)
         region.chaos("start", absent)
         wait_until_encrypted(dynamodb, table)
     finally:
@@ -248,3 +248,33 @@ def test_no_write_is_lost_while_a_table_gets_a_key_under_faults(slow_region):
     wait_for("the table", lambda: outcome(dynamodb.scan, TableName=table, Limit=1) == "OK")
     region.wait_whole()
     assert all_keys(dynamodb, table) == written
+
+
+@long_only
+@pytest.mark.no_retry
+def test_a_replica_that_meets_encrypted_data_before_the_key_is_restarted(slow_region):
+    region, table, keys = slow_region, "orders", {str(n) for n in range(50)}
+    dynamodb, key = region.dynamodb(), region.client("kms").create_key()["KeyMetadata"]
+    create(dynamodb, table)
+    load(dynamodb, table, keys)
+    region.wait_whole()
+    hosts = sorted(region.status())
+    late = next(host for host in hosts if host.startswith("dynamo-node"))
+    control = [host for host in hosts if host.startswith("control-node")]
+    log = region.root / region.name / "hosts" / late / "log/dynamo-node.log"
+    region.chaos("pause", late)
+    dynamodb.update_table(TableName=table, **under(key))
+    wait_until_encrypted(dynamodb, table)
+    # Without control nodes it gets the log from its leaders, but no key.
+    for host in control:
+        region.chaos("pause", host)
+    region.chaos("resume", late)
+    wait_for("a replica that stops", lambda: "doesn't have its table's data key" in log.read_text())
+    for host in control:
+        region.chaos("resume", host)
+    wait_for("its restart", lambda: "restarting replica with its table's data key" in log.read_text())
+    region.wait_whole()
+    # Now every quorum needs the restarted replicas.
+    region.chaos("kill", max(host for host in hosts if host.startswith("dynamo-node")))
+    retried(lambda: load(dynamodb, table, ["last"]))
+    assert all_keys(dynamodb, table) == keys | {"last"}
