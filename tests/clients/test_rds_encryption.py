@@ -127,7 +127,7 @@ def test_a_disabled_key_stops_the_instance_until_it_is_enabled(session, rds, kms
         wait_for_status(rds, instance, RECOVERABLE)
         wait_for("the mounts are gone", lambda: not mounts(resource_id))
         with pytest.raises(psycopg.OperationalError):
-            ask(session, rds, instance, "SELECT 1")
+            ask(session, rds, instance, "SELECT 1", connect_timeout=2)
         assert zones(rds, instance) == pair
         assert outcome(rds.start_db_instance, DBInstanceIdentifier=instance) == NOT_ACCESSIBLE
         assert outcome(rds.reboot_db_instance, DBInstanceIdentifier=instance) == "InvalidDBInstanceState"

@@ -37,6 +37,11 @@ const REQUIRED: [(&str, &str); 6] = [
 /// File names are PostgreSQL's own, and hold no user data. The kernel's cache is valid because there is no other
 /// writer. Preallocation stays on, so that a full disk doesn't leave partial blocks.
 const OPTIONS: [&str; 5] = ["-fg", "-nosyslog", "-masterkey=stdin", "-plaintextnames", "-kernel_cache"];
+/// Lets the server's user in, whom only the namespace restricts. gocryptfs's own `-allow_other` changes the user of all
+/// its threads to create a file, so that concurrent requests fail with EACCES (version 2.3).
+const ALLOW_OTHER: &str = "-ko=allow_other";
+/// Parts of the warnings about optional operations, for which the kernel or the caller has a fallback.
+const HARMLESS_WARNINGS: [&str; 2] = ["Unimplemented opcode", "fallocate: only mode"];
 /// Mounts a tmpfs named `$0` beneath the file system. The name identifies the namespace's processes, and no plaintext
 /// reaches the disk if gocryptfs unmounts itself while they run.
 const NAMESPACE_SCRIPT: &str = r#"mount -t tmpfs -o size=4k "$0" "$1" && shift && exec "$@""#;
@@ -105,10 +110,11 @@ fn read_output(output: io::PipeReader, folder: &Path, ready: oneshot::Sender<Res
     let _ = ready.send(Ok(()));
     let mut last_logged: Option<Instant> = None;
     for line in lines {
+        let warning = String::from_utf8_lossy(&line);
+        let is_harmless = HARMLESS_WARNINGS.iter().any(|part| warning.contains(part));
         // On a full disk every write causes a warning.
-        if last_logged.is_none_or(|at| at.elapsed().as_secs() > 0) {
+        if !is_harmless && last_logged.is_none_or(|at| at.elapsed().as_secs() > 0) {
             last_logged = Some(Instant::now());
-            let warning = String::from_utf8_lossy(&line);
             tracing::warn!(folder = %folder.display(), %warning, "gocryptfs reported a problem");
         }
     }
@@ -130,7 +136,7 @@ impl Mount {
         let mut command = in_new_namespace(&tmpfs_name(&folder), &plaintext);
         // When this node dies, its servers are killed. SIGTERM gives their last writes time to complete.
         command.args(["setpriv", "--pdeathsig=TERM", "--", PROGRAM]).args(OPTIONS);
-        command.args(geteuid().is_root().then_some("-allow_other")).arg(ciphertext).arg(&plaintext);
+        command.args(geteuid().is_root().then_some(ALLOW_OTHER)).arg(ciphertext).arg(&plaintext);
         let process = command.stdin(input).stdout(output_writer.try_clone()?).stderr(output_writer).spawn()?;
         // The command holds the pipe open.
         drop(command);

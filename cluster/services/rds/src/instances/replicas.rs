@@ -60,6 +60,7 @@ fn check_source(all: &[InstanceRecord], source: &InstanceRecord) -> Result<(), A
 }
 
 #[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
 pub struct CreateRequest {
     #[serde(rename = "DBInstanceIdentifier")]
     name: String,
