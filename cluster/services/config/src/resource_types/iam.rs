@@ -28,7 +28,7 @@ const fn details(path: &'static str) -> Query {
 }
 
 fn details_request(filter: &str) -> Value {
-    json!({"Filter": [filter], "MaxItems": 1_000})
+    json!({"Filter": [filter], "MaxItems": "1000"})
 }
 
 const fn of_user(operation: &'static str, path: &'static str) -> Query {
