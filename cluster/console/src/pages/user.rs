@@ -158,6 +158,8 @@ fn keys_table(visitor: &Visitor<'_>, name: &str, keys: &[Value]) -> Markup {
 
 pub fn mfa_devices(visitor: &Visitor<'_>, name: &str, new_device: &str, answer: &Value) -> Markup {
     let devices = list(answer, "MFADevices");
+    let is_taken = devices.iter().any(|device| text(device, "SerialNumber").rsplit('/').next() == Some(new_device));
+    let suggested = if is_taken { "" } else { new_device };
     html! {
         @if devices.is_empty() { p.faint { "There are none." } } @else {
             (scrolled("MFA devices", &devices_table(visitor, name, devices)))
@@ -167,7 +169,7 @@ pub fn mfa_devices(visitor: &Visitor<'_>, name: &str, new_device: &str, answer: 
             input type="hidden" name="user" value=(name);
             div.row {
                 label { "Name of a new device"
-                    input name="device" value=(new_device) required maxlength="226" pattern="[\\w+=,.@\\-]+" autocomplete="off"; }
+                    input name="device" value=(suggested) required maxlength="226" pattern="[\\w+=,.@\\-]+" autocomplete="off"; }
                 p.go { button { "Enrol MFA device" } }
             }
         }

@@ -227,7 +227,9 @@ fn execution_status(executions: &[Value], of: &Value) -> Markup {
     let state = text(execution, "State");
     html! {
         span.tag.on[state == "SUCCEEDED"].bad[state == "FAILED"] { (state) }
-        @for error in list(execution, "StepDetails").iter().filter_map(|step| step["ErrorMessage"].as_str()) { div { (error) } }
+        @for error in list(execution, "StepDetails").iter().filter_map(|step| step["ErrorMessage"].as_str()) {
+            details { summary { "Show error" } (error) }
+        }
     }
 }
 
