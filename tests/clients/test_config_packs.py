@@ -6,7 +6,7 @@ import pytest
 from botocore.exceptions import ClientError
 from calls import outcome
 from derived.account import Account
-from ec2_lab import poll
+from ec2_lab import long_only, poll
 from identities import allow, name
 from remediation_lab import BUCKET, RESOURCE_ID, VERSIONING, RemediationLab, static
 
@@ -225,6 +225,7 @@ def test_an_invalid_template_is_refused_and_an_invalid_rule_fails_the_deployment
     assert pack.put() == "CREATE_COMPLETE"
 
 
+@long_only
 def test_the_largest_pack_replaces_another_in_one_step(lab, pack):
     remediation = json.loads(repairing("none", lab.role))["Resources"]["Repair"]
     for prefix in "ab":

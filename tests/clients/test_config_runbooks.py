@@ -120,6 +120,7 @@ def test_trails(client, run):
     assert cloudtrail.get_trail(Name=bucket)["Trail"]["LogFileValidationEnabled"]
 
 
+@long_only
 def test_networks_and_volumes(client, run):
     ec2 = client("ec2")
     run(PREFIX + "EnableEbsEncryptionByDefault")
@@ -149,6 +150,7 @@ def test_networks_and_volumes(client, run):
     assert rules(default["GroupId"]) == set()
 
 
+@long_only
 def test_a_port_that_stays_open_fails_the_runbook(own_account, client):
     ec2, role = client("ec2"), own_account.create_service_role("ssm")
     client("iam").put_role_policy(
