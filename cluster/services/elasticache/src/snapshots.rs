@@ -357,8 +357,11 @@ impl ResourceOperation for CopySnapshot {
                 ctx.enabled_key(source_key, call.deadline).await?;
             }
             let data_key = ctx.requested_key(call, (&name, request.kms_key_id.as_deref()), source_key.as_ref()).await?;
-            let copy = match copy.record.state {
+            let mut ops = Vec::new();
+            let copy = match copy.record.state.clone() {
                 CopyState::Complete(complete) if data_key.is_some() => {
+                    // This fails a concurrent garbage collection of the source, which hasn't seen the new copy.
+                    ops.push(copy.put()?);
                     CopyRecord { source: Some((complete, source_key)), ..new_copy(key, String::new(), data_key) }
                 }
                 _ => {
@@ -368,7 +371,8 @@ impl ResourceOperation for CopySnapshot {
             };
             new.copy.clone_from(&copy.id);
             let response = json!({"Snapshot": describe(&call.scope, &new, Some(&copy))});
-            Ok(Change { compares, ops: snapshot_ops(&call.scope, &new, &copy)?, response })
+            ops.extend(snapshot_ops(&call.scope, &new, &copy)?);
+            Ok(Change { compares, ops, response })
         })
         .await
     }
