@@ -12,6 +12,7 @@ from ec2_lab import long_only
 from identities import ONCE, Device, allow, policy, settles, trust
 from root_users import ROOT_NAME, ConsoleSession, events, new_password, password_file, reset_root
 from sessions import new_session
+from ssm_runbooks import Runbooks, api
 
 PASSWORD = "Another-root-password-1"
 
@@ -177,6 +178,13 @@ def test_no_user_or_role_manages_roots_credentials(root):
     assert [one["SerialNumber"] for one in root.iam.list_mfa_devices()["MFADevices"]] == [device.serial]
     assert [(one["AccessKeyId"], one["Status"]) for one in root.iam.list_access_keys()["AccessKeyMetadata"]] == [(key, "Active")]
     iam.deactivate_mfa_device(UserName="root", SerialNumber=spare.serial)
+
+
+def test_a_runbook_of_root_creates_no_access_key(root):
+    execution = Runbooks(root.client("ssm", root.key)).run(api("create", "iam:CreateAccessKey"))
+    execution.wait_for("Failed")
+    assert "can't be managed through" in execution.steps()["create"]["FailureMessage"]
+    assert len(root.iam.list_access_keys()["AccessKeyMetadata"]) == 1
 
 
 @pytest.mark.no_retry

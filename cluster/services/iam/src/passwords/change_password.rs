@@ -60,7 +60,7 @@ impl Operation for ChangePassword {
         let owner = match &call.principal.identity {
             Identity::User(name) => Owner::User(name),
             // As in AWS, an access key can't change the root user's password.
-            Identity::Root if call.is_from_console() => Owner::Root,
+            Identity::Root if call.is_from_console() => Owner::root(call)?,
             _ => return Err(AwsError::new("InvalidUserType", 400, "Only IAM Users can change their own password")),
         };
         let old = given(request.old_password.as_deref(), "oldPassword")?;

@@ -15,7 +15,7 @@ impl<'a> Owner<'a> {
     /// For operations whose user name defaults to the caller.
     pub fn named_or_caller(call: &'a Call, user_name: Option<&'a str>) -> Result<Owner<'a>, AwsError> {
         match super::is_meant(&call.principal.identity, user_name) {
-            true => Ok(Owner::Root),
+            true => Owner::root(call),
             false => user_or_caller(call, user_name, 128).map(Owner::User),
         }
     }
@@ -28,7 +28,18 @@ impl<'a> Owner<'a> {
         if let (None, Some(audit)) = (user_name, &call.audit) {
             audit.adds("userName", NAME.into());
         }
-        Ok(Owner::Root)
+        Owner::root(call)
+    }
+
+    /// Refuses calls that a service makes for the root user. A runbook keeps its caller's identity for as long as it runs,
+    /// so it could otherwise create an access key after a reset.
+    pub fn root(call: &Call) -> Result<Owner<'a>, AwsError> {
+        let Some(service) = call.provenance.called_via else { return Ok(Owner::Root) };
+        Err(AwsError::new(
+            "AccessDenied",
+            403,
+            format!("The root user's credentials can't be managed through {service}"),
+        ))
     }
 
     /// The name under which its MFA devices are stored.
