@@ -7,7 +7,8 @@ from calls import outcome, until
 from derived.account import Account
 from identities import allow, name, policy
 from nested_stacks import BROKEN, CHILD, parameter, parent, upload
-from stack_templates import TIMEOUT_S, Stack, resource
+from sessions import new_session
+from stack_templates import TIMEOUT_S, Stack, resource, role
 from subscribers import Subscriber, subscribe
 
 
@@ -85,20 +86,20 @@ def test_a_nested_stack_follows_its_parent_and_its_template(account, stack, put_
 
 
 def test_a_stack_has_the_permissions_of_its_role(account, stack, put_template):
-    role, untrusting = account.create_service_role("cloudformation"), account.create_service_role("ec2")
+    deploying, untrusting = account.create_service_role("cloudformation"), account.create_service_role("ec2")
     permissions = policy(allow(["ssm:*", "cloudformation:*", "s3:GetObject"], "*"))
-    account.client("iam").put_role_policy(RoleName=role.split("/")[-1], PolicyName="p", PolicyDocument=permissions)
+    account.client("iam").put_role_policy(RoleName=deploying.split("/")[-1], PolicyName="p", PolicyDocument=permissions)
     passing = allow("iam:PassRole", "*", Condition={"StringEquals": {"iam:PassedToService": "cloudformation.amazonaws.com"}})
     plain, deployer = (account.create_user(allow("cloudformation:*", "*"), *more) for more in ([], [passing]))
     template = of(A=parameter("a"), Child=resource("CloudFormation::Stack", TemplateURL=put_template(of(B=parameter("b")))))
-    assert outcome(plain.client("cloudformation").create_stack, **stack.request(template, RoleARN=role)) == "AccessDenied"
+    assert outcome(plain.client("cloudformation").create_stack, **stack.request(template, RoleARN=deploying)) == "AccessDenied"
     stack.client = deployer.client("cloudformation")
     assert outcome(stack.create, template=template, RoleARN=untrusting) == "ValidationError"
-    assert stack.create(template, RoleARN=role) == "CREATE_COMPLETE", stack.reasons()
+    assert stack.create(template, RoleARN=deploying) == "CREATE_COMPLETE", stack.reasons()
     # The role stays, and limits even an administrator.
     stack.client = account.client("cloudformation")
     assert stack.update(of(A=parameter("a"), T=resource("SNS::Topic"))) == "UPDATE_ROLLBACK_COMPLETE"
-    assert "/AWSCloudFormation is not authorized" in stack.reasons() and stack.describe()["RoleARN"] == role
+    assert "/AWSCloudFormation is not authorized" in stack.reasons() and stack.describe()["RoleARN"] == deploying
 
 
 def test_a_stack_policy_protects_resources_until_it_is_overridden(account, stack):
@@ -186,3 +187,10 @@ def test_a_failed_rollback_of_a_nested_stack_is_continued(account, stack, put_te
     administrator.continue_update_rollback(StackName=stack.name, ResourcesToSkip=[f"{child.split('/')[1]}.Tagged"] * is_skipped)
     assert (stack.wait(), display_name()) == ("UPDATE_ROLLBACK_COMPLETE", "2" if is_skipped else "1")
     assert stack.update(parent(url, "3")) == "UPDATE_COMPLETE" and display_name() == "3"
+
+
+def test_a_session_without_mfa_does_not_reach_iam_through_a_stack(account, stack):
+    credentials = account.create_user(allow("*", "*")).client("sts").get_session_token()["Credentials"]
+    temporary = new_session(*(credentials[key] for key in ("AccessKeyId", "SecretAccessKey", "SessionToken")))
+    temporary.client("cloudformation", endpoint_url=stack.client.meta.endpoint_url).create_stack(**stack.request(of(R=role("ec2"))))
+    assert stack.wait() == "ROLLBACK_COMPLETE" and "security token" in stack.reasons()

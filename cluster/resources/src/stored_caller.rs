@@ -5,6 +5,8 @@ use breakwater_types::AccountId;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
+const SECRET_PLACEHOLDER: &str = "(not stored)";
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredCaller {
     access_key_id: String,
@@ -17,7 +19,9 @@ impl From<&Principal> for StoredCaller {
     /// The secret access key of a session isn't stored.
     fn from(principal: &Principal) -> StoredCaller {
         let session = principal.session.as_ref().map(|session| {
-            let plain = Session { secret: String::new(), more: SessionMore::default(), ..(**session).clone() };
+            // A session without a secret counts as a console sign-in, which has more permissions.
+            let secret = if session.is_signed_in() { "" } else { SECRET_PLACEHOLDER }.to_owned();
+            let plain = Session { secret, more: SessionMore::default(), ..(**session).clone() };
             (plain, session.more.clone())
         });
         StoredCaller {
