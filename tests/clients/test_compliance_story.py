@@ -42,7 +42,8 @@ def region(smtp_port):
 def session(region, monkeypatch):
     monkeypatch.setenv("AWS_CONFIG_FILE", str(region.directory / "config"))
     monkeypatch.setenv("AWS_SHARED_CREDENTIALS_FILE", str(region.directory / "credentials"))
-    return boto3.Session(profile_name=region.name)
+    monkeypatch.setenv("AWS_PROFILE", region.name)
+    return boto3.Session()
 
 
 def data_chunks(descriptor):
@@ -60,13 +61,10 @@ def data_chunks(descriptor):
 
 
 def search_disks(region, planted):
-    """The names of the values that a file has, in any usual encoding. A decrypted view of a folder isn't on a disk."""
+    """The names of the values that a file has, in any usual encoding."""
     forms = {name: [text.encode(), text.encode().hex().encode(), base64.b64encode(text.encode())] for name, text in planted.items()}
-    mounts = [line.split() for line in pathlib.Path("/proc/self/mounts").read_text().splitlines()]
-    views = {path for _, path, kind, *_ in mounts if kind == "fuse.gocryptfs"}
     found = {}
-    for folder, folders, files in os.walk(region.root):
-        folders[:] = [name for name in folders if os.path.join(folder, name) not in views]
+    for folder, _, files in os.walk(region.root):
         for path in (pathlib.Path(folder, name) for name in files):
             with contextlib.suppress(FileNotFoundError):
                 if path.is_symlink() or not path.is_file():
