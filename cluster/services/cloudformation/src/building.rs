@@ -194,7 +194,8 @@ impl Execution {
         let has_changes = comparison.as_ref().is_none_or(|comparison| !comparison.changes.is_empty());
         // A resumed creation must not update what it has just created.
         let is_forced = kind.is_always_updated() && self.stack.status != "CREATE_IN_PROGRESS";
-        let is_unchanged = is_complete && !has_changes && !is_forced;
+        let is_retagged = same_type.is_some_and(|index| self.stack.must_retag(kind, &self.stack.resources[index]));
+        let is_unchanged = is_complete && !has_changes && !is_forced && !is_retagged;
         if !is_unchanged && !is_resumed {
             if is_failing {
                 return Ok(Started::Skipped);

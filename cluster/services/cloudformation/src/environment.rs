@@ -105,7 +105,7 @@ impl Resolver for Environment<'_> {
 
     fn attribute(&self, resource: &str, attribute: &str) -> Result<Value, TemplateError> {
         let deployed = self.resource(resource);
-        let value = deployed.and_then(|deployed| deployed.attribute(attribute));
+        let value = deployed.and_then(|deployed| crate::kinds::attribute(&self.stack.scope, deployed, attribute));
         value.or_else(|| self.unknown(format!("{resource}.{attribute}"))).ok_or_else(|| {
             let kind = deployed.map_or("(not created)", |deployed| deployed.kind.as_str());
             TemplateError(format!("Resource type {kind} does not support attribute {{{attribute}}}"))

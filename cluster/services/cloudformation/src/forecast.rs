@@ -70,7 +70,8 @@ fn compare(
                 if comparison.is_replacement() {
                     environment.replaced.borrow_mut().insert(name.clone());
                 }
-                changes.extend(modified(deployed, &comparison, &new));
+                let is_retagged = kind.has_stack_tags() && plan.tags != stack.plan.tags;
+                changes.extend(modified(deployed, &comparison, &new, is_retagged));
                 has_other_changes |= old != new || kind.is_always_updated();
                 let policies = (resource.deletion_policy.as_deref(), resource.replace_policy.as_deref());
                 has_other_changes |= (policies.0.unwrap_or_default(), policies.1.unwrap_or_default())
@@ -87,8 +88,13 @@ fn compare(
     Ok(Forecast { changes, has_other_changes })
 }
 
-fn modified(deployed: &StackResource, comparison: &Comparison, new: &Map<String, Value>) -> Option<Value> {
-    if comparison.changes.is_empty() {
+fn modified(
+    deployed: &StackResource,
+    comparison: &Comparison,
+    new: &Map<String, Value>,
+    is_retagged: bool,
+) -> Option<Value> {
+    if comparison.changes.is_empty() && !is_retagged {
         return None;
     }
     // The value refers to a resource that the update creates.
@@ -106,8 +112,13 @@ fn modified(deployed: &StackResource, comparison: &Comparison, new: &Map<String,
         false => "False",
     };
     let mut modified = change("Modify", &deployed.logical, &deployed.physical, &deployed.kind, Some(replacement));
-    modified["ResourceChange"]["Scope"] = json!(["Properties"]);
-    modified["ResourceChange"]["Details"] = comparison.changes.iter().map(detail).collect();
+    let (tags, properties): (Vec<_>, Vec<_>) = comparison.changes.iter().partition(|(name, _)| name == "Tags");
+    let has_tags = is_retagged || !tags.is_empty();
+    let scope = [(!properties.is_empty()).then_some("Properties"), has_tags.then_some("Tags")];
+    let of_tags = json!({"Target": {"Attribute": "Tags", "RequiresRecreation": "Never"}, "Evaluation": "Static"});
+    modified["ResourceChange"]["Scope"] = scope.into_iter().flatten().collect();
+    modified["ResourceChange"]["Details"] =
+        properties.into_iter().map(detail).chain(has_tags.then_some(of_tags)).collect();
     Some(modified)
 }
 

@@ -35,6 +35,7 @@ mod schema;
 mod stack_policies;
 mod stacks;
 mod start;
+mod tagging;
 mod tasks;
 mod template_url;
 mod templates;

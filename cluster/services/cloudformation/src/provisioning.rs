@@ -28,10 +28,10 @@ impl Worker {
             return self.fail("CREATE_FAILED", reason).await;
         }
         let notice = notice(&given, std::iter::empty());
-        match self.create_and_wait(kind, given.effective).await {
-            Ok(attributes) => {
+        match self.create_tagged(kind, given.effective).await {
+            Ok((attributes, of_tags)) => {
                 self.resource.attributes = attributes.to_string();
-                self.set_status("CREATE_COMPLETE", notice).await
+                self.set_status("CREATE_COMPLETE", format!("{notice} {of_tags}").trim()).await
             }
             Err(Stop::Failed(reason)) => self.fail("CREATE_FAILED", reason).await,
             Err(stop) => Err(stop),
@@ -39,7 +39,7 @@ impl Worker {
     }
 
     /// Returns the attributes.
-    async fn create_and_wait(&mut self, kind: &'static Kind, mut properties: Properties) -> Result<Value, Stop> {
+    pub async fn create_and_wait(&mut self, kind: &'static Kind, mut properties: Properties) -> Result<Value, Stop> {
         let failed = |e: AwsError| Stop::Failed(status_reason(kind, &e));
         let name = &self.name(kind, &properties);
         if let Some(naming) = &kind.naming {

@@ -158,6 +158,8 @@ pub struct UpdateState {
     pub continuations: u32,
     /// `ResourcesToSkip` of the last continuation.
     pub skipped: Vec<String>,
+    /// The stack's tags in the update that is being rolled back, if that has reached a resource.
+    pub failed_tags: Option<BTreeMap<String, String>>,
 }
 
 /// An event that waits to be published with its stack's permissions.
@@ -176,6 +178,8 @@ pub struct Notification {
 pub struct ResourceDetails {
     /// The logical ids of the resources that it needs.
     pub dependencies: BTreeSet<String>,
+    /// The `started_unix_ms` of the last operation that began to tag it. A rollback clears it.
+    pub tagged_by: Option<i64>,
 }
 
 /// Fields may be added at the end only.

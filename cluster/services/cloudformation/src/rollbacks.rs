@@ -74,6 +74,8 @@ impl Stack {
         for deployed in &mut self.resources {
             deployed.is_obsolete = !deployed.is_obsolete && replaced.contains(&deployed.logical);
         }
+        let has_tagged = self.details.values().any(|details| self.has_tagged(Some(details)));
+        self.update.failed_tags = has_tagged.then(|| self.plan.tags.clone());
         self.plan = self.previous_plan.take().unwrap_or_default();
         self.options = std::mem::take(&mut self.previous_options);
         self.status = "UPDATE_ROLLBACK_IN_PROGRESS".to_owned();

@@ -41,14 +41,18 @@ impl Worker {
         };
         // After an interrupted or failed attempt, the resource is somewhere between its old and its new properties.
         let is_partial = !resource.status.ends_with("_COMPLETE");
+        self.begin_tagging();
         self.set_status("UPDATE_IN_PROGRESS", "").await?;
-        let mut is_changed = is_partial;
-        let outcome = match kind.handler {
-            Some(handler) => {
+        let (mut is_changed, mut is_retagged, mut notice) = (is_partial, false, notice);
+        // Tags are first, so that nothing has to be undone if the stack may not change them.
+        let tagged = self.update_tags(kind, &comparison, &mut is_retagged).await;
+        let outcome = match (tagged.map(|of_tags| notice = format!("{notice} {of_tags}")), kind.handler) {
+            (Err(stop), _) => Err(stop),
+            (Ok(()), Some(handler)) => {
                 is_changed = true;
                 handler.update(&mut self, &comparison).await
             }
-            None => self.apply(kind, &comparison, is_partial, &mut is_changed).await,
+            (Ok(()), None) => self.apply(kind, &comparison, is_partial, &mut is_changed).await,
         };
         if let Err(Stop::Retry) = outcome {
             return Err(Stop::Retry);
@@ -56,11 +60,19 @@ impl Worker {
         // Also after a failure, so that the rollback undoes a partial update.
         if outcome.is_ok() || is_changed {
             self.resource.properties = Value::Object(properties).to_string();
+        } else if let Some(name) = kind.tagging.as_ref().filter(|_| is_retagged).map(|tagging| tagging.property()) {
+            let mut stored = self.resource.properties();
+            stored.remove(name);
+            stored.extend(properties.remove_entry(name));
+            self.resource.properties = Value::Object(stored).to_string();
         }
         match outcome {
             Ok(attributes) => {
                 self.resource.attributes = attributes.to_string();
-                self.set_status("UPDATE_COMPLETE", notice).await
+                if self.stack.is_rollback() {
+                    self.details.tagged_by = None;
+                }
+                self.set_status("UPDATE_COMPLETE", notice.trim()).await
             }
             Err(Stop::Failed(reason)) => self.fail("UPDATE_FAILED", reason).await,
             Err(stop) => Err(stop),
@@ -70,11 +82,12 @@ impl Worker {
     /// Records the resource as rolled back, without a call.
     pub async fn skip(mut self, properties: Properties) -> Result<(), Stop> {
         self.resource.properties = Value::Object(properties).to_string();
+        self.details.tagged_by = None;
         self.set_status("UPDATE_COMPLETE", "Resource skipped during UpdateRollback").await
     }
 
     /// Sends what differs, and returns the attributes. Sets `is_changed` once a call may have changed the resource.
-    async fn apply(
+    pub async fn apply(
         &self,
         kind: &Kind,
         comparison: &Comparison,
@@ -82,7 +95,7 @@ impl Worker {
         is_changed: &mut bool,
     ) -> Result<Value, Stop> {
         let (id, failed) = (&self.resource.physical, |e: AwsError| Stop::Failed(status_reason(kind, &e)));
-        if comparison.with(Effect::InPlace).next().is_none() {
+        if comparison.with(Effect::InPlace).all(|name| name == "Tags" && kind.tagging.is_some()) {
             return Ok(serde_json::from_str(&self.resource.attributes).unwrap_or_default());
         }
         if is_partial {

@@ -56,8 +56,7 @@ pub const TARGET: Kind = Kind {
     service: "application-autoscaling",
     model: "application-autoscaling",
     create: |properties| {
-        let tag = |tag: &Value| Some((tag["Key"].as_str()?.to_owned(), tag["Value"].clone()));
-        let tags: Properties = list(properties, "Tags").iter().filter_map(tag).collect();
+        let tags = tags_of(properties);
         Some((
             "RegisterScalableTarget",
             renamed(properties, &[], json!({"Tags": Some(tags).filter(|tags| !tags.is_empty())})),
@@ -72,15 +71,19 @@ pub const TARGET: Kind = Kind {
     }),
     find: |id| Some(("DescribeScalableTargets", describe_request(id))),
     description_pointer: "/ScalableTargets/0",
+    attributes: |id, _| json!({"Id": id}),
     defaults: |_| {
         json!({"ScheduledActions/Timezone": "UTC", "SuspendedState": {},
             "SuspendedState/DynamicScalingInSuspended": false,
             "SuspendedState/DynamicScalingOutSuspended": false, "SuspendedState/ScheduledScalingSuspended": false})
     },
     ignored: &["RoleARN"],
-    fixed: &["Tags"],
     update: update_target,
     delete: |id, _, _| vec![("DeregisterScalableTarget", target_parameters(id).into())],
+    tagging: Some(Tagging {
+        form: Form::Map,
+        ..Tagging::new(|_, target| json!({"ResourceARN": target["ScalableTargetARN"]}))
+    }),
     ..DEFAULT
 };
 

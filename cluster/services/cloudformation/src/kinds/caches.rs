@@ -3,6 +3,7 @@
 use super::*;
 
 const PARAMETERS: &str = "CacheParameterGroupName";
+pub(super) const TAGGING: Tagging = Tagging::of_resource(|_, description| json!({"ResourceName": description["ARN"]}));
 
 /// What both kinds of cache can modify.
 const MODIFIABLE: [&str; 8] = [
@@ -111,7 +112,6 @@ pub const REPLICATION_GROUP: Kind = Kind {
         "NumCacheClusters",
         "NumNodeGroups",
         "ReplicasPerNodeGroup",
-        "Tags",
         "TransitEncryptionMode",
     ],
     effect: |name, _, new| match name {
@@ -128,6 +128,7 @@ pub const REPLICATION_GROUP: Kind = Kind {
     },
     has_snapshots: true,
     is_deletion_asynchronous: true,
+    tagging: Some(TAGGING),
     ..DEFAULT
 };
 
@@ -152,7 +153,7 @@ pub const CLUSTER: Kind = Kind {
     defaults,
     refused: &["CacheSecurityGroupNames", "VpcSecurityGroupIds"],
     ignored: &["AZMode", "IpDiscovery", "LogDeliveryConfigurations", "NotificationTopicArn"],
-    fixed: &["PreferredAvailabilityZone", "Tags", "TransitEncryptionEnabled"],
+    fixed: &["PreferredAvailabilityZone", "TransitEncryptionEnabled"],
     lookup: removed_parameter_group,
     update: update_cluster,
     delete: |id, _, snapshot| {
@@ -160,6 +161,7 @@ pub const CLUSTER: Kind = Kind {
     },
     has_snapshots: true,
     is_deletion_asynchronous: true,
+    tagging: Some(TAGGING),
     ..DEFAULT
 };
 
@@ -176,7 +178,6 @@ pub const SUBNET_GROUP: Kind = Kind {
     },
     find: |id| Some(("DescribeCacheSubnetGroups", json!({"CacheSubnetGroupName": id}))),
     description_pointer: "/CacheSubnetGroups/0",
-    fixed: &["Tags"],
     update: |update| {
         let names = [("Description", "CacheSubnetGroupDescription")];
         vec![(
@@ -185,6 +186,7 @@ pub const SUBNET_GROUP: Kind = Kind {
         )]
     },
     delete: |id, _, _| vec![("DeleteCacheSubnetGroup", json!({"CacheSubnetGroupName": id}))],
+    tagging: Some(TAGGING),
     ..DEFAULT
 };
 
@@ -205,7 +207,6 @@ pub const PARAMETER_GROUP: Kind = Kind {
     complete: |id, properties| settings("ModifyCacheParameterGroup", id, entries(properties, "Properties")),
     find: |id| Some(("DescribeCacheParameterGroups", json!({"CacheParameterGroupName": id}))),
     description_pointer: "/CacheParameterGroups/0",
-    fixed: &["Tags"],
     effect: |name, _, _| match name {
         // At AWS the name is always generated.
         PARAMETERS => Some(Effect::Replacement),
@@ -224,6 +225,7 @@ pub const PARAMETER_GROUP: Kind = Kind {
         steps
     },
     delete: |id, _, _| vec![("DeleteCacheParameterGroup", json!({"CacheParameterGroupName": id}))],
+    tagging: Some(TAGGING),
     ..DEFAULT
 };
 
@@ -231,9 +233,7 @@ pub const PARAMETER_GROUP: Kind = Kind {
 fn dax_request(properties: &Properties) -> Value {
     let encryption = properties.get("SSESpecification").and_then(|given| given.get("SSEEnabled"));
     let mut more = encryption.map_or(json!({}), |flag| json!({"SSESpecification": {"Enabled": flag}}));
-    if let Some(Value::Object(tags)) = properties.get("Tags") {
-        more["Tags"] = tag_list(tags.clone());
-    }
+    more["Tags"] = tag_list(&tags_of(properties));
     renamed(properties, &[("IAMRoleARN", "IamRoleArn")], more)
 }
 
@@ -260,13 +260,14 @@ pub const DAX_CLUSTER: Kind = Kind {
     unordered: &["AvailabilityZones"],
     refused: &["SecurityGroupIds"],
     ignored: &["NetworkType", "NotificationTopicARN"],
-    fixed: &["AvailabilityZones", "ReplicationFactor", "Tags"],
+    fixed: &["AvailabilityZones", "ReplicationFactor"],
     update: |update| {
         let changes = update.changes(&["Description", "ParameterGroupName", "PreferredMaintenanceWindow"]);
         Vec::from_iter(modify("UpdateCluster", changes, json!({"ClusterName": update.id})))
     },
     delete: |id, _, _| vec![("DeleteCluster", json!({"ClusterName": id}))],
     is_deletion_asynchronous: true,
+    tagging: Some(Tagging::new(|_, cluster| json!({"ResourceName": cluster["ClusterArn"]}))),
     ..DEFAULT
 };
 

@@ -17,9 +17,9 @@ pub const ALARM: Kind = Kind {
     },
     unordered: &["AlarmActions", "InsufficientDataActions", "OKActions"],
     ignored: &["ActionConfiguration", "EvaluationWindow", "WarmUpConfiguration"],
-    fixed: &["Tags"],
     update: |update| vec![("PutMetricAlarm", full_definition(update, "AlarmName").into())],
     delete: |id, _, _| vec![("DeleteAlarms", json!({"AlarmNames": [id]}))],
+    tagging: Some(Tagging::new(|_, alarm| json!({"ResourceARN": alarm["AlarmArn"]}))),
     ..DEFAULT
 };
 
@@ -30,8 +30,8 @@ pub const DASHBOARD: Kind = Kind {
     naming: Some(Naming { property: "DashboardName", chars_max: 255, is_lowercase: false }),
     create: |properties| Some(("PutDashboard", properties.clone().into())),
     find: |id| Some(("GetDashboard", json!({"DashboardName": id}))),
-    fixed: &["Tags"],
     update: |update| vec![("PutDashboard", full_definition(update, "DashboardName").into())],
     delete: |id, _, _| vec![("DeleteDashboards", json!({"DashboardNames": [id]}))],
+    tagging: Some(Tagging::new(|_, dashboard| json!({"ResourceARN": dashboard["DashboardArn"]}))),
     ..DEFAULT
 };

@@ -9,6 +9,7 @@ const WARM: &str = "WarmThroughput";
 const RECOVERY_DAYS_DEFAULT: u32 = 35;
 /// In UpdateTable, this value removes a maximum of [`ON_DEMAND`].
 const NO_MAXIMUM: i32 = -1;
+pub(super) const TAGGING: Tagging = Tagging::new(|_, table| json!({"ResourceArn": table["TableArn"]}));
 
 /// The properties in the form that the API uses.
 fn converted(mut properties: Properties) -> Properties {
@@ -238,7 +239,7 @@ pub const TABLE: Kind = Kind {
         "StreamSpecification/Tags",
         "VectorIndexes",
     ],
-    fixed: &["LocalSecondaryIndexes", "Tags"],
+    fixed: &["LocalSecondaryIndexes"],
     effect,
     lookup: |update| {
         update.differs("TimeToLiveSpecification").then(|| ("DescribeTimeToLive", json!({"TableName": update.id})))
@@ -246,5 +247,6 @@ pub const TABLE: Kind = Kind {
     update: update_table,
     delete: |id, _, _| vec![("DeleteTable", json!({"TableName": id}))],
     is_deletion_asynchronous: true,
+    tagging: Some(TAGGING),
     ..DEFAULT
 };

@@ -59,13 +59,13 @@ pub const ROLE: Kind = Kind {
     attributes: |_, description| json!({"Arn": description["Arn"], "RoleId": description["RoleId"]}),
     defaults: |_| json!({"Description": "", "MaxSessionDuration": 3_600}),
     ignored: &["MaxSigninSessionDuration"],
-    fixed: &["Tags"],
     update: update_role,
     delete: |id, properties, _| {
         let mut steps = without_policies(id, properties, &Properties::new());
         steps.push(("DeleteRole", json!({"RoleName": id})));
         steps
     },
+    tagging: Some(Tagging::with("TagRole", "UntagRole", |id, _| json!({"RoleName": id}))),
     ..DEFAULT
 };
 

@@ -1,11 +1,8 @@
 //! KMS, Secrets Manager, and the parameters of Systems Manager.
 
+use super::tags::kms_tags;
 use super::*;
 use crate::properties::is_reference;
-
-fn kms_tags(properties: &Properties) -> Vec<Value> {
-    list(properties, "Tags").iter().map(|tag| json!({"TagKey": tag["Key"], "TagValue": tag["Value"]})).collect()
-}
 
 fn rotation(id: &str, properties: &Properties) -> Step {
     let operation = if is_set(properties, "EnableKeyRotation") { "EnableKeyRotation" } else { "DisableKeyRotation" };
@@ -56,7 +53,7 @@ pub const KEY: Kind = Kind {
     service: "kms",
     model: "kms",
     create: |properties| {
-        let request = renamed(properties, &[("KeyPolicy", "Policy")], json!({"Tags": kms_tags(properties)}));
+        let request = renamed(properties, &[("KeyPolicy", "Policy")], json!({"Tags": kms_tags(&tags_of(properties))}));
         Some(("CreateKey", request))
     },
     id: Id::Created("/KeyMetadata/KeyId"),
@@ -74,7 +71,7 @@ pub const KEY: Kind = Kind {
     description_pointer: "/KeyMetadata",
     attributes: |_, description| json!({"Arn": description["Arn"], "KeyId": description["KeyId"]}),
     defaults: |_| json!({"Description": "", "Enabled": true, "EnableKeyRotation": false, "PendingWindowInDays": 30}),
-    fixed: &["KeySpec", "KeyUsage", "MultiRegion", "Origin", "Tags"],
+    fixed: &["KeySpec", "KeyUsage", "MultiRegion", "Origin"],
     // `yes` and `on` were read as false.
     is_uncertain: |name, old| {
         let is_misread = |text: &str| text.eq_ignore_ascii_case("yes") || text.eq_ignore_ascii_case("on");
@@ -85,6 +82,7 @@ pub const KEY: Kind = Kind {
         let days = properties.get("PendingWindowInDays").cloned().unwrap_or(30.into());
         vec![("ScheduleKeyDeletion", json!({"KeyId": id, "PendingWindowInDays": days}))]
     },
+    tagging: Some(Tagging { form: Form::Kms, ..Tagging::new(|id, _| json!({"KeyId": id})) }),
     ..DEFAULT
 };
 
@@ -120,15 +118,15 @@ pub const PARAMETER: Kind = Kind {
     model: "ssm",
     naming: Some(Naming { property: "Name", chars_max: 1_011, is_lowercase: false }),
     create: |properties| {
-        Some(("PutParameter", renamed(properties, &[], json!({"Tags": tag_list(entries(properties, "Tags"))}))))
+        Some(("PutParameter", renamed(properties, &[], json!({"Tags": tag_list(&tags_of(properties))}))))
     },
     find: |id| Some(("GetParameter", json!({"Name": id}))),
     description_pointer: "/Parameter",
-    attributes: |_, description| json!({"Type": description["Type"], "Value": description["Value"]}),
+    attributes: |_, description| json!({"Arn": description["ARN"], "Type": description["Type"], "Value": description["Value"]}),
     defaults: |_| json!({"DataType": "text", "Tier": "Standard"}),
-    fixed: &["Tags"],
     update: update_parameter,
     delete: |id, _, _| vec![("DeleteParameter", json!({"Name": id}))],
+    tagging: Some(Tagging::of_resource(|id, _| json!({"ResourceType": "Parameter", "ResourceId": id}))),
     ..DEFAULT
 };
 
@@ -195,12 +193,12 @@ pub const SECRET: Kind = Kind {
     },
     refused: &["ReplicaRegions"],
     ignored: &["Type"],
-    fixed: &["Tags"],
     lookup: |update| {
         let settings = update.change("GenerateSecretString").filter(|_| !update.is_rollback)?;
         Some(("GetRandomPassword", settings.clone()))
     },
     update: update_secret,
     delete: |id, _, _| vec![("DeleteSecret", json!({"SecretId": id, "ForceDeleteWithoutRecovery": true}))],
+    tagging: Some(Tagging::new(|id, _| json!({"SecretId": id}))),
     ..DEFAULT
 };

@@ -11,6 +11,7 @@ mod rds;
 mod s3;
 mod sns;
 mod stack;
+pub mod tags;
 #[cfg(test)]
 mod tests;
 mod update;
@@ -25,6 +26,7 @@ use crate::worker::Worker;
 use breakwater_types::Scope;
 use futures::future::BoxFuture;
 use serde_json::{Map, Value, json};
+use tags::{Form, Tagging, tag_list, tags_of};
 use update::modify;
 
 /// An operation and its request. Parameters that the operation doesn't have are dropped before the call.
@@ -110,6 +112,10 @@ pub struct Kind {
     pub is_failed: fn(&Value) -> bool,
     /// The attributes for `Fn::GetAtt`.
     pub attributes: fn(&str, &Value) -> Value,
+    /// More attributes, which follow from the physical id. They aren't stored, so older resources have them too.
+    pub derived_attributes: fn(&str, &Scope) -> Value,
+    /// `None` if the type has no tags. `update` never has to send them.
+    pub tagging: Option<Tagging>,
     /// Defaults that the schema lacks, by path (`Property/Member`), for the given properties.
     pub defaults: fn(&Properties) -> Value,
     /// Paths of lists whose order has no meaning, though the schema doesn't say so.
@@ -157,6 +163,8 @@ const DEFAULT: Kind = Kind {
     is_ready: |_| true,
     is_failed: |_| false,
     attributes: |_, _| json!({}),
+    derived_attributes: |_, _| json!({}),
+    tagging: None,
     defaults: |_| json!({}),
     unordered: &[],
     refused: &[],
@@ -210,6 +218,12 @@ pub fn find(name: &str) -> Option<&'static Kind> {
     KINDS.iter().find(|kind| kind.name == name).copied()
 }
 
+/// An attribute for `Fn::GetAtt`.
+pub fn attribute(scope: &Scope, deployed: &crate::record::StackResource, name: &str) -> Option<Value> {
+    let derived = || (find(&deployed.kind)?.derived_attributes)(&deployed.physical, scope).get(name).cloned();
+    deployed.attribute(name).or_else(derived)
+}
+
 impl Kind {
     /// The id to look a resource up by before it is created; `None` if the service assigns it.
     pub fn planned_id(&self, scope: &Scope, name: &str, properties: &Properties) -> Option<String> {
@@ -223,6 +237,11 @@ impl Kind {
 
     pub fn is_always_updated(&self) -> bool {
         self.handler.is_some_and(|handler| handler.is_always_updated())
+    }
+
+    /// Whether a change of the stack's tags updates resources of this type.
+    pub fn has_stack_tags(&self) -> bool {
+        self.tagging.is_some() || self.name == STACK.name
     }
 
     pub fn schema(&self) -> &'static Schema {
@@ -268,11 +287,6 @@ pub fn has(properties: &Properties, name: &str) -> bool {
 
 fn entries(properties: &Properties, name: &str) -> Properties {
     properties.get(name).and_then(Value::as_object).cloned().unwrap_or_default()
-}
-
-/// Tags that the template has as a map, as the list that the API takes.
-fn tag_list(tags: Properties) -> Value {
-    tags.into_iter().map(|(key, value)| json!({"Key": key, "Value": value})).collect()
 }
 
 /// The new properties with the resource's name, for APIs that replace the whole definition.

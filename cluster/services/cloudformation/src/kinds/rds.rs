@@ -223,7 +223,7 @@ pub const INSTANCE: Kind = Kind {
         "Timezone",
         "UseDefaultProcessorFeatures",
     ],
-    fixed: &["Port", "Tags"],
+    fixed: &["Port"],
     effect,
     // The default parameter group is that of the same family.
     lookup: |update| {
@@ -240,6 +240,7 @@ pub const INSTANCE: Kind = Kind {
     },
     has_snapshots: true,
     is_deletion_asynchronous: true,
+    tagging: Some(Tagging::of_resource(|_, description| json!({"ResourceName": description["DBInstanceArn"]}))),
     ..DEFAULT
 };
 
@@ -251,9 +252,9 @@ pub const SUBNET_GROUP: Kind = Kind {
     create: |properties| Some(("CreateDBSubnetGroup", properties.clone().into())),
     find: |id| Some(("DescribeDBSubnetGroups", json!({"DBSubnetGroupName": id}))),
     description_pointer: "/DBSubnetGroups/0",
-    fixed: &["Tags"],
     update: |update| vec![("ModifyDBSubnetGroup", full_definition(update, "DBSubnetGroupName").into())],
     delete: |id, _, _| vec![("DeleteDBSubnetGroup", json!({"DBSubnetGroupName": id}))],
+    tagging: Some(Tagging::of_resource(|_, description| json!({"ResourceName": description["DBSubnetGroupArn"]}))),
     ..DEFAULT
 };
 
@@ -279,7 +280,6 @@ pub const PARAMETER_GROUP: Kind = Kind {
     complete: |id, properties| settings("ModifyDBParameterGroup", id, entries(properties, "Parameters")),
     find: |id| Some(("DescribeDBParameterGroups", json!({"DBParameterGroupName": id}))),
     description_pointer: "/DBParameterGroups/0",
-    fixed: &["Tags"],
     update: |update| {
         let (changed, removed) = update.entries("Parameters");
         let mut steps = settings("ModifyDBParameterGroup", update.id, changed);
@@ -291,5 +291,6 @@ pub const PARAMETER_GROUP: Kind = Kind {
         steps
     },
     delete: |id, _, _| vec![("DeleteDBParameterGroup", json!({"DBParameterGroupName": id}))],
+    tagging: Some(Tagging::of_resource(|_, description| json!({"ResourceName": description["DBParameterGroupArn"]}))),
     ..DEFAULT
 };

@@ -101,12 +101,11 @@ fn tagging(id: &str, properties: &Properties) -> Option<Step> {
 /// it.
 type Setting = (&'static str, fn(&str, &Properties) -> Option<Step>, Option<&'static str>);
 
-const SETTINGS: [Setting; 5] = [
+const SETTINGS: [Setting; 4] = [
     ("VersioningConfiguration", versioning, None),
     ("PublicAccessBlockConfiguration", public_access, None),
     ("BucketEncryption", encryption, None),
     ("LifecycleConfiguration", lifecycle, Some("DeleteBucketLifecycle")),
-    ("Tags", tagging, Some("DeleteBucketTagging")),
 ];
 
 fn defaults(properties: &Properties) -> Value {
@@ -131,9 +130,18 @@ pub const BUCKET: Kind = Kind {
     model: "s3",
     naming: Some(Naming { property: "BucketName", chars_max: 63, is_lowercase: true }),
     create: |properties| Some(("CreateBucket", json!({"Bucket": properties.get("BucketName")}))),
-    complete: |id, properties| SETTINGS.iter().filter_map(|(_, step, _)| step(id, properties)).collect(),
+    complete: |id, properties| {
+        let settings = SETTINGS.iter().filter_map(|(_, step, _)| step(id, properties));
+        tagging(id, properties).into_iter().chain(settings).collect()
+    },
     find: |id| Some(("HeadBucket", json!({"Bucket": id}))),
     attributes: |id, _| json!({"Arn": format!("arn:aws:s3:::{id}"), "DomainName": format!("{id}.s3.amazonaws.com")}),
+    derived_attributes: |id, Scope { region, .. }| {
+        let region = region.as_str();
+        json!({"RegionalDomainName": format!("{id}.s3.{region}.amazonaws.com"),
+            "DualStackDomainName": format!("{id}.s3.dualstack.{region}.amazonaws.com"),
+            "WebsiteURL": format!("http://{id}.s3-website-{region}.amazonaws.com")})
+    },
     defaults,
     unordered: &["LifecycleConfiguration/Rules", "LifecycleConfiguration/Rules/TagFilters"],
     refused: &[
@@ -179,6 +187,11 @@ pub const BUCKET: Kind = Kind {
         steps
     },
     delete: |id, _, _| vec![("DeleteBucket", json!({"Bucket": id}))],
+    tagging: Some(Tagging {
+        form: Form::Set("GetBucketTagging"),
+        tags_member: "Tagging",
+        ..Tagging::with("PutBucketTagging", "DeleteBucketTagging", |id, _| json!({"Bucket": id}))
+    }),
     ..DEFAULT
 };
 

@@ -76,9 +76,10 @@ pub const TOPIC: Kind = Kind {
     refused: &["ArchivePolicy", "DataProtectionPolicy"],
     ignored: &["DeliveryStatusLogging", "MaximumMessageSize"],
     // `AWS::SNS::Subscription` can be updated instead.
-    fixed: &["Subscription", "Tags"],
+    fixed: &["Subscription"],
     update: |update| set_attributes(update, "SetTopicAttributes", "TopicArn", differing(update, &TOPIC_ATTRIBUTES)),
     delete: |id, _, _| vec![("DeleteTopic", json!({"TopicArn": id}))],
+    tagging: Some(Tagging::new(|id, _| json!({"ResourceArn": id}))),
     ..DEFAULT
 };
 

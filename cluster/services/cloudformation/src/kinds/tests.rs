@@ -73,7 +73,11 @@ fn update(kind: &'static Kind, comparison: &Comparison) -> Vec<Step> {
         token,
         is_rollback: false,
     };
-    sent(kind, (kind.lookup)(&update).into_iter().chain((kind.update)(&update)).collect())
+    let tags = kind.tagging.iter().flat_map(|tagging| {
+        let change = tags::TagChange::between(&tagging.own(&old.effective), &tagging.own(&new.effective));
+        tagging.steps("id", &Value::Null, &change, Default::default())
+    });
+    sent(kind, tags.chain((kind.lookup)(&update)).chain((kind.update)(&update)).collect())
 }
 
 /// Fails for a property that new schemas add, until it is handled or listed as refused or ignored.

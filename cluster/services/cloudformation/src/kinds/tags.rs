@@ -1,0 +1,162 @@
+//! How each service tags its resources, and the tags that a resource gets: those of its stack, and then its own.
+
+use super::*;
+use crate::properties::is_reference;
+use breakwater_resources::Tags;
+use breakwater_templates::text;
+
+/// The form of tags in a service's tagging requests.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Form {
+    /// A list of `Key` and `Value`.
+    List,
+    /// A list of `TagKey` and `TagValue`.
+    Kms,
+    Map,
+    /// S3's `TagSet`, which replaces all tags. They are read with this operation first.
+    Set(&'static str),
+}
+
+/// The calls that change the tags of an existing resource. At its creation, the property `Tags` has all of them, as a
+/// list of `Key` and `Value`.
+pub struct Tagging {
+    pub add: &'static str,
+    pub remove: &'static str,
+    /// The members that name the resource in both requests, from its physical id and its description.
+    pub resource: fn(&str, &Value) -> Value,
+    pub form: Form,
+    pub tags_member: &'static str,
+    /// `None` if a removal takes tags without values, in `tags_member`.
+    pub keys_member: Option<&'static str>,
+    /// A JSON pointer to the resource's own tags in its properties.
+    pub pointer: &'static str,
+}
+
+impl Tagging {
+    /// The operations that most services have.
+    pub const fn new(resource: fn(&str, &Value) -> Value) -> Tagging {
+        Tagging::with("TagResource", "UntagResource", resource)
+    }
+
+    /// The operations of RDS, ElastiCache and Systems Manager.
+    pub const fn of_resource(resource: fn(&str, &Value) -> Value) -> Tagging {
+        Tagging::with("AddTagsToResource", "RemoveTagsFromResource", resource)
+    }
+
+    pub const fn with(add: &'static str, remove: &'static str, resource: fn(&str, &Value) -> Value) -> Tagging {
+        let (tags_member, keys_member) = ("Tags", Some("TagKeys"));
+        Tagging { add, remove, resource, form: Form::List, tags_member, keys_member, pointer: "/Tags" }
+    }
+
+    /// The top-level property that has the resource's own tags.
+    pub fn property(&self) -> &'static str {
+        self.pointer.split('/').nth(1).unwrap_or_default()
+    }
+
+    /// The resource's own tags.
+    pub fn own(&self, properties: &Properties) -> Tags {
+        Value::Object(properties.clone()).pointer(self.pointer).map(read_tags).unwrap_or_default()
+    }
+
+    /// The calls for a change. `current` has the existing tags if the form is [`Form::Set`].
+    pub fn steps(&self, id: &str, description: &Value, change: &TagChange, mut current: Tags) -> Vec<Step> {
+        let request = |member: &str, value: Value| {
+            let mut request = (self.resource)(id, description);
+            request[member] = value;
+            request
+        };
+        let added = match self.form {
+            Form::List => tag_list(&change.added),
+            Form::Kms => kms_tags(&change.added),
+            Form::Map => json!(change.added),
+            Form::Set(_) => {
+                current.retain(|key, _| !change.removed.contains(key));
+                current.extend(change.added.clone());
+                return match current.is_empty() {
+                    true => vec![(self.remove, (self.resource)(id, description))],
+                    false => vec![(self.add, request(self.tags_member, json!({"TagSet": tag_list(&current)})))],
+                };
+            }
+        };
+        let removal = match self.keys_member {
+            Some(member) => request(member, json!(change.removed)),
+            None => request(self.tags_member, change.removed.iter().map(|key| json!({"Key": key})).collect()),
+        };
+        // The removal is first: the number of tags is limited, and IAM ignores the case of keys.
+        let removal = (!change.removed.is_empty()).then_some((self.remove, removal));
+        let addition = (!change.added.is_empty()).then(|| (self.add, request(self.tags_member, added)));
+        removal.into_iter().chain(addition).collect()
+    }
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct TagChange {
+    /// New tags, and those with a new value.
+    pub added: Tags,
+    pub removed: Vec<String>,
+}
+
+impl TagChange {
+    pub fn between(old: &Tags, new: &Tags) -> TagChange {
+        let mut added = new.clone();
+        added.retain(|key, value| old.get(key) != Some(&*value));
+        TagChange { added, removed: old.keys().filter(|key| !new.contains_key(*key)).cloned().collect() }
+    }
+}
+
+/// All tags of a resource. Only a template may have dynamic references, so a stack's tag with one isn't passed on.
+pub fn merge_tags(of_stack: &Tags, own: &Tags) -> Tags {
+    let inherited = of_stack.iter().filter(|(key, value)| !is_reference(key) && !is_reference(value));
+    inherited.chain(own).map(|(key, value)| (key.clone(), value.clone())).collect()
+}
+
+/// Reads tags from a list of `Key` and `Value`, or from a map.
+pub fn read_tags(tags: &Value) -> Tags {
+    let value = |value: &Value| text(value).unwrap_or_default();
+    match tags {
+        Value::Array(all) => all.iter().map(|tag| (value(&tag["Key"]), value(&tag["Value"]))).collect(),
+        Value::Object(all) => all.iter().map(|(key, its)| (key.clone(), value(its))).collect(),
+        _ => Tags::new(),
+    }
+}
+
+/// The property `Tags`.
+pub fn tags_of(properties: &Properties) -> Tags {
+    properties.get("Tags").map(read_tags).unwrap_or_default()
+}
+
+pub fn tag_list(tags: &Tags) -> Value {
+    tags.iter().map(|(key, value)| json!({"Key": key, "Value": value})).collect()
+}
+
+pub fn kms_tags(tags: &Tags) -> Value {
+    tags.iter().map(|(key, value)| json!({"TagKey": key, "TagValue": value})).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn tags(map: Value) -> Tags {
+        read_tags(&map)
+    }
+
+    #[test]
+    fn a_resources_own_tag_hides_that_of_its_stack() {
+        let of_stack = tags(json!({"a": "stack", "b": "stack", "c": "{{resolve:ssm:secret}}"}));
+        let with_own = merge_tags(&of_stack, &tags(json!([{"Key": "a", "Value": 1}, {"Key": "d"}])));
+        assert_eq!(with_own, tags(json!({"a": "1", "b": "stack", "d": ""})));
+        let change = TagChange::between(&with_own, &merge_tags(&of_stack, &Tags::new()));
+        assert_eq!(change, TagChange { added: tags(json!({"a": "stack"})), removed: vec!["d".to_owned()] });
+    }
+
+    #[test]
+    fn a_set_keeps_the_tags_that_users_added() {
+        let tagging = s3::BUCKET.tagging.unwrap();
+        let change = TagChange { added: Tags::new(), removed: vec!["old".to_owned()] };
+        let steps = |current| tagging.steps("b", &Value::Null, &change, tags(current));
+        let request = json!({"Bucket": "b", "Tagging": {"TagSet": [{"Key": "user", "Value": "2"}]}});
+        assert_eq!(steps(json!({"old": "1", "user": "2"})), [("PutBucketTagging", request)]);
+        assert_eq!(steps(json!({"old": "1"})), [("DeleteBucketTagging", json!({"Bucket": "b"}))]);
+    }
+}
