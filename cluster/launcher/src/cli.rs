@@ -3,6 +3,7 @@
 mod account;
 mod chaos;
 mod down;
+mod env;
 mod generate;
 mod host_profile;
 mod image;
@@ -59,6 +60,8 @@ enum Command {
     Down(down::Down),
     /// Shows hosts, zones, roles and leaders. Exits with 1 if the region is unhealthy.
     Status(status::ShowStatus),
+    /// Prints the shell variables with which the CDK, the SDKs and Terraform use the region over HTTPS.
+    Env(env::Env),
     /// Shows the logs of hosts.
     Logs(logs::Logs),
     /// Injects or reverts a fault.
@@ -133,6 +136,7 @@ fn run(Cli { args, command }: Cli) -> Result<ExitCode> {
         Command::Upgrade(command) => command.run(&args)?,
         Command::Down(command) => command.run(&args)?,
         Command::Status(command) => return command.run(&args),
+        Command::Env(command) => command.run(&args)?,
         Command::Logs(command) => command.run(&args)?,
         Command::Chaos(command) => command.run(&args)?,
         Command::Node(command) => command.run(&args)?,
