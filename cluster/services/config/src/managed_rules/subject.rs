@@ -128,7 +128,7 @@ impl<'i> Subject<'i> {
     pub(super) fn has_customer_key(&self, path: &str, name: &str) -> bool {
         self.texts(path).iter().filter(|key| !key.contains("alias/aws/")).any(|key| {
             self.allows(name, |one| {
-                one == key || one.ends_with(&format!("/{key}")) || key.ends_with(&format!("/{one}"))
+                one == key || one.ends_with(&format!("/{key}")) || key.ends_with(&format!(":key/{one}"))
             })
         })
     }
