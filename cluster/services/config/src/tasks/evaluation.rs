@@ -121,7 +121,9 @@ impl Account<'_> {
             // The results of a process check come from PutExternalEvaluation.
             let is_external = crate::packs::process_checks::is_process_check(&rule.definition());
             for entry in self.ctx.entries(&self.keys().results(Some(&rule.name))).await? {
-                let result = self.unreadable.decode::<Evaluation>(&entry).filter(|_| !is_external);
+                // Names may contain slashes, so the range may have the results of other rules.
+                let result = self.unreadable.decode::<Evaluation>(&entry);
+                let result = result.filter(|result| !is_external && result.record.rule == rule.name);
                 if let Some(result) = result.filter(|result| !loaded.applies_to(&result.record.kind)) {
                     self.write_result(&mut writer, loaded, Some(&entry), None, result.key).await?;
                 }
