@@ -256,3 +256,16 @@ def test_a_packs_remediation_needs_a_passable_role_and_goes_with_the_pack(own_ac
     assert outcome(config.delete_remediation_configuration, ConfigRuleName=names[0]) == "InvalidParameterValueException"
     pack.put()
     assert config.describe_remediation_configurations(ConfigRuleNames=names)["RemediationConfigurations"] == []
+
+
+def test_a_deployment_cannot_leave_an_enforced_rule_without_effect(lab, pack):
+    def volumes(mode):
+        source = {"Owner": "AWS", "SourceIdentifier": "ENCRYPTED_VOLUMES"}
+        return template(Volumes=rule(source, EvaluationModes=[{"Mode": mode}]))
+
+    assert pack.put(volumes("PROACTIVE")) == "CREATE_COMPLETE"
+    tags = [{"Key": "breakwater:enforce", "Value": "true"}]
+    lab.config.tag_resource(ResourceArn=pack.rules()["Volumes"]["ConfigRuleArn"], Tags=tags)
+    assert pack.put(volumes("DETECTIVE")) == "CREATE_FAILED"
+    assert "must include PROACTIVE" in pack.status()["ConformancePackStatusReason"]
+    assert pack.rules()["Volumes"]["EvaluationModes"] == [{"Mode": "PROACTIVE"}]

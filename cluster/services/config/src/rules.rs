@@ -3,7 +3,7 @@
 mod enforcement;
 mod validation;
 
-pub use enforcement::{TagResource, UntagResource, enforced_rules};
+pub use enforcement::{TagResource, UntagResource, enforced_rules, update_index};
 pub use validation::{invalid, validate};
 
 use crate::context::{RULE, RULE_BY_ID};
@@ -99,7 +99,7 @@ impl ResourceOperation for PutConfigRule {
             rule.evaluations_requested += 1;
             // As at AWS, the tags of an existing rule stay as they are. But a request to enforce it must not be dropped.
             rule.tags.extend(tags.get(ENFORCE_TAG).map(|value| (ENFORCE_TAG.to_owned(), value.clone())));
-            let ops = vec![put(key, &rule)?, enforcement::update_index(ctx, &call.scope, &rule)?];
+            let ops = vec![put(key, &rule)?, update_index(ctx, &call.scope, &rule)?];
             Ok(Change { compares: vec![compare], ops, response: json!({}) })
         };
         ctx.commit(call, plan).await

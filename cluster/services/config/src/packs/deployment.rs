@@ -160,6 +160,10 @@ async fn replace_rules(
             compares.push(unchanged(key.clone(), stored.as_ref()));
             let mut rule = stored.map_or_else(|| new_rule(name, ctx.clock.unix_ms()), |stored| stored.record);
             rule.definition.clone_from(definition);
+            // An enforced rule must stay enforceable. Its tags don't change, so its entry in the index doesn't either.
+            if let Err(e) = rules::update_index(ctx, &call.scope, &rule) {
+                return Ok(Err(e.message.into_owned()));
+            }
             rule.evaluations_requested += u64::from(*kind == RuleKind::Evaluated);
             ops.push(put(key, &rule)?);
         }
