@@ -46,7 +46,8 @@ pub fn version_numbers(version: &str) -> Vec<u32> {
 /// `15` matches `15.18`, but `15.1` doesn't. Without a requested version, all match.
 pub fn matches_version(version: &str, requested: Option<&str>) -> bool {
     let is_boundary = |rest: &str| rest.is_empty() || rest.starts_with('.');
-    requested.is_none_or(|requested| version.strip_prefix(requested).is_some_and(is_boundary))
+    // Terraform sends an empty version if its configuration has none.
+    requested.is_none_or(|requested| requested.is_empty() || version.strip_prefix(requested).is_some_and(is_boundary))
 }
 
 /// Returns the newest installed version that matches.
