@@ -9,6 +9,7 @@ import redis
 from calls import until
 from identities import allow
 from own_region import HERE, OwnRegion
+from stack_networks import NETWORK, SERVER
 from stack_templates import TIMEOUT_S, Stack, database, resource, role, table
 from subscribers import Subscriber
 
@@ -116,6 +117,8 @@ RESOURCES = {
     "Dax": (
         resource("DAX::Cluster", NodeType="dax.r5.large", ReplicationFactor=1, IAMRoleARN=arn("DaxRole")),
         {"ClusterEndpointEncryptionType": "NONE", "SSESpecification": {"SSEEnabled": False}, "SubnetGroupName": "default"}),
+    **NETWORK,
+    **SERVER,
 }
 
 # The one call that changes each description.
@@ -124,6 +127,8 @@ DESCRIPTION_CALLS = {
     "Key": "UpdateKeyDescription", "Secret": "UpdateSecret", "Parameter": "PutParameter", "Topic": "SetTopicAttributes",
     "DbSubnets": "ModifyDBSubnetGroup", "CacheSubnets": "ModifyCacheSubnetGroup", "Redis": "ModifyReplicationGroup",
     "DaxSubnets": "UpdateSubnetGroup", "Dax": "UpdateCluster", "CacheParameters": None,
+    "Ingress": "UpdateSecurityGroupRuleDescriptionsIngress", "Egress": "UpdateSecurityGroupRuleDescriptionsEgress",
+    "Interface": "ModifyNetworkInterfaceAttribute",
 }
 
 
@@ -149,9 +154,9 @@ def description_of(kind):
 
 
 def test_every_type_has_a_case():
-    code = "".join(path.read_text() for path in (PACKAGE / "src/kinds").glob("*.rs"))
+    code = "".join(path.read_text() for path in (PACKAGE / "src/kinds").rglob("*.rs"))
     kinds = set(re.findall(r'^    name: "(AWS::[\w:]+)"', code, re.MULTILINE))
-    assert len(kinds) == int(re.search(r"static KINDS: \[&Kind; (\d+)\]", code)[1])
+    assert len(kinds) == re.search(r"static KINDS: .*? = &\[(.*?)\];", code, re.DOTALL)[1].count("&")
     assert kinds == set(SCHEMAS) == {one["Type"] for one, _ in RESOURCES.values()}
     assert set(DESCRIPTION_CALLS) == {logical for logical, (one, _) in RESOURCES.items() if description_of(one["Type"])}
 

@@ -216,8 +216,10 @@ impl Execution {
                 return Ok(Started::Worker);
             }
         }
+        let is_recreated =
+            same_type.is_some_and(|index| self.stack.resources[index].needs_recreation(kind, comparison.as_ref()));
         let comparison = comparison.filter(|comparison| self.stack.is_rollback() || !comparison.is_replacement());
-        let is_retained = comparison.is_some() || status == "CREATE_IN_PROGRESS";
+        let is_retained = is_recreated || comparison.is_some() || status == "CREATE_IN_PROGRESS";
         if let Some(index) = current {
             set_policies(&mut self.stack.resources[index], resource);
             self.stack.resources[index].is_obsolete = !is_retained;
@@ -228,6 +230,7 @@ impl Execution {
         details.dependencies = inputs.template.dependencies(name).cloned().collect();
         self.set_details(&suffix, details);
         match comparison {
+            _ if is_recreated => workers.start(self, index, move |worker| worker.recreate(kind, properties)),
             Some(_) if is_unchanged => {
                 self.stack.resources[index].properties = Value::Object(properties).to_string();
                 return Ok(Started::Unchanged);
@@ -252,7 +255,7 @@ impl Execution {
             deletion_policy: String::new(),
             replace_policy: String::new(),
             is_obsolete: false,
-            suffix: Uuid::new_v4().simple().to_string()[..SUFFIX_CHARS].to_uppercase(),
+            suffix: new_suffix(),
             may_exist: false,
         };
         set_policies(&mut added, resource);
@@ -278,6 +281,10 @@ impl Execution {
             }
         }
     }
+}
+
+pub fn new_suffix() -> String {
+    Uuid::new_v4().simple().to_string()[..SUFFIX_CHARS].to_uppercase()
 }
 
 enum Started {

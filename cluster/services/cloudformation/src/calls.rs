@@ -2,7 +2,7 @@
 
 use crate::context::STORE_TIMEOUT;
 use crate::dynamic_references;
-use crate::kinds::Kind;
+use crate::kinds::{Kind, Reaction};
 use crate::prelude::*;
 use crate::properties::quote;
 use crate::record::receipts_prefix;
@@ -47,7 +47,7 @@ impl Worker {
         [&receipts_prefix(&self.stack.scope, &self.stack.id), self.resource.suffix.as_bytes()].concat()
     }
 
-    async fn send(
+    pub async fn send(
         &self,
         kind: &Kind,
         operation: &'static str,
@@ -56,7 +56,8 @@ impl Worker {
     ) -> Attempted {
         let resolved = dynamic_references::resolve(&self.client, &mut request).await.map_err(invalid);
         if let Err(e) = resolved.and_then(|()| convert_and_validate(kind, operation, &mut request)) {
-            return Attempted { result: Err(e), was_retried: false };
+            let is_ignored = (kind.on_error)(operation, &e) == Reaction::Ignore;
+            return Attempted { result: if is_ignored { Ok(Value::Null) } else { Err(e) }, was_retried: false };
         }
         let (mut attempts, mut was_retried) = (1, false);
         loop {
@@ -68,7 +69,12 @@ impl Worker {
                     attempted.result
                 }
             };
-            if attempts == CONFLICT_ATTEMPTS_MAX || !result.as_ref().is_err_and(is_conflict) {
+            let reaction = result.as_ref().err().map(|e| (kind.on_error)(operation, e));
+            if reaction == Some(Reaction::Ignore) {
+                return Attempted { result: Ok(Value::Null), was_retried };
+            }
+            let is_transient = reaction == Some(Reaction::Retry) || result.as_ref().is_err_and(is_conflict);
+            if attempts == CONFLICT_ATTEMPTS_MAX || !is_transient {
                 return Attempted { result, was_retried };
             }
             attempts += 1;

@@ -5,7 +5,6 @@ use crate::execution::{Execution, Stop};
 use crate::kinds::{self, Id, Kind};
 use crate::prelude::*;
 use crate::properties::Interpreted;
-use crate::provisioning::STABILIZE_TIMEOUT;
 use crate::worker::{Worker, Workers};
 use std::collections::BTreeSet;
 use tokio::time::Instant;
@@ -122,7 +121,7 @@ impl Worker {
         }
     }
 
-    async fn delete(&mut self, kind: &'static Kind) -> Result<(), Stop> {
+    pub async fn delete(&mut self, kind: &'static Kind) -> Result<(), Stop> {
         let failed = |e: AwsError| Stop::Failed(status_reason(kind, &e));
         let effective = |resource: &StackResource| Interpreted::new(kind, &resource.properties()).effective;
         let mut properties = effective(&self.resource);
@@ -142,8 +141,8 @@ impl Worker {
             (kind.exclude_shared)(&mut properties, &effective(other));
         }
         let snapshot = self.final_snapshot(deployed, kind, &properties);
-        for (operation, request) in (kind.delete)(&id, &properties, snapshot.as_deref()) {
-            match self.call(kind, operation, request).await {
+        for (operation, request) in self.deletion_steps(kind, &id, &properties, snapshot.as_deref()).await? {
+            match self.call_to_delete(kind, operation, request).await? {
                 // SNS issued the ARN, so the only invalid one is that of a subscription that was never confirmed. Such
                 // a subscription can't be deleted. As in AWS, it only leaves the stack.
                 Err(e) if operation == "Unsubscribe" && e.code == "InvalidParameter" => {}
@@ -152,8 +151,9 @@ impl Worker {
             }
         }
         let started = Instant::now();
-        while kind.is_deletion_asynchronous && self.describe(kind, &id).await.map_err(failed)?.is_some() {
-            if started.elapsed() > STABILIZE_TIMEOUT {
+        let remains = |description: Value| !(kind.is_deleted)(&description);
+        while kind.is_deletion_asynchronous && self.describe(kind, &id).await.map_err(failed)?.is_some_and(remains) {
+            if started.elapsed() > kind.deletion_timeout {
                 return Err(Stop::Failed(format!("{id} did not stabilize.")));
             }
             self.pause().await?;

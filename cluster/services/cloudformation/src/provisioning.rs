@@ -52,6 +52,7 @@ impl Worker {
             if let Some(id) = self.planned_id(kind, &properties)
                 && self.describe(kind, &id).await.map_err(failed)?.is_some()
             {
+                let name = if kind.naming.is_some() { name } else { &id };
                 return Err(Stop::Failed(format!("{name} already exists in this account.")));
             }
             self.resource.may_exist = true;
@@ -113,7 +114,7 @@ impl Worker {
         };
         let text = |value: Option<&Value>| value.and_then(Value::as_str).unwrap_or(name).to_owned();
         Ok(match kind.id {
-            Id::Created(pointer) => text(response.pointer(pointer)),
+            Id::Created(pointer) => planned.unwrap_or_else(|| text(response.pointer(pointer))),
             Id::Described(pointer) => text(self.describe(kind, name).await?.unwrap_or_default().pointer(pointer)),
             Id::Name | Id::Arn(_) | Id::Given(_) => planned.unwrap_or_else(|| name.to_owned()),
         })
@@ -122,11 +123,23 @@ impl Worker {
     /// The description of a resource; `None` if it doesn't exist, or if its type has no such operation.
     pub async fn describe(&self, kind: &Kind, id: &str) -> Result<Option<Value>, AwsError> {
         let Some((operation, request)) = (kind.find)(id) else { return Ok(None) };
-        match self.call(kind, operation, request).await {
-            Ok(response) => Ok(response.pointer(kind.description_pointer).cloned()),
-            Err(e) if is_missing(&e) => Ok(None),
-            Err(e) => Err(e),
+        let response = match self.call(kind, operation, request).await {
+            Err(e) if is_missing(&e) => return Ok(None),
+            result => result?,
+        };
+        // An id that consists of properties has their dynamic references.
+        let mut id = Value::from(id);
+        crate::dynamic_references::resolve(&self.client, &mut id).await.map_err(invalid)?;
+        let parent = response.pointer(kind.description_pointer);
+        let description = parent.and_then(|parent| (kind.select)(id.as_str()?, parent));
+        let Some(mut description) = description else { return Ok(None) };
+        for (operation, request) in (kind.related)(&description) {
+            let response = self.call(kind, operation, request).await?;
+            if let (Value::Object(all), Value::Object(more)) = (&mut description, response) {
+                all.extend(more);
+            }
         }
+        Ok(Some(description))
     }
 
     /// Waits until a resource is ready, and returns its attributes.
@@ -141,7 +154,9 @@ impl Worker {
             match description {
                 Some(description) if (kind.is_ready)(&description) => return Ok((kind.attributes)(id, &description)),
                 Some(description) if (kind.is_failed)(&description) => {
-                    return Err(Stop::Failed(format!("{id} has failed.")));
+                    let cause = kind.failure_pointer.and_then(|pointer| description.pointer(pointer)?.as_str());
+                    let cause = cause.map(|cause| format!(" {cause}")).unwrap_or_default();
+                    return Err(Stop::Failed(format!("{id} has failed.{cause}")));
                 }
                 _ if started.elapsed() > timeout => return Err(Stop::Failed(format!("{id} did not stabilize."))),
                 _ => self.pause().await?,

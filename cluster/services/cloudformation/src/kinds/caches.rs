@@ -2,6 +2,8 @@
 
 use super::*;
 
+const GROUPS: &str = "SecurityGroupIds";
+const CLUSTER_GROUPS: &str = "VpcSecurityGroupIds";
 const PARAMETERS: &str = "CacheParameterGroupName";
 pub(super) const TAGGING: Tagging = Tagging::of_resource(|_, description| json!({"ResourceName": description["ARN"]}));
 
@@ -38,6 +40,7 @@ fn removed_parameter_group(update: &Update<'_>) -> Option<Step> {
 
 fn common_changes(update: &Update<'_>) -> Properties {
     let mut changes = update.changes(&MODIFIABLE);
+    changes.extend(update.change(GROUPS).or(update.change(CLUSTER_GROUPS)).map(|ids| (GROUPS.to_owned(), ids.clone())));
     if let Some(family) = update.response["CacheParameterGroups"][0]["CacheParameterGroupFamily"].as_str() {
         let mode = if update.description["ClusterEnabled"] == true { ".cluster.on" } else { "" };
         changes.insert(PARAMETERS.to_owned(), format!("default.{family}{mode}").into());
@@ -104,7 +107,8 @@ pub const REPLICATION_GROUP: Kind = Kind {
             "ConfigurationEndPoint.Port": port(configuration)})
     },
     defaults,
-    refused: &["CacheSecurityGroupNames", "Durability", "SecurityGroupIds"],
+    unordered: &[GROUPS],
+    refused: &["CacheSecurityGroupNames", "Durability"],
     ignored: &["IpDiscovery", "LogDeliveryConfigurations", "NotificationTopicArn", "SnapshottingClusterId"],
     fixed: &[
         "ClusterMode",
@@ -119,6 +123,7 @@ pub const REPLICATION_GROUP: Kind = Kind {
         "AuthToken" if has(new, name) || has(new, "UserGroupIds") => Some(Effect::InPlace),
         // AWS replaces the group. But the result of `Fn::GetAZs` can change here while the template stays the same.
         "PreferredCacheClusterAZs" => Some(Effect::Refused),
+        GROUPS => Some(effect_of_groups(name, new)),
         _ => None,
     },
     lookup: removed_parameter_group,
@@ -138,7 +143,10 @@ pub const CLUSTER: Kind = Kind {
     model: "elasticache",
     naming: Some(Naming { property: "ClusterName", chars_max: 50, is_lowercase: true }),
     create: |properties| {
-        Some(("CreateCacheCluster", renamed(properties, &[("ClusterName", "CacheClusterId")], json!({}))))
+        Some((
+            "CreateCacheCluster",
+            renamed(properties, &[("ClusterName", "CacheClusterId"), (CLUSTER_GROUPS, GROUPS)], json!({})),
+        ))
     },
     find: |id| Some(("DescribeCacheClusters", json!({"CacheClusterId": id, "ShowCacheNodeInfo": true}))),
     description_pointer: "/CacheClusters/0",
@@ -151,7 +159,8 @@ pub const CLUSTER: Kind = Kind {
             "ConfigurationEndpoint.Port": port(configuration)})
     },
     defaults,
-    refused: &["CacheSecurityGroupNames", "VpcSecurityGroupIds"],
+    refused: &["CacheSecurityGroupNames"],
+    effect: |name, _, new| (name == CLUSTER_GROUPS).then(|| effect_of_groups(name, new)),
     ignored: &["AZMode", "IpDiscovery", "LogDeliveryConfigurations", "NotificationTopicArn"],
     fixed: &["PreferredAvailabilityZone", "TransitEncryptionEnabled"],
     lookup: removed_parameter_group,
@@ -257,12 +266,12 @@ pub const DAX_CLUSTER: Kind = Kind {
             "ParameterGroupName": "default.dax1.0", "PreferredMaintenanceWindow": "sun:04:00-sun:05:00",
             "SSESpecification": {}, "SSESpecification/SSEEnabled": false, "SubnetGroupName": "default"})
     },
-    unordered: &["AvailabilityZones"],
-    refused: &["SecurityGroupIds"],
+    unordered: &["AvailabilityZones", GROUPS],
+    effect: |name, _, new| (name == GROUPS).then(|| effect_of_groups(name, new)),
     ignored: &["NetworkType", "NotificationTopicARN"],
     fixed: &["AvailabilityZones", "ReplicationFactor"],
     update: |update| {
-        let changes = update.changes(&["Description", "ParameterGroupName", "PreferredMaintenanceWindow"]);
+        let changes = update.changes(&["Description", "ParameterGroupName", "PreferredMaintenanceWindow", GROUPS]);
         Vec::from_iter(modify("UpdateCluster", changes, json!({"ClusterName": update.id})))
     },
     delete: |id, _, _| vec![("DeleteCluster", json!({"ClusterName": id}))],

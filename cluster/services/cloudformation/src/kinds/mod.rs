@@ -5,6 +5,7 @@ mod caches;
 mod cloudwatch;
 mod config;
 mod dynamodb;
+mod ec2;
 mod iam;
 mod keys;
 mod rds;
@@ -21,11 +22,14 @@ pub use update::Update;
 
 use crate::comparison::Comparison;
 use crate::execution::Stop;
+use crate::provisioning::STABILIZE_TIMEOUT;
 use crate::schema::{self, Schema};
 use crate::worker::Worker;
+use breakwater_aws::AwsError;
 use breakwater_types::Scope;
 use futures::future::BoxFuture;
 use serde_json::{Map, Value, json};
+use std::time::Duration;
 use tags::{Form, Tagging, tag_list, tags_of};
 use update::modify;
 
@@ -42,6 +46,18 @@ pub enum Effect {
     Replacement,
     /// The update fails: it can't be made in place, and must not replace the resource.
     Refused,
+}
+
+/// What follows when a call fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reaction {
+    Fail,
+    /// What the call was to bring about is already the case.
+    Ignore,
+    /// The call is repeated for a few seconds.
+    Retry,
+    /// Another resource uses this one. A deletion repeats the call for some minutes, and other steps fail.
+    WaitUntilUnused,
 }
 
 /// How a name is generated when the template has none.
@@ -101,15 +117,25 @@ pub struct Kind {
     pub check_prepared: fn(&Properties, &Value) -> Result<(), &'static str>,
     pub create: fn(&Properties) -> Option<Step>,
     pub id: Id,
+    /// With [`Id::Created`]: the id, from the name and the properties, in the cases where the service doesn't assign it.
+    pub known_id: fn(&str, &Properties) -> Option<String>,
     /// Calls after the creation. They must be idempotent.
     pub complete: fn(&str, &Properties) -> Vec<Step>,
     /// Describes the resource by its physical id, or by its name.
     pub find: fn(&str) -> Option<Step>,
     /// A JSON pointer to the description in the response.
     pub description_pointer: &'static str,
+    /// Takes a resource's description, by its id, out of that of its parent. `None` if the resource doesn't exist.
+    pub select: fn(&str, &Value) -> Option<Value>,
+    /// More calls for a description, to which the members of their responses are added.
+    pub related: fn(&Value) -> Vec<Step>,
     pub is_ready: fn(&Value) -> bool,
     /// Whether the resource is in a terminal error state.
     pub is_failed: fn(&Value) -> bool,
+    /// A JSON pointer to the cause of that state in the description.
+    pub failure_pointer: Option<&'static str>,
+    /// Whether a resource that the service still describes is deleted.
+    pub is_deleted: fn(&Value) -> bool,
     /// The attributes for `Fn::GetAtt`.
     pub attributes: fn(&str, &Value) -> Value,
     /// More attributes, which follow from the physical id. They aren't stored, so older resources have them too.
@@ -138,6 +164,14 @@ pub struct Kind {
     pub exclude_shared: fn(&mut Properties, &Properties),
     /// The last argument is the name of the final snapshot, if there is to be one.
     pub delete: fn(&str, &Properties, Option<&str>) -> Vec<Step>,
+    /// Replaces `delete` if the calls depend on the description. There are none if the resource doesn't exist.
+    pub delete_described: Option<fn(&Value) -> Vec<Step>>,
+    /// The first argument is the operation.
+    pub on_error: fn(&str, &AwsError) -> Reaction,
+    /// Whether it can't exist beside its replacement.
+    pub is_deleted_before_replacement: bool,
+    /// How long an asynchronous deletion may take.
+    pub deletion_timeout: Duration,
     pub has_snapshots: bool,
     /// Whether it is deleted before resources that were created later.
     pub is_deleted_first: bool,
@@ -157,11 +191,16 @@ const DEFAULT: Kind = Kind {
     check_prepared: |_, _| Ok(()),
     create: |_| None,
     id: Id::Name,
+    known_id: |_, _| None,
     complete: |_, _| vec![],
     find: |_| None,
     description_pointer: "",
+    select: |_, description| Some(description.clone()),
+    related: |_| vec![],
     is_ready: |_| true,
     is_failed: |_| false,
+    failure_pointer: None,
+    is_deleted: |_| false,
     attributes: |_, _| json!({}),
     derived_attributes: |_, _| json!({}),
     tagging: None,
@@ -176,6 +215,10 @@ const DEFAULT: Kind = Kind {
     update: |_| vec![],
     exclude_shared: |_, _| {},
     delete: |_, _, _| vec![],
+    delete_described: None,
+    on_error: |_, _| Reaction::Fail,
+    is_deleted_before_replacement: false,
+    deletion_timeout: STABILIZE_TIMEOUT,
     has_snapshots: false,
     is_deleted_first: false,
     is_deletion_asynchronous: false,
@@ -212,6 +255,30 @@ static KINDS: &[&Kind] = &[
     &autoscaling::POLICY,
     &autoscaling::TARGET,
     &dynamodb::TABLE,
+    &ec2::acls::ACL,
+    &ec2::acls::ENTRY,
+    &ec2::acls::ASSOCIATION,
+    &ec2::addresses::ADDRESS,
+    &ec2::addresses::ASSOCIATION,
+    &ec2::groups::GROUP,
+    &ec2::groups::INGRESS,
+    &ec2::groups::EGRESS,
+    &ec2::instances::INSTANCE,
+    &ec2::interfaces::INTERFACE,
+    &ec2::key_pairs::KEY_PAIR,
+    &ec2::routes::INTERNET_GATEWAY,
+    &ec2::routes::GATEWAY_ATTACHMENT,
+    &ec2::routes::NAT_GATEWAY,
+    &ec2::routes::TABLE,
+    &ec2::routes::ROUTE,
+    &ec2::routes::ASSOCIATION,
+    &ec2::volumes::VOLUME,
+    &ec2::volumes::ATTACHMENT,
+    &ec2::vpcs::VPC,
+    &ec2::vpcs::CIDR_BLOCK,
+    &ec2::vpcs::SUBNET,
+    &ec2::vpcs::DHCP_OPTIONS,
+    &ec2::vpcs::DHCP_ASSOCIATION,
 ];
 
 pub fn find(name: &str) -> Option<&'static Kind> {
@@ -231,7 +298,7 @@ impl Kind {
             Id::Name | Id::Described(_) => Some(name.to_owned()),
             Id::Arn(service) => Some(scope.arn(service, name)),
             Id::Given(id) => Some(id(properties)),
-            Id::Created(_) => None,
+            Id::Created(_) => (self.known_id)(name, properties),
         }
     }
 
@@ -283,6 +350,11 @@ pub fn is_set(properties: &Properties, name: &str) -> bool {
 /// Templates switch a property off with an empty string.
 pub fn has(properties: &Properties, name: &str) -> bool {
     properties.get(name).is_some_and(|value| value != "")
+}
+
+/// The effect of changing a database's or cache's security groups. Their services take an empty list for no change.
+fn effect_of_groups(name: &str, new: &Properties) -> Effect {
+    if has(new, name) { Effect::InPlace } else { Effect::Refused }
 }
 
 fn entries(properties: &Properties, name: &str) -> Properties {

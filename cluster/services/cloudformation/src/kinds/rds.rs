@@ -4,6 +4,7 @@ use super::*;
 
 const SOURCE: &str = "SourceDBInstanceIdentifier";
 const SNAPSHOT: &str = "DBSnapshotIdentifier";
+const GROUPS: &str = "VPCSecurityGroups";
 const PARAMETERS: &str = "DBParameterGroupName";
 
 /// The properties that ModifyDBInstance takes under the same name.
@@ -63,6 +64,7 @@ fn effect(name: &str, old: &Properties, new: &Properties) -> Option<Effect> {
         "DBName" | "MasterUsername" if has(new, SOURCE) => Effect::Refused,
         // The replacement would be empty.
         "DBInstanceIdentifier" | "DBSubnetGroupName" if is_promoted => Effect::Refused,
+        GROUPS => effect_of_groups(name, new),
         _ if MODIFIABLE.contains(&name) => Effect::InPlace,
         _ => return None,
     })
@@ -104,6 +106,7 @@ fn update_instance(update: &Update<'_>) -> Vec<Step> {
     }
     let mut changes = update.changes(&MODIFIABLE);
     changes.retain(|_, value| value != "");
+    changes.extend(update.change(GROUPS).map(|ids| ("VpcSecurityGroupIds".to_owned(), ids.clone())));
     // Storage can't shrink, so a rollback leaves it as it is.
     let size = changes.get("AllocatedStorage").and_then(Value::as_str).and_then(|size| size.parse::<u64>().ok());
     if update.is_rollback && size < update.description["AllocatedStorage"].as_u64() {
@@ -131,14 +134,9 @@ pub const INSTANCE: Kind = Kind {
         } else {
             "CreateDBInstance"
         };
-        Some((
-            operation,
-            properties
-                .iter()
-                .filter(|(_, value)| *value != "")
-                .map(|(name, value)| (name.clone(), value.clone()))
-                .collect(),
-        ))
+        let mut properties = properties.clone();
+        properties.retain(|_, value| value != "");
+        Some((operation, renamed(&properties, &[(GROUPS, "VpcSecurityGroupIds")], Value::Null)))
     },
     // The operations that create copies lack these parameters. A replica has the password of its source.
     complete: |id, properties| {
@@ -165,6 +163,7 @@ pub const INSTANCE: Kind = Kind {
             "MasterUserSecret.SecretArn": description["MasterUserSecret"]["SecretArn"]})
     },
     defaults,
+    unordered: &[GROUPS],
     refused: &[
         "AutomaticBackupReplicationKmsKeyId",
         "AutomaticBackupReplicationRegion",
@@ -191,7 +190,6 @@ pub const INSTANCE: Kind = Kind {
         "TdeCredentialArn",
         "TdeCredentialPassword",
         "UseLatestRestorableTime",
-        "VPCSecurityGroups",
     ],
     ignored: &[
         "AdditionalStorageVolumes",

@@ -9,6 +9,25 @@ use uuid::Uuid;
 /// PutParameter refuses names with this prefix.
 const PREFIX: &str = "/aws/service/";
 const MODIFIED_UNIX_MS: i64 = 1_735_689_600_000;
+/// Other images that templates often name, below the prefix. Unlike those of the contract, RunInstances doesn't resolve
+/// them.
+const ALIASES: [&str; 11] = [
+    "ami-amazon-linux-latest/al2023-ami-kernel-6.1-arm64",
+    "ami-amazon-linux-latest/al2023-ami-kernel-default-arm64",
+    "ami-amazon-linux-latest/amzn-ami-hvm-x86_64-ebs",
+    "ami-amazon-linux-latest/amzn-ami-hvm-x86_64-gp2",
+    "ami-amazon-linux-latest/amzn2-ami-hvm-arm64-gp2",
+    "ami-amazon-linux-latest/amzn2-ami-kernel-5.10-hvm-arm64-gp2",
+    "canonical/ubuntu/eks-pro/22.04/1.29/stable/current/amd64/hvm/ebs-gp2/ami-id",
+    "debian/release/10/latest/amd64",
+    "debian/release/11/latest/amd64",
+    "ecs/optimized-ami/amazon-linux-2/recommended/image_id",
+    "ecs/optimized-ami/amazon-linux-2023/recommended/image_id",
+];
+
+fn names() -> impl Iterator<Item = String> {
+    parameter_names().chain(ALIASES.iter().map(|alias| format!("{PREFIX}{alias}")))
+}
 
 /// Whether a name or a path is among the public ones.
 pub fn is_public(name: &str) -> bool {
@@ -21,11 +40,11 @@ pub fn arn(scope: &Scope, name: &str) -> String {
 }
 
 pub fn all() -> impl Iterator<Item = ParameterRecord> {
-    parameter_names().map(record)
+    names().map(record)
 }
 
 pub fn find(name: &str) -> Option<ParameterRecord> {
-    parameter_names().find(|listed| listed == name).map(record)
+    names().find(|listed| listed == name).map(record)
 }
 
 fn record(name: String) -> ParameterRecord {

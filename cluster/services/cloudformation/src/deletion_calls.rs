@@ -1,0 +1,50 @@
+//! The calls that delete one resource.
+
+use crate::calls::status_reason;
+use crate::execution::Stop;
+use crate::kinds::{Kind, Properties, Reaction, Step};
+use crate::prelude::*;
+use crate::worker::Worker;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long a deletion waits for other resources to stop using its own. An instance may take 120 s to shut down.
+pub const IN_USE_TIMEOUT: Duration = Duration::from_secs(180);
+/// Each failed attempt is an audit event.
+const IN_USE_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+impl Worker {
+    pub async fn deletion_steps(
+        &self,
+        kind: &Kind,
+        id: &str,
+        properties: &Properties,
+        snapshot: Option<&str>,
+    ) -> Result<Vec<Step>, Stop> {
+        let Some(delete) = kind.delete_described else { return Ok((kind.delete)(id, properties, snapshot)) };
+        let description = self.describe(kind, id).await.map_err(|e| Stop::Failed(status_reason(kind, &e)))?;
+        Ok(description.as_ref().map(delete).unwrap_or_default())
+    }
+
+    /// Repeats the call while the resource is in use. A call that creates a final snapshot is made only once.
+    pub async fn call_to_delete(
+        &self,
+        kind: &Kind,
+        operation: &'static str,
+        request: Value,
+    ) -> Result<Result<Value, AwsError>, Stop> {
+        let receipt = [self.receipt_key(), format!("/snapshot/{}", self.stack.started_unix_ms).into_bytes()].concat();
+        let (receipt, started) = ((operation == "CreateSnapshot").then_some(&receipt[..]), Instant::now());
+        loop {
+            let result = self.send(kind, operation, request.clone(), receipt).await.result;
+            let is_in_use = result.as_ref().is_err_and(|e| (kind.on_error)(operation, e) == Reaction::WaitUntilUnused);
+            if !is_in_use || started.elapsed() > IN_USE_TIMEOUT {
+                return Ok(result);
+            }
+            let next_attempt = Instant::now() + IN_USE_RETRY_DELAY;
+            while Instant::now() < next_attempt {
+                self.pause().await?;
+            }
+        }
+    }
+}
