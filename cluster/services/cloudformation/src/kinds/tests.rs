@@ -23,6 +23,14 @@ const WITHOUT_OWN_CALL: [&str; 8] = [
     "BillingMode",
 ];
 
+/// The same for one type. The rules' properties belong to a source or destination.
+const QUALIFIERS: [(&str, &str); 4] = [
+    ("AWS::EC2::Instance", "PropagateTagsToVolumeOnCreation"),
+    ("AWS::EC2::SecurityGroupEgress", "Description"),
+    ("AWS::EC2::SecurityGroupIngress", "Description"),
+    ("AWS::EC2::SecurityGroupIngress", "SourceSecurityGroupOwnerId"),
+];
+
 /// A value that isn't the default.
 fn example(shape: &Shape, default: Option<&Value>) -> Value {
     match shape.kind {
@@ -96,7 +104,8 @@ fn no_property_is_dropped_silently() {
             }
             let is_sent =
                 |steps: &[Step], others: &[Step]| steps != others || WITHOUT_OWN_CALL.contains(&name.as_str());
-            if !is_sent(&creation(kind, &given), &creation(kind, &none)) {
+            let is_qualifier = QUALIFIERS.contains(&(kind.name, name.as_str()));
+            if !is_qualifier && !is_sent(&creation(kind, &given), &creation(kind, &none)) {
                 dropped.push(format!("{} {name} at creation", kind.name));
             }
             let unchanged = update(kind, &Comparison::new(kind, &none, &none));
