@@ -10,6 +10,7 @@ use breakwater_supervisor::Peers;
 use breakwater_transport::{Kind, Transport};
 use breakwater_types::{AccountId, NodeName, SharedClock};
 use bytes::Bytes;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -50,14 +51,27 @@ pub struct Control {
 impl Control {
     /// Tries each control node in turn, for up to `timeout` each. So a request must be idempotent.
     pub async fn call<T: DeserializeOwned>(&self, request: &ControlRequest, timeout: Duration) -> Result<T, Failure> {
+        self.call_group(0, request, timeout).await
+    }
+
+    /// Like [`Control::call`]. The group selects the handler on the control node.
+    pub async fn call_group<T: DeserializeOwned>(
+        &self,
+        group: u64,
+        request: &(impl Serialize + Sync),
+        timeout: Duration,
+    ) -> Result<T, Failure> {
         let payload = Bytes::from(to_stored(request).map_err(Failure::permanent)?);
         let mut last_failure = Failure::retryable("there is no control node");
         for node in &self.nodes {
-            let response =
-                match self.transport.call(node, Kind::Engines, 0, payload.clone(), Instant::now() + timeout).await {
-                    Ok(response) => from_message::<Response>(&response).map_err(Failure::permanent)?,
-                    Err(error) => Err(Failure::retryable(format!("{node}: {error}"))),
-                };
+            let response = match self
+                .transport
+                .call(node, Kind::Engines, group, payload.clone(), Instant::now() + timeout)
+                .await
+            {
+                Ok(response) => from_message::<Response>(&response).map_err(Failure::permanent)?,
+                Err(error) => Err(Failure::retryable(format!("{node}: {error}"))),
+            };
             match response {
                 Ok(value) => return from_message(&value).map_err(Failure::permanent),
                 Err(failure) if failure.is_retryable => last_failure = failure,

@@ -12,6 +12,13 @@ const UNIT_DIRECTORY: &str = "/usr/lib/systemd/system";
 
 const PROGRAMS: &[(&str, &str)] = &[
     ("aws", include_str!("../../guest/bin/aws")),
+    ("cfn-get-metadata", include_str!("../../guest/bin/cfn-get-metadata")),
+    ("cfn-hup", include_str!("../../guest/bin/cfn-hup")),
+    ("cfn-hup.service", include_str!("../../guest/units/cfn-hup.service")),
+    ("cfn-init", include_str!("../../guest/bin/cfn-init")),
+    ("cfn-signal", include_str!("../../guest/bin/cfn-signal")),
+    ("cfn_client.py", include_str!("../../guest/bin/cfn_client.py")),
+    ("cfn_files.py", include_str!("../../guest/bin/cfn_files.py")),
     ("cloud-init", include_str!("../../guest/bin/cloud-init")),
     ("policy-rc.d", include_str!("../../guest/bin/policy-rc.d")),
     ("run-user-data", include_str!("../../guest/bin/run-user-data")),
@@ -22,6 +29,8 @@ const PROGRAMS: &[(&str, &str)] = &[
 ];
 const COMMANDS: &[(&str, &str)] =
     &[("yum", "yum"), ("dnf", "yum"), ("amazon-linux-extras", "yum"), ("cloud-init", "cloud-init")];
+/// Templates expect them in `/opt/aws/bin`, or in `/usr/local/bin`.
+const STACK_COMMANDS: &[&str] = &["cfn-get-metadata", "cfn-hup", "cfn-init", "cfn-signal"];
 const UNITS: &[(&str, &str)] = &[
     ("breakwater-setup.service", include_str!("../../guest/units/breakwater-setup.service")),
     ("breakwater-user-data.service", include_str!("../../guest/units/breakwater-user-data.service")),
@@ -44,11 +53,15 @@ fn programs_and_units() -> impl Iterator<Item = GuestFile> {
     let commands = COMMANDS
         .iter()
         .map(|(name, program)| symlink(format!("/usr/local/bin/{name}"), format!("{PROGRAM_DIRECTORY}/{program}")));
+    let stack_commands = STACK_COMMANDS.iter().flat_map(|name| {
+        ["/opt/aws/bin", "/usr/local/bin"]
+            .map(|directory| symlink(format!("{directory}/{name}"), format!("{PROGRAM_DIRECTORY}/{name}")))
+    });
     let units = UNITS.iter().map(|(name, text)| file(format!("{UNIT_DIRECTORY}/{name}"), 0o644, *text));
     let wanted = WANTED_UNITS
         .iter()
         .map(|(target, unit)| symlink(format!("{UNIT_DIRECTORY}/{target}.wants/{unit}"), format!("../{unit}")));
-    programs.chain(commands).chain(units).chain(wanted)
+    programs.chain(commands).chain(stack_commands).chain(units).chain(wanted)
 }
 
 /// The host name, resolver, environment, package sources, ssh key and user data of an instance.

@@ -2,6 +2,7 @@
 
 mod credentials;
 mod documents;
+mod stacks;
 mod tokens;
 
 use crate::host::{Host, RunningInstance};
@@ -11,6 +12,7 @@ use bytes::Bytes;
 use documents::Facts;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::Full;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -41,11 +43,11 @@ pub async fn serve(host: Arc<Host>, instance: RunningInstance, stream: TcpStream
         tracing::debug!(%error, instance = instance.id, "failed to set the hop limit, closing the connection");
         return;
     }
-    let service = service_fn(|request: Request<hyper::body::Incoming>| {
+    let service = service_fn(|request: Request<Incoming>| {
         let (host, instance) = (host.clone(), instance.clone());
         async move {
-            let (head, _) = request.into_parts();
-            let response = respond(&host, &instance, &head.method, head.uri.path(), &head.headers).await;
+            let (head, body) = request.into_parts();
+            let response = respond(&host, &instance, &head.method, head.uri.path(), &head.headers, body).await;
             Ok::<_, Infallible>(response.unwrap_or_else(error_response))
         }
     });
@@ -63,6 +65,7 @@ async fn respond(
     method: &Method,
     path: &str,
     headers: &HeaderMap,
+    body: Incoming,
 ) -> Result<Response<Full<Bytes>>, StatusCode> {
     let instance = host.view.get::<Instance>(&running.account, &running.id);
     let instance = instance.filter(|instance| instance.metadata.is_enabled).ok_or(StatusCode::FORBIDDEN)?;
@@ -87,6 +90,15 @@ async fn respond(
                 return Err(StatusCode::UNAUTHORIZED);
             }
             document(host, instance, path, headers.contains_key(TOKEN_HEADER)).await.map(text_response)
+        }
+        (&Method::POST, stacks::PATH) => {
+            if !headers.get(TOKEN_HEADER).is_some_and(|token| tokens.is_valid(&instance.id, token.as_bytes())) {
+                return Err(StatusCode::UNAUTHORIZED);
+            }
+            let (status, text) = stacks::forward(host, running, body).await?;
+            let mut response = text_response(text);
+            *response.status_mut() = status;
+            Ok(response)
         }
         _ => Err(StatusCode::METHOD_NOT_ALLOWED),
     }
