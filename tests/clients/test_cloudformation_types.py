@@ -10,6 +10,7 @@ from calls import until
 from identities import allow
 from own_region import HERE, OwnRegion
 from stack_networks import NETWORK, SERVER
+from stack_services import SERVICE_DESCRIPTION_CALLS, SERVICES
 from stack_templates import TIMEOUT_S, Stack, database, resource, role, table
 from subscribers import Subscriber
 
@@ -117,6 +118,12 @@ RESOURCES = {
     "Dax": (
         resource("DAX::Cluster", NodeType="dax.r5.large", ReplicationFactor=1, IAMRoleARN=arn("DaxRole")),
         {"ClusterEndpointEncryptionType": "NONE", "SSESpecification": {"SSEEnabled": False}, "SubnetGroupName": "default"}),
+    "Attachment": (
+        resource("SecretsManager::SecretTargetAttachment", SecretId=ref("Login"), TargetId=ref("Database"),
+                 TargetType="AWS::RDS::DBInstance"), {}),
+    "DbSnapshot": (resource("RDS::DBSnapshot", DBInstanceIdentifier=ref("Database")), {"Tags": []}),
+    "CacheSnapshot": (resource("ElastiCache::Snapshot", ReplicationGroupId=ref("Redis")), {"Tags": []}),
+    **SERVICES,
     **NETWORK,
     **SERVER,
 }
@@ -128,7 +135,7 @@ DESCRIPTION_CALLS = {
     "DbSubnets": "ModifyDBSubnetGroup", "CacheSubnets": "ModifyCacheSubnetGroup", "Redis": "ModifyReplicationGroup",
     "DaxSubnets": "UpdateSubnetGroup", "Dax": "UpdateCluster", "CacheParameters": None,
     "Ingress": "UpdateSecurityGroupRuleDescriptionsIngress", "Egress": "UpdateSecurityGroupRuleDescriptionsEgress",
-    "Interface": "ModifyNetworkInterfaceAttribute",
+    "Interface": "ModifyNetworkInterfaceAttribute", **SERVICE_DESCRIPTION_CALLS,
 }
 
 
@@ -150,7 +157,7 @@ def description_of(kind):
     """The property that describes a resource, unless AWS replaces the resource for it."""
     schema = SCHEMAS[kind]
     names = [name for name in schema["properties"] if name.endswith(("Description", "DisplayName"))]
-    return next((name for name in names if name not in schema["createOnly"]), None)
+    return next((name for name in names if name not in schema["createOnly"] + schema["readOnly"]), None)
 
 
 def test_every_type_has_a_case():
@@ -248,5 +255,5 @@ def test_defaults_quotes_and_descriptions_change_nothing_else(region):
     assert client("ssm").get_parameter(Name=ids["Parameter"])["Parameter"]["Value"] == "8"
     assert query("SELECT * FROM orders") == "SELECT 1"
     assert client("kms").decrypt(KeyId="alias/shop", CiphertextBlob=encrypted)["Plaintext"] == b"data"
-    assert [one["Description"] for one in client("config").describe_config_rules()["ConfigRules"]] == ["second"]
+    assert [one["Description"] for one in client("config").describe_config_rules(ConfigRuleNames=[ids["Rule"]])["ConfigRules"]] == ["second"]
     assert stack.reasons() == "The following properties have no effect in this region: [Description]"

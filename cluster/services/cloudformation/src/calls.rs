@@ -22,6 +22,28 @@ impl Worker {
         self.attempt(kind, operation, request).await.result
     }
 
+    /// Like [`Worker::call`], and joins the lists of all pages.
+    pub async fn call_pages(
+        &self,
+        kind: &Kind,
+        operation: &'static str,
+        mut request: Value,
+    ) -> Result<Value, AwsError> {
+        let mut all = self.call(kind, operation, request.clone()).await?;
+        let mut token = all["NextToken"].clone();
+        while token.is_string() {
+            request["NextToken"] = token;
+            let page = self.call(kind, operation, request.clone()).await?;
+            for (name, items) in page.as_object().into_iter().flatten() {
+                if let (Some(Value::Array(list)), Value::Array(items)) = (all.get_mut(name), items) {
+                    list.extend_from_slice(items);
+                }
+            }
+            token = page["NextToken"].clone();
+        }
+        Ok(all)
+    }
+
     /// Like [`Worker::call`], for callers that must know whether the call was retried.
     pub async fn attempt(&self, kind: &Kind, operation: &'static str, request: Value) -> Attempted {
         self.send(kind, operation, request, None).await
@@ -105,7 +127,7 @@ fn convert_and_validate(kind: &Kind, operation: &str, request: &mut Value) -> Re
 /// Whether an error means that the resource doesn't exist.
 pub fn is_missing(e: &AwsError) -> bool {
     let code = &*e.code;
-    ["NotFound", "NoSuch", "NonExistent"].iter().any(|missing| code.contains(missing))
+    ["NotFound", "NoSuch", "NonExistent", "DoesNotExist"].iter().any(|missing| code.contains(missing))
 }
 
 /// The status reason for an error.

@@ -53,7 +53,7 @@ impl Comparison {
 
     /// The status reason of a successful update.
     pub fn notice(&self) -> String {
-        let is_supported = |name: &&str| self.new.differs(&self.old, name) && self.new.canonical.contains_key(*name);
+        let is_supported = |name: &&str| self.new.differs(&self.old, name);
         notice(&self.new, self.with(Effect::Ignored).filter(is_supported))
     }
 }

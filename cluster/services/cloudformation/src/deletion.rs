@@ -140,6 +140,12 @@ impl Worker {
         for other in self.others(deployed) {
             (kind.exclude_shared)(&mut properties, &effective(other));
         }
+        if let Some((operation, request)) = (kind.deletion_lookup)(&id, &properties) {
+            match self.call_pages(kind, operation, request).await {
+                Err(e) if !is_missing(&e) => return Err(failed(e)),
+                response => properties.insert(kinds::LOOKED_UP.to_owned(), response.unwrap_or_default()),
+            };
+        }
         let snapshot = self.final_snapshot(deployed, kind, &properties);
         for (operation, request) in self.deletion_steps(kind, &id, &properties, snapshot.as_deref()).await? {
             match self.call_to_delete(kind, operation, request).await? {

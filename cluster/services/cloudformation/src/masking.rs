@@ -30,6 +30,14 @@ pub fn secrets_of(plan: &Plan) -> Vec<String> {
     secrets
 }
 
+/// The values of attributes that are secrets, such as an access key's.
+pub fn secret_attributes(resources: &[StackResource]) -> impl Iterator<Item = String> {
+    resources.iter().flat_map(|deployed| {
+        let names = kinds::find(&deployed.kind).map_or(&[][..], |kind| kind.secrets);
+        names.iter().filter_map(|name| breakwater_templates::text(&deployed.attribute(name)?))
+    })
+}
+
 /// The properties as JSON, with these secrets and members that AWS's model marks as sensitive replaced.
 pub fn masked_properties(secrets: &[String], deployed: &StackResource) -> String {
     let mut properties = deployed.properties();
@@ -42,6 +50,9 @@ pub fn masked_properties(secrets: &[String], deployed: &StackResource) -> String
 
 fn without_sensitive(kind: &str, name: &str, value: Value) -> Value {
     let Some(kind) = kinds::find(kind) else { return value };
+    if kind.secrets.contains(&name) {
+        return MASK.into();
+    }
     let operation = (kind.create)(&Map::new()).and_then(|(operation, _)| Model::of(kind.model)?.operation(operation));
     let Some(operation) = operation else { return value };
     let is_member = operation.input().and_then(|input| input.structure()?.member(name)).is_some();

@@ -116,7 +116,7 @@ impl Worker {
             is_rollback: self.stack.is_rollback(),
         };
         if let Some((operation, request)) = (kind.lookup)(&update) {
-            match self.call(kind, operation, request).await {
+            match self.call_pages(kind, operation, request).await {
                 Ok(response) => update.response = response,
                 // S3 reports a setting that a bucket doesn't have as an error.
                 Err(e) if e.code == "NoSuchPublicAccessBlockConfiguration" => {}
@@ -124,7 +124,8 @@ impl Worker {
             }
         }
         for (operation, request) in (kind.update)(&update) {
-            let is_removal = ["Delete", "Detach", "Remove"].iter().any(|verb| operation.starts_with(verb));
+            let is_removal =
+                ["Delete", "Deregister", "Detach", "Remove"].iter().any(|verb| operation.starts_with(verb));
             let Attempted { result, was_retried } = self.attempt(kind, operation, request).await;
             match result {
                 Err(e) if !(is_missing(&e) && (is_removal || (is_partial && update.is_rollback))) => {
@@ -134,6 +135,12 @@ impl Worker {
                 _ => *is_changed = true,
             }
             self.wait_until_ready(kind, id).await?;
+        }
+        if (kind.after_update)(&update, &update.description).is_some() {
+            let description = self.describe(kind, id).await.map_err(failed)?.unwrap_or_default();
+            if let Some((operation, request)) = (kind.after_update)(&update, &description) {
+                self.call(kind, operation, request).await.map_err(failed)?;
+            }
         }
         self.wait_until_ready(kind, id).await
     }

@@ -174,6 +174,11 @@ impl Workers {
 /// Stores the changes of several workers in one transaction.
 async fn store(execution: &mut Execution, saves: Vec<Save>) -> Result<(), Stop> {
     let (mut events, mut waiting) = (Vec::new(), Vec::new());
+    for secret in masking::secret_attributes(&execution.stack.resources) {
+        if !execution.secrets.contains(&secret) {
+            execution.secrets.push(secret);
+        }
+    }
     for Save { index, mut resource, details, has_event, stored } in saves {
         resource.reason = masking::masked(&execution.secrets, resource.reason);
         if has_event {

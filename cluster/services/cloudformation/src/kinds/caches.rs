@@ -5,6 +5,8 @@ use super::*;
 const GROUPS: &str = "SecurityGroupIds";
 const CLUSTER_GROUPS: &str = "VpcSecurityGroupIds";
 const PARAMETERS: &str = "CacheParameterGroupName";
+/// The default of both of DAX's parameters.
+const DAX_TTL_MS: &str = "300000";
 pub(super) const TAGGING: Tagging = Tagging::of_resource(|_, description| json!({"ResourceName": description["ARN"]}));
 
 /// What both kinds of cache can modify.
@@ -101,7 +103,15 @@ pub const REPLICATION_GROUP: Kind = Kind {
         let port = |endpoint: &Value| breakwater_templates::text(&endpoint["Port"]);
         let (primary, reader) = (&node["PrimaryEndpoint"], &node["ReaderEndpoint"]);
         let configuration = &description["ConfigurationEndpoint"];
-        json!({"PrimaryEndPoint.Address": primary["Address"], "PrimaryEndPoint.Port": port(primary),
+        let members = node["NodeGroupMembers"].as_array().into_iter().flatten();
+        let replicas = members.filter(|one| one["CurrentRole"] == "replica").map(|one| &one["ReadEndpoint"]);
+        let (addresses, ports): (Vec<&str>, Vec<String>) =
+            replicas.filter_map(|endpoint| endpoint["Address"].as_str().zip(port(endpoint))).unzip();
+        json!({"ReadEndPoint.Addresses": format!("[{}]", addresses.join(", ")),
+            "ReadEndPoint.Ports": format!("[{}]", ports.join(", ")),
+            "ReadEndPoint.Addresses.List": addresses, "ReadEndPoint.AddressesList": addresses,
+            "ReadEndPoint.Ports.List": ports, "ReadEndPoint.PortsList": ports,
+            "PrimaryEndPoint.Address": primary["Address"], "PrimaryEndPoint.Port": port(primary),
             "ReaderEndPoint.Address": reader["Address"], "ReaderEndPoint.Port": port(reader),
             "ConfigurationEndPoint.Address": configuration["Address"],
             "ConfigurationEndPoint.Port": port(configuration)})
@@ -216,6 +226,7 @@ pub const PARAMETER_GROUP: Kind = Kind {
     complete: |id, properties| settings("ModifyCacheParameterGroup", id, entries(properties, "Properties")),
     find: |id| Some(("DescribeCacheParameterGroups", json!({"CacheParameterGroupName": id}))),
     description_pointer: "/CacheParameterGroups/0",
+    derived_attributes: |id, _| json!({PARAMETERS: id}),
     effect: |name, _, _| match name {
         // At AWS the name is always generated.
         PARAMETERS => Some(Effect::Replacement),
@@ -295,5 +306,32 @@ pub const DAX_SUBNET_GROUP: Kind = Kind {
         Vec::from_iter(modify("UpdateSubnetGroup", changes, json!({"SubnetGroupName": update.id})))
     },
     delete: |id, _, _| vec![("DeleteSubnetGroup", json!({"SubnetGroupName": id}))],
+    ..DEFAULT
+};
+
+fn dax_settings(id: &str, parameters: Properties) -> Vec<Step> {
+    let all: Vec<Value> =
+        parameters.into_iter().map(|(name, value)| json!({"ParameterName": name, "ParameterValue": value})).collect();
+    let request = json!({"ParameterGroupName": id, "ParameterNameValues": all});
+    Vec::from_iter((!all.is_empty()).then_some(("UpdateParameterGroup", request)))
+}
+
+pub const DAX_PARAMETER_GROUP: Kind = Kind {
+    name: "AWS::DAX::ParameterGroup",
+    service: "dax",
+    model: "dax",
+    naming: Some(Naming { property: "ParameterGroupName", chars_max: 20, is_lowercase: true }),
+    create: |properties| Some(("CreateParameterGroup", properties.clone().into())),
+    complete: |id, properties| dax_settings(id, entries(properties, "ParameterNameValues")),
+    find: |id| Some(("DescribeParameterGroups", json!({"ParameterGroupNames": [id]}))),
+    description_pointer: "/ParameterGroups/0",
+    update: |update| {
+        let (mut changed, removed) = update.entries("ParameterNameValues");
+        // DAX has no operation that resets a parameter. A rollback may remove a name that DAX has refused.
+        let removed = removed.into_iter().filter(|name| ["query-ttl-millis", "record-ttl-millis"].contains(&&**name));
+        changed.extend(removed.map(|name| (name, DAX_TTL_MS.into())));
+        dax_settings(update.id, changed)
+    },
+    delete: |id, _, _| vec![("DeleteParameterGroup", json!({"ParameterGroupName": id}))],
     ..DEFAULT
 };

@@ -35,3 +35,14 @@ pub const DASHBOARD: Kind = Kind {
     tagging: Some(Tagging::new(|_, dashboard| json!({"ResourceARN": dashboard["DashboardArn"]}))),
     ..DEFAULT
 };
+
+pub const COMPOSITE_ALARM: Kind = Kind {
+    name: "AWS::CloudWatch::CompositeAlarm",
+    create: |properties| Some(("PutCompositeAlarm", properties.clone().into())),
+    find: |id| Some(("DescribeAlarms", json!({"AlarmNames": [id], "AlarmTypes": ["CompositeAlarm"]}))),
+    description_pointer: "/CompositeAlarms/0",
+    defaults: |_| json!({"ActionsEnabled": true}),
+    ignored: &["ActionConfiguration"],
+    update: |update| vec![("PutCompositeAlarm", full_definition(update, "AlarmName").into())],
+    ..ALARM
+};

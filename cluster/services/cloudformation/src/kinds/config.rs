@@ -3,7 +3,7 @@
 use super::*;
 
 /// Templates write members as `RoleARN`, and requests as `roleARN`.
-fn camel_case(value: &Value) -> Value {
+pub(super) fn camel_case(value: &Value) -> Value {
     match value {
         Value::Object(members) => {
             let lower = |name: &String| {
@@ -29,6 +29,7 @@ pub const RECORDER: Kind = Kind {
     naming: Some(Naming { property: "Name", chars_max: 256, is_lowercase: false }),
     create: recorder,
     find: |id| Some(("DescribeConfigurationRecorders", json!({"ConfigurationRecorderNames": [id]}))),
+    attributes: |_, response| json!({"ResourceARN": response["ConfigurationRecorders"][0]["arn"]}),
     defaults: |_| {
         json!({"RecordingGroup": {"AllSupported": true}, "RecordingGroup/IncludeGlobalResourceTypes": false,
             "RecordingMode": {"RecordingFrequency": "CONTINUOUS"}})
@@ -70,6 +71,8 @@ pub const CHANNEL: Kind = Kind {
     },
     find: |id| Some(("DescribeDeliveryChannels", json!({"DeliveryChannelNames": [id]}))),
     update: |update| Vec::from_iter(channel(&full_definition(update, "Name"))),
+    // Few templates declare that the channel depends on the policies that allow its deliveries.
+    on_error: |_, e| if e.code == "InsufficientDeliveryPolicyException" { Reaction::Retry } else { Reaction::Fail },
     delete: |id, _, _| vec![("DeleteDeliveryChannel", json!({"DeliveryChannelName": id}))],
     ..DEFAULT
 };
@@ -98,5 +101,46 @@ pub const RULE: Kind = Kind {
     ignored: &["Compliance"],
     update: |update| Vec::from_iter(rule(&full_definition(update, "ConfigRuleName"))),
     delete: |id, _, _| vec![("DeleteConfigRule", json!({"ConfigRuleName": id}))],
+    ..DEFAULT
+};
+
+fn remediation(properties: Properties) -> Step {
+    ("PutRemediationConfigurations", json!({"RemediationConfigurations": [properties]}))
+}
+
+pub const REMEDIATION: Kind = Kind {
+    name: "AWS::Config::RemediationConfiguration",
+    service: "config",
+    model: "config",
+    naming: Some(Naming { property: "ConfigRuleName", chars_max: 128, is_lowercase: false }),
+    create: |properties| Some(remediation(properties.clone())),
+    find: |id| Some(("DescribeRemediationConfigurations", json!({"ConfigRuleNames": [id]}))),
+    description_pointer: "/RemediationConfigurations/0",
+    defaults: |_| json!({"Automatic": false}),
+    update: |update| vec![remediation(full_definition(update, "ConfigRuleName"))],
+    on_error: |_, e| {
+        if e.code == "RemediationInProgressException" { Reaction::WaitUntilUnused } else { Reaction::Fail }
+    },
+    delete: |id, _, _| vec![("DeleteRemediationConfiguration", json!({"ConfigRuleName": id}))],
+    ..DEFAULT
+};
+
+pub const PACK: Kind = Kind {
+    name: "AWS::Config::ConformancePack",
+    service: "config",
+    model: "config",
+    naming: Some(Naming { property: "ConformancePackName", chars_max: 256, is_lowercase: false }),
+    create: |properties| Some(("PutConformancePack", properties.clone().into())),
+    find: |id| Some(("DescribeConformancePackStatus", json!({"ConformancePackNames": [id]}))),
+    description_pointer: "/ConformancePackStatusDetails/0",
+    is_ready: |pack| pack["ConformancePackState"] == "CREATE_COMPLETE",
+    is_failed: |pack| pack["ConformancePackState"] == "CREATE_FAILED",
+    failure_pointer: Some("/ConformancePackStatusReason"),
+    attributes: |_, pack| json!({"ConformancePackArn": pack["ConformancePackArn"]}),
+    tagging: Some(Tagging::new(|_, pack| json!({"ResourceArn": pack["ConformancePackArn"]}))),
+    unordered: &["ConformancePackInputParameters"],
+    refused: &["Scope", "Source", "TemplateSSMDocumentDetails"],
+    update: |update| vec![("PutConformancePack", full_definition(update, "ConformancePackName").into())],
+    delete: |id, _, _| vec![("DeleteConformancePack", json!({"ConformancePackName": id}))],
     ..DEFAULT
 };

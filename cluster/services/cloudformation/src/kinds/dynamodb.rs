@@ -215,7 +215,10 @@ pub const TABLE: Kind = Kind {
             && description["SSEDescription"]["Status"] != "UPDATING"
             && indexes.all(|index| index["IndexStatus"] == "ACTIVE")
     },
-    attributes: |_, description| json!({"Arn": description["TableArn"], "StreamArn": description["LatestStreamArn"]}),
+    attributes: |_, description| {
+        json!({"Arn": description["TableArn"], "StreamArn": description["LatestStreamArn"],
+            "TableId": description["TableId"]})
+    },
     defaults: |_| {
         json!({"BillingMode": "PROVISIONED", "DeletionProtectionEnabled": false, "TableClass": "STANDARD",
             "SSESpecification": {"SSEEnabled": false}, "SSESpecification/SSEType": "KMS",

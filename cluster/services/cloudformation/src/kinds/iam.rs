@@ -1,49 +1,102 @@
-//! IAM.
+//! IAM's roles, instance profiles, and inline policies with several holders.
 
 use super::*;
 
-/// Attaches managed policies to a role, and writes its inline policies.
-fn policies(id: &str, properties: &Properties) -> Vec<Step> {
-    let attach = |arn: &Value| ("AttachRolePolicy", json!({"RoleName": id, "PolicyArn": arn}));
-    let write = |policy: &Value| {
-        let request =
-            json!({"RoleName": id, "PolicyName": policy["PolicyName"], "PolicyDocument": policy["PolicyDocument"]});
-        ("PutRolePolicy", request)
-    };
-    let attached = list(properties, "ManagedPolicyArns").iter().map(attach);
-    attached.chain(list(properties, "Policies").iter().map(write)).collect()
+/// What can have policies, with the operations for it.
+pub(super) struct Holder {
+    /// The property of a policy that lists them.
+    pub property: &'static str,
+    pub member: &'static str,
+    pub attach: &'static str,
+    pub detach: &'static str,
+    pub put: &'static str,
+    pub delete: &'static str,
 }
 
-/// Removes the policies that `remaining` doesn't contain.
-fn without_policies(id: &str, properties: &Properties, remaining: &Properties) -> Vec<Step> {
-    let is_gone = |arn: &&Value| !list(remaining, "ManagedPolicyArns").contains(arn);
-    let detach = |arn: &Value| ("DetachRolePolicy", json!({"RoleName": id, "PolicyArn": arn}));
-    let has_no =
-        |policy: &&Value| !list(remaining, "Policies").iter().any(|other| other["PolicyName"] == policy["PolicyName"]);
-    let remove = |policy: &Value| ("DeleteRolePolicy", json!({"RoleName": id, "PolicyName": policy["PolicyName"]}));
-    let detached = list(properties, "ManagedPolicyArns").iter().filter(is_gone).map(detach);
-    detached.chain(list(properties, "Policies").iter().filter(has_no).map(remove)).collect()
+pub(super) const ROLES: Holder = Holder {
+    property: "Roles",
+    member: "RoleName",
+    attach: "AttachRolePolicy",
+    detach: "DetachRolePolicy",
+    put: "PutRolePolicy",
+    delete: "DeleteRolePolicy",
+};
+pub(super) const USERS: Holder = Holder {
+    property: "Users",
+    member: "UserName",
+    attach: "AttachUserPolicy",
+    detach: "DetachUserPolicy",
+    put: "PutUserPolicy",
+    delete: "DeleteUserPolicy",
+};
+pub(super) const GROUPS: Holder = Holder {
+    property: "Groups",
+    member: "GroupName",
+    attach: "AttachGroupPolicy",
+    detach: "DetachGroupPolicy",
+    put: "PutGroupPolicy",
+    delete: "DeleteGroupPolicy",
+};
+pub(super) const HOLDERS: [&Holder; 3] = [&ROLES, &USERS, &GROUPS];
+
+impl Holder {
+    /// Attaches the managed policies, and writes the inline ones.
+    pub fn add_policies(&self, id: &str, properties: &Properties) -> Vec<Step> {
+        let attach = |arn: &Value| (self.attach, json!({self.member: id, "PolicyArn": arn}));
+        let write = |policy: &Value| {
+            let (name, document) = (&policy["PolicyName"], &policy["PolicyDocument"]);
+            (self.put, json!({self.member: id, "PolicyName": name, "PolicyDocument": document}))
+        };
+        let attached = list(properties, "ManagedPolicyArns").iter().map(attach);
+        attached.chain(list(properties, "Policies").iter().map(write)).collect()
+    }
+
+    /// Removes the policies that `remaining` doesn't contain.
+    pub fn remove_policies(&self, id: &str, properties: &Properties, remaining: &Properties) -> Vec<Step> {
+        let is_gone = |arn: &&Value| !list(remaining, "ManagedPolicyArns").contains(arn);
+        let detach = |arn: &Value| (self.detach, json!({self.member: id, "PolicyArn": arn}));
+        let has_no = |policy: &&Value| {
+            !list(remaining, "Policies").iter().any(|other| other["PolicyName"] == policy["PolicyName"])
+        };
+        let remove = |policy: &Value| (self.delete, json!({self.member: id, "PolicyName": policy["PolicyName"]}));
+        let detached = list(properties, "ManagedPolicyArns").iter().filter(is_gone).map(detach);
+        detached.chain(list(properties, "Policies").iter().filter(has_no).map(remove)).collect()
+    }
+
+    pub fn update_policies(&self, update: &Update<'_>) -> Vec<Step> {
+        let (new, changed) = (&update.new.effective, update.added("Policies"));
+        let is_changed = |policy: &&Value| changed.iter().any(|other| other["PolicyName"] == policy["PolicyName"]);
+        let added = [
+            ("ManagedPolicyArns".to_owned(), json!(update.added("ManagedPolicyArns"))),
+            ("Policies".to_owned(), list(new, "Policies").iter().filter(is_changed).cloned().collect()),
+        ];
+        let mut steps = self.remove_policies(update.id, &update.old.effective, new);
+        steps.extend(self.add_policies(update.id, &Properties::from_iter(added)));
+        steps
+    }
+}
+
+pub(super) fn update_boundary(
+    update: &Update<'_>,
+    holder: &Holder,
+    put: &'static str,
+    delete: &'static str,
+) -> Option<Step> {
+    let request = json!({holder.member: update.id});
+    match update.is_removed("PermissionsBoundary") {
+        true => Some((delete, request)),
+        false => modify(put, update.changes(&["PermissionsBoundary"]), request),
+    }
 }
 
 fn update_role(update: &Update<'_>) -> Vec<Step> {
-    let (role, new) = (json!({"RoleName": update.id}), &update.new.effective);
-    let mut steps =
-        Vec::from_iter(modify("UpdateRole", update.changes(&["Description", "MaxSessionDuration"]), role.clone()));
+    let changes = update.changes(&["Description", "MaxSessionDuration"]);
+    let mut steps = Vec::from_iter(modify("UpdateRole", changes, json!({"RoleName": update.id})));
     if let Some(document) = update.change("AssumeRolePolicyDocument") {
         steps.push(("UpdateAssumeRolePolicy", json!({"RoleName": update.id, "PolicyDocument": document})));
     }
-    match update.is_removed("PermissionsBoundary") {
-        true => steps.push(("DeleteRolePermissionsBoundary", role)),
-        false => steps.extend(modify("PutRolePermissionsBoundary", update.changes(&["PermissionsBoundary"]), role)),
-    }
-    steps.extend(without_policies(update.id, &update.old.effective, new));
-    let changed = update.added("Policies");
-    let is_changed = |policy: &&Value| changed.iter().any(|other| other["PolicyName"] == policy["PolicyName"]);
-    let added = [
-        ("ManagedPolicyArns".to_owned(), json!(update.added("ManagedPolicyArns"))),
-        ("Policies".to_owned(), list(new, "Policies").iter().filter(is_changed).cloned().collect()),
-    ];
-    steps.extend(policies(update.id, &Properties::from_iter(added)));
+    steps.extend(update_boundary(update, &ROLES, "PutRolePermissionsBoundary", "DeleteRolePermissionsBoundary"));
+    steps.extend(ROLES.update_policies(update));
     steps
 }
 
@@ -53,7 +106,7 @@ pub const ROLE: Kind = Kind {
     model: "iam",
     naming: Some(Naming { property: "RoleName", chars_max: 64, is_lowercase: false }),
     create: |properties| Some(("CreateRole", properties.clone().into())),
-    complete: policies,
+    complete: |id, properties| ROLES.add_policies(id, properties),
     find: |id| Some(("GetRole", json!({"RoleName": id}))),
     description_pointer: "/Role",
     attributes: |_, description| json!({"Arn": description["Arn"], "RoleId": description["RoleId"]}),
@@ -61,7 +114,7 @@ pub const ROLE: Kind = Kind {
     ignored: &["MaxSigninSessionDuration"],
     update: update_role,
     delete: |id, properties, _| {
-        let mut steps = without_policies(id, properties, &Properties::new());
+        let mut steps = ROLES.remove_policies(id, properties, &Properties::new());
         steps.push(("DeleteRole", json!({"RoleName": id})));
         steps
     },
@@ -69,31 +122,24 @@ pub const ROLE: Kind = Kind {
     ..DEFAULT
 };
 
-/// What an `AWS::IAM::Policy` can be added to: the property, the parameter's name, and the operations.
-const IDENTITY_TYPES: [(&str, &str, &str, &str); 3] = [
-    ("Roles", "RoleName", "PutRolePolicy", "DeleteRolePolicy"),
-    ("Users", "UserName", "PutUserPolicy", "DeleteUserPolicy"),
-    ("Groups", "GroupName", "PutGroupPolicy", "DeleteGroupPolicy"),
-];
-
 fn put_policies(properties: &Properties) -> Vec<Step> {
     let (name, document) = (properties.get("PolicyName"), properties.get("PolicyDocument"));
-    let to = |(holders, member, put, _): &(&str, &str, &'static str, &str)| {
+    let to = |Holder { property: holders, member, put, .. }: &Holder| {
         let write = |holder: &Value| (*put, json!({*member: holder, "PolicyName": name, "PolicyDocument": document}));
         list(properties, holders).iter().map(write).collect::<Vec<Step>>()
     };
-    IDENTITY_TYPES.iter().flat_map(to).collect()
+    HOLDERS.into_iter().flat_map(to).collect()
 }
 
 fn delete_policies(properties: &Properties, remaining: &Properties) -> Vec<Step> {
     let name = properties.get("PolicyName");
-    let from = |(holders, member, _, delete): &(&str, &str, &str, &'static str)| {
+    let from = |Holder { property: holders, member, delete, .. }: &Holder| {
         let is_gone =
             |holder: &&Value| !list(remaining, holders).contains(holder) || remaining.get("PolicyName") != name;
         let remove = |holder: &Value| (*delete, json!({*member: holder, "PolicyName": name}));
         list(properties, holders).iter().filter(is_gone).map(remove).collect::<Vec<Step>>()
     };
-    IDENTITY_TYPES.iter().flat_map(from).collect()
+    HOLDERS.into_iter().flat_map(from).collect()
 }
 
 /// Excludes roles, users and groups that have the same policy through another resource of the stack.
@@ -101,10 +147,8 @@ fn exclude_shared(properties: &mut Properties, other: &Properties) {
     if properties.get("PolicyName") != other.get("PolicyName") {
         return;
     }
-    for (holders, ..) in IDENTITY_TYPES {
-        if let Some(Value::Array(all)) = properties.get_mut(holders) {
-            all.retain(|holder| !list(other, holders).contains(holder));
-        }
+    for holder in HOLDERS {
+        exclude(properties, other, holder.property);
     }
 }
 
@@ -113,12 +157,11 @@ pub const POLICY: Kind = Kind {
     service: "iam",
     model: "iam",
     complete: |_, properties| put_policies(properties),
+    derived_attributes: |id, _| json!({"Id": id}),
     update: |update| {
         let mut changed = update.new.effective.clone();
         if !update.differs("PolicyName") && !update.differs("PolicyDocument") {
-            changed.extend(
-                IDENTITY_TYPES.iter().map(|(holders, ..)| ((*holders).to_owned(), json!(update.added(holders)))),
-            );
+            changed.extend(HOLDERS.map(|holder| (holder.property.to_owned(), json!(update.added(holder.property)))));
         }
         // In this order, a renamed policy that denies something is never absent.
         put_policies(&changed)

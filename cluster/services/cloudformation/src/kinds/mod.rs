@@ -2,15 +2,26 @@
 
 mod autoscaling;
 mod caches;
+mod caches_users;
+mod cloudtrail;
 mod cloudwatch;
 mod config;
 mod dynamodb;
+mod dynamodb_global;
 mod ec2;
 mod iam;
+mod iam_policies;
+mod iam_providers;
+mod iam_users;
+mod inspector;
 mod keys;
 mod rds;
 mod s3;
+mod secrets;
+mod snapshots;
 mod sns;
+mod ssm;
+mod ssm_windows;
 mod stack;
 pub mod tags;
 #[cfg(test)]
@@ -150,6 +161,8 @@ pub struct Kind {
     pub refused: &'static [&'static str],
     /// Paths of the other properties that this region lacks.
     pub ignored: &'static [&'static str],
+    /// Properties and attributes that events mask, though the model of the creation doesn't mark them as sensitive.
+    pub secrets: &'static [&'static str],
     /// Properties that this region can't update.
     pub fixed: &'static [&'static str],
     /// The effect of a change that the schema leaves open, from the old and new canonical properties.
@@ -160,8 +173,12 @@ pub struct Kind {
     /// A call before an update, whose response the update needs.
     pub lookup: fn(&Update<'_>) -> Option<Step>,
     pub update: fn(&Update<'_>) -> Vec<Step>,
+    /// A last call, which depends on the description after the others.
+    pub after_update: fn(&Update<'_>, &Value) -> Option<Step>,
     /// Removes from a deleted resource's properties what another resource of the stack still uses.
     pub exclude_shared: fn(&mut Properties, &Properties),
+    /// A call before the deletion. `delete` finds its response with [`looked_up`].
+    pub deletion_lookup: fn(&str, &Properties) -> Option<Step>,
     /// The last argument is the name of the final snapshot, if there is to be one.
     pub delete: fn(&str, &Properties, Option<&str>) -> Vec<Step>,
     /// Replaces `delete` if the calls depend on the description. There are none if the resource doesn't exist.
@@ -208,12 +225,15 @@ const DEFAULT: Kind = Kind {
     unordered: &[],
     refused: &[],
     ignored: &[],
+    secrets: &[],
     fixed: &[],
     effect: |_, _, _| None,
     is_uncertain: |_, _| false,
     lookup: |_| None,
     update: |_| vec![],
+    after_update: |_, _| None,
     exclude_shared: |_, _| {},
+    deletion_lookup: |_, _| None,
     delete: |_, _, _| vec![],
     delete_described: None,
     on_error: |_, _| Reaction::Fail,
@@ -255,6 +275,41 @@ static KINDS: &[&Kind] = &[
     &autoscaling::POLICY,
     &autoscaling::TARGET,
     &dynamodb::TABLE,
+    &dynamodb_global::GLOBAL_TABLE,
+    &caches::DAX_PARAMETER_GROUP,
+    &caches_users::GROUP,
+    &caches_users::USER,
+    &cloudtrail::TRAIL,
+    &cloudwatch::COMPOSITE_ALARM,
+    &config::PACK,
+    &config::REMEDIATION,
+    &iam_policies::MANAGED,
+    &iam_policies::OF_GROUP,
+    &iam_policies::OF_ROLE,
+    &iam_policies::OF_USER,
+    &iam_providers::CERTIFICATE,
+    &iam_providers::LINKED_ROLE,
+    &iam_providers::OIDC,
+    &iam_providers::SAML,
+    &iam_users::ACCESS_KEY,
+    &iam_users::GROUP,
+    &iam_users::GROUP_ADDITION,
+    &iam_users::USER,
+    &inspector::FILTER,
+    &rds::SUBSCRIPTION,
+    &secrets::ATTACHMENT,
+    &secrets::POLICY,
+    &secrets::ROTATION,
+    &snapshots::OF_CACHE,
+    &snapshots::OF_DATABASE,
+    &sns::INLINE_POLICY,
+    &sns::POLICY,
+    &ssm::ASSOCIATION,
+    &ssm::BASELINE,
+    &ssm::DOCUMENT,
+    &ssm_windows::TARGET,
+    &ssm_windows::TASK,
+    &ssm_windows::WINDOW,
     &ec2::acls::ACL,
     &ec2::acls::ENTRY,
     &ec2::acls::ASSOCIATION,
@@ -371,4 +426,34 @@ fn full_definition(update: &Update<'_>, naming: &str) -> Properties {
 
 fn list<'p>(properties: &'p Properties, name: &str) -> &'p [Value] {
     properties.get(name).and_then(Value::as_array).map_or(&[], |list| list)
+}
+
+/// The member of a deleted resource's properties that has the response to [`Kind::deletion_lookup`].
+pub const LOOKED_UP: &str = "Lookup";
+
+fn looked_up(properties: &Properties) -> &Value {
+    properties.get(LOOKED_UP).unwrap_or(&Value::Null)
+}
+
+/// Removes the elements of a list that `other` has too.
+fn exclude(properties: &mut Properties, other: &Properties, name: &str) {
+    if let Some(Value::Array(all)) = properties.get_mut(name) {
+        all.retain(|one| !list(other, name).contains(one));
+    }
+}
+
+/// The effect for properties that no operation can reset.
+fn ignore_removal(names: &[&str], name: &str, new: &Properties) -> Option<Effect> {
+    (names.contains(&name) && !new.contains_key(name)).then_some(Effect::Ignored)
+}
+
+fn ignore_if(is_harmless: bool) -> Reaction {
+    if is_harmless { Reaction::Ignore } else { Reaction::Fail }
+}
+
+/// A time of a description as an attribute. Most services return seconds since 1970.
+fn timestamp(time: &Value) -> Value {
+    let parsed = time.as_f64().and_then(|seconds| time::OffsetDateTime::from_unix_timestamp(seconds as i64).ok());
+    let text = parsed.and_then(|parsed| parsed.format(&time::format_description::well_known::Rfc3339).ok());
+    text.map_or_else(|| time.clone(), Value::String)
 }

@@ -6,6 +6,7 @@ const SOURCE: &str = "SourceDBInstanceIdentifier";
 const SNAPSHOT: &str = "DBSnapshotIdentifier";
 const GROUPS: &str = "VPCSecurityGroups";
 const PARAMETERS: &str = "DBParameterGroupName";
+const SECRET: &str = "MasterUserSecret";
 
 /// The properties that ModifyDBInstance takes under the same name.
 const MODIFIABLE: [&str; 17] = [
@@ -66,7 +67,7 @@ fn effect(name: &str, old: &Properties, new: &Properties) -> Option<Effect> {
         "DBInstanceIdentifier" | "DBSubnetGroupName" if is_promoted => Effect::Refused,
         GROUPS => effect_of_groups(name, new),
         _ if MODIFIABLE.contains(&name) => Effect::InPlace,
-        _ => return None,
+        _ => return ignore_removal(&[SECRET], name, new),
     })
 }
 
@@ -94,6 +95,31 @@ fn check_source(properties: &Properties, response: &Value) -> Result<(), &'stati
     }
 }
 
+/// The properties as the API takes them.
+fn converted(mut properties: Properties) -> Properties {
+    if let Some(groups) = properties.remove(GROUPS) {
+        properties.insert("VpcSecurityGroupIds".to_owned(), groups);
+    }
+    if let Some(key) = properties.remove(SECRET).as_ref().and_then(|secret| secret.get("KmsKeyId")) {
+        properties.insert("MasterUserSecretKmsKeyId".to_owned(), key.clone());
+    }
+    properties.retain(|_, value| value != "");
+    properties
+}
+
+fn attributes(_: &str, description: &Value) -> Value {
+    let endpoint = &description["Endpoint"];
+    json!({"Endpoint.Address": endpoint["Address"], "Endpoint.Port": breakwater_templates::text(&endpoint["Port"]),
+        "Endpoint.HostedZoneId": endpoint["HostedZoneId"], "DBInstanceArn": description["DBInstanceArn"],
+        "DbiResourceId": description["DbiResourceId"], "DBInstanceStatus": description["DBInstanceStatus"],
+        "CertificateDetails.CAIdentifier": description["CACertificateIdentifier"],
+        "InstanceCreateTime": timestamp(&description["InstanceCreateTime"]),
+        "LatestRestorableTime": timestamp(&description["LatestRestorableTime"]),
+        "MasterUserSecret.SecretArn": description[SECRET]["SecretArn"],
+        "ReadReplicaDBInstanceIdentifiers": description["ReadReplicaDBInstanceIdentifiers"],
+        "SecondaryAvailabilityZone": description["SecondaryAvailabilityZone"]})
+}
+
 fn modify_instance(id: &str, changes: Properties) -> Option<Step> {
     modify("ModifyDBInstance", changes, json!({"DBInstanceIdentifier": id, "ApplyImmediately": true}))
 }
@@ -105,8 +131,8 @@ fn update_instance(update: &Update<'_>) -> Vec<Step> {
         steps.push(("PromoteReadReplica", json!({"DBInstanceIdentifier": update.id, "BackupRetentionPeriod": days})));
     }
     let mut changes = update.changes(&MODIFIABLE);
-    changes.retain(|_, value| value != "");
-    changes.extend(update.change(GROUPS).map(|ids| ("VpcSecurityGroupIds".to_owned(), ids.clone())));
+    changes.extend(update.changes(&[GROUPS, SECRET]));
+    let mut changes = converted(changes);
     // Storage can't shrink, so a rollback leaves it as it is.
     let size = changes.get("AllocatedStorage").and_then(Value::as_str).and_then(|size| size.parse::<u64>().ok());
     if update.is_rollback && size < update.description["AllocatedStorage"].as_u64() {
@@ -134,9 +160,7 @@ pub const INSTANCE: Kind = Kind {
         } else {
             "CreateDBInstance"
         };
-        let mut properties = properties.clone();
-        properties.retain(|_, value| value != "");
-        Some((operation, renamed(&properties, &[(GROUPS, "VpcSecurityGroupIds")], Value::Null)))
+        Some((operation, converted(properties.clone()).into()))
     },
     // The operations that create copies lack these parameters. A replica has the password of its source.
     complete: |id, properties| {
@@ -156,12 +180,7 @@ pub const INSTANCE: Kind = Kind {
             state.contains("fail") || state.starts_with("incompatible-") || state.starts_with("inaccessible-")
         })
     },
-    attributes: |_, description| {
-        json!({"Endpoint.Address": description["Endpoint"]["Address"],
-            "Endpoint.Port": breakwater_templates::text(&description["Endpoint"]["Port"]),
-            "DBInstanceArn": description["DBInstanceArn"], "DbiResourceId": description["DbiResourceId"],
-            "MasterUserSecret.SecretArn": description["MasterUserSecret"]["SecretArn"]})
-    },
+    attributes,
     defaults,
     unordered: &[GROUPS],
     refused: &[
@@ -182,7 +201,6 @@ pub const INSTANCE: Kind = Kind {
         "DomainOu",
         "EnablePerformanceInsights",
         "MasterUserAuthenticationType",
-        "MasterUserSecret",
         "RestoreTime",
         "SourceDBClusterIdentifier",
         "SourceDBInstanceAutomatedBackupsArn",
@@ -222,6 +240,11 @@ pub const INSTANCE: Kind = Kind {
         "UseDefaultProcessorFeatures",
     ],
     fixed: &["Port"],
+    // A snapshot that the stack takes at the same time keeps the source busy.
+    on_error: |operation, e| {
+        let needs_source = ["CreateDBInstanceReadReplica", "CreateDBSnapshot"].contains(&operation);
+        if needs_source && e.message.contains("not in available state") { Reaction::Retry } else { Reaction::Fail }
+    },
     effect,
     // The default parameter group is that of the same family.
     lookup: |update| {
@@ -250,6 +273,7 @@ pub const SUBNET_GROUP: Kind = Kind {
     create: |properties| Some(("CreateDBSubnetGroup", properties.clone().into())),
     find: |id| Some(("DescribeDBSubnetGroups", json!({"DBSubnetGroupName": id}))),
     description_pointer: "/DBSubnetGroups/0",
+    attributes: |_, description| json!({"DBSubnetGroupArn": description["DBSubnetGroupArn"]}),
     update: |update| vec![("ModifyDBSubnetGroup", full_definition(update, "DBSubnetGroupName").into())],
     delete: |id, _, _| vec![("DeleteDBSubnetGroup", json!({"DBSubnetGroupName": id}))],
     tagging: Some(Tagging::of_resource(|_, description| json!({"ResourceName": description["DBSubnetGroupArn"]}))),
@@ -278,6 +302,8 @@ pub const PARAMETER_GROUP: Kind = Kind {
     complete: |id, properties| settings("ModifyDBParameterGroup", id, entries(properties, "Parameters")),
     find: |id| Some(("DescribeDBParameterGroups", json!({"DBParameterGroupName": id}))),
     description_pointer: "/DBParameterGroups/0",
+    attributes: |_, description| json!({"DBParameterGroupArn": description["DBParameterGroupArn"]}),
+    derived_attributes: |id, _| json!({PARAMETERS: id}),
     update: |update| {
         let (changed, removed) = update.entries("Parameters");
         let mut steps = settings("ModifyDBParameterGroup", update.id, changed);
@@ -290,5 +316,35 @@ pub const PARAMETER_GROUP: Kind = Kind {
     },
     delete: |id, _, _| vec![("DeleteDBParameterGroup", json!({"DBParameterGroupName": id}))],
     tagging: Some(Tagging::of_resource(|_, description| json!({"ResourceName": description["DBParameterGroupArn"]}))),
+    ..DEFAULT
+};
+
+fn update_subscription(update: &Update<'_>) -> Vec<Step> {
+    let source = |operation: &'static str, id: &Value| {
+        (operation, json!({"SubscriptionName": update.id, "SourceIdentifier": id}))
+    };
+    let changes = update.changes(&["Enabled", "EventCategories", "SourceType"]);
+    let mut steps = Vec::from_iter(modify("ModifyEventSubscription", changes, json!({"SubscriptionName": update.id})));
+    // In this order, because a subscription without sources reports the events of all.
+    steps.extend(update.added("SourceIds").into_iter().map(|id| source("AddSourceIdentifierToSubscription", id)));
+    steps
+        .extend(update.removed("SourceIds").into_iter().map(|id| source("RemoveSourceIdentifierFromSubscription", id)));
+    steps
+}
+
+pub const SUBSCRIPTION: Kind = Kind {
+    name: "AWS::RDS::EventSubscription",
+    service: "rds",
+    model: "rds",
+    naming: Some(Naming { property: "SubscriptionName", chars_max: 63, is_lowercase: true }),
+    create: |properties| Some(("CreateEventSubscription", properties.clone().into())),
+    find: |id| Some(("DescribeEventSubscriptions", json!({"SubscriptionName": id}))),
+    description_pointer: "/EventSubscriptionsList/0",
+    tagging: Some(Tagging::of_resource(|_, description| json!({"ResourceName": description["EventSubscriptionArn"]}))),
+    defaults: |_| json!({"EventCategories": []}),
+    unordered: &["EventCategories"],
+    effect: |name, _, new| ignore_removal(&["SourceType"], name, new),
+    update: update_subscription,
+    delete: |id, _, _| vec![("DeleteEventSubscription", json!({"SubscriptionName": id}))],
     ..DEFAULT
 };

@@ -20,11 +20,11 @@ const SUBSCRIPTION_ATTRIBUTES: [&str; 6] = [
     "SubscriptionRoleArn",
 ];
 
-fn subscriptions(topic: &str, all: &[Value]) -> Vec<Step> {
+fn subscriptions<'v>(topic: &str, all: impl IntoIterator<Item = &'v Value>) -> Vec<Step> {
     let subscribe = |one: &Value| {
         ("Subscribe", json!({"TopicArn": topic, "Protocol": one["Protocol"], "Endpoint": one["Endpoint"]}))
     };
-    all.iter().map(subscribe).collect()
+    all.into_iter().map(subscribe).collect()
 }
 
 /// Sets the attributes that differ. An empty value returns one to its default.
@@ -51,6 +51,21 @@ fn update_subscription(update: &Update<'_>) -> Vec<Step> {
     set_attributes(update, "SetSubscriptionAttributes", "SubscriptionArn", names)
 }
 
+fn update_topic(update: &Update<'_>) -> Vec<Step> {
+    let removed = update.removed("Subscription");
+    let is_removed = |current: &&Value| {
+        removed.iter().any(|one| ["Protocol", "Endpoint"].iter().all(|member| one[member] == current[member]))
+    };
+    let current = update.response["Subscriptions"].as_array().into_iter().flatten();
+    // A subscription that was never confirmed has no ARN, and can't be deleted.
+    let arns = current.filter(is_removed).filter_map(|one| one["SubscriptionArn"].as_str());
+    let mut steps = set_attributes(update, "SetTopicAttributes", "TopicArn", differing(update, &TOPIC_ATTRIBUTES));
+    steps
+        .extend(arns.filter(|arn| arn.starts_with("arn:")).map(|arn| ("Unsubscribe", json!({"SubscriptionArn": arn}))));
+    steps.extend(subscriptions(update.id, update.added("Subscription")));
+    steps
+}
+
 pub const TOPIC: Kind = Kind {
     name: "AWS::SNS::Topic",
     service: "sns",
@@ -75,9 +90,11 @@ pub const TOPIC: Kind = Kind {
     },
     refused: &["ArchivePolicy", "DataProtectionPolicy"],
     ignored: &["DeliveryStatusLogging", "MaximumMessageSize"],
-    // `AWS::SNS::Subscription` can be updated instead.
-    fixed: &["Subscription"],
-    update: |update| set_attributes(update, "SetTopicAttributes", "TopicArn", differing(update, &TOPIC_ATTRIBUTES)),
+    lookup: |update| {
+        let is_needed = !update.removed("Subscription").is_empty();
+        is_needed.then(|| ("ListSubscriptionsByTopic", json!({"TopicArn": update.id})))
+    },
+    update: update_topic,
     delete: |id, _, _| vec![("DeleteTopic", json!({"TopicArn": id}))],
     tagging: Some(Tagging::new(|id, _| json!({"ResourceArn": id}))),
     ..DEFAULT
@@ -94,9 +111,47 @@ pub const SUBSCRIPTION: Kind = Kind {
         Some(("Subscribe", request.into()))
     },
     id: Id::Created("/SubscriptionArn"),
+    derived_attributes: |id, _| json!({"Arn": id}),
     defaults: |_| json!({"FilterPolicyScope": "MessageAttributes", "RawMessageDelivery": false}),
     ignored: &["Region", "ReplayPolicy"],
     update: update_subscription,
     delete: |id, _, _| vec![("Unsubscribe", json!({"SubscriptionArn": id}))],
+    ..DEFAULT
+};
+
+/// Without a document, the topic gets its default policy again.
+fn set_policy(topic: Option<&Value>, document: Option<&Value>) -> Step {
+    let document = document.cloned().unwrap_or("".into());
+    ("SetTopicAttributes", json!({"TopicArn": topic, "AttributeName": "Policy", "AttributeValue": document}))
+}
+
+fn set_policies(properties: &Properties, document: Option<&Value>) -> Vec<Step> {
+    list(properties, "Topics").iter().map(|topic| set_policy(Some(topic), document)).collect()
+}
+
+pub const POLICY: Kind = Kind {
+    name: "AWS::SNS::TopicPolicy",
+    service: "sns",
+    model: "sns",
+    complete: |_, properties| set_policies(properties, properties.get("PolicyDocument")),
+    derived_attributes: |id, _| json!({"Id": id}),
+    update: |update| {
+        let mut steps = set_policies(&update.new.effective, update.new.value("PolicyDocument"));
+        steps.extend(update.removed("Topics").into_iter().map(|topic| set_policy(Some(topic), None)));
+        steps
+    },
+    exclude_shared: |properties, other| exclude(properties, other, "Topics"),
+    delete: |_, properties, _| set_policies(properties, None),
+    ..DEFAULT
+};
+
+pub const INLINE_POLICY: Kind = Kind {
+    name: "AWS::SNS::TopicInlinePolicy",
+    service: "sns",
+    model: "sns",
+    create: |properties| Some(set_policy(properties.get("TopicArn"), properties.get("PolicyDocument"))),
+    id: Id::Given(|properties| properties.get("TopicArn").and_then(Value::as_str).unwrap_or_default().to_owned()),
+    update: |update| vec![set_policy(Some(&update.id.into()), update.new.value("PolicyDocument"))],
+    delete: |id, _, _| vec![set_policy(Some(&id.into()), None)],
     ..DEFAULT
 };

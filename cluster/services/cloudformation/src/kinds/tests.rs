@@ -9,7 +9,7 @@ use breakwater_protocols::Model;
 use breakwater_types::{AccountId, Region};
 
 /// Properties that cause no call when they alone are added: they are parameters of other steps.
-const WITHOUT_OWN_CALL: [&str; 8] = [
+const WITHOUT_OWN_CALL: &[&str] = &[
     "AttributeDefinitions",
     "BypassPolicyLockoutSafetyCheck",
     "PendingWindowInDays",
@@ -21,6 +21,10 @@ const WITHOUT_OWN_CALL: [&str; 8] = [
     "ScalingTargetId",
     // A switch to on-demand capacity needs no throughput.
     "BillingMode",
+    // The group of an `AWS::IAM::UserToGroupAddition` without users.
+    "GroupName",
+    // It decides what a change of a document's content does.
+    "UpdateMethod",
 ];
 
 /// The same for one type. The rules' properties belong to a source or destination.
@@ -92,7 +96,7 @@ fn update(kind: &'static Kind, comparison: &Comparison) -> Vec<Step> {
 #[test]
 fn no_property_is_dropped_silently() {
     let (none, mut dropped) = (Properties::new(), Vec::new());
-    for kind in KINDS.iter().copied().filter(|kind| !kind.model.is_empty()) {
+    for kind in KINDS.iter().copied().filter(|kind| !kind.model.is_empty() && kind.handler.is_none()) {
         let defaults = Interpreted::new(kind, &none);
         for (name, shape) in &kind.schema().properties {
             let given = Properties::from_iter([(name.clone(), example(shape, defaults.value(name)))]);
