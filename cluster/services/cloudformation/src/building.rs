@@ -3,6 +3,7 @@
 use crate::comparison::Comparison;
 use crate::environment::{Environment, RegionState, mirrored, texts, values};
 use crate::execution::{Execution, Stop};
+use crate::gateway_dependencies::with_gateway_dependencies;
 use crate::kinds::{self, Properties};
 use crate::prelude::*;
 use crate::record::Output;
@@ -65,7 +66,7 @@ impl Execution {
     /// cleanup.
     pub async fn build(&mut self) -> Result<(), Stop> {
         self.assume_permissions().await?;
-        let template = Template::read_stored(&self.stack.plan.template)?;
+        let template = with_gateway_dependencies(Template::read_stored(&self.stack.plan.template)?);
         let parameters = values(&template, &texts(&self.client, &template, &self.stack.plan).await?);
         let region = RegionState::of(&self.ctx, &mirrored(&self.ctx, &self.stack.scope));
         self.stack.description.clone_from(&template.description);

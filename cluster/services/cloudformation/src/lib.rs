@@ -21,6 +21,7 @@ mod events;
 mod execution;
 mod exports;
 mod forecast;
+mod gateway_dependencies;
 mod imports;
 mod kinds;
 mod masking;
