@@ -67,6 +67,9 @@ pub fn refusal<'f>(logical: &str, findings: impl Iterator<Item = &'f Finding>) -
 
 /// A status reason that names the properties without effect; empty if there are none.
 pub fn notice<'p>(properties: &'p Interpreted, more: impl Iterator<Item = &'p str>) -> String {
+    if let Some(notice) = properties.kind.handler.and_then(|handler| handler.notice()) {
+        return notice.to_owned();
+    }
     let paths: BTreeSet<&str> = properties.findings.iter().map(|finding| finding.path.as_str()).chain(more).collect();
     match paths.is_empty() {
         true => String::new(),

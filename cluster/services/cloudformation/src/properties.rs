@@ -47,7 +47,7 @@ impl Finding {
 
 /// The properties of one resource.
 pub struct Interpreted {
-    kind: &'static Kind,
+    pub kind: &'static Kind,
     /// By path.
     defaults: Properties,
     /// With the types of the schema, and without what this region lacks.

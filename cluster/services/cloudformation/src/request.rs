@@ -185,8 +185,8 @@ impl StackInput {
         if let Some(name) = template.transforms.first() {
             return Err(invalid(format!("No transform named {name} found.")));
         }
-        let kinds = template.resources.values().map(|resource| resource.kind.as_str());
-        let unknown: BTreeSet<&str> = kinds.filter(|kind| kinds::find(kind).is_none()).collect();
+        let unknown = template.resources.values().filter(|resource| !kinds::is_supported(&template, resource));
+        let unknown: BTreeSet<&str> = unknown.map(|resource| resource.kind.as_str()).collect();
         if !unknown.is_empty() {
             let unknown = Vec::from_iter(unknown).join(", ");
             return Err(invalid(format!("Template format error: Unrecognized resource types: [{unknown}]")));

@@ -6,7 +6,13 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 static SCHEMAS: LazyLock<BTreeMap<String, Schema>> = LazyLock::new(|| {
-    serde_json::from_str(include_str!("../schemas/resources.json")).expect("the schemas are checked by a test")
+    let parse =
+        |text: &str| serde_json::from_str::<BTreeMap<String, Schema>>(text).expect("the schemas are checked by a test");
+    // AWS has no schemas for the CDK's custom resources, so that file is written by hand.
+    [include_str!("../schemas/resources.json"), include_str!("../schemas/cdk.json")]
+        .into_iter()
+        .flat_map(parse)
+        .collect()
 });
 
 pub type Shapes = BTreeMap<String, Shape>;

@@ -3,6 +3,9 @@
 mod autoscaling;
 mod caches;
 mod caches_users;
+mod cdk;
+mod cdk_buckets;
+mod cdk_networks;
 mod cloudtrail;
 mod cloudwatch;
 mod config;
@@ -98,6 +101,11 @@ pub trait Handler: Sync {
     /// Whether an update of the stack, and its rollback, update the resource even if its properties are unchanged.
     fn is_always_updated(&self) -> bool {
         false
+    }
+
+    /// The status reason of every successful creation and update.
+    fn notice(&self) -> Option<&'static str> {
+        None
     }
 
     /// Sets the physical id, and returns the attributes.
@@ -279,6 +287,10 @@ static KINDS: &[&Kind] = &[
     &caches::DAX_PARAMETER_GROUP,
     &caches_users::GROUP,
     &caches_users::USER,
+    &cdk::FUNCTION,
+    &cdk::REPOSITORY,
+    &cdk_buckets::AUTO_DELETE_OBJECTS,
+    &cdk_networks::RESTRICT_DEFAULT_GROUP,
     &cloudtrail::TRAIL,
     &cloudwatch::COMPOSITE_ALARM,
     &config::PACK,
@@ -338,6 +350,12 @@ static KINDS: &[&Kind] = &[
 
 pub fn find(name: &str) -> Option<&'static Kind> {
     KINDS.iter().find(|kind| kind.name == name).copied()
+}
+
+/// Whether this region has the resource's type, for the use that the template makes of it.
+pub fn is_supported(template: &breakwater_templates::Template, resource: &breakwater_templates::Resource) -> bool {
+    find(&resource.kind)
+        .is_some_and(|kind| kind.name != cdk::FUNCTION.name || cdk::is_helper_function(template, &resource.name))
 }
 
 /// An attribute for `Fn::GetAtt`.
