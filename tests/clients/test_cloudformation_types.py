@@ -163,8 +163,11 @@ def description_of(kind):
 def test_every_type_has_a_case():
     code = "".join(path.read_text() for path in (PACKAGE / "src/kinds").rglob("*.rs"))
     kinds = set(re.findall(r'^    name: "(AWS::[\w:]+)"', code, re.MULTILINE))
-    assert len(kinds) == re.search(r"static KINDS: .*? = &\[(.*?)\];", code, re.DOTALL)[1].count("&")
-    assert kinds == set(SCHEMAS) == {one["Type"] for one, _ in RESOURCES.values()}
+    custom = re.findall(r'name: "Custom::\w+"', code)
+    assert len(kinds) + len(custom) == re.search(r"static KINDS: .*? = &\[(.*?)\];", code, re.DOTALL)[1].count("&")
+    # These make no calls, and have their cases in test_stack_cdk.py.
+    recorded = {"AWS::ECR::Repository", "AWS::Lambda::Function"}
+    assert kinds == set(SCHEMAS) == {one["Type"] for one, _ in RESOURCES.values()} | recorded
     assert set(DESCRIPTION_CALLS) == {logical for logical, (one, _) in RESOURCES.items() if description_of(one["Type"])}
 
 
