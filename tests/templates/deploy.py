@@ -1,0 +1,169 @@
+"""Creates and deletes the templates of a folder. `run` describes the options."""
+
+import argparse
+import collections
+import concurrent.futures
+import contextlib
+import enum
+import os
+import pathlib
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from typing import Any
+
+import boto3
+import inventory
+import parameters
+import samples
+from botocore.exceptions import BotoCoreError, ClientError
+
+BODY_BYTES_MAX = 51_200
+CAPABILITIES = ["CAPABILITY_NAMED_IAM", "CAPABILITY_AUTO_EXPAND"]
+POLL_INTERVAL_S = 0.5
+# For a rollback or a deletion.
+CLEANUP_TIMEOUT_S = 300
+# For a new access key to work, and for the volumes of a terminated instance to disappear.
+PROPAGATION_TIMEOUT_S = 20
+
+
+class Outcome(enum.Enum):
+    CLEAN = "created and deleted cleanly"
+    ELIGIBLE = "would be deployed"
+    SKIPPED = "need something that the region lacks"
+    REJECTED = "rejected by CreateStack"
+    FAILED = "rolled back cleanly"
+    UNCLEAN = "could not be deleted, or left resources"
+    ERROR = "could not be checked"
+
+
+Result = tuple[Outcome, str]
+
+
+def breakwater(*words: str) -> str:
+    return subprocess.run([os.environ["BREAKWATER_BIN"], *words], check=True, capture_output=True, text=True).stdout.strip()
+
+
+def polls(timeout_s: float) -> Iterator[None]:
+    deadline = time.monotonic() + timeout_s
+    while time.monotonic() < deadline:
+        yield
+        time.sleep(POLL_INTERVAL_S)
+
+
+@contextlib.contextmanager
+def temporary_account() -> Iterator[Any]:
+    profile = breakwater("account", "create", "--temporary")
+    try:
+        session = boto3.Session(profile_name=profile)
+        for _ in polls(PROPAGATION_TIMEOUT_S):
+            with contextlib.suppress(ClientError):
+                session.client("sts").get_caller_identity()
+                break
+        yield session
+    finally:
+        breakwater("account", "delete", profile)
+
+
+def wait(client: Any, stack: str, timeout_s: float) -> str:
+    status = ""
+    for _ in polls(timeout_s):
+        status = client.describe_stacks(StackName=stack)["Stacks"][0]["StackStatus"]
+        if not status.endswith("_IN_PROGRESS"):
+            break
+    return status
+
+
+def events(client: Any, stack: str) -> list[samples.Json]:
+    """Oldest first."""
+    pages = client.get_paginator("describe_stack_events").paginate(StackName=stack)
+    return [event for page in pages for event in page["StackEvents"]][::-1]
+
+
+def first_reason(history: list[samples.Json], *statuses: str) -> str:
+    found = (event for event in history if event["ResourceStatus"] in statuses)
+    return next((f"{event['LogicalResourceId']}: {event.get('ResourceStatusReason')}" for event in found), "timed out")
+
+
+def template_source(session: Any, sample: samples.Sample, account: parameters.Account) -> samples.Json:
+    if len(sample.body.encode()) <= BODY_BYTES_MAX:
+        return {"TemplateBody": sample.body}
+    s3, bucket = session.client("s3"), f"templates-{account.id}"
+    s3.create_bucket(Bucket=bucket)
+    s3.put_object(Bucket=bucket, Key="template", Body=sample.body.encode())
+    return {"TemplateURL": f"{s3.meta.endpoint_url}/{bucket}/template"}
+
+
+def create_and_delete(session: Any, sample: samples.Sample, timeout_minutes: int) -> Result:
+    client, account = session.client("cloudformation"), parameters.prepare(session)
+    request = {"Parameters": parameters.fill(sample.template, account), **template_source(session, sample, account)}
+    before, started = inventory.resource_ids(session), time.monotonic()
+    try:
+        # Templates derive the names of buckets from the stack's.
+        request |= {"StackName": f"sample-{account.id}", "Capabilities": CAPABILITIES, "TimeoutInMinutes": timeout_minutes}
+        stack = client.create_stack(**request)["StackId"]
+    except ClientError as error:
+        message = error.response["Error"]["Message"]
+        return Outcome.SKIPPED if "Unrecognized resource types" in message else Outcome.REJECTED, message
+    status = wait(client, stack, timeout_minutes * 60 + CLEANUP_TIMEOUT_S)
+    duration_s = time.monotonic() - started
+    client.delete_stack(StackName=stack)
+    is_deleted = wait(client, stack, CLEANUP_TIMEOUT_S) == "DELETE_COMPLETE"
+    history = events(client, stack)
+    if not is_deleted:
+        return Outcome.UNCLEAN, first_reason(history, "DELETE_FAILED")
+    retained = {event.get("PhysicalResourceId") for event in history if event["ResourceStatus"] == "DELETE_SKIPPED"}
+    for _ in polls(PROPAGATION_TIMEOUT_S):
+        if not (left := inventory.resource_ids(session) - before - retained):
+            break
+    else:
+        return Outcome.UNCLEAN, f"left {', '.join(sorted(left))}"
+    if status != "CREATE_COMPLETE":
+        return Outcome.FAILED, first_reason(history, "CREATE_FAILED", "ROLLBACK_IN_PROGRESS")
+    return Outcome.CLEAN, f"created in {duration_s:.0f} s"
+
+
+def check(sample: samples.Sample, options: argparse.Namespace) -> Result:
+    if reason := samples.missing(sample.template):
+        return Outcome.SKIPPED, f"needs {reason}"
+    try:
+        count = len(parameters.fill(sample.template, parameters.Account()))
+        if options.dry_run:
+            return Outcome.ELIGIBLE, f"with {count} parameters"
+        with temporary_account() as session:
+            return create_and_delete(session, sample, options.timeout)
+    except parameters.NoValue as error:
+        return Outcome.SKIPPED, f"needs {error}"
+    except subprocess.CalledProcessError as error:
+        return Outcome.ERROR, error.stderr
+    except (BotoCoreError, ClientError) as error:
+        return Outcome.ERROR, str(error)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="tests/templates/run")
+    parser.add_argument("folder", type=pathlib.Path)
+    parser.add_argument("--dry-run", action="store_true")
+    parser.add_argument("--jobs", type=int, default=4)
+    parser.add_argument("--timeout", type=int, default=3, metavar="MINUTES")
+    parser.add_argument("--only", default="", metavar="TEXT")
+    options = parser.parse_args()
+    selected = [sample for sample in samples.find(options.folder) if options.only in sample.name]
+    if not selected:
+        parser.error(f"found no template in {options.folder}")
+    counts: collections.Counter[Outcome] = collections.Counter()
+    with concurrent.futures.ThreadPoolExecutor(options.jobs) as pool:
+        running = {pool.submit(check, sample, options): sample for sample in selected}
+        for finished in concurrent.futures.as_completed(running):
+            outcome, reason = finished.result()
+            counts[outcome] += 1
+            print(f"{outcome.name.lower():8} {running[finished].name}: {' '.join(reason.split())}", flush=True)
+    print(f"\n{len(selected):4} templates")
+    for outcome in filter(counts.get, Outcome):
+        print(f"{counts[outcome]:4} {outcome.value}")
+    return 1 if counts[Outcome.UNCLEAN] or counts[Outcome.ERROR] else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,111 @@
+"""Chooses values for the parameters of a template."""
+
+import dataclasses
+import re
+from typing import Any
+
+Json = dict[str, Any]
+IMAGE = "ami-0deb1a00000000012"
+
+
+@dataclasses.dataclass
+class Account:
+    """What an account has for parameters to name. The defaults have the right form, for a dry run."""
+
+    id: str = "111122223333"
+    region: str = "us-east-1"
+    key_pair: str = "sample"
+    vpc: str = "vpc-0123456789abcdef0"
+    group: str = "sg-0123456789abcdef0"
+    subnets: tuple[str, ...] = ("subnet-0123456789abcdef0",)
+    zones: tuple[str, ...] = ("us-east-1a",)
+    # The first subnet's addresses, without their last part.
+    network: str = "172.31.0"
+
+
+class NoValue(Exception):
+    """No value that the account can offer meets a parameter's constraints."""
+
+
+def prepare(session: Any) -> Account:
+    ec2 = session.client("ec2")
+    subnets = sorted(ec2.describe_subnets()["Subnets"], key=lambda subnet: subnet["AvailabilityZone"])
+    return Account(
+        id=session.client("sts").get_caller_identity()["Account"],
+        region=session.region_name,
+        key_pair=ec2.create_key_pair(KeyName="sample", KeyType="ed25519")["KeyName"],
+        vpc=subnets[0]["VpcId"],
+        group=ec2.describe_security_groups(GroupNames=["default"])["SecurityGroups"][0]["GroupId"],
+        subnets=tuple(subnet["SubnetId"] for subnet in subnets),
+        zones=tuple(subnet["AvailabilityZone"] for subnet in subnets),
+        network=subnets[0]["CidrBlock"].rsplit(".", 1)[0],
+    )
+
+
+def by_type(kind: str, account: Account) -> str | None:
+    values = {
+        "AWS::EC2::AvailabilityZone::Name": account.zones,
+        "AWS::EC2::KeyPair::KeyName": [account.key_pair],
+        "AWS::EC2::SecurityGroup::GroupName": ["default"],
+        "AWS::EC2::SecurityGroup::Id": [account.group],
+        "AWS::EC2::Subnet::Id": account.subnets,
+        "AWS::EC2::VPC::Id": [account.vpc],
+    }
+    if kind.startswith("List<"):
+        return ",".join(values.get(kind[len("List<") : -1], [])) or None
+    return values[kind][0] if kind in values else None
+
+
+def candidates(name: str, position: int, account: Account) -> list[str]:
+    """Values for a parameter of a plain type, the most likely first."""
+    by_name = {
+        "password": "Sample1password",
+        "email": "operator@example.com",
+        "endpoint": f"arn:aws:sqs:{account.region}:{account.id}:sample",
+        "cidr": "10.0.0.0/16",
+        "ip(address)?$": f"{account.network}.{100 + position}",
+        "key(pair|name)": account.key_pair,
+        "vpc(id)?$": account.vpc,
+        "subnet": account.subnets[0],
+        "securitygroup": account.group,
+        "image|^ami": IMAGE,
+        "account|owner": account.id,
+        "region": account.region,
+        "kms": "",
+    }
+    likely = [value for pattern, value in by_name.items() if re.search(pattern, name, re.IGNORECASE)]
+    # The names of buckets are unique in the region.
+    return [*likely, f"sample{account.id}", "sample", "1", ""]
+
+
+def is_allowed(value: str, parameter: Json) -> bool:
+    if not int(parameter.get("MinLength", 0)) <= len(value) <= int(parameter.get("MaxLength", len(value))):
+        return False
+    try:
+        return re.fullmatch(parameter.get("AllowedPattern", ".*"), value) is not None
+    except re.error:
+        # The pattern is in Java's syntax, and the region will check it.
+        return True
+
+
+def choose(name: str, position: int, parameter: Json, account: Account) -> str | None:
+    """Returns None if the parameter's default will do. A default of one of AWS's types names another account's resource."""
+    kind = str(parameter.get("Type"))
+    if value := by_type(kind, account):
+        return value
+    if "Default" in parameter:
+        return None
+    if allowed := parameter.get("AllowedValues"):
+        return str(allowed[0])
+    if kind == "Number":
+        return str(parameter.get("MinValue", 1))
+    for value in [IMAGE] if kind == "AWS::EC2::Image::Id" else candidates(name, position, account):
+        if is_allowed(value, parameter):
+            return value
+    raise NoValue(f"an existing resource for the parameter {name}")
+
+
+def fill(template: Json, account: Account) -> list[Json]:
+    declared = enumerate((template.get("Parameters") or {}).items())
+    values = {name: choose(name, position, parameter, account) for position, (name, parameter) in declared}
+    return [{"ParameterKey": name, "ParameterValue": value} for name, value in values.items() if value is not None]
