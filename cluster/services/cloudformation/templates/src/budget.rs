@@ -55,9 +55,9 @@ impl Budget {
     }
 
     /// Runs one step, one level deeper.
-    pub(crate) fn step<T>(&self, step: impl FnOnce() -> Result<T, TemplateError>) -> Result<T, TemplateError> {
+    pub(crate) fn step<T, E: From<TemplateError>>(&self, step: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
         if self.depth.get() == DEPTH_MAX {
-            return invalid("Template error: the template's functions are nested too deeply");
+            return invalid("Template error: the template's functions are nested too deeply").map_err(E::from);
         }
         self.reserve(STEP_BYTES)?;
         self.depth.set(self.depth.get() + 1);

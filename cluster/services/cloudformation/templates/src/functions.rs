@@ -3,14 +3,15 @@
 use crate::budget::{Budget, STEP_BYTES};
 use crate::scalars::text;
 use crate::sub::{Part, parts};
-use crate::{Resource, Template, TemplateError, Values, invalid};
+use crate::{Resource, Template, TemplateError, Values, cidr, invalid};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Map, Value};
 use std::ops::Deref;
 
-const FUNCTIONS: [&str; 15] = [
+const FUNCTIONS: [&str; 16] = [
     "Fn::And",
     "Fn::Base64",
+    "Fn::Cidr",
     "Fn::Equals",
     "Fn::FindInMap",
     "Fn::GetAZs",
@@ -30,6 +31,35 @@ const PROPERTIES_DEPTH_MAX: usize = 120;
 const NO_CONDITION: &str =
     "Template format error: Conditions can only be boolean operations on parameters and other conditions";
 
+/// A value that isn't known before a change set is executed, as AWS shows it. It can stand for a list too.
+pub const UNKNOWN: &str = "{{changeSet:KNOWN_AFTER_APPLY}}";
+
+/// Whether a value is [`UNKNOWN`], or has such a part.
+pub fn has_unknown(value: &Value) -> bool {
+    match value {
+        Value::Array(values) => values.iter().any(has_unknown),
+        Value::Object(members) => members.values().any(has_unknown),
+        value => value == UNKNOWN,
+    }
+}
+
+/// Why a function has no result.
+pub(crate) enum Halt {
+    /// It depends on a value that isn't known.
+    Unknown,
+    Invalid(TemplateError),
+}
+
+impl From<TemplateError> for Halt {
+    fn from(e: TemplateError) -> Halt {
+        Halt::Invalid(e)
+    }
+}
+
+pub(crate) fn halt<T>(message: impl Into<String>) -> Result<T, Halt> {
+    Err(Halt::Invalid(TemplateError(message.into())))
+}
+
 /// Everything that functions can refer to outside of the template.
 pub trait Resolver {
     /// The result of `Ref` for a resource, or for a pseudo parameter other than `AWS::NoValue`.
@@ -37,16 +67,21 @@ pub trait Resolver {
     fn attribute(&self, resource: &str, attribute: &str) -> Result<Value, TemplateError>;
     fn import(&self, export: &str) -> Option<String>;
     fn zones(&self) -> Vec<String>;
+
+    /// Whether references and attributes may be [`UNKNOWN`]. The result of a function that needs one is unknown too.
+    fn has_unknowns(&self) -> bool {
+        false
+    }
 }
 
 pub struct Scope<'a> {
-    template: &'a Template,
-    parameters: &'a Values,
+    pub(crate) template: &'a Template,
+    pub(crate) parameters: &'a Values,
     resolver: &'a dyn Resolver,
-    budget: ScopeBudget<'a>,
+    pub(crate) budget: ScopeBudget<'a>,
 }
 
-enum ScopeBudget<'a> {
+pub(crate) enum ScopeBudget<'a> {
     Own(Budget),
     Shared(&'a Budget),
 }
@@ -79,13 +114,13 @@ impl<'a> Scope<'a> {
         Scope { template, parameters, resolver, budget: ScopeBudget::Shared(budget) }
     }
 
-    fn copy(&self, value: &Value) -> Resolved {
+    pub(crate) fn copy(&self, value: &Value) -> Resolved {
         self.budget.reserve_copy(value)?;
         Ok(value.clone())
     }
 
     /// Accounts for a value from outside of the template, whose size its source limits.
-    fn counted(&self, value: Value) -> Resolved {
+    pub(crate) fn counted(&self, value: Value) -> Resolved {
         self.budget.reserve_copy(&value)?;
         Ok(value)
     }
@@ -108,7 +143,13 @@ impl<'a> Scope<'a> {
 
     fn object(&self, members: &Map<String, Value>) -> Result<Option<Value>, TemplateError> {
         match (members.len(), members.iter().next()) {
-            (1, Some((name, argument))) if name == "Ref" || name.starts_with("Fn::") => self.function(name, argument),
+            (1, Some((name, argument))) if name == "Ref" || name.starts_with("Fn::") => {
+                match self.function(name, argument) {
+                    Ok(value) => Ok(value),
+                    Err(Halt::Unknown) => Ok(Some(UNKNOWN.into())),
+                    Err(Halt::Invalid(e)) => Err(e),
+                }
+            }
             _ => Ok(Some(Value::Object(self.members(members)?))),
         }
     }
@@ -193,17 +234,17 @@ impl<'a> Scope<'a> {
         }
     }
 
-    fn function(&self, name: &str, argument: &Value) -> Result<Option<Value>, TemplateError> {
+    fn function(&self, name: &str, argument: &Value) -> Result<Option<Value>, Halt> {
         let list = argument.as_array().map_or(&[][..], |list| &list[..]);
         let resolved = match (name, argument, list) {
-            ("Ref", Value::String(name), _) => return self.reference(name),
+            ("Ref", Value::String(name), _) => return Ok(self.reference(name)?),
             ("Fn::If", _, [Value::String(condition), yes, no]) => {
-                return self.resolve(if self.condition(condition)? { yes } else { no });
+                return Ok(self.resolve(if self.condition(condition)? { yes } else { no })?);
             }
             ("Fn::GetAtt", Value::String(text), _) => match text.split_once('.') {
                 Some((resource, attribute)) => self.counted(self.resolver.attribute(resource, attribute)?)?,
                 None => {
-                    return invalid(
+                    return halt(
                         "Template error: every Fn::GetAtt object requires two non-empty parameters, the resource name and the resource attribute",
                     );
                 }
@@ -220,16 +261,22 @@ impl<'a> Scope<'a> {
                 input.split(&*delimiter).collect()
             }
             ("Fn::Select", _, [index, values]) => self.select(index, values)?,
-            ("Fn::FindInMap", _, [map, first, second]) => {
-                let [map, first, second] = [self.text(map, name)?, self.text(first, name)?, self.text(second, name)?];
-                let found = self.template.mappings.get(&map).and_then(|map| map.get(&first)?.get(&second));
-                match found {
-                    Some(found) => self.copy(found)?,
-                    None => {
-                        return invalid(format!("Template error: Unable to get mapping for {map}::{first}::{second}"));
-                    }
-                }
+            ("Fn::FindInMap", _, [map, first, second]) => return self.find_in_map([map, first, second], None),
+            ("Fn::FindInMap", _, [map, first, second, more]) if self.template.has_extensions() => {
+                let Some(default) = more.get("DefaultValue") else {
+                    return halt("Template error: the fourth argument of Fn::FindInMap must be a DefaultValue");
+                };
+                return self.find_in_map([map, first, second], Some(default));
             }
+            ("Fn::Cidr", _, [block, count, bits]) => {
+                let [block, count, bits] = [self.text(block, name)?, self.text(count, name)?, self.text(bits, name)?];
+                self.counted(cidr::subnets(&block, &count, &bits)?.into())?
+            }
+            ("Fn::Length", values, _) if self.template.has_extensions() => match self.list(values)? {
+                Some(values) => values.len().into(),
+                None => return halt("Template error: Fn::Length requires a list"),
+            },
+            ("Fn::ToJsonString", input, _) if self.template.has_extensions() => self.json_string(input)?,
             ("Fn::Base64", input, _) => {
                 let input = self.text(input, name)?;
                 self.budget.reserve(input.len().div_ceil(3) * 4)?;
@@ -240,15 +287,15 @@ impl<'a> Scope<'a> {
                 let export = self.text(export, name)?;
                 match self.resolver.import(&export) {
                     Some(value) => self.counted(value.into())?,
-                    None => return invalid(format!("No export named {export} found.")),
+                    None => return halt(format!("No export named {export} found.")),
                 }
             }
             ("Fn::And" | "Fn::Or" | "Fn::Not" | "Fn::Equals", ..) => {
-                return invalid(format!("Template error: {name} cannot be partially collapsed"));
+                return halt(format!("Template error: {name} cannot be partially collapsed"));
             }
-            _ if FUNCTIONS.contains(&name) => return invalid(format!("Template error: {name} object is malformed")),
+            _ if FUNCTIONS.contains(&name) => return halt(format!("Template error: {name} object is malformed")),
             _ => {
-                return invalid(format!(
+                return halt(format!(
                     "Template format error: Encountered unsupported function: {name} Supported functions are: [{}]",
                     FUNCTIONS.join(", ")
                 ));
@@ -257,17 +304,51 @@ impl<'a> Scope<'a> {
         Ok(Some(resolved))
     }
 
+    fn known(&self, value: Option<Value>) -> Result<Option<Value>, Halt> {
+        match self.resolver.has_unknowns() && value.as_ref().is_some_and(has_unknown) {
+            true => Err(Halt::Unknown),
+            false => Ok(value),
+        }
+    }
+
+    /// Evaluates an argument that must be a list. Its elements may be unknown.
+    fn list(&self, value: &Value) -> Result<Option<Vec<Value>>, Halt> {
+        match self.resolve(value)? {
+            Some(Value::Array(values)) => Ok(Some(values)),
+            other => self.known(other).map(|_| None),
+        }
+    }
+
+    fn find_in_map(&self, keys: [&Value; 3], default: Option<&Value>) -> Result<Option<Value>, Halt> {
+        let [map, first, second] = keys.map(|key| self.text(key, "Fn::FindInMap"));
+        let (map, first, second) = (map?, first?, second?);
+        match (self.template.mappings.get(&map).and_then(|map| map.get(&first)?.get(&second)), default) {
+            (Some(found), _) => Ok(Some(self.copy(found)?)),
+            (None, Some(default)) => Ok(self.resolve(default)?),
+            (None, None) => halt(format!("Template error: Unable to get mapping for {map}::{first}::{second}")),
+        }
+    }
+
+    fn json_string(&self, input: &Value) -> Result<Value, Halt> {
+        let Some(value @ (Value::Array(_) | Value::Object(_))) = self.known(self.resolve(input)?)? else {
+            return halt("Template error: Fn::ToJsonString requires an object or a list");
+        };
+        // The escape of a byte has at most six.
+        (0..6).try_for_each(|_| self.budget.reserve_copy(&value))?;
+        Ok(value.to_string().into())
+    }
+
     /// Evaluates an argument that must be a string.
-    fn text(&self, value: &Value, function: &str) -> Result<String, TemplateError> {
-        match self.resolve(value)?.as_ref().and_then(text) {
+    fn text(&self, value: &Value, function: &str) -> Result<String, Halt> {
+        match self.known(self.resolve(value)?)?.as_ref().and_then(text) {
             Some(text) => Ok(text),
             None => {
-                invalid(format!("Template error: every {function} object requires a string where it has another value"))
+                halt(format!("Template error: every {function} object requires a string where it has another value"))
             }
         }
     }
 
-    fn sub(&self, input: &str, given: &Map<String, Value>) -> Resolved {
+    fn sub(&self, input: &str, given: &Map<String, Value>) -> Result<Value, Halt> {
         self.budget.reserve(input.len())?;
         let mut out = String::new();
         for part in parts(input)? {
@@ -285,16 +366,16 @@ impl<'a> Scope<'a> {
                 }
                 (None, None) => self.reference(name)?,
             };
-            match value.as_ref().and_then(text) {
+            match self.known(value)?.as_ref().and_then(text) {
                 Some(text) => out.push_str(&text),
-                None => return invalid(format!("Template error: Fn::Sub expects a string for {name}")),
+                None => return halt(format!("Template error: Fn::Sub expects a string for {name}")),
             }
         }
         Ok(out.into())
     }
 
-    fn join(&self, delimiter: &Value, parts: &Value) -> Resolved {
-        let all = match (delimiter, self.resolve(parts)?) {
+    fn join(&self, delimiter: &Value, parts: &Value) -> Result<Value, Halt> {
+        let all = match (delimiter, self.known(self.resolve(parts)?)?) {
             (Value::String(_), Some(Value::Array(parts))) => parts.iter().map(text).collect::<Option<Vec<String>>>(),
             _ => None,
         };
@@ -305,23 +386,23 @@ impl<'a> Scope<'a> {
                 self.budget.reserve(all.iter().map(String::len).sum())?;
                 Ok(all.join(delimiter).into())
             }
-            None => invalid(
+            None => halt(
                 "Template error: every Fn::Join object requires two parameters, (1) a string delimiter and (2) a list of strings to \
                  be joined or a function that returns a list of strings (such as Fn::GetAZs) to be joined.",
             ),
         }
     }
 
-    fn select(&self, index: &Value, values: &Value) -> Resolved {
+    fn select(&self, index: &Value, values: &Value) -> Result<Value, Halt> {
         let index = self.text(index, "Fn::Select")?;
-        let Some(Value::Array(mut values)) = self.resolve(values)? else {
-            return invalid(
+        let Some(mut values) = self.list(values)? else {
+            return halt(
                 "Template error: Fn::Select requires a list argument with two elements: an integer index and a list",
             );
         };
         match index.parse::<usize>().ok().and_then(|at| values.get_mut(at)) {
             Some(value) => Ok(value.take()),
-            None => invalid(format!("Template error: Fn::Select cannot select nonexistent value at index {index}")),
+            None => halt(format!("Template error: Fn::Select cannot select nonexistent value at index {index}")),
         }
     }
 }
@@ -336,125 +417,9 @@ fn is_deeper(value: &Value, levels: usize) -> bool {
 }
 
 /// In conditions `1` equals `'1'`.
-fn plain(value: Value) -> Value {
+pub(crate) fn plain(value: Value) -> Value {
     text(&value).map_or(value, Value::String)
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::json;
-
-    struct FakeResolver;
-    impl Resolver for FakeResolver {
-        fn reference(&self, name: &str) -> Option<Value> {
-            (name == "A").then(|| "a-1".into())
-        }
-        fn attribute(&self, resource: &str, attribute: &str) -> Result<Value, TemplateError> {
-            Ok(format!("{resource}/{attribute}").into())
-        }
-        fn import(&self, export: &str) -> Option<String> {
-            (export == "e").then(|| "exported".to_owned())
-        }
-        fn zones(&self) -> Vec<String> {
-            vec!["one".to_owned(), "two".to_owned()]
-        }
-    }
-
-    fn outcome(value: &str) -> Result<Option<Value>, String> {
-        let text = format!(
-            "Parameters: {{P: {{Type: String}}, L: {{Type: CommaDelimitedList}}}}\nMappings: {{M: {{k: {{v: found}}}}}}\n\
-             Conditions:\n  Yes: !Equals [!Ref P, '1']\n  No: !Not [!Condition Yes]\n  Both: !And [!Condition Yes, !Condition No]\n\
-             Resources: {{A: {{Type: T}}, B: {{Type: T, Properties: {{X: {value}}}}}}}"
-        );
-        let template = Template::read(&text).map_err(|e| e.0)?;
-        let parameters = Values::from([("P".to_owned(), json!(1)), ("L".to_owned(), json!(["x", "y"]))]);
-        let scope = Scope::new(&template, &parameters, &FakeResolver);
-        scope.resolve(&template.resources["B"].properties["X"]).map_err(|e| e.0)
-    }
-
-    #[test]
-    fn functions() {
-        let cases = [
-            ("!Ref A", json!("a-1")),
-            ("!GetAtt A.B.C", json!("A/B.C")),
-            ("!Sub '${P}-${A.Arn}-${!P}'", json!("1-A/Arn-${P}")),
-            ("!Sub ['${P}${X}', {P: !Ref A, X: 2}]", json!("a-12")),
-            ("!Join [',', !Ref L]", json!("x,y")),
-            ("!Select [1, !GetAZs '']", json!("two")),
-            ("!Split ['-', a-b]", json!(["a", "b"])),
-            ("!Base64 ab", json!("YWI=")),
-            ("!FindInMap [M, k, v]", json!("found")),
-            ("!If [Yes, 1, 2]", json!(1)),
-            ("!If [No, 1, 2]", json!(2)),
-            ("!If [Both, 1, !Ref L]", json!(["x", "y"])),
-            ("!ImportValue e", json!("exported")),
-            ("{a: !Ref 'AWS::NoValue', b: [1, !Ref 'AWS::NoValue']}", json!({"b": [1]})),
-            ("{Ref: x, b: 2}", json!({"Ref": "x", "b": 2})),
-        ];
-        for (text, expected) in cases {
-            assert_eq!(outcome(text), Ok(Some(expected)), "{text}");
-        }
-        assert_eq!(outcome("!Ref 'AWS::NoValue'"), Ok(None));
-    }
-
-    #[test]
-    fn what_cannot_be_resolved() {
-        let message = |text| outcome(text).unwrap_err();
-        assert_eq!(message("!FindInMap [M, k, w]"), "Template error: Unable to get mapping for M::k::w");
-        assert_eq!(
-            message("!Select [2, !Ref L]"),
-            "Template error: Fn::Select cannot select nonexistent value at index 2"
-        );
-        assert_eq!(message("!ImportValue f"), "No export named f found.");
-        assert!(message("!Join [',', x]").starts_with("Template error: every Fn::Join object requires two parameters"));
-        assert!(message("!Foo x").contains("unsupported function: Fn::Foo"));
-    }
-
-    #[test]
-    fn what_is_written_twice_at_each_level_takes_no_longer() {
-        let conditions = (1..60).map(|n| format!("C{n}: !And [!Condition C{0}, !Condition C{0}]", n - 1));
-        let text = format!(
-            "Conditions: {{C0: !Equals [1, 1], {}}}\nResources: {{A: {{Type: T, Condition: C59}}}}",
-            Vec::from_iter(conditions).join(", ")
-        );
-        let (template, parameters) = (Template::read(&text).unwrap(), Values::new());
-        assert_eq!(Scope::new(&template, &parameters, &FakeResolver).holds(Some("C59")), Ok(true));
-        let mut value = "x".to_owned();
-        for _ in 0..40 {
-            value = format!("!Sub ['${{a}}${{a}}', {{a: {value}}}]");
-        }
-        assert_eq!(outcome(&value).unwrap_err(), "Template error: the template's values have more than 16777216 bytes");
-    }
-
-    #[test]
-    fn a_condition_of_itself() {
-        for condition in ["!Not [!Condition C]", "!Equals [!If [C, a, b], a]"] {
-            let text = format!("Conditions: {{C: {condition}}}\nResources: {{A: {{Type: T, Condition: C}}}}");
-            let (template, parameters) = (Template::read(&text).unwrap(), Values::new());
-            let refused = Scope::new(&template, &parameters, &FakeResolver).holds(Some("C")).unwrap_err();
-            assert_eq!(refused.0, "Template error: circular dependency of condition C");
-        }
-    }
-
-    #[test]
-    fn long_chains_and_many_large_lists_are_refused() {
-        let chain = (1..2_000).map(|n| format!("C{n}: !Equals [!If [C{}, a, b], a]", n - 1));
-        let text = format!(
-            "Conditions: {{C0: !Equals [1, 1], {}}}\nResources: {{A: {{Type: T}}}}",
-            Vec::from_iter(chain).join(", ")
-        );
-        let (template, parameters) = (Template::read(&text).unwrap(), Values::new());
-        let refused = Scope::new(&template, &parameters, &FakeResolver).holds(Some("C1999")).unwrap_err();
-        assert_eq!(refused.0, "Template error: the template's functions are nested too deeply");
-        let lists = vec!["!Split [',', !Join [',', !Ref L]]"; 2_000].join(", ");
-        let text = format!(
-            "Parameters: {{L: {{Type: CommaDelimitedList}}}}\nResources: {{A: {{Type: T, Properties: {{X: [{lists}]}}}}}}"
-        );
-        let (template, parameters) =
-            (Template::read(&text).unwrap(), Values::from([("L".to_owned(), json!(vec![""; 2_000]))]));
-        let refused =
-            Scope::new(&template, &parameters, &FakeResolver).members(&template.resources["A"].properties).unwrap_err();
-        assert!(refused.0.starts_with("Template error: the template's values have more than"));
-    }
-}
+mod tests;

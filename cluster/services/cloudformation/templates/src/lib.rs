@@ -1,5 +1,5 @@
-//! CloudFormation templates: parses JSON and YAML, validates the structure, orders resources by their dependencies, and
-//! evaluates intrinsic functions.
+//! CloudFormation templates: parses JSON and YAML, validates the structure, applies transforms, orders resources by
+//! their dependencies, and evaluates intrinsic functions and rules.
 //!
 //! This crate must not: do I/O, or know resource types.
 //!
@@ -9,19 +9,25 @@
 //! Start reading at [`Template::read`], then [`Scope::resolve`].
 
 mod budget;
+mod cidr;
 mod document;
+mod extensions;
 mod functions;
 mod parameters;
 mod references;
+mod rules;
 mod scalars;
 mod sub;
 mod template;
+mod transforms;
 mod yaml;
 
 pub use budget::Budget;
 pub use document::decode;
-pub use functions::{Resolver, Scope};
+pub use functions::{Resolver, Scope, UNKNOWN, has_unknown};
 pub use parameters::{Parameter, Values};
+pub use references::References;
+pub use rules::{Inventory, Lookup};
 pub use scalars::{flag, text};
 pub use template::{Output, Resource, Template};
 

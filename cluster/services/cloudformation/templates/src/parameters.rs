@@ -72,7 +72,12 @@ impl Parameter {
     }
 
     fn is_list(&self) -> bool {
-        self.kind == "CommaDelimitedList" || self.kind.starts_with("List<") || self.kind.contains("<List<")
+        self.kind.contains("List<") || self.element_kind() == "CommaDelimitedList"
+    }
+
+    /// The type without `List<…>` and `AWS::SSM::Parameter::Value<…>` around it.
+    pub fn element_kind(&self) -> &str {
+        self.kind.rsplit('<').next().unwrap_or_default().trim_end_matches('>')
     }
 
     /// Whether the value is the name of an SSM parameter.
@@ -150,6 +155,10 @@ impl Parameter {
 }
 
 impl Template {
+    pub fn parameter(&self, name: &str) -> Option<&Parameter> {
+        self.parameters.iter().find(|parameter| parameter.name == name)
+    }
+
     /// Adds defaults to values that were validated before.
     pub fn with_defaults(&self, given: &BTreeMap<String, String>) -> BTreeMap<String, String> {
         let value = |parameter: &Parameter| given.get(&parameter.name).or(parameter.default.as_ref()).cloned();

@@ -5,11 +5,13 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct References {
+pub struct References {
     /// Arguments of `Ref`: parameters, pseudo parameters and resources.
     pub names: BTreeSet<String>,
     /// Resources in `Fn::GetAtt`.
     pub resources: BTreeSet<String>,
+    /// Resources with their attributes, where those are constant.
+    pub attributes: BTreeSet<(String, String)>,
     pub conditions: BTreeSet<String>,
 }
 
@@ -43,10 +45,11 @@ impl References {
             }
             ("Fn::GetAtt", Value::Array(parts)) => {
                 self.resources.extend(parts.first().and_then(Value::as_str).map(str::to_owned));
+                if let [Value::String(resource), Value::String(attribute)] = &parts[..] {
+                    self.attribute((resource, attribute));
+                }
             }
-            ("Fn::GetAtt", Value::String(text)) => {
-                self.resources.extend(text.split_once('.').map(|(resource, _)| resource.to_owned()));
-            }
+            ("Fn::GetAtt", Value::String(text)) => text.split_once('.').into_iter().for_each(|one| self.attribute(one)),
             ("Fn::Sub", Value::String(text)) => self.sub(text, None),
             ("Fn::Sub", Value::Array(values)) => {
                 self.sub(values.first().and_then(Value::as_str).unwrap_or_default(), values.get(1));
@@ -62,9 +65,14 @@ impl References {
                 continue;
             }
             match name.split_once('.') {
-                Some((resource, _)) => self.resources.insert(resource.to_owned()),
-                None => self.names.insert(name.to_owned()),
-            };
+                Some(attribute) => self.attribute(attribute),
+                None => drop(self.names.insert(name.to_owned())),
+            }
         }
+    }
+
+    fn attribute(&mut self, (resource, attribute): (&str, &str)) {
+        self.resources.insert(resource.to_owned());
+        self.attributes.insert((resource.to_owned(), attribute.to_owned()));
     }
 }

@@ -1,9 +1,10 @@
 //! The sections of a template, and their validation.
 
+use crate::extensions::LANGUAGE_EXTENSIONS;
 use crate::parameters::Parameter;
 use crate::references::References;
 use crate::scalars::text;
-use crate::{TemplateError, document, invalid};
+use crate::{TemplateError, document, invalid, transforms};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -88,6 +89,8 @@ pub struct Resource {
     pub condition: Option<String>,
     /// With unevaluated functions.
     pub properties: Map<String, Value>,
+    /// With unevaluated functions.
+    pub metadata: Option<Value>,
     /// `Retain`, `RetainExceptOnCreate`, `Delete` or `Snapshot`.
     pub deletion_policy: Option<String>,
     /// `UpdateReplacePolicy`, with the same values.
@@ -115,12 +118,14 @@ pub struct Template {
     pub parameters: Vec<Parameter>,
     pub mappings: Map<String, Value>,
     pub conditions: Map<String, Value>,
+    /// The section, or null. Earlier releases accepted any value.
+    pub rules: Value,
     pub resources: BTreeMap<String, Resource>,
     pub outputs: Vec<Output>,
 }
 
 impl Template {
-    /// Reads a new template.
+    /// Reads a new template. If it has transforms, the result is only an outline for [`Template::process`].
     pub fn read(body: &str) -> Result<Template, TemplateError> {
         Template::checked(document::read(body)?)
     }
@@ -135,13 +140,41 @@ impl Template {
     }
 
     fn checked(members: Map<String, Value>) -> Result<Template, TemplateError> {
+        match transforms::used(&members)? {
+            transforms if transforms.is_empty() => Template::complete(members),
+            transforms => Ok(Template { transforms, ..Template::outline(members)? }),
+        }
+    }
+
+    /// Reads the result of [`Template::process`].
+    pub fn read_processed(body: &str) -> Result<Template, TemplateError> {
+        Template::complete(document::read(body)?)
+    }
+
+    fn complete(members: Map<String, Value>) -> Result<Template, TemplateError> {
         let checked = check_members(&members);
         let template = Template::of(members)?;
-        // Macros define members of their own.
-        if template.transforms.is_empty() {
-            checked?;
-        }
+        checked?;
+        template.check_rule_syntax()?;
         Ok(template)
+    }
+
+    /// Transforms have a syntax of their own, and may add what the template refers to. So an outline has no outputs, and
+    /// only those resources that it can read, without their dependencies.
+    fn outline(mut members: Map<String, Value>) -> Result<Template, TemplateError> {
+        members.shift_remove("Outputs");
+        let declared = match members.shift_remove("Resources") {
+            Some(Value::Object(declared)) => declared,
+            _ => Map::new(),
+        };
+        let readable = declared.into_iter().filter_map(|(name, value)| resource(name, value).ok());
+        let resources = readable.map(|one| (one.name.clone(), Resource { needs: BTreeSet::new(), ..one })).collect();
+        Ok(Template { resources, ..Template::sections(members)? })
+    }
+
+    /// Whether the template may use the functions of `AWS::LanguageExtensions`.
+    pub(crate) fn has_extensions(&self) -> bool {
+        self.transforms.iter().any(|name| name == LANGUAGE_EXTENSIONS)
     }
 
     /// Reads the template of an existing stack. Earlier releases accepted unknown members, such as `Deletionpolicy`.
@@ -149,18 +182,28 @@ impl Template {
         Template::of(document::read(body)?)
     }
 
-    fn of(mut members: Map<String, Value>) -> Result<Template, TemplateError> {
+    fn of(members: Map<String, Value>) -> Result<Template, TemplateError> {
         let unknown: Vec<&str> = members.keys().map(String::as_str).filter(|name| !SECTIONS.contains(name)).collect();
         if !unknown.is_empty() {
             return invalid(format!("Invalid template property or properties [{}]", unknown.join(", ")));
         }
+        refuse_nulls(&members)?;
+        let template = Template::sections(members)?;
+        if template.resources.is_empty() {
+            return invalid("Template format error: At least one Resources member must be defined.");
+        }
+        template.check_references()?;
+        template.order()?;
+        Ok(template)
+    }
+
+    fn sections(mut members: Map<String, Value>) -> Result<Template, TemplateError> {
         if let Some(version) = members.get("AWSTemplateFormatVersion").filter(|version| **version != VERSION) {
             let version = crate::text(version).unwrap_or_default();
             return invalid(format!(
                 "Template format error: {version} is not a supported value for AWSTemplateFormatVersion."
             ));
         }
-        refuse_nulls(&members)?;
         let mut section = |name: &str| match members.remove(name) {
             None => Ok(Map::new()),
             Some(Value::Object(section)) => Ok(section),
@@ -168,9 +211,6 @@ impl Template {
         };
         let (parameters, mappings, conditions) = (section("Parameters")?, section("Mappings")?, section("Conditions")?);
         let (resources, outputs) = (section("Resources")?, section("Outputs")?);
-        if resources.is_empty() {
-            return invalid("Template format error: At least one Resources member must be defined.");
-        }
         let counts = [parameters.len(), resources.len(), outputs.len(), mappings.len()];
         for ((_, what, max), count) in MAXIMA.iter().zip(counts) {
             if count > *max {
@@ -185,25 +225,23 @@ impl Template {
                 "Template format error: 'Description' length is greater than {DESCRIPTION_BYTES_MAX}."
             ));
         }
-        let template = Template {
+        Ok(Template {
             description,
             metadata: members.remove("Metadata"),
-            transforms: transforms(members.get("Transform"))?,
+            transforms: transforms::declared(members.get("Transform"))?,
             parameters: parameters
                 .iter()
                 .map(|(name, value)| Parameter::read(name, value))
                 .collect::<Result<_, _>>()?,
             mappings,
             conditions,
+            rules: members.remove("Rules").unwrap_or_default(),
             resources: resources
                 .into_iter()
                 .map(|(name, value)| Ok((name.clone(), resource(name, value)?)))
                 .collect::<Result<_, TemplateError>>()?,
             outputs: outputs.into_iter().map(|(name, value)| output(name, value)).collect::<Result<_, _>>()?,
-        };
-        template.check_references()?;
-        template.order()?;
-        Ok(template)
+        })
     }
 
     fn check_references(&self) -> Result<(), TemplateError> {
@@ -333,22 +371,6 @@ fn refuse_nulls(members: &Map<String, Value>) -> Result<(), TemplateError> {
     Ok(())
 }
 
-fn transforms(value: Option<&Value>) -> Result<Vec<String>, TemplateError> {
-    let name = |value: &Value| match value {
-        Value::String(name) => Ok(name.clone()),
-        Value::Object(members) => match members.get("Name") {
-            Some(Value::String(name)) => Ok(name.clone()),
-            _ => invalid("Key Name of transform definition must be a string."),
-        },
-        _ => invalid("Key Name of transform definition must be a string."),
-    };
-    match value {
-        None => Ok(Vec::new()),
-        Some(Value::Array(values)) => values.iter().map(name).collect(),
-        Some(value) => Ok(vec![name(value)?]),
-    }
-}
-
 fn is_alphanumeric(name: &str) -> bool {
     !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric())
 }
@@ -396,7 +418,8 @@ fn resource(name: String, value: Value) -> Result<Resource, TemplateError> {
     };
     let (deletion_policy, replace_policy) = (policy("DeletionPolicy")?, policy("UpdateReplacePolicy")?);
     let condition = word(&members, "Condition");
-    Ok(Resource { name, kind, condition, properties, deletion_policy, replace_policy, needs })
+    let metadata = members.remove("Metadata");
+    Ok(Resource { name, kind, condition, properties, metadata, deletion_policy, replace_policy, needs })
 }
 
 fn output(name: String, value: Value) -> Result<Output, TemplateError> {
