@@ -67,7 +67,9 @@ impl Execution {
     pub async fn build(&mut self) -> Result<(), Stop> {
         self.assume_permissions().await?;
         let template = with_gateway_dependencies(Template::read_stored(&self.stack.plan.template)?);
-        let parameters = values(&template, &texts(&self.client, &template, &self.stack.plan).await?);
+        let texts = texts(&self.client, &template, &self.stack.plan, &self.stack.options).await?;
+        self.check_parameters(&template, &texts).await?;
+        let parameters = values(&template, &texts);
         let region = RegionState::of(&self.ctx, &mirrored(&self.ctx, &self.stack.scope));
         self.stack.description.clone_from(&template.description);
         let order = template.order()?;

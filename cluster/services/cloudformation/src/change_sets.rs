@@ -2,7 +2,7 @@
 
 use crate::context::{CHANGE_SET, STACK_BY_CHANGE_SET};
 use crate::describe::parameters;
-use crate::forecast::forecast;
+use crate::forecast::{forecast, remove_values};
 use crate::prelude::*;
 use crate::record::{ChangeSet, Plan, change_sets_prefix};
 use crate::request::{
@@ -10,10 +10,12 @@ use crate::request::{
     pass_role,
 };
 use crate::stacks::{NO_CHANGES, check_name, check_updatable, new_stack, start_update};
-use breakwater_resources::{ListQuery, list};
+use breakwater_resources::{ListQuery, Page, list};
 use std::sync::OnceLock;
 use uuid::Uuid;
 
+/// The approximate size of a page of changes.
+const PAGE_BYTES: usize = 256 << 10;
 const REVIEW: &str = "REVIEW_IN_PROGRESS";
 
 #[derive(Clone, Deserialize)]
@@ -107,11 +109,11 @@ impl ResourceOperation for CreateChangeSet {
                     stack
                 }
             };
-            let (plan, template) = request.input.plan(ctx, call, Some(&stack.plan)).await?;
-            ctx.authorize_tag_removal(call, Self::NAME, &stack, &plan)?;
+            let planned = request.input.plan(ctx, call, &stack, true).await?;
+            ctx.authorize_tag_removal(call, Self::NAME, &stack, &planned.plan)?;
             ctx.set_permissions(call, &mut stack.clone(), request.input.role_arn.as_ref()).await?;
-            let options = request.input.options(ctx, &stack.options);
-            let forecast = forecast(ctx, call, &stack, &plan, &options, &template).await?;
+            let forecast = forecast(ctx, &stack, &planned)?;
+            let (plan, options) = (planned.plan, planned.options);
             let has_changes = forecast.has_changes();
             let status = |valid: &str, failed: &str| if has_changes { valid } else { failed }.to_owned();
             let set = ChangeSet {
@@ -203,6 +205,9 @@ pub struct Request {
     disable_rollback: Option<bool>,
     #[serde(default)]
     retain_except_on_create: bool,
+    #[serde(default)]
+    include_property_values: bool,
+    next_token: Option<String>,
     #[serde(skip)]
     path: OnceLock<String>,
 }
@@ -252,10 +257,18 @@ impl ResourceOperation for DescribeChangeSet {
         let (stack, set) = find(ctx, call, &request.change_set_name, request.stack_name.as_deref()).await?;
         let (stack, set) = (stack.record, set.record);
         let mut response = summary(call, &stack, &set);
-        response["Parameters"] = parameters(&set.plan.template, &set.plan.parameters).into();
+        response["Parameters"] = parameters(&set.plan, &set.options).into();
         response["Tags"] = API.describe_tags(&set.plan.tags);
         response["Capabilities"] = json!(set.plan.capabilities);
-        response["Changes"] = serde_json::from_str(&set.changes).map_err(AwsError::internal)?;
+        let mut changes: Vec<Value> = serde_json::from_str(&set.changes).map_err(AwsError::internal)?;
+        if !request.include_property_values {
+            changes.iter_mut().for_each(remove_values);
+        }
+        let pages = changes.iter().map(|change| change.to_string().len()).sum::<usize>() / PAGE_BYTES + 1;
+        let size = changes.len().div_ceil(pages);
+        let numbered = changes.into_iter().enumerate().map(|(index, change)| (format!("{index:04}"), change)).collect();
+        let page = Page::of(numbered, request.next_token.as_deref(), size).ok_or_else(|| API.invalid_token())?;
+        (response["Changes"], response["NextToken"]) = (page.items.into(), page.next.into());
         response["NotificationARNs"] = json!(set.options.notification_arns);
         response["RollbackConfiguration"] = set.options.rollback_configuration().into();
         Ok(response)

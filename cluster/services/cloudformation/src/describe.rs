@@ -2,7 +2,7 @@
 
 use crate::context::STACK_BY_RESOURCE;
 use crate::prelude::*;
-use crate::record::deleted_prefix;
+use crate::record::{Options, Plan, deleted_prefix};
 use breakwater_meta::records::from_stored;
 use breakwater_templates::Template;
 use std::time::Duration;
@@ -28,12 +28,14 @@ pub fn named_stack(name: Option<&String>) -> Vec<(ResourceKind, &str)> {
 }
 
 /// The parameters of a response, with `NoEcho` values masked.
-pub fn parameters(template: &str, given: &BTreeMap<String, String>) -> Vec<Value> {
-    let Ok(template) = Template::read_stored(template) else { return Vec::new() };
-    let texts = template.with_defaults(given);
+pub fn parameters(plan: &Plan, options: &Options) -> Vec<Value> {
+    let Ok(template) = Template::read_stored(&plan.template) else { return Vec::new() };
+    let texts = template.with_defaults(&plan.parameters);
     let described = template.parameters.iter().filter_map(|parameter| {
         let value = if parameter.no_echo { "****" } else { texts.get(&parameter.name)? };
-        Some(json!({"ParameterKey": parameter.name, "ParameterValue": value}))
+        let resolved = options.resolved_parameters.get(&parameter.name);
+        let resolved = resolved.map(|resolved| if parameter.no_echo { "****" } else { resolved });
+        Some(json!({"ParameterKey": parameter.name, "ParameterValue": value, "ResolvedValue": resolved}))
     });
     described.collect()
 }
@@ -57,7 +59,7 @@ fn describe_stack(stack: &Stack) -> Value {
             "ExportName": output.export})
     });
     let more = json!({
-        "Description": stack.description, "Parameters": parameters(&stack.plan.template, &stack.plan.parameters),
+        "Description": stack.description, "Parameters": parameters(&stack.plan, &stack.options),
         "RollbackConfiguration": stack.options.rollback_configuration(),
         "DisableRollback": stack.on_failure == "DO_NOTHING",
         "NotificationARNs": stack.options.notification_arns, "TimeoutInMinutes": stack.timeout_minutes,

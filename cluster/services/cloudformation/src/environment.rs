@@ -2,25 +2,26 @@
 
 use crate::context::Context;
 use crate::dynamic_references::parameter_value;
-use crate::record::{Plan, Stack, StackResource, stacks_prefix};
+use crate::record::{Options, Plan, STACK_TYPE, Stack, StackResource, stacks_prefix};
 use breakwater_meta::records::from_stored;
 use breakwater_resources::{Client, zones};
-use breakwater_templates::{Resolver, Template, TemplateError};
+use breakwater_templates::{Resolver, Template, TemplateError, UNKNOWN};
 use breakwater_types::{Scope, Zone};
 use serde_json::{Value, json};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The start of the placeholder for a value that a forecast doesn't know.
-pub const PLACEHOLDER: &str = "(known after creation: ";
-
 pub struct Environment<'a> {
     stack: &'a Stack,
     region: &'a RegionState,
-    /// Whether resources that don't exist yet resolve to a placeholder, for change sets.
+    /// Whether resources that don't exist yet resolve to [`UNKNOWN`], for change sets.
     is_forecast: bool,
-    /// The resources that a forecast replaces. They resolve to a placeholder too.
+    /// The resources that a forecast replaces. They are unknown too.
     pub replaced: RefCell<BTreeSet<String>>,
+    /// The resources that a forecast updates in place, with their changed properties.
+    pub updated: RefCell<BTreeMap<String, BTreeSet<String>>>,
+    /// The resources and attributes that a forecast was asked for, and didn't know.
+    pub unknown_attributes: RefCell<BTreeSet<(String, String)>>,
     /// The exports that the template has imported.
     pub imported: RefCell<BTreeSet<String>>,
 }
@@ -69,7 +70,15 @@ impl RegionState {
 
 impl<'a> Environment<'a> {
     pub fn new(stack: &'a Stack, region: &'a RegionState) -> Self {
-        Environment { stack, region, is_forecast: false, replaced: RefCell::default(), imported: RefCell::default() }
+        Environment {
+            stack,
+            region,
+            is_forecast: false,
+            replaced: RefCell::default(),
+            updated: RefCell::default(),
+            unknown_attributes: RefCell::default(),
+            imported: RefCell::default(),
+        }
     }
 
     pub fn forecast(stack: &'a Stack, region: &'a RegionState) -> Self {
@@ -80,8 +89,16 @@ impl<'a> Environment<'a> {
         self.stack.resource(logical).filter(|_| !self.replaced.borrow().contains(logical))
     }
 
-    fn unknown(&self, template_value: String) -> Option<Value> {
-        self.is_forecast.then(|| json!(format!("{PLACEHOLDER}{template_value})")))
+    /// Whether an update in place may change an attribute. Identifiers stay, except those that a stack or a provider
+    /// reports.
+    fn may_change(&self, deployed: &StackResource, attribute: &str) -> bool {
+        let is_reported = deployed.kind == STACK_TYPE || deployed.kind.contains("Custom");
+        let is_identifier =
+            attribute != "StreamArn" && ["ARN", "Arn", "Id", "Name"].iter().any(|end| attribute.ends_with(end));
+        let updated = self.updated.borrow();
+        updated
+            .get(&deployed.logical)
+            .is_some_and(|changed| is_reported || !is_identifier || changed.contains(attribute))
     }
 }
 
@@ -98,15 +115,19 @@ impl Resolver for Environment<'_> {
             "AWS::NotificationARNs" => json!(stack.options.notification_arns),
             _ => match self.resource(name).filter(|deployed| !deployed.physical.is_empty()) {
                 Some(deployed) => deployed.physical.as_str().into(),
-                None => return self.unknown(name.to_owned()),
+                None => return self.is_forecast.then(|| UNKNOWN.into()),
             },
         })
     }
 
     fn attribute(&self, resource: &str, attribute: &str) -> Result<Value, TemplateError> {
-        let deployed = self.resource(resource);
+        let deployed = self.resource(resource).filter(|deployed| !self.may_change(deployed, attribute));
         let value = deployed.and_then(|deployed| crate::kinds::attribute(&self.stack.scope, deployed, attribute));
-        value.or_else(|| self.unknown(format!("{resource}.{attribute}"))).ok_or_else(|| {
+        if value.is_none() && self.is_forecast {
+            self.unknown_attributes.borrow_mut().insert((resource.to_owned(), attribute.to_owned()));
+            return Ok(UNKNOWN.into());
+        }
+        value.ok_or_else(|| {
             let kind = deployed.map_or("(not created)", |deployed| deployed.kind.as_str());
             TemplateError(format!("Resource type {kind} does not support attribute {{{attribute}}}"))
         })
@@ -124,17 +145,26 @@ impl Resolver for Environment<'_> {
         };
         self.region.zones.iter().map(name).collect()
     }
+
+    fn has_unknowns(&self) -> bool {
+        self.is_forecast
+    }
 }
 
-/// The parameters of a template, with the values of SSM parameters looked up.
+/// The parameters of a template, with the values of SSM parameters. Those that `options` lacks are looked up.
 pub async fn texts(
     client: &Client,
     template: &Template,
     plan: &Plan,
+    options: &Options,
 ) -> Result<BTreeMap<String, String>, TemplateError> {
     let mut texts = template.with_defaults(&plan.parameters);
     for parameter in template.parameters.iter().filter(|parameter| parameter.is_from_ssm()) {
         let Some(text) = texts.get_mut(&parameter.name) else { continue };
+        if let Some(value) = options.resolved_parameters.get(&parameter.name) {
+            text.clone_from(value);
+            continue;
+        }
         let value = parameter_value(client, text, false).await.map_err(|e| {
             let reason =
                 format!("Unable to fetch parameters [{text}] from parameter store for this account: {}", e.message);
@@ -143,6 +173,23 @@ pub async fn texts(
         *text = value;
     }
     Ok(texts)
+}
+
+/// The parameters that an update replaces with `new`. Earlier releases didn't store the values of SSM parameters, so
+/// these count as unchanged.
+pub fn previous_texts(
+    template: &Template,
+    plan: &Plan,
+    options: &Options,
+    new: &BTreeMap<String, String>,
+) -> BTreeMap<String, String> {
+    let mut texts = template.with_defaults(&plan.parameters);
+    for name in template.parameters.iter().filter(|parameter| parameter.is_from_ssm()).map(|parameter| &parameter.name)
+    {
+        texts
+            .extend(options.resolved_parameters.get(name).or(new.get(name)).map(|value| (name.clone(), value.clone())));
+    }
+    texts
 }
 
 /// The parameters as `Ref` returns them.

@@ -59,8 +59,9 @@ impl Execution {
         let Some(entry) = ctx.meta.get(&key, Instant::now() + STORE_TIMEOUT).await? else { return Ok(()) };
         let stack: Stack = from_stored(&entry.value).map_err(TaskError::other)?;
         let client = ctx.client(stack.caller.principal());
-        let plans = [Some(&stack.plan), stack.previous_plan.as_ref()];
-        let secrets = plans.into_iter().flatten().flat_map(masking::secrets_of).collect();
+        let plans = [(Some(&stack.plan), &stack.options), (stack.previous_plan.as_ref(), &stack.previous_options)];
+        let secrets = plans.iter().filter_map(|(plan, options)| Some(masking::secrets_of((*plan)?, options)));
+        let secrets = secrets.flatten().collect();
         let mut execution = Execution {
             ctx,
             leadership,

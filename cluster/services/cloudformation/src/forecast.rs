@@ -1,19 +1,29 @@
 //! Compares a stack with a new template and parameters, for change sets and for updates without changes.
 
+mod causes;
+mod contexts;
+
+pub use contexts::remove_values;
+
 use crate::comparison::Comparison;
 use crate::context::template_error;
-use crate::environment::{Environment, PLACEHOLDER, RegionState, mirrored, texts, values};
-use crate::kinds::Effect;
+use crate::environment::{Environment, RegionState, mirrored, previous_texts, values};
+use crate::kinds::{self, Effect, Properties};
 use crate::prelude::*;
-use crate::record::{Options, Plan};
-use crate::{kinds, outputs};
-use breakwater_templates::{Scope, Template, TemplateError};
+use crate::request::Planned;
+use crate::{masking, outputs};
+use breakwater_templates::{Resource, Scope, Template, TemplateError};
+use causes::{Cause, Causes, expression};
+use contexts::State;
+use std::collections::BTreeSet;
+
+/// The changes get no more property values once they have this size: one record holds them and the template.
+const CHANGES_BYTES_MAX: usize = 384 << 10;
 
 pub struct Forecast {
-    /// The changes of resources, as DescribeChangeSet returns them.
+    /// The changes of resources, as DescribeChangeSet returns them with `IncludePropertyValues`.
     pub changes: Vec<Value>,
-    /// Whether tags, options, outputs, deletion policies, replacement policies or only the spelling of properties
-    /// change.
+    /// Whether tags, options, outputs or only the spelling of properties change.
     has_other_changes: bool,
 }
 
@@ -23,113 +33,202 @@ impl Forecast {
     }
 }
 
-pub async fn forecast(
-    ctx: &Context,
-    call: &Call,
-    stack: &Stack,
-    plan: &Plan,
-    options: &Options,
-    template: &Template,
-) -> Result<Forecast, AwsError> {
-    let texts = texts(&ctx.client(call.principal.clone()), template, plan).await.map_err(template_error)?;
-    // The template can refer to the new notification ARNs.
-    let updated = Stack { options: options.clone(), ..stack.clone() };
-    let mut forecast = compare(ctx, &updated, plan, template, &values(template, &texts)).map_err(template_error)?;
-    forecast.has_other_changes |= *options != stack.options;
+pub fn forecast(ctx: &Context, stack: &Stack, planned: &Planned) -> Result<Forecast, AwsError> {
+    let mut forecast = compare(ctx, stack, planned).map_err(template_error)?;
+    let (old, new) = (&stack.options, &planned.options);
+    forecast.has_other_changes |= planned.plan.tags != stack.plan.tags
+        || old.notification_arns != new.notification_arns
+        || old.rollback_configuration != new.rollback_configuration;
+    let mut bytes = 0;
+    for change in &mut forecast.changes {
+        bytes += change.to_string().len();
+        if bytes > CHANGES_BYTES_MAX {
+            remove_values(change);
+        }
+    }
     Ok(forecast)
 }
 
-fn compare(
-    ctx: &Context,
-    stack: &Stack,
-    plan: &Plan,
-    template: &Template,
-    parameters: &breakwater_templates::Values,
-) -> Result<Forecast, TemplateError> {
+fn compare(ctx: &Context, stack: &Stack, planned: &Planned) -> Result<Forecast, TemplateError> {
+    let Planned { plan, options, template, texts } = planned;
     let region = RegionState::of(ctx, &mirrored(ctx, &stack.scope));
-    let environment = Environment::forecast(stack, &region);
-    let scope = Scope::new(template, parameters, &environment);
-    let (mut changes, mut remaining, mut has_other_changes) = (Vec::new(), Vec::new(), plan.tags != stack.plan.tags);
+    // The template can refer to the new notification ARNs.
+    let updated = Stack { options: options.clone(), ..stack.clone() };
+    let (environment, old_environment) =
+        (Environment::forecast(&updated, &region), Environment::forecast(stack, &region));
+    // A stack under review has no template yet, and no resources.
+    let stored = Template::read_stored(&stack.plan.template);
+    let old_template = stored.as_ref().unwrap_or(template);
+    let old_texts = previous_texts(old_template, &stack.plan, &stack.options, texts);
+    let (parameters, old_parameters) = (values(template, texts), values(old_template, &old_texts));
+    let scope = Scope::new(template, &parameters, &environment);
+    let old_scope = Scope::new(old_template, &old_parameters, &old_environment);
+    let secrets = [masking::secrets_of(&stack.plan, &stack.options), masking::secrets_of(plan, options)].concat();
+    let before = |deployed: &StackResource| {
+        let resource = old_template.resources.get(&deployed.logical);
+        State::new(old_template, &old_scope, resource, deployed.clone(), &secrets)
+    };
+    let is_changed = |name: &&String| old_texts.get(*name).is_some_and(|old| *old != texts[*name]);
+    let mut causes = Causes {
+        template,
+        environment: &environment,
+        changed_parameters: texts.keys().filter(is_changed).cloned().collect(),
+        conditionally_replaced: BTreeSet::new(),
+    };
+    let (mut changes, mut remaining, mut has_other_changes) = (Vec::new(), BTreeSet::new(), false);
     for name in template.order()? {
         let resource = &template.resources[&name];
         if !scope.holds(resource.condition.as_deref())? {
             continue;
         }
-        let new = scope.properties(resource)?;
-        match stack.resource(&name) {
-            None => changes.push(change("Add", &name, "", &resource.kind, None)),
-            Some(deployed) => {
-                let Some(kind) = kinds::find(&deployed.kind).filter(|_| deployed.kind == resource.kind) else {
-                    return Err(TemplateError(format!(
-                        "Update of resource type is not permitted. The new template modifies resource type of the following \
-                         resources: [{name}]"
-                    )));
-                };
-                let old = deployed.properties();
-                let comparison = Comparison::new(kind, &old, &new);
-                if comparison.is_replacement() {
-                    environment.replaced.borrow_mut().insert(name.clone());
-                }
-                let is_retagged = kind.has_stack_tags() && plan.tags != stack.plan.tags;
-                changes.extend(modified(deployed, &comparison, &new, is_retagged));
-                has_other_changes |= old != new || kind.is_always_updated();
-                let policies = (resource.deletion_policy.as_deref(), resource.replace_policy.as_deref());
-                has_other_changes |= (policies.0.unwrap_or_default(), policies.1.unwrap_or_default())
-                    != (deployed.deletion_policy.as_str(), deployed.replace_policy.as_str());
-            }
+        let properties = scope.properties(resource)?;
+        let after = State::new(template, &scope, Some(resource), declared(resource, &properties), &secrets);
+        remaining.insert(name.clone());
+        let Some(deployed) = stack.resource(&name) else {
+            changes.push(change("Add", &after.resource, json!({"AfterContext": after.context()})));
+            continue;
+        };
+        let Some(kind) = kinds::find(&resource.kind).filter(|_| deployed.kind == resource.kind) else {
+            return Err(TemplateError(format!(
+                "Update of resource type is not permitted. The new template modifies resource type of the following \
+                 resources: [{name}]"
+            )));
+        };
+        let (old, before) = (deployed.properties(), before(deployed));
+        let comparison = Comparison::new(kind, &old, &properties);
+        has_other_changes |= old != properties;
+        let mut modification = Modification { before: &before, after: &after, details: Vec::new(), scope: Vec::new() };
+        for (property, effect) in &comparison.changes {
+            let expressions = [&before, &after].map(|state| expression(state.declaration?, property));
+            modification.add_property(property, *effect, causes.of(expressions, properties.get(property)));
         }
-        remaining.push(name);
+        modification.add_attributes(&causes);
+        if kind.has_stack_tags() && plan.tags != stack.plan.tags && !modification.scope.contains(&"Tags") {
+            modification.add("Tags", json!({"Attribute": "Tags", "RequiresRecreation": "Never"}), vec![Cause::DIRECT]);
+        }
+        if kind.is_always_updated() && comparison.changes.is_empty() {
+            let target = json!({"Attribute": "Properties", "RequiresRecreation": "Never"});
+            modification.add("Properties", target, vec![Cause::AUTOMATIC]);
+        }
+        if modification.replacement() == "Conditional" {
+            causes.conditionally_replaced.insert(name.clone());
+        }
+        changes.extend(modification.describe());
+        if comparison.is_replacement() {
+            environment.replaced.borrow_mut().insert(name);
+        } else if kind.is_always_updated() || !comparison.changes.is_empty() {
+            let changed = comparison.changes.into_iter().map(|(property, _)| property).collect();
+            environment.updated.borrow_mut().insert(name, changed);
+        }
     }
-    let removed =
-        stack.resources.iter().filter(|deployed| !deployed.is_obsolete && !remaining.contains(&deployed.logical));
-    changes
-        .extend(removed.map(|deployed| change("Remove", &deployed.logical, &deployed.physical, &deployed.kind, None)));
+    for deployed in stack.resources.iter().filter(|one| !one.is_obsolete && !remaining.contains(&one.logical)) {
+        let action = policy_action(deployed, &deployed.deletion_policy);
+        let more = json!({"PolicyAction": action, "BeforeContext": before(deployed).context()});
+        changes.push(change("Remove", deployed, more));
+    }
     has_other_changes |= outputs::of(template, &scope)? != stack.outputs;
     Ok(Forecast { changes, has_other_changes })
 }
 
-fn modified(
-    deployed: &StackResource,
-    comparison: &Comparison,
-    new: &Map<String, Value>,
-    is_retagged: bool,
-) -> Option<Value> {
-    if comparison.changes.is_empty() && !is_retagged {
-        return None;
+/// The resource as the stack would record it, without a physical id.
+fn declared(resource: &Resource, properties: &Properties) -> StackResource {
+    StackResource {
+        logical: resource.name.clone(),
+        kind: resource.kind.clone(),
+        properties: json!(properties).to_string(),
+        deletion_policy: resource.deletion_policy.clone().unwrap_or_default(),
+        replace_policy: resource.replace_policy.clone().unwrap_or_default(),
+        ..StackResource::default()
     }
-    // The value refers to a resource that the update creates.
-    let is_dynamic = |name: &str| new.get(name).is_some_and(|value| value.to_string().contains(PLACEHOLDER));
-    let detail = |(name, effect): &(String, Effect)| {
-        let recreated = if *effect == Effect::Replacement { "Always" } else { "Never" };
-        let (evaluation, source) =
-            if is_dynamic(name) { ("Dynamic", "ResourceReference") } else { ("Static", "DirectModification") };
-        json!({"Target": {"Attribute": "Properties", "Name": name, "RequiresRecreation": recreated},
-            "Evaluation": evaluation, "ChangeSource": source})
-    };
-    let replacement = match comparison.is_replacement() {
-        true if comparison.with(Effect::Replacement).all(is_dynamic) => "Conditional",
-        true => "True",
-        false => "False",
-    };
-    let mut modified = change("Modify", &deployed.logical, &deployed.physical, &deployed.kind, Some(replacement));
-    let (tags, properties): (Vec<_>, Vec<_>) = comparison.changes.iter().partition(|(name, _)| name == "Tags");
-    let has_tags = is_retagged || !tags.is_empty();
-    let scope = [(!properties.is_empty()).then_some("Properties"), has_tags.then_some("Tags")];
-    let of_tags = json!({"Target": {"Attribute": "Tags", "RequiresRecreation": "Never"}, "Evaluation": "Static"});
-    modified["ResourceChange"]["Scope"] = scope.into_iter().flatten().collect();
-    modified["ResourceChange"]["Details"] =
-        properties.into_iter().map(detail).chain(has_tags.then_some(of_tags)).collect();
-    Some(modified)
 }
 
-fn change(action: &str, logical: &str, physical: &str, kind: &str, replacement: Option<&str>) -> Value {
-    let mut change =
-        json!({"Action": action, "LogicalResourceId": logical, "ResourceType": kind, "Scope": [], "Details": []});
-    if !physical.is_empty() {
-        change["PhysicalResourceId"] = physical.into();
+/// The details of one resource that the stack has already.
+struct Modification<'a> {
+    before: &'a State<'a>,
+    after: &'a State<'a>,
+    details: Vec<Value>,
+    scope: Vec<&'static str>,
+}
+
+impl Modification<'_> {
+    fn add(&mut self, scope: &'static str, target: Value, causes: Vec<Cause>) {
+        if !self.scope.contains(&scope) {
+            self.scope.push(scope);
+        }
+        self.details.extend(causes.into_iter().map(|cause| cause.detail(&target)));
     }
-    if let Some(replacement) = replacement {
-        change["Replacement"] = replacement.into();
+
+    fn add_property(&mut self, name: &str, effect: Effect, causes: Vec<Cause>) {
+        let mut target = contexts::target(self.before, self.after, "Properties", Some(name));
+        target["RequiresRecreation"] = if effect == Effect::Replacement { "Always" } else { "Never" }.into();
+        self.add(if name == "Tags" { "Tags" } else { "Properties" }, target, causes);
+    }
+
+    fn add_attributes(&mut self, causes: &Causes<'_>) {
+        let (before, after) = (self.before, self.after);
+        if before.metadata != after.metadata {
+            let expressions = [before, after].map(|state| state.declaration?.metadata.as_ref());
+            let target = contexts::target(before, after, "Metadata", None);
+            self.add("Metadata", target, causes.of(expressions, after.metadata.as_ref()));
+        }
+        let (old, new) = (&before.resource, &after.resource);
+        for (name, differs) in [
+            ("DeletionPolicy", old.deletion_policy != new.deletion_policy),
+            ("UpdateReplacePolicy", old.replace_policy != new.replace_policy),
+        ] {
+            if differs {
+                self.add(name, contexts::target(before, after, name, None), vec![Cause::DIRECT]);
+            }
+        }
+    }
+
+    fn replacement(&self) -> &'static str {
+        let replaces = |evaluation: &str| {
+            let has_it = |detail: &&Value| detail["Evaluation"] == evaluation;
+            self.details.iter().filter(has_it).any(|detail| detail["Target"]["RequiresRecreation"] == "Always")
+        };
+        match (replaces("Static"), replaces("Dynamic")) {
+            (true, _) => "True",
+            (false, true) => "Conditional",
+            (false, false) => "False",
+        }
+    }
+
+    fn describe(self) -> Option<Value> {
+        let (deployed, replacement) = (&self.before.resource, self.replacement());
+        (!self.details.is_empty()).then(|| {
+            let mut more = json!({"Replacement": replacement, "Scope": self.scope, "Details": self.details,
+                "BeforeContext": self.before.context(), "AfterContext": self.after.context()});
+            if replacement != "False" {
+                let action = policy_action(deployed, &self.after.resource.replace_policy);
+                more["PolicyAction"] = format!("ReplaceAnd{action}").into();
+            }
+            change("Modify", deployed, more)
+        })
+    }
+}
+
+/// What a deletion or replacement policy does with the resource.
+fn policy_action(deployed: &StackResource, policy: &str) -> &'static str {
+    let kind = kinds::find(&deployed.kind).filter(|kind| kind.has_snapshots);
+    let is_database = kind.is_some_and(|kind| kind.service == "rds")
+        && !kinds::has(&deployed.properties(), "SourceDBInstanceIdentifier");
+    match policy {
+        "Retain" | "RetainExceptOnCreate" => "Retain",
+        "Snapshot" if kind.is_some() => "Snapshot",
+        "" if is_database => "Snapshot",
+        _ => "Delete",
+    }
+}
+
+fn change(action: &str, resource: &StackResource, more: Value) -> Value {
+    let mut change = json!({"Action": action, "LogicalResourceId": resource.logical, "ResourceType": resource.kind,
+        "Scope": [], "Details": []});
+    if !resource.physical.is_empty() {
+        change["PhysicalResourceId"] = resource.physical.as_str().into();
+    }
+    if let (Value::Object(all), Value::Object(more)) = (&mut change, more) {
+        all.extend(more);
     }
     json!({"Type": "Resource", "ResourceChange": change})
 }

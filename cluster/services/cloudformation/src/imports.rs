@@ -2,7 +2,7 @@
 
 use crate::environment::{Environment, RegionState, texts, values};
 use crate::prelude::*;
-use crate::record::Plan;
+use crate::record::{Options, Plan};
 use breakwater_templates::{Scope, Template};
 use std::collections::BTreeSet;
 
@@ -21,9 +21,9 @@ pub async fn first_in_use(
         // An update in progress may be rolled back.
         let previous =
             stack.previous_plan.as_ref().filter(|_| stack.status.starts_with("UPDATE_") && stack.is_in_progress());
-        let plans: Vec<&Plan> = previous.into_iter().chain([&stack.plan]).collect();
-        for plan in plans {
-            let imports = imports(ctx, stack, plan, &region).await;
+        let previous = previous.map(|plan| (plan, &stack.previous_options));
+        for (plan, options) in previous.into_iter().chain([(&stack.plan, &stack.options)]) {
+            let imports = imports(ctx, stack, plan, options, &region).await;
             if let Some(export) = exports.iter().find(|export| imports.contains(**export)) {
                 return Some(((*export).clone(), stack.name.clone()));
             }
@@ -32,12 +32,19 @@ pub async fn first_in_use(
     None
 }
 
-async fn imports(ctx: &Context, stack: &Stack, plan: &Plan, region: &RegionState) -> BTreeSet<String> {
+async fn imports(
+    ctx: &Context,
+    stack: &Stack,
+    plan: &Plan,
+    options: &Options,
+    region: &RegionState,
+) -> BTreeSet<String> {
     let template = Some(&plan.template).filter(|text| text.contains("ImportValue"));
     let Some(Ok(template)) = template.map(|text| Template::read_stored(text)) else { return BTreeSet::new() };
     // The name of an export can come from a parameter of SSM, which the importing stack reads with its own permissions.
     let client = ctx.stack_client(stack).await.unwrap_or_else(|_| ctx.client(stack.caller.principal()));
-    let texts = texts(&client, &template, plan).await.unwrap_or_else(|_| template.with_defaults(&plan.parameters));
+    let texts =
+        texts(&client, &template, plan, options).await.unwrap_or_else(|_| template.with_defaults(&plan.parameters));
     let (parameters, environment) = (values(&template, &texts), Environment::forecast(stack, region));
     let scope = Scope::new(&template, &parameters, &environment);
     let applies = |condition: &Option<String>| scope.holds(condition.as_deref()) == Ok(true);

@@ -27,6 +27,7 @@ mod kinds;
 mod masking;
 mod nesting;
 mod outputs;
+mod parameters;
 mod prelude;
 mod properties;
 mod provisioning;
@@ -44,7 +45,9 @@ mod template_url;
 mod templates;
 #[cfg(test)]
 mod tests;
+mod transforms;
 mod updating;
+mod validation;
 mod worker;
 
 pub use context::Context;
@@ -73,14 +76,14 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<stacks::CreateStack>(),
     resource_entry::<change_sets::DeleteChangeSet>(),
     resource_entry::<stacks::DeleteStack>(),
-    resource_entry::<change_sets::DescribeChangeSet>().ignores(&["IncludePropertyValues", "NextToken"]),
+    resource_entry::<change_sets::DescribeChangeSet>(),
     resource_entry::<events::DescribeStackEvents>(),
     resource_entry::<describe::DescribeStackResource>(),
     resource_entry::<describe::DescribeStackResources>(),
     resource_entry::<describe::DescribeStacks>(),
     resource_entry::<change_sets::ExecuteChangeSet>(),
     resource_entry::<stack_policies::GetStackPolicy>(),
-    resource_entry::<templates::GetTemplate>().ignores(&["TemplateStage"]),
+    resource_entry::<templates::GetTemplate>(),
     resource_entry::<templates::GetTemplateSummary>()
         .refuses(&["StackSetName"], invalid)
         .ignores(&["CallAs", "TemplateSummaryConfig"]),

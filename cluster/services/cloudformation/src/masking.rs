@@ -1,19 +1,20 @@
 //! Removes secrets from the properties in events.
 
 use crate::kinds;
-use crate::record::{Plan, StackResource};
+use crate::record::{Options, Plan, StackResource};
 use breakwater_protocols::{Model, Side};
 use breakwater_templates::Template;
 use serde_json::{Map, Value, json};
 
-const MASK: &str = "****";
+pub const MASK: &str = "****";
 /// Each secret costs one search of every text. A longer list is only masked as a whole.
 const ELEMENTS_MAX: usize = 16;
 
 /// The values of parameters with `NoEcho`.
-pub fn secrets_of(plan: &Plan) -> Vec<String> {
+pub fn secrets_of(plan: &Plan, options: &Options) -> Vec<String> {
     let Ok(template) = Template::read_stored(&plan.template) else { return Vec::new() };
-    let texts = template.with_defaults(&plan.parameters);
+    let mut texts = template.with_defaults(&plan.parameters);
+    texts.extend(options.resolved_parameters.clone());
     let no_echo = template.parameters.iter().filter(|parameter| parameter.no_echo);
     let mut secrets = Vec::new();
     for (parameter, text) in no_echo.filter_map(|parameter| Some((parameter, texts.get(&parameter.name)?))) {

@@ -17,7 +17,7 @@ pub const DELETED: &str = "cloudformation/deleted/";
 /// The input of a creation or update.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// The unmodified text.
+    /// The unmodified text, or the result of its transforms.
     pub template: String,
     /// Without the defaults of this template.
     pub parameters: BTreeMap<String, String>,
@@ -31,6 +31,10 @@ pub struct Options {
     pub notification_arns: Vec<String>,
     /// JSON, or empty.
     pub rollback_configuration: String,
+    /// The text of a template before its transforms, if it has any.
+    pub original_template: Option<String>,
+    /// The values that SSM had for parameters when the operation or the change set was requested.
+    pub resolved_parameters: BTreeMap<String, String>,
 }
 
 impl Options {

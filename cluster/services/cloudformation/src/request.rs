@@ -1,15 +1,18 @@
 //! Parameters that CreateStack, UpdateStack and CreateChangeSet have in common.
 
 use crate::context::template_error;
+use crate::environment::{texts, values};
 use crate::kinds;
 use crate::prelude::*;
 use crate::record::{Options, Plan};
-use crate::{stack_policies, template_url};
-use breakwater_templates::Template;
+use crate::{stack_policies, template_url, transforms, validation};
+use breakwater_resources::StoredCaller;
+use breakwater_templates::{Resource, Template};
 use std::collections::BTreeSet;
 
 const BODY_BYTES_MAX: usize = 51_200;
 
+pub const AUTO_EXPAND: &str = "CAPABILITY_AUTO_EXPAND";
 pub const CHANGE_SET_NAME: &str = "cloudformation:ChangeSetName";
 pub const CREATE_ACTION: &str = "cloudformation:CreateAction";
 pub const PASSED_TO_SERVICE: &str = "iam:PassedToService";
@@ -75,6 +78,23 @@ pub struct StackInput {
     rollback_configuration: Option<Map<String, Value>>,
 }
 
+/// The validated input of a creation or update.
+pub struct Planned {
+    pub plan: Plan,
+    pub options: Options,
+    /// With its transforms applied.
+    pub template: Template,
+    /// The values of all parameters, with defaults and the values from SSM.
+    pub texts: BTreeMap<String, String>,
+}
+
+fn insufficient(capabilities: &[&str]) -> AwsError {
+    AwsError::client(
+        "InsufficientCapabilitiesException",
+        format!("Requires capabilities : [{}]", capabilities.join(", ")),
+    )
+}
+
 /// The template of a request, or of the object that it names.
 pub async fn body(ctx: &Context, call: &Call, body: Option<&String>, url: Option<&String>) -> Result<String, AwsError> {
     match (body, url) {
@@ -130,14 +150,14 @@ impl StackInput {
     }
 
     /// Returns the stack's new options. Those that the request omits keep their current values.
-    pub fn options(&self, ctx: &Context, current: &Options) -> Options {
+    fn options(&self, current: &Options) -> Options {
         let rollback_configuration = match &self.rollback_configuration {
             None => current.rollback_configuration.clone(),
             Some(members) if members.is_empty() => String::new(),
             Some(members) => json!(members).to_string(),
         };
         let notification_arns = self.notification_arns.as_ref().unwrap_or(&current.notification_arns).clone();
-        ctx.if_storable(Options { notification_arns, rollback_configuration })
+        Options { notification_arns, rollback_configuration, ..Options::default() }
     }
 
     /// Returns the stack's new policy, and the one for this update alone.
@@ -154,8 +174,8 @@ impl StackInput {
     }
 
     /// Refuses protections that this region lacks, and resources that the request itself excludes.
-    fn check_protections(&self, template: &Template, is_stored: bool) -> Result<(), AwsError> {
-        for resource in template.resources.values() {
+    fn check_protections(&self, resources: &[&Resource], is_stored: bool) -> Result<(), AwsError> {
+        for resource in resources {
             let kind = &resource.kind;
             let has_snapshots = kinds::find(kind).is_some_and(|kind| kind.has_snapshots);
             if resource.deletion_policy.as_deref() == Some("Snapshot") && !has_snapshots && !is_stored {
@@ -172,36 +192,71 @@ impl StackInput {
         Ok(())
     }
 
-    /// Validates the request, and returns the new input of the stack with its parsed template.
-    pub async fn plan(&self, ctx: &Context, call: &Call, current: Option<&Plan>) -> Result<(Plan, Template), AwsError> {
+    /// Validates the request for a stack, which has an empty plan if it is new. A change set lets the user review the
+    /// result of transforms, so it needs no capability for them.
+    pub async fn plan(
+        &self,
+        ctx: &Context,
+        call: &Call,
+        stack: &Stack,
+        is_change_set: bool,
+    ) -> Result<Planned, AwsError> {
+        let current = Some(&stack.plan).filter(|plan| !plan.template.is_empty());
         let text = match (self.use_previous_template, current) {
             (true, Some(current)) => current.template.clone(),
             _ => body(ctx, call, self.template_body.as_ref(), self.template_url.as_ref()).await?,
         };
-        // The current template may be one that only an earlier release accepts.
+        // The current template is processed already, and may be one that only an earlier release accepts.
         let is_stored = self.use_previous_template && current.is_some();
-        let template =
+        let mut template =
             if is_stored { Template::read_stored(&text) } else { Template::read(&text) }.map_err(template_error)?;
-        if let Some(name) = template.transforms.first() {
+        if let Some(name) = template.unsupported_transform() {
             return Err(invalid(format!("No transform named {name} found.")));
         }
-        let unknown = template.resources.values().filter(|resource| !kinds::is_supported(&template, resource));
-        let unknown: BTreeSet<&str> = unknown.map(|resource| resource.kind.as_str()).collect();
-        if !unknown.is_empty() {
-            let unknown = Vec::from_iter(unknown).join(", ");
-            return Err(invalid(format!("Template format error: Unrecognized resource types: [{unknown}]")));
+        let has_transforms = !is_stored && !template.transforms.is_empty();
+        if has_transforms && !is_change_set && !self.has_capability(AUTO_EXPAND) {
+            return Err(insufficient(&[AUTO_EXPAND]));
         }
-        self.check_protections(&template, is_stored)?;
-        let (needed, _) = capabilities(&template);
-        let is_given = |needed: &&str| {
-            self.capabilities
-                .iter()
-                .any(|given| given == needed || (given == "CAPABILITY_NAMED_IAM" && *needed == "CAPABILITY_IAM"))
+        let tags = match &self.tags {
+            Some(tags) => tags.iter().map(|tag| (tag.key.clone(), tag.value.clone())).collect(),
+            None => stack.plan.tags.clone(),
         };
-        if !needed.iter().all(is_given) {
-            let message = format!("Requires capabilities : [{}]", needed.join(", "));
-            return Err(AwsError::client("InsufficientCapabilitiesException", message));
+        let parameters = self.given_parameters(&template, current)?;
+        let mut plan = Plan { template: text, parameters, tags, capabilities: self.capabilities.clone() };
+        // A parent calls with the permissions that the nested stack is about to get.
+        let role = self.role_arn.as_ref().or(stack.role_arn.as_ref().filter(|_| call.provenance.receipt.is_none()));
+        let client = ctx.client_as(&stack.scope, &stack.arn(), &StoredCaller::from(&*call.principal), role).await?;
+        let mut options = self.options(&stack.options);
+        let texts = texts(&client, &template, &plan, &options).await.map_err(template_error)?;
+        let is_from_ssm = |name: &String| template.parameter(name).is_some_and(|parameter| parameter.is_from_ssm());
+        options.resolved_parameters = texts.clone().into_iter().filter(|(name, _)| is_from_ssm(name)).collect();
+        options.original_template = stack.options.original_template.clone().filter(|_| is_stored);
+        let (updated, values) = (Stack { options: options.clone(), ..stack.clone() }, values(&template, &texts));
+        if has_transforms {
+            let processed = transforms::process(ctx, call, &updated, &template, &plan.template, &values).await?;
+            template = Template::read_processed(&processed).map_err(template_error)?;
+            options.original_template = Some(std::mem::replace(&mut plan.template, processed));
         }
+        self.check_protections(&validation::check(ctx, &updated, &template, &values)?, is_stored)?;
+        let (needed, _) = capabilities(&template);
+        if !needed.iter().all(|capability| self.has_capability(capability)) {
+            return Err(insufficient(&needed));
+        }
+        Ok(Planned { plan, options: ctx.if_storable(options), template, texts })
+    }
+
+    fn has_capability(&self, needed: &str) -> bool {
+        let covers =
+            |given: &String| given == needed || (given == "CAPABILITY_NAMED_IAM" && needed == "CAPABILITY_IAM");
+        self.capabilities.iter().any(covers)
+    }
+
+    /// Returns the validated values of the request's parameters.
+    fn given_parameters(
+        &self,
+        template: &Template,
+        current: Option<&Plan>,
+    ) -> Result<BTreeMap<String, String>, AwsError> {
         // The values in use include the defaults of the current template, which the new one may change.
         let in_use =
             |current: &Plan| Some(Template::read_stored(&current.template).ok()?.with_defaults(&current.parameters));
@@ -219,10 +274,6 @@ impl StackInput {
             parameters.extend(value.map(|value| (name.clone(), value)));
         }
         template.parameters_of(&parameters).map_err(template_error)?;
-        let tags = match &self.tags {
-            Some(tags) => tags.iter().map(|tag| (tag.key.clone(), tag.value.clone())).collect(),
-            None => current.map(|current| current.tags.clone()).unwrap_or_default(),
-        };
-        Ok((Plan { template: text, parameters, tags, capabilities: self.capabilities.clone() }, template))
+        Ok(parameters)
     }
 }

@@ -4,8 +4,8 @@ use crate::forecast::forecast;
 use crate::prelude::*;
 use crate::record::{Options, Plan, UpdateState, change_sets_prefix, deleted_key, stack_key};
 use crate::request::{
-    CREATE_ACTION, PASS_ROLE, PASSED_TO_SERVICE, RESOURCE_TYPES, ROLE_ARN, STACK_POLICY_URL, StackInput, TEMPLATE_URL,
-    pass_role, set_role_keys,
+    CREATE_ACTION, PASS_ROLE, PASSED_TO_SERVICE, Planned, RESOURCE_TYPES, ROLE_ARN, STACK_POLICY_URL, StackInput,
+    TEMPLATE_URL, pass_role, set_role_keys,
 };
 use crate::{imports, nesting};
 use breakwater_meta::prefix_end;
@@ -112,7 +112,8 @@ impl ResourceOperation for CreateStack {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
         check_name(&request.stack_name)?;
-        let (plan, template) = request.input.plan(ctx, call, None).await?;
+        let empty = new_stack(ctx, call, &request.stack_name, Plan::default());
+        let Planned { plan, options, template, .. } = request.input.plan(ctx, call, &empty, false).await?;
         let on_failure = match (&request.on_failure, request.disable_rollback) {
             (Some(_), Some(_)) => {
                 return Err(invalid("Either DisableRollback or OnFailure can be specified, not both."));
@@ -130,10 +131,11 @@ impl ResourceOperation for CreateStack {
             description: template.description,
             is_protected: request.enable_termination_protection,
             token: request.client_request_token.clone(),
-            options: request.input.options(ctx, &Options::default()),
+            plan,
+            options,
             timeout_minutes: ctx.if_storable(request.timeout_in_minutes),
             retains_except_on_create: ctx.if_storable(request.retain_except_on_create),
-            ..new_stack(ctx, call, &request.stack_name, plan)
+            ..empty
         };
         ctx.set_permissions(call, &mut stack, request.input.role_arn.as_ref()).await?;
         ctx.commit(call, || async {
@@ -209,29 +211,28 @@ impl ResourceOperation for UpdateStack {
         ctx.commit(call, || async {
             let missing = || invalid(format!("Stack [{}] does not exist", request.stack_name));
             let mut stored = ctx.find_stack(call, &request.stack_name).await?.ok_or_else(missing)?;
-            let (plan, template) = request.input.plan(ctx, call, Some(&stored.record.plan)).await?;
-            ctx.authorize_tag_removal(call, Self::NAME, &stored.record, &plan)?;
+            let planned = request.input.plan(ctx, call, &stored.record, false).await?;
+            ctx.authorize_tag_removal(call, Self::NAME, &stored.record, &planned.plan)?;
             if stored.record.policy.is_some() && request.input.has_policy() {
                 ctx.authorize(call, "cloudformation:SetStackPolicy", &stored.record, &|_| {})?;
             }
             let (stack, response) = (&stored.record, json!({"StackId": stored.record.arn()}));
-            let options = request.input.options(ctx, &stack.options);
             let refusal = match check_updatable(stack) {
-                Ok(()) if forecast(ctx, call, stack, &plan, &options, &template).await?.has_changes() => None,
+                Ok(()) if forecast(ctx, stack, &planned)?.has_changes() => None,
                 Ok(()) => Some(invalid(NO_CHANGES)),
                 Err(e) => Some(e),
             };
             if let Some(refusal) = refusal {
                 // A retry finds its own update in progress, or finished.
                 let has_token = stack.token.is_some() && stack.token == request.client_request_token;
-                return match has_token && stack.status.starts_with("UPDATE_") && stack.plan == plan {
+                return match has_token && stack.status.starts_with("UPDATE_") && stack.plan == planned.plan {
                     true => Ok(Change { compares: vec![], ops: vec![], response }),
                     false => Err(refusal),
                 };
             }
             let now = ctx.clock.unix_ms();
             let stack = &mut stored.record;
-            start_update(stack, now, plan, options);
+            start_update(stack, now, planned.plan, planned.options);
             stack.token.clone_from(&request.client_request_token);
             stack.retains_except_on_create = ctx.if_storable(request.retain_except_on_create);
             stack.policy_during_update.clone_from(&policy_during_update);

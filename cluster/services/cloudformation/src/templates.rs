@@ -17,6 +17,7 @@ pub struct Request {
     template_body: Option<String>,
     #[serde(rename = "TemplateURL")]
     template_url: Option<String>,
+    template_stage: Option<String>,
     #[serde(skip)]
     path: OnceLock<String>,
 }
@@ -34,18 +35,30 @@ impl ResourceOperation for GetTemplate {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
-        let text = match (&request.change_set_name, &request.stack_name) {
-            (Some(name), stack) => change_sets::find(ctx, call, name, stack.as_deref()).await?.1.record.plan.template,
-            (None, Some(stack)) => ctx.stack(call, stack).await?.record.plan.template,
+        let (plan, options) = match (&request.change_set_name, &request.stack_name) {
+            (Some(name), stack) => {
+                let set = change_sets::find(ctx, call, name, stack.as_deref()).await?.1.record;
+                (set.plan, set.options)
+            }
+            (None, Some(stack)) => {
+                let stack = ctx.stack(call, stack).await?.record;
+                (stack.plan, stack.options)
+            }
             (None, None) => return Err(invalid("StackName is required if ChangeSetName is not specified.")),
         };
+        let original = options.original_template.filter(|_| request.template_stage.as_deref() == Some("Original"));
+        let text = original.unwrap_or(plan.template);
         Ok(json!({"TemplateBody": text, "StagesAvailable": ["Original", "Processed"]}))
     }
 }
 
 /// The members that the responses of ValidateTemplate and GetTemplateSummary share.
 fn summary(template: &Template) -> Value {
-    let (capabilities, kinds) = request::capabilities(template);
+    let (mut capabilities, mut kinds) = request::capabilities(template);
+    if !template.transforms.is_empty() {
+        capabilities.push(request::AUTO_EXPAND);
+        kinds.extend(template.transforms.iter().map(String::as_str));
+    }
     let reason = format!("The following resource(s) require capabilities: [{}]", kinds.join(", "));
     json!({
         "Description": template.description, "Capabilities": Some(&capabilities).filter(|all| !all.is_empty()),

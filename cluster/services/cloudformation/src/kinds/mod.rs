@@ -126,6 +126,8 @@ pub struct Kind {
     /// The name of the service's model.
     pub model: &'static str,
     pub naming: Option<Naming>,
+    /// Refuses properties before anything is created. Values that depend on other resources may be unknown.
+    pub check: fn(&Properties) -> Result<(), String>,
     /// Replaces the calls below.
     pub handler: Option<&'static dyn Handler>,
     /// A call before the creation, whose response `add_prepared` adds to the properties. The result isn't stored: the
@@ -210,6 +212,7 @@ const DEFAULT: Kind = Kind {
     service: "",
     model: "",
     naming: None,
+    check: |_| Ok(()),
     handler: None,
     prepare: |_| None,
     add_prepared: |_, _| {},
