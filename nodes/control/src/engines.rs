@@ -1,5 +1,6 @@
 //! Dispatches calls from the nodes that run engines to the handler for the caller's kind of node.
 
+use crate::stack_requests;
 use breakwater_transport::{Handler, Inbound, Refusal};
 use breakwater_types::NodeKind;
 use bytes::Bytes;
@@ -11,6 +12,7 @@ pub struct EnginesHandler {
     pub dax: Arc<dyn Handler>,
     pub caches: Arc<dyn Handler>,
     pub compute: Arc<dyn Handler>,
+    pub stacks: Arc<dyn Handler>,
 }
 
 /// The kinds of node that may call this handler.
@@ -21,6 +23,7 @@ impl Handler for EnginesHandler {
         let handler = match call.from.kind {
             NodeKind::Dax => &self.dax,
             NodeKind::Cache => &self.caches,
+            NodeKind::Compute if call.group == stack_requests::GROUP => &self.stacks,
             NodeKind::Compute => &self.compute,
             _ => &self.sql,
         };

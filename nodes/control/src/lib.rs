@@ -20,6 +20,7 @@ mod services;
 mod session_keys;
 mod settings;
 mod signing_keys;
+mod stack_requests;
 
 pub use services::SERVICES;
 

@@ -5,10 +5,12 @@ use crate::engines::{self, EnginesHandler};
 use crate::instance_roles::InstanceRoles;
 use crate::objects::Buckets;
 use crate::settings::Settings;
+use crate::stack_requests::StackRequestsHandler;
 use anyhow::{Context, Result};
 use breakwater_audit::AuditService;
 use breakwater_aws::coverage::Covered;
 use breakwater_cloudtrail::delivery::Periods;
+use breakwater_compute_contract::View;
 use breakwater_dynamodb as dynamodb;
 use breakwater_guard::Guard;
 use breakwater_kms_contract::Keys;
@@ -99,6 +101,7 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
         .with(&breakwater_sns::SERVICE, &sns);
     let (audit, history_interval) = (node.audit.clone(), settings.config_history_every);
     breakwater_config::start(platform, audit, s3.clone(), sns.clone(), keys.clone(), readers, history_interval);
+    let instances = View { mirror: ec2.mirror() };
     let plan_instance_action: breakwater_cloudwatch::PlanInstanceAction =
         Box::new(move |account, action, id, deadline| {
             let ec2 = ec2.clone();
@@ -106,7 +109,8 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
         });
     let cloudwatch = breakwater_cloudwatch::start(platform, node.series, control, sns, plan_instance_action);
     breakwater_autoscaling::start(platform, Box::new(move |scope, alarm| cloudwatch.firing_revision(scope, alarm)));
-    breakwater_cloudformation::start(platform);
+    let stacks = breakwater_cloudformation::start(platform, settings.url.clone());
+    let stacks = Arc::new(StackRequestsHandler { region: platform.region.clone(), ec2: instances, stacks });
     let periods = Periods {
         files: settings.trail_files_every,
         digests: settings.trail_digests_every,
@@ -117,7 +121,7 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
     let kinds = &["rds/event/", "elasticache/event/", "dax/event/"];
     platform.tasks.spawn(ExpireEvents { meta: platform.meta.clone(), clock: platform.clock.clone(), kinds });
     let dax_handler = Arc::new(DaxHandler::new(platform.clone(), node.guard, dax.clone()));
-    let engines = EnginesHandler { sql: sql_handler, dax: dax_handler, caches: cache_handler, compute };
+    let engines = EnginesHandler { sql: sql_handler, dax: dax_handler, caches: cache_handler, compute, stacks };
     platform.transport.register(Kind::Engines, &engines::CALLERS, Arc::new(engines));
     for name in &platform.mounts.lock().service_names {
         anyhow::ensure!(SERVICES.iter().any(|service| service.name() == *name), "{name} is missing from SERVICES");

@@ -7,8 +7,9 @@ use crate::gateway_dependencies::with_gateway_dependencies;
 use crate::kinds::{self, Properties};
 use crate::prelude::*;
 use crate::record::Output;
+use crate::signals::CreationPolicy;
 use crate::worker::Workers;
-use crate::{imports, outputs};
+use crate::{imports, metadata, outputs};
 use breakwater_templates::{Budget, Resource, Scope, Template, Values};
 use std::collections::BTreeSet;
 use uuid::Uuid;
@@ -25,12 +26,33 @@ struct Inputs {
     region: RegionState,
     budget: Budget,
     properties_bytes: usize,
+    metadata_bytes: usize,
 }
 
 impl Inputs {
     fn evaluate<T>(&self, stack: &Stack, evaluate: impl FnOnce(&Scope<'_>) -> T) -> T {
         let environment = Environment::new(stack, &self.region);
         evaluate(&Scope::with_budget(&self.template, &self.parameters, &environment, &self.budget))
+    }
+
+    /// Earlier releases didn't evaluate metadata. An error in it must not block their resources, nor a rollback.
+    fn metadata(&mut self, stack: &Stack, name: &str) -> Result<Option<String>, Stop> {
+        let evaluated = self.evaluate(stack, |scope| metadata::evaluate(scope, &self.template.resources[name]));
+        let is_older = stack.resource(name).is_some_and(|deployed| stack.metadata(deployed).is_none());
+        match evaluated {
+            Ok(text) if self.metadata_bytes + text.len() <= metadata::BYTES_MAX => {
+                self.metadata_bytes += text.len();
+                Ok(Some(text))
+            }
+            _ if is_older || stack.is_rollback() => Ok(None),
+            Ok(_) => Err(Stop::Failed(format!("The resources' metadata has more than {} bytes.", metadata::BYTES_MAX))),
+            Err(e) => Err(e.into()),
+        }
+    }
+
+    fn creation_policy(&self, stack: &Stack, name: &str) -> Result<Option<CreationPolicy>, Stop> {
+        let Some(policy) = &self.template.resources[name].creation_policy else { return Ok(None) };
+        self.evaluate(stack, |scope| scope.resolve(policy))?.map_or(Ok(None), |policy| CreationPolicy::read(&policy))
     }
 
     /// Returns None if the resource's condition is false.
@@ -73,7 +95,8 @@ impl Execution {
         let region = RegionState::of(&self.ctx, &mirrored(&self.ctx, &self.stack.scope));
         self.stack.description.clone_from(&template.description);
         let order = template.order()?;
-        let mut inputs = Inputs { template, parameters, region, budget: Budget::default(), properties_bytes: 0 };
+        let mut inputs =
+            Inputs { template, parameters, region, budget: Budget::default(), properties_bytes: 0, metadata_bytes: 0 };
         let mut progress = Progress { waiting: order.clone(), ..Progress::default() };
         let (mut workers, mut failed) = (Workers::new(self), self.earlier_failures());
         loop {
@@ -183,6 +206,7 @@ impl Execution {
         is_failing: bool,
     ) -> Result<Started, Stop> {
         let Some(properties) = inputs.properties(&self.stack, name)? else { return Ok(Started::Absent) };
+        let metadata = inputs.metadata(&self.stack, name)?;
         let resource = &inputs.template.resources[name];
         let kind = kinds::find(&resource.kind)
             .ok_or_else(|| Stop::Failed(format!("Unrecognized resource types: [{}]", resource.kind)))?;
@@ -198,7 +222,11 @@ impl Execution {
         // A resumed creation must not update what it has just created.
         let is_forced = kind.is_always_updated() && self.stack.status != "CREATE_IN_PROGRESS";
         let is_retagged = same_type.is_some_and(|index| self.stack.must_retag(kind, &self.stack.resources[index]));
-        let is_unchanged = is_complete && !has_changes && !is_forced && !is_retagged;
+        let needs_no_call = is_complete && !has_changes && !is_forced && !is_retagged;
+        let has_new_metadata = same_type
+            .zip(metadata.as_ref())
+            .is_some_and(|(index, new)| self.stack.has_other_metadata(&self.stack.resources[index], new));
+        let is_unchanged = needs_no_call && !has_new_metadata;
         if !is_unchanged && !is_resumed {
             if is_failing {
                 return Ok(Started::Skipped);
@@ -222,6 +250,11 @@ impl Execution {
         let is_recreated =
             same_type.is_some_and(|index| self.stack.resources[index].needs_recreation(kind, comparison.as_ref()));
         let comparison = comparison.filter(|comparison| self.stack.is_rollback() || !comparison.is_replacement());
+        let is_creation = is_recreated || comparison.is_none();
+        let creation_policy = if is_creation { inputs.creation_policy(&self.stack, name)? } else { None };
+        if creation_policy.is_some() {
+            self.ctx.require_format("CreationPolicy").map_err(|e| Stop::Failed(e.message.into_owned()))?;
+        }
         let is_retained = is_recreated || comparison.is_some() || status == "CREATE_IN_PROGRESS";
         if let Some(index) = current {
             set_policies(&mut self.stack.resources[index], resource);
@@ -231,6 +264,7 @@ impl Execution {
         let suffix = self.stack.resources[index].suffix.clone();
         let mut details = self.stack.details.get(&suffix).cloned().unwrap_or_default();
         details.dependencies = inputs.template.dependencies(name).cloned().collect();
+        (details.metadata, details.creation_policy) = (metadata, creation_policy);
         self.set_details(&suffix, details);
         match comparison {
             _ if is_recreated => workers.start(self, index, move |worker| worker.recreate(kind, properties)),
@@ -238,6 +272,7 @@ impl Execution {
                 self.stack.resources[index].properties = Value::Object(properties).to_string();
                 return Ok(Started::Unchanged);
             }
+            Some(_) if needs_no_call => workers.start(self, index, move |worker| worker.update_metadata(properties)),
             Some(comparison) => workers.start(self, index, move |worker| worker.update(kind, comparison, properties)),
             None => workers.start(self, index, move |worker| worker.create(kind, properties)),
         }

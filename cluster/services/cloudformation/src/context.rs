@@ -71,6 +71,8 @@ pub struct Context {
     /// A mirror of the existing stacks of all accounts.
     pub mirror: Arc<Mirror>,
     pub nodes: Arc<Mirror>,
+    /// The region's URL for clients.
+    pub endpoint: String,
     formats: Arc<Formats>,
     clients: Clients,
     authorizer: Arc<dyn Authorizer>,
@@ -135,12 +137,13 @@ impl ServiceContext for Context {
 }
 
 impl Context {
-    pub fn new(platform: &Platform) -> Context {
+    pub fn new(platform: &Platform, endpoint: String) -> Context {
         Context {
             meta: platform.meta.clone(),
             clock: platform.clock.clone(),
             mirror: platform.mirror(PREFIX),
             nodes: platform.nodes.clone(),
+            endpoint,
             formats: platform.formats.clone(),
             clients: platform.clients("cloudformation.amazonaws.com"),
             authorizer: platform.authorizer.clone(),

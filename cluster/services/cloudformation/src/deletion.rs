@@ -99,7 +99,9 @@ impl Worker {
             "RetainExceptOnCreate" => !self.stack.status.starts_with("ROLLBACK_"),
             _ => false,
         };
-        is_renamed || has_retain_policy || self.stack.retained.contains(&deployed.logical)
+        // A provider may give several resources the same id.
+        let is_custom = kinds::find(&deployed.kind).is_some_and(|kind| kind.name == kinds::custom::CUSTOM.name);
+        (is_renamed && !is_custom) || has_retain_policy || self.stack.retained.contains(&deployed.logical)
     }
 
     /// Whether the resource was created by the operation that is being rolled back.

@@ -55,8 +55,8 @@ fn summary(stack: &Stack) -> Value {
 fn describe_stack(stack: &Stack) -> Value {
     let mut description = summary(stack);
     let outputs = stack.outputs.iter().map(|output| {
-        json!({"OutputKey": output.name, "OutputValue": output.value, "Description": output.description,
-            "ExportName": output.export})
+        json!({"OutputKey": output.name, "OutputValue": stack.masked_output(&output.value),
+            "Description": output.description, "ExportName": output.export})
     });
     let more = json!({
         "Description": stack.description, "Parameters": parameters(&stack.plan, &stack.options),
@@ -139,6 +139,15 @@ fn describe_deployed(stack: &Stack, deployed: &StackResource, time: &str) -> Val
     description
 }
 
+/// The response of DescribeStackResource.
+pub fn resource_detail(stack: &Stack, logical: &str) -> Result<Value, AwsError> {
+    let missing = || invalid(format!("Resource {logical} does not exist for stack {}", stack.name));
+    let deployed = stack.resource(logical).ok_or_else(missing)?;
+    let mut detail = describe_deployed(stack, deployed, "LastUpdatedTimestamp");
+    detail["Metadata"] = stack.metadata(deployed).filter(|metadata| !metadata.is_empty()).into();
+    Ok(json!({"StackResourceDetail": detail}))
+}
+
 pub struct DescribeStackResource;
 
 impl ResourceOperation for DescribeStackResource {
@@ -150,10 +159,7 @@ impl ResourceOperation for DescribeStackResource {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let (name, logical) = (request.stack_name.unwrap_or_default(), request.logical_resource_id.unwrap_or_default());
-        let stack = ctx.stack(call, &name).await?.record;
-        let missing = || invalid(format!("Resource {logical} does not exist for stack {}", stack.name));
-        let deployed = stack.resource(&logical).ok_or_else(missing)?;
-        Ok(json!({"StackResourceDetail": describe_deployed(&stack, deployed, "LastUpdatedTimestamp")}))
+        resource_detail(&ctx.stack(call, &name).await?.record, &logical)
     }
 }
 

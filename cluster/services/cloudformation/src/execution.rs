@@ -61,7 +61,7 @@ impl Execution {
         let client = ctx.client(stack.caller.principal());
         let plans = [(Some(&stack.plan), &stack.options), (stack.previous_plan.as_ref(), &stack.previous_options)];
         let secrets = plans.iter().filter_map(|(plan, options)| Some(masking::secrets_of((*plan)?, options)));
-        let secrets = secrets.flatten().collect();
+        let secrets = secrets.flatten().chain(stack.no_echo_values()).collect();
         let mut execution = Execution {
             ctx,
             leadership,

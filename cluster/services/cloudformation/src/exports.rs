@@ -18,7 +18,8 @@ impl ResourceOperation for ListExports {
         for stack in ctx.all::<Stack>(call).await? {
             for output in &stack.outputs {
                 let Some(name) = &output.export else { continue };
-                all.push((name.clone(), json!({"ExportingStackId": stack.arn(), "Name": name, "Value": output.value})));
+                let value = stack.masked_output(&output.value);
+                all.push((name.clone(), json!({"ExportingStackId": stack.arn(), "Name": name, "Value": value})));
             }
         }
         Ok(API.page_response("Exports", API.page(all, request.next_token.as_deref(), None)?, |export| export))

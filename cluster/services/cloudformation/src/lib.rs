@@ -25,6 +25,7 @@ mod gateway_dependencies;
 mod imports;
 mod kinds;
 mod masking;
+mod metadata;
 mod nesting;
 mod outputs;
 mod parameters;
@@ -36,6 +37,7 @@ mod recreation;
 mod request;
 mod rollbacks;
 mod schema;
+mod signals;
 mod stack_policies;
 mod stacks;
 mod start;
@@ -51,6 +53,7 @@ mod validation;
 mod worker;
 
 pub use context::Context;
+pub use signals::InstanceRequests;
 pub use start::start;
 
 use breakwater_aws::{OperationEntry, Protocol, Service};
@@ -92,6 +95,7 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<describe::ListStackResources>(),
     resource_entry::<describe::ListStacks>(),
     resource_entry::<stack_policies::SetStackPolicy>(),
+    resource_entry::<signals::SignalResource>(),
     resource_entry::<stacks::UpdateStack>().ignores(&["DisableRollback"]),
     resource_entry::<stacks::UpdateTerminationProtection>(),
     resource_entry::<templates::ValidateTemplate>(),

@@ -1,7 +1,7 @@
 //! Removes secrets from the properties in events.
 
 use crate::kinds;
-use crate::record::{Options, Plan, StackResource};
+use crate::record::{Options, Plan, Stack, StackResource};
 use breakwater_protocols::{Model, Side};
 use breakwater_templates::Template;
 use serde_json::{Map, Value, json};
@@ -37,6 +37,18 @@ pub fn secret_attributes(resources: &[StackResource]) -> impl Iterator<Item = St
         let names = kinds::find(&deployed.kind).map_or(&[][..], |kind| kind.secrets);
         names.iter().filter_map(|name| breakwater_templates::text(&deployed.attribute(name)?))
     })
+}
+
+impl Stack {
+    /// The values that custom resources have returned with `NoEcho`.
+    pub fn no_echo_values(&self) -> Vec<String> {
+        self.details.values().flat_map(|details| details.secrets.iter().cloned()).collect()
+    }
+
+    /// The value of an output as clients see it.
+    pub fn masked_output(&self, value: &str) -> String {
+        masked(&self.no_echo_values(), value.to_owned())
+    }
 }
 
 /// The properties as JSON, with these secrets and members that AWS's model marks as sensitive replaced.

@@ -72,6 +72,11 @@ impl Interpreted {
         let empty = Properties::new;
         let mut all =
             Interpreted { kind, defaults, effective: empty(), canonical: empty(), declared: empty(), findings: vec![] };
+        if kind.has_any_properties {
+            let mut quoted = given.clone();
+            quoted.values_mut().for_each(quote);
+            return Interpreted { effective: quoted.clone(), canonical: quoted.clone(), declared: quoted, ..all };
+        }
         let (shapes, mut findings) = (&kind.schema().properties, Vec::new());
         all.effective = all.effective_members(given, shapes, "", &mut findings);
         all.canonical = all.canonical_members(&all.effective, shapes, "");

@@ -28,7 +28,11 @@ impl Worker {
             return self.fail("CREATE_FAILED", reason).await;
         }
         let notice = notice(&given, std::iter::empty());
-        match self.create_tagged(kind, given.effective).await {
+        let created = match self.create_tagged(kind, given.effective).await {
+            Ok(created) => self.fulfill_creation_policy().await.map(|()| created),
+            failed => failed,
+        };
+        match created {
             Ok((attributes, of_tags)) => {
                 self.resource.attributes = attributes.to_string();
                 self.set_status("CREATE_COMPLETE", format!("{notice} {of_tags}").trim()).await

@@ -1,6 +1,7 @@
 //! The stored records. Existing stacks are under `cloudformation/stack/`, so that one mirror has those of all accounts;
 //! the other records are under the prefix of their account.
 
+use crate::signals::{CreationPolicy, Wait};
 use breakwater_resources::StoredCaller;
 use breakwater_types::Scope;
 use serde::{Deserialize, Serialize};
@@ -184,6 +185,12 @@ pub struct ResourceDetails {
     pub dependencies: BTreeSet<String>,
     /// The `started_unix_ms` of the last operation that began to tag it. A rollback clears it.
     pub tagged_by: Option<i64>,
+    /// JSON with functions resolved, or empty. None if it hasn't been evaluated.
+    pub metadata: Option<String>,
+    pub creation_policy: Option<CreationPolicy>,
+    pub wait: Wait,
+    /// The values of its attributes that must be masked.
+    pub secrets: Vec<String>,
 }
 
 /// Fields may be added at the end only.

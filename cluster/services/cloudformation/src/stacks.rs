@@ -345,10 +345,12 @@ pub fn archive(stack: &mut Stack, now_unix_ms: i64) -> Result<Vec<Op>, AwsError>
     stack.deleted_unix_ms = now_unix_ms;
     stack.outputs.clear();
     let change_sets = change_sets_prefix(&stack.scope, &stack.id);
+    let handles = crate::signals::handles_prefix(&stack.scope, &stack.id);
     Ok(vec![
         Op::Delete { key: stack_key(&stack.scope, &stack.name) },
         put(deleted_key(&stack.scope, &stack.id), stack)?,
         Op::DeleteRange { end: prefix_end(&change_sets), start: change_sets },
+        Op::DeleteRange { end: prefix_end(&handles), start: handles },
     ])
 }
 

@@ -3,14 +3,18 @@
 use crate::SERVICE;
 use crate::context::Context;
 use crate::record::NOTIFICATIONS;
+use crate::signals::{self, InstanceRequests, Urls};
 use crate::tasks::{ExecuteStacks, ExpireDeletedStacks, PublishEvents};
 use breakwater_resources::Platform;
 use std::sync::Arc;
 
-pub fn start(platform: &Platform) {
-    let context = Arc::new(Context::new(platform));
+/// `endpoint` is the region's URL for clients.
+pub fn start(platform: &Platform, endpoint: String) -> InstanceRequests {
+    let context = Arc::new(Context::new(platform, endpoint));
     platform.tasks.spawn(ExecuteStacks(context.clone()));
     platform.tasks.spawn(ExpireDeletedStacks(context.clone()));
     platform.tasks.spawn(PublishEvents { ctx: context.clone(), pending: platform.mirror(NOTIFICATIONS) });
     platform.mount(&SERVICE, &context);
+    platform.route(signals::PATH, Arc::new(Urls { ctx: context.clone(), region: platform.region.clone() }));
+    InstanceRequests(context)
 }

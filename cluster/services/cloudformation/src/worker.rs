@@ -2,6 +2,7 @@
 //!
 //! Only the execution writes the stack's record. Workers send it their resource, and wait until that is stored.
 
+use crate::building::new_suffix;
 use crate::execution::{Execution, Stop};
 use crate::masking;
 use crate::prelude::*;
@@ -23,10 +24,14 @@ struct Flags {
     is_cancelled: AtomicBool,
 }
 
+/// What a resource was before an update gave it another physical id.
+type Replaced = (StackResource, ResourceDetails);
+
 struct Save {
     index: usize,
     resource: StackResource,
     details: ResourceDetails,
+    replaced: Option<Replaced>,
     has_event: bool,
     /// Dropped if the write fails.
     stored: oneshot::Sender<()>,
@@ -39,16 +44,22 @@ pub struct Worker {
     pub stack: Arc<Stack>,
     pub resource: StackResource,
     pub details: ResourceDetails,
+    /// The resource as it was when the work began.
+    original: Replaced,
+    is_replaced: bool,
     index: usize,
     flags: Arc<Flags>,
     saves: mpsc::UnboundedSender<Save>,
 }
 
 impl Worker {
-    async fn store(&self, has_event: bool) -> Result<(), Stop> {
+    pub async fn store(&self, has_event: bool) -> Result<(), Stop> {
         let (stored, is_stored) = oneshot::channel();
         let (resource, details) = (self.resource.clone(), self.details.clone());
-        self.saves.send(Save { index: self.index, resource, details, has_event, stored }).map_err(|_| Stop::Retry)?;
+        let replaced = self.is_replaced.then(|| self.original.clone());
+        self.saves
+            .send(Save { index: self.index, resource, details, replaced, has_event, stored })
+            .map_err(|_| Stop::Retry)?;
         is_stored.await.map_err(|_| Stop::Retry)
     }
 
@@ -58,6 +69,22 @@ impl Worker {
         // Events are sorted by their time, and those of one resource must stay in order.
         self.resource.changed_unix_ms = self.ctx.clock.unix_ms().max(self.resource.changed_unix_ms + 1);
         self.store(true).await
+    }
+
+    /// Gives the resource another physical id. The next status, which must be the last, also stores the previous
+    /// resource, for the cleanup to delete or a rollback to restore.
+    pub fn replace_with(&mut self, physical: String) {
+        (self.resource.physical, self.is_replaced) = (physical, true);
+        let previous = &mut self.original.0;
+        (previous.suffix, previous.is_obsolete) = (new_suffix(), true);
+        if !previous.status.ends_with("_COMPLETE") {
+            (previous.status, previous.reason) = ("UPDATE_COMPLETE".to_owned(), String::new());
+        }
+    }
+
+    /// Fails a resource that needs its details to be stored.
+    pub fn require_format(&self) -> Result<(), Stop> {
+        self.ctx.require_format(&self.resource.kind).map_err(|e| Stop::Failed(e.message.into_owned()))
     }
 
     /// Records the failure of the resource.
@@ -115,11 +142,14 @@ impl Workers {
         F: Future<Output = Result<(), Stop>> + Send + 'static,
     {
         let resource = execution.stack.resources[index].clone();
+        let details = execution.stack.details.get(&resource.suffix).cloned().unwrap_or_default();
         let work = work(Worker {
             ctx: execution.ctx.clone(),
             client: execution.client.clone(),
             stack: self.stack.clone(),
-            details: execution.stack.details.get(&resource.suffix).cloned().unwrap_or_default(),
+            original: (resource.clone(), details.clone()),
+            is_replaced: false,
+            details,
             resource,
             index,
             flags: self.flags.clone(),
@@ -179,7 +209,14 @@ async fn store(execution: &mut Execution, saves: Vec<Save>) -> Result<(), Stop> 
             execution.secrets.push(secret);
         }
     }
-    for Save { index, mut resource, details, has_event, stored } in saves {
+    for Save { index, mut resource, details, replaced, has_event, stored } in saves {
+        let new_secrets =
+            Vec::from_iter(details.secrets.iter().filter(|one| !execution.secrets.contains(one)).cloned());
+        execution.secrets.extend(new_secrets);
+        if let Some((resource, details)) = replaced {
+            execution.set_details(&resource.suffix, details);
+            execution.stack.resources.push(resource);
+        }
         resource.reason = masking::masked(&execution.secrets, resource.reason);
         if has_event {
             let properties = masking::masked_properties(&execution.secrets, &resource);

@@ -9,6 +9,7 @@ mod cdk_networks;
 mod cloudtrail;
 mod cloudwatch;
 mod config;
+pub mod custom;
 mod dynamodb;
 mod dynamodb_global;
 mod ec2;
@@ -30,6 +31,7 @@ pub mod tags;
 #[cfg(test)]
 mod tests;
 mod update;
+mod wait;
 
 pub use stack::STACK;
 pub use update::Update;
@@ -165,6 +167,8 @@ pub struct Kind {
     pub tagging: Option<Tagging>,
     /// Defaults that the schema lacks, by path (`Property/Member`), for the given properties.
     pub defaults: fn(&Properties) -> Value,
+    /// Whether it takes any properties, with all scalars as strings, whatever its schema has.
+    pub has_any_properties: bool,
     /// Paths of lists whose order has no meaning, though the schema doesn't say so.
     pub unordered: &'static [&'static str],
     /// Paths of properties that this region lacks and that protect data or access. Only their defaults are accepted.
@@ -233,6 +237,7 @@ const DEFAULT: Kind = Kind {
     derived_attributes: |_, _| json!({}),
     tagging: None,
     defaults: |_| json!({}),
+    has_any_properties: false,
     unordered: &[],
     refused: &[],
     ignored: &[],
@@ -258,6 +263,9 @@ const DEFAULT: Kind = Kind {
 static KINDS: &[&Kind] = &[
     &DEFAULT,
     &STACK,
+    &custom::CUSTOM,
+    &wait::CONDITION,
+    &wait::HANDLE,
     &caches::CLUSTER,
     &caches::PARAMETER_GROUP,
     &caches::REPLICATION_GROUP,
@@ -352,7 +360,8 @@ static KINDS: &[&Kind] = &[
 ];
 
 pub fn find(name: &str) -> Option<&'static Kind> {
-    KINDS.iter().find(|kind| kind.name == name).copied()
+    let own = KINDS.iter().find(|kind| kind.name == name).copied();
+    own.or_else(|| custom::is_custom_type(name).then_some(&custom::CUSTOM))
 }
 
 /// Whether this region has the resource's type, for the use that the template makes of it.

@@ -91,6 +91,8 @@ pub struct Resource {
     pub properties: Map<String, Value>,
     /// With unevaluated functions.
     pub metadata: Option<Value>,
+    /// With unevaluated functions.
+    pub creation_policy: Option<Value>,
     /// `Retain`, `RetainExceptOnCreate`, `Delete` or `Snapshot`.
     pub deletion_policy: Option<String>,
     /// `UpdateReplacePolicy`, with the same values.
@@ -188,13 +190,34 @@ impl Template {
             return invalid(format!("Invalid template property or properties [{}]", unknown.join(", ")));
         }
         refuse_nulls(&members)?;
-        let template = Template::sections(members)?;
+        let mut template = Template::sections(members)?;
         if template.resources.is_empty() {
             return invalid("Template format error: At least one Resources member must be defined.");
         }
         template.check_references()?;
         template.order()?;
+        template.add_needs_of_attributes();
         Ok(template)
+    }
+
+    /// Adds the resources that `Metadata` and `CreationPolicy` refer to, unless that forms a cycle. Earlier releases
+    /// ignored both attributes, and their stacks must remain readable.
+    fn add_needs_of_attributes(&mut self) {
+        let mut added = Vec::new();
+        for resource in self.resources.values() {
+            let mut all = References::default();
+            resource.metadata.iter().chain(&resource.creation_policy).for_each(|value| all.add(value));
+            let is_new = |need: &String| self.resources.contains_key(need) && !resource.needs.contains(need);
+            added.push(BTreeSet::from_iter(all.resources.into_iter().chain(all.names).filter(is_new)));
+        }
+        for (resource, added) in self.resources.values_mut().zip(&added) {
+            resource.needs.extend(added.iter().cloned());
+        }
+        if added.iter().any(|added| !added.is_empty()) && self.order().is_err() {
+            for (resource, added) in self.resources.values_mut().zip(&added) {
+                resource.needs.retain(|need| !added.contains(need));
+            }
+        }
     }
 
     fn sections(mut members: Map<String, Value>) -> Result<Template, TemplateError> {
@@ -418,8 +441,18 @@ fn resource(name: String, value: Value) -> Result<Resource, TemplateError> {
     };
     let (deletion_policy, replace_policy) = (policy("DeletionPolicy")?, policy("UpdateReplacePolicy")?);
     let condition = word(&members, "Condition");
-    let metadata = members.remove("Metadata");
-    Ok(Resource { name, kind, condition, properties, metadata, deletion_policy, replace_policy, needs })
+    let (metadata, creation_policy) = (members.remove("Metadata"), members.remove("CreationPolicy"));
+    Ok(Resource {
+        name,
+        kind,
+        condition,
+        properties,
+        metadata,
+        creation_policy,
+        deletion_policy,
+        replace_policy,
+        needs,
+    })
 }
 
 fn output(name: String, value: Value) -> Result<Output, TemplateError> {
