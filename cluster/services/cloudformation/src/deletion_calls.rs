@@ -1,6 +1,6 @@
 //! The calls that delete one resource.
 
-use crate::calls::status_reason;
+use crate::calls::{is_missing, status_reason};
 use crate::execution::Stop;
 use crate::kinds::{Kind, Properties, Reaction, Step};
 use crate::prelude::*;
@@ -12,6 +12,14 @@ use tokio::time::Instant;
 pub const IN_USE_TIMEOUT: Duration = Duration::from_secs(180);
 /// Each failed attempt is an audit event.
 const IN_USE_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+fn is_being_deleted(description: &Value) -> bool {
+    let shows_deletion = |(name, value): (&String, &Value)| {
+        let is_deleting = matches!(value.as_str(), Some("deleting" | "DELETING" | "PendingDeletion"));
+        name == "DeletedDate" || is_deleting && (name.ends_with("Status") || name.ends_with("State"))
+    };
+    description.as_object().is_some_and(|members| members.iter().any(shows_deletion))
+}
 
 impl Worker {
     pub async fn deletion_steps(
@@ -37,6 +45,13 @@ impl Worker {
         let (receipt, started) = ((operation == "CreateSnapshot").then_some(&receipt[..]), Instant::now());
         loop {
             let result = self.send(kind, operation, request.clone(), receipt).await.result;
+            // The previous leader may have made the same call.
+            if result.as_ref().is_err_and(|e| e.status < 500 && !is_missing(e))
+                && let Ok(Some(description)) = self.describe(kind, &self.resource.physical).await
+                && is_being_deleted(&description)
+            {
+                return Ok(Ok(Value::Null));
+            }
             let is_in_use = result.as_ref().is_err_and(|e| (kind.on_error)(operation, e) == Reaction::WaitUntilUnused);
             if !is_in_use || started.elapsed() > IN_USE_TIMEOUT {
                 return Ok(result);
