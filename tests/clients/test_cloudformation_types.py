@@ -9,6 +9,7 @@ import redis
 from calls import until
 from identities import allow
 from own_region import HERE, OwnRegion
+from stack_drift import assert_in_sync
 from stack_networks import NETWORK, SERVER
 from stack_services import SERVICE_DESCRIPTION_CALLS, SERVICES
 from stack_templates import TIMEOUT_S, Stack, database, resource, role, table
@@ -212,6 +213,7 @@ def test_defaults_quotes_and_descriptions_change_nothing_else(region):
     parameters = {"Subscriber": {"Type": "String", "Default": Subscriber().url("/orders")}}
     assert stack.create({"Parameters": parameters, "Resources": resources}) == "CREATE_COMPLETE", stack.reasons()
     ids = stack.ids()
+    assert_in_sync(stack)
 
     def query(statement):
         endpoint = client("rds").describe_db_instances(DBInstanceIdentifier=ids["Database"])["DBInstances"][0]["Endpoint"]

@@ -160,7 +160,9 @@ impl Execution {
             let names = Some(Vec::from_iter(names).join(", ")).filter(|names| !names.is_empty())?;
             Some(format!("The following resource(s) failed to {verb}: [{names}]."))
         };
-        let sentences = [("CREATE_FAILED", "create"), ("UPDATE_FAILED", "update")].into_iter().filter_map(sentence);
+        let sentences = [("CREATE_FAILED", "create"), ("UPDATE_FAILED", "update"), ("IMPORT_FAILED", "import")]
+            .into_iter()
+            .filter_map(sentence);
         (!failed.is_empty()).then(|| Vec::from_iter(sentences).join(" "))
     }
 
@@ -220,13 +222,15 @@ impl Execution {
             comparison.map(|index| Comparison::new(kind, &self.stack.resources[index].properties(), &properties));
         let has_changes = comparison.as_ref().is_none_or(|comparison| !comparison.changes.is_empty());
         // A resumed creation must not update what it has just created.
-        let is_forced = kind.is_always_updated() && self.stack.status != "CREATE_IN_PROGRESS";
+        let is_forced =
+            kind.is_always_updated() && self.stack.status != "CREATE_IN_PROGRESS" && !self.stack.is_importing();
         let is_retagged = same_type.is_some_and(|index| self.stack.must_retag(kind, &self.stack.resources[index]));
         let needs_no_call = is_complete && !has_changes && !is_forced && !is_retagged;
         let has_new_metadata = same_type
             .zip(metadata.as_ref())
             .is_some_and(|(index, new)| self.stack.has_other_metadata(&self.stack.resources[index], new));
         let is_unchanged = needs_no_call && !has_new_metadata;
+        self.stack.check_import(name, !is_unchanged)?;
         if !is_unchanged && !is_resumed {
             if is_failing {
                 return Ok(Started::Skipped);
@@ -267,6 +271,9 @@ impl Execution {
         (details.metadata, details.creation_policy) = (metadata, creation_policy);
         self.set_details(&suffix, details);
         match comparison {
+            _ if self.stack.is_importing() && !is_unchanged => {
+                workers.start(self, index, move |worker| worker.import(kind, properties))
+            }
             _ if is_recreated => workers.start(self, index, move |worker| worker.recreate(kind, properties)),
             Some(_) if is_unchanged => {
                 self.stack.resources[index].properties = Value::Object(properties).to_string();

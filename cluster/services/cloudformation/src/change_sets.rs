@@ -9,6 +9,7 @@ use crate::request::{
     CHANGE_SET_NAME, CREATE_ACTION, PASS_ROLE, PASSED_TO_SERVICE, RESOURCE_TYPES, ROLE_ARN, StackInput, TEMPLATE_URL,
     pass_role,
 };
+use crate::resource_import::{IMPORT_RESOURCE_TYPES, ImportInput};
 use crate::stacks::{NO_CHANGES, check_name, check_updatable, new_stack, start_update};
 use breakwater_resources::{ListQuery, Page, list};
 use std::sync::OnceLock;
@@ -31,6 +32,8 @@ pub struct CreateRequest {
     include_nested_stacks: bool,
     #[serde(flatten)]
     input: StackInput,
+    #[serde(flatten)]
+    import: ImportInput,
 }
 
 fn arn(call: &Call, set: &ChangeSet) -> String {
@@ -60,8 +63,15 @@ pub struct CreateChangeSet;
 impl ResourceOperation for CreateChangeSet {
     operation!(CreateChangeSet, CreateRequest, Access::Write, STACK);
     const TAGS: RequestTags<CreateRequest> = RequestTags::Adds(|request| request.input.tags());
-    const CONDITION_KEYS: &'static [&'static str] =
-        &[CHANGE_SET_NAME, CREATE_ACTION, PASSED_TO_SERVICE, RESOURCE_TYPES, ROLE_ARN, TEMPLATE_URL];
+    const CONDITION_KEYS: &'static [&'static str] = &[
+        CHANGE_SET_NAME,
+        CREATE_ACTION,
+        IMPORT_RESOURCE_TYPES,
+        PASSED_TO_SERVICE,
+        RESOURCE_TYPES,
+        ROLE_ARN,
+        TEMPLATE_URL,
+    ];
     const FURTHER_ACTIONS: &'static [&'static str] = &[PASS_ROLE];
 
     fn name(request: &CreateRequest) -> &str {
@@ -70,6 +80,7 @@ impl ResourceOperation for CreateChangeSet {
 
     fn conditions(request: &CreateRequest, keys: &mut ConditionKeys) {
         request.input.conditions(Self::NAME, keys);
+        request.import.conditions(keys);
         keys.set(CHANGE_SET_NAME, request.change_set_name.as_str());
     }
 
@@ -79,11 +90,8 @@ impl ResourceOperation for CreateChangeSet {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
         let (name, set_name) = (&request.stack_name, &request.change_set_name);
-        let creates = match request.change_set_type.as_deref() {
-            Some("CREATE") => true,
-            Some("IMPORT") => return Err(invalid("Resources can't be imported in this region.")),
-            _ => false,
-        };
+        let [creates, is_import] = ["CREATE", "IMPORT"].map(|kind| request.change_set_type.as_deref() == Some(kind));
+        request.import.check(ctx, is_import)?;
         ctx.commit(call, || async {
             let (mut compares, mut ops) = (Vec::new(), Vec::new());
             let stack = match (ctx.find_stack(call, name).await?, creates) {
@@ -100,8 +108,8 @@ impl ResourceOperation for CreateChangeSet {
                     compares.push(stored.unchanged());
                     stored.record
                 }
-                (None, false) => return Err(invalid(format!("Stack [{name}] does not exist"))),
-                (None, true) => {
+                (None, false) if !is_import => return Err(invalid(format!("Stack [{name}] does not exist"))),
+                (None, _) => {
                     check_name(name)?;
                     let stack = Stack { status: REVIEW.to_owned(), ..new_stack(ctx, call, name, Plan::default()) };
                     compares.push(Compare::Absent(stack.key()));
@@ -111,8 +119,10 @@ impl ResourceOperation for CreateChangeSet {
             };
             let planned = request.input.plan(ctx, call, &stack, true).await?;
             ctx.authorize_tag_removal(call, Self::NAME, &stack, &planned.plan)?;
-            ctx.set_permissions(call, &mut stack.clone(), request.input.role_arn.as_ref()).await?;
-            let forecast = forecast(ctx, &stack, &planned)?;
+            let mut permitted = stack.clone();
+            ctx.set_permissions(call, &mut permitted, request.input.role_arn.as_ref()).await?;
+            let mut forecast = forecast(ctx, &stack, &planned)?;
+            let imports = request.import.resolve(ctx, call, &permitted, &planned, &mut forecast.changes).await?;
             let (plan, options) = (planned.plan, planned.options);
             let has_changes = forecast.has_changes();
             let status = |valid: &str, failed: &str| if has_changes { valid } else { failed }.to_owned();
@@ -132,6 +142,7 @@ impl ResourceOperation for CreateChangeSet {
                 token: ctx.if_storable(request.client_token.clone()),
                 includes_nested_stacks: ctx.if_storable(request.include_nested_stacks),
                 role_arn: request.input.role_arn.clone(),
+                imports,
             };
             let set_key = key(&stack, set_name);
             match ctx.store().find::<ChangeSet>(call, set_key.clone()).await? {
@@ -318,6 +329,7 @@ impl ResourceOperation for ExecuteChangeSet {
                 check_updatable(changed)?;
                 start_update(changed, now, plan, options);
             }
+            changed.start_import(&set.record.imports);
             ctx.set_permissions(call, changed, set.record.role_arn.as_ref()).await?;
             changed.token.clone_from(&request.client_request_token);
             changed.retains_except_on_create = ctx.if_storable(request.retain_except_on_create);

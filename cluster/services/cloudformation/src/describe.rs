@@ -1,6 +1,7 @@
 //! DescribeStacks, ListStacks, DescribeStackResource, DescribeStackResources, ListStackResources.
 
 use crate::context::STACK_BY_RESOURCE;
+use crate::drift::records::DriftSummary;
 use crate::prelude::*;
 use crate::record::{Options, Plan, deleted_prefix};
 use breakwater_meta::records::from_stored;
@@ -40,7 +41,7 @@ pub fn parameters(plan: &Plan, options: &Options) -> Vec<Value> {
     described.collect()
 }
 
-fn summary(stack: &Stack) -> Value {
+fn summary(stack: &Stack, drift: Option<&DriftSummary>) -> Value {
     let time = |unix_ms: i64| (unix_ms != 0).then(|| seconds(unix_ms));
     json!({
         "CreationTime": seconds(stack.created_unix_ms), "LastUpdatedTime": time(stack.updated_unix_ms),
@@ -48,12 +49,12 @@ fn summary(stack: &Stack) -> Value {
         "StackStatus": stack.status, "StackStatusReason": Some(&stack.reason).filter(|reason| !reason.is_empty()),
         "ParentId": stack.nesting.as_ref().map(|nesting| &nesting.parent),
         "RootId": stack.nesting.as_ref().map(|nesting| &nesting.root),
-        "DriftInformation": {"StackDriftStatus": "NOT_CHECKED"},
+        "DriftInformation": drift.unwrap_or(&DriftSummary::default()).of_stack(stack),
     })
 }
 
-fn describe_stack(stack: &Stack) -> Value {
-    let mut description = summary(stack);
+fn describe_stack(stack: &Stack, drift: Option<&DriftSummary>) -> Value {
+    let mut description = summary(stack, drift);
     let outputs = stack.outputs.iter().map(|output| {
         json!({"OutputKey": output.name, "OutputValue": stack.masked_output(&output.value),
             "Description": output.description, "ExportName": output.export})
@@ -86,7 +87,8 @@ impl ResourceOperation for DescribeStacks {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let Some(name) = &request.stack_name else {
             let page = ctx.page(call, request.next_token.as_deref(), None, |_| true).await?;
-            return Ok(API.page_response("Stacks", page, |stack| describe_stack(&stack)));
+            let drift = DriftSummary::read_all(ctx, call).await?;
+            return Ok(API.page_response("Stacks", page, |stack: Stack| describe_stack(&stack, drift.get(&stack.id))));
         };
         let mut stored = ctx.stack(call, name).await?;
         let age_ms = ctx.clock.unix_ms() - stored.record.started_unix_ms;
@@ -101,7 +103,8 @@ impl ResourceOperation for DescribeStacks {
             ctx.mirror.until(call.deadline.min(Instant::now() + timeout), is_done).await;
             stored = ctx.stack(call, name).await?;
         }
-        Ok(json!({"Stacks": [describe_stack(&stored.record)]}))
+        let drift = DriftSummary::read(ctx, call, &stored.record).await?;
+        Ok(json!({"Stacks": [describe_stack(&stored.record, Some(&drift))]}))
     }
 }
 
@@ -115,8 +118,9 @@ impl ResourceOperation for ListStacks {
         stacks.extend(ctx.store().all(call, &deleted_prefix(&call.scope)).await?);
         let statuses = &request.stack_status_filter;
         stacks.retain(|stack| statuses.is_empty() || statuses.contains(&stack.status));
+        let drift = DriftSummary::read_all(ctx, call).await?;
         let entry = |stack: &Stack| {
-            let mut summary = summary(stack);
+            let mut summary = summary(stack, drift.get(&stack.id));
             summary["TemplateDescription"] = stack.description.clone().into();
             // The newest stack sorts first.
             (format!("{:014}-{}", i64::pow(10, 14) - 1 - stack.created_unix_ms, stack.id), summary)
@@ -127,23 +131,23 @@ impl ResourceOperation for ListStacks {
 }
 
 /// `time` is the name of the member for the time of the last change.
-fn describe_deployed(stack: &Stack, deployed: &StackResource, time: &str) -> Value {
+fn describe_deployed(stack: &Stack, deployed: &StackResource, drift: &DriftSummary, time: &str) -> Value {
     let mut description = json!({
         "StackName": stack.name, "StackId": stack.arn(), "LogicalResourceId": deployed.logical,
         "ResourceType": deployed.kind,
         "PhysicalResourceId": Some(&deployed.physical).filter(|id| !id.is_empty()), "ResourceStatus": deployed.status,
         "ResourceStatusReason": Some(&deployed.reason).filter(|reason| !reason.is_empty()),
-        "DriftInformation": {"StackResourceDriftStatus": "NOT_CHECKED"},
+        "DriftInformation": drift.of_resource(deployed),
     });
     description[time] = seconds(deployed.changed_unix_ms);
     description
 }
 
 /// The response of DescribeStackResource.
-pub fn resource_detail(stack: &Stack, logical: &str) -> Result<Value, AwsError> {
+pub fn resource_detail(stack: &Stack, logical: &str, drift: &DriftSummary) -> Result<Value, AwsError> {
     let missing = || invalid(format!("Resource {logical} does not exist for stack {}", stack.name));
     let deployed = stack.resource(logical).ok_or_else(missing)?;
-    let mut detail = describe_deployed(stack, deployed, "LastUpdatedTimestamp");
+    let mut detail = describe_deployed(stack, deployed, drift, "LastUpdatedTimestamp");
     detail["Metadata"] = stack.metadata(deployed).filter(|metadata| !metadata.is_empty()).into();
     Ok(json!({"StackResourceDetail": detail}))
 }
@@ -159,7 +163,8 @@ impl ResourceOperation for DescribeStackResource {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let (name, logical) = (request.stack_name.unwrap_or_default(), request.logical_resource_id.unwrap_or_default());
-        resource_detail(&ctx.stack(call, &name).await?.record, &logical)
+        let stack = ctx.stack(call, &name).await?.record;
+        resource_detail(&stack, &logical, &DriftSummary::read(ctx, call, &stack).await?)
     }
 }
 
@@ -181,6 +186,7 @@ impl ResourceOperation for DescribeStackResources {
             (None, Some(physical)) => ctx.stack_with_resource(call, physical).await?,
             (None, None) => return Err(invalid("StackName or PhysicalResourceId must be specified.")),
         };
+        let drift = DriftSummary::read(ctx, call, &stack).await?;
         let is_selected = |deployed: &&StackResource| {
             request.logical_resource_id.as_ref().is_none_or(|logical| deployed.logical == *logical)
         };
@@ -188,7 +194,7 @@ impl ResourceOperation for DescribeStackResources {
             .resources
             .iter()
             .filter(is_selected)
-            .map(|deployed| describe_deployed(&stack, deployed, "Timestamp"))
+            .map(|deployed| describe_deployed(&stack, deployed, &drift, "Timestamp"))
             .collect();
         Ok(json!({"StackResources": all}))
     }
@@ -205,8 +211,9 @@ impl ResourceOperation for ListStackResources {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: Request) -> Result<Value, AwsError> {
         let stack = ctx.stack(call, &request.stack_name.unwrap_or_default()).await?.record;
+        let drift = DriftSummary::read(ctx, call, &stack).await?;
         let summary = |deployed: &StackResource| {
-            let mut description = describe_deployed(&stack, deployed, "LastUpdatedTimestamp");
+            let mut description = describe_deployed(&stack, deployed, &drift, "LastUpdatedTimestamp");
             if let Some(members) = description.as_object_mut() {
                 members.retain(|name, _| !matches!(name.as_str(), "StackId" | "StackName"));
             }

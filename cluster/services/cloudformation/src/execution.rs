@@ -7,6 +7,7 @@ use crate::context::STORE_TIMEOUT;
 use crate::masking;
 use crate::prelude::*;
 use crate::record::{ResourceDetails, receipts_prefix};
+use crate::resource_import::{IMPORTING, ROLLING_BACK};
 use crate::stacks::archive;
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{Txn, prefix_end};
@@ -119,7 +120,7 @@ impl Execution {
         }
     }
 
-    async fn set_status(&mut self, status: &str, reason: impl Into<String>) -> Result<(), Stop> {
+    pub async fn set_status(&mut self, status: &str, reason: impl Into<String>) -> Result<(), Stop> {
         let reason = masking::masked(&self.secrets, reason.into());
         (self.stack.status, self.stack.reason) = (status.to_owned(), reason);
         let suffixes: BTreeSet<&String> = self.stack.resources.iter().map(|deployed| &deployed.suffix).collect();
@@ -184,6 +185,8 @@ impl Execution {
                 Err(Stop::Failed(reason)) => self.set_status("UPDATE_ROLLBACK_FAILED", reason).await,
                 Err(stop) => Err(stop),
             },
+            IMPORTING => self.import().await,
+            ROLLING_BACK => self.roll_back_import().await,
             "DELETE_IN_PROGRESS" => match self.remove(|_| true).await {
                 Ok(()) => self.finish_deletion().await,
                 Err(Stop::Failed(reason)) => self.set_status("DELETE_FAILED", reason).await,

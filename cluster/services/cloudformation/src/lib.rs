@@ -15,6 +15,7 @@ mod context;
 mod deletion;
 mod deletion_calls;
 mod describe;
+mod drift;
 mod dynamic_references;
 mod environment;
 mod events;
@@ -35,6 +36,7 @@ mod provisioning;
 mod record;
 mod recreation;
 mod request;
+mod resource_import;
 mod rollbacks;
 mod schema;
 mod signals;
@@ -73,17 +75,19 @@ pub static SERVICE: Service<Context> = Service {
 static OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<rollbacks::CancelUpdateStack>(),
     resource_entry::<rollbacks::ContinueUpdateRollback>(),
-    resource_entry::<change_sets::CreateChangeSet>()
-        .refuses(&["ResourcesToImport"], invalid)
-        .ignores(&["DeploymentMode", "ImportExistingResources"]),
+    resource_entry::<change_sets::CreateChangeSet>().ignores(&["DeploymentMode"]),
     resource_entry::<stacks::CreateStack>(),
     resource_entry::<change_sets::DeleteChangeSet>(),
     resource_entry::<stacks::DeleteStack>(),
     resource_entry::<change_sets::DescribeChangeSet>(),
+    resource_entry::<drift::operations::DescribeStackDriftDetectionStatus>(),
     resource_entry::<events::DescribeStackEvents>(),
     resource_entry::<describe::DescribeStackResource>(),
+    resource_entry::<drift::operations::DescribeStackResourceDrifts>(),
     resource_entry::<describe::DescribeStackResources>(),
     resource_entry::<describe::DescribeStacks>(),
+    resource_entry::<drift::operations::DetectStackDrift>(),
+    resource_entry::<drift::operations::DetectStackResourceDrift>(),
     resource_entry::<change_sets::ExecuteChangeSet>(),
     resource_entry::<stack_policies::GetStackPolicy>(),
     resource_entry::<templates::GetTemplate>(),

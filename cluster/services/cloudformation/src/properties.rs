@@ -162,7 +162,7 @@ impl Interpreted {
     }
 
     /// `None` if the value means the same as its absence.
-    fn canonical_member(&self, value: &Value, shape: &Shape, path: &str) -> Option<Value> {
+    pub fn canonical_member(&self, value: &Value, shape: &Shape, path: &str) -> Option<Value> {
         let value = self.canonical_value(value, shape, path);
         let is_empty = match &value {
             Value::String(text) => text.is_empty(),

@@ -142,6 +142,16 @@ pub struct Stack {
     pub policy: Option<String>,
     pub policy_during_update: Option<String>,
     pub update: UpdateState,
+    /// What the current import brings into the stack.
+    pub imports: Vec<ResourceImport>,
+}
+
+/// An existing resource that becomes part of a stack.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ResourceImport {
+    pub logical: String,
+    pub kind: String,
+    pub physical: String,
 }
 
 /// The place of a nested stack.
@@ -227,6 +237,8 @@ pub struct ChangeSet {
     pub token: Option<String>,
     pub includes_nested_stacks: bool,
     pub role_arn: Option<String>,
+    /// Empty unless its type is `IMPORT`.
+    pub imports: Vec<ResourceImport>,
 }
 
 pub const STACK_TYPE: &str = "AWS::CloudFormation::Stack";

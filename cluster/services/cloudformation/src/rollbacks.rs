@@ -24,7 +24,9 @@ impl Execution {
         }
         self.next_trigger_poll = Instant::now() + TRIGGER_POLL_INTERVAL;
         let arns = self.trigger_arns();
-        if arns.is_empty() || !matches!(self.stack.status.as_str(), "CREATE_IN_PROGRESS" | "UPDATE_IN_PROGRESS") {
+        if arns.is_empty()
+            || !matches!(self.stack.status.as_str(), "CREATE_IN_PROGRESS" | "UPDATE_IN_PROGRESS" | "IMPORT_IN_PROGRESS")
+        {
             return;
         }
         let names = Vec::from_iter(arns.iter().map(|arn| arn.split_once(":alarm:").map_or(&**arn, |(_, name)| name)));

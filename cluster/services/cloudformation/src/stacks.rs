@@ -67,6 +67,7 @@ pub fn new_stack(ctx: &Context, call: &Call, name: &str, plan: Plan) -> Stack {
         policy: None,
         policy_during_update: None,
         update: UpdateState::default(),
+        imports: Vec::new(),
     }
 }
 
@@ -170,6 +171,7 @@ pub struct UpdateRequest {
 pub fn check_updatable(stack: &Stack) -> Result<(), AwsError> {
     match stack.status.as_str() {
         "CREATE_COMPLETE" | "UPDATE_COMPLETE" | "UPDATE_ROLLBACK_COMPLETE" => Ok(()),
+        "IMPORT_COMPLETE" | "IMPORT_ROLLBACK_COMPLETE" => Ok(()),
         status => Err(invalid(format!("Stack:{} is in {status} state and can not be updated.", stack.arn()))),
     }
 }
@@ -287,6 +289,7 @@ impl ResourceOperation for DeleteStack {
             if stack.status.starts_with("DELETE_") && stack.status != "DELETE_FAILED" {
                 return Ok(unchanged);
             }
+            stack.check_no_import()?;
             // A nested stack has the protection of its root, except from its parent.
             let root = match stack.nesting.as_ref().filter(|_| parent.is_none()) {
                 Some(nesting) => ctx.find_stack(call, &nesting.root).await?,
@@ -346,12 +349,13 @@ pub fn archive(stack: &mut Stack, now_unix_ms: i64) -> Result<Vec<Op>, AwsError>
     stack.outputs.clear();
     let change_sets = change_sets_prefix(&stack.scope, &stack.id);
     let handles = crate::signals::handles_prefix(&stack.scope, &stack.id);
-    Ok(vec![
+    let ops = vec![
         Op::Delete { key: stack_key(&stack.scope, &stack.name) },
         put(deleted_key(&stack.scope, &stack.id), stack)?,
         Op::DeleteRange { end: prefix_end(&change_sets), start: change_sets },
         Op::DeleteRange { end: prefix_end(&handles), start: handles },
-    ])
+    ];
+    Ok([ops, crate::drift::records::delete_all(stack)].concat())
 }
 
 #[derive(Clone, Deserialize)]

@@ -2,6 +2,7 @@
 
 use crate::SERVICE;
 use crate::context::Context;
+use crate::drift::{DetectDrift, records::RUNNING};
 use crate::record::NOTIFICATIONS;
 use crate::signals::{self, InstanceRequests, Urls};
 use crate::tasks::{ExecuteStacks, ExpireDeletedStacks, PublishEvents};
@@ -14,6 +15,7 @@ pub fn start(platform: &Platform, endpoint: String) -> InstanceRequests {
     platform.tasks.spawn(ExecuteStacks(context.clone()));
     platform.tasks.spawn(ExpireDeletedStacks(context.clone()));
     platform.tasks.spawn(PublishEvents { ctx: context.clone(), pending: platform.mirror(NOTIFICATIONS) });
+    platform.tasks.spawn(DetectDrift { ctx: context.clone(), running: platform.mirror(RUNNING) });
     platform.mount(&SERVICE, &context);
     platform.route(signals::PATH, Arc::new(Urls { ctx: context.clone(), region: platform.region.clone() }));
     InstanceRequests(context)

@@ -4,6 +4,7 @@ use crate::context::template_error;
 use crate::describe::named_stack;
 use crate::prelude::*;
 use crate::request::{TEMPLATE_URL, set_key};
+use crate::resource_import::identifiers;
 use crate::{change_sets, kinds, request};
 use breakwater_templates::Template;
 use std::collections::BTreeSet;
@@ -127,7 +128,7 @@ impl ResourceOperation for GetTemplateSummary {
         response["Parameters"] = parameters.collect();
         response["ResourceTypes"] = kinds.iter().copied().collect();
         response["ResourceIdentifierSummaries"] =
-            kinds.iter().map(|kind| json!({"ResourceType": kind, "LogicalResourceIds": logical_ids(kind)})).collect();
+            kinds.iter().map(|kind| json!({"ResourceType": kind, "LogicalResourceIds": logical_ids(kind), "ResourceIdentifiers": identifiers(kind)})).collect();
         response["Metadata"] = template.metadata.as_ref().map(Value::to_string).into();
         response["Version"] = "2010-09-09".into();
         if !unknown.is_empty() {

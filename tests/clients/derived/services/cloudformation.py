@@ -32,5 +32,7 @@ def create(account: Account) -> Fixtures:
         values={
             "ChangeSetName": "change", "RoleARN": role, "TemplateURL": url,
             "StackPolicyURL": url, "ResourceTypes": ["AWS::SNS::Topic"]},
-        key_members={"cloudformation:CreateAction": {"Tags": TAGS}, "iam:PassedToService": {"RoleARN": role}},
+        key_members={"cloudformation:CreateAction": {"Tags": TAGS}, "iam:PassedToService": {"RoleARN": role},
+                     "cloudformation:ImportResourceTypes": {"ResourcesToImport": [
+                         {"ResourceType": "AWS::SNS::Topic", "LogicalResourceId": "Topic", "ResourceIdentifier": {"TopicArn": topic}}]}},
     )

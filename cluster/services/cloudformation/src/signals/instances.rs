@@ -4,6 +4,7 @@
 use super::{inbox, operation};
 use crate::context::{STORE_TIMEOUT, name_and_id};
 use crate::describe;
+use crate::drift::records::DriftSummary;
 use crate::prelude::*;
 use crate::record::{receipts_prefix, stack_key};
 use breakwater_types::Scope;
@@ -44,7 +45,9 @@ impl InstanceRequests {
             AwsError::new("AccessDenied", 403, message)
         })?;
         match request.action {
-            Action::DescribeStackResource => describe::resource_detail(&stack, &request.logical_resource_id),
+            Action::DescribeStackResource => {
+                describe::resource_detail(&stack, &request.logical_resource_id, &DriftSummary::default())
+            }
             Action::SignalResource => {
                 let signal = serde_json::from_slice(body).map_err(malformed)?;
                 inbox::commit(&self.0, || operation::plan(&self.0, &stack, &signal)).await.map(|()| json!({}))

@@ -1,0 +1,73 @@
+//! S3.
+
+use super::*;
+
+fn bucket(operation: &'static str, target: &Target<'_>) -> Step {
+    (operation, json!({"Bucket": target.id}))
+}
+
+fn encryption(_: &Target<'_>, response: &Value) -> Value {
+    let rules = elements(&response["ServerSideEncryptionConfiguration"]["Rules"]).map(|rule| {
+        let default = &rule["ApplyServerSideEncryptionByDefault"];
+        json!({"BucketKeyEnabled": rule["BucketKeyEnabled"], "ServerSideEncryptionByDefault":
+            {"SSEAlgorithm": default["SSEAlgorithm"], "KMSMasterKeyID": default["KMSMasterKeyID"]}})
+    });
+    json!({"BucketEncryption": {"ServerSideEncryptionConfiguration": Value::from_iter(rules)}})
+}
+
+fn lifecycle(_: &Target<'_>, response: &Value) -> Value {
+    let rules = elements(&response["Rules"]).map(|rule| {
+        let filter = rule["Filter"].get("And").or(rule.get("Filter")).unwrap_or(rule);
+        let transitions = elements(&rule["Transitions"]).map(
+            |transition| json!({"StorageClass": transition["StorageClass"], "TransitionInDays": transition["Days"]}),
+        );
+        json!({
+            "Id": rule["ID"], "Status": rule["Status"], "Prefix": filter["Prefix"],
+            "ExpirationInDays": rule["Expiration"]["Days"], "Transitions": Value::from_iter(transitions),
+            "ExpiredObjectDeleteMarker": rule["Expiration"]["ExpiredObjectDeleteMarker"],
+            "AbortIncompleteMultipartUpload": rule["AbortIncompleteMultipartUpload"],
+            "NoncurrentVersionExpiration": rule["NoncurrentVersionExpiration"],
+            "NoncurrentVersionExpirationInDays": rule["NoncurrentVersionExpiration"]["NoncurrentDays"],
+        })
+    });
+    json!({"LifecycleConfiguration": (!response.is_null()).then(|| json!({"Rules": Value::from_iter(rules)}))})
+}
+
+/// A bucket without the configuration blocks nothing.
+fn public_access(_: &Target<'_>, response: &Value) -> Value {
+    let settings = ["BlockPublicAcls", "BlockPublicPolicy", "IgnorePublicAcls", "RestrictPublicBuckets"]
+        .map(|name| (name, response["PublicAccessBlockConfiguration"][name] == true));
+    json!({"PublicAccessBlockConfiguration": Value::from_iter(settings)})
+}
+
+pub const READERS: &[Reader] = &[
+    Reader {
+        kinds: &["AWS::S3::Bucket"],
+        converted: |target| json!({"BucketName": target.id}),
+        reads: &[
+            Read::new(
+                &["VersioningConfiguration"],
+                |target| bucket("GetBucketVersioning", target),
+                |_, response| json!({"VersioningConfiguration": {"Status": response["Status"].as_str().unwrap_or("Suspended")}}),
+            ),
+            Read::new(&["BucketEncryption"], |target| bucket("GetBucketEncryption", target), encryption),
+            Read::new(
+                &["LifecycleConfiguration"],
+                |target| bucket("GetBucketLifecycleConfiguration", target),
+                lifecycle,
+            ),
+            Read::new(
+                &["PublicAccessBlockConfiguration"],
+                |target| bucket("GetPublicAccessBlock", target),
+                public_access,
+            ),
+        ],
+        ..DEFAULT
+    },
+    Reader {
+        kinds: &["AWS::S3::BucketPolicy"],
+        find: Some((|target| bucket("GetBucketPolicy", target), "")),
+        converted: |target| json!({"Bucket": target.id, "PolicyDocument": target.description["Policy"]}),
+        ..DEFAULT
+    },
+];
