@@ -159,6 +159,7 @@ impl Console {
             (false, "topic") => pages::topics::show(&visitor).await,
             (false, "stacks") => pages::stacks::show_all(&visitor).await,
             (false, "stack") => pages::stacks::show(&visitor).await,
+            (true, "stack/detect-drift") => pages::stack_drift::detect(&visitor).await,
             (false, "kms-keys") => pages::kms_keys::show_all(&visitor).await,
             (false, "kms-key") => pages::kms_keys::show(&visitor).await,
             (true, "kms-key/change") => pages::kms_keys::change(&visitor).await,
@@ -191,6 +192,7 @@ fn is_of_nothing(asked: &Asked) -> bool {
         (true, "database/failover" | "cache/failover" | "secret/reveal" | "parameter/reveal") => asked.form.get("name"),
         (false, "event" | "kms-key" | "instance" | "node" | "command" | "execution") => asked.query.get("id"),
         (false, "resource") => asked.query.get("type").and(asked.query.get("id").or(asked.query.get("name"))),
+        (true, "stack/detect-drift") => asked.form.get("name"),
         (true, "instance/power") => asked.form.get("id"),
         (true, "kms-key/change") => asked.form.get("id"),
         (true, "key/create" | "key/change" | "mfa/create" | "mfa/enable" | "mfa/cancel" | "mfa/remove") => {

@@ -22,6 +22,8 @@ pub mod second_factor;
 pub mod secrets;
 pub mod sign_in;
 pub mod sign_out;
+pub mod stack_drift;
+mod stack_graph;
 pub mod stacks;
 pub mod table;
 mod table_items;
