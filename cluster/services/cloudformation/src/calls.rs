@@ -78,8 +78,7 @@ impl Worker {
     ) -> Attempted {
         let resolved = dynamic_references::resolve(&self.client, &mut request).await.map_err(invalid);
         if let Err(e) = resolved.and_then(|()| convert_and_validate(kind, operation, &mut request)) {
-            let is_ignored = (kind.on_error)(operation, &e) == Reaction::Ignore;
-            return Attempted { result: if is_ignored { Ok(Value::Null) } else { Err(e) }, was_retried: false };
+            return Attempted { result: Err(e), was_retried: false };
         }
         let (mut attempts, mut was_retried) = (1, false);
         loop {

@@ -78,7 +78,8 @@ impl Worker {
         }
         let id = self.resource.physical.clone();
         let mut attributes = self.wait_until_ready(kind, &id).await?;
-        let steps = (kind.complete)(&id, &properties);
+        let target = kind.completed_by.and_then(|attribute| attributes[attribute].as_str());
+        let steps = (kind.complete)(target.unwrap_or(&id), &properties);
         if !steps.is_empty() {
             for (operation, request) in steps {
                 self.call(kind, operation, request).await.map_err(failed)?;

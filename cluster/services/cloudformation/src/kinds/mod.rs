@@ -144,6 +144,8 @@ pub struct Kind {
     pub known_id: fn(&str, &Properties) -> Option<String>,
     /// Calls after the creation. They must be idempotent.
     pub complete: fn(&str, &Properties) -> Vec<Step>,
+    /// The attribute that `complete` gets instead of the physical id.
+    pub completed_by: Option<&'static str>,
     /// Describes the resource by its physical id, or by its name.
     pub find: fn(&str) -> Option<Step>,
     /// A JSON pointer to the description in the response.
@@ -225,6 +227,7 @@ const DEFAULT: Kind = Kind {
     id: Id::Name,
     known_id: |_, _| None,
     complete: |_, _| vec![],
+    completed_by: None,
     find: |_| None,
     description_pointer: "",
     select: |_, description| Some(description.clone()),

@@ -97,7 +97,7 @@ fn default_rule() -> Value {
 
 /// One call for each rule, so that one that was already added or removed doesn't stop the others.
 fn rule_call(operation: &'static str, group: &str, permission: Value) -> Step {
-    (operation, json!({if is_group_id(group) { "GroupId" } else { "GroupName" }: group, "IpPermissions": [permission]}))
+    (operation, json!({"GroupId": group, "IpPermissions": [permission]}))
 }
 
 /// The calls that turn a group's old inline rules into the new ones. Its first egress rule replaces the default one.
@@ -143,11 +143,12 @@ fn has_other_egress(group: &Value, rules: &[Value]) -> bool {
 }
 
 fn update_group(update: &Update<'_>) -> Vec<Step> {
-    let mut steps = change_all_rules(update.id, &update.old.canonical, &update.new.canonical);
+    let id = update.description["GroupId"].as_str().unwrap_or(update.id);
+    let mut steps = change_all_rules(id, &update.old.canonical, &update.new.canonical);
     // As in AWS, an update doesn't bring the default rule back. A rollback does, unless the group has other rules.
     let is_undone = update.is_rollback && update.is_removed(OUTBOUND.property);
     if is_undone && !has_other_egress(&update.description, list(&update.old.canonical, OUTBOUND.property)) {
-        steps.push(rule_call(OUTBOUND.authorize, update.id, default_rule()));
+        steps.push(rule_call(OUTBOUND.authorize, id, default_rule()));
     }
     steps
 }
@@ -155,7 +156,7 @@ fn update_group(update: &Update<'_>) -> Vec<Step> {
 /// The group has no such rule. The rollback of an invalid rule tries to revoke it.
 fn is_absent_rule(operation: &str, e: &AwsError) -> bool {
     let is_invalid = e.code.starts_with("Invalid") || e.code == "MissingParameter";
-    operation.starts_with("Revoke") && (is_invalid || e.code == "ValidationException")
+    operation.starts_with("Revoke") && is_invalid
 }
 
 pub const GROUP: Kind = Kind {
@@ -168,6 +169,8 @@ pub const GROUP: Kind = Kind {
     },
     id: Id::Created("/GroupId"),
     known_id: |name, properties| (!has(properties, "VpcId")).then(|| name.to_owned()),
+    // The operations on egress rules take no name.
+    completed_by: Some("GroupId"),
     complete: |id, properties| change_all_rules(id, &Properties::new(), properties),
     find: |id| Some(("DescribeSecurityGroups", json!({if is_group_id(id) { "GroupIds" } else { "GroupNames" }: [id]}))),
     description_pointer: "/SecurityGroups/0",

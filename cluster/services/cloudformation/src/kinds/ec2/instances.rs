@@ -33,7 +33,7 @@ fn launch(properties: &Properties) -> Option<Step> {
     let converted = json!({
         "MinCount": 1,
         "MaxCount": 1,
-        "CreditSpecification": {"CpuCredits": request["CreditSpecification"]["CPUCredits"]},
+        "CreditSpecification": request["CreditSpecification"].get("CPUCredits").map(|option| json!({"CpuCredits": option})),
         PROFILE: profile(properties),
         "Monitoring": properties.get("Monitoring").map(|is_enabled| json!({"Enabled": is_enabled})),
         "NetworkInterfaces": Vec::from_iter(interfaces),
