@@ -63,9 +63,10 @@ fn compare(ctx: &Context, stack: &Stack, planned: &Planned) -> Result<Forecast, 
     let (parameters, old_parameters) = (values(template, texts), values(old_template, &old_texts));
     let scope = Scope::new(template, &parameters, &environment);
     let old_scope = Scope::new(old_template, &old_parameters, &old_environment);
-    let secrets =
+    let mut secrets =
         [masking::secrets_of(&stack.plan, &stack.options), masking::secrets_of(plan, options), stack.no_echo_values()]
             .concat();
+    secrets.extend(masking::secret_attributes(&stack.resources));
     let before = |deployed: &StackResource| {
         let resource = old_template.resources.get(&deployed.logical);
         State::new(old_template, &old_scope, resource, deployed.clone(), &secrets)

@@ -367,7 +367,7 @@ fn check_members(sections: &Map<String, Value>) -> Result<(), TemplateError> {
     Ok(())
 }
 
-/// Null values are allowed in `Metadata` only.
+/// Null values are allowed only in `Metadata`, and for the Region of `Fn::GetAZs`, as in AWS's sample templates.
 fn refuse_nulls(members: &Map<String, Value>) -> Result<(), TemplateError> {
     fn null_in(value: &Value, path: &mut Vec<String>) -> bool {
         let mut inside = |name: String, value: &Value| {
@@ -381,7 +381,10 @@ fn refuse_nulls(members: &Map<String, Value>) -> Result<(), TemplateError> {
         match value {
             Value::Null => true,
             Value::Array(values) => values.iter().enumerate().any(|(at, value)| inside(at.to_string(), value)),
-            Value::Object(members) => members.iter().any(|(name, value)| inside(name.clone(), value)),
+            Value::Object(members) => {
+                let is_allowed = |name: &str, value: &Value| name == "Fn::GetAZs" && value.is_null();
+                members.iter().any(|(name, value)| !is_allowed(name, value) && inside(name.clone(), value))
+            }
             Value::Bool(_) | Value::Number(_) | Value::String(_) => false,
         }
     }

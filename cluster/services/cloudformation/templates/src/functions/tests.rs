@@ -38,6 +38,7 @@ fn functions() {
         ("!Sub ['${P}${X}', {P: !Ref A, X: 2}]", json!("a-12")),
         ("!Join [',', !Ref L]", json!("x,y")),
         ("!Select [1, !GetAZs '']", json!("two")),
+        ("{'Fn::GetAZs': null}", json!(["one", "two"])),
         ("!Split ['-', a-b]", json!(["a", "b"])),
         ("!Base64 ab", json!("YWI=")),
         ("!FindInMap [M, k, v]", json!("found")),
