@@ -24,7 +24,9 @@ def given(**values):
 
 
 def change_set(stack, template, **more):
-    return stack.client.create_change_set(**stack.request(template, **more), ChangeSetName=name("set"))["Id"]
+    created = stack.client.create_change_set(**stack.request(template, **more), ChangeSetName=name("set"))
+    stack.arn = created["StackId"]
+    return created["Id"]
 
 
 def changes(stack, arn, **more):

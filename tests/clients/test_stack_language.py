@@ -136,7 +136,7 @@ def test_what_the_region_lacks_is_refused_unless_its_condition_is_false(stack):
     ("kind", "value"),
     [
         ("AWS::EC2::AvailabilityZone::Name", "us-east-1z"),
-        ("AWS::EC2::Image::Id", "ami-1"),
+        ("AWS::EC2::Image::Id", "no-image"),
         ("AWS::EC2::Instance::Id", "i-1"),
         ("AWS::EC2::KeyPair::KeyName", ""),
         ("AWS::EC2::SecurityGroup::GroupName", "d*"),
