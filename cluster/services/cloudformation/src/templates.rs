@@ -123,7 +123,8 @@ impl ResourceOperation for GetTemplateSummary {
             let names = template.resources.values().filter(|resource| resource.kind == kind);
             names.map(|resource| resource.name.clone()).collect::<Vec<String>>()
         };
-        let unknown: Vec<&str> = kinds.iter().copied().filter(|kind| kinds::find(kind).is_none()).collect();
+        let unknown = template.resources.values().filter(|resource| !kinds::is_supported(&template, resource));
+        let unknown: BTreeSet<&str> = unknown.map(|resource| resource.kind.as_str()).collect();
         let mut response = summary(&template);
         response["Parameters"] = parameters.collect();
         response["ResourceTypes"] = kinds.iter().copied().collect();

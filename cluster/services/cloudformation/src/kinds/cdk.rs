@@ -5,15 +5,27 @@
 //! functions would do.
 
 use super::*;
-use breakwater_templates::{Resource, Template};
+use breakwater_templates::{References, Resource, Template};
 
 /// Whether a function is used, and only as the `ServiceToken` of custom resources that this region carries out itself.
 pub fn is_helper_function(template: &Template, function: &str) -> bool {
     let is_carried_out = |user: &Resource| {
         [cdk_buckets::AUTO_DELETE_OBJECTS.name, cdk_networks::RESTRICT_DEFAULT_GROUP.name].contains(&user.kind.as_str())
     };
-    let mut users = template.resources.values().filter(|user| user.needs.contains(function)).peekable();
-    users.peek().is_some() && users.all(is_carried_out)
+    let refers = |value: &Value| {
+        let references = References::of(value);
+        references.names.contains(function) || references.resources.contains(function)
+    };
+    let mut is_used = false;
+    for user in template.resources.values() {
+        for (property, _) in user.properties.iter().filter(|(_, value)| refers(value)) {
+            if property != "ServiceToken" || !is_carried_out(user) {
+                return false;
+            }
+            is_used = true;
+        }
+    }
+    is_used && !template.outputs.iter().any(|output| refers(&output.value))
 }
 
 /// A resource that exists only in its stack.
@@ -90,6 +102,7 @@ mod tests {
             (json!({}), json!({}), false),
             (json!({"A": helper, "B": {"Type": "Custom::Other", "Properties": token}}), json!({}), false),
             (json!({"A": helper, "B": topic}), json!({}), false),
+            (json!({"A": helper}), json!({"Name": {"Value": {"Ref": "F"}}}), false),
         ];
         for (mut resources, outputs, is_accepted) in cases {
             resources["F"] = json!({"Type": FUNCTION.name});
