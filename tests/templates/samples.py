@@ -12,7 +12,7 @@ Json = dict[str, Any]
 SCHEMAS = pathlib.Path(__file__).resolve().parents[2] / "cluster/services/cloudformation/schemas/resources.json"
 # These two are accepted for the CDK, but the region has neither service.
 TYPES = set(json.loads(SCHEMAS.read_text())) - {"AWS::ECR::Repository", "AWS::Lambda::Function"}
-# Of files that differ only in their suffix, the first one that needs no preprocessing is used.
+# Of files that differ only in their suffix, the first one is used.
 SUFFIXES = (".yaml", ".yml", ".json", ".template")
 
 
@@ -46,9 +46,7 @@ def find(folder: pathlib.Path) -> list[Sample]:
         except (OSError, ValueError, yaml.YAMLError):
             continue
         if isinstance(template, dict) and isinstance(template.get("Resources"), dict):
-            twin = samples.get(path.with_suffix(""))
-            if twin is None or needs_rain(twin.template):
-                samples[path.with_suffix("")] = Sample(str(path.relative_to(folder)), body, template)
+            samples.setdefault(path.with_suffix(""), Sample(str(path.relative_to(folder)), body, template))
     return sorted(samples.values(), key=lambda sample: sample.name)
 
 
@@ -64,10 +62,6 @@ def as_list(value: Any) -> list[Any]:
     return value if isinstance(value, list) else [value]
 
 
-def needs_rain(template: Json) -> bool:
-    return any(name.startswith("Rain::") for name, _ in members(template))
-
-
 def is_supported(resource: Json) -> bool:
     # The provider of a custom resource is a resource of the template, or doesn't exist.
     kind = str(resource.get("Type"))
@@ -76,7 +70,7 @@ def is_supported(resource: Json) -> bool:
 
 def missing(template: Json) -> str | None:
     """What the template needs besides the region. Whether a resource with a condition is needed is left to the region."""
-    if needs_rain(template):
+    if any(name.startswith("Rain::") for name, _ in members(template)):
         return "preprocessing by Rain"
     macros = [str(name) for name in as_list(template.get("Transform", []))]
     calls = [call for name, value in members(template) if name == "Fn::Transform" for call in as_list(value)]
