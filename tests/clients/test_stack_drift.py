@@ -47,7 +47,8 @@ def test_changes_by_hand_are_drift(session, stack, iam, ssm, dynamodb):
         "Ingress": resource("EC2::SecurityGroupIngress", GroupId={"Fn::GetAtt": ["Group", "GroupId"]}, **port(443)),
         "Metadata": resource("CDK::Metadata", Analytics="v2"),
         "Policy": resource("IAM::Policy", PolicyName="separate", Roles=[{"Ref": "Role"}], PolicyDocument=document("sns:Publish")),
-        "Role": role("ec2", ManagedPolicyArns=[READ_ONLY], Policies=[{"PolicyName": "own", "PolicyDocument": document("s3:GetObject")}]),
+        "Role": role("ec2", ManagedPolicyArns=[READ_ONLY],
+                     Policies=[{"PolicyName": "own", "PolicyDocument": document("s3:GetObject")}]),
         "Table": table(TimeToLiveSpecification={"AttributeName": "expires", "Enabled": True}),
         "Topic": resource("SNS::Topic", Tags=[{"Key": "team", "Value": "shop"}]),
         "Value": parameter(Description="limit"),
@@ -91,7 +92,8 @@ def test_changes_by_hand_are_drift(session, stack, iam, ssm, dynamodb):
     assert [json.loads(results["Value"][member])["Value"] for member in ("ExpectedProperties", "ActualProperties")] == ["1", "2"]
     listed = stack.client.list_stack_resources(StackName=stack.name)["StackResourceSummaries"]
     statuses = {one["LogicalResourceId"]: one["DriftInformation"]["StackResourceDriftStatus"] for one in listed}
-    assert [statuses[logical] for logical in ("Gone", "Metadata", "Policy", "Role")] == ["DELETED", "NOT_CHECKED", "IN_SYNC", "MODIFIED"]
+    assert [statuses[logical] for logical in ("Gone", "Metadata", "Policy", "Role")] == [
+        "DELETED", "NOT_CHECKED", "IN_SYNC", "MODIFIED"]
     pages = stack.client.get_paginator("list_stacks").paginate(StackStatusFilter=["CREATE_COMPLETE"])
     [summary] = [one for page in pages for one in page["StackSummaries"] if one["StackId"] == stack.arn]
     assert summary["DriftInformation"] == stack.describe()["DriftInformation"]
@@ -113,7 +115,8 @@ def test_single_resources_are_checked_and_replaced_ones_lose_their_result(stack,
     assert result == drifts(stack)["A"] and result["StackResourceDriftStatus"] == "MODIFIED"
     assert stack.describe()["DriftInformation"]["StackDriftStatus"] == "DRIFTED"
     for logical in ("Metadata", "Absent"):
-        assert outcome(stack.client.detect_stack_resource_drift, StackName=stack.name, LogicalResourceId=logical) == "ValidationError"
+        request = {"StackName": stack.name, "LogicalResourceId": logical}
+        assert outcome(stack.client.detect_stack_resource_drift, **request) == "ValidationError"
     assert outcome(stack.client.detect_stack_drift, StackName=stack.name, LogicalResourceIds=["Absent"]) == "ValidationError"
     assert stack.update({"Resources": resources | {"A": parameter(Name=name("renamed"))}}) == "UPDATE_COMPLETE"
     assert (list(drifts(stack)), stack.describe()["DriftInformation"]["StackDriftStatus"]) == (["B"], "IN_SYNC")

@@ -39,7 +39,8 @@ def attributes(at, selector, expression):
 
 
 def nodes(at):
-    return dict(attributes(at, "#graph .node", "[e.dataset.resource, e.classList[1] + ' ' + e.querySelector('.status').textContent]"))
+    state = "e.classList[1] + ' ' + e.querySelector('.status').textContent"
+    return dict(attributes(at, "#graph .node", f"[e.dataset.resource, {state}]"))
 
 
 def test_the_graph_follows_a_deployment_and_shows_drift(at, session, stacks, person, account):
@@ -62,8 +63,8 @@ def test_the_graph_follows_a_deployment_and_shows_drift(at, session, stacks, per
     # That Last needs First follows from the two other edges.
     assert attributes(at, "#graph .edge", "[e.dataset.from, e.dataset.to]") == [["First", "Ready"], ["Ready", "Last"]]
 
-    first = stacks.describe_stack_resource(StackName=stack, LogicalResourceId="First")["StackResourceDetail"]["PhysicalResourceId"]
-    session.client("ssm").put_parameter(Name=first, Value="<i>two</i>", Overwrite=True)
+    first = stacks.describe_stack_resource(StackName=stack, LogicalResourceId="First")["StackResourceDetail"]
+    session.client("ssm").put_parameter(Name=first["PhysicalResourceId"], Value="<i>two</i>", Overwrite=True)
     assert at.text("#drift") == "NOT_CHECKED"
     at.press("Detect drift")
     wait_for("the detection", lambda: attributes(at, "#drift .tag", "e.textContent") == ["DRIFTED"])

@@ -34,5 +34,6 @@ def create(account: Account) -> Fixtures:
             "StackPolicyURL": url, "ResourceTypes": ["AWS::SNS::Topic"]},
         key_members={"cloudformation:CreateAction": {"Tags": TAGS}, "iam:PassedToService": {"RoleARN": role},
                      "cloudformation:ImportResourceTypes": {"ResourcesToImport": [
-                         {"ResourceType": "AWS::SNS::Topic", "LogicalResourceId": "Topic", "ResourceIdentifier": {"TopicArn": topic}}]}},
+                         {"ResourceType": "AWS::SNS::Topic", "LogicalResourceId": "Topic",
+                          "ResourceIdentifier": {"TopicArn": topic}}]}},
     )
