@@ -99,7 +99,6 @@ def test_invalid_imports_are_refused(new_stack, existing):
         (r"\[Tags\]", valid, [first], {"Tags": [{"Key": "stage", "Value": "live"}]}),
         ("at least one resource", valid, [], {}),
         ("requires the ChangeSetType IMPORT", valid, [first], {"ChangeSetType": "UPDATE"}),
-        ("ImportExistingResources", valid, [], {"ChangeSetType": "UPDATE", "ImportExistingResources": True}),
     ]
     for message, resources, imports, more in cases:
         with pytest.raises(ClientError, match=f"ValidationError.*{message}"):

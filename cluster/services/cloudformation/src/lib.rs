@@ -75,7 +75,8 @@ pub static SERVICE: Service<Context> = Service {
 static OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<rollbacks::CancelUpdateStack>(),
     resource_entry::<rollbacks::ContinueUpdateRollback>(),
-    resource_entry::<change_sets::CreateChangeSet>().ignores(&["DeploymentMode"]),
+    // `cdk bootstrap` always sets `ImportExistingResources`. A resource that does exist fails its creation.
+    resource_entry::<change_sets::CreateChangeSet>().ignores(&["DeploymentMode", "ImportExistingResources"]),
     resource_entry::<stacks::CreateStack>(),
     resource_entry::<change_sets::DeleteChangeSet>(),
     resource_entry::<stacks::DeleteStack>(),

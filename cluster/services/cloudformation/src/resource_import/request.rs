@@ -22,8 +22,6 @@ struct ResourceToImport {
 pub struct ImportInput {
     #[serde(default)]
     resources_to_import: Vec<ResourceToImport>,
-    #[serde(default)]
-    import_existing_resources: bool,
 }
 
 impl ImportInput {
@@ -37,9 +35,6 @@ impl ImportInput {
     /// Checks that the members agree with the change set's type.
     pub fn check(&self, ctx: &Context, is_import: bool) -> Result<(), AwsError> {
         match (is_import, self.resources_to_import.is_empty()) {
-            _ if self.import_existing_resources => Err(invalid(
-                "ImportExistingResources is not supported in this region. Use a change set of the type IMPORT.",
-            )),
             (true, true) => Err(invalid("Must Provide at least one resource to import")),
             (true, false) => ctx.require_format("Resource import"),
             (false, false) => Err(invalid("ResourcesToImport requires the ChangeSetType IMPORT.")),
