@@ -104,7 +104,6 @@ def test_every_part_works_and_only_the_audit_logs_outlive_the_stack(session):
     left = [
         *(vpc for vpc in client("ec2").describe_vpcs()["Vpcs"] if not vpc["IsDefault"]),
         *client("rds").describe_db_instances()["DBInstances"],
-        *client("rds").describe_db_snapshots()["DBSnapshots"],
         *client("elasticache").describe_replication_groups()["ReplicationGroups"],
         *client("dax").describe_clusters()["Clusters"],
         *client("dynamodb").list_tables()["TableNames"],
@@ -117,4 +116,6 @@ def test_every_part_works_and_only_the_audit_logs_outlive_the_stack(session):
         *(role for role in client("iam").list_roles()["Roles"] if role["Path"] == "/"),
     ]
     assert left == []
+    # Automated snapshots are garbage-collected after their instance.
+    until(lambda: client("rds").describe_db_snapshots()["DBSnapshots"], lambda snapshots: snapshots == [], TIMEOUT_S)
     assert [bucket["Name"] for bucket in client("s3").list_buckets()["Buckets"]] == [ids["AuditLogs"]]
