@@ -323,6 +323,9 @@ impl ResourceOperation for ExecuteChangeSet {
                     id: changed.id.clone(),
                     options,
                     on_failure: set.record.on_failure.clone(),
+                    // The CDK enables the protection before it executes the first change set.
+                    is_protected: changed.is_protected,
+                    policy: changed.policy.take(),
                     ..new_stack(ctx, call, &changed.name, plan)
                 };
             } else {
