@@ -221,9 +221,10 @@ impl Execution {
         let comparison =
             comparison.map(|index| Comparison::new(kind, &self.stack.resources[index].properties(), &properties));
         let has_changes = comparison.as_ref().is_none_or(|comparison| !comparison.changes.is_empty());
-        // A resumed creation must not update what it has just created.
-        let is_forced =
-            kind.is_always_updated() && self.stack.status != "CREATE_IN_PROGRESS" && !self.stack.is_importing();
+        // A resumed creation must not update what it has just created. A failing build must reach the dependents that
+        // the previous leader began.
+        let may_force = self.stack.status != "CREATE_IN_PROGRESS" && !self.stack.is_importing() && !is_failing;
+        let is_forced = kind.is_always_updated() && may_force;
         let is_retagged = same_type.is_some_and(|index| self.stack.must_retag(kind, &self.stack.resources[index]));
         let needs_no_call = is_complete && !has_changes && !is_forced && !is_retagged;
         let has_new_metadata = same_type
