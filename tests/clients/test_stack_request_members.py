@@ -92,6 +92,31 @@ def test_a_forced_deletion_leaves_the_resources_that_failed(session, stack):
         s3.delete_bucket(Bucket=bucket)
 
 
+def test_a_resource_that_fails_to_delete_keeps_its_dependencies(session, stack):
+    s3, ssm = session.client("s3"), session.client("ssm")
+    chain = {"A": resource("S3::Bucket") | {"DependsOn": "B"}, "B": parameter() | {"DependsOn": "C"}, "C": parameter()}
+    assert stack.create({"Resources": chain | {"D": parameter()}}) == "CREATE_COMPLETE"
+    ids = stack.ids()
+    s3.put_object(Bucket=ids["A"], Key="data", Body=b"1")
+    try:
+        assert stack.delete() == "DELETE_FAILED"
+        stack.client.delete_stack(StackName=stack.arn, DeletionMode="FORCE_DELETE_STACK")
+        assert stack.wait() == "DELETE_COMPLETE"
+        assert [outcome(ssm.delete_parameter, Name=ids[key]) for key in "BCD"] == ["OK", "OK", "ParameterNotFound"]
+    finally:
+        s3.delete_object(Bucket=ids["A"], Key="data")
+        s3.delete_bucket(Bucket=ids["A"])
+
+
+def test_the_first_change_set_keeps_the_termination_protection(stack):
+    created = stack.client.create_change_set(**stack.request(template(), ChangeSetName="first", ChangeSetType="CREATE"))
+    stack.client.update_termination_protection(StackName=stack.name, EnableTerminationProtection=True)
+    stack.client.execute_change_set(ChangeSetName=created["Id"])
+    assert stack.wait() == "CREATE_COMPLETE"
+    assert outcome(stack.client.delete_stack, StackName=stack.name) == "ValidationError"
+    stack.client.update_termination_protection(StackName=stack.name, EnableTerminationProtection=False)
+
+
 def test_a_role_and_resources_to_import_are_refused(stack):
     assert stack.create(template()) == "CREATE_COMPLETE"
     imported = [{"ResourceType": "AWS::SSM::Parameter", "LogicalResourceId": "A", "ResourceIdentifier": {"Name": "a"}}]

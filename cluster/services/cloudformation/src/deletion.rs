@@ -10,7 +10,8 @@ use std::collections::BTreeSet;
 use tokio::time::Instant;
 
 impl Execution {
-    /// Deletes each resource once those that need it are deleted.
+    /// Deletes each resource once those that need it are deleted. Except in a cleanup, a resource that fails to delete
+    /// keeps those that it needs, such as its KMS key.
     pub async fn remove(&mut self, is_selected: fn(&StackResource) -> bool) -> Result<(), Stop> {
         self.assume_permissions().await?;
         let is_due = |deployed: &StackResource| {
@@ -35,8 +36,14 @@ impl Execution {
                 workers.start(self, index, Worker::remove);
             }
             let Some((index, is_deleted)) = workers.next_finished(self).await? else { break };
+            let mut settled = BTreeSet::from([index]);
+            if !is_deleted && !self.stack.status.ends_with("_CLEANUP_IN_PROGRESS") {
+                let needed = self.stack.needed_by(&self.stack.resources[index]);
+                settled.extend(waiting.keys().filter(|other| needed.contains(&self.stack.resources[**other].logical)));
+                waiting.retain(|other, _| !settled.contains(other));
+            }
             for blockers in waiting.values_mut() {
-                blockers.remove(&index);
+                blockers.retain(|blocker| !settled.contains(blocker));
             }
             failed.extend((!is_deleted).then(|| self.stack.resources[index].logical.clone()));
         }
@@ -48,6 +55,19 @@ impl Execution {
 }
 
 impl Stack {
+    /// The logical ids of the resources that one needs, directly or through others.
+    pub fn needed_by(&self, deployed: &StackResource) -> BTreeSet<String> {
+        let (mut needed, mut pending) = (BTreeSet::new(), vec![deployed]);
+        while let Some(next) = pending.pop() {
+            for name in self.details.get(&next.suffix).into_iter().flat_map(|details| &details.dependencies) {
+                if needed.insert(name.clone()) {
+                    pending.extend(self.resources.iter().filter(|other| other.logical == *name));
+                }
+            }
+        }
+        needed
+    }
+
     /// Whether the resource at `first` must be deleted before the one at `second`.
     fn is_deleted_before(&self, first: usize, second: usize) -> bool {
         let (one, other) = (&self.resources[first], &self.resources[second]);
@@ -148,7 +168,9 @@ impl Worker {
                 response => properties.insert(kinds::LOOKED_UP.to_owned(), response.unwrap_or_default()),
             };
         }
-        let snapshot = self.final_snapshot(deployed, kind, &properties);
+        // A resource that is still being created has no data, and its service refuses a snapshot.
+        let is_empty = self.settle_creation(kind, &id).await?;
+        let snapshot = self.final_snapshot(deployed, kind, &properties).filter(|_| !is_empty);
         for (operation, request) in self.deletion_steps(kind, &id, &properties, snapshot.as_deref()).await? {
             match self.call_to_delete(kind, operation, request).await? {
                 // SNS issued the ARN, so the only invalid one is that of a subscription that was never confirmed. Such

@@ -21,7 +21,32 @@ fn is_being_deleted(description: &Value) -> bool {
     description.as_object().is_some_and(|members| members.iter().any(shows_deletion))
 }
 
+fn is_being_created(description: &Value) -> bool {
+    let shows_creation = |(name, value): (&String, &Value)| {
+        matches!(value.as_str(), Some("creating" | "CREATING")) && (name.ends_with("Status") || name == "State")
+    };
+    description.as_object().is_some_and(|members| members.iter().any(shows_creation))
+}
+
 impl Worker {
+    /// Returns whether the service is still working on a cancelled creation. Waits for that of a table or a database's
+    /// snapshot, which can't be deleted earlier.
+    pub async fn settle_creation(&self, kind: &Kind, id: &str) -> Result<bool, Stop> {
+        let is_affected = kind.has_snapshots || matches!(kind.service, "dynamodb" | "rds");
+        // A complete creation has stored attributes.
+        if !is_affected || self.resource.attributes != "{}" {
+            return Ok(false);
+        }
+        let started = Instant::now();
+        loop {
+            let is_creating = self.describe(kind, id).await.ok().flatten().as_ref().is_some_and(is_being_created);
+            if !is_creating || kind.has_snapshots || started.elapsed() > IN_USE_TIMEOUT {
+                return Ok(is_creating);
+            }
+            self.pause().await?;
+        }
+    }
+
     pub async fn deletion_steps(
         &self,
         kind: &Kind,

@@ -10,6 +10,7 @@ use crate::request::{
 use crate::{imports, nesting};
 use breakwater_meta::prefix_end;
 use breakwater_resources::StoredCaller;
+use std::collections::BTreeSet;
 use uuid::Uuid;
 
 const NAME_CHARS_MAX: usize = 128;
@@ -319,7 +320,9 @@ impl ResourceOperation for DeleteStack {
             stack.retained.clone_from(&request.retain_resources);
             if stack.status == "DELETE_FAILED" && request.deletion_mode.as_deref() == Some("FORCE_DELETE_STACK") {
                 let failed = stack.resources.iter().filter(|deployed| deployed.status == "DELETE_FAILED");
-                stack.retained.extend(failed.map(|deployed| deployed.logical.clone()));
+                let kept = failed.flat_map(|one| stack.needed_by(one).into_iter().chain([one.logical.clone()]));
+                let kept: BTreeSet<String> = kept.collect();
+                stack.retained.extend(kept);
             }
             stack.deletion_mode = ctx.if_storable(request.deletion_mode.clone());
             stack.token.clone_from(&request.client_request_token);
