@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import base64
-import io
 import json
 import os
 import pathlib
@@ -134,9 +133,10 @@ def unpack(directory: str, url: str, authentications: dict[str, Any]) -> None:
         archive, root = pathlib.Path(temporary, "archive"), pathlib.Path(temporary, "root")
         archive.write_bytes(data)
         root.mkdir()
-        is_zip = data.startswith(b"PK") and zipfile.is_zipfile(io.BytesIO(data))
-        command = ["unzip", "-qo", str(archive)] if is_zip else ["tar", "--no-same-owner", "-xf", str(archive)]
-        if subprocess.run(command, cwd=root).returncode != 0:
+        if data.startswith(b"PK") and zipfile.is_zipfile(archive):
+            # This ignores the archive's modes. Many programs that write zip files make them readable only by their owner.
+            shutil.unpack_archive(archive, root, "zip")
+        elif subprocess.run(["tar", "--no-same-owner", "-xf", str(archive)], cwd=root).returncode != 0:
             raise Failure(f"the source of {directory} is not a zip or tar archive")
         os.makedirs(directory, exist_ok=True)
         entries = [str(entry) for entry in (next(root.iterdir()) if is_wrapped else root).iterdir()]
