@@ -257,7 +257,10 @@ def test_waits_survive_the_loss_of_all_control_nodes():
     region = OwnRegion()
     try:
         region.up()
-        stack, provider = Stack(SimpleNamespace(client=lambda service, **_: region.client(service))), Provider(region.client("sns"))
+        stack, provider = (
+            Stack(SimpleNamespace(client=lambda service, **_: region.client(service))),
+            Provider(region.client("sns")),
+        )
         begin(stack, of(Handle=HANDLE, Wait=condition(Count=2), Signaled=signaled(Count=2), Thing=provider.resource()))
         url, request = wait_for_resource(stack, "Wait")["Handle"], provider.take("Create")
         assert (put(url, Status="SUCCESS", UniqueId="a"), signal(stack, "Signaled", "a")) == (200, "OK")
