@@ -33,6 +33,6 @@ def run_commands(page: str, steps: list[pages.Command]) -> None:
         "HOME": str(folder / "home"),
         "PATH": f"{pathlib.Path(sys.executable).parent}:{os.environ['PATH']}",
     }
-    stop_jobs = pages.Command(0, "trap 'jobs -p | xargs -r kill' EXIT\n")
+    stop_jobs = pages.Command(0, "trap 'jobs -p | xargs -r kill 2>/dev/null || true' EXIT\n")
     if failure := machine.run_in(folder, page, [stop_jobs, *steps], ["bash", "page.sh"], environment):
         pytest.fail(failure, pytrace=False)
