@@ -19,13 +19,14 @@ def region():
     region.remove()
 
 
+@long_only
 @pytest.mark.no_retry
 @pytest.mark.parametrize("faults", [
     # The worker is dropped, and starts again from the record.
     pytest.param("seed=38;task.stack_before_save=error@0.3;task.stack_after_save=error@0.3", id="restarts"),
     # Each leader records one step, makes the calls of the next one, and dies before it can record them.
-    pytest.param("task.stack_before_save=crash#2", id="kills_before", marks=long_only),
-    pytest.param("task.stack_after_save=crash@1", id="kills_after", marks=long_only),
+    pytest.param("task.stack_before_save=crash#2", id="kills_before"),
+    pytest.param("task.stack_after_save=crash@1", id="kills_after"),
 ])
 def test_no_resource_exists_twice_and_none_is_left(region, faults):
     region.settings = f'control-node: faults = "{faults}"'
