@@ -12,7 +12,7 @@ const MARGIN: usize = 4;
 /// Resources without dependencies or dependents fill rows of at least this many columns.
 const COLUMNS_MIN: usize = 4;
 const NAME_CHARS_MAX: usize = 23;
-const DETAIL_CHARS_MAX: usize = 29;
+const DETAIL_CHARS_MAX: usize = 27;
 
 struct Node<'a> {
     name: &'a str,
@@ -74,6 +74,18 @@ fn direct_needs(nodes: &[Node<'_>]) -> Vec<Vec<usize>> {
     direct
 }
 
+/// Returns for each node the lowest index among the nodes that edges connect it with.
+fn groups(needs: &[Vec<usize>]) -> Vec<usize> {
+    let mut groups: Vec<usize> = (0..needs.len()).collect();
+    for (node, its_needs) in needs.iter().enumerate() {
+        for need in its_needs {
+            let (low, high) = (groups[node].min(groups[*need]), groups[node].max(groups[*need]));
+            groups.iter_mut().filter(|group| **group == high).for_each(|group| *group = low);
+        }
+    }
+    groups
+}
+
 /// Returns the column and the row of each node.
 fn cells(needs: &[Vec<usize>]) -> Vec<(usize, usize)> {
     let mut dependents = vec![Vec::new(); needs.len()];
@@ -89,20 +101,25 @@ fn cells(needs: &[Vec<usize>]) -> Vec<(usize, usize)> {
     let (linked, isolated): (Vec<usize>, Vec<usize>) =
         (0..needs.len()).partition(|node| !needs[*node].is_empty() || !dependents[*node].is_empty());
     let columns = linked.iter().map(|node| cells[*node].0 + 1).max().unwrap_or(0);
-    let mut rows = 0;
-    for column in 0..columns {
-        // Each node is as close to the average row of its needs as the nodes above it allow.
-        let average =
-            |node: usize| needs[node].iter().map(|need| cells[*need].1).sum::<usize>().checked_div(needs[node].len());
-        let members = linked.iter().filter(|node| cells[**node].0 == column);
-        let mut members: Vec<_> = members.map(|node| (average(*node), dependents[*node].first(), *node)).collect();
-        members.sort_by_key(|(row, dependent, node)| (row.unwrap_or(usize::MAX), *dependent, *node));
-        let mut next_row = 0;
-        for (row, _, node) in members {
-            cells[node].1 = next_row.max(row.unwrap_or(0));
-            next_row = cells[node].1 + 1;
+    let (mut rows, groups) = (0, groups(needs));
+    // Groups that no edge connects get rows of their own, so that their edges don't cross.
+    for group in BTreeSet::from_iter(linked.iter().map(|node| groups[*node])) {
+        let first_row = rows;
+        for column in 0..columns {
+            // Each node is as close to the average row of its needs as the nodes above it allow.
+            let average = |node: usize| {
+                needs[node].iter().map(|need| cells[*need].1).sum::<usize>().checked_div(needs[node].len())
+            };
+            let members = linked.iter().filter(|node| groups[**node] == group && cells[**node].0 == column);
+            let mut members: Vec<_> = members.map(|node| (average(*node), dependents[*node].first(), *node)).collect();
+            members.sort_by_key(|(row, dependent, node)| (row.unwrap_or(usize::MAX), *dependent, *node));
+            let mut next_row = first_row;
+            for (row, _, node) in members {
+                cells[node].1 = next_row.max(row.unwrap_or(0));
+                next_row = cells[node].1 + 1;
+            }
+            rows = rows.max(next_row);
         }
-        rows = rows.max(next_row);
     }
     let columns = columns.clamp(COLUMNS_MIN, COLUMNS_MIN + 1);
     for (position, node) in isolated.into_iter().enumerate() {
@@ -199,6 +216,7 @@ mod tests {
         let needs = direct_needs(&nodes);
         assert_eq!(needs[2], [1]);
         assert_eq!(cells(&needs), [(0, 0), (1, 0), (2, 0), (2, 1), (3, 0), (1, 1), (0, 2)]);
+        assert_eq!(cells(&[vec![], vec![], vec![0], vec![0], vec![1]]), [(0, 0), (0, 2), (1, 0), (1, 1), (1, 2)]);
     }
 
     #[test]
