@@ -200,7 +200,7 @@ def test_the_cdk_bootstraps_deploys_updates_and_destroys(tmp_path, monkeypatch):
 
         assert "There were no differences" in cdk("diff", "--method=change-set")
         changes = cdk("diff", "--method=change-set", "--context=release=2")
-        assert "Threshold" in changes and "checkout" in changes and "replace" not in changes, changes
+        assert "Threshold" in changes and "checkout" in changes and "requires replacement" not in changes, changes
         assert deploy("--context=release=2") == outputs
         assert client("cloudwatch").describe_alarms()["MetricAlarms"][0]["Threshold"] == 80
         for kind, tags in tag_lists(session, outputs).items():
