@@ -14,6 +14,19 @@ impl Execution {
     /// keeps those that it needs, such as its KMS key.
     pub async fn remove(&mut self, is_selected: fn(&StackResource) -> bool) -> Result<(), Stop> {
         self.assume_permissions().await?;
+        loop {
+            let (failed, may_succeed_now) = self.remove_once(is_selected).await?;
+            match Vec::from_iter(failed).join(", ").as_str() {
+                "" => return Ok(()),
+                _ if may_succeed_now => {}
+                failed => return Err(Stop::Failed(format!("The following resource(s) failed to delete: [{failed}]."))),
+            }
+        }
+    }
+
+    /// Returns the resources that failed, and whether one of the same service was deleted after a failure. That one may
+    /// have used the failed one without a dependency in the template, as a replica uses its source's parameter group.
+    async fn remove_once(&mut self, is_selected: fn(&StackResource) -> bool) -> Result<(BTreeSet<String>, bool), Stop> {
         let is_due = |deployed: &StackResource| {
             is_selected(deployed) && !matches!(deployed.status.as_str(), "DELETE_COMPLETE" | "DELETE_SKIPPED")
         };
@@ -27,6 +40,7 @@ impl Execution {
             );
         }
         let (mut workers, mut failed) = (Workers::new(self), BTreeSet::new());
+        let (mut failed_services, mut may_succeed_now) = (BTreeSet::new(), false);
         loop {
             while workers.has_room() {
                 let ready = waiting.iter().rfind(|(_, blockers)| blockers.is_empty());
@@ -45,12 +59,16 @@ impl Execution {
             for blockers in waiting.values_mut() {
                 blockers.retain(|blocker| !settled.contains(blocker));
             }
-            failed.extend((!is_deleted).then(|| self.stack.resources[index].logical.clone()));
+            let deployed = &self.stack.resources[index];
+            let service = kinds::find(&deployed.kind).map(|kind| kind.model).filter(|model| !model.is_empty());
+            if is_deleted {
+                may_succeed_now |= service.is_some_and(|service| failed_services.contains(service));
+            } else {
+                failed.insert(deployed.logical.clone());
+                failed_services.extend(service);
+            }
         }
-        match Vec::from_iter(failed).join(", ").as_str() {
-            "" => Ok(()),
-            failed => Err(Stop::Failed(format!("The following resource(s) failed to delete: [{failed}]."))),
-        }
+        Ok((failed, may_succeed_now))
     }
 }
 
