@@ -163,7 +163,7 @@ def description_of(kind):
 
 def test_every_type_has_a_case():
     code = "".join(path.read_text() for path in (PACKAGE / "src/kinds").rglob("*.rs"))
-    kinds = set(re.findall(r'^    name: "(AWS::[\w:]+)"', code, re.MULTILINE))
+    kinds = set(re.findall(r'\bname: "(AWS::[\w:]+)"', code))
     custom = re.findall(r'name: "Custom::\w+"', code)
     assert len(kinds) + len(custom) == re.search(r"static KINDS: .*? = &\[(.*?)\];", code, re.DOTALL)[1].count("&")
     # These make no calls, and have their cases in test_stack_cdk.py.
@@ -260,5 +260,6 @@ def test_defaults_quotes_and_descriptions_change_nothing_else(region):
     assert client("ssm").get_parameter(Name=ids["Parameter"])["Parameter"]["Value"] == "8"
     assert query("SELECT * FROM orders") == "SELECT 1"
     assert client("kms").decrypt(KeyId="alias/shop", CiphertextBlob=encrypted)["Plaintext"] == b"data"
-    assert [one["Description"] for one in client("config").describe_config_rules(ConfigRuleNames=[ids["Rule"]])["ConfigRules"]] == ["second"]
+    [rule] = client("config").describe_config_rules(ConfigRuleNames=[ids["Rule"]])["ConfigRules"]
+    assert rule["Description"] == "second"
     assert stack.reasons() == "The following properties have no effect in this region: [Description]"

@@ -10,7 +10,7 @@ import pytest
 import redis
 from botocore.exceptions import ClientError
 from calls import error_of, outcome, until
-from identities import allow, name
+from identities import name
 from own_region import BREAKWATER
 from stack_templates import TIMEOUT_S, Stack, database, resource, role, table
 from subscribers import Subscriber

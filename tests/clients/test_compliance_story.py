@@ -62,7 +62,8 @@ def data_chunks(descriptor):
 
 def search_disks(region, planted):
     """The names of the values that a file has, in any usual encoding."""
-    forms = {name: [text.encode(), text.encode().hex().encode(), base64.b64encode(text.encode())] for name, text in planted.items()}
+    encoded = {name: text.encode() for name, text in planted.items()}
+    forms = {name: [raw, raw.hex().encode(), base64.b64encode(raw)] for name, raw in encoded.items()}
     found = {}
     for folder, _, files in os.walk(region.root):
         for path in (pathlib.Path(folder, name) for name in files):

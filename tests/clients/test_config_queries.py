@@ -33,7 +33,8 @@ def test_queries_see_the_current_items_page_by_page(recording):
     wait_for(f"{shop} ORDER BY resourceId DESC", [{"resourceId": bucket} for bucket in buckets[2::-1]])
     s3.delete_bucket(Bucket=buckets[0])
     s3.put_bucket_versioning(Bucket=buckets[1], VersioningConfiguration={"Status": "Enabled"})
-    wait_for(f"{shop} AND supplementaryConfiguration.BucketVersioningConfiguration.status = 'Enabled'", [{"resourceId": buckets[1]}])
+    versioned = "supplementaryConfiguration.BucketVersioningConfiguration.status = 'Enabled'"
+    wait_for(f"{shop} AND {versioned}", [{"resourceId": buckets[1]}])
     counts = [{"tags": {"value": "billing"}, "COUNT(*)": 1}, {"tags": {"value": "shop"}, "COUNT(*)": 2}]
     wait_for("SELECT tags.value, COUNT(*) GROUP BY tags.value ORDER BY COUNT(*)", counts)
 

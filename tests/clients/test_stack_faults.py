@@ -38,13 +38,14 @@ def test_no_resource_exists_twice_and_none_is_left(region, faults):
     def run(operation, token, **request):
         retried(lambda: operation(StackName="shop", ClientRequestToken=token, **request))
         statuses = until(
-            lambda: [one["StackStatus"] for one in retried(stacks.list_stacks)["StackSummaries"] if one["StackName"].startswith("shop")],
+            lambda: [one["StackStatus"] for one in retried(stacks.list_stacks)["StackSummaries"]],
             lambda statuses: not any("_IN_PROGRESS" in status for status in statuses), TIMEOUT_S)
         return [status for status in statuses if status != "DELETE_COMPLETE"]
 
     def resources():
         keys = [kms.describe_key(KeyId=key["KeyId"])["KeyMetadata"] for key in kms.list_keys()["Keys"]]
-        parameters = [ssm.get_parameter(Name=one["Name"])["Parameter"]["Value"] for one in ssm.describe_parameters()["Parameters"]]
+        names = [one["Name"] for one in ssm.describe_parameters()["Parameters"]]
+        parameters = [ssm.get_parameter(Name=name)["Parameter"]["Value"] for name in names]
         topics = [topic["TopicArn"] for topic in sns.list_topics()["Topics"]]
         assert parameters == topics
         return [key["Description"] for key in keys if key["Enabled"]] + [topic.rsplit("-", 1)[1] for topic in topics]

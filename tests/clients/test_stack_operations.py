@@ -126,7 +126,8 @@ def test_every_event_is_published(account, stack):
     sns, subscriber = account.client("sns"), Subscriber()
     topic = sns.create_topic(Name=name("events"))["TopicArn"]
     subscribe(sns, topic, subscriber, "/")
-    assert (stack.create(of(A=parameter("a")), NotificationARNs=[topic]), stack.delete()) == ("CREATE_COMPLETE", "DELETE_COMPLETE")
+    assert stack.create(of(A=parameter("a")), NotificationARNs=[topic]) == "CREATE_COMPLETE"
+    assert stack.delete() == "DELETE_COMPLETE"
 
     def published():
         messages = [dict(line.split("=", 1) for line in text.splitlines()) for text in subscriber.texts("/")]
@@ -192,5 +193,6 @@ def test_a_failed_rollback_of_a_nested_stack_is_continued(account, stack, put_te
 def test_a_session_without_mfa_does_not_reach_iam_through_a_stack(account, stack):
     credentials = account.create_user(allow("*", "*")).client("sts").get_session_token()["Credentials"]
     temporary = new_session(*(credentials[key] for key in ("AccessKeyId", "SecretAccessKey", "SessionToken")))
-    temporary.client("cloudformation", endpoint_url=stack.client.meta.endpoint_url).create_stack(**stack.request(of(R=role("ec2"))))
+    client = temporary.client("cloudformation", endpoint_url=stack.client.meta.endpoint_url)
+    stack.arn = client.create_stack(**stack.request(of(R=role("ec2"))))["StackId"]
     assert stack.wait() == "ROLLBACK_COMPLETE" and "security token" in stack.reasons()
