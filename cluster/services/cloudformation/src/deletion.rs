@@ -106,7 +106,7 @@ impl Worker {
         let Some(kind) = kinds::find(&self.resource.kind).filter(|_| !self.is_retained(&self.resource)) else {
             return self.set_status("DELETE_SKIPPED", "").await;
         };
-        self.set_status("DELETE_IN_PROGRESS", "").await?;
+        self.begin("DELETE_IN_PROGRESS").await?;
         match self.delete(kind).await {
             Ok(()) => self.set_status("DELETE_COMPLETE", "").await,
             Err(Stop::Failed(reason)) => self.fail("DELETE_FAILED", reason).await,

@@ -31,7 +31,7 @@ impl Worker {
     /// Records an update of nothing but the metadata, which the worker's details already have.
     pub async fn update_metadata(mut self, properties: Map<String, Value>) -> Result<(), Stop> {
         self.resource.properties = Value::Object(properties).to_string();
-        self.set_status("UPDATE_IN_PROGRESS", "").await?;
+        self.begin("UPDATE_IN_PROGRESS").await?;
         self.set_status("UPDATE_COMPLETE", "").await
     }
 }

@@ -42,7 +42,7 @@ impl Worker {
         // After an interrupted or failed attempt, the resource is somewhere between its old and its new properties.
         let is_partial = !resource.status.ends_with("_COMPLETE");
         self.begin_tagging();
-        self.set_status("UPDATE_IN_PROGRESS", "").await?;
+        self.begin("UPDATE_IN_PROGRESS").await?;
         let (mut is_changed, mut is_retagged, mut notice) = (is_partial, false, notice);
         // Tags are first, so that nothing has to be undone if the stack may not change them.
         let tagged = self.update_tags(kind, &comparison, &mut is_retagged).await;

@@ -87,6 +87,13 @@ impl Worker {
         self.ctx.require_format(&self.resource.kind).map_err(|e| Stop::Failed(e.message.into_owned()))
     }
 
+    /// Records the start of an update or a deletion, unless the previous leader has.
+    pub async fn begin(&mut self, status: &str) -> Result<(), Stop> {
+        let is_resumed =
+            self.resource.status == status && self.stack.details.get(&self.resource.suffix) == Some(&self.details);
+        if is_resumed { Ok(()) } else { self.set_status(status, "").await }
+    }
+
     /// Records the failure of the resource.
     pub async fn fail(&mut self, status: &str, reason: String) -> Result<(), Stop> {
         self.set_status(status, reason.clone()).await?;
