@@ -190,9 +190,9 @@ def load(client, name, keys):
         assert not answer["UnprocessedItems"]
 
 
-def retried(call):
+def retried(call, patience=PATIENCE):
     """What the official client does by itself: failovers may cost an attempt."""
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + patience
     while True:
         try:
             return call()

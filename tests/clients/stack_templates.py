@@ -57,6 +57,8 @@ class Stack:
 
     def remove(self) -> None:
         if outcome(self.client.describe_stacks, StackName=self.name) == "OK":
+            # A deleted stack is found only by its ARN, which a stack from a change set doesn't have here yet.
+            self.arn = self.client.describe_stacks(StackName=self.name)["Stacks"][0]["StackId"]
             assert self.delete() == "DELETE_COMPLETE", self.reasons()
 
     def describe(self) -> Json:

@@ -168,7 +168,9 @@ def test_every_type_has_a_case():
     assert len(kinds) + len(custom) == re.search(r"static KINDS: .*? = &\[(.*?)\];", code, re.DOTALL)[1].count("&")
     # These make no calls, and have their cases in test_stack_cdk.py.
     recorded = {"AWS::ECR::Repository", "AWS::Lambda::Function"}
-    assert kinds == set(SCHEMAS) == {one["Type"] for one, _ in RESOURCES.values()} | recorded
+    # These have handlers in place of calls, and test files of their own.
+    handled = {f"AWS::CloudFormation::{name}" for name in ("CustomResource", "Stack", "WaitCondition", "WaitConditionHandle")}
+    assert kinds == set(SCHEMAS) - handled == {one["Type"] for one, _ in RESOURCES.values()} | recorded
     assert set(DESCRIPTION_CALLS) == {logical for logical, (one, _) in RESOURCES.items() if description_of(one["Type"])}
 
 

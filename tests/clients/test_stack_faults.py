@@ -1,20 +1,23 @@
 """A nested stack is created, updated, rolled back and deleted while its leader fails at every step."""
 
+import functools
 import json
 
+import own_region
 import pytest
 from calls import until
 from ec2_lab import long_only
 from nested_stacks import CHILD, parent, upload
-from own_region import OwnRegion, retried
 
 TIMEOUT_S = 900
 CONTROL_NODES = ["control-node-a1", "control-node-b1", "control-node-c1"]
+# While each new leader dies at once, the region answers nothing until the operation has ended.
+retried = functools.partial(own_region.retried, patience=TIMEOUT_S)
 
 
 @pytest.fixture
 def region():
-    region = OwnRegion()
+    region = own_region.OwnRegion()
     yield region
     region.remove()
 

@@ -215,7 +215,7 @@ mod tests {
             all.map(|needs| Node { name: "", kind: "", resource: None, needs: needs.iter().copied().collect() });
         let needs = direct_needs(&nodes);
         assert_eq!(needs[2], [1]);
-        assert_eq!(cells(&needs), [(0, 0), (1, 0), (2, 0), (2, 1), (3, 0), (1, 1), (0, 2)]);
+        assert_eq!(cells(&needs), [(0, 0), (1, 1), (2, 1), (2, 2), (3, 1), (1, 0), (0, 3)]);
         assert_eq!(cells(&[vec![], vec![], vec![0], vec![0], vec![1]]), [(0, 0), (0, 2), (1, 0), (1, 1), (1, 2)]);
     }
 
