@@ -223,6 +223,8 @@ pub fn new_id() -> u128 {
 
 /// What CloudTrail calls resources: `service`, what stands before the name in their ARNs, and the type.
 const TYPES: &[(&str, &str, &str)] = &[
+    ("autoscaling", "autoScalingGroup", "AWS::AutoScaling::AutoScalingGroup"),
+    ("autoscaling", "launchConfiguration", "AWS::AutoScaling::LaunchConfiguration"),
     ("cloudformation", "stack", "AWS::CloudFormation::Stack"),
     ("cloudtrail", "trail", "AWS::CloudTrail::Trail"),
     ("cloudwatch", "alarm", "AWS::CloudWatch::Alarm"),
@@ -235,6 +237,7 @@ const TYPES: &[(&str, &str, &str)] = &[
     ("ec2", "instance", "AWS::EC2::Instance"),
     ("ec2", "internet-gateway", "AWS::EC2::InternetGateway"),
     ("ec2", "key-pair", "AWS::EC2::KeyPair"),
+    ("ec2", "launch-template", "AWS::EC2::LaunchTemplate"),
     ("ec2", "natgateway", "AWS::EC2::NatGateway"),
     ("ec2", "network-acl", "AWS::EC2::NetworkAcl"),
     ("ec2", "network-interface", "AWS::EC2::NetworkInterface"),
@@ -248,6 +251,10 @@ const TYPES: &[(&str, &str, &str)] = &[
     ("elasticache", "replicationgroup", "AWS::ElastiCache::ReplicationGroup"),
     ("elasticbeanstalk", "application", "AWS::ElasticBeanstalk::Application"),
     ("elasticbeanstalk", "environment", "AWS::ElasticBeanstalk::Environment"),
+    ("elasticloadbalancing", "listener", "AWS::ElasticLoadBalancingV2::Listener"),
+    ("elasticloadbalancing", "listener-rule", "AWS::ElasticLoadBalancingV2::ListenerRule"),
+    ("elasticloadbalancing", "loadbalancer", "AWS::ElasticLoadBalancingV2::LoadBalancer"),
+    ("elasticloadbalancing", "targetgroup", "AWS::ElasticLoadBalancingV2::TargetGroup"),
     ("iam", "group", "AWS::IAM::Group"),
     ("iam", "instance-profile", "AWS::IAM::InstanceProfile"),
     ("iam", "mfa", "AWS::IAM::VirtualMFADevice"),
@@ -289,6 +296,7 @@ pub fn resource_of(arn: &str) -> Option<(&'static str, &str)> {
     let (_, _, told) = TYPES.iter().find(|(of, before, _)| (*of, *before) == (service, kind))?;
     let name = match (service, kind) {
         ("dynamodb" | "cloudformation", _) => name.split('/').next()?,
+        ("elasticloadbalancing", _) => arn,
         // Their names have slashes.
         ("iam", "oidc-provider" | "saml-provider") | ("ssm" | "secretsmanager" | "kms", _) => name,
         _ => name.rsplit('/').next()?,

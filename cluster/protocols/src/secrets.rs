@@ -38,6 +38,8 @@ pub(crate) fn unmarked(service: &str) -> &'static [&'static str] {
         "ec2" => {
             &["GetConsoleOutputResult.Output", "InstanceAttribute.UserData", "ModifyInstanceAttributeRequest.UserData"]
         }
+        "autoscaling" => &["CreateLaunchConfigurationType.UserData", "LaunchConfiguration.UserData"],
+        "elbv2" => &["AuthenticateOidcActionConfig.ClientSecret"],
         // Environment variables and the database's password.
         "elasticbeanstalk" => &["ConfigurationOptionSetting.Value"],
         "elasticache" => &[

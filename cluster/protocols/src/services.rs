@@ -21,8 +21,9 @@ macro_rules! services {
 }
 
 services! {
-    "application-autoscaling" "cloudformation" "cloudtrail" "cloudwatch" "config" "dax" "dynamodb" "dynamodbstreams"
-    "ec2" "elasticache" "elasticbeanstalk" "iam" "inspector2" "kms" "rds" "s3" "secretsmanager" "sns" "ssm" "sts"
+    "application-autoscaling" "autoscaling" "cloudformation" "cloudtrail" "cloudwatch" "config" "dax" "dynamodb"
+    "dynamodbstreams" "ec2" "elasticache" "elasticbeanstalk" "elbv2" "iam" "inspector2" "kms" "rds" "s3"
+    "secretsmanager" "sns" "ssm" "sts"
 }
 
 impl Model {

@@ -1,0 +1,87 @@
+//! Load balancers with their listeners and rules.
+
+use breakwater_compute_contract::resource;
+use breakwater_types::AccountId;
+use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoadBalancer {
+    /// The hexadecimal digits that end its ARN.
+    pub id: String,
+    pub account: AccountId,
+    pub name: String,
+    pub vpc_id: String,
+    /// Whether only its VPC reaches it.
+    pub is_internal: bool,
+    /// One network interface in each of its zones, with its security groups. The zone's host runs a node on it.
+    pub interface_ids: Vec<String>,
+    pub listeners: Vec<Listener>,
+    pub idle_timeout_s: u32,
+    pub preserves_host_header: bool,
+    pub drops_invalid_headers: bool,
+    pub forwarded_for: ForwardedFor,
+}
+
+resource!(LoadBalancer, "load-balancer");
+
+/// What happens to the header `X-Forwarded-For`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ForwardedFor {
+    Append,
+    Preserve,
+    Remove,
+}
+
+/// It speaks HTTP.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Listener {
+    pub port: u16,
+    /// The first rule that matches applies. The last has no conditions.
+    pub rules: Vec<Rule>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rule {
+    /// All must match.
+    pub conditions: Vec<Condition>,
+    pub action: Action,
+}
+
+/// One of the values must match. Strings other than methods and header names may have the wildcards `*` and `?`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Condition {
+    Host(Vec<String>),
+    Path(Vec<String>),
+    Method(Vec<String>),
+    Header {
+        name: String,
+        values: Vec<String>,
+    },
+    /// Pairs of a key, if it matters, and a value.
+    Query(Vec<(Option<String>, String)>),
+    Source(Vec<IpNet>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Action {
+    /// The ids of target groups, with their weights.
+    Forward(Vec<(String, u16)>),
+    Redirect(Redirect),
+    FixedResponse {
+        status: u16,
+        content_type: Option<String>,
+        body: String,
+    },
+}
+
+/// The parts may have AWS's placeholders, as `#{host}`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Redirect {
+    pub status: u16,
+    pub protocol: String,
+    pub host: String,
+    pub port: String,
+    pub path: String,
+    pub query: String,
+}

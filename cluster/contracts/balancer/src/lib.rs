@@ -1,0 +1,9 @@
+//! The records and messages that Elastic Load Balancing shares with compute-nodes.
+//!
+//! Records are the desired state. They lie among EC2's, so a compute-node reads them through the same `View`.
+//!
+//! This crate must not: know AWS's API, or how a host runs a load balancer.
+
+pub mod balancers;
+pub mod names;
+pub mod targets;

@@ -1,0 +1,1 @@
+//! Elastic Beanstalk's platforms, options and source bundles.

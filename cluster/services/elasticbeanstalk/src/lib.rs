@@ -1,0 +1,3 @@
+//! Elastic Beanstalk.
+
+pub mod instance_protocol;
