@@ -13,6 +13,7 @@ import boto3
 import databases
 import psycopg
 import pytest
+from ec2_lab import long_only
 from own_region import FRONT, OwnRegion, wait_for
 from page_story import DOCS, pages, run_commands
 from subscribers import Subscriber, subscribe
@@ -91,6 +92,7 @@ def plant_in_databases(session, rds, planted):
     return ["replica", encrypted, plain]
 
 
+@long_only
 @pytest.mark.no_retry
 def test_the_disks_have_only_the_rows_of_an_unencrypted_database(region, session):
     names = "unencrypted row", "row", "statement", "small object", "large object", "message"

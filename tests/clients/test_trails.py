@@ -27,6 +27,7 @@ from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.exceptions import ClientError
 from calls import outcome
+from ec2_lab import long_only
 from identities import ONCE
 from own_region import DYNAMODB, FRONT, OwnRegion, create, wait_for
 from sessions import new_session
@@ -748,6 +749,7 @@ resource "aws_cloudtrail" "advanced" {
 """
 
 
+@long_only
 @pytest.mark.skipif(not (shutil.which("terraform") and PLUGINS.exists()), reason="no Terraform with the AWS provider here")
 def test_terraform_makes_changes_and_removes_trails_without_a_difference(region, trails):
     folder = region.directory / "terraform"
