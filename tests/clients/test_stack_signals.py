@@ -12,6 +12,7 @@ from botocore.exceptions import ClientError
 from calls import outcome, until
 from ec2_lab import BASE_IMAGE, FIRST_BOOT_TIMEOUT_S, Instance, long_only
 from identities import allow, name, policy
+from nested_stacks import upload
 from own_region import OwnRegion, retried
 from stack_templates import TIMEOUT_S, Stack, resource, role
 from subscribers import Subscriber, subscribe
@@ -242,6 +243,21 @@ def test_no_echo_data_reaches_only_other_resources(provider, stack, ssm):
     provider.handle("Delete", "one")
     assert stack.wait() == "DELETE_COMPLETE"
     assert "hunter2" not in str(stack.events())
+
+
+def test_no_echo_data_of_a_nested_stack_is_masked_in_its_parent(provider, stack, session):
+    s3, bucket = session.client("s3"), stack.name
+    s3.create_bucket(Bucket=bucket)
+    child = of({"Password": {"Fn::GetAtt": ["Thing", "Password"]}}, Thing=provider.resource())
+    nested = resource("CloudFormation::Stack", TemplateURL=upload(s3, bucket, "child.json", child))
+    begin(stack, of({"Password": {"Fn::GetAtt": ["Child", "Outputs.Password"]}}, Child=nested))
+    provider.handle("Create", new_id="one", NoEcho=True, Data={"Password": "hunter2"})
+    assert (stack.wait(), outputs(stack)) == ("CREATE_COMPLETE", {"Password": "****"})
+    stack.client.delete_stack(StackName=stack.arn)
+    provider.handle("Delete", "one")
+    assert stack.wait() == "DELETE_COMPLETE"
+    s3.delete_object(Bucket=bucket, Key="child.json")
+    s3.delete_bucket(Bucket=bucket)
 
 
 def test_a_function_as_provider_is_refused_before_the_stack_exists(stack):

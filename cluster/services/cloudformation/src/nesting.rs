@@ -112,7 +112,19 @@ fn failed(e: AwsError) -> Stop {
     Stop::Failed(status_reason(&KIND, &e))
 }
 
-fn attributes(child: &Stack) -> Value {
+/// Returns the nested stack's outputs, and records the values in them that must be masked in the parent too.
+fn attributes(worker: &mut Worker, child: &Stack) -> Value {
+    // Other resources have the previous values until they are updated too, or after a rollback.
+    let previous = &worker.resource.attributes;
+    let previous: Vec<String> =
+        serde_json::from_str::<Properties>(previous).unwrap_or_default().values().filter_map(text).collect();
+    let secrets = &mut worker.details.secrets;
+    secrets.retain(|secret| previous.iter().any(|value| value.contains(secret)));
+    for secret in child.no_echo_values() {
+        if child.outputs.iter().any(|output| output.value.contains(&secret)) && !secrets.contains(&secret) {
+            secrets.push(secret);
+        }
+    }
     child.outputs.iter().map(|output| (format!("Outputs.{}", output.name), output.value.as_str())).collect()
 }
 
@@ -135,18 +147,18 @@ fn not_successful(child: &Stack, verb: &str) -> Stop {
     ))
 }
 
-async fn roll_back(worker: &Worker) -> Result<Value, Stop> {
+async fn roll_back(worker: &mut Worker) -> Result<Value, Stop> {
     loop {
         let mut child = settled(worker).await?;
-        let (stack, parent) = (&mut child.record, &worker.stack);
+        let (stack, parent) = (&mut child.record, worker.stack.clone());
         match stack.status.as_str() {
             // The failed update didn't change it.
-            _ if !stack.update.is_part_of_parents => return Ok(attributes(stack)),
+            _ if !stack.update.is_part_of_parents => return Ok(attributes(worker, stack)),
             "UPDATE_COMPLETE_CLEANUP_IN_PROGRESS" => stack.start_rollback(),
             "UPDATE_ROLLBACK_FAILED" if stack.update.continuations < parent.update.continuations => {
                 stack.status = "UPDATE_ROLLBACK_IN_PROGRESS".to_owned();
             }
-            "UPDATE_ROLLBACK_COMPLETE_CLEANUP_IN_PROGRESS" => return Ok(attributes(stack)),
+            "UPDATE_ROLLBACK_COMPLETE_CLEANUP_IN_PROGRESS" => return Ok(attributes(worker, stack)),
             _ => return Err(not_successful(stack, "rolled back")),
         }
         stack.reason = "Initiated by parent stack".to_owned();
@@ -176,7 +188,7 @@ impl Handler for NestedStack {
             }
             let child = settled(worker).await?.record;
             if child.status == "CREATE_COMPLETE" {
-                Ok(attributes(&child))
+                Ok(attributes(worker, &child))
             } else {
                 Err(not_successful(&child, "created"))
             }
@@ -191,12 +203,15 @@ impl Handler for NestedStack {
             let input = request(worker, &worker.resource.physical, &comparison.new.effective);
             let receipt = [worker.receipt_key(), format!("/{}", worker.stack.started_unix_ms).into_bytes()].concat();
             match worker.client.call_once(&receipt, KIND.service, "UpdateStack", input).await {
-                Err(e) if e.message == NO_CHANGES => return Ok(attributes(&settled(worker).await?.record)),
+                Err(e) if e.message == NO_CHANGES => {
+                    let child = settled(worker).await?.record;
+                    return Ok(attributes(worker, &child));
+                }
                 result => result.map_err(failed)?,
             };
             let child = settled(worker).await?.record;
             match child.status.as_str() {
-                "UPDATE_COMPLETE_CLEANUP_IN_PROGRESS" => Ok(attributes(&child)),
+                "UPDATE_COMPLETE_CLEANUP_IN_PROGRESS" => Ok(attributes(worker, &child)),
                 _ => Err(not_successful(&child, "updated")),
             }
         })

@@ -94,7 +94,7 @@ impl Statement {
 }
 
 fn parse(text: &str) -> Result<Policy, String> {
-    let policy: Policy = serde_json::from_str(text).map_err(|e| e.to_string())?;
+    let policy: Policy = serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|e| e.to_string())?;
     match policy.statement.all().iter().position(|statement| !statement.is_valid()) {
         Some(index) => Err(format!("statement {} has an invalid action or resource", index + 1)),
         None => Ok(policy),
