@@ -224,7 +224,9 @@ impl Execution {
         // A resumed creation must not update what it has just created. A failing build must reach the dependents that
         // the previous leader began.
         let may_force = self.stack.status != "CREATE_IN_PROGRESS" && !self.stack.is_importing() && !is_failing;
-        let is_forced = kind.is_always_updated() && may_force;
+        let details = same_type.and_then(|index| self.stack.details.get(&self.stack.resources[index].suffix));
+        let was_forced = details.is_some_and(|details| details.completed_in == Some(self.stack.phase()));
+        let is_forced = kind.is_always_updated() && may_force && !was_forced;
         let is_retagged = same_type.is_some_and(|index| self.stack.must_retag(kind, &self.stack.resources[index]));
         let needs_no_call = is_complete && !has_changes && !is_forced && !is_retagged;
         let has_new_metadata = same_type

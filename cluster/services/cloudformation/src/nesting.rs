@@ -112,8 +112,9 @@ fn failed(e: AwsError) -> Stop {
     Stop::Failed(status_reason(&KIND, &e))
 }
 
-/// Returns the nested stack's outputs, and records the values in them that must be masked in the parent too.
-fn attributes(worker: &mut Worker, child: &Stack) -> Value {
+/// Records that the nested stack is complete, and which values of its outputs the parent must mask. Returns the outputs.
+fn complete(worker: &mut Worker, child: &Stack) -> Value {
+    worker.details.completed_in = Some(worker.stack.phase());
     // Other resources have the previous values until they are updated too, or after a rollback.
     let previous = &worker.resource.attributes;
     let previous: Vec<String> =
@@ -153,12 +154,12 @@ async fn roll_back(worker: &mut Worker) -> Result<Value, Stop> {
         let (stack, parent) = (&mut child.record, worker.stack.clone());
         match stack.status.as_str() {
             // The failed update didn't change it.
-            _ if !stack.update.is_part_of_parents => return Ok(attributes(worker, stack)),
+            _ if !stack.update.is_part_of_parents => return Ok(complete(worker, stack)),
             "UPDATE_COMPLETE_CLEANUP_IN_PROGRESS" => stack.start_rollback(),
             "UPDATE_ROLLBACK_FAILED" if stack.update.continuations < parent.update.continuations => {
                 stack.status = "UPDATE_ROLLBACK_IN_PROGRESS".to_owned();
             }
-            "UPDATE_ROLLBACK_COMPLETE_CLEANUP_IN_PROGRESS" => return Ok(attributes(worker, stack)),
+            "UPDATE_ROLLBACK_COMPLETE_CLEANUP_IN_PROGRESS" => return Ok(complete(worker, stack)),
             _ => return Err(not_successful(stack, "rolled back")),
         }
         stack.reason = "Initiated by parent stack".to_owned();
@@ -188,7 +189,7 @@ impl Handler for NestedStack {
             }
             let child = settled(worker).await?.record;
             if child.status == "CREATE_COMPLETE" {
-                Ok(attributes(worker, &child))
+                Ok(complete(worker, &child))
             } else {
                 Err(not_successful(&child, "created"))
             }
@@ -205,13 +206,13 @@ impl Handler for NestedStack {
             match worker.client.call_once(&receipt, KIND.service, "UpdateStack", input).await {
                 Err(e) if e.message == NO_CHANGES => {
                     let child = settled(worker).await?.record;
-                    return Ok(attributes(worker, &child));
+                    return Ok(complete(worker, &child));
                 }
                 result => result.map_err(failed)?,
             };
             let child = settled(worker).await?.record;
             match child.status.as_str() {
-                "UPDATE_COMPLETE_CLEANUP_IN_PROGRESS" => Ok(attributes(worker, &child)),
+                "UPDATE_COMPLETE_CLEANUP_IN_PROGRESS" => Ok(complete(worker, &child)),
                 _ => Err(not_successful(&child, "updated")),
             }
         })

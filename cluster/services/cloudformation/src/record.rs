@@ -201,6 +201,8 @@ pub struct ResourceDetails {
     pub wait: Wait,
     /// The values of its attributes that must be masked.
     pub secrets: Vec<String>,
+    /// The [`Stack::phase`] in which a nested stack was last created, updated or rolled back.
+    pub completed_in: Option<(i64, bool)>,
 }
 
 /// Fields may be added at the end only.
@@ -265,6 +267,11 @@ impl Stack {
     /// Whether an update is being rolled back.
     pub fn is_rollback(&self) -> bool {
         self.status == "UPDATE_ROLLBACK_IN_PROGRESS"
+    }
+
+    /// Identifies an operation, and tells an update from its rollback.
+    pub fn phase(&self) -> (i64, bool) {
+        (self.started_unix_ms, self.is_rollback())
     }
 
     /// Whether the creation has taken longer than its `TimeoutInMinutes`.
