@@ -209,7 +209,7 @@ type Change<'c> = dyn FnMut(&mut Store<'_>) -> Result<(), AwsError> + Send + 'c;
 impl Context {
     /// Returns a store that has every change that was committed before the call.
     #[boxed]
-    pub(crate) async fn read<'c>(&'c self, account: &AccountId, deadline: Instant) -> Result<Store<'c>, AwsError> {
+    pub async fn read<'c>(&'c self, account: &AccountId, deadline: Instant) -> Result<Store<'c>, AwsError> {
         if self.platform.formats.active() < formats::RECOVERY {
             return Err(AwsError::unavailable("EC2 is available once all nodes are upgraded"));
         }
@@ -232,7 +232,7 @@ impl Context {
 
     /// Commits what `change` writes. It runs again after a concurrent change, so it must have no other effect.
     /// Operations use [`crate::operation::Invocation::transact`], which adds their audit event.
-    pub(crate) async fn transact<T: Send>(
+    pub async fn transact<T: Send>(
         &self,
         account: &AccountId,
         deadline: Instant,

@@ -1,5 +1,6 @@
 //! Network interfaces.
 
+use super::balancer_interfaces::{BalancerInterface, REQUESTER, is_balancer_role, is_of_balancer};
 use super::{Attribute, VPC_KEY, cidr, elastic_addresses, excerpt, flag, given, instance_interfaces, quotas, region};
 use super::{required, resolve_groups, subnets, tag_list, target};
 use crate::errors::{invalid_combination, invalid_value, unsupported};
@@ -149,6 +150,7 @@ pub fn new(
 /// Its Elastic address stays allocated.
 pub fn delete(store: &mut Store<'_>, id: &str) -> Result<(), AwsError> {
     elastic_addresses::remove_from_interface(store, id)?;
+    store.delete::<BalancerInterface>(id);
     store.delete::<InterfaceDetails>(id);
     store.delete::<NetworkInterface>(id);
     Ok(())
@@ -210,6 +212,11 @@ fn describe(store: &Store<'_>, interface: &NetworkInterface) -> Result<Value, Aw
     description["AvailabilityZone"] = json!(store.zone_name(&interface.zone));
     description["AvailabilityZoneId"] = json!(region::zone_id(store, &interface.zone));
     description["RequesterManaged"] = json!(store.get::<InterfaceDetails>(&interface.id)?.is_of_nat_gateway);
+    if is_of_balancer(store, &interface.id)? {
+        description["RequesterManaged"] = json!(true);
+        description["RequesterId"] = json!(REQUESTER);
+        description["Attachment"]["InstanceOwnerId"] = json!(REQUESTER);
+    }
     description["TagSet"] = tag_list(store, &interface.id)?;
     if let Some(instance_id) = &interface.instance_id {
         description["Attachment"]["InstanceId"] = json!(instance_id);
@@ -277,7 +284,13 @@ impl Ec2Operation for CreateNetworkInterface {
         op.transact(|store| {
             let subnet: Subnet = store.get(&request.subnet_id)?;
             let group_ids = resolve_groups(store, &subnet.vpc_id, &request.groups, &[])?;
-            let (interface, details) = new(store, &subnet, private_address, group_ids, request.description.clone())?;
+            let (interface, mut details) =
+                new(store, &subnet, private_address, group_ids, request.description.clone())?;
+            if is_balancer_role(op.call) {
+                details.attach(store.now_unix_ms, false);
+                let (id, description) = (interface.id.clone(), request.description.clone());
+                store.put(&BalancerInterface { id, account: store.account(), description })?;
+            }
             store.create(&interface)?;
             store.put(&details)?;
             Ok(json!({"NetworkInterface": describe(store, &interface)?, "ClientToken": op.client_token()}))
@@ -300,7 +313,7 @@ impl Ec2Operation for DeleteNetworkInterface {
     async fn handle(op: &Invocation<'_>, request: &DeleteRequest) -> Result<Value, AwsError> {
         let id = &request.network_interface_id;
         op.transact(|store| {
-            if load(store, id)?.1.attachment.is_some() {
+            if load(store, id)?.1.attachment.is_some() && !(is_balancer_role(op.call) && is_of_balancer(store, id)?) {
                 return Err(in_use(id));
             }
             delete(store, id).map(|()| done())
@@ -464,6 +477,13 @@ impl Ec2Operation for ModifyNetworkInterfaceAttribute {
     }
 
     async fn handle(op: &Invocation<'_>, request: &ModifyRequest) -> Result<Value, AwsError> {
-        op.transact(|store| modify(store, request).map(|()| done())).await
+        op.transact(|store| {
+            if is_of_balancer(store, &request.network_interface_id)? && !is_balancer_role(op.call) {
+                let message = "The interface of a load balancer cannot be modified.";
+                return Err(AwsError::client("OperationNotPermitted", message));
+            }
+            modify(store, request).map(|()| done())
+        })
+        .await
     }
 }

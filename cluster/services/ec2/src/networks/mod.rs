@@ -16,6 +16,7 @@ macro_rules! vpc_operation {
 }
 
 mod acls;
+mod balancer_interfaces;
 mod cidr;
 mod default_vpc;
 mod dhcp_options;
@@ -35,6 +36,7 @@ mod rules;
 mod subnets;
 mod vpcs;
 
+pub use balancer_interfaces::{BalancerInterface, balancer_role_arn};
 pub use default_vpc::{default_subnets, initialize, is_initialized};
 pub use groups::resolve_groups;
 pub use instance_interfaces::{
