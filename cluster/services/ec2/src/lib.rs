@@ -16,7 +16,6 @@ mod handler;
 mod images;
 mod instances;
 mod kinds;
-mod launch_templates;
 mod networks;
 mod operation;
 mod snapshots;
@@ -25,7 +24,6 @@ mod tags;
 mod volumes;
 
 pub use context::{Context, Parts, Roles, Settings};
-pub use launch_templates::merge_launch_template;
 pub use networks::{BalancerInterface, balancer_role_arn};
 pub use store::{Store, VERSION_KEY};
 
@@ -46,7 +44,6 @@ type Operations = &'static [OperationEntry<Context>];
 const GROUPS: &[Operations] = &[
     tags::OPERATIONS,
     instances::OPERATIONS,
-    launch_templates::OPERATIONS,
     networks::OPERATIONS,
     volumes::OPERATIONS,
     snapshots::OPERATIONS,
