@@ -170,7 +170,7 @@ def test_every_type_has_a_case():
     recorded = {"AWS::ECR::Repository", "AWS::Lambda::Function"}
     # These have handlers in place of calls, and test files of their own.
     handled = {f"AWS::CloudFormation::{name}" for name in ("CustomResource", "Stack", "WaitCondition", "WaitConditionHandle")}
-    assert kinds == set(SCHEMAS) - handled == {one["Type"] for one, _ in RESOURCES.values()} | recorded
+    assert kinds == set(SCHEMAS) == {one["Type"] for one, _ in RESOURCES.values()} | recorded | handled
     assert set(DESCRIPTION_CALLS) == {logical for logical, (one, _) in RESOURCES.items() if description_of(one["Type"])}
 
 
