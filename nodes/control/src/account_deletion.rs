@@ -3,8 +3,10 @@
 //! An account's keys have its id as one path segment. Access keys are looked up by their own id, so they have the
 //! account in their value. The account's marker is deleted last, so an interrupted deletion can be repeated.
 
+use breakwater_balancer_contract::names::{self, DnsName};
 use breakwater_dynamodb::tables::{TableRecord, TableStatus};
 use breakwater_iam::credentials;
+use breakwater_meta::records::from_stored;
 use breakwater_meta::{Compare, Entry, MetaClient, MetaError, Op, RangeRequest, Txn};
 use breakwater_node::Pages;
 use breakwater_types::AccountId;
@@ -28,6 +30,11 @@ const DELETE_TIMEOUT: Duration = Duration::from_secs(4);
 fn removal(entry: &Entry, account: &AccountId) -> Option<Result<Op, String>> {
     if credentials::is_access_key(&entry.key) {
         let owner = credentials::account_of(&entry.value).ok()?;
+        return (owner == *account).then(|| Ok(Op::Delete { key: entry.key.to_vec() }));
+    }
+    // A name is looked up by its address, so it too has the account in its value.
+    if entry.key.starts_with(names::PREFIX.as_bytes()) {
+        let owner = from_stored::<DnsName>(&entry.value).ok()?.account;
         return (owner == *account).then(|| Ok(Op::Delete { key: entry.key.to_vec() }));
     }
     if !belongs_to(&entry.key, account) || credentials::is_mark(&entry.key) {

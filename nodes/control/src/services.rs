@@ -35,6 +35,7 @@ pub static SERVICES: &[&dyn Covered] = &[
     &breakwater_elasticache::SERVICE,
     &breakwater_dax::SERVICE,
     &breakwater_ec2::SERVICE,
+    &breakwater_elasticloadbalancing::SERVICE,
     &breakwater_sns::SERVICE,
     &breakwater_s3::SERVICE,
     &breakwater_config::SERVICE,
@@ -80,6 +81,7 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
         metric_replicas: control.clone(),
     };
     let (ec2, compute) = breakwater_ec2::start(platform, settings.ec2.clone(), parts);
+    breakwater_elasticloadbalancing::start(platform, ec2.clone(), control.clone());
     let (iam, first_account) = (node.guard.mirror().clone(), common.account.clone());
     let instance_role = Box::new(move |instance: &_| roles.principal(instance));
     breakwater_ssm::start(

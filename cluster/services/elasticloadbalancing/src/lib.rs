@@ -1,1 +1,121 @@
-//! Application load balancers.
+//! Elastic Load Balancing, version 2: application load balancers.
+//!
+//! The records are stored among EC2's and changed in its transactions, because they depend on its subnets and
+//! instances. Each transaction also updates what hosts read (`breakwater-balancer-contract`): see [`publishing`].
+//!
+//! This crate must not: know how a host runs a load balancer.
+//!
+//! Start reading at [`records`].
+
+mod actions;
+mod attributes;
+mod balancers;
+mod conditions;
+mod context;
+mod errors;
+mod health;
+mod health_checks;
+mod limits;
+mod listeners;
+mod networking;
+mod nodes;
+mod publishing;
+mod records;
+mod rules;
+mod tags;
+mod target_groups;
+mod targets;
+mod tasks;
+
+pub use context::Context;
+pub use health::TargetHealth;
+
+use breakwater_aws::{AwsError, OperationEntry, Protocol, Service};
+use breakwater_metrics::{Batcher, MetricSender};
+use breakwater_resources::{Api, Paging, Platform, Tagging, count_operations, join_operations};
+use breakwater_types::NodeName;
+use serde::Deserialize;
+use serde_json::Value;
+use std::sync::Arc;
+
+const API: Api = Api {
+    invalid: errors::invalid,
+    tagging: Tagging {
+        add: "AddTags",
+        remove: "RemoveTags",
+        list: "DescribeTags",
+        condition_key: Some("elasticloadbalancing:ResourceTag/${TagKey}"),
+        too_many_code: Some("TooManyTags"),
+        ..Tagging::DEFAULT
+    },
+    paging: Paging { token: "NextMarker", size_max: 400, ..Paging::DEFAULT },
+    ..Api::new("elasticloadbalancing")
+};
+
+/// The condition key that limits AddTags to the creation of a resource.
+const CREATE_ACTION_KEY: &str = "elasticloadbalancing:CreateAction";
+
+type Operations = &'static [OperationEntry<Context>];
+
+const GROUPS: &[Operations] = &[
+    balancers::OPERATIONS,
+    networking::OPERATIONS,
+    listeners::OPERATIONS,
+    rules::OPERATIONS,
+    target_groups::OPERATIONS,
+    targets::OPERATIONS,
+    tags::OPERATIONS,
+    limits::OPERATIONS,
+];
+
+static OPERATIONS: [OperationEntry<Context>; count_operations(GROUPS)] = join_operations(GROUPS);
+
+pub static SERVICE: Service<Context> = Service {
+    name: "elasticloadbalancing",
+    global: false,
+    target_prefix: "",
+    model_namespace: "",
+    protocol: Protocol::Model("elbv2"),
+    operations: &OPERATIONS,
+    missing: &[],
+};
+
+/// `metric_replicas` are the nodes that store metrics.
+pub fn start(
+    platform: &Arc<Platform>,
+    ec2: Arc<breakwater_ec2::Context>,
+    metric_replicas: Vec<NodeName>,
+) -> Arc<Context> {
+    let ctx = Arc::new(Context::new(platform.clone(), ec2));
+    let batcher = Batcher::start(MetricSender::new(platform.transport.clone(), metric_replicas));
+    platform.tasks.spawn(tasks::ReconcileInterfaces(ctx.clone()));
+    platform.tasks.spawn(tasks::ActivateBalancers(ctx.clone()));
+    platform.tasks.spawn(tasks::ReconcileTargets(ctx.clone()));
+    platform.tasks.spawn(tasks::FinishDraining(ctx.clone()));
+    platform.tasks.spawn(tasks::PublishHostCounts { ctx: ctx.clone(), batcher });
+    platform.mount(&SERVICE, &ctx);
+    ctx
+}
+
+/// The members of a request that select a page.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct PageRequest {
+    marker: Option<String>,
+    page_size: Option<usize>,
+}
+
+impl PageRequest {
+    /// Returns one page of descriptions under `member`, in the order of their unique sort keys.
+    fn respond(&self, member: &str, mut all: Vec<(String, Value)>) -> Result<Value, AwsError> {
+        all.sort_by(|a, b| a.0.cmp(&b.0));
+        all.dedup_by(|a, b| a.0 == b.0);
+        let page = API.page(all, given(&self.marker), self.page_size)?;
+        Ok(API.page_response(member, page, |description| description))
+    }
+}
+
+/// Some clients send an empty string for a member that isn't set.
+fn given(member: &Option<String>) -> Option<&str> {
+    member.as_deref().filter(|text| !text.is_empty())
+}

@@ -1,0 +1,121 @@
+//! The health check settings of a target group.
+
+use crate::errors::{excerpt, invalid, unsupported};
+use crate::given;
+use breakwater_aws::AwsError;
+use breakwater_balancer_contract::targets::HealthCheck;
+use serde::Deserialize;
+use std::ops::RangeInclusive;
+
+const STATUSES: RangeInclusive<u16> = 200..=499;
+const STATUS_RANGES_MAX: usize = 300;
+const TRAFFIC_PORT: &str = "traffic-port";
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Matcher {
+    http_code: Option<String>,
+    grpc_code: Option<String>,
+}
+
+/// The members that CreateTargetGroup and ModifyTargetGroup share. The model limits the numbers.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct CheckRequest {
+    health_check_protocol: Option<String>,
+    health_check_port: Option<String>,
+    health_check_enabled: Option<bool>,
+    health_check_path: Option<String>,
+    health_check_interval_seconds: Option<u32>,
+    health_check_timeout_seconds: Option<u32>,
+    healthy_threshold_count: Option<u32>,
+    unhealthy_threshold_count: Option<u32>,
+    matcher: Matcher,
+}
+
+pub fn defaults() -> HealthCheck {
+    HealthCheck {
+        path: "/".to_owned(),
+        port: None,
+        interval_s: 30,
+        timeout_s: 5,
+        healthy_threshold: 5,
+        unhealthy_threshold: 2,
+        statuses: vec![(200, 200)],
+    }
+}
+
+/// Reads a list such as `200,300-399`.
+fn parse_statuses(text: &str) -> Option<Vec<(u16, u16)>> {
+    let status = |text: &str| text.trim().parse().ok().filter(|status| STATUSES.contains(status));
+    let range = |text: &str| {
+        let (first, last) = text.split_once('-').unwrap_or((text, text));
+        status(first).zip(status(last)).filter(|(first, last)| first <= last)
+    };
+    text.splitn(STATUS_RANGES_MAX, ',').map(range).collect()
+}
+
+pub fn describe_statuses(check: &HealthCheck) -> String {
+    let range = |(first, last): &(u16, u16)| if first == last { first.to_string() } else { format!("{first}-{last}") };
+    check.statuses.iter().map(range).collect::<Vec<_>>().join(",")
+}
+
+pub fn describe_port(check: &HealthCheck) -> String {
+    check.port.map_or_else(|| TRAFFIC_PORT.to_owned(), |port| port.to_string())
+}
+
+impl CheckRequest {
+    pub fn apply(&self, mut check: HealthCheck) -> Result<HealthCheck, AwsError> {
+        if self.health_check_enabled == Some(false) {
+            return Err(invalid("Health checks must be enabled for target groups with target type 'instance' or 'ip'"));
+        }
+        if let Some(protocol) = given(&self.health_check_protocol).filter(|protocol| *protocol != "HTTP") {
+            return Err(unsupported(&format!("{protocol} health checks")));
+        }
+        if given(&self.matcher.grpc_code).is_some() {
+            return Err(unsupported("gRPC"));
+        }
+        if let Some(text) = given(&self.matcher.http_code) {
+            let message = || format!("Health check matcher HTTP code '{}' must be within '200-499'", excerpt(text));
+            check.statuses = parse_statuses(text).ok_or_else(|| invalid(message()))?;
+        }
+        if let Some(text) = given(&self.health_check_port) {
+            check.port = text.parse().ok().filter(|port| *port > 0);
+            if check.port.is_none() && text != TRAFFIC_PORT {
+                return Err(invalid(format!("The health check port must be '{TRAFFIC_PORT}' or between 1 and 65535")));
+            }
+        }
+        if let Some(path) = given(&self.health_check_path) {
+            if !path.starts_with('/') || !path.chars().all(|c| c.is_ascii_graphic()) {
+                return Err(invalid(format!(
+                    "Health check path '{}' must begin with a '/' character and can only contain printable ASCII \
+                     characters, without spaces",
+                    excerpt(path)
+                )));
+            }
+            path.clone_into(&mut check.path);
+        }
+        check.interval_s = self.health_check_interval_seconds.unwrap_or(check.interval_s);
+        check.timeout_s = self.health_check_timeout_seconds.unwrap_or(check.timeout_s);
+        check.healthy_threshold = self.healthy_threshold_count.unwrap_or(check.healthy_threshold);
+        check.unhealthy_threshold = self.unhealthy_threshold_count.unwrap_or(check.unhealthy_threshold);
+        if check.timeout_s >= check.interval_s {
+            return Err(invalid("Health check interval must be greater than the timeout."));
+        }
+        Ok(check)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_matcher_lists_statuses_and_ranges() {
+        let check = HealthCheck { statuses: parse_statuses("200,300-399").unwrap(), ..defaults() };
+        assert_eq!((&check.statuses[..], &*describe_statuses(&check)), (&[(200, 200), (300, 399)][..], "200,300-399"));
+        for text in ["199", "500", "200,", "300-200", "200-300-400", "ok", &["200"; 301].join(",")] {
+            assert_eq!(parse_statuses(text), None, "{text}");
+        }
+    }
+}

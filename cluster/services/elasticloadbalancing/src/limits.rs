@@ -1,0 +1,66 @@
+//! AWS's default quotas, which can't be raised.
+
+use crate::{Context, Operations, PageRequest};
+use breakwater_aws::{Access, AwsError, Call};
+use breakwater_resources::{ResourceOperation, operation, resource_entry};
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+pub const OPERATIONS: Operations = &[resource_entry::<DescribeAccountLimits>()];
+
+pub struct Limit {
+    name: &'static str,
+    max: usize,
+    error_code: &'static str,
+}
+
+const fn limit(name: &'static str, max: usize, error_code: &'static str) -> Limit {
+    Limit { name, max, error_code }
+}
+
+pub const BALANCERS: Limit = limit("application-load-balancers", 50, "TooManyLoadBalancers");
+pub const TARGET_GROUPS: Limit = limit("target-groups", 3_000, "TooManyTargetGroups");
+pub const LISTENERS: Limit = limit("listeners-per-application-load-balancer", 50, "TooManyListeners");
+pub const RULES: Limit = limit("rules-per-application-load-balancer", 100, "TooManyRules");
+pub const GROUPS_PER_BALANCER: Limit =
+    limit("target-groups-per-application-load-balancer", 100, "TooManyUniqueTargetGroupsPerLoadBalancer");
+pub const GROUPS_PER_ACTION: Limit =
+    limit("target-groups-per-action-on-application-load-balancer", 5, "ValidationError");
+pub const TARGETS_PER_BALANCER: Limit = limit("targets-per-application-load-balancer", 1_000, "TooManyTargets");
+pub const TARGETS_PER_GROUP: Limit = limit("targets-per-target-group", 1_000, "TooManyTargets");
+pub const CONDITION_VALUES: Limit = limit("condition-values-per-alb-rule", 5, "ValidationError");
+pub const CONDITION_WILDCARDS: Limit = limit("condition-wildcards-per-alb-rule", 6, "ValidationError");
+
+const ALL: [Limit; 10] = [
+    BALANCERS,
+    TARGET_GROUPS,
+    LISTENERS,
+    RULES,
+    GROUPS_PER_BALANCER,
+    GROUPS_PER_ACTION,
+    TARGETS_PER_BALANCER,
+    TARGETS_PER_GROUP,
+    CONDITION_VALUES,
+    CONDITION_WILDCARDS,
+];
+
+impl Limit {
+    pub fn check(&self, count: usize) -> Result<(), AwsError> {
+        let Limit { name, max, error_code } = *self;
+        if count > max {
+            return Err(AwsError::client(error_code, format!("The quota '{name}' of {max} would be exceeded")));
+        }
+        Ok(())
+    }
+}
+
+struct DescribeAccountLimits;
+
+impl ResourceOperation for DescribeAccountLimits {
+    operation!(DescribeAccountLimits, PageRequest, Access::Read);
+
+    async fn handle(_ctx: &Arc<Context>, _call: &Call, request: PageRequest) -> Result<Value, AwsError> {
+        let describe = |Limit { name, max, .. }| (name.to_owned(), json!({"Name": name, "Max": max.to_string()}));
+        request.respond("Limits", ALL.map(describe).into())
+    }
+}

@@ -1,0 +1,144 @@
+//! Derives the records that hosts read from the service's own, and from EC2's instances and interfaces.
+
+use crate::attributes as keys;
+use crate::networking;
+use crate::records::{Balancer, Listener, Registration, Rule, TargetGroup, TargetType, is_below, short_id};
+use breakwater_aws::AwsError;
+use breakwater_balancer_contract::balancers::{self, ForwardedFor};
+use breakwater_balancer_contract::targets::{self, Algorithm};
+use breakwater_compute_contract::Resource;
+use breakwater_compute_contract::instances::{Instance, InstanceState};
+use breakwater_ec2::Store;
+use std::collections::BTreeMap;
+
+/// Whether a registered target gets requests.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Usage {
+    InUse,
+    GroupNotInUse,
+    ZoneNotEnabled,
+    Stopped,
+    Terminated,
+}
+
+pub fn usage(
+    store: &Store<'_>,
+    group: &TargetGroup,
+    balancer: Option<&Balancer>,
+    registration: &Registration,
+) -> Result<Usage, AwsError> {
+    if group.target_type == TargetType::Instance {
+        match store.find::<Instance>(&registration.target.id)?.map(|instance| instance.state) {
+            None | Some(InstanceState::ShuttingDown | InstanceState::Terminated) => return Ok(Usage::Terminated),
+            Some(InstanceState::Stopping | InstanceState::Stopped) => return Ok(Usage::Stopped),
+            Some(InstanceState::Pending | InstanceState::Running) => {}
+        }
+    }
+    Ok(match (balancer, &registration.zone) {
+        (None, _) => Usage::GroupNotInUse,
+        (Some(balancer), Some(zone)) if balancer.subnets.iter().all(|(own, _)| own != zone) => Usage::ZoneNotEnabled,
+        (Some(_), _) => Usage::InUse,
+    })
+}
+
+/// Brings an account's derived records up to date, and removes the targets that are gone. It writes only what differs.
+pub fn publish(store: &mut Store<'_>) -> Result<(), AwsError> {
+    let (balancers, listeners, mut rules) = (store.all::<Balancer>()?, store.all::<Listener>()?, store.all::<Rule>()?);
+    rules.sort_by_key(Rule::rank);
+    let for_hosts = balancers.iter().map(|balancer| balancer_for_hosts(store, balancer, &listeners, &rules));
+    let for_hosts = for_hosts.collect::<Result<_, _>>()?;
+    replace_all::<balancers::LoadBalancer>(store, for_hosts)?;
+
+    let uses = rules.iter().flat_map(|rule| rule.action.group_ids().map(|id| (id, rule.balancer_id())));
+    let users: BTreeMap<&str, &str> = uses.collect();
+    let mut for_hosts = Vec::new();
+    for stored in store.all::<TargetGroup>()? {
+        let balancer = users.get(&*stored.id).and_then(|id| balancers.iter().find(|balancer| balancer.id == *id));
+        let balancer_id = balancer.map(|balancer| balancer.id.clone());
+        let mut group = TargetGroup { balancer_id, registrations: Vec::new(), ..stored.clone() };
+        let mut in_use = Vec::new();
+        for registration in &stored.registrations {
+            match usage(store, &stored, balancer, registration)? {
+                Usage::InUse => in_use.push(registration.target.clone()),
+                // Another interface may get its address.
+                Usage::Terminated => continue,
+                // It has no requests to wait for.
+                _ if registration.is_draining() => continue,
+                Usage::GroupNotInUse | Usage::ZoneNotEnabled | Usage::Stopped => {}
+            }
+            group.registrations.push(registration.clone());
+        }
+        if group != stored {
+            store.put(&group)?;
+        }
+        if balancer.is_some() {
+            for_hosts.push(group_for_hosts(group, in_use));
+        }
+    }
+    replace_all(store, for_hosts)
+}
+
+fn replace_all<R: Resource + PartialEq>(store: &mut Store<'_>, desired: Vec<R>) -> Result<(), AwsError> {
+    let mut current: BTreeMap<String, R> =
+        store.all::<R>()?.into_iter().map(|one| (one.id().to_owned(), one)).collect();
+    for record in desired {
+        if current.remove(record.id()).as_ref() != Some(&record) {
+            store.put(&record)?;
+        }
+    }
+    for id in current.keys() {
+        store.delete::<R>(id);
+    }
+    Ok(())
+}
+
+fn balancer_for_hosts(
+    store: &Store<'_>,
+    balancer: &Balancer,
+    listeners: &[Listener],
+    rules: &[Rule],
+) -> Result<balancers::LoadBalancer, AwsError> {
+    let listener = |listener: &Listener| {
+        let rule =
+            |rule: &Rule| balancers::Rule { conditions: rule.conditions.clone(), action: rule.action.for_hosts() };
+        let rules = rules.iter().filter(|rule| is_below(&rule.id, &listener.id)).map(rule).collect();
+        balancers::Listener { port: listener.port, rules }
+    };
+    let attributes = &balancer.attributes;
+    Ok(balancers::LoadBalancer {
+        id: short_id(&balancer.id).to_owned(),
+        account: balancer.account.clone(),
+        name: balancer.name.clone(),
+        vpc_id: balancer.vpc_id.clone(),
+        is_internal: balancer.is_internal,
+        interface_ids: networking::interfaces(store, balancer)?.into_iter().map(|interface| interface.id).collect(),
+        listeners: listeners.iter().filter(|listener| is_below(&listener.id, &balancer.id)).map(listener).collect(),
+        idle_timeout_s: attributes.number(&keys::IDLE_TIMEOUT),
+        preserves_host_header: attributes.flag(&keys::PRESERVE_HOST_HEADER),
+        drops_invalid_headers: attributes.flag(&keys::DROP_INVALID_HEADERS),
+        forwarded_for: match attributes.text(&keys::FORWARDED_FOR) {
+            "preserve" => ForwardedFor::Preserve,
+            "remove" => ForwardedFor::Remove,
+            _ => ForwardedFor::Append,
+        },
+    })
+}
+
+fn group_for_hosts(group: TargetGroup, targets: Vec<targets::Target>) -> targets::TargetGroup {
+    let TargetGroup { id, account, name, check, attributes, .. } = group;
+    targets::TargetGroup {
+        id: short_id(&id).to_owned(),
+        account,
+        name,
+        targets,
+        check,
+        algorithm: match attributes.text(&keys::ALGORITHM) {
+            "least_outstanding_requests" => Algorithm::LeastOutstandingRequests,
+            "weighted_random" => Algorithm::Random,
+            _ => Algorithm::RoundRobin,
+        },
+        stickiness_s: attributes.flag(&keys::STICKINESS).then(|| attributes.number(&keys::STICKINESS_DURATION)),
+        slow_start_s: attributes.number(&keys::SLOW_START),
+        is_cross_zone: attributes.text(&keys::GROUP_CROSS_ZONE) != "false",
+    }
+}

@@ -1,0 +1,272 @@
+//! Target groups, and their attributes.
+
+use crate::attributes::{self, Attribute, Attributes};
+use crate::errors::{excerpt, invalid, invalid_configuration, unsupported};
+use crate::health_checks::{self, CheckRequest};
+use crate::records::{self, BALANCER, Balancer, NEW_TARGET_GROUP, TARGET_GROUP, TargetGroup, TargetType};
+use crate::{CREATE_ACTION_KEY, Context, Operations, PageRequest, given, limits, tags};
+use breakwater_aws::{Access, AwsError, Call, ConditionKeys};
+use breakwater_compute_contract::networks::Vpc;
+use breakwater_ec2::Store;
+use breakwater_resources::{RequestTags, ResourceOperation, Tag, operation, resource_entry};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+pub const OPERATIONS: Operations = &[
+    resource_entry::<CreateTargetGroup>().refuses(&["TargetControlPort"], invalid_configuration),
+    resource_entry::<DescribeTargetGroups>(),
+    resource_entry::<ModifyTargetGroup>(),
+    resource_entry::<DeleteTargetGroup>(),
+    resource_entry::<DescribeTargetGroupAttributes>(),
+    resource_entry::<ModifyTargetGroupAttributes>(),
+];
+
+fn describe(store: &Store<'_>, group: &TargetGroup) -> Value {
+    let check = &group.check;
+    json!({
+        "TargetGroupArn": records::arn(store, TARGET_GROUP, &group.id),
+        "TargetGroupName": group.name,
+        "Protocol": "HTTP",
+        "ProtocolVersion": "HTTP1",
+        "Port": group.port,
+        "VpcId": group.vpc_id,
+        "TargetType": group.target_type,
+        "IpAddressType": "ipv4",
+        "HealthCheckEnabled": true,
+        "HealthCheckProtocol": "HTTP",
+        "HealthCheckPort": health_checks::describe_port(check),
+        "HealthCheckPath": check.path,
+        "HealthCheckIntervalSeconds": check.interval_s,
+        "HealthCheckTimeoutSeconds": check.timeout_s,
+        "HealthyThresholdCount": check.healthy_threshold,
+        "UnhealthyThresholdCount": check.unhealthy_threshold,
+        "Matcher": {"HttpCode": health_checks::describe_statuses(check)},
+        "LoadBalancerArns": group.balancer_id.iter().map(|id| records::arn(store, BALANCER, id)).collect::<Value>(),
+    })
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct CreateRequest {
+    name: String,
+    protocol: Option<String>,
+    protocol_version: Option<String>,
+    port: Option<u16>,
+    vpc_id: Option<String>,
+    target_type: Option<String>,
+    ip_address_type: Option<String>,
+    #[serde(flatten)]
+    check: CheckRequest,
+    #[serde(default)]
+    tags: Vec<Tag>,
+}
+
+impl CreateRequest {
+    fn parse(&self, store: &Store<'_>) -> Result<TargetGroup, AwsError> {
+        records::check_name("Target group", &self.name)?;
+        let target_type = match given(&self.target_type) {
+            None | Some("instance") => TargetType::Instance,
+            Some("ip") => TargetType::Ip,
+            Some(other) => return Err(unsupported(&format!("the target type '{other}'"))),
+        };
+        given(&self.protocol).ok_or_else(|| invalid("A protocol must be specified"))?;
+        let fixed = [(&self.protocol, "HTTP"), (&self.protocol_version, "HTTP1"), (&self.ip_address_type, "ipv4")];
+        for (member, supported) in fixed {
+            if let Some(other) = given(member).filter(|value| !value.eq_ignore_ascii_case(supported)) {
+                return Err(unsupported(&format!("{} target groups", excerpt(other))));
+            }
+        }
+        let vpc_id = given(&self.vpc_id).ok_or_else(|| invalid("A VPC ID must be specified"))?;
+        let vpc = store.find::<Vpc>(vpc_id)?;
+        Ok(TargetGroup {
+            id: records::new_id(&self.name),
+            account: store.account(),
+            name: self.name.clone(),
+            vpc_id: vpc.ok_or_else(|| invalid(format!("The VPC ID '{}' is not found", excerpt(vpc_id))))?.id,
+            port: self.port.ok_or_else(|| invalid("A port must be specified"))?,
+            target_type,
+            check: self.check.apply(health_checks::defaults())?,
+            registrations: Vec::new(),
+            balancer_id: None,
+            attributes: Attributes::default(),
+            tags: tags::parse(&self.tags)?,
+        })
+    }
+
+    /// Returns the existing group if the request repeats the one that created it.
+    fn create(&self, store: &mut Store<'_>) -> Result<TargetGroup, AwsError> {
+        let (group, all) = (self.parse(store)?, store.all::<TargetGroup>()?);
+        if let Some(existing) = all.iter().find(|other| other.name == group.name) {
+            let settings = |one: &TargetGroup| (one.vpc_id.clone(), one.port, one.target_type, one.check.clone());
+            if settings(existing) == settings(&group) && tags::includes(&existing.tags, &group.tags) {
+                return Ok(existing.clone());
+            }
+            let message =
+                format!("A target group with the same name '{}' exists, but with different settings", group.name);
+            return Err(AwsError::client("DuplicateTargetGroupName", message));
+        }
+        limits::TARGET_GROUPS.check(all.len() + 1)?;
+        store.put(&group)?;
+        Ok(group)
+    }
+}
+
+struct CreateTargetGroup;
+
+impl ResourceOperation for CreateTargetGroup {
+    operation!(CreateTargetGroup, CreateRequest, Access::Write, NEW_TARGET_GROUP);
+    const TAGS: RequestTags<CreateRequest> = RequestTags::Adds(|request| &request.tags);
+    const CONDITION_KEYS: &'static [&'static str] = &[CREATE_ACTION_KEY];
+
+    fn name(request: &CreateRequest) -> &str {
+        &request.name
+    }
+
+    fn conditions(_request: &CreateRequest, keys: &mut ConditionKeys) {
+        keys.set(CREATE_ACTION_KEY, Self::NAME);
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
+        ctx.transact(call, &|store| {
+            let group = request.create(store)?;
+            Ok(json!({"TargetGroups": [describe(store, &group)]}))
+        })
+        .await
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct DescribeRequest {
+    load_balancer_arn: Option<String>,
+    #[serde(default)]
+    target_group_arns: Vec<String>,
+    #[serde(default)]
+    names: Vec<String>,
+    #[serde(flatten)]
+    page: PageRequest,
+}
+
+struct DescribeTargetGroups;
+
+impl ResourceOperation for DescribeTargetGroups {
+    operation!(DescribeTargetGroups, DescribeRequest, Access::List);
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: DescribeRequest) -> Result<Value, AwsError> {
+        let store = ctx.read(call).await?;
+        let selectors = (given(&request.load_balancer_arn), &request.target_group_arns[..], &request.names[..]);
+        let groups: Vec<TargetGroup> = match selectors {
+            (None, [], []) => store.all()?,
+            (Some(arn), [], []) => used_by(&store, &records::get::<Balancer>(&store, arn)?.id)?,
+            (None, arns, []) => records::get_all(&store, arns)?,
+            (None, [], names) => records::named(&store, names, |group: &TargetGroup| &group.name)?,
+            _ => return Err(invalid("Specify only one of a load balancer ARN, target group ARNs and names")),
+        };
+        let described = groups.iter().map(|group| (group.id.clone(), describe(&store, group)));
+        request.page.respond("TargetGroups", described.collect())
+    }
+}
+
+pub fn used_by(store: &Store<'_>, balancer_id: &str) -> Result<Vec<TargetGroup>, AwsError> {
+    let all = store.all::<TargetGroup>()?.into_iter();
+    Ok(all.filter(|group| group.balancer_id.as_deref() == Some(balancer_id)).collect())
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct ModifyRequest {
+    target_group_arn: String,
+    #[serde(flatten)]
+    check: CheckRequest,
+}
+
+struct ModifyTargetGroup;
+
+impl ResourceOperation for ModifyTargetGroup {
+    operation!(ModifyTargetGroup, ModifyRequest, Access::Write, TARGET_GROUP);
+
+    fn name(request: &ModifyRequest) -> &str {
+        &request.target_group_arn
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: ModifyRequest) -> Result<Value, AwsError> {
+        ctx.transact(call, &|store| {
+            let mut group: TargetGroup = records::get(store, &request.target_group_arn)?;
+            group.check = request.check.apply(group.check)?;
+            store.put(&group)?;
+            Ok(json!({"TargetGroups": [describe(store, &group)]}))
+        })
+        .await
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct GroupRequest {
+    target_group_arn: String,
+}
+
+struct DeleteTargetGroup;
+
+impl ResourceOperation for DeleteTargetGroup {
+    operation!(DeleteTargetGroup, GroupRequest, Access::Write, TARGET_GROUP);
+
+    fn name(request: &GroupRequest) -> &str {
+        &request.target_group_arn
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: GroupRequest) -> Result<Value, AwsError> {
+        let arn = &request.target_group_arn;
+        ctx.transact(call, &|store| {
+            if let Some(group) = records::find::<TargetGroup>(store, arn)? {
+                if group.balancer_id.is_some() {
+                    let message = format!("Target group '{arn}' is currently in use by a listener or a rule");
+                    return Err(AwsError::client("ResourceInUse", message));
+                }
+                store.delete::<TargetGroup>(&group.id);
+            }
+            Ok(json!({}))
+        })
+        .await
+    }
+}
+
+struct DescribeTargetGroupAttributes;
+
+impl ResourceOperation for DescribeTargetGroupAttributes {
+    operation!(DescribeTargetGroupAttributes, GroupRequest, Access::Read);
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: GroupRequest) -> Result<Value, AwsError> {
+        let group: TargetGroup = records::get(&ctx.read(call).await?, &request.target_group_arn)?;
+        Ok(group.attributes.describe(attributes::OF_TARGET_GROUP))
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct AttributesRequest {
+    target_group_arn: String,
+    attributes: Vec<Attribute>,
+}
+
+struct ModifyTargetGroupAttributes;
+
+impl ResourceOperation for ModifyTargetGroupAttributes {
+    operation!(ModifyTargetGroupAttributes, AttributesRequest, Access::Write, TARGET_GROUP);
+
+    fn name(request: &AttributesRequest) -> &str {
+        &request.target_group_arn
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: AttributesRequest) -> Result<Value, AwsError> {
+        ctx.transact(call, &|store| {
+            let mut group: TargetGroup = records::get(store, &request.target_group_arn)?;
+            group.attributes.set(attributes::OF_TARGET_GROUP, &request.attributes)?;
+            group.attributes.check_combination()?;
+            store.put(&group)?;
+            Ok(group.attributes.describe(attributes::OF_TARGET_GROUP))
+        })
+        .await
+    }
+}

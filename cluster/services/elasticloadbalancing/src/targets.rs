@@ -1,0 +1,198 @@
+//! RegisterTargets, DeregisterTargets and DescribeTargetHealth.
+
+use crate::errors::{excerpt, invalid};
+use crate::health::Status;
+use crate::records::{self, Registration, TARGET_GROUP, TargetGroup, TargetType};
+use crate::{Context, Operations, attributes, given, limits, target_groups};
+use breakwater_aws::{Access, AwsError, Call};
+use breakwater_balancer_contract::targets::Target;
+use breakwater_compute_contract::instances::{Instance, InstanceState};
+use breakwater_compute_contract::networks::{NetworkInterface, Subnet, Vpc};
+use breakwater_ec2::{BalancerInterface, Store};
+use breakwater_resources::{ResourceOperation, operation, resource_entry};
+use breakwater_types::Zone;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+pub const OPERATIONS: Operations = &[
+    resource_entry::<RegisterTargets>(),
+    resource_entry::<DeregisterTargets>(),
+    resource_entry::<DescribeTargetHealth>().ignores(&["Include"]),
+];
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct TargetRequest {
+    id: String,
+    port: Option<u16>,
+    availability_zone: Option<String>,
+    quic_server_id: Option<String>,
+}
+
+fn invalid_target(message: String) -> AwsError {
+    AwsError::client("InvalidTarget", message)
+}
+
+fn locate_instance(store: &Store<'_>, vpc_id: &str, id: &str) -> Result<(Ipv4Addr, Option<Zone>), AwsError> {
+    let refusal = |problem: &str| invalid_target(format!("The following targets are {problem}: '{}'", excerpt(id)));
+    let instance = store.find::<Instance>(id)?.ok_or_else(|| refusal("not valid instances"))?;
+    let interface = store.find::<NetworkInterface>(&instance.interface_id)?;
+    let interface = interface.filter(|_| instance.state == InstanceState::Running);
+    let interface = interface.ok_or_else(|| refusal("not in a running state and cannot be registered"))?;
+    if interface.vpc_id != vpc_id {
+        return Err(refusal(&format!("not in the target group VPC '{vpc_id}'")));
+    }
+    Ok((interface.private_address, Some(instance.zone)))
+}
+
+fn locate_address(store: &Store<'_>, vpc_id: &str, id: &str) -> Result<(Ipv4Addr, Option<Zone>), AwsError> {
+    let address: Ipv4Addr =
+        id.parse().map_err(|_| invalid(format!("The IP address '{}' is not valid", excerpt(id))))?;
+    let blocks = store.find::<Vpc>(vpc_id)?.map(|vpc| vpc.blocks).unwrap_or_default();
+    if !blocks.iter().any(|block| block.cidr.contains(&address)) {
+        return Err(invalid_target(format!("The IP address '{address}' is not within the VPC '{vpc_id}'")));
+    }
+    let subnet = store.all::<Subnet>()?.into_iter().find(|one| one.vpc_id == vpc_id && one.cidr.contains(&address));
+    // The host itself answers at the first addresses of a subnet, as its gateway and resolver.
+    let mut ranges = subnet.iter().map(|subnet| subnet.cidr).chain(blocks.iter().map(|block| block.cidr));
+    if ranges.any(|range| range.contains(&address) && !is_assignable(range, address)) {
+        return Err(invalid_target(format!("The IP address '{address}' is reserved")));
+    }
+    for BalancerInterface { id, .. } in store.all()? {
+        if store
+            .find::<NetworkInterface>(&id)?
+            .is_some_and(|one| one.vpc_id == vpc_id && one.private_address == address)
+        {
+            return Err(invalid_target(format!("The IP address '{address}' is in use by a load balancer")));
+        }
+    }
+    Ok((address, subnet.map(|subnet| subnet.zone)))
+}
+
+fn is_assignable(range: ipnet::Ipv4Net, address: Ipv4Addr) -> bool {
+    (range.network().to_bits().saturating_add(4)..range.broadcast().to_bits()).contains(&address.to_bits())
+}
+
+impl TargetRequest {
+    fn register(&self, store: &Store<'_>, group: &mut TargetGroup) -> Result<(), AwsError> {
+        if given(&self.quic_server_id).is_some() {
+            return Err(invalid("A server ID is valid only for QUIC target groups"));
+        }
+        let (address, zone) = match group.target_type {
+            TargetType::Instance if given(&self.availability_zone).is_some() => {
+                return Err(invalid("An Availability Zone cannot be specified for a target of type 'instance'"));
+            }
+            TargetType::Instance => locate_instance(store, &group.vpc_id, &self.id)?,
+            TargetType::Ip => locate_address(store, &group.vpc_id, &self.id)?,
+        };
+        let port = self.port.unwrap_or(group.port);
+        let target = Target { id: self.id.clone(), address, port, draining_until_unix_ms: None };
+        match group.registrations.iter_mut().find(|one| one.target.id == self.id && one.target.port == port) {
+            Some(existing) => *existing = Registration { target, zone },
+            None => group.registrations.push(Registration { target, zone }),
+        }
+        limits::TARGETS_PER_GROUP.check(group.registrations.len())
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct TargetsRequest {
+    target_group_arn: String,
+    #[serde(default)]
+    targets: Vec<TargetRequest>,
+}
+
+impl TargetsRequest {
+    fn group(&self, store: &Store<'_>) -> Result<TargetGroup, AwsError> {
+        limits::TARGETS_PER_GROUP.check(self.targets.len())?;
+        records::get(store, &self.target_group_arn)
+    }
+}
+
+struct RegisterTargets;
+
+impl ResourceOperation for RegisterTargets {
+    operation!(RegisterTargets, TargetsRequest, Access::Write, TARGET_GROUP);
+
+    fn name(request: &TargetsRequest) -> &str {
+        &request.target_group_arn
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: TargetsRequest) -> Result<Value, AwsError> {
+        ctx.transact(call, &|store| {
+            let mut group = request.group(store)?;
+            request.targets.iter().try_for_each(|target| target.register(store, &mut group))?;
+            store.put(&group)?;
+            if let Some(balancer_id) = &group.balancer_id {
+                let groups = target_groups::used_by(store, balancer_id)?;
+                limits::TARGETS_PER_BALANCER.check(groups.iter().map(|group| group.registrations.len()).sum())?;
+            }
+            Ok(json!({}))
+        })
+        .await
+    }
+}
+
+struct DeregisterTargets;
+
+impl ResourceOperation for DeregisterTargets {
+    operation!(DeregisterTargets, TargetsRequest, Access::Write, TARGET_GROUP);
+
+    fn name(request: &TargetsRequest) -> &str {
+        &request.target_group_arn
+    }
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: TargetsRequest) -> Result<Value, AwsError> {
+        ctx.transact(call, &|store| {
+            let mut group = request.group(store)?;
+            let delay_ms = i64::from(group.attributes.number(&attributes::DEREGISTRATION_DELAY)) * 1_000;
+            for Registration { target, .. } in &mut group.registrations {
+                if request
+                    .targets
+                    .iter()
+                    .any(|one| one.id == target.id && one.port.unwrap_or(group.port) == target.port)
+                {
+                    target.draining_until_unix_ms.get_or_insert(store.now_unix_ms + delay_ms);
+                }
+            }
+            group
+                .registrations
+                .retain(|one| one.target.draining_until_unix_ms.is_none_or(|end| end > store.now_unix_ms));
+            store.put(&group)?;
+            Ok(json!({}))
+        })
+        .await
+    }
+}
+
+struct DescribeTargetHealth;
+
+impl ResourceOperation for DescribeTargetHealth {
+    operation!(DescribeTargetHealth, TargetsRequest, Access::Read);
+
+    async fn handle(ctx: &Arc<Context>, call: &Call, request: TargetsRequest) -> Result<Value, AwsError> {
+        let store = ctx.read(call).await?;
+        let group = request.group(&store)?;
+        let statuses = ctx.statuses(&store, &group).await?;
+        let describe = |id: &str, port: u16| {
+            let mut all = group.registrations.iter().zip(&statuses);
+            let (registration, status) = all.find(|(one, _)| one.target.port == port && one.target.id == id).unzip();
+            let zone = registration.filter(|_| group.target_type == TargetType::Ip).map(|registration| {
+                registration.zone.as_ref().map_or_else(|| "all".to_owned(), |zone| store.zone_name(zone))
+            });
+            json!({
+                "Target": {"Id": id, "Port": port, "AvailabilityZone": zone},
+                "HealthCheckPort": group.check.port.unwrap_or(port).to_string(),
+                "TargetHealth": status.unwrap_or(&Status::NotRegistered).describe(),
+            })
+        };
+        let described: Value = match &request.targets[..] {
+            [] => group.registrations.iter().map(|one| describe(&one.target.id, one.target.port)).collect(),
+            targets => targets.iter().map(|one| describe(&one.id, one.port.unwrap_or(group.port))).collect(),
+        };
+        Ok(json!({"TargetHealthDescriptions": described}))
+    }
+}
