@@ -24,6 +24,8 @@ WITHOUT_RESOURCE = {
     "config": "DeleteRemediationExceptions DescribeRemediationExceptions PutRemediationExceptions StartRemediationExecution",
     "dynamodb": "ListBackups ListStreams",
     "ec2": "DescribeInstanceCreditSpecifications DescribeInstanceStatus DescribeInstances DescribeNetworkInterfaceAttribute",
+    "elbv2": "DescribeCapacityReservation DescribeListenerAttributes DescribeListeners DescribeLoadBalancerAttributes "
+             "DescribeRules DescribeTargetGroupAttributes DescribeTargetGroups DescribeTargetHealth",
     "kms": "ListAliases",
     "ssm": "CreateMaintenanceWindow CreatePatchBaseline DescribeMaintenanceWindowSchedule",
 }
@@ -60,6 +62,7 @@ OPERATIONS = [
     Operations("ec2", "RunInstances", CREATES, resource_type="instance"),
     Operations("ec2", "CreateVolume", CREATES, resource_type="volume"),
     Operations("elasticache", "DescribeEngineDefaultParameters", NAMES_NONE),
+    Operations("elbv2", "CreateLoadBalancer CreateTargetGroup", CREATES),
     Operations("dynamodb", "RestoreTableFromBackup", CREATES, resource_type="table"),
     Operations("s3", "AbortMultipartUpload CompleteMultipartUpload CreateMultipartUpload DeleteObject DeleteObjects ListParts "
                "PutObject UploadPart", "AWS doesn't set s3:ExistingObjectTag for writes, deletions and uploads.",
