@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import argparse
+import errno
 import hashlib
 import hmac
 import http.client
 import json
 import pathlib
+import shutil
 import sys
 import time
 import urllib.error
 import urllib.parse
 import urllib.request
 from collections.abc import Callable
-from typing import Any, NamedTuple
+from typing import Any, BinaryIO, NamedTuple
 from xml.etree import ElementTree
 
 METADATA_SERVICE = "http://169.254.169.254/latest"
@@ -54,7 +56,8 @@ def error_text(body: bytes, default: str) -> str:
     """Returns the code and message of an error in JSON or XML."""
     try:
         members = json.loads(body) if body.startswith(b"{") else leaves(body)
-        return f"{members['Code']}: {members['Message']}"
+        code = members.get("Code") or members["__type"].rpartition("#")[2]
+        return f"{code}: {members.get('Message') or members['message']}"
     except (ValueError, KeyError, ElementTree.ParseError):
         return default
 
@@ -63,8 +66,24 @@ def leaves(xml: bytes) -> dict[str, str]:
     return {node.tag.rpartition("}")[2]: node.text or "" for node in ElementTree.fromstring(xml).iter() if len(node) == 0}
 
 
-def send(method: str, url: str, body: bytes | None = None, headers: dict[str, str] | None = None) -> bytes:
-    """Retries server errors and failed connections. Errors name only the host, since a URL may contain a secret."""
+def receive(response: http.client.HTTPResponse, output: BinaryIO | None) -> bytes:
+    if output is None:
+        return response.read()
+    output.seek(0)
+    output.truncate()
+    shutil.copyfileobj(response, output)
+    if response.length:
+        raise http.client.IncompleteRead(b"", response.length)
+    return b""
+
+
+def send(
+    method: str, url: str, body: bytes | None = None, headers: dict[str, str] | None = None, output: BinaryIO | None = None
+) -> bytes:
+    """Returns the response, or writes it to `output`. Retries server errors and failed connections.
+
+    Errors name only the host, since a URL may contain a secret.
+    """
     parts = urllib.parse.urlsplit(url)
     if parts.scheme not in ("http", "https"):
         raise Failure("a URL must begin with http:// or https://")
@@ -77,12 +96,14 @@ def send(method: str, url: str, body: bytes | None = None, headers: dict[str, st
             request.add_unredirected_header(name, value)
         try:
             with opener.open(request, timeout=TIMEOUT_S) as response:
-                return bytes(response.read())
+                return receive(response, output)
         except urllib.error.HTTPError as error:
             failure = Failure(error_text(error.read(), f"{parts.hostname} responded with status {error.code}"), error.code)
             if error.code < 500:
                 raise failure from None
         except (OSError, http.client.HTTPException) as error:
+            if getattr(error, "errno", None) == errno.ENOSPC:
+                raise
             failure = Failure(f"failed to reach {parts.hostname}: {error}")
         if time.monotonic() + delay_s > deadline:
             raise failure
@@ -111,16 +132,26 @@ def role_credentials(role: str | None = None) -> Credentials | None:
     return Credentials(document["AccessKeyId"], document["SecretAccessKey"], document["Token"])
 
 
-def send_to_region(service: str, path: str, credentials: Credentials | None, query: str = "", body: bytes | None = None) -> bytes:
-    """Signs with Signature Version 4. The path and the query must be in canonical form."""
-    settings, method = region_settings(), "POST" if body else "GET"
+def send_to_region(
+    service: str,
+    path: str,
+    credentials: Credentials | None,
+    query: str = "",
+    body: bytes | None = None,
+    method: str | None = None,
+    headers: dict[str, str] | None = None,
+    output: BinaryIO | None = None,
+) -> bytes:
+    """Signs with Signature Version 4. The path, the query and the headers must be in canonical form."""
+    settings, method = region_settings(), method or ("POST" if body else "GET")
     endpoint = settings["AWS_ENDPOINT_URL"]
-    headers = {"host": urllib.parse.urlsplit(endpoint).netloc}
+    headers = {"host": urllib.parse.urlsplit(endpoint).netloc, **(headers or {})}
     if credentials:
         now, digest = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()), hashlib.sha256(body or b"").hexdigest()
         headers |= {"x-amz-content-sha256": digest, "x-amz-date": now}
         if credentials.token:
             headers["x-amz-security-token"] = credentials.token
+        headers = dict(sorted(headers.items()))
         names, scope = ";".join(headers), f"{now[:8]}/{settings['AWS_REGION']}/{service}/aws4_request"
         canonical = "\n".join([method, path, query, *(f"{name}:{value}" for name, value in headers.items()), "", names, digest])
         text = "\n".join(["AWS4-HMAC-SHA256", now, scope, hashlib.sha256(canonical.encode()).hexdigest()])
@@ -130,7 +161,7 @@ def send_to_region(service: str, path: str, credentials: Credentials | None, que
         headers["authorization"] = (
             f"AWS4-HMAC-SHA256 Credential={credentials.key_id}/{scope}, SignedHeaders={names}, Signature={key.hex()}"
         )
-    return send(method, endpoint + path + (f"?{query}" if query else ""), body, headers)
+    return send(method, endpoint + path + (f"?{query}" if query else ""), body, headers, output)
 
 
 class Stack:
