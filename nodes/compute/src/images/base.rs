@@ -1,7 +1,7 @@
-//! The base image in the cache that all regions of a user share.
+//! The base image and the platform images, in the cache that all regions of a user share.
 
-use super::builder::{BASE_SCRIPT, Build, DISK_SCRIPT};
-use super::sources;
+use super::builder::{BASE_SCRIPT, Build, DISK_SCRIPT, PLATFORM_SCRIPT};
+use super::{Platform, sources};
 use crate::sandbox::find_program;
 use anyhow::{Context, Result, ensure};
 use aws_lc_rs::digest::{SHA256, digest};
@@ -20,13 +20,26 @@ pub struct BaseImage {
     directory: PathBuf,
     /// It has a hash of the recipe.
     name: String,
+    /// A platform, and the image to which it is added.
+    platform: Option<(Platform, Box<BaseImage>)>,
 }
 
 impl BaseImage {
-    pub fn new(cache_dir: &Path) -> BaseImage {
-        let recipe = format!("{BASE_SCRIPT}{DISK_SCRIPT}{BASE_IMAGE_GIB}{}", std::env::consts::ARCH);
+    pub fn new(cache_dir: &Path, platform: Option<Platform>) -> BaseImage {
+        let mut recipe = format!("{BASE_SCRIPT}{DISK_SCRIPT}{BASE_IMAGE_GIB}{}", std::env::consts::ARCH);
+        recipe.extend(platform.iter().flat_map(|platform| [PLATFORM_SCRIPT, platform.packages]));
         let hash = hex::encode(&digest(&SHA256, recipe.as_bytes()).as_ref()[..6]);
-        BaseImage { directory: cache_dir.join("images"), name: format!("debian-12-{hash}") }
+        let stem = platform.map_or("debian-12".to_owned(), |platform| format!("beanstalk-{}", platform.name));
+        BaseImage {
+            directory: cache_dir.join("images"),
+            name: format!("{stem}-{hash}"),
+            platform: platform.map(|platform| (platform, Box::new(BaseImage::new(cache_dir, None)))),
+        }
+    }
+
+    /// Its name in messages.
+    pub fn title(&self) -> String {
+        format!("the {} image", self.platform.as_ref().map_or("base", |(platform, _)| platform.name))
     }
 
     /// The name stays the same if the image is deleted and built again.
@@ -55,6 +68,7 @@ impl BaseImage {
             return Ok(path);
         }
         self.check()?;
+        let original = self.platform.as_ref().map(|(_, base)| base.build(first_id, on_progress)).transpose()?;
         let lock = fs::create_dir_all(&self.directory)
             .and_then(|()| File::options().write(true).create(true).truncate(false).open(&lock_path))
             .with_context(|| format!("failed to write to {}", self.directory.display()))?;
@@ -79,12 +93,13 @@ impl BaseImage {
             let _ = lock.set_len(0).and_then(|()| lock.write_all_at(step.as_bytes(), 0));
             on_progress(step);
         };
-        let on_step = |line: &str| describe_step(line).map_or((), share_progress);
+        let (step, steps) = if self.platform.is_some() { ("extend", PLATFORM_STEPS) } else { ("install", BASE_STEPS) };
+        let on_step = |line: &str| describe_step(steps, line).map_or((), |step| share_progress(&step));
         share_progress("starting");
-        let (environment, credentials) = (sources::environment(), sources::credentials());
-        let build =
-            Build { step: "install", first_id, environment, input: &mut &credentials[..], on_progress: &on_step };
-        let disk = build.run(&self.directory)?;
+        let (mut environment, credentials) = (sources::environment(), sources::credentials());
+        environment.extend(self.platform.iter().map(|(platform, _)| ("PACKAGES".into(), platform.packages.into())));
+        let build = Build { step, first_id, environment, input: &mut &credentials[..], on_progress: &on_step };
+        let disk = build.run(&self.directory, original.as_deref())?;
         disk.sync_all()?;
         linkat(CWD, format!("/proc/self/fd/{}", disk.as_raw_fd()), CWD, &path, AtFlags::SYMLINK_FOLLOW)?;
         File::open(&self.directory)?.sync_all()?;
@@ -92,15 +107,25 @@ impl BaseImage {
     }
 }
 
-/// Selects the main steps from mmdebstrap's messages.
-fn describe_step(line: &str) -> Option<&'static str> {
-    let steps = [
-        ("running apt-get update", "reading the package lists (step 1 of 6)"),
-        ("downloading packages", "downloading packages (step 2 of 6)"),
-        ("installing essential packages", "installing essential packages (step 3 of 6)"),
-        ("installing remaining packages", "installing the other packages (step 4 of 6)"),
-        ("running --customize-hook", "configuring the system (step 5 of 6)"),
-        ("writing the disk", "writing the disk (step 6 of 6)"),
-    ];
-    steps.into_iter().find(|(start, _)| line.starts_with(start)).map(|(_, step)| step)
+/// The start of a script's message, and the step that it announces.
+type Steps = &'static [(&'static str, &'static str)];
+
+const BASE_STEPS: Steps = &[
+    ("running apt-get update", "reading the package lists"),
+    ("downloading packages", "downloading packages"),
+    ("installing essential packages", "installing essential packages"),
+    ("installing remaining packages", "installing the other packages"),
+    ("running --customize-hook", "configuring the system"),
+    ("writing the disk", "writing the disk"),
+];
+const PLATFORM_STEPS: Steps = &[
+    ("unpacking the base image", "unpacking the base image"),
+    ("running apt-get update", "reading the package lists"),
+    ("adding the platform", "installing the platform's packages"),
+    ("writing the disk", "writing the disk"),
+];
+
+fn describe_step(steps: Steps, line: &str) -> Option<String> {
+    let index = steps.iter().position(|(start, _)| line.starts_with(start))?;
+    Some(format!("{} (step {} of {})", steps[index].1, index + 1, steps.len()))
 }

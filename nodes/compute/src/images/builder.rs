@@ -21,6 +21,7 @@ use std::process::{Child, Command, Stdio};
 
 pub const BASE_SCRIPT: &str = include_str!("../../guest/build/base.sh");
 pub const DISK_SCRIPT: &str = include_str!("../../guest/build/disk.sh");
+pub const PLATFORM_SCRIPT: &str = include_str!("../../guest/build/platform.sh");
 const UNPACK_SCRIPT: &str = include_str!("../../guest/build/unpack.sh");
 const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 const LINE_BYTES_MAX: u64 = 300;
@@ -39,11 +40,15 @@ pub struct Build<'a> {
 }
 
 impl Build<'_> {
-    /// Returns the disk, a file without a name in `directory`. The build dies with the calling thread.
-    pub fn run(self, directory: &Path) -> Result<File> {
+    /// Returns the disk, a file without a name in `directory`. The build dies with the calling thread. When the
+    /// script starts, the disk is a copy of `original`, whose path the script's user may not be allowed to follow.
+    pub fn run(self, directory: &Path, original: Option<&Path>) -> Result<File> {
         let disk = rustix::fs::open(directory, OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC, Mode::RUSR)
             .with_context(|| format!("failed to create a temporary file in {}", directory.display()))?;
         let disk = File::from(disk);
+        if let Some(original) = original {
+            crate::volumes::copy_image(&File::open(original)?, &disk).context("failed to copy the base image")?;
+        }
         disk.set_len(u64::from(BASE_IMAGE_GIB) << 30)?;
         // mke2fs opens it again, as another user.
         disk.set_permissions(Permissions::from_mode(0o666))?;
@@ -125,6 +130,10 @@ pub fn enter_user_namespace() -> Result<()> {
 
 pub fn install_debian() -> Result<()> {
     run_script(BASE_SCRIPT, MountFlags::empty(), &[])
+}
+
+pub fn add_platform() -> Result<()> {
+    run_script(PLATFORM_SCRIPT, MountFlags::empty(), &[])
 }
 
 /// The archive is untrusted. No symbolic link in it is followed, and its programs can't run.

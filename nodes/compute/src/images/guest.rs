@@ -18,6 +18,7 @@ const PROGRAMS: &[(&str, &str)] = &[
     ("cfn-init", include_str!("../../guest/bin/cfn-init")),
     ("cfn-signal", include_str!("../../guest/bin/cfn-signal")),
     ("cfn_client.py", include_str!("../../guest/bin/cfn_client.py")),
+    ("cfn_config.py", include_str!("../../guest/bin/cfn_config.py")),
     ("cfn_files.py", include_str!("../../guest/bin/cfn_files.py")),
     ("cloud-init", include_str!("../../guest/bin/cloud-init")),
     ("policy-rc.d", include_str!("../../guest/bin/policy-rc.d")),
@@ -27,6 +28,26 @@ const PROGRAMS: &[(&str, &str)] = &[
     ("user_data.py", include_str!("../../guest/bin/user_data.py")),
     ("yum", include_str!("../../guest/bin/yum")),
 ];
+/// The engine of Elastic Beanstalk. Only a platform image, or an image that was created from one, enables its unit.
+const ENGINE: &[(&str, &str)] = &[
+    ("eb_bundle.py", include_str!("../../guest/beanstalk/eb_bundle.py")),
+    ("eb_deployment.py", include_str!("../../guest/beanstalk/eb_deployment.py")),
+    ("eb_engine.py", include_str!("../../guest/beanstalk/eb_engine.py")),
+    ("eb_extensions.py", include_str!("../../guest/beanstalk/eb_extensions.py")),
+    ("eb_files.py", include_str!("../../guest/beanstalk/eb_files.py")),
+    ("eb_jobs.py", include_str!("../../guest/beanstalk/eb_jobs.py")),
+    ("eb_logs.py", include_str!("../../guest/beanstalk/eb_logs.py")),
+    ("eb_processes.py", include_str!("../../guest/beanstalk/eb_processes.py")),
+    ("eb_proxy.py", include_str!("../../guest/beanstalk/eb_proxy.py")),
+    ("eb_region.py", include_str!("../../guest/beanstalk/eb_region.py")),
+    ("eb_runtimes.py", include_str!("../../guest/beanstalk/eb_runtimes.py")),
+    ("eb_service.py", include_str!("../../guest/beanstalk/eb_service.py")),
+    ("eb_statistics.py", include_str!("../../guest/beanstalk/eb_statistics.py")),
+    ("eb_steps.py", include_str!("../../guest/beanstalk/eb_steps.py")),
+    ("get-config", include_str!("../../guest/beanstalk/get-config")),
+    ("samples/nodejs/app.js", include_str!("../../guest/beanstalk/samples/nodejs/app.js")),
+    ("samples/python/application.py", include_str!("../../guest/beanstalk/samples/python/application.py")),
+];
 const COMMANDS: &[(&str, &str)] =
     &[("yum", "yum"), ("dnf", "yum"), ("amazon-linux-extras", "yum"), ("cloud-init", "cloud-init")];
 /// Templates expect them in `/opt/aws/bin`, or in `/usr/local/bin`.
@@ -34,6 +55,7 @@ const STACK_COMMANDS: &[&str] = &["cfn-get-metadata", "cfn-hup", "cfn-init", "cf
 const UNITS: &[(&str, &str)] = &[
     ("breakwater-setup.service", include_str!("../../guest/units/breakwater-setup.service")),
     ("breakwater-user-data.service", include_str!("../../guest/units/breakwater-user-data.service")),
+    ("eb-engine.service", include_str!("../../guest/units/eb-engine.service")),
     ("postgresql.service.d/breakwater.conf", include_str!("../../guest/units/postgresql.conf")),
     ("postgresql@.service.d/breakwater.conf", include_str!("../../guest/units/postgresql-cluster.conf")),
 ];
@@ -50,6 +72,7 @@ fn symlink(path: String, target: String) -> GuestFile {
 
 fn programs_and_units() -> impl Iterator<Item = GuestFile> {
     let programs = PROGRAMS.iter().map(|(name, text)| file(format!("{PROGRAM_DIRECTORY}/{name}"), 0o755, *text));
+    let engine = ENGINE.iter().map(|(name, text)| file(format!("{PROGRAM_DIRECTORY}/beanstalk/{name}"), 0o755, *text));
     let commands = COMMANDS
         .iter()
         .map(|(name, program)| symlink(format!("/usr/local/bin/{name}"), format!("{PROGRAM_DIRECTORY}/{program}")));
@@ -61,7 +84,7 @@ fn programs_and_units() -> impl Iterator<Item = GuestFile> {
     let wanted = WANTED_UNITS
         .iter()
         .map(|(target, unit)| symlink(format!("{UNIT_DIRECTORY}/{target}.wants/{unit}"), format!("../{unit}")));
-    programs.chain(commands).chain(stack_commands).chain(units).chain(wanted)
+    programs.chain(engine).chain(commands).chain(stack_commands).chain(units).chain(wanted)
 }
 
 /// The host name, resolver, environment, package sources, ssh key and user data of an instance.
@@ -71,8 +94,10 @@ pub fn guest_files(host: &Host, instance: &Instance) -> Result<Vec<GuestFile>> {
     let region = host.settings.common.region.to_string();
     let dns_name = private_dns_name(&region, address);
     let (host_name, domain) = dns_name.split_once('.').context("the instance's DNS name has no domain")?;
-    let identity =
-        format!("INSTANCE_ID={}\nHOST_NAME={host_name}\nDNS_NAME={dns_name}\nPRIVATE_ADDRESS={address}\n", instance.id);
+    let identity = format!(
+        "INSTANCE_ID={}\nHOST_NAME={host_name}\nDNS_NAME={dns_name}\nPRIVATE_ADDRESS={address}\nVCPUS={}\n",
+        instance.id, instance.vcpus
+    );
     let variables = [
         format!("AWS_ENDPOINT_URL=http://{API_ADDRESS}"),
         format!("AWS_REGION={region}"),

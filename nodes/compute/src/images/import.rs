@@ -83,7 +83,7 @@ async fn convert(host: &Arc<Host>, task: &ImportTask) -> Result<std::fs::File> {
     let (first_id, directory) = (host.sandbox.first_instance_id(), host.settings.common.data_dir.clone());
     let converted = on_thread(move || {
         let input = &mut Download { current: first, receiver };
-        Build { step: "unpack", first_id, environment, input, on_progress: &|_| {} }.run(&directory)
+        Build { step: "unpack", first_id, environment, input, on_progress: &|_| {} }.run(&directory, None)
     });
     // tar takes an archive that ends between two members for complete, so a failed read must fail the import.
     let downloaded = async move {

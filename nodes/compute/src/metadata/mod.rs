@@ -2,7 +2,7 @@
 
 mod credentials;
 mod documents;
-mod stacks;
+mod forwarding;
 mod tokens;
 
 use crate::host::{Host, RunningInstance};
@@ -10,6 +10,7 @@ use breakwater_compute_contract::instances::{Instance, Tags};
 use breakwater_compute_contract::networks::NetworkInterface;
 use bytes::Bytes;
 use documents::Facts;
+use forwarding::Route;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -43,11 +44,13 @@ pub async fn serve(host: Arc<Host>, instance: RunningInstance, stream: TcpStream
         tracing::debug!(%error, instance = instance.id, "failed to set the hop limit, closing the connection");
         return;
     }
+    let Ok(source) = stream.peer_addr() else { return };
     let service = service_fn(|request: Request<Incoming>| {
         let (host, instance) = (host.clone(), instance.clone());
         async move {
             let (head, body) = request.into_parts();
-            let response = respond(&host, &instance, &head.method, head.uri.path(), &head.headers, body).await;
+            let response =
+                respond(&host, &instance, source.port(), &head.method, head.uri.path(), &head.headers, body).await;
             Ok::<_, Infallible>(response.unwrap_or_else(error_response))
         }
     });
@@ -62,6 +65,7 @@ pub async fn serve(host: Arc<Host>, instance: RunningInstance, stream: TcpStream
 async fn respond(
     host: &Arc<Host>,
     running: &RunningInstance,
+    source_port: u16,
     method: &Method,
     path: &str,
     headers: &HeaderMap,
@@ -91,11 +95,12 @@ async fn respond(
             }
             document(host, instance, path, headers.contains_key(TOKEN_HEADER)).await.map(text_response)
         }
-        (&Method::POST, stacks::PATH) => {
+        (&Method::POST, path) => {
+            let route = Route::find(path).ok_or(StatusCode::METHOD_NOT_ALLOWED)?;
             if !headers.get(TOKEN_HEADER).is_some_and(|token| tokens.is_valid(&instance.id, token.as_bytes())) {
                 return Err(StatusCode::UNAUTHORIZED);
             }
-            let (status, text) = stacks::forward(host, running, body).await?;
+            let (status, text) = route.forward(host, running, source_port, body).await?;
             let mut response = text_response(text);
             *response.status_mut() = status;
             Ok(response)

@@ -23,6 +23,7 @@ mod store;
 
 pub use copies::{VolumeCopy, copy};
 pub use guest::guest_files;
+pub use image_file::copy as copy_image;
 pub use step::{STEP, run_step};
 
 use crate::host::{Host, RunningInstance};

@@ -6,10 +6,12 @@
 use super::image_file::{self, ignore_missing, names_in};
 use super::{GIB, blocking, encryption, loop_device, step};
 use crate::host::{Host, RunningInstance};
+use crate::images::Platform;
 use crate::sandbox::find_program;
 use crate::{images, snapshots};
 use anyhow::{Context, Result, ensure};
 use breakwater_compute_contract::Failure;
+use breakwater_compute_contract::instances::Instance;
 use breakwater_compute_contract::volumes::{Volume, VolumeSource};
 use rustix::fs::{ioctl_ficlone, statvfs};
 use rustix::mount::{FsOpenFlags, MountFlags, fsopen, mount};
@@ -174,7 +176,7 @@ impl Store {
         let temporary = encryption::unlock(host, volume).await?.join(NEW_IMAGE);
         let file = image_file::create(&temporary)?;
         if volume.source == VolumeSource::BaseImage {
-            let (base, target) = (self.base_image(host).await?, file.try_clone()?);
+            let (base, target) = (self.base_image(host, platform_of(host, volume)?).await?, file.try_clone()?);
             blocking(move || image_file::copy(&base, &target)).await.context("failed to copy the base image")?;
         }
         grow(&file, volume.size_gib)?;
@@ -194,14 +196,14 @@ impl Store {
         Ok(())
     }
 
-    /// Opens the base image. A pool gets a copy of its own, which its volumes share blocks with.
-    async fn base_image(&self, host: &Arc<Host>) -> Result<File> {
-        let (original, root) = (images::base_disk(host).await?, self.root(host).await?);
+    /// Opens the base image or a platform's. A pool gets a copy of its own, which its volumes share blocks with.
+    async fn base_image(&self, host: &Arc<Host>, platform: Option<Platform>) -> Result<File> {
+        let (original, root) = (images::base_disk(host, platform).await?, self.root(host).await?);
         if root.starts_with(&self.data) {
             return Ok(File::open(original)?);
         }
         let _lock = self.base_import.lock().await;
-        let directory = root.join("base");
+        let directory = root.join(platform.map_or("base", |platform| platform.name));
         let imported = directory.join(original.file_name().context("the base image has no name")?);
         blocking(move || {
             if !imported.exists() {
@@ -220,6 +222,14 @@ impl Store {
         let directory = self.directory(host, id).await?;
         blocking(move || Ok(ignore_missing(fs::remove_dir_all(directory))?)).await
     }
+}
+
+/// A root volume has the platform of its instance's image.
+fn platform_of(host: &Host, volume: &Volume) -> Result<Option<Platform>> {
+    let Some(attachment) = &volume.attachment else { return Ok(None) };
+    let instance = host.view.get::<Instance>(&volume.account, &attachment.instance_id);
+    let instance = instance.ok_or_else(|| Failure::retryable("the record of the volume's instance is missing"))?;
+    Ok(Platform::from_image_id(&instance.image_id))
 }
 
 /// Extends an image. It never shrinks one.

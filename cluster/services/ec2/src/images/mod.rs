@@ -7,6 +7,7 @@ mod describe;
 mod import;
 mod record;
 
+pub use catalog::is_platform;
 pub use import::on_request;
 
 use crate::errors::{missing, unsupported};

@@ -5,7 +5,7 @@
 
 use super::attachments::new_attachment;
 use super::{CONDITION_KEYS, EbsMapping, attached_to, creation, deletion, mapping_of, required};
-use crate::errors::{invalid_combination, invalid_value};
+use crate::errors::{invalid_combination, invalid_value, unsupported};
 use crate::filters::FilterPaths;
 use crate::kinds::{self, Kind};
 use crate::operation::{Ec2Operation, Invocation, Target};
@@ -218,6 +218,11 @@ impl CreateRequest {
                 VolumeSource::Empty => return Err(invalid_value("The instance has no launch state.".to_owned())),
             },
         };
+        let image_id = self.image_id.clone().unwrap_or(store.get::<Instance>(&self.instance_id)?.image_id);
+        // The new volume has no instance yet, so its host couldn't tell the platform.
+        if snapshot_id.is_none() && images::is_platform(&image_id) {
+            return Err(unsupported(format!("A root volume can't be replaced from the platform image {image_id}.")));
+        }
         let snapshot = snapshot_id.as_deref().map(|id| snapshots::completed(store, id)).transpose()?;
         Ok(EbsMapping {
             volume_size: Some(snapshot.map_or(0, |snapshot| snapshot.size_gib).max(root.size_gib).into()),

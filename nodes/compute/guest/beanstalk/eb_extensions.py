@@ -1,0 +1,71 @@
+"""Runs the sections of `.ebextensions`, and the hooks of `.platform`."""
+
+from __future__ import annotations
+
+import codecs
+import urllib.parse
+from pathlib import Path
+from typing import Any
+
+from cfn_client import is_true
+from cfn_config import COMMAND_LOG, SECTIONS, Configuration
+from cfn_files import s3_object
+from eb_files import HOOKS_LOG, STAGING, log
+from eb_steps import Steps
+
+
+def authentications(sections: dict[str, Any]) -> dict[str, Any]:
+    """An assignment has no `AWS::CloudFormation::Authentication`, so the instance's role reads everything in S3."""
+    files = [file for file in (sections.get("files") or {}).values() if isinstance(file, dict)]
+    urls = [*(sections.get("sources") or {}).values(), *(file["source"] for file in files if "source" in file)]
+    locations = (s3_object(urllib.parse.urlsplit(str(url))) for url in urls)
+    role = {"type": "s3", "buckets": [location.split("/")[0] for location in locations if location]}
+    return dict.fromkeys(["role", *(file["authentication"] for file in files if "authentication" in file)], role)
+
+
+def configure(steps: Steps, extensions: list[tuple[str, Any]]) -> None:
+    for name, sections in extensions:
+        # One for the whole file, whose services are restarted by changes of its other sections.
+        configuration = None
+        for section in filter(sections.get, SECTIONS):
+            steps.begin(f"Applying the {section} of {name}", Path(COMMAND_LOG))
+            configuration = configuration or Configuration(authentications(sections), is_verbose=False)
+            configuration.apply(name, {section: sections[section]})
+
+
+def run_container_commands(steps: Steps, extensions: list[tuple[str, Any]], environment: dict[str, str], is_leader: bool) -> None:
+    for name, sections in extensions:
+        for key, command in sorted((sections.get("container_commands") or {}).items()):
+            steps.begin(f"Running the container command {key} of {name}", Path(COMMAND_LOG))
+            command = dict(command)
+            if is_true(command.get("leader_only")):
+                if not is_leader:
+                    log("Skipping it, as this instance is not the leader")
+                    continue
+                # As at AWS, leader_only takes precedence.
+                command.pop("test", None)
+            command["cwd"] = str(STAGING / Path(command.get("cwd", "")).expanduser())
+            command["env"] = environment | (command.get("env") or {})
+            Configuration({}, is_verbose=False).apply(name, {"commands": {key: command}})
+
+
+def prepare_hook(path: Path) -> list[str]:
+    """Makes a hook executable, also one that was written on Windows, and returns its command."""
+    content = path.read_bytes()
+    is_text = b"\0" not in content
+    text = content.removeprefix(codecs.BOM_UTF8).replace(b"\r\n", b"\n")
+    if is_text and text != content:
+        path.write_bytes(text)
+    path.chmod(path.stat().st_mode | 0o111)
+    return ["/bin/bash", str(path)] if is_text and not text.startswith(b"#!") else [str(path)]
+
+
+def run_hooks(steps: Steps, root: Path, folder: str, environment: dict[str, str]) -> bool:
+    """Returns whether there were any."""
+    directory = root / ".platform" / folder
+    hooks = sorted(path for path in directory.glob("[!.]*") if path.is_file())
+    for hook in hooks:
+        name = f"Running the hook {hook.relative_to(root)}"
+        log(name, path=HOOKS_LOG)
+        steps.run(name, prepare_hook(hook), root, environment, HOOKS_LOG)
+    return bool(hooks)
