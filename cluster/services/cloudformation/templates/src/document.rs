@@ -22,7 +22,7 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, TemplateError> {
 }
 
 /// Reads JSON if the text starts with a brace, and YAML otherwise.
-pub(crate) fn read(text: &str) -> Result<Map<String, Value>, TemplateError> {
+pub fn read(text: &str) -> Result<Map<String, Value>, TemplateError> {
     let text = text.trim_start_matches('\u{feff}');
     let value = if text.trim_start().starts_with('{') {
         // A YAML flow mapping starts with a brace too.

@@ -23,7 +23,7 @@ mod transforms;
 mod yaml;
 
 pub use budget::Budget;
-pub use document::decode;
+pub use document::{decode, read as read_document};
 pub use functions::{Resolver, Scope, UNKNOWN, has_unknown};
 pub use parameters::{Parameter, Values};
 pub use references::References;
