@@ -56,6 +56,9 @@ pub struct HostStatus {
     /// Why a compute-node can't run instances. The rest of the region works, so this isn't a problem.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unavailable: Option<String>,
+    /// The same for the load balancers of its zone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub balancers_unavailable: Option<String>,
     /// What the node and its agent report of this host. [`Status::problems`] includes them.
     #[serde(skip)]
     problems: Vec<String>,
@@ -183,6 +186,7 @@ impl HostStatus {
             (!listed.is_empty()).then(|| listed.join(", ") + &more),
             self.image.as_ref().map(|step| format!("building the base image: {step}")),
             self.unavailable.as_ref().map(|reason| format!("can't run instances: {reason}")),
+            self.balancers_unavailable.as_ref().map(|reason| format!("can't run load balancers: {reason}")),
         ];
         let parts: Vec<String> = parts.into_iter().flatten().collect();
         (!parts.is_empty()).then(|| format!("- {}: {}\n", self.name, parts.join("; ")))
@@ -242,6 +246,7 @@ fn ask(region: &Region, host: &crate::Host) -> HostStatus {
         instances: Vec::new(),
         image: None,
         unavailable: None,
+        balancers_unavailable: None,
         problems: Vec::new(),
         region_problems: Vec::new(),
     };
@@ -265,6 +270,7 @@ fn ask(region: &Region, host: &crate::Host) -> HostStatus {
             status.instances = texts(&node["instances"]);
             status.image = node["image"].as_str().map(str::to_owned);
             status.unavailable = node["unavailable"].as_str().map(str::to_owned);
+            status.balancers_unavailable = node["balancers"]["unavailable"].as_str().map(str::to_owned);
             status.problems = texts(&node["problems"]);
             status.region_problems = texts(&node["region_problems"]);
             status.groups = node["groups"].as_array().cloned().unwrap_or_default();
@@ -321,6 +327,7 @@ mod tests {
             instances: Vec::new(),
             image: None,
             unavailable: None,
+            balancers_unavailable: None,
             problems: Vec::new(),
             region_problems: Vec::new(),
         }

@@ -2,7 +2,7 @@
 
 use crate::sandbox::Sandbox;
 use crate::settings::Settings;
-use crate::{agent, images, instances, metadata, network, packages, volumes};
+use crate::{agent, balancers, images, instances, metadata, network, packages, volumes};
 use breakwater_compute_contract::{ControlRequest, Failure, Response, View};
 use breakwater_meta::records::{from_message, to_stored};
 use breakwater_metrics::Minute;
@@ -97,6 +97,7 @@ pub struct Host {
     pub running: watch::Sender<BTreeMap<String, RunningInstance>>,
     pub instances: instances::State,
     pub network: network::State,
+    pub balancers: balancers::State,
     pub volumes: volumes::State,
     pub images: images::State,
     pub packages: packages::State,

@@ -1,4 +1,4 @@
-//! `compute-node`: runs the EC2 instances of one host, with their networks and volumes.
+//! `compute-node`: runs the EC2 instances of one host, with their networks and volumes, and its zone's load balancers.
 //!
 //! Everything that the node creates in the kernel lives in a [`sandbox`], which outlives the node and dies with the
 //! host. So the node holds no state that it can't recover from its records and that sandbox.
@@ -8,6 +8,7 @@
 //! Start reading at [`node`].
 
 mod agent;
+mod balancers;
 mod host;
 mod images;
 mod instances;
@@ -36,6 +37,7 @@ pub fn main() -> ExitCode {
         Some((instances::STEP, rest)) => instances::run_step(rest),
         Some((volumes::STEP, rest)) => volumes::run_step(rest),
         Some((images::STEP, rest)) => images::run_step(rest),
+        Some((balancers::STEP, rest)) => balancers::run_step(rest),
         _ => return run_node(),
     };
     step.map_or_else(

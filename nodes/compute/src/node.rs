@@ -3,8 +3,9 @@
 use crate::host::{CALL_TIMEOUT, Control, Host};
 use crate::sandbox::Sandbox;
 use crate::settings::Settings;
-use crate::{agent, images, instances, network, sessions, snapshots, volumes};
+use crate::{agent, balancers, images, instances, network, sessions, snapshots, volumes};
 use anyhow::{Context, Result, bail};
+use breakwater_balancer_contract::targets::HEALTH_GROUP;
 use breakwater_bootstrap::JoiningNode;
 use breakwater_compute_contract::instances::HostReport;
 use breakwater_compute_contract::{ControlRequest, NodeRequest, PREFIX, Response, View};
@@ -61,11 +62,13 @@ async fn serve(
     let sandbox = wait_for_requirements(&settings, sandbox, &control, pages).await;
     let host = new_host(settings, sandbox, control, &joining).await?;
     instances::recover(&host, pages).await?;
+    balancers::recover(&host).await?;
     agent::program::remove_unused(&host);
     let mut parts = JoinSet::new();
     parts.spawn(agent::run(host.clone()));
     parts.spawn(instances::run(host.clone()));
     parts.spawn(network::run(host.clone()));
+    parts.spawn(balancers::run(host.clone()));
     parts.spawn(volumes::run(host.clone()));
     parts.spawn(snapshots::run(host.clone()));
     parts.spawn(images::run(host.clone()));
@@ -73,7 +76,10 @@ async fn serve(
     sessions::register(&host);
     pages.set_status({
         let host = host.clone();
-        move || json!({"instances": host.running.borrow().keys().collect::<Vec<_>>(), "image": images::progress(&host)})
+        move || {
+            let instances: Vec<_> = host.running.borrow().keys().cloned().collect();
+            json!({"instances": instances, "image": images::progress(&host), "balancers": balancers::status(&host)})
+        }
     });
     // A host that restarts while the control nodes are down must still run its instances.
     let _ = tokio::time::timeout(CALL_TIMEOUT, report(&host.control, &host.settings, None)).await;
@@ -153,6 +159,7 @@ async fn new_host(settings: Settings, sandbox: Sandbox, control: Control, joinin
         running: watch::Sender::default(),
         instances: Default::default(),
         network: Default::default(),
+        balancers: Default::default(),
         volumes: Default::default(),
         images: Default::default(),
         packages: Default::default(),
@@ -166,8 +173,13 @@ struct ControlHandler(Arc<Host>);
 impl Handler for ControlHandler {
     fn handle(self: Arc<Self>, call: Inbound) -> BoxFuture<'static, Result<Bytes, (Refusal, String)>> {
         Box::pin(async move {
-            let response: Response = match from_message(&call.payload).map_err(|e| (Refusal::Malformed, e))? {
-                NodeRequest::Instance(query) => instances::answer(&self.0, query).await,
+            let malformed = |error| (Refusal::Malformed, error);
+            let response: Response = if call.group == HEALTH_GROUP {
+                balancers::report_health(&self.0, &from_message(&call.payload).map_err(malformed)?)
+            } else {
+                match from_message(&call.payload).map_err(malformed)? {
+                    NodeRequest::Instance(query) => instances::answer(&self.0, query).await,
+                }
             };
             to_stored(&response).map(Bytes::from).map_err(|e| (Refusal::Failed, e))
         })

@@ -1,6 +1,7 @@
 //! Whether this node's storage works, and what its status page reports about services.
 
 use crate::services::Endpoints;
+use breakwater_balancer_contract::routes::Routes;
 use breakwater_consensus::Member;
 use breakwater_resources::{Pass, Platform, Task, TaskError, crash_guard};
 use breakwater_storage::StorageError;
@@ -29,9 +30,9 @@ impl Health {
     }
 
     /// Adds `problems`, which are this host's, `region_problems`, which several nodes may report, `tasks`, and the
-    /// routes to databases and caches for the edge.
+    /// routes to databases, caches and DNS names for the edge.
     pub fn describe(&self, status: &mut Value) {
-        let Some((platform, (rds, dax, caches))) = self.services.get() else {
+        let Some((platform, (rds, dax, caches, names))) = self.services.get() else {
             (status["problems"], status["region_problems"]) = (json!([]), crash_guard::problems().into());
             return;
         };
@@ -43,6 +44,7 @@ impl Health {
         routes.extend(dax.hosts.routes(dax.endpoint.1));
         routes.extend(caches.hosts.routes(&caches.published));
         status["databases"] = routes.into();
+        status["names"] = json!(Routes::read(names, &platform.nodes));
     }
 }
 
@@ -59,7 +61,7 @@ impl Task for FindDegraded {
     type State = ();
 
     async fn run_once(&self, pass: &Pass, (): &mut ()) -> Result<(), TaskError> {
-        let ((rds, dax, caches), mut degraded) = (&self.endpoints, Vec::new());
+        let ((rds, dax, caches, _), mut degraded) = (&self.endpoints, Vec::new());
         if pass.leadership().is_leader() {
             degraded.extend(breakwater_rds::degraded(rds));
             degraded.extend(breakwater_elasticache::degraded(caches).await);

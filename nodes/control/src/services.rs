@@ -55,8 +55,9 @@ pub struct NodeParts {
     pub series: Arc<MetricsService>,
 }
 
-/// The services whose endpoints the edge forwards to.
-pub type Endpoints = (Arc<breakwater_rds::Context>, Arc<breakwater_dax::Context>, Arc<breakwater_elasticache::Context>);
+/// The services whose endpoints the edge forwards to, and the records that the routes of DNS names follow from.
+pub type Endpoints =
+    (Arc<breakwater_rds::Context>, Arc<breakwater_dax::Context>, Arc<breakwater_elasticache::Context>, View);
 
 pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pages: &Pages) -> Result<Endpoints> {
     let common = &settings.common;
@@ -104,6 +105,7 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
     let (audit, history_interval) = (node.audit.clone(), settings.config_history_every);
     breakwater_config::start(platform, audit, s3.clone(), sns.clone(), keys.clone(), readers, history_interval);
     let instances = View { mirror: ec2.mirror() };
+    let names = instances.clone();
     let plan_instance_action: breakwater_cloudwatch::PlanInstanceAction =
         Box::new(move |account, action, id, deadline| {
             let ec2 = ec2.clone();
@@ -128,7 +130,7 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
     for name in &platform.mounts.lock().service_names {
         anyhow::ensure!(SERVICES.iter().any(|service| service.name() == *name), "{name} is missing from SERVICES");
     }
-    Ok((rds, dax, caches))
+    Ok((rds, dax, caches, names))
 }
 
 fn sns_settings(settings: &Settings) -> Result<breakwater_sns::Settings> {

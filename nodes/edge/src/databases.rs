@@ -6,6 +6,8 @@
 //! one. If this node dies first, the server's host closes the connection.
 
 use crate::handover::{hand_over, supervise};
+use crate::{names, status_page};
+use breakwater_balancer_contract::routes::Routes;
 use breakwater_handover::SentConnection;
 use breakwater_net::{Listener, Stream};
 use breakwater_node::Named;
@@ -16,20 +18,17 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
-/// Routes are polled often while databases exist, so that a failover is noticed quickly.
+/// Routes are polled often while databases or names exist, so that a failover is noticed quickly.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(400);
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// How long a client waits for a server to accept its connection. A failover takes less.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(15);
-const RESPONSE_BYTES_MAX: u64 = 4 << 20;
 const BUFFER_BYTES: usize = 32 << 10;
-const STATUS_REQUEST: &[u8] = b"GET /status HTTP/1.1\r\nHost: control\r\nConnection: close\r\n\r\n";
 
 /// The route of an endpoint. `to` is None during a failover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -49,26 +48,19 @@ pub struct Databases {
     pub controls: Vec<Named>,
     /// The maximum number of connections across all endpoints.
     pub open_max: usize,
+    /// The same pages have the routes of DNS names, which are passed on here.
+    pub names: watch::Sender<Routes>,
     pub stopping: watch::Receiver<bool>,
 }
 
-/// Fetches the routes from a control node. Returns None if it doesn't respond.
-async fn fetch_routes(control: SocketAddr) -> Option<Vec<Route>> {
-    let fetch = async {
-        let mut stream = breakwater_net::connect(control).await.ok()?;
-        stream.write_all(STATUS_REQUEST).await.ok()?;
-        let mut response = Vec::new();
-        stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response).await.ok()?;
-        read(&response)
-    };
-    tokio::time::timeout(ATTEMPT_TIMEOUT, fetch).await.ok()?
+/// Returns None if the control node doesn't respond.
+async fn fetch_status(control: SocketAddr) -> Option<Value> {
+    tokio::time::timeout(ATTEMPT_TIMEOUT, status_page::fetch(control)).await.ok()?.ok()
 }
 
-fn read(response: &[u8]) -> Option<Vec<Route>> {
-    let body = response.windows(4).position(|end| end == b"\r\n\r\n")? + 4;
-    let status: Value = serde_json::from_slice(&response[body..]).ok()?;
+fn read(status: &Value) -> Option<Vec<Route>> {
     // A control node of an earlier build, or one that is starting, reports no routes.
-    serde_json::from_value(status.get("databases")?.clone()).ok()
+    Deserialize::deserialize(status.get("databases")?).ok()
 }
 
 /// The address and port that an endpoint listens on.
@@ -93,8 +85,9 @@ impl Databases {
         let connections = Arc::new(Semaphore::new(self.open_max));
         let mut stopping = self.stopping.clone();
         loop {
-            let responses = join_all(self.controls.iter().map(|control| fetch_routes(control.address))).await;
-            let responses: Vec<Vec<Route>> = responses.into_iter().flatten().collect();
+            let pages = join_all(self.controls.iter().map(|control| fetch_status(control.address))).await;
+            self.names.send_if_modified(|routes| names::update_routes(routes, &pages));
+            let responses: Vec<Vec<Route>> = pages.iter().flatten().filter_map(read).collect();
             // If no control node responds, the current routes stay in effect.
             if !responses.is_empty() {
                 let routes = newest(responses);
@@ -119,7 +112,8 @@ impl Databases {
                     }
                 }
             }
-            let interval = if open.is_empty() { IDLE_POLL_INTERVAL } else { POLL_INTERVAL };
+            let is_idle = open.is_empty() && self.names.borrow().routes.is_empty();
+            let interval = if is_idle { IDLE_POLL_INTERVAL } else { POLL_INTERVAL };
             if tokio::time::timeout(interval, stopping.wait_for(|stopping| *stopping)).await.is_ok() {
                 return;
             }
@@ -227,6 +221,7 @@ mod tests {
         let failing_over = route(1, None, 2);
         assert_eq!(newest(vec![vec![old], vec![failing_over]])[&(None, 1)], failing_over);
         assert_eq!(newest(vec![vec![failing_over], vec![new], vec![old]])[&(None, 1)], new);
+        let read = |response: &[u8]| read(&status_page::parse(response)?);
         let page = br#"{"databases":[{"port":1,"to":null,"generation":2}]}"#;
         assert_eq!(read(&[b"HTTP/1.1 200 OK\r\n\r\n", &page[..]].concat()), Some(vec![failing_over]));
         assert_eq!(read(b"HTTP/1.1 200 OK\r\n\r\n{}"), None);

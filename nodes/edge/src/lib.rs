@@ -6,11 +6,14 @@ mod databases;
 mod forward;
 mod handover;
 mod liveness;
+mod names;
+mod status_page;
 
 use backend::Backends;
 use breakwater_node::{Common, Named, Pages, Source, run, settings};
 use databases::Databases;
 use forward::{Forwarder, Metrics};
+use names::Names;
 use serde_json::json;
 use std::net::{IpAddr, SocketAddr};
 use std::process::ExitCode;
@@ -20,6 +23,7 @@ use std::time::Duration;
 const CONNECTIONS_MAX: usize = 4_096;
 /// This is enough for two memcached nodes at AWS's limit of 65,000 clients each.
 const DATABASE_CONNECTIONS_MAX: usize = 1 << 17;
+const NAME_CONNECTIONS_MAX: usize = 1 << 15;
 /// The client's socket, and the server's socket or the lifeline.
 const FILES_PER_CONNECTION: usize = 2;
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
@@ -35,6 +39,7 @@ struct Ports {
     connections_max: usize,
     database_connections_max: usize,
     first_byte_ms: u64,
+    assigns_names: bool,
 }
 
 fn read(source: &mut Source) -> (Common, Ports) {
@@ -57,6 +62,7 @@ fn read(source: &mut Source) -> (Common, Ports) {
             "open connections to all databases and caches",
         ),
         first_byte_ms: source.or("first_byte_ms", 10_000, "in which a client says something"),
+        assigns_names: source.or("assign_names", false, "add the addresses of load balancers to the host's interface"),
     };
     (common, ports)
 }
@@ -114,7 +120,12 @@ pub fn main() -> ExitCode {
             // A quarter of the open files is reserved for the AWS endpoints.
             let open_max = ports.database_connections_max.min(open_files / 4 * 3 / FILES_PER_CONNECTION);
             let stopping = stopping.clone();
-            tokio::spawn(Databases { address, controls: ports.controls, open_max, stopping }.run());
+            let (names, routes) = tokio::sync::watch::channel(Default::default());
+            tokio::spawn(Databases { address, controls: ports.controls, open_max, names, stopping }.run());
+            // Names may use half of that quarter.
+            let open_max = NAME_CONNECTIONS_MAX.min(open_files / 8 / FILES_PER_CONNECTION);
+            let interface_address = ports.assigns_names.then_some(common.address);
+            tokio::spawn(Names { status_port: common.metrics_port, interface_address, open_max }.run(routes));
         }
         pages.set_status({
             let backends = backends.clone();

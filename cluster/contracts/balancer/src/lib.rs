@@ -6,4 +6,5 @@
 
 pub mod balancers;
 pub mod names;
+pub mod routes;
 pub mod targets;

@@ -7,12 +7,13 @@ use rustix::io::Errno;
 use rustix::mount::{FsMountFlags, FsOpenFlags, MountAttrFlags, fsconfig_create, fsmount, fsopen};
 use serde::Deserialize;
 use std::ffi::OsStr;
-use std::io;
 use std::net::Ipv4Addr;
-use std::path::Path;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fs, io};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
 
@@ -58,6 +59,21 @@ impl InterfaceAddress {
 }
 
 impl Namespace {
+    /// Opens the namespace that is mounted at `path`, or creates one there.
+    pub async fn open_or_create(path: PathBuf) -> Result<Namespace> {
+        let open = move || {
+            let namespaces = fs::metadata("/proc/self/ns/net")?.dev();
+            // A file without a mount is left from a sandbox that died.
+            if fs::metadata(&path).is_ok_and(|file| file.dev() == namespaces) {
+                return NetNamespace::open(&path);
+            }
+            path.parent().map_or(Ok(()), fs::create_dir_all)?;
+            NetNamespace::create(&path)
+        };
+        let namespace = tokio::task::spawn_blocking(open).await?.context("failed to create a network namespace")?;
+        Ok(Namespace::Other(Arc::new(namespace)))
+    }
+
     /// The sockets and processes that `work` creates belong to this namespace.
     pub async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
         let namespace = self.clone();

@@ -66,6 +66,7 @@ pub async fn reconcile_public_addresses(host: &Host) -> Result<()> {
         let plan = plans.borrow_and_update().clone();
         let members = plan.vpcs.values().flat_map(|vpc| vpc.members.values());
         let desired: BTreeSet<_> = members
+            .filter(|member| member.owner.instance().is_some())
             .filter_map(|member| member.interface.public_address)
             .filter(|public| !public.is_loopback())
             .collect();

@@ -1,6 +1,6 @@
-//! The networks of instances.
+//! The networks of instances and of load balancers' nodes.
 //!
-//! Each VPC with an instance on this host has a [`router`]: a network namespace with a veth link to each instance, and
+//! Each VPC with such a member on this host has a [`router`]: a network namespace with a veth link to each member, and
 //! none to the machine. Its nftables [`ruleset`] enforces the security groups. Traffic leaves a router only through the
 //! node: packets for other hosts through the [`tunnel`], and TCP connections through the [`services`] that the node
 //! listens for in the router. Connections to [`public`] addresses come in the same way.
@@ -12,6 +12,7 @@ mod dns;
 mod guest;
 mod listening;
 mod machine;
+mod names;
 mod outbound;
 mod plan;
 mod public;
@@ -22,6 +23,9 @@ mod services;
 mod splice;
 mod tunnel;
 
+pub use commands::Namespace;
+pub use plan::RunningBalancer;
+
 use crate::host::{Host, RunningInstance};
 use crate::sandbox::{Sandbox, find_program};
 use anyhow::{Context, Result, anyhow};
@@ -30,7 +34,7 @@ use breakwater_transport::Kind;
 use breakwater_types::NodeKind;
 use ipnet::Ipv4Net;
 use parking_lot::RwLock;
-use plan::{HostPlan, VpcKey};
+use plan::{HostPlan, Owner, VpcKey};
 use router::{Router, RouterHandle};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -68,8 +72,10 @@ pub struct State {
     plan: watch::Sender<Arc<HostPlan>>,
     routers: RwLock<BTreeMap<VpcKey, Arc<RouterHandle>>>,
     own_network: OnceCell<Ipv4Net>,
-    /// The result of the last attempt to connect each instance, by its first process.
-    results: watch::Sender<BTreeMap<u32, Result<(), String>>>,
+    /// By the id of their interface.
+    balancers: watch::Sender<BTreeMap<String, RunningBalancer>>,
+    /// The result of the last attempt to connect each member, by the name of its link.
+    results: watch::Sender<BTreeMap<String, Result<(), String>>>,
 }
 
 /// Fails with what the machine lacks. It must be quick and leave nothing behind.
@@ -88,20 +94,24 @@ pub async fn run(host: Arc<Host>) -> Result<()> {
 
 async fn reconcile_routers(host: &Arc<Host>) -> Result<()> {
     let (mut records, mut running) = (host.view.mirror.changed(), host.running.subscribe());
+    let (mut balancers, mut nodes) = (host.network.balancers.subscribe(), host.peers.nodes.changed());
     let mut routers = BTreeMap::new();
     let mut retry_delay = RETRY_DELAY_MIN;
     loop {
         records.mark_unchanged();
-        let instances = running.borrow_and_update().clone();
-        let (plan, mut results) = HostPlan::read(&host.view, &instances);
+        nodes.mark_unchanged();
+        let mut owners: Vec<_> = running.borrow_and_update().values().cloned().map(Owner::Instance).collect();
+        owners.extend(balancers.borrow_and_update().values().cloned().map(Owner::Balancer));
+        let (plan, mut results) = HostPlan::read(&host.view, &owners, &host.peers.of_kind(NodeKind::Compute));
         let plan = Arc::new(plan);
         host.network.plan.send_replace(plan.clone());
         results.extend(apply(host, &plan, &mut routers).await);
         let has_failed = results.values().any(Result::is_err);
         let previous = host.network.results.send_replace(results.clone());
-        for instance in instances.values() {
-            if let Some(result @ Err(error)) = results.get(&instance.pid)
-                && previous.get(&instance.pid) != Some(result)
+        for instance in owners.iter().filter_map(Owner::instance) {
+            let link = plan::instance_link_name(instance);
+            if let Some(result @ Err(error)) = results.get(&link)
+                && previous.get(&link) != Some(result)
             {
                 tracing::warn!(instance = instance.id, error, "failed to configure the instance's network, will retry");
             }
@@ -110,6 +120,8 @@ async fn reconcile_routers(host: &Arc<Host>) -> Result<()> {
         tokio::select! {
             changed = records.changed() => changed?,
             changed = running.changed() => changed?,
+            changed = balancers.changed() => changed?,
+            changed = nodes.changed() => changed?,
             () = tokio::time::sleep(retry_delay), if has_failed => {}
         }
     }
@@ -119,7 +131,7 @@ async fn apply(
     host: &Arc<Host>,
     plan: &HostPlan,
     routers: &mut BTreeMap<VpcKey, Router>,
-) -> BTreeMap<u32, Result<(), String>> {
+) -> BTreeMap<String, Result<(), String>> {
     let updates = plan.vpcs.iter().map(|(key, vpc)| {
         let existing = routers.remove(key);
         async move {
@@ -128,7 +140,7 @@ async fn apply(
                 None => Router::open(host, key, vpc.clone()).await,
             };
             match opened {
-                Ok(mut router) => (router.apply(host, vpc, &plan.public_hosts).await, Some((key.clone(), router))),
+                Ok(mut router) => (router.apply(host, vpc, plan).await, Some((key.clone(), router))),
                 Err(error) => (router::fail_all(vpc, &error), None),
             }
         }
@@ -148,11 +160,31 @@ async fn apply(
 /// Gives a booting instance its interface `eth0`, addresses and routes, and returns once its rules are enforced. The
 /// instance is already in `Host::running`. What belongs to it is removed when it leaves that map.
 pub async fn connect(host: &Arc<Host>, instance: &RunningInstance) -> Result<()> {
+    wait_for_link(host, &plan::instance_link_name(instance)).await.context("failed to configure the instance's network")
+}
+
+/// Makes a load balancer's node a member of its VPC, until [`disconnect_balancer`].
+pub fn add_balancer(host: &Host, balancer: &RunningBalancer) {
+    host.network.balancers.send_modify(|all| drop(all.insert(balancer.interface_id.clone(), balancer.clone())));
+}
+
+/// Like [`add_balancer`], but returns only once the node has its interface and its rules are enforced.
+pub async fn connect_balancer(host: &Host, balancer: &RunningBalancer) -> Result<()> {
+    add_balancer(host, balancer);
+    let link = Owner::Balancer(balancer.clone()).link_name();
+    wait_for_link(host, &link).await.context("failed to configure the load balancer's network")
+}
+
+pub fn disconnect_balancer(host: &Host, interface_id: &str) {
+    host.network.balancers.send_if_modified(|all| all.remove(interface_id).is_some());
+}
+
+async fn wait_for_link(host: &Host, link: &str) -> Result<()> {
     let mut results = host.network.results.subscribe();
-    let connected = results.wait_for(|results| results.get(&instance.pid).is_some_and(Result::is_ok));
+    let connected = results.wait_for(|results| results.get(link).is_some_and(Result::is_ok));
     if tokio::time::timeout(CONNECT_TIMEOUT, connected).await.is_ok_and(|waited| waited.is_ok()) {
         return Ok(());
     }
-    let error = results.borrow().get(&instance.pid).cloned().and_then(Result::err);
-    Err(anyhow!(error.unwrap_or_else(|| "timed out".to_owned()))).context("failed to configure the instance's network")
+    let error = results.borrow().get(link).cloned().and_then(Result::err);
+    Err(anyhow!(error.unwrap_or_else(|| "timed out".to_owned())))
 }

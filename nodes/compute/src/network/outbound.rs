@@ -18,7 +18,7 @@ pub async fn serve_api(host: Arc<Host>, stream: TcpStream) {
 }
 
 pub async fn serve(host: Arc<Host>, caller: Attached, stream: TcpStream) {
-    let instance = caller.member.instance.id.clone();
+    let instance = caller.instance.id.clone();
     match with_timeout(connect(&host, caller, &stream)).await {
         Ok(server) => splice(stream, server).await,
         Err(error) => {
@@ -35,14 +35,17 @@ async fn connect(host: &Host, caller: Attached, stream: &TcpStream) -> io::Resul
     if settings.api_reported == Some(SocketAddr::V4(destination)) {
         return breakwater_net::connect(settings.api).await;
     }
+    let host_plan = host.network.plan.borrow().clone();
+    if let Some(name) = host_plan.names.get(destination.ip()) {
+        return name.connect(host, &caller, stream.peer_addr()?.port(), destination).await;
+    }
     if plan.allowed_endpoint_addresses(member).any(|allowed| allowed == destination) {
         return breakwater_net::connect(destination.into()).await;
     }
     let source = plan.network.outbound_source(&member.interface, *destination.ip(), destination.port());
     let source = source.ok_or(ErrorKind::PermissionDenied)?;
-    let public_host = host.network.plan.borrow().public_hosts.get(destination.ip()).cloned();
-    if let Some(node) = public_host {
-        return relay::connect(host, &node, relay::RelayRequest { source, destination }).await;
+    if let Some(node) = host_plan.public_hosts.get(destination.ip()) {
+        return relay::connect(host, node, relay::RelayRequest { source, destination }).await;
     }
     if !machine::is_external(host, *destination.ip()).await? {
         return Err(ErrorKind::PermissionDenied.into());

@@ -1,17 +1,22 @@
-//! The networks that this host should have, as derived from the records and the running instances.
+//! The networks that this host should have, as derived from the records and the members that run here.
 
+use super::names::{self, Name};
 use crate::host::RunningInstance;
 use anyhow::{Context, Result};
+use breakwater_balancer_contract::balancers::LoadBalancer;
+use breakwater_balancer_contract::routes::read_interfaces;
 use breakwater_compute_contract::View;
 use breakwater_compute_contract::firewall::VpcNetwork;
 use breakwater_compute_contract::instances::{Instance, InstanceState};
 use breakwater_compute_contract::networks::NetworkInterface;
+use breakwater_meta::records::NodeRecord;
 use breakwater_types::{AccountId, NodeName};
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -27,28 +32,79 @@ pub struct HostPlan {
     pub vpcs: BTreeMap<VpcKey, Arc<VpcPlan>>,
     /// The host of each instance in the region, by its public address.
     pub public_hosts: BTreeMap<Ipv4Addr, NodeName>,
+    /// The region's DNS names that have a target.
+    pub names: BTreeMap<Ipv4Addr, Name>,
 }
 
 #[derive(Default, PartialEq, Eq)]
 pub struct VpcPlan {
     pub network: VpcNetwork,
-    /// The instances on this host, by private address.
+    /// The members on this host, by private address.
     pub members: BTreeMap<Ipv4Addr, Member>,
-    /// The host of each instance in the VPC, by private address.
+    /// The host of each member of the VPC, by private address.
     pub hosts: BTreeMap<Ipv4Addr, NodeName>,
+}
+
+/// A node of a load balancer whose network namespace exists.
+#[derive(Clone, PartialEq, Eq)]
+pub struct RunningBalancer {
+    pub account: AccountId,
+    pub interface_id: String,
+    /// Where the namespace is mounted.
+    pub namespace: PathBuf,
+    /// No other namespace has this number while a link leads to this one.
+    pub inode: u64,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+pub enum Owner {
+    Instance(RunningInstance),
+    Balancer(RunningBalancer),
+}
+
+/// Each boot has another.
+pub fn instance_link_name(instance: &RunningInstance) -> String {
+    format!("v{}", instance.pid)
+}
+
+impl Owner {
+    pub fn instance(&self) -> Option<&RunningInstance> {
+        match self {
+            Owner::Instance(instance) => Some(instance),
+            Owner::Balancer(_) => None,
+        }
+    }
+
+    /// The name of the router's end of the link.
+    pub fn link_name(&self) -> String {
+        match self {
+            Owner::Instance(instance) => instance_link_name(instance),
+            Owner::Balancer(balancer) => format!("vb{}", balancer.inode),
+        }
+    }
+
+    fn read_interface(&self, view: &View) -> Result<NetworkInterface> {
+        let interface = match self {
+            Owner::Instance(RunningInstance { account, id, .. }) => {
+                let record: Instance = view.get(account, id).context("the instance has no record")?;
+                view.get(account, &record.interface_id)
+            }
+            Owner::Balancer(balancer) => view.get(&balancer.account, &balancer.interface_id),
+        };
+        interface.context("the interface has no record")
+    }
 }
 
 #[derive(Clone, PartialEq, Eq)]
 pub struct Member {
-    pub instance: RunningInstance,
+    pub owner: Owner,
     pub interface: NetworkInterface,
     pub subnet: Ipv4Net,
 }
 
 impl Member {
-    /// The name of the router's end of the link. Each boot has another.
     pub fn link_name(&self) -> String {
-        format!("v{}", self.instance.pid)
+        self.owner.link_name()
     }
 
     pub fn gateway(&self) -> Ipv4Addr {
@@ -82,15 +138,16 @@ impl VpcPlan {
 }
 
 impl HostPlan {
-    /// Also returns an error for each instance that lacks a record, by its first process.
+    /// `hosts` are the compute-nodes. Also returns an error for each owner that lacks a record, by the name of its link.
     pub fn read(
         view: &View,
-        running: &BTreeMap<String, RunningInstance>,
-    ) -> (HostPlan, BTreeMap<u32, Result<(), String>>) {
+        owners: &[Owner],
+        hosts: &[NodeRecord],
+    ) -> (HostPlan, BTreeMap<String, Result<(), String>>) {
         let (mut vpcs, mut public_hosts, mut errors) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        for instance in running.values() {
-            if let Err(error) = add_member(view, instance, &mut vpcs) {
-                errors.insert(instance.pid, Err(error.to_string()));
+        for owner in owners {
+            if let Err(error) = add_member(view, owner, &mut vpcs) {
+                errors.insert(owner.link_name(), Err(error.to_string()));
             }
         }
         let records = if vpcs.is_empty() { Vec::new() } else { view.all::<Instance>() };
@@ -104,15 +161,30 @@ impl HostPlan {
                 vpc.hosts.insert(interface.private_address, record.host);
             }
         }
+        add_balancer_hosts(view, hosts, &mut vpcs);
+        let names = if vpcs.is_empty() { BTreeMap::new() } else { names::read(view, hosts) };
+        for (key, vpc) in &mut vpcs {
+            vpc.network.endpoints.extend(names.values().filter_map(|name| name.endpoint_in(key)).cloned());
+        }
         let vpcs = vpcs.into_iter().filter(|(_, vpc)| !vpc.members.is_empty()).map(|(key, vpc)| (key, Arc::new(vpc)));
-        (HostPlan { is_read: true, vpcs: vpcs.collect(), public_hosts }, errors)
+        (HostPlan { is_read: true, vpcs: vpcs.collect(), public_hosts, names }, errors)
     }
 }
 
-fn add_member(view: &View, instance: &RunningInstance, vpcs: &mut BTreeMap<VpcKey, VpcPlan>) -> Result<()> {
-    let account = &instance.account;
-    let record: Instance = view.get(account, &instance.id).context("the instance has no record")?;
-    let interface: NetworkInterface = view.get(account, &record.interface_id).context("the interface has no record")?;
+fn add_balancer_hosts(view: &View, hosts: &[NodeRecord], vpcs: &mut BTreeMap<VpcKey, VpcPlan>) {
+    for (key, vpc) in vpcs {
+        let balancers = view.of_account::<LoadBalancer>(&key.account);
+        let own = balancers.iter().filter(|balancer| balancer.vpc_id == key.vpc_id);
+        for interface in own.flat_map(|balancer| read_interfaces(view, balancer)) {
+            let host = hosts.iter().find(|host| host.zone.as_ref() == Some(&interface.zone));
+            vpc.hosts.extend(host.map(|host| (interface.private_address, host.name.clone())));
+        }
+    }
+}
+
+fn add_member(view: &View, owner: &Owner, vpcs: &mut BTreeMap<VpcKey, VpcPlan>) -> Result<()> {
+    let interface = owner.read_interface(view)?;
+    let account = &interface.account;
     let vpc = match vpcs.entry(VpcKey { account: account.clone(), vpc_id: interface.vpc_id.clone() }) {
         Entry::Occupied(entry) => entry.into_mut(),
         Entry::Vacant(entry) => {
@@ -121,6 +193,6 @@ fn add_member(view: &View, instance: &RunningInstance, vpcs: &mut BTreeMap<VpcKe
         }
     };
     let subnet = vpc.network.subnet(&interface.subnet_id).context("the subnet has no record")?.cidr;
-    vpc.members.insert(interface.private_address, Member { instance: instance.clone(), interface, subnet });
+    vpc.members.insert(interface.private_address, Member { owner: owner.clone(), interface, subnet });
     Ok(())
 }

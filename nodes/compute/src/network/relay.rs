@@ -1,11 +1,12 @@
-//! Carries a connection from one instance to the public address of another.
+//! Carries a connection from one instance to the public address of another, or to a load balancer.
 //!
 //! Connecting to that address on the machine could reach one of the machine's own servers, and would lose the caller's
 //! public address. So the caller's node asks the other node for a listener that accepts a single connection.
 
 use super::router::RouterHandle;
-use super::splice::{Purpose, reset_outside, splice, with_timeout};
+use super::splice::{BUFFER_BYTES, Purpose, reset_outside, splice, with_timeout};
 use super::tunnel::{self, PeerRequest};
+use crate::balancers;
 use crate::host::{CALL_TIMEOUT, Host};
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use breakwater_meta::records::from_message;
@@ -15,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 #[derive(Serialize, Deserialize)]
@@ -32,7 +34,12 @@ pub struct Relay {
 }
 
 pub async fn connect(host: &Host, node: &NodeName, request: RelayRequest) -> io::Result<Stream> {
-    let response = tunnel::call(host, node, &PeerRequest::Relay(request), CALL_TIMEOUT).await;
+    self::request(host, node, &PeerRequest::Relay(request), CALL_TIMEOUT).await
+}
+
+/// Sends a request whose response is a [`Relay`], and connects to that.
+pub async fn request(host: &Host, node: &NodeName, request: &PeerRequest, timeout: Duration) -> io::Result<Stream> {
+    let response = tunnel::call(host, node, request, timeout).await;
     let relay: Relay = from_message(&response.map_err(io::Error::other)?).map_err(io::Error::other)?;
     let mut stream = breakwater_net::connect(relay.address).await?;
     stream.write_all(&relay.token).await?;
@@ -54,15 +61,7 @@ pub async fn open(host: &Host, request: RelayRequest) -> io::Result<Relay> {
     if !server.plan.network.allows_inbound(&server.member.interface, request.source, port) {
         return Err(ErrorKind::PermissionDenied.into());
     }
-    let listener = Listener::bind(SocketAddr::new(host.settings.common.address, 0)).await?;
-    let (listening_at, token) = (listener.local_addr()?, rand::random::<[u8; 16]>());
-    let accept = async move {
-        let (mut outside, _) = listener.accept().await?;
-        let mut received = [0; 16];
-        outside.read_exact(&mut received).await?;
-        verify_slices_are_equal(&received, &token).map_err(|_| ErrorKind::PermissionDenied)?;
-        Ok(outside)
-    };
+    let (relay, accept) = listen(host).await?;
     let is_started = server.connections.spawn(Purpose::Inbound, async move {
         let Ok(outside) = with_timeout(accept).await else { return };
         match with_timeout(router.connect(address, port)).await {
@@ -70,5 +69,40 @@ pub async fn open(host: &Host, request: RelayRequest) -> io::Result<Relay> {
             Err(_) => reset_outside(outside),
         }
     });
-    is_started.then_some(Relay { address: listening_at, token }).ok_or_else(|| ErrorKind::ResourceBusy.into())
+    is_started.then_some(relay).ok_or_else(|| ErrorKind::ResourceBusy.into())
+}
+
+/// The caller's node has checked the security groups, and bounds the number of connections.
+pub async fn open_to_balancer(
+    host: &Host,
+    id: &str,
+    source: SocketAddrV4,
+    destination: SocketAddrV4,
+) -> io::Result<Relay> {
+    let mut inside = balancers::connect(host, id, source.into(), destination.into()).await?;
+    let (relay, accept) = listen(host).await?;
+    tokio::spawn(async move {
+        let Ok(mut outside) = with_timeout(accept).await else { return };
+        if tokio::io::copy_bidirectional_with_sizes(&mut inside, &mut outside, BUFFER_BYTES, BUFFER_BYTES)
+            .await
+            .is_err()
+        {
+            reset_outside(outside);
+        }
+    });
+    Ok(relay)
+}
+
+/// Also returns the future that accepts the connection.
+async fn listen(host: &Host) -> io::Result<(Relay, impl Future<Output = io::Result<Stream>> + use<>)> {
+    let listener = Listener::bind(SocketAddr::new(host.settings.common.address, 0)).await?;
+    let (address, token) = (listener.local_addr()?, rand::random::<[u8; 16]>());
+    let accept = async move {
+        let (mut outside, _) = listener.accept().await?;
+        let mut received = [0; 16];
+        outside.read_exact(&mut received).await?;
+        verify_slices_are_equal(&received, &token).map_err(|_| ErrorKind::PermissionDenied)?;
+        Ok(outside)
+    };
+    Ok((Relay { address, token }, accept))
 }

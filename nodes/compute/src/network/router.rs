@@ -2,15 +2,14 @@
 
 use super::commands::Namespace;
 use super::guest::{self, MTU, Redirects};
-use super::plan::{Member, VpcKey, VpcPlan, ipv4};
+use super::plan::{HostPlan, Member, Owner, VpcKey, VpcPlan, ipv4};
 use super::services::{PROXY, SERVICE_ADDRESSES};
 use super::splice::Connections;
 use super::tunnel::{DEVICE, Tunnel};
 use super::{public, ruleset, services};
-use crate::host::Host;
+use crate::host::{Host, RunningInstance};
 use crate::sandbox::NetNamespace;
 use anyhow::{Context, Result};
-use breakwater_types::NodeName;
 use ipnet::Ipv4Net;
 use parking_lot::RwLock;
 use rustix::mount::{UnmountFlags, unmount};
@@ -18,8 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr};
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::watch;
@@ -44,14 +42,15 @@ pub struct RouterHandle {
     pub plan: watch::Sender<Arc<VpcPlan>>,
     pub tunnel: Tunnel,
     namespace: Namespace,
-    /// By the instance's first process.
-    connections: RwLock<BTreeMap<u32, Arc<Connections>>>,
+    /// By the name of the member's link.
+    connections: RwLock<BTreeMap<String, Arc<Connections>>>,
 }
 
 /// An instance, with the plan that was current when it was looked up.
 pub struct Attached {
     pub plan: Arc<VpcPlan>,
     pub member: Member,
+    pub instance: RunningInstance,
     pub connections: Arc<Connections>,
 }
 
@@ -60,8 +59,9 @@ impl RouterHandle {
     pub fn instance_at(&self, address: Ipv4Addr) -> Option<Attached> {
         let plan = self.plan.borrow().clone();
         let member = plan.members.get(&address)?.clone();
-        let connections = self.connections.read().get(&member.instance.pid)?.clone();
-        Some(Attached { plan, member, connections })
+        let instance = member.owner.instance()?.clone();
+        let connections = self.connections.read().get(&member.link_name())?.clone();
+        Some(Attached { plan, member, instance, connections })
     }
 
     /// Connects to an instance from its gateway's address. No security group applies, so the caller checks them.
@@ -76,15 +76,14 @@ pub struct Router {
     /// None until this process has applied them.
     ruleset: Option<String>,
     blocks: Option<Vec<Ipv4Net>>,
-    /// By the instance's first process.
-    links: BTreeMap<u32, Link>,
+    /// By the name of the member's link.
+    links: BTreeMap<String, Link>,
     /// The names of the links that were complete when the node started, and aren't in `links` yet.
     recovered: BTreeSet<String>,
     _tasks: JoinSet<()>,
 }
 
 struct Link {
-    name: String,
     guest: Namespace,
     redirects: Redirects,
     connections: Arc<Connections>,
@@ -103,16 +102,6 @@ fn directory(host: &Host) -> PathBuf {
 
 fn path(host: &Host, key: &VpcKey) -> PathBuf {
     directory(host).join(format!("{}-{}", key.account, key.vpc_id))
-}
-
-fn open_or_create(path: &Path) -> io::Result<NetNamespace> {
-    let namespaces = fs::metadata("/proc/self/ns/net")?.dev();
-    // A file without a mount is left from a sandbox that died.
-    if fs::metadata(path).is_ok_and(|file| file.dev() == namespaces) {
-        return NetNamespace::open(path);
-    }
-    path.parent().map_or(Ok(()), fs::create_dir_all)?;
-    NetNamespace::create(path)
 }
 
 /// The kernel removes a namespace's links and rules with it.
@@ -136,17 +125,15 @@ pub async fn remove_unused(host: &Host, used: impl Iterator<Item = &VpcKey>) -> 
     tokio::task::spawn_blocking(remove).await?
 }
 
-pub fn fail_all(plan: &VpcPlan, error: &anyhow::Error) -> Vec<(u32, Result<(), String>)> {
-    plan.members.values().map(|member| (member.instance.pid, Err(format!("{error:#}")))).collect()
+pub fn fail_all(plan: &VpcPlan, error: &anyhow::Error) -> Vec<(String, Result<(), String>)> {
+    plan.members.values().map(|member| (member.link_name(), Err(format!("{error:#}")))).collect()
 }
 
 impl Router {
     /// Creates the router, or takes over the one that an earlier process of the node left.
     pub async fn open(host: &Arc<Host>, key: &VpcKey, plan: Arc<VpcPlan>) -> Result<Router> {
         let path = path(host, key);
-        let file = path.clone();
-        let namespace = tokio::task::spawn_blocking(move || open_or_create(&file)).await?;
-        let namespace = Namespace::Other(Arc::new(namespace.context("failed to create a network namespace")?));
+        let namespace = Namespace::open_or_create(path.clone()).await?;
         namespace.set_parameters(PARAMETERS).await?;
         let tunnel = Tunnel::create(&namespace).await?;
         let mut lines = vec![format!("link set lo up\nlink set {DEVICE} mtu {MTU} txqueuelen 2000 up\n")];
@@ -169,13 +156,13 @@ impl Router {
         Ok(Router { handle, path, ruleset: None, blocks: None, links: BTreeMap::new(), recovered, _tasks: tasks })
     }
 
-    /// Returns a result for each instance, by its first process.
+    /// Returns a result for each member, by the name of its link.
     pub async fn apply(
         &mut self,
         host: &Arc<Host>,
         plan: &Arc<VpcPlan>,
-        public_hosts: &BTreeMap<Ipv4Addr, NodeName>,
-    ) -> Vec<(u32, Result<(), String>)> {
+        host_plan: &HostPlan,
+    ) -> Vec<(String, Result<(), String>)> {
         // A link goes first, so that its instance can't pass for the next owner of its address.
         self.remove_unused_links(plan).await;
         if *self.handle.plan.borrow() != *plan {
@@ -184,25 +171,25 @@ impl Router {
         if let Err(error) = self.apply_rules(host, plan).await {
             return fail_all(plan, &error);
         }
-        let redirects = redirects(host, plan, public_hosts);
+        let (redirects, none) = (redirects(host, plan, host_plan), Redirects::default());
         let mut results = Vec::new();
         for member in plan.members.values() {
-            let result = self.attach(member, &redirects).await;
-            results.push((member.instance.pid, result.map_err(|error| format!("{error:#}"))));
+            let result = self.attach(member, if member.owner.instance().is_some() { &redirects } else { &none }).await;
+            results.push((member.link_name(), result.map_err(|error| format!("{error:#}"))));
         }
         results
     }
 
     async fn remove_unused_links(&mut self, plan: &VpcPlan) {
         let used: BTreeSet<_> = plan.members.values().map(Member::link_name).collect();
-        let links = self.links.values().map(|link| &link.name);
+        let links = self.links.keys();
         let unused: Vec<_> = links.chain(&self.recovered).filter(|name| !used.contains(*name)).cloned().collect();
         for name in unused {
             delete_link(&self.handle.namespace, &name).await;
         }
         self.recovered.retain(|name| used.contains(name));
-        self.links.retain(|_, link| used.contains(&link.name));
-        self.handle.connections.write().retain(|pid, _| self.links.contains_key(pid));
+        self.links.retain(|name, _| used.contains(name));
+        self.handle.connections.write().retain(|name, _| used.contains(name));
     }
 
     async fn apply_rules(&mut self, host: &Host, plan: &VpcPlan) -> Result<()> {
@@ -224,15 +211,18 @@ impl Router {
     }
 
     async fn attach(&mut self, member: &Member, redirects: &Redirects) -> Result<()> {
-        let (pid, name) = (member.instance.pid, member.link_name());
-        if let Some(link) = self.links.get_mut(&pid) {
+        let name = member.link_name();
+        if let Some(link) = self.links.get_mut(&name) {
             if link.redirects != *redirects {
                 update_redirects(&link.guest, member, redirects).await;
                 link.redirects = redirects.clone();
             }
             return Ok(());
         }
-        let guest = guest::open_namespace(pid)?;
+        let guest = match &member.owner {
+            Owner::Instance(instance) => guest::open_namespace(instance.pid)?,
+            Owner::Balancer(balancer) => Namespace::Other(Arc::new(NetNamespace::open(&balancer.namespace)?)),
+        };
         if self.recovered.remove(&name) {
             update_redirects(&guest, member, redirects).await;
         } else if let Err(error) = self.create_link(&guest, member, redirects).await {
@@ -240,12 +230,14 @@ impl Router {
             return Err(error);
         }
         let connections = Arc::new(Connections::default());
-        self.handle.connections.write().insert(pid, connections.clone());
+        self.handle.connections.write().insert(name.clone(), connections.clone());
         let mut listeners = JoinSet::new();
         let address = member.interface.private_address;
-        listeners.spawn(public::reconcile(self.handle.clone(), address, guest.clone()));
+        if member.owner.instance().is_some() {
+            listeners.spawn(public::reconcile(self.handle.clone(), address, guest.clone()));
+        }
         let redirects = redirects.clone();
-        self.links.insert(pid, Link { name, guest, redirects, connections, _public_listeners: listeners });
+        self.links.insert(name, Link { guest, redirects, connections, _public_listeners: listeners });
         Ok(())
     }
 
@@ -274,17 +266,19 @@ async fn delete_link(router: &Namespace, name: &str) {
 /// The user may have changed the instance's routing, so a failure isn't retried until the redirects change again.
 async fn update_redirects(guest: &Namespace, member: &Member, redirects: &Redirects) {
     if let Err(error) = guest::set_redirects(guest, redirects).await {
-        tracing::warn!(instance = member.instance.id, %error, "failed to update the routes to endpoints, skipping them");
+        let instance = member.interface.instance_id.as_deref();
+        tracing::warn!(instance, %error, "failed to update the routes to endpoints, skipping them");
     }
 }
 
-fn redirects(host: &Host, plan: &VpcPlan, public_hosts: &BTreeMap<Ipv4Addr, NodeName>) -> Redirects {
+fn redirects(host: &Host, plan: &VpcPlan, host_plan: &HostPlan) -> Redirects {
+    let public = host_plan.public_hosts.keys().chain(host_plan.names.keys());
     let endpoints = plan.endpoint_addresses().chain(host.settings.network.api_reported.as_ref().and_then(ipv4));
     // Whole blocks change less often than addresses do. The instance's own programs use 127.0.0.0/16.
     let block =
         |address: &Ipv4Addr| Ipv4Net::new_assert(*address, if address.octets()[1] == 0 { 32 } else { 16 }).trunc();
     Redirects {
         endpoints: endpoints.filter(|address| address.ip().is_loopback()).collect(),
-        public_blocks: public_hosts.keys().filter(|address| address.is_loopback()).map(block).collect(),
+        public_blocks: public.filter(|address| address.is_loopback()).map(block).collect(),
     }
 }

@@ -64,9 +64,7 @@ async fn accept(host: Arc<Host>, router: Arc<RouterHandle>, service: Service, li
         // Only a connection that has already failed refuses the option.
         let _ = stream.set_nodelay(true);
         match service {
-            Service::Metadata => {
-                connections.spawn(Purpose::Service, metadata::serve(host, caller.member.instance, stream))
-            }
+            Service::Metadata => connections.spawn(Purpose::Service, metadata::serve(host, caller.instance, stream)),
             Service::Packages => connections.spawn(Purpose::Service, packages::serve(host, stream)),
             Service::Api => connections.spawn(Purpose::Outbound, outbound::serve_api(host, stream)),
             Service::Proxy => connections.spawn(Purpose::Outbound, outbound::serve(host, caller, stream)),

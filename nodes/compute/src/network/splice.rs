@@ -12,7 +12,7 @@ use tokio::sync::{Semaphore, watch};
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Accepting fails while the node has no file descriptor left.
 pub const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
-const BUFFER_BYTES: usize = 32 << 10;
+pub const BUFFER_BYTES: usize = 32 << 10;
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 
 /// Each purpose has its own limit, so that a busy server can still renew its credentials.

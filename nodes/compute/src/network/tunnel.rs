@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::sync::Arc;
@@ -42,6 +42,8 @@ pub enum PeerRequest {
     Packets { vpc: VpcKey, packets: Vec<Bytes> },
     /// The response is a [`relay::Relay`].
     Relay(RelayRequest),
+    /// The same, for the host's node of the load balancer with this id.
+    RelayToBalancer { id: String, source: SocketAddrV4, destination: SocketAddrV4 },
 }
 
 pub struct Tunnel(AsyncFd<OwnedFd>);
@@ -127,7 +129,7 @@ pub async fn call(host: &Host, node: &NodeName, request: &PeerRequest, timeout: 
     Ok(transport.call(node, Kind::Packets, 0, payload.into(), Instant::now() + timeout).await?)
 }
 
-/// A node may send only the packets of its own instances.
+/// A node may send only the packets of its own members.
 fn receive(host: &Host, sender: &NodeName, vpc: &VpcKey, packets: &[Bytes]) {
     let Some(router) = host.network.routers.read().get(vpc).cloned() else { return };
     let plan = router.plan.borrow().clone();
@@ -145,16 +147,18 @@ pub struct PeerHandler(pub Arc<Host>);
 impl Handler for PeerHandler {
     fn handle(self: Arc<Self>, call: Inbound) -> BoxFuture<'static, Result<Bytes, (Refusal, String)>> {
         Box::pin(async move {
-            match from_message(&call.payload).map_err(|error| (Refusal::Malformed, error))? {
+            let relay = match from_message(&call.payload).map_err(|error| (Refusal::Malformed, error))? {
                 PeerRequest::Packets { vpc, packets } => {
                     receive(&self.0, &call.from.name, &vpc, &packets);
-                    Ok(Bytes::new())
+                    return Ok(Bytes::new());
                 }
-                PeerRequest::Relay(request) => {
-                    let relay = relay::open(&self.0, request).await.map_err(|e| (Refusal::Failed, e.to_string()))?;
-                    to_stored(&relay).map(Bytes::from).map_err(|error| (Refusal::Failed, error))
+                PeerRequest::Relay(request) => relay::open(&self.0, request).await,
+                PeerRequest::RelayToBalancer { id, source, destination } => {
+                    relay::open_to_balancer(&self.0, &id, source, destination).await
                 }
-            }
+            };
+            let relay = relay.map_err(|error| (Refusal::Failed, error.to_string()))?;
+            to_stored(&relay).map(Bytes::from).map_err(|error| (Refusal::Failed, error))
         })
     }
 }

@@ -1,0 +1,75 @@
+//! Connects to targets from a node's own address, so that security groups apply as they do to requests.
+
+use super::escape;
+use crate::network::Namespace;
+use breakwater_balancer_contract::targets::{Health, HealthCheck};
+use std::io::{self, ErrorKind};
+use std::net::SocketAddrV4;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpSocket, TcpStream};
+use tokio::time::timeout;
+
+const PROBE_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// The rest of a response is read within these bounds, because a server logs an error if its connection is reset.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
+const DRAIN_BYTES_MAX: u64 = 1 << 20;
+
+async fn connect(namespace: &Namespace, address: SocketAddrV4) -> io::Result<TcpStream> {
+    namespace.run(TcpSocket::new_v4).await?.connect(address.into()).await
+}
+
+/// Returns whether the target accepts a connection.
+pub async fn probe(namespace: &Namespace, target: SocketAddrV4) -> bool {
+    matches!(timeout(PROBE_TIMEOUT, connect(namespace, target)).await, Ok(Ok(_)))
+}
+
+pub async fn check(namespace: &Namespace, target: SocketAddrV4, check: &HealthCheck) -> Health {
+    let address = SocketAddrV4::new(*target.ip(), check.port.unwrap_or(target.port()));
+    let exchange = async {
+        let mut stream = connect(namespace, address).await?;
+        stream.write_all(request(address, &check.path).as_bytes()).await?;
+        let mut start = [0; 12];
+        stream.read_exact(&mut start).await?;
+        io::Result::Ok((status(&start).ok_or(ErrorKind::InvalidData)?, stream))
+    };
+    match timeout(Duration::from_secs(check.timeout_s.into()), exchange).await {
+        Err(_) => Health::TimedOut,
+        Ok(Err(error)) if error.kind() == ErrorKind::TimedOut => Health::TimedOut,
+        Ok(Err(_)) => Health::ConnectionFailed,
+        Ok(Ok((status, stream))) => {
+            // The status alone decides.
+            let _ = timeout(DRAIN_TIMEOUT, tokio::io::copy(&mut stream.take(DRAIN_BYTES_MAX), &mut tokio::io::sink()))
+                .await;
+            let is_expected = check.statuses.iter().any(|(first, last)| (*first..=*last).contains(&status));
+            if is_expected { Health::Healthy } else { Health::WrongStatus(status) }
+        }
+    }
+}
+
+fn request(address: SocketAddrV4, path: &str) -> String {
+    let host = if address.port() == 80 { address.ip().to_string() } else { address.to_string() };
+    let path = escape::url(path);
+    format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\nUser-Agent: ELB-HealthChecker/2.0\r\n\r\n")
+}
+
+fn status(start: &[u8; 12]) -> Option<u16> {
+    let (version, status) = std::str::from_utf8(start).ok()?.split_once(' ')?;
+    matches!(version, "HTTP/1.0" | "HTTP/1.1").then(|| status.parse().ok())?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_cannot_add_a_header() {
+        let request = request("10.0.0.4:81".parse().unwrap(), "/a b\r\nX: y");
+        assert!(request.starts_with("GET /a%20b%0D%0AX:%20y HTTP/1.1\r\nHost: 10.0.0.4:81\r\n"), "{request}");
+    }
+
+    #[test]
+    fn only_http_has_a_status() {
+        assert_eq!([b"HTTP/1.1 204", b"SSH-2.0- 200", b"HTTP/1.0 2\xff0"].map(status), [Some(204), None, None]);
+    }
+}

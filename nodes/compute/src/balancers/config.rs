@@ -1,0 +1,314 @@
+//! Writes HAProxy's configuration. Users' text enters it only through [`super::escape`].
+//!
+//! One frontend has all listeners, and tells them apart by the destination port. Every action is a backend, so the order
+//! of the `use_backend` lines is the order of the rules.
+
+use super::escape::{self, Backslash};
+use super::metrics::{self, BALANCER_COUNTERS, GroupCounter};
+use super::plan::NodePlan;
+use breakwater_balancer_contract::balancers::{Action, Condition, ForwardedFor, LoadBalancer, Redirect};
+use breakwater_balancer_contract::routes::NodeSockets;
+use breakwater_balancer_contract::targets::{Algorithm, TargetGroup};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddrV4};
+
+#[cfg(test)]
+mod tests;
+
+pub const FRONTEND: &str = "listeners";
+/// The directory that HAProxy confines itself to.
+pub const ROOT_DIRECTORY: &str = "root";
+const UNAVAILABLE: &str = "unavailable";
+const CONNECT_TIMEOUT_MS: u32 = 1_500;
+const RETRIES: u32 = 3;
+/// HAProxy doesn't tell why its attempts to connect failed. It waits at most a second after one that was refused, so
+/// those that took longer than this have timed out.
+const TIMED_OUT_AFTER_US: u32 = (RETRIES + 1) * 1_000_000;
+const STARTED: &str = "{ var(txn.started) -m found }";
+const NO_RESPONSE: &str = "!{ var(txn.took) -m found }";
+
+/// The targets that are in service, by their group's id.
+pub type Servers = BTreeMap<String, BTreeSet<SocketAddrV4>>;
+
+#[derive(Clone, Copy)]
+pub struct Environment {
+    /// The user and group that HAProxy runs as.
+    pub user: u32,
+    /// The edge's address, if standard input is a TCP listener for it.
+    pub edge: Option<IpAddr>,
+}
+
+fn section(header: &str, lines: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    let lines: Vec<_> = lines.into_iter().map(|line| format!("  {}\n", line.as_ref())).collect();
+    format!("{header}\n{}", lines.concat())
+}
+
+pub fn backend_name(group_id: &str) -> String {
+    format!("group_{}", escape::name(group_id))
+}
+
+/// What follows a server's name. Unless the pool is configured, a server that is added at runtime reuses no connection.
+pub fn server_arguments(group: &TargetGroup, address: SocketAddrV4) -> String {
+    let slow_start = if group.slow_start_s > 0 { format!(" slowstart {}s", group.slow_start_s) } else { String::new() };
+    format!("{address} pool-max-conn -1 pool-purge-delay 5s{slow_start}")
+}
+
+/// The section that differs for each process.
+pub fn render_runtime_socket(file: &str) -> String {
+    section("global", [format!("stats socket unix@{file} mode 600 level admin expose-fd listeners")])
+}
+
+pub fn render(plan: &NodePlan, environment: Environment, servers: &Servers) -> String {
+    let mut sections = vec![global(plan, environment.user), defaults(plan.balancer.idle_timeout_s)];
+    let mut frontend = frontend(&plan.balancer, environment.edge);
+    let mut backends = vec![section(&format!("backend {UNAVAILABLE}"), ["http-request return status 503"])];
+    for listener in &plan.balancer.listeners {
+        for (index, rule) in listener.rules.iter().enumerate() {
+            let name = format!("rule_{}_{index}", listener.port);
+            let mut matches = format!("{{ dst_port {} }}", listener.port);
+            for (index, condition) in rule.conditions.iter().enumerate() {
+                // The lines of one name are alternatives, and a name needs at least one.
+                let tests = Some(tests(condition)).filter(|tests| !tests.is_empty());
+                let tests = tests.unwrap_or_else(|| vec!["always_false".to_owned()]);
+                frontend.extend(tests.iter().map(|test| format!("acl {name}_{index} {test}")));
+                matches.push_str(&format!(" {name}_{index}"));
+            }
+            let lines = match &rule.action {
+                Action::Forward(groups) => {
+                    frontend.extend(forward(plan, groups, &matches));
+                    continue;
+                }
+                Action::Redirect(to) => redirect(to, listener.port),
+                Action::FixedResponse { status, content_type, body } => {
+                    fixed_response(*status, content_type.as_deref(), body)
+                }
+            };
+            frontend.push(format!("use_backend {name} if {matches}"));
+            backends.push(section(&format!("backend {name}"), lines));
+        }
+    }
+    frontend.push(format!("default_backend {UNAVAILABLE}"));
+    sections.push(section(&format!("frontend {FRONTEND}"), frontend));
+    sections.extend(backends);
+    sections.extend(plan.groups.values().map(|group| group_backend(&plan.balancer, group, servers.get(&group.id))));
+    sections.concat()
+}
+
+/// The counters are variables of the process, which are exact only with a single thread.
+fn global(plan: &NodePlan, user: u32) -> String {
+    let mut lines = vec![
+        "nbthread 1".to_owned(),
+        "fd-hard-limit 20000".to_owned(),
+        // This is AWS's limit for the headers of a request.
+        "tune.bufsize 65536".to_owned(),
+        "hard-stop-after 1h".to_owned(),
+        format!("uid {user}"),
+        format!("gid {user}"),
+        format!("chroot {ROOT_DIRECTORY}"),
+    ];
+    lines.extend(metrics::variables(plan).iter().map(|variable| format!("set-var {variable} int(0)")));
+    section("global", lines)
+}
+
+fn defaults(idle_timeout_s: u32) -> String {
+    let fixed = [
+        "mode http",
+        "option redispatch 1",
+        "retry-on conn-failure empty-response",
+        "http-reuse always",
+        // Without probes, a request to a zone that died after receiving it would wait for the idle timeout.
+        "option srvtcpka",
+        "srvtcpka-idle 2s",
+        "srvtcpka-intvl 1s",
+        "srvtcpka-cnt 3",
+        // A process that is being replaced would otherwise close a connection just as its client sends a request.
+        "option idle-close-on-response",
+        r#"http-error status 503 content-type text/plain string "The load balancer can't connect to a target.\n""#,
+    ];
+    let idle = ["client", "server", "tunnel", "http-request", "http-keep-alive"];
+    let idle = idle.map(|name| format!("timeout {name} {}s", idle_timeout_s.max(1)));
+    let connect = [format!("timeout connect {CONNECT_TIMEOUT_MS}ms"), format!("retries {RETRIES}")];
+    section("defaults", fixed.map(str::to_owned).into_iter().chain(idle).chain(connect))
+}
+
+fn increment(variable: &str) -> String {
+    format!("set-var({variable}) var({variable}),add(1)")
+}
+
+fn frontend(balancer: &LoadBalancer, edge: Option<IpAddr>) -> Vec<String> {
+    let mut lines = vec![format!("bind unix@{} mode 600 accept-proxy", NodeSockets::FILE)];
+    if let Some(edge) = edge {
+        // This rule runs before the PROXY header is read, so it sees the real peer.
+        lines.push("bind fd@0 id 100000 accept-proxy".to_owned());
+        lines.push(format!("tcp-request connection reject if {{ so_id 100000 }} !{{ src {edge} }}"));
+    }
+    lines.extend(balancer.listeners.iter().map(|listener| format!("bind 0.0.0.0:{}", listener.port)));
+    if balancer.drops_invalid_headers {
+        lines.push("option http-restrict-req-hdr-names delete".to_owned());
+    }
+    lines.push("http-request set-var(txn.draw) rand".to_owned());
+    for (name, (first, last)) in BALANCER_COUNTERS.iter().filter_map(|(name, statuses)| Some((name, (*statuses)?))) {
+        let count = increment(&metrics::balancer_variable(name));
+        lines.push(format!("http-after-response {count} if {NO_RESPONSE} {{ status {first}:{last} }}"));
+    }
+    lines
+}
+
+/// Returns the alternatives of a condition. Only paths and methods are case-sensitive.
+fn tests(condition: &Condition) -> Vec<String> {
+    let pattern = |text: &str, any: &str| escape::wildcards(text, any, Backslash::Literal);
+    let each = |values: &[String], test: &dyn Fn(&str) -> String| values.iter().map(|value| test(value)).collect();
+    match condition {
+        Condition::Host(hosts) => {
+            each(hosts, &|host| format!("req.fhdr(host) -m reg '(?i)^{}(:[0-9]*)?$'", pattern(host, "[^:]")))
+        }
+        Condition::Path(paths) => each(paths, &|path| format!("path -m reg '^{}$'", pattern(path, "."))),
+        Condition::Method(methods) => each(methods, &|method| format!("method -m reg '^{}$'", escape::literal(method))),
+        Condition::Header { name, values } => each(values, &|value| {
+            format!(r"req.hdrs -m reg '(?im)^{}: {}\r$'", escape::literal(name), pattern(value, r"[^\r\n]"))
+        }),
+        Condition::Query(pairs) => {
+            let test = |(key, value): &(Option<String>, String)| {
+                let key = escape::wildcards(key.as_deref().unwrap_or("*"), "[^&=]", Backslash::Escapes);
+                let value = escape::wildcards(value, "[^&]", Backslash::Escapes);
+                format!("query -m reg '(?i)(^|&){key}={value}(&|$)'")
+            };
+            pairs.iter().map(test).collect()
+        }
+        Condition::Source(blocks) => blocks.iter().map(|block| format!("src {}", block.trunc())).collect(),
+    }
+}
+
+fn forward(plan: &NodePlan, groups: &[(String, u16)], matches: &str) -> Vec<String> {
+    // The weight of a rule's only group doesn't matter.
+    let groups: Vec<_> = groups.iter().filter(|(_, weight)| *weight > 0 || groups.len() == 1).collect();
+    let backend = |id: &str| if plan.groups.contains_key(id) { backend_name(id) } else { UNAVAILABLE.to_owned() };
+    let total: u32 = groups.iter().map(|(_, weight)| u32::from(*weight)).sum();
+    let Some(((last, _), others)) = groups.split_last() else {
+        return vec![format!("use_backend {UNAVAILABLE} if {matches}")];
+    };
+    let (mut lines, mut bound) = (Vec::new(), 0);
+    for (id, weight) in others {
+        bound += u32::from(*weight);
+        lines.push(format!("use_backend {} if {matches} {{ var(txn.draw),mod({total}) lt {bound} }}", backend(id)));
+    }
+    lines.push(format!("use_backend {} if {matches}", backend(last)));
+    lines
+}
+
+/// Translates a part of a redirect, with AWS's placeholders, to a log format.
+fn url_format(mut template: &str, port: u16) -> String {
+    let port = port.to_string();
+    let placeholders = [
+        ("#{protocol}", "http"),
+        ("#{host}", "%[req.fhdr(host),field(1,:)]"),
+        ("#{port}", port.as_str()),
+        ("#{path}", "%[path,bytes(1)]"),
+        ("#{query}", "%[query]"),
+    ];
+    let mut format = String::new();
+    loop {
+        let found = placeholders.iter().filter_map(|(name, value)| Some((template.find(name)?, name.len(), value)));
+        let Some((start, length, value)) = found.min() else { return format + &escape::url_in_format(template) };
+        format.push_str(&escape::url_in_format(&template[..start]));
+        format.push_str(value);
+        template = &template[start + length..];
+    }
+}
+
+fn redirect(to: &Redirect, port: u16) -> Vec<String> {
+    let location = format!("{}://{}:{}{}", to.protocol.to_ascii_lowercase(), to.host, to.port, to.path);
+    let code = if to.status == 301 { 301 } else { 302 };
+    let line = |location: &str| format!("http-request redirect location {} code {code}", url_format(location, port));
+    let with_query = line(&format!("{location}?{}", to.query));
+    let mut lines = vec![format!("http-request {}", increment(&metrics::balancer_variable(metrics::REDIRECTS)))];
+    match to.query.as_str() {
+        "" => lines.push(line(&location)),
+        "#{query}" => lines.extend([with_query + " if { query -m len gt 0 }", line(&location)]),
+        _ => lines.push(with_query),
+    }
+    lines
+}
+
+fn fixed_response(status: u16, content_type: Option<&str>, body: &str) -> Vec<String> {
+    let mut line = format!("http-request return status {}", status.clamp(200, 599));
+    let body = escape::literal(body);
+    // HAProxy refuses a body for the statuses that can't have one.
+    if !body.is_empty() && !matches!(status, 204 | 304) {
+        let is_valid = |text: &&str| !text.is_empty() && text.bytes().all(|byte| matches!(byte, b' '..=b'~'));
+        let content_type = escape::literal(content_type.filter(is_valid).unwrap_or("text/plain"));
+        line.push_str(&format!(" content-type {content_type} string {body}"));
+    }
+    vec![format!("http-request {}", increment(&metrics::balancer_variable(metrics::FIXED_RESPONSES))), line]
+}
+
+fn request_headers(balancer: &LoadBalancer) -> Vec<String> {
+    let mut lines = vec!["set-header x-forwarded-proto http", "set-header x-forwarded-port %[dst_port]"];
+    match balancer.forwarded_for {
+        ForwardedFor::Append => lines.extend([
+            r"replace-header x-forwarded-for (.*) '\1, %[src]' if { req.fhdr_cnt(x-forwarded-for) eq 1 }",
+            "add-header x-forwarded-for %[src] unless { req.fhdr_cnt(x-forwarded-for) eq 1 }",
+        ]),
+        ForwardedFor::Preserve => {}
+        ForwardedFor::Remove => lines.push("del-header x-forwarded-for"),
+    }
+    if !balancer.preserves_host_header {
+        lines.extend([
+            r"replace-header host '^(.*):80$' '\1' if { dst_port 80 } { req.fhdr(host) -m end :80 }",
+            r"replace-header host '^([^:]*)$' '\1:%[dst_port]' unless { dst_port 80 443 }",
+        ]);
+    }
+    let random = "%[rand,hex,bytes(8),lower]".repeat(3);
+    let trace = format!("set-var-fmt(txn.trace) 1-%[date,hex,bytes(8),lower]-{random}");
+    let (has_trace, has_root) =
+        ("{ req.fhdr(x-amzn-trace-id) -m found }", "{ req.fhdr(x-amzn-trace-id) -m sub Root= }");
+    let traces = [
+        trace,
+        format!(r"replace-header x-amzn-trace-id '^(Self=[^;]*;)?(.*)$' 'Self=%[var(txn.trace)];\2' if {has_root}"),
+        format!(
+            "set-header x-amzn-trace-id Root=%[var(txn.trace)];%[req.fhdr(x-amzn-trace-id)] if {has_trace} !{has_root}"
+        ),
+        format!("set-header x-amzn-trace-id Root=%[var(txn.trace)] unless {has_trace}"),
+    ];
+    lines.into_iter().map(str::to_owned).chain(traces).map(|action| format!("http-request {action}")).collect()
+}
+
+fn group_backend(balancer: &LoadBalancer, group: &TargetGroup, servers: Option<&BTreeSet<SocketAddrV4>>) -> String {
+    let name = backend_name(&group.id);
+    let variable = |counter| metrics::group_variable(&group.id, counter);
+    let algorithm = match group.algorithm {
+        Algorithm::RoundRobin => "roundrobin",
+        Algorithm::LeastOutstandingRequests => "leastconn",
+        Algorithm::Random => "random(1)",
+    };
+    // The comment makes a change of the servers' arguments a change of the configuration, even without servers.
+    let mut lines = vec![format!("balance {algorithm}"), format!("# slow start: {} s", group.slow_start_s)];
+    if let Some(seconds) = group.stickiness_s {
+        // The cookie is a hash of the key and the target's address, so all nodes agree on it.
+        let seconds = seconds.max(1);
+        lines.push(format!("cookie AWSALB insert indirect nocache dynamic maxidle {seconds}s attr Max-Age={seconds}"));
+        lines.push(format!("dynamic-cookie-key {name}"));
+    }
+    lines.push("http-request return status 503 if { nbsrv eq 0 }".to_owned());
+    lines.push("http-request disable-l7-retry unless { method GET HEAD OPTIONS }".to_owned());
+    lines.extend(request_headers(balancer));
+    let response_time = variable(GroupCounter::ResponseTimeUs);
+    lines.extend([
+        format!("http-request {}", increment(&variable(GroupCounter::Requests))),
+        "http-request set-var(txn.started) date(0,us)".to_owned(),
+        "http-response set-var(txn.took) date(0,us),sub(txn.started)".to_owned(),
+        format!("http-response set-var({response_time}) var({response_time}),add(txn.took)"),
+    ]);
+    for class in metrics::STATUS_CLASSES {
+        let count = increment(&variable(GroupCounter::Responses(class)));
+        lines.push(format!("http-response {count} if {{ status {class}00:{class}99 }}"));
+    }
+    // HAProxy reports a failure to connect as 503, which at AWS means that there is no target.
+    let is_unconnected = format!("{NO_RESPONSE} {STARTED} {{ status 503 }}");
+    let is_late = format!("{{ date(0,us),sub(txn.started) gt {TIMED_OUT_AFTER_US} }}");
+    lines.push(format!("http-after-response set-status 504 if {is_unconnected} {is_late}"));
+    lines.push(format!("http-after-response set-status 502 if {is_unconnected}"));
+    let servers = servers.into_iter().flatten();
+    lines.extend(servers.map(|address| format!("server {address} {}", server_arguments(group, *address))));
+    section(&format!("backend {name}"), lines)
+}

@@ -1,0 +1,116 @@
+use super::*;
+use breakwater_balancer_contract::balancers::{Listener, Rule};
+use breakwater_balancer_contract::targets::HealthCheck;
+use breakwater_types::AccountId;
+
+const ENVIRONMENT: Environment = Environment { user: 65_534, edge: None };
+
+fn plan(rules: Vec<Rule>) -> NodePlan {
+    let account = AccountId::new("111122223333").unwrap();
+    let group = |id: &str| TargetGroup {
+        id: id.to_owned(),
+        account: account.clone(),
+        name: "web".to_owned(),
+        targets: Vec::new(),
+        check: HealthCheck {
+            path: "/".to_owned(),
+            port: None,
+            interval_s: 30,
+            timeout_s: 5,
+            healthy_threshold: 5,
+            unhealthy_threshold: 2,
+            statuses: vec![(200, 200)],
+        },
+        algorithm: Algorithm::RoundRobin,
+        stickiness_s: None,
+        slow_start_s: 0,
+        is_cross_zone: true,
+    };
+    let groups = ["a", "b", "c"].map(|id| (id.to_owned(), group(id))).into();
+    let balancer = LoadBalancer {
+        id: "1".to_owned(),
+        account: account.clone(),
+        name: "front".to_owned(),
+        vpc_id: "vpc-1".to_owned(),
+        is_internal: false,
+        interface_ids: Vec::new(),
+        listeners: vec![Listener { port: 80, rules }],
+        idle_timeout_s: 60,
+        preserves_host_header: false,
+        drops_invalid_headers: false,
+        forwarded_for: ForwardedFor::Append,
+    };
+    NodePlan { balancer, interface_id: "eni-1".to_owned(), groups, local_targets: BTreeSet::new() }
+}
+
+fn lines_with(config: &str, start: &str) -> Vec<String> {
+    config.lines().map(str::trim).filter(|line| line.starts_with(start)).map(str::to_owned).collect()
+}
+
+/// Every string of the rules is `text`.
+fn render_with(text: &str) -> String {
+    let (one, many) = (|| text.to_owned(), || vec![text.to_owned()]);
+    let conditions = vec![
+        Condition::Host(many()),
+        Condition::Path(many()),
+        Condition::Method(many()),
+        Condition::Header { name: one(), values: many() },
+        Condition::Query(vec![(Some(one()), one())]),
+    ];
+    let redirect = Redirect { status: 301, protocol: one(), host: one(), port: one(), path: one(), query: one() };
+    let actions = [
+        Action::Redirect(redirect),
+        Action::FixedResponse { status: 200, content_type: Some(one()), body: one() },
+        Action::Forward(vec![(one(), 1)]),
+    ];
+    let rules = actions.map(|action| Rule { conditions: conditions.clone(), action });
+    render(&plan(rules.into()), ENVIRONMENT, &Servers::new())
+}
+
+#[test]
+fn no_text_adds_a_line_a_word_or_a_special_character() {
+    let special = |config: String| config.chars().filter(|c| " \t\r\n'\"$%#{}(),".contains(*c)).collect::<String>();
+    let expected = special(render_with("x"));
+    for text in ["a b", "\n  bind :1", "'", "\"", "${HOME}", "%[src]", "#", "\\", "(a|b)+", "\r\nx: y", "é\t", "#{x}"]
+    {
+        assert_eq!(special(render_with(text)), expected, "{text:?}");
+    }
+}
+
+#[test]
+fn rules_keep_their_order_and_weights_divide_a_draw() {
+    let weights =
+        |weights: [u16; 3]| Action::Forward(["a", "b", "c"].map(str::to_owned).into_iter().zip(weights).collect());
+    let path = |path: &str| vec![Condition::Path(vec![path.to_owned()])];
+    let rules = vec![
+        Rule { conditions: path("x"), action: weights([0, 0, 0]) },
+        Rule {
+            conditions: path("y"),
+            action: Action::FixedResponse { status: 404, content_type: None, body: "".into() },
+        },
+        Rule { conditions: Vec::new(), action: weights([1, 0, 3]) },
+    ];
+    let expected = [
+        "use_backend unavailable if { dst_port 80 } rule_80_0_0",
+        "use_backend rule_80_1 if { dst_port 80 } rule_80_1_0",
+        "use_backend group_a if { dst_port 80 } { var(txn.draw),mod(4) lt 1 }",
+        "use_backend group_c if { dst_port 80 }",
+    ];
+    assert_eq!(lines_with(&render(&plan(rules), ENVIRONMENT, &Servers::new()), "use_backend"), expected);
+}
+
+#[test]
+fn placeholders_of_a_redirect_become_expressions() {
+    let expected = r"http\x3a\x2f\x2f%[req.fhdr(host),field(1,:)]\x3a81\x2fa\x25\x25%[path,bytes(1)]";
+    assert_eq!(url_format("#{protocol}://#{host}:#{port}/a%#{path}", 81), expected);
+}
+
+#[test]
+fn a_tcp_listener_with_the_proxy_protocol_admits_only_the_edge() {
+    let render = |edge| render(&plan(Vec::new()), Environment { edge, ..ENVIRONMENT }, &Servers::new());
+    assert_eq!(lines_with(&render(None), "bind"), ["bind unix@edge.sock mode 600 accept-proxy", "bind 0.0.0.0:80"]);
+    let config = render(Some([172, 29, 0, 10].into()));
+    assert_eq!(lines_with(&config, "bind fd"), ["bind fd@0 id 100000 accept-proxy"]);
+    let expected = ["tcp-request connection reject if { so_id 100000 } !{ src 172.29.0.10 }"];
+    assert_eq!(lines_with(&config, "tcp-request"), expected);
+}

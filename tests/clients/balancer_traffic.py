@@ -1,0 +1,206 @@
+"""Load balancers in front of instances that report what they received, and clients for them."""
+
+import collections
+import contextlib
+import http.client
+import json
+import shlex
+import threading
+from collections.abc import Iterator
+from typing import Any
+
+from ec2_lab import Instance, Lab, poll, tcp_rule
+from ec2_networks import Network
+from identities import name
+
+TARGET_PORTS = (7080, 7081)
+ALL_PORTS = {"IpProtocol": "tcp", "FromPort": 1, "ToPort": 65535}
+
+SERVER = f"""
+import http.server, json, os, socket, threading, time
+class Handler(http.server.BaseHTTPRequestHandler):
+    protocol_version, wbufsize = "HTTP/1.1", -1
+    def do_GET(self):
+        kind, _, argument = self.path[1:].partition("/")
+        if self.headers["upgrade"]:
+            self.wfile.write(b"HTTP/1.1 101 Switching Protocols\\r\\nUpgrade: websocket\\r\\nConnection: Upgrade\\r\\n\\r\\n")
+            self.wfile.flush()
+            self.wfile.write(self.rfile.readline().upper())
+            self.close_connection = True
+            return
+        time.sleep(float(argument) if kind == "sleep" else 0)
+        is_sick = kind == "health" and os.path.exists("/tmp/sick")
+        report = dict(target=self.connection.getsockname(), peer=self.client_address[0], headers=dict(self.headers))
+        body = json.dumps(report).encode()
+        self.send_response(int(argument) if kind == "status" else 500 if is_sick else 200)
+        self.send_header("Content-Length", len(body))
+        self.end_headers()
+        self.wfile.write(body)
+    def log_message(self, *_):
+        pass
+http.server.ThreadingHTTPServer.request_queue_size = 128
+for port in {TARGET_PORTS}:
+    threading.Thread(target=http.server.ThreadingHTTPServer(("0.0.0.0", port), Handler).serve_forever).start()
+"""
+USER_DATA = f"#!/bin/sh\nsystemd-run python3 -c {shlex.quote(SERVER)}\n"
+
+
+class Response:
+    def __init__(self, response: http.client.HTTPResponse) -> None:
+        self.status, self.headers, self.body = response.status, response.headers, response.read()
+
+    @property
+    def report(self) -> dict[str, Any]:
+        """What the target received."""
+        assert self.status == 200, (self.status, self.body)
+        return json.loads(self.body)
+
+    @property
+    def target(self) -> tuple[str, int]:
+        return tuple(self.report["target"])
+
+
+def forward(group: str) -> dict[str, Any]:
+    return {"Type": "forward", "TargetGroupArn": group}
+
+
+def fixed(body: str, status: int = 200) -> dict[str, Any]:
+    config = {"StatusCode": str(status), "ContentType": "text/plain", "MessageBody": body}
+    return {"Type": "fixed-response", "FixedResponseConfig": config}
+
+
+class Listener:
+    def __init__(self, balancer: "Balancer", port: int, action: dict[str, Any]) -> None:
+        self.elb, self.address, self.port, self.priority = balancer.elb, balancer.address, port, 0
+        members = {"LoadBalancerArn": balancer.arn, "Protocol": "HTTP", "Port": port, "DefaultActions": [action]}
+        self.arn = self.elb.create_listener(**members)["Listeners"][0]["ListenerArn"]
+
+    def add_rule(self, action: dict[str, Any], *conditions: dict[str, Any]) -> None:
+        self.priority += 1
+        self.elb.create_rule(ListenerArn=self.arn, Priority=self.priority, Conditions=list(conditions), Actions=[action])
+
+    def connect(self, source: str = "127.0.0.1") -> http.client.HTTPConnection:
+        return http.client.HTTPConnection(self.address, self.port, timeout=30, source_address=(source, 0))
+
+    def get(self, path: str = "/", headers: dict[str, str] | None = None, method: str = "GET", **options: str) -> Response:
+        with contextlib.closing(self.connect(**options)) as connection:
+            connection.request(method, path, headers=headers or {})
+            return Response(connection.getresponse())
+
+    def status(self, path: str = "/", **options: Any) -> int | None:
+        """None if the connection fails."""
+        try:
+            return self.get(path, **options).status
+        except (OSError, http.client.HTTPException):
+            return None
+
+    def wait_for_status(self, status: int | None, path: str = "/", **options: Any) -> None:
+        """Connections go to the nodes in turns, so this waits for all of them."""
+        poll(f"status {status} at {path}", lambda: all(self.status(path, **options) == status for _ in range(6)))
+
+    def targets(self, path: str = "/", count: int = 12) -> set[tuple[str, int]]:
+        return {self.get(path).target for _ in range(count)}
+
+
+class Balancer:
+    def __init__(self, site: "Site", **members: Any) -> None:
+        self.elb, self.group = site.elb, site.vpc.create_group()
+        request = {"Name": name("lb"), "Subnets": site.subnets, "SecurityGroups": [self.group], **members}
+        description = self.elb.create_load_balancer(**request)["LoadBalancers"][0]
+        self.arn, self.address = description["LoadBalancerArn"], description["DNSName"]
+        site.lab.defer(self.elb.delete_load_balancer, LoadBalancerArn=self.arn)
+        self.next_port = 7100
+
+    def listen(self, action: dict[str, Any]) -> Listener:
+        self.next_port += 1
+        return Listener(self, self.next_port, action)
+
+
+class Site:
+    """A VPC with a target in each zone, and a load balancer that admits everyone. The targets admit only that."""
+
+    def __init__(self, lab: Lab, elb: Any, zones: str) -> None:
+        self.lab, self.elb, self.vpc = lab, elb, Network(lab)
+        self.subnets = [self.vpc.create_subnet(number, zone) for number, zone in enumerate(zones, 1)]
+        self.target_group = self.vpc.create_group()
+        self.instances = [self.run_target(number) for number in range(1, len(zones) + 1)]
+        self.addresses = [f"10.20.{number}.100" for number in range(1, len(zones) + 1)]
+        # A target group can be deleted only after its load balancer.
+        self.groups: list[str] = []
+        lab.cleanups.append(self.delete_groups)
+        self.balancer = Balancer(self)
+        self.vpc.allow(self.balancer.group, {**tcp_rule(1), **ALL_PORTS})
+        from_balancer = {"UserIdGroupPairs": [{"GroupId": self.balancer.group}]}
+        self.vpc.allow(self.target_group, {**ALL_PORTS, "FromPort": 7000, "ToPort": 7099, **from_balancer})
+        for instance in self.instances:
+            instance.wait_for_state("running")
+
+    def run_target(self, number: int) -> Instance:
+        return self.lab.run_instances(
+            SubnetId=self.subnets[number - 1],
+            SecurityGroupIds=[self.vpc.ssh_group, self.target_group],
+            PrivateIpAddress=f"10.20.{number}.100",
+            UserData=USER_DATA,
+        )[0]
+
+    def delete_groups(self) -> None:
+        for group in self.groups:
+            self.elb.delete_target_group(TargetGroupArn=group)
+
+    def create_group(self, instances: list[Instance], port: int = TARGET_PORTS[0], **members: Any) -> str:
+        request = {"Name": name("tg"), "Protocol": "HTTP", "Port": port, "VpcId": self.vpc.id, "HealthCheckPath": "/health"}
+        group = self.elb.create_target_group(**{**request, **members})["TargetGroups"][0]["TargetGroupArn"]
+        self.groups.append(group)
+        if instances:
+            self.elb.register_targets(TargetGroupArn=group, Targets=[{"Id": instance.id} for instance in instances])
+        return group
+
+    def set_attributes(self, group: str, attributes: dict[str, str]) -> None:
+        pairs = [{"Key": key, "Value": value} for key, value in attributes.items()]
+        self.elb.modify_target_group_attributes(TargetGroupArn=group, Attributes=pairs)
+
+    def health(self, group: str) -> dict[str, dict[str, str]]:
+        descriptions = self.elb.describe_target_health(TargetGroupArn=group)["TargetHealthDescriptions"]
+        return {description["Target"]["Id"]: description["TargetHealth"] for description in descriptions}
+
+    def wait_for_states(self, group: str, *states: str) -> None:
+        poll(f"targets to be {states}", lambda: sorted(one["State"] for one in self.health(group).values()) == sorted(states))
+
+    def serve(self, **members: Any) -> tuple[Listener, str]:
+        """Returns a new listener and its group, once all instances are in service."""
+        group = self.create_group(self.instances, **members)
+        listener = self.balancer.listen(forward(group))
+        self.wait_for_states(group, *["healthy"] * len(self.instances))
+        listener.wait_for_status(200)
+        return listener, group
+
+
+@contextlib.contextmanager
+def steady_load(listener: Listener) -> Iterator[collections.Counter[object]]:
+    """Sends requests on persistent and on new connections, and counts their statuses and errors."""
+    outcomes: collections.Counter[object] = collections.Counter()
+    stopping, lock = threading.Event(), threading.Lock()
+
+    def send(path: str, is_persistent: bool) -> None:
+        with contextlib.closing(listener.connect()) as connection:
+            while not stopping.wait(0.005):
+                outcome: object
+                try:
+                    connection.request("GET", path)
+                    outcome = Response(connection.getresponse()).status
+                except (OSError, http.client.HTTPException) as error:
+                    outcome = repr(error)
+                if outcome != 200 or not is_persistent:
+                    connection.close()
+                with lock:
+                    outcomes[outcome] += 1
+
+    threads = [threading.Thread(target=send, args=client) for client in (("/", True), ("/", False), ("/sleep/0.2", True))]
+    for thread in threads:
+        thread.start()
+    try:
+        yield outcomes
+    finally:
+        stopping.set()
+        for thread in threads:
+            thread.join()
