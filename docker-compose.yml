@@ -114,6 +114,10 @@ services:
     <<: *host
     container_name: breakwater-edge
     hostname: edge
+    environment:
+      <<: *environment
+      # The DNS names of load balancers are addresses on the backbone, which the edge adds to its interface.
+      BREAKWATER_ASSIGN_NAMES: "true"
     volumes:
       - ${BREAKWATER_ROOT:-./.region}/breakwater/hosts/edge:/var/lib/breakwater
     networks:
