@@ -1,7 +1,7 @@
 //! Passes an instance's request about its stack to CloudFormation. Only the instance's own host may speak for it.
 
-use breakwater_cloudformation::InstanceRequests;
-use breakwater_compute_contract::instances::Instance;
+use breakwater_cloudformation::{InstanceRequests, Sender};
+use breakwater_compute_contract::instances::{Instance, Tags};
 use breakwater_compute_contract::{Failure, Response, View};
 use breakwater_meta::records::{from_message, to_stored};
 use breakwater_transport::{Handler, Inbound, Refusal};
@@ -28,7 +28,9 @@ impl StackRequestsHandler {
             // This node's mirror may be behind.
             return Err(Failure::retryable("the instance isn't on the calling host"));
         }
-        let response = self.stacks.respond(&Scope::new(account, self.region.clone()), &id, &body).await;
+        let tags = self.ec2.get::<Tags>(&account, &id).map(|record| record.tags).unwrap_or_default();
+        let sender = Sender { instance_id: &id, tags: &tags };
+        let response = self.stacks.respond(&Scope::new(account, self.region.clone()), &sender, &body).await;
         to_stored(&response).map(Bytes::from).map_err(Failure::permanent)
     }
 }

@@ -8,6 +8,7 @@ use crate::kinds::{self, Properties};
 use crate::prelude::*;
 use crate::record::Output;
 use crate::signals::CreationPolicy;
+use crate::update_policy::UpdatePolicy;
 use crate::worker::Workers;
 use crate::{imports, metadata, outputs};
 use breakwater_templates::{Budget, Resource, Scope, Template, Values};
@@ -218,8 +219,11 @@ impl Execution {
         let status = same_type.map_or("", |index| &self.stack.resources[index].status);
         let (is_complete, is_resumed) = (status.ends_with("_COMPLETE"), status.ends_with("_IN_PROGRESS"));
         let comparison = same_type.filter(|_| !matches!(status, "CREATE_IN_PROGRESS" | "CREATE_FAILED"));
-        let comparison =
-            comparison.map(|index| Comparison::new(kind, &self.stack.resources[index].properties(), &properties));
+        let update_policy = inputs.evaluate(&self.stack, |scope| UpdatePolicy::evaluate(scope, resource))?;
+        let comparison = comparison.map(|index| {
+            let comparison = Comparison::new(kind, &self.stack.resources[index].properties(), &properties);
+            if self.stack.is_rollback() { comparison } else { update_policy.with_replacements(comparison) }
+        });
         let has_changes = comparison.as_ref().is_none_or(|comparison| !comparison.changes.is_empty());
         // A resumed creation must not update what it has just created. A failing build must reach the dependents that
         // the previous leader began.
@@ -271,7 +275,7 @@ impl Execution {
         let suffix = self.stack.resources[index].suffix.clone();
         let mut details = self.stack.details.get(&suffix).cloned().unwrap_or_default();
         details.dependencies = inputs.template.dependencies(name).cloned().collect();
-        (details.metadata, details.creation_policy) = (metadata, creation_policy);
+        (details.metadata, details.creation_policy, details.update_policy) = (metadata, creation_policy, update_policy);
         self.set_details(&suffix, details);
         match comparison {
             _ if self.stack.is_importing() && !is_unchanged => {

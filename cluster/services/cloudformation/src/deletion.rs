@@ -186,6 +186,9 @@ impl Worker {
                 response => properties.insert(kinds::LOOKED_UP.to_owned(), response.unwrap_or_default()),
             };
         }
+        if let Some(before_deletion) = kind.before_deletion {
+            before_deletion(self, &id).await?;
+        }
         // A resource that is still being created has no data, and its service refuses a snapshot.
         let is_empty = self.settle_creation(kind, &id).await?;
         let snapshot = self.final_snapshot(deployed, kind, &properties).filter(|_| !is_empty);

@@ -11,6 +11,7 @@ use crate::environment::{Environment, RegionState, mirrored, previous_texts, val
 use crate::kinds::{self, Effect, Properties};
 use crate::prelude::*;
 use crate::request::Planned;
+use crate::update_policy::UpdatePolicy;
 use crate::{masking, outputs};
 use breakwater_templates::{Resource, Scope, Template, TemplateError};
 use causes::{Cause, Causes, expression};
@@ -23,7 +24,7 @@ const CHANGES_BYTES_MAX: usize = 384 << 10;
 pub struct Forecast {
     /// The changes of resources, as DescribeChangeSet returns them with `IncludePropertyValues`.
     pub changes: Vec<Value>,
-    /// Whether tags, options, outputs or only the spelling of properties change.
+    /// Whether tags, options, outputs, update policies or only the spelling of properties change.
     has_other_changes: bool,
 }
 
@@ -98,8 +99,11 @@ fn compare(ctx: &Context, stack: &Stack, planned: &Planned) -> Result<Forecast, 
             )));
         };
         let (old, before) = (deployed.properties(), before(deployed));
-        let comparison = Comparison::new(kind, &old, &properties);
-        has_other_changes |= old != properties;
+        // An invalid policy fails the update.
+        let policy = UpdatePolicy::evaluate(&scope, resource).ok();
+        let old_policy = stack.details.get(&deployed.suffix).map(|details| details.update_policy.clone());
+        has_other_changes |= old != properties || policy != Some(old_policy.unwrap_or_default());
+        let comparison = policy.unwrap_or_default().with_replacements(Comparison::new(kind, &old, &properties));
         let mut modification = Modification { before: &before, after: &after, details: Vec::new(), scope: Vec::new() };
         for (property, effect) in &comparison.changes {
             let expressions = [&before, &after].map(|state| expression(state.declaration?, property));

@@ -7,8 +7,16 @@ const ATTACHMENT: &str = "AWS::EC2::VPCGatewayAttachment";
 /// A delivery channel depends on it implicitly.
 const RECORDER: &str = "AWS::Config::ConfigurationRecorder";
 /// The types that need an attached gateway, or whose public address prevents its detachment.
-const DEPENDENTS: [&str; 5] =
-    ["AWS::EC2::EIP", "AWS::EC2::EIPAssociation", "AWS::EC2::Instance", "AWS::EC2::NatGateway", "AWS::EC2::Route"];
+const DEPENDENTS: [&str; 8] = [
+    "AWS::AutoScaling::AutoScalingGroup",
+    "AWS::EC2::EIP",
+    "AWS::EC2::EIPAssociation",
+    "AWS::EC2::Instance",
+    "AWS::EC2::NatGateway",
+    "AWS::EC2::Route",
+    "AWS::ElasticBeanstalk::Environment",
+    "AWS::ElasticLoadBalancingV2::LoadBalancer",
+];
 
 /// Makes these types wait for all attachments: which VPC a resource is in may be known only after evaluation. A resource
 /// that an attachment needs is left out, so that no cycle is created.

@@ -50,12 +50,13 @@ mod templates;
 #[cfg(test)]
 mod tests;
 mod transforms;
+mod update_policy;
 mod updating;
 mod validation;
 mod worker;
 
 pub use context::Context;
-pub use signals::InstanceRequests;
+pub use signals::{InstanceRequests, Sender};
 pub use start::start;
 
 use breakwater_aws::{OperationEntry, Protocol, Service};

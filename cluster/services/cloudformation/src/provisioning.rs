@@ -15,6 +15,8 @@ use tokio::time::Instant;
 pub const STABILIZE_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// The timeout for a new resource to appear.
 const APPEAR_TIMEOUT: Duration = Duration::from_secs(60);
+/// How much of the stack's name is in that of a load balancer or a target group.
+const BALANCER_STACK_CHARS: usize = 6;
 
 impl Worker {
     /// See [`Kind::planned_id`].
@@ -85,6 +87,9 @@ impl Worker {
                 self.call(kind, operation, request).await.map_err(failed)?;
             }
             attributes = self.wait_until_ready(kind, &id).await?;
+        }
+        if let Some(after_creation) = kind.after_creation {
+            after_creation(self).await?;
         }
         Ok(attributes)
     }
@@ -169,17 +174,26 @@ impl Worker {
         }
     }
 
-    /// The name in the template, or a generated one: `STACK-RESOURCE-SUFFIX`.
+    /// See [`Stack::resource_name`].
     pub fn name(&self, kind: &Kind, properties: &Properties) -> String {
-        let deployed = &self.resource;
+        self.stack.resource_name(&self.resource, kind, properties)
+    }
+}
+
+impl Stack {
+    /// The name in the template, or a generated one: `STACK-RESOURCE-SUFFIX`.
+    pub fn resource_name(&self, deployed: &StackResource, kind: &Kind, properties: &Properties) -> String {
         let given =
             kind.naming.as_ref().and_then(|naming| breakwater_templates::text(properties.get(naming.property)?));
         let default_naming = Naming { property: "", chars_max: 255, is_lowercase: false };
         // SNS requires the suffix.
         let suffix = if kinds::is_set(properties, "FifoTopic") { ".fifo" } else { "" };
-        given.unwrap_or_else(|| {
-            new_name(&self.stack.name, deployed, kind.naming.as_ref().unwrap_or(&default_naming), suffix)
-        })
+        // The name of a load balancer must not begin with `internal-`.
+        let stack = match kind.service {
+            "elasticloadbalancing" => self.name.chars().take(BALANCER_STACK_CHARS).collect(),
+            _ => self.name.clone(),
+        };
+        given.unwrap_or_else(|| new_name(&stack, deployed, kind.naming.as_ref().unwrap_or(&default_naming), suffix))
     }
 }
 

@@ -1,7 +1,9 @@
 //! The stored records. Existing stacks are under `cloudformation/stack/`, so that one mirror has those of all accounts;
 //! the other records are under the prefix of their account.
 
+use crate::kinds::Rollout;
 use crate::signals::{CreationPolicy, Wait};
+use crate::update_policy::UpdatePolicy;
 use breakwater_resources::StoredCaller;
 use breakwater_types::Scope;
 use serde::{Deserialize, Serialize};
@@ -201,6 +203,10 @@ pub struct ResourceDetails {
     pub wait: Wait,
     /// The values of its attributes that must be masked.
     pub secrets: Vec<String>,
+    pub update_policy: UpdatePolicy,
+    pub rollout: Rollout,
+    /// The attributes before the last update, if a rollback returns to them. JSON, or empty.
+    pub previous_attributes: String,
     /// The [`Stack::phase`] in which a nested stack was last created, updated or rolled back.
     pub completed_in: Option<(i64, bool)>,
 }

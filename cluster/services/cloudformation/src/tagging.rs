@@ -6,7 +6,7 @@
 use crate::calls::{is_missing, status_reason};
 use crate::comparison::Comparison;
 use crate::execution::Stop;
-use crate::kinds::tags::{Form, TagChange, Tagging, merge_tags, read_tags, tag_list};
+use crate::kinds::tags::{Form, TagChange, Tagging, merge_tags, read_tags};
 use crate::kinds::{Kind, Properties};
 use crate::prelude::*;
 use crate::record::ResourceDetails;
@@ -71,9 +71,9 @@ impl Worker {
             return Ok((self.create_and_wait(kind, properties).await?, String::new()));
         };
         let with = |tags: &Tags| {
-            let mut properties = properties.clone();
-            properties.extend((!tags.is_empty()).then(|| ("Tags".to_owned(), tag_list(tags))));
-            properties
+            let mut tagged = properties.clone();
+            tagged.extend((!tags.is_empty()).then(|| ("Tags".to_owned(), tagging.at_creation(tags, &properties))));
+            tagged
         };
         let own = tagging.own(&properties);
         let all = self.with_stack_tags(&self.stack.plan.tags, &own);
@@ -98,10 +98,14 @@ impl Worker {
         let (of_stack, outdated) = (&self.stack.plan.tags, self.stack.outdated_tags(Some(&self.details)));
         let (all_old, all_new) =
             (self.with_stack_tags(outdated.unwrap_or(of_stack), &old), self.with_stack_tags(of_stack, &new));
-        let (own, mut all) = (TagChange::between(&old, &new), TagChange::between(&all_old, &all_new));
+        let (mut own, mut all) = (TagChange::between(&old, &new), TagChange::between(&all_old, &all_new));
         if outdated.is_some() && !self.stack.is_rollback() {
             // Earlier releases didn't pass the stack's tags on, so the unchanged ones may be missing too.
             all.added.extend(all_new.into_iter().filter(|(key, _)| !new.contains_key(key)));
+        }
+        if tagging.form == Form::Group {
+            own.added.clear();
+            all.added.retain(|key, _| !new.contains_key(key));
         }
         let failed = |e: AwsError| Stop::Failed(status_reason(kind, &e));
         match self.change_tags(kind, tagging, &all, &all_old, is_changed).await {
@@ -140,7 +144,7 @@ impl Worker {
                 Err(e) if e.status == 403 => assumed.clone(),
                 Err(e) => return Err(e),
             },
-            Form::List | Form::Kms | Form::Map => Tags::new(),
+            Form::List | Form::Kms | Form::Map | Form::Group => Tags::new(),
         };
         for (operation, request) in tagging.steps(id, &description, change, current) {
             let Attempted { result, was_retried } = self.attempt(kind, operation, request).await;

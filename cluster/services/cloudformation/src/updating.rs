@@ -3,6 +3,7 @@
 use crate::calls::{is_missing, status_reason};
 use crate::comparison::Comparison;
 use crate::execution::Stop;
+use crate::kinds::tags::Form;
 use crate::kinds::{Effect, Kind, Properties, Update};
 use crate::prelude::*;
 use crate::worker::Worker;
@@ -52,7 +53,10 @@ impl Worker {
                 is_changed = true;
                 handler.update(&mut self, &comparison).await
             }
-            (Ok(()), None) => self.apply(kind, &comparison, is_partial, &mut is_changed).await,
+            (Ok(()), None) => match kind.around_update {
+                Some(around_update) => around_update(&mut self, &mut comparison, is_partial, &mut is_changed).await,
+                None => self.apply(kind, &comparison, is_partial, &mut is_changed).await,
+            },
         };
         if let Err(Stop::Retry) = outcome {
             return Err(Stop::Retry);
@@ -95,7 +99,8 @@ impl Worker {
         is_changed: &mut bool,
     ) -> Result<Value, Stop> {
         let (id, failed) = (&self.resource.physical, |e: AwsError| Stop::Failed(status_reason(kind, &e)));
-        if comparison.with(Effect::InPlace).all(|name| name == "Tags" && kind.tagging.is_some()) {
+        let are_tags_sent = kind.tagging.as_ref().is_some_and(|tagging| tagging.form != Form::Group);
+        if comparison.with(Effect::InPlace).all(|name| name == "Tags" && are_tags_sent) {
             return Ok(serde_json::from_str(&self.resource.attributes).unwrap_or_default());
         }
         if is_partial {

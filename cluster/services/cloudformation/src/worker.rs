@@ -100,18 +100,35 @@ impl Worker {
         Err(Stop::Failed(reason))
     }
 
+    /// Whether another resource has failed, or the operation was cancelled.
+    fn is_cancelled(&self) -> bool {
+        self.flags.is_cancelled.load(Ordering::Relaxed) || self.stack.is_timed_out(self.ctx.clock.unix_ms())
+    }
+
     /// Waits before the next poll, unless the wait has to end.
     pub async fn pause(&self) -> Result<(), Stop> {
         if self.flags.is_interrupted.load(Ordering::Relaxed) {
             return Err(Stop::Retry);
         }
-        let is_cancelled =
-            self.flags.is_cancelled.load(Ordering::Relaxed) || self.stack.is_timed_out(self.ctx.clock.unix_ms());
-        if is_cancelled && self.resource.status == "CREATE_IN_PROGRESS" {
+        if self.is_cancelled() && self.resource.status == "CREATE_IN_PROGRESS" {
             return Err(Stop::Failed("Resource creation cancelled".to_owned()));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
         Ok(())
+    }
+
+    /// Fails an update that can be stopped halfway, if it was cancelled.
+    pub fn check_update_continues(&self) -> Result<(), Stop> {
+        match self.is_cancelled() && self.resource.status == "UPDATE_IN_PROGRESS" && !self.stack.is_rollback() {
+            true => Err(Stop::Failed("Resource update cancelled".to_owned())),
+            false => Ok(()),
+        }
+    }
+
+    /// Records an event without changing the status.
+    pub async fn report(&mut self, reason: String) -> Result<(), Stop> {
+        let status = self.resource.status.clone();
+        self.set_status(&status, reason).await
     }
 }
 

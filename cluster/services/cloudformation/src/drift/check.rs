@@ -131,6 +131,12 @@ impl<'a> Checker<'a> {
         let has_stack_tags = was_tagged && !deployed.reason.contains("tags were not applied");
         let mut expected = merge_tags(&self.stack.plan.tags, own);
         actual.retain(|key, _| !key.starts_with("aws:"));
+        if deployed.kind == "AWS::ElasticBeanstalk::Environment" {
+            // The service adds these itself.
+            actual.retain(|key, _| {
+                !key.starts_with("elasticbeanstalk:") && (key != "Name" || expected.contains_key(key))
+            });
+        }
         expected.retain(|key, value| {
             let is_secret = (is_hidden && own.contains_key(key)) || self.is_secret(&json!(value));
             if is_secret {

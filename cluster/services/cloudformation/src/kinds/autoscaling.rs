@@ -1,8 +1,6 @@
 //! Application Auto Scaling.
 
 use super::*;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 /// The parts of a target's physical id.
 const PARTS: [&str; 3] = ["ResourceId", "ScalableDimension", "ServiceNamespace"];
@@ -27,15 +25,7 @@ fn with_target(id: &str, properties: &Properties) -> Value {
 }
 
 fn put_action(id: &str, action: &Value) -> Step {
-    let mut action = action.as_object().cloned().unwrap_or_default();
-    for name in ["StartTime", "EndTime"] {
-        // The service rejects a string that can't be converted.
-        if let Some(Ok(time)) =
-            action.get(name).and_then(Value::as_str).map(|text| OffsetDateTime::parse(text, &Rfc3339))
-        {
-            action.insert(name.to_owned(), time.unix_timestamp().into());
-        }
-    }
+    let action = with_times(action.as_object().cloned().unwrap_or_default());
     ("PutScheduledAction", with_target(id, &action))
 }
 

@@ -1,6 +1,8 @@
 //! Resource types: the API operations that create, update, describe and delete them.
 
 mod autoscaling;
+mod balancers;
+mod beanstalk;
 mod caches;
 mod caches_users;
 mod cdk;
@@ -13,6 +15,7 @@ pub mod custom;
 mod dynamodb;
 mod dynamodb_global;
 mod ec2;
+mod ec2_autoscaling;
 mod iam;
 mod iam_policies;
 mod iam_providers;
@@ -27,12 +30,14 @@ mod sns;
 mod ssm;
 mod ssm_windows;
 mod stack;
+mod table;
 pub mod tags;
 #[cfg(test)]
 mod tests;
 mod update;
 mod wait;
 
+pub use ec2_autoscaling::{GROUP, Rollout};
 pub use stack::STACK;
 pub use update::Update;
 
@@ -46,6 +51,7 @@ use breakwater_types::Scope;
 use futures::future::BoxFuture;
 use serde_json::{Map, Value, json};
 use std::time::Duration;
+use table::KINDS;
 use tags::{Form, Tagging, tag_list, tags_of};
 use update::modify;
 
@@ -120,6 +126,13 @@ pub trait Handler: Sync {
     fn delete<'w>(&self, worker: &'w mut Worker, properties: &'w Properties) -> BoxFuture<'w, Result<(), Stop>>;
 }
 
+pub type AfterCreation = for<'w> fn(&'w mut Worker) -> BoxFuture<'w, Result<(), Stop>>;
+/// Takes the arguments of [`Worker::apply`], and returns the attributes.
+pub type AroundUpdate =
+    for<'w> fn(&'w mut Worker, &'w mut Comparison, bool, &'w mut bool) -> BoxFuture<'w, Result<Value, Stop>>;
+/// Takes the physical id.
+pub type BeforeDeletion = for<'w> fn(&'w Worker, &'w str) -> BoxFuture<'w, Result<(), Stop>>;
+
 pub struct Kind {
     /// `AWS::SNS::Topic`.
     pub name: &'static str,
@@ -132,6 +145,10 @@ pub struct Kind {
     pub check: fn(&Properties) -> Result<(), String>,
     /// Replaces the calls below.
     pub handler: Option<&'static dyn Handler>,
+    /// These three add work to the calls below. Like a handler's methods, they may be repeated.
+    pub after_creation: Option<AfterCreation>,
+    pub around_update: Option<AroundUpdate>,
+    pub before_deletion: Option<BeforeDeletion>,
     /// A call before the creation, whose response `add_prepared` adds to the properties. The result isn't stored: the
     /// call is repeated for `complete` if an earlier attempt created the resource.
     pub prepare: fn(&Properties) -> Option<Step>,
@@ -220,6 +237,9 @@ const DEFAULT: Kind = Kind {
     naming: None,
     check: |_| Ok(()),
     handler: None,
+    after_creation: None,
+    around_update: None,
+    before_deletion: None,
     prepare: |_| None,
     add_prepared: |_, _| {},
     check_prepared: |_, _| Ok(()),
@@ -262,105 +282,6 @@ const DEFAULT: Kind = Kind {
     is_deleted_first: false,
     is_deletion_asynchronous: false,
 };
-
-static KINDS: &[&Kind] = &[
-    &DEFAULT,
-    &STACK,
-    &custom::CUSTOM,
-    &wait::CONDITION,
-    &wait::HANDLE,
-    &caches::CLUSTER,
-    &caches::PARAMETER_GROUP,
-    &caches::REPLICATION_GROUP,
-    &caches::SUBNET_GROUP,
-    &caches::DAX_CLUSTER,
-    &caches::DAX_SUBNET_GROUP,
-    &config::CHANNEL,
-    &config::RECORDER,
-    &config::RULE,
-    &rds::INSTANCE,
-    &rds::PARAMETER_GROUP,
-    &rds::SUBNET_GROUP,
-    &iam::INSTANCE_PROFILE,
-    &iam::POLICY,
-    &iam::ROLE,
-    &keys::ALIAS,
-    &keys::KEY,
-    &keys::PARAMETER,
-    &keys::SECRET,
-    &sns::SUBSCRIPTION,
-    &sns::TOPIC,
-    &cloudwatch::ALARM,
-    &cloudwatch::DASHBOARD,
-    &s3::BUCKET,
-    &s3::BUCKET_POLICY,
-    &autoscaling::POLICY,
-    &autoscaling::TARGET,
-    &dynamodb::TABLE,
-    &dynamodb_global::GLOBAL_TABLE,
-    &caches::DAX_PARAMETER_GROUP,
-    &caches_users::GROUP,
-    &caches_users::USER,
-    &cdk::FUNCTION,
-    &cdk::REPOSITORY,
-    &cdk_buckets::AUTO_DELETE_OBJECTS,
-    &cdk_networks::RESTRICT_DEFAULT_GROUP,
-    &cloudtrail::TRAIL,
-    &cloudwatch::COMPOSITE_ALARM,
-    &config::PACK,
-    &config::REMEDIATION,
-    &iam_policies::MANAGED,
-    &iam_policies::OF_GROUP,
-    &iam_policies::OF_ROLE,
-    &iam_policies::OF_USER,
-    &iam_providers::CERTIFICATE,
-    &iam_providers::LINKED_ROLE,
-    &iam_providers::OIDC,
-    &iam_providers::SAML,
-    &iam_users::ACCESS_KEY,
-    &iam_users::GROUP,
-    &iam_users::GROUP_ADDITION,
-    &iam_users::USER,
-    &inspector::FILTER,
-    &rds::SUBSCRIPTION,
-    &secrets::ATTACHMENT,
-    &secrets::POLICY,
-    &secrets::ROTATION,
-    &snapshots::OF_CACHE,
-    &snapshots::OF_DATABASE,
-    &sns::INLINE_POLICY,
-    &sns::POLICY,
-    &ssm::ASSOCIATION,
-    &ssm::BASELINE,
-    &ssm::DOCUMENT,
-    &ssm_windows::TARGET,
-    &ssm_windows::TASK,
-    &ssm_windows::WINDOW,
-    &ec2::acls::ACL,
-    &ec2::acls::ENTRY,
-    &ec2::acls::ASSOCIATION,
-    &ec2::addresses::ADDRESS,
-    &ec2::addresses::ASSOCIATION,
-    &ec2::groups::GROUP,
-    &ec2::groups::INGRESS,
-    &ec2::groups::EGRESS,
-    &ec2::instances::INSTANCE,
-    &ec2::interfaces::INTERFACE,
-    &ec2::key_pairs::KEY_PAIR,
-    &ec2::routes::INTERNET_GATEWAY,
-    &ec2::routes::GATEWAY_ATTACHMENT,
-    &ec2::routes::NAT_GATEWAY,
-    &ec2::routes::TABLE,
-    &ec2::routes::ROUTE,
-    &ec2::routes::ASSOCIATION,
-    &ec2::volumes::VOLUME,
-    &ec2::volumes::ATTACHMENT,
-    &ec2::vpcs::VPC,
-    &ec2::vpcs::CIDR_BLOCK,
-    &ec2::vpcs::SUBNET,
-    &ec2::vpcs::DHCP_OPTIONS,
-    &ec2::vpcs::DHCP_ASSOCIATION,
-];
 
 pub fn find(name: &str) -> Option<&'static Kind> {
     let own = KINDS.iter().find(|kind| kind.name == name).copied();
@@ -454,6 +375,35 @@ fn full_definition(update: &Update<'_>, naming: &str) -> Properties {
     let mut properties = update.new.effective.clone();
     properties.remove("Tags");
     properties.insert(naming.to_owned(), update.id.into());
+    properties
+}
+
+/// The value of a string property; empty if there is none.
+fn string<'p>(properties: &'p Properties, name: &str) -> &'p str {
+    properties.get(name).and_then(Value::as_str).unwrap_or_default()
+}
+
+/// The elements of a list in a response.
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// The properties without those that an empty string or list switches off. Services may refuse such a member.
+fn without_empty(properties: &Properties) -> Properties {
+    let mut properties = properties.clone();
+    properties.retain(|_, value| *value != "" && *value != json!([]));
+    properties
+}
+
+/// Converts `StartTime` and `EndTime` to seconds since 1970. The service rejects a string that can't be converted.
+fn with_times(mut properties: Properties) -> Properties {
+    for name in ["StartTime", "EndTime"] {
+        if let Ok(time) =
+            time::OffsetDateTime::parse(string(&properties, name), &time::format_description::well_known::Rfc3339)
+        {
+            properties.insert(name.to_owned(), time.unix_timestamp().into());
+        }
+    }
     properties
 }
 

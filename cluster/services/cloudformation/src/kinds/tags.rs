@@ -15,6 +15,9 @@ pub enum Form {
     Map,
     /// S3's `TagSet`, which replaces all tags. They are read with this operation first.
     Set(&'static str),
+    /// Auto Scaling's, in which each tag names its group and has `PropagateAtLaunch`. That holds for the stack's tags.
+    /// The type's `update` sets the group's own tags.
+    Group,
 }
 
 /// The calls that change the tags of an existing resource. At its creation, the property `Tags` has all of them, as a
@@ -58,6 +61,15 @@ impl Tagging {
         Value::Object(properties.clone()).pointer(self.pointer).map(read_tags).unwrap_or_default()
     }
 
+    /// The property `Tags` with which a resource is created. `tags` includes its own.
+    pub fn at_creation(&self, tags: &Tags, properties: &Properties) -> Value {
+        if self.form != Form::Group {
+            return tag_list(tags);
+        }
+        let own = |key: &String| list(properties, "Tags").iter().find(|tag| tag["Key"] == **key).cloned();
+        tags.iter().map(|(key, value)| own(key).unwrap_or_else(|| propagated(key, value))).collect()
+    }
+
     /// The calls for a change. `current` has the existing tags if the form is [`Form::Set`].
     pub fn steps(&self, id: &str, description: &Value, change: &TagChange, mut current: Tags) -> Vec<Step> {
         let request = |member: &str, value: Value| {
@@ -69,6 +81,14 @@ impl Tagging {
             Form::List => tag_list(&change.added),
             Form::Kms => kms_tags(&change.added),
             Form::Map => json!(change.added),
+            Form::Group => {
+                let removed = change.removed.iter().map(|key| json!({"Key": key}));
+                let added = change.added.iter().map(|(key, value)| propagated(key, value));
+                return group_tags(self.remove, id, removed)
+                    .into_iter()
+                    .chain(group_tags(self.add, id, added))
+                    .collect();
+            }
             Form::Set(_) => {
                 current.retain(|key, _| !change.removed.contains(key));
                 current.extend(change.added.clone());
@@ -87,6 +107,17 @@ impl Tagging {
         let addition = (!change.added.is_empty()).then(|| (self.add, request(self.tags_member, added)));
         removal.into_iter().chain(addition).collect()
     }
+}
+
+fn propagated(key: &str, value: &str) -> Value {
+    json!({"Key": key, "Value": value, "PropagateAtLaunch": true})
+}
+
+/// A call about tags of an Auto Scaling group; none if there are no tags.
+pub fn group_tags(operation: &'static str, group: &str, tags: impl Iterator<Item = Value>) -> Option<Step> {
+    let target = json!({"ResourceId": group, "ResourceType": "auto-scaling-group"});
+    let tags = Vec::from_iter(tags.filter_map(|tag| Some(renamed(tag.as_object()?, &[], target.clone()))));
+    (!tags.is_empty()).then(|| (operation, json!({"Tags": tags})))
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -14,6 +14,7 @@ const IDENTIFIERS: &[(&str, &[&str])] = &[
     ("AWS::EC2::DHCPOptions", &["DhcpOptionsId"]),
     ("AWS::EC2::Instance", &["InstanceId"]),
     ("AWS::EC2::InternetGateway", &["InternetGatewayId"]),
+    ("AWS::EC2::LaunchTemplate", &["LaunchTemplateId"]),
     ("AWS::EC2::NatGateway", &["NatGatewayId"]),
     ("AWS::EC2::NetworkAcl", &["Id"]),
     ("AWS::EC2::NetworkInterface", &["Id"]),
@@ -22,6 +23,10 @@ const IDENTIFIERS: &[(&str, &[&str])] = &[
     ("AWS::EC2::Subnet", &["SubnetId"]),
     ("AWS::EC2::VPC", &["VpcId"]),
     ("AWS::EC2::Volume", &["VolumeId"]),
+    ("AWS::ElasticLoadBalancingV2::Listener", &["ListenerArn"]),
+    ("AWS::ElasticLoadBalancingV2::ListenerRule", &["RuleArn"]),
+    ("AWS::ElasticLoadBalancingV2::LoadBalancer", &["LoadBalancerArn"]),
+    ("AWS::ElasticLoadBalancingV2::TargetGroup", &["TargetGroupArn"]),
     ("AWS::IAM::ManagedPolicy", &["PolicyArn"]),
     ("AWS::KMS::Key", &["KeyId"]),
     ("AWS::S3::BucketPolicy", &["Bucket"]),
@@ -38,7 +43,8 @@ pub fn identifiers(kind: &str) -> Option<Vec<&'static str>> {
     let kind = kinds::find(kind).filter(|kind| is_readable(kind))?;
     match (IDENTIFIERS.iter().find(|(name, _)| *name == kind.name), &kind.id) {
         (Some((_, keys)), _) => Some(keys.to_vec()),
-        (None, Id::Name) => Some(vec![kind.naming.as_ref()?.property]),
+        // The name alone must find the resource.
+        (None, Id::Name) => (kind.find)("").and(Some(vec![kind.naming.as_ref()?.property])),
         (None, _) => None,
     }
 }

@@ -1,7 +1,8 @@
 //! `CreationPolicy`: a resource is complete only once it has received signals.
 
-use super::{Outcome, inbox};
+use super::{Outcome, Quorum, inbox};
 use crate::execution::Stop;
+use crate::kinds::GROUP;
 use crate::prelude::*;
 use crate::worker::Worker;
 use serde::Serialize;
@@ -13,6 +14,16 @@ const TIMEOUT_DEFAULT_S: u32 = 300;
 pub struct CreationPolicy {
     count: u32,
     timeout_s: u32,
+    /// Applies only to Auto Scaling groups.
+    successful_percent: u32,
+}
+
+/// Fails unless the value is an object with only these members.
+pub fn check_members(value: &Value, name: &str, allowed: &[&str]) -> Result<(), Stop> {
+    match value.as_object() {
+        Some(members) if members.keys().all(|key| allowed.contains(&key.as_str())) => Ok(()),
+        _ => Err(Stop::Failed(format!("{name} must be an object with the members [{}].", allowed.join(", ")))),
+    }
 }
 
 /// Reads a number that a template may have quoted.
@@ -25,7 +36,7 @@ pub fn whole_number(name: &str, value: Option<&Value>, range: RangeInclusive<u32
 }
 
 /// Parses `PT#H#M#S`.
-fn duration_s(text: &str) -> Option<u32> {
+pub fn duration_s(text: &str) -> Option<u32> {
     let (mut rest, mut total_s) = (text.strip_prefix("PT").filter(|rest| !rest.is_empty())?, 0_u32);
     for (unit, unit_s) in [('H', 3_600), ('M', 60), ('S', 1)] {
         if let Some((number, after)) = rest.split_once(unit) {
@@ -42,13 +53,13 @@ impl CreationPolicy {
 
     /// Reads the evaluated attribute. Returns None if it requires no signals.
     pub fn read(policy: &Value) -> Result<Option<CreationPolicy>, Stop> {
-        let members = |value: &Value, name: &str, allowed: &[&str]| match value.as_object() {
-            Some(members) if members.keys().all(|key| allowed.contains(&key.as_str())) => Ok(()),
-            _ => Err(Stop::Failed(format!("{name} must be an object with the members [{}].", allowed.join(", ")))),
-        };
-        members(policy, "CreationPolicy", &["AutoScalingCreationPolicy", "ResourceSignal", "StartFleet"])?;
+        check_members(policy, "CreationPolicy", &["AutoScalingCreationPolicy", "ResourceSignal", "StartFleet"])?;
         let Some(signal) = policy.get("ResourceSignal") else { return Ok(None) };
-        members(signal, "ResourceSignal", &["Count", "Timeout"])?;
+        check_members(signal, "ResourceSignal", &["Count", "Timeout"])?;
+        if let Some(of_group) = policy.get("AutoScalingCreationPolicy") {
+            check_members(of_group, "AutoScalingCreationPolicy", &[Quorum::PERCENT])?;
+        }
+        let percent = whole_number(Quorum::PERCENT, policy["AutoScalingCreationPolicy"].get(Quorum::PERCENT), 0..=100)?;
         let count = whole_number("The Count of a ResourceSignal", signal.get("Count"), 0..=Self::COUNT_MAX)?;
         let timeout_s = signal.get("Timeout").map_or(Some(TIMEOUT_DEFAULT_S), |timeout| duration_s(timeout.as_str()?));
         let timeout_s = timeout_s.filter(|timeout_s| *timeout_s <= Self::TIMEOUT_MAX_S).ok_or_else(|| {
@@ -56,18 +67,24 @@ impl CreationPolicy {
                 "The Timeout of a ResourceSignal must be a duration such as PT15M, of at most 12 hours.".into(),
             )
         })?;
-        Ok(Some(CreationPolicy { count: count.unwrap_or(1), timeout_s }))
+        Ok(Some(CreationPolicy { count: count.unwrap_or(1), timeout_s, successful_percent: percent.unwrap_or(100) }))
     }
 }
 
 impl Worker {
     /// Waits for the signals that the resource's creation policy requires.
     pub async fn fulfill_creation_policy(&mut self) -> Result<(), Stop> {
-        let Some(CreationPolicy { count, timeout_s }) = self.details.creation_policy else { return Ok(()) };
+        let Some(CreationPolicy { count, timeout_s, successful_percent }) = self.details.creation_policy else {
+            return Ok(());
+        };
         if self.begin_wait("CreationPolicy", timeout_s) {
             self.store(false).await?;
         }
         let (key, count) = (inbox::resource_key(&self.stack, &self.resource.logical), count as usize);
+        if self.resource.kind == GROUP.name {
+            let quorum = Quorum { total: count, percent: successful_percent, earlier_failures: 0 };
+            return self.wait_for_quorum(quorum, count, None).await.map(drop);
+        }
         Err(Stop::Failed(match self.wait_for_signals(&key, count, true).await? {
             Outcome::Succeeded(_) => return Ok(()),
             Outcome::Failed(signal) => format!("Received FAILURE signal with UniqueId {}", signal.unique_id),
@@ -93,10 +110,10 @@ mod tests {
     #[test]
     fn a_policy_has_defaults_and_limits() {
         let read = |signal: Value| CreationPolicy::read(&json!({"ResourceSignal": signal})).ok();
-        assert_eq!(read(json!({})), Some(Some(CreationPolicy { count: 1, timeout_s: 300 })));
+        assert_eq!(read(json!({})), Some(Some(CreationPolicy { count: 1, timeout_s: 300, successful_percent: 100 })));
         assert_eq!(
             read(json!({"Count": "2", "Timeout": "PT12H"})),
-            Some(Some(CreationPolicy { count: 2, timeout_s: 43_200 }))
+            Some(Some(CreationPolicy { count: 2, timeout_s: 43_200, successful_percent: 100 }))
         );
         for wrong in [json!({"Count": -1}), json!({"Timeout": "PT13H"}), json!({"Timeout": 5}), json!({"count": 1})] {
             assert_eq!(read(wrong.clone()), None, "{wrong}");

@@ -7,12 +7,14 @@ mod creation_policy;
 mod inbox;
 mod instances;
 mod operation;
+mod quorum;
 mod urls;
 mod waiting;
 
-pub use creation_policy::{CreationPolicy, whole_number};
+pub use creation_policy::{CreationPolicy, check_members, duration_s, whole_number};
 pub use inbox::handles_prefix;
-pub use instances::InstanceRequests;
+pub use instances::{InstanceRequests, Sender};
 pub use operation::SignalResource;
+pub use quorum::Quorum;
 pub use urls::{Address, PATH, Purpose, Urls, new_secret};
 pub use waiting::{Outcome, Wait};

@@ -28,10 +28,15 @@ pub enum Outcome {
 }
 
 impl Worker {
+    /// Identifies a step in the current phase of the current operation.
+    pub fn step(&self, purpose: &str) -> String {
+        let stack = &self.stack;
+        format!("{purpose}/{}/{}/{}", stack.status, stack.started_unix_ms, stack.update.continuations)
+    }
+
     /// Returns false if the wait has begun before. The caller stores the resource.
     pub fn begin_wait(&mut self, purpose: &str, timeout_s: u32) -> bool {
-        let stack = &self.stack;
-        let step = format!("{purpose}/{}/{}/{}", stack.status, stack.started_unix_ms, stack.update.continuations);
+        let step = self.step(purpose);
         let is_new = self.details.wait.step != step;
         if is_new {
             let deadline_unix_ms = self.ctx.clock.unix_ms() + i64::from(timeout_s) * 1_000;

@@ -93,6 +93,8 @@ pub struct Resource {
     pub metadata: Option<Value>,
     /// With unevaluated functions.
     pub creation_policy: Option<Value>,
+    /// With unevaluated functions.
+    pub update_policy: Option<Value>,
     /// `Retain`, `RetainExceptOnCreate`, `Delete` or `Snapshot`.
     pub deletion_policy: Option<String>,
     /// `UpdateReplacePolicy`, with the same values.
@@ -200,13 +202,14 @@ impl Template {
         Ok(template)
     }
 
-    /// Adds the resources that `Metadata` and `CreationPolicy` refer to, unless that forms a cycle. Earlier releases
-    /// ignored both attributes, and their stacks must remain readable.
+    /// Adds the resources that `Metadata`, `CreationPolicy` and `UpdatePolicy` refer to, unless that forms a cycle.
+    /// Earlier releases ignored these attributes, and their stacks must remain readable.
     fn add_needs_of_attributes(&mut self) {
         let mut added = Vec::new();
         for resource in self.resources.values() {
             let mut all = References::default();
-            resource.metadata.iter().chain(&resource.creation_policy).for_each(|value| all.add(value));
+            let attributes = [&resource.metadata, &resource.creation_policy, &resource.update_policy];
+            attributes.into_iter().flatten().for_each(|value| all.add(value));
             let is_new = |need: &String| self.resources.contains_key(need) && !resource.needs.contains(need);
             added.push(BTreeSet::from_iter(all.resources.into_iter().chain(all.names).filter(is_new)));
         }
@@ -452,6 +455,7 @@ fn resource(name: String, value: Value) -> Result<Resource, TemplateError> {
         properties,
         metadata,
         creation_policy,
+        update_policy: members.remove("UpdatePolicy"),
         deletion_policy,
         replace_policy,
         needs,

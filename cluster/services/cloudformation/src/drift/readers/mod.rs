@@ -5,6 +5,7 @@ mod ec2;
 mod iam;
 mod others;
 mod s3;
+mod scaling;
 pub mod tags;
 
 use crate::kinds::Step;
@@ -68,7 +69,8 @@ const DEFAULT: Reader = Reader {
     is_skipped: |_, _| false,
 };
 
-static READERS: &[&[Reader]] = &[databases::READERS, ec2::READERS, iam::READERS, others::READERS, s3::READERS];
+static READERS: &[&[Reader]] =
+    &[databases::READERS, ec2::READERS, iam::READERS, others::READERS, s3::READERS, scaling::READERS];
 
 pub fn of(kind: &str) -> &'static Reader {
     READERS.iter().copied().flatten().find(|reader| reader.kinds.contains(&kind)).unwrap_or(&DEFAULT)

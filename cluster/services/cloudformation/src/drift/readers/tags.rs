@@ -9,7 +9,7 @@ pub fn source(kind: &Kind, target: &Target<'_>) -> Option<(Option<Step>, &'stati
     let request = (tagging.resource)(target.id, &target.description);
     let (operation, pointer) = match kind.service {
         "ec2" if target.description.get("TagSet").is_some() => return Some((None, "/TagSet")),
-        "ec2" | "iam" | "secretsmanager" => return Some((None, "/Tags")),
+        "autoscaling" | "ec2" | "iam" | "secretsmanager" => return Some((None, "/Tags")),
         "cloudtrail" => {
             let step = ("ListTags", json!({"ResourceIdList": [request["ResourceId"]]}));
             return Some((Some(step), "/ResourceTagList/0/TagsList"));
@@ -17,6 +17,8 @@ pub fn source(kind: &Kind, target: &Target<'_>) -> Option<(Option<Step>, &'stati
         "application-autoscaling" | "config" | "monitoring" | "sns" => ("ListTagsForResource", "/Tags"),
         "elasticache" | "rds" | "ssm" => ("ListTagsForResource", "/TagList"),
         "dax" => ("ListTags", "/Tags"),
+        "elasticbeanstalk" => ("ListTagsForResource", "/ResourceTags"),
+        "elasticloadbalancing" => ("DescribeTags", "/TagDescriptions/0/Tags"),
         "dynamodb" => ("ListTagsOfResource", "/Tags"),
         "kms" => ("ListResourceTags", "/Tags"),
         "s3" => ("GetBucketTagging", "/TagSet"),

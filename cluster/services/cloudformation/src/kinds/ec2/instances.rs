@@ -30,7 +30,7 @@ fn launch(properties: &Properties) -> Option<Step> {
     let (ids, names): (Vec<&str>, Vec<&str>) = groups_of(properties).into_iter().partition(is_id);
     let interfaces = list(properties, "NetworkInterfaces").iter().filter_map(Value::as_object);
     let interfaces = interfaces.map(|interface| renamed(interface, &[("GroupSet", "Groups")], Value::Null));
-    let converted = json!({
+    let mut converted = json!({
         "MinCount": 1,
         "MaxCount": 1,
         "CreditSpecification": request["CreditSpecification"].get("CPUCredits").map(|option| json!({"CpuCredits": option})),
@@ -41,6 +41,11 @@ fn launch(properties: &Properties) -> Option<Step> {
         "SecurityGroupIds": ids,
         "SecurityGroups": names,
     });
+    if has(properties, "LaunchTemplate") {
+        // An empty member would override that of the template.
+        let is_empty = |value: &&mut Value| **value == json!([]) || **value == json!({});
+        converted.as_object_mut()?.values_mut().filter(is_empty).for_each(|value| *value = Value::Null);
+    }
     Some(("RunInstances", renamed(request.as_object()?, &[], converted)))
 }
 
@@ -227,7 +232,6 @@ pub const INSTANCE: Kind = Kind {
         "Ipv6AddressCount",
         "Ipv6Addresses",
         "KernelId",
-        "LaunchTemplate",
         "LicenseSpecifications",
         "PlacementGroupName",
         "RamdiskId",

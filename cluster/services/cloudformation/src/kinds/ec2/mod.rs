@@ -6,6 +6,7 @@ pub mod groups;
 pub mod instances;
 pub mod interfaces;
 pub mod key_pairs;
+pub mod launch_templates;
 pub mod routes;
 pub mod volumes;
 pub mod vpcs;
@@ -25,16 +26,6 @@ const EC2: Kind = Kind {
 
 fn is_in_use(e: &AwsError) -> bool {
     e.code == "DependencyViolation" || e.code.ends_with("InUse")
-}
-
-/// The value of a string property; empty if there is none.
-fn string<'p>(properties: &'p Properties, name: &str) -> &'p str {
-    properties.get(name).and_then(Value::as_str).unwrap_or_default()
-}
-
-/// The elements of a list in a response.
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
 }
 
 fn joined_id(properties: &Properties, names: [&str; 2]) -> String {
