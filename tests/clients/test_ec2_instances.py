@@ -160,7 +160,7 @@ def test_instances_are_filtered_and_paged(ec2, pair):
         ({"BlockDeviceMappings": [{"DeviceName": "/dev/xvda", "NoDevice": ""}]}, "InvalidBlockDeviceMapping"),
         ({"SecurityGroups": ["default"], "NetworkInterfaces": [{"DeviceIndex": 0}]}, "InvalidParameterCombination"),
         ({"NetworkInterfaces": [{"DeviceIndex": 0}, {"DeviceIndex": 1}]}, "UnsupportedOperation"),
-        ({"LaunchTemplate": {"LaunchTemplateName": "web"}}, "UnsupportedOperation"),
+        ({"LaunchTemplate": {"LaunchTemplateName": "web"}}, "InvalidLaunchTemplateName.NotFoundException"),
         ({"InstanceMarketOptions": {"MarketType": "spot"}}, "UnsupportedOperation"),
         ({"HibernationOptions": {"Configured": True}}, "UnsupportedOperation"),
         ({"Placement": {"GroupName": "close"}}, "UnsupportedOperation"),

@@ -79,6 +79,13 @@ pub const IMPORT_IMAGE_TASK: Kind = kind(
     "InvalidConversionTaskId.NotFound",
     "InvalidConversionTaskId.Malformed",
 );
+pub const LAUNCH_TEMPLATE: Kind = kind(
+    "launch-template",
+    "lt",
+    "launch template",
+    "InvalidLaunchTemplateId.NotFound",
+    "InvalidLaunchTemplateId.Malformed",
+);
 
 const ALL: &[Kind] = &[
     INSTANCE,
@@ -99,6 +106,7 @@ const ALL: &[Kind] = &[
     DHCP_OPTIONS,
     REPLACE_ROOT_VOLUME_TASK,
     IMPORT_IMAGE_TASK,
+    LAUNCH_TEMPLATE,
 ];
 
 /// Returns a random id in EC2's form, as `sg-0123456789abcdef0`.

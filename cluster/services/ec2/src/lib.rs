@@ -16,6 +16,7 @@ mod handler;
 mod images;
 mod instances;
 mod kinds;
+mod launch_templates;
 mod networks;
 mod operation;
 mod snapshots;
@@ -24,6 +25,7 @@ mod tags;
 mod volumes;
 
 pub use context::{Context, Parts, Roles, Settings};
+pub use launch_templates::merge_launch_template;
 pub use networks::{BalancerInterface, balancer_role_arn};
 pub use store::{Store, VERSION_KEY};
 
@@ -44,6 +46,7 @@ type Operations = &'static [OperationEntry<Context>];
 const GROUPS: &[Operations] = &[
     tags::OPERATIONS,
     instances::OPERATIONS,
+    launch_templates::OPERATIONS,
     networks::OPERATIONS,
     volumes::OPERATIONS,
     snapshots::OPERATIONS,

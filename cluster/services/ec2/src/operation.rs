@@ -10,7 +10,7 @@ use crate::errors::{invalid_combination, invalid_value, unauthorized};
 use crate::filters::{Filter, FilterPaths, Filters};
 use crate::kinds::Kind;
 use crate::store::Store;
-use crate::{API, networks};
+use crate::{API, networks, tags};
 use aws_lc_rs::digest::{SHA256, digest};
 use breakwater_audit::outbox;
 use breakwater_aws::{Access, Arn, AwsError, Call, ConditionKeys, Decisions, Operation, OperationEntry, Part, Plane};
@@ -47,6 +47,17 @@ pub trait Ec2Operation: 'static {
     /// It runs before authorization, so it must not fail because a resource is missing.
     fn targets(_store: &Store<'_>, _request: &Self::Request) -> Result<Vec<Target>, AwsError> {
         Ok(Vec::new())
+    }
+
+    /// Completes the request from stored records, before [`Self::targets`]. `members` is the request as it was sent.
+    /// Returns the completed members, whose `TagSpecifications` then apply. An error is returned after authorization.
+    fn expand(_store: &Store<'_>, _request: &mut Self::Request, _members: &Value) -> Result<Option<Value>, AwsError> {
+        Ok(None)
+    }
+
+    /// Fails a dry run whose targets were incomplete, because a resource that it names is missing or invalid.
+    fn check_dry_run(_store: &Store<'_>, _request: &Self::Request) -> Result<(), AwsError> {
+        Ok(())
     }
 
     fn handle(op: &Invocation<'_>, request: &Self::Request) -> impl Future<Output = Result<Value, AwsError>> + Send;
@@ -137,6 +148,13 @@ impl Target {
         self
     }
 
+    pub fn existing_kind(&self) -> Option<Kind> {
+        match self.subject {
+            Subject::Existing { kind, .. } => Some(kind),
+            Subject::New(..) | Subject::Other(..) => None,
+        }
+    }
+
     /// Sets a condition key for this resource.
     pub fn with(self, key: impl Into<String>, value: impl ToString) -> Target {
         self.with_many(key, vec![value.to_string()])
@@ -179,16 +197,18 @@ struct CommonMembers {
 impl CommonMembers {
     fn tags_for(&self, kind: Kind) -> Vec<Tag> {
         let specifications = self.tag_specifications.iter().filter(|one| one.resource_type == kind.word);
-        specifications.flat_map(|one| one.tags.clone()).collect()
+        // Of two tags with one key the later is stored, so policies must see that one.
+        let by_key: BTreeMap<_, _> = specifications.flat_map(|one| &one.tags).map(|tag| (&tag.key, tag)).collect();
+        by_key.into_values().cloned().collect()
     }
 
-    fn new_tags(&self, creates: &[Kind]) -> Result<BTreeMap<&'static str, Tags>, AwsError> {
+    fn new_tags(&self, call: &Call, creates: &[Kind]) -> Result<BTreeMap<&'static str, Tags>, AwsError> {
         let is_created = |word: &str| creates.iter().any(|kind| kind.word == word);
         if let Some(other) = self.tag_specifications.iter().find(|one| !is_created(&one.resource_type)) {
             let word = &other.resource_type;
             return Err(invalid_value(format!("'{word}' is not a valid taggable resource type for this operation.")));
         }
-        creates.iter().map(|kind| Ok((kind.word, API.new_tags(&self.tags_for(*kind))?))).collect()
+        creates.iter().map(|kind| Ok((kind.word, tags::added(call, Tags::new(), &self.tags_for(*kind))?))).collect()
     }
 }
 
@@ -368,17 +388,23 @@ struct Prepared<R> {
     common: CommonMembers,
     /// Distinguishes a retry from another request with the same client token.
     digest: Vec<u8>,
+    members: Value,
     permissions: Vec<Permission>,
+    /// What was found before authorization, and must not be revealed before it.
+    error: Option<AwsError>,
 }
 
 impl<'de, R: DeserializeOwned> Deserialize<'de> for Prepared<R> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = Value::deserialize(deserializer)?.to_string();
+        let members = Value::deserialize(deserializer)?;
+        let text = members.to_string();
         Ok(Prepared {
             request: serde_json::from_str(&text).map_err(D::Error::custom)?,
             common: serde_json::from_str(&text).map_err(D::Error::custom)?,
             digest: digest(&SHA256, text.as_bytes()).as_ref().to_vec(),
+            members,
             permissions: Vec::new(),
+            error: None,
         })
     }
 }
@@ -426,7 +452,7 @@ async fn begin<'a>(
     (name, creates): (&'static str, &'static [Kind]),
     (common, digest): (&'a CommonMembers, &'a [u8]),
 ) -> Result<Result<Invocation<'a>, Value>, AwsError> {
-    let new_tags = common.new_tags(creates)?;
+    let new_tags = common.new_tags(call, creates)?;
     if common.dry_run {
         return Err(AwsError::new("DryRunOperation", 412, "Request would have succeeded, but DryRun flag is set."));
     }
@@ -453,7 +479,15 @@ impl<T: Ec2Operation> Operation for Adapter<T> {
 
     async fn prepare(ctx: &Arc<Context>, call: &Call, prepared: &mut Self::Request) -> Result<(), AwsError> {
         let store = read_account(ctx, call).await?;
+        match T::expand(&store, &mut prepared.request, &prepared.members) {
+            Ok(None) => {}
+            Ok(Some(members)) => prepared.common = CommonMembers::deserialize(members).map_err(AwsError::internal)?,
+            Err(error) => prepared.error = Some(error),
+        }
         let targets = T::targets(&store, &prepared.request)?;
+        if prepared.common.dry_run && prepared.error.is_none() {
+            prepared.error = T::check_dry_run(&store, &prepared.request).err();
+        }
         prepared.permissions = permissions(&store, (Self::ACTION, T::CREATES), &prepared.common, targets)?;
         Ok(())
     }
@@ -472,9 +506,10 @@ impl<T: Ec2Operation> Operation for Adapter<T> {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, prepared: Self::Request) -> Result<Value, AwsError> {
-        match begin((ctx, call), (T::NAME, T::CREATES), (&prepared.common, &prepared.digest)).await? {
-            Ok(op) => T::handle(&op, &prepared.request).await,
-            Err(earlier_response) => Ok(earlier_response),
+        match (begin((ctx, call), (T::NAME, T::CREATES), (&prepared.common, &prepared.digest)).await, prepared.error) {
+            (Ok(Err(earlier_response)), _) => Ok(earlier_response),
+            (_, Some(error)) | (Err(error), None) => Err(error),
+            (Ok(Ok(op)), None) => T::handle(&op, &prepared.request).await,
         }
     }
 }

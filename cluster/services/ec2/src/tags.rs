@@ -1,19 +1,41 @@
 //! CreateTags, DeleteTags and DescribeTags.
 
-use crate::errors::missing;
+use crate::errors::{invalid_value, missing};
 use crate::kinds::{self, Kind};
 use crate::operation::{Ec2Operation, Invocation, Target, done, entry};
 use crate::store::Store;
 use crate::{API, Operations, ec2_operation, images, instances, networks, snapshots, volumes};
-use breakwater_aws::AwsError;
+use breakwater_aws::{AwsError, Call};
 use breakwater_compute_contract::instances::Tags;
 use breakwater_resources::Tag;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 pub const OPERATIONS: Operations = &[entry::<CreateTags>(), entry::<DeleteTags>(), entry::<DescribeTags>()];
 
+const RESERVED_TAGS_MAX: usize = 10;
 const TAG_KEYS: &[&str] = &["aws:RequestTag/${TagKey}", "aws:TagKeys"];
+
+fn is_reserved(key: &str) -> bool {
+    key.starts_with("aws:")
+}
+
+/// Whether the caller is a service-linked role. IAM reserves their path, and only their services can assume them.
+fn is_service(call: &Call) -> bool {
+    let role = call.principal.session.as_ref().and_then(|session| session.role.as_ref());
+    role.is_some_and(|(_, arn)| arn.starts_with(&format!("arn:aws:iam::{}:role/aws-service-role/", call.scope.account)))
+}
+
+/// Returns a resource's tags with further ones. Only services set reserved tags, and those don't count for the limit.
+pub fn added(call: &Call, tags: BTreeMap<String, String>, new: &[Tag]) -> Result<BTreeMap<String, String>, AwsError> {
+    let (reserved, mut tags): (BTreeMap<_, _>, _) = tags.into_iter().partition(|(key, _)| is_reserved(key));
+    let is_service = is_service(call);
+    let (new_reserved, new): (Vec<_>, _) = new.iter().cloned().partition(|tag| is_service && is_reserved(&tag.key));
+    API.add_tags(&mut tags, &new)?;
+    tags.extend(reserved.into_iter().chain(new_reserved.into_iter().map(|tag| (tag.key, tag.value))));
+    Ok(tags)
+}
 
 fn kind_of(id: &str) -> Result<Kind, AwsError> {
     let shown: String = id.chars().take(255).collect();
@@ -54,7 +76,7 @@ impl ChangeRequest {
         if self.resources.is_empty() {
             return Err(missing("resourceIdSet"));
         }
-        if self.tags.len() > API.tagging.tags_max {
+        if self.tags.len() > API.tagging.tags_max + RESERVED_TAGS_MAX {
             return Err(AwsError::client("TagLimitExceeded", "A request has too many tags."));
         }
         let target = |id: &String| {
@@ -102,12 +124,11 @@ impl Ec2Operation for CreateTags {
             return Err(missing("tagSet"));
         }
         let tag = |tag: &RequestTag| Tag { key: tag.key.clone(), value: tag.value.clone().unwrap_or_default() };
-        let added: Vec<Tag> = request.tags.iter().map(tag).collect();
+        let new: Vec<Tag> = request.tags.iter().map(tag).collect();
         op.transact(|store| {
             for id in &request.resources {
                 check_exists(store, id)?;
-                let mut tags = store.tags(id)?;
-                API.add_tags(&mut tags, &added)?;
+                let tags = added(op.call, store.tags(id)?, &new)?;
                 store.set_tags(id, tags)?;
             }
             Ok(done())
@@ -127,9 +148,12 @@ impl Ec2Operation for DeleteTags {
     }
 
     async fn handle(op: &Invocation<'_>, request: &ChangeRequest) -> Result<Value, AwsError> {
+        if !is_service(op.call) && request.tags.iter().any(|tag| is_reserved(&tag.key)) {
+            return Err(invalid_value("Tag keys starting with 'aws:' are reserved for internal use".to_owned()));
+        }
         let is_deleted = |key: &String, value: &String| {
             let matches = |tag: &RequestTag| tag.key == *key && tag.value.as_ref().is_none_or(|only| only == value);
-            request.tags.is_empty() || request.tags.iter().any(matches)
+            (request.tags.is_empty() && !is_reserved(key)) || request.tags.iter().any(matches)
         };
         op.transact(|store| {
             for id in &request.resources {

@@ -5,6 +5,7 @@ use crate::context::Context;
 use crate::handler::{Caller, failure, respond};
 use crate::store::Store;
 use breakwater_aws::AwsError;
+use breakwater_build::boxed;
 use breakwater_compute_contract::instances::{HOSTS, HostReport, Instance, InstanceQuery, InstanceState};
 use breakwater_compute_contract::{Failure, NodeRequest, Response};
 use breakwater_meta::Txn;
@@ -54,14 +55,23 @@ impl Host {
     }
 }
 
-fn reported(store: &Store<'_>) -> Vec<Host> {
-    let ctx = store.context();
+fn reported(ctx: &Context) -> Vec<Host> {
     let host = |key: &[u8], value: &[u8]| {
         let name: NodeName = std::str::from_utf8(key.strip_prefix(HOSTS)?).ok()?.parse().ok()?;
         let node: NodeRecord = from_stored(&ctx.platform.nodes.get(&node_key(&name))?.value).ok()?;
         Some(Host { name, zone: node.zone?, report: from_stored(value).ok()?, used_memory_mib: 0, used_vcpus: 0 })
     };
     ctx.view.mirror.scan_prefix(HOSTS).iter().filter_map(|entry| host(&entry.key, &entry.value)).collect()
+}
+
+impl Context {
+    /// Returns every host with its zone, and with the status checks of its instances if it responds.
+    #[boxed]
+    pub async fn probe_hosts(&self) -> Vec<(NodeName, Zone, Option<BTreeMap<String, bool>>)> {
+        let hosts = reported(self);
+        let mut reachable = probe(self, hosts.iter().map(|host| host.name.clone()).collect()).await;
+        hosts.into_iter().map(|host| (host.name.clone(), host.zone, reachable.remove(&host.name))).collect()
+    }
 }
 
 /// Clients retry it.
@@ -83,7 +93,7 @@ fn usable(mut hosts: Vec<Host>) -> Result<Vec<Host>, AwsError> {
 
 /// The zone's compute host, for a new volume. Fails with the reason if the zone has none that works.
 pub fn host_in(store: &Store<'_>, zone: &Zone) -> Result<NodeName, AwsError> {
-    let hosts = reported(store).into_iter().filter(|host| host.zone == *zone).collect();
+    let hosts = reported(store.context()).into_iter().filter(|host| host.zone == *zone).collect();
     Ok(usable(hosts)?.swap_remove(0).name)
 }
 
@@ -92,7 +102,7 @@ pub struct Capacity(Vec<Host>);
 
 impl Capacity {
     pub fn of(store: &Store<'_>, is_candidate: impl Fn(&Host) -> bool) -> Result<Capacity, AwsError> {
-        let mut hosts = usable(reported(store).into_iter().filter(is_candidate).collect())?;
+        let mut hosts = usable(reported(store.context()).into_iter().filter(is_candidate).collect())?;
         for instance in store.all_in_region::<Instance>()? {
             let host = hosts.iter_mut().find(|host| host.name == instance.host);
             if let Some(host) = host

@@ -6,7 +6,7 @@ use super::launch_request::{Interface, Launch, RunRequest, decode_user_data};
 use super::profiles::PASS_ROLE;
 use super::record::{InstanceDetails, with_metadata_keys};
 use super::types::InstanceType;
-use super::{attributes, credits, given, metadata};
+use super::{attributes, credits, from_template, given, metadata};
 use crate::errors::{invalid_value, unsupported};
 use crate::kinds::{self, Kind};
 use crate::networks::{self, NewInterface};
@@ -84,6 +84,31 @@ fn subnet_targets(
     }
     let zone = store.zone_name(&subnet.zone);
     Ok(targets.into_iter().map(|target| target.with("ec2:AvailabilityZone", &zone)).collect())
+}
+
+fn launch_targets(store: &Store<'_>, request: &RunRequest) -> Result<Vec<Target>, AwsError> {
+    let mut targets = vec![images::target(store, &request.image_id)?];
+    if let Ok(Some(profile)) = request.iam_instance_profile.resolve(store) {
+        targets.push(profile.pass_role(store, "*"));
+    }
+    let Ok(launch) = request.resolve(store) else {
+        // The handler returns the error.
+        targets.push(instance_target(store, request));
+        return Ok(targets);
+    };
+    // The zone is chosen later, so the caller needs permission for each candidate.
+    for subnet in &launch.network.subnets {
+        targets.extend(subnet_targets(store, request, launch, subnet)?);
+    }
+    if let Some(subnet) = launch.network.subnets.first() {
+        let vpc = kinds::VPC.arn(&store.scope, &subnet.vpc_id);
+        let groups = launch.network.group_ids.iter();
+        targets.extend(groups.map(|id| Target::of(kinds::SECURITY_GROUP, id).with("ec2:Vpc", &vpc)));
+    }
+    let snapshots = launch.image.mappings.iter().filter_map(|(_, mapping)| mapping.snapshot_id.as_ref());
+    targets.extend(snapshots.map(|id| Target::of(kinds::SNAPSHOT, id)));
+    targets.extend(launch.key.iter().map(|key| key.target()));
+    Ok(targets)
 }
 
 /// The least and the most instances to launch.
@@ -200,7 +225,9 @@ impl Ec2Operation for RunInstances {
         "ec2:InstanceMarketType",
         "ec2:InstanceProfile",
         "ec2:InstanceType",
+        "ec2:IsLaunchTemplateResource",
         "ec2:KeyPairName",
+        "ec2:LaunchTemplate",
         "ec2:MetadataHttpEndpoint",
         "ec2:MetadataHttpPutResponseHopLimit",
         "ec2:MetadataHttpTokens",
@@ -217,29 +244,22 @@ impl Ec2Operation for RunInstances {
         "iam:PassedToService",
     ];
 
+    fn expand(store: &Store<'_>, request: &mut RunRequest, members: &Value) -> Result<Option<Value>, AwsError> {
+        from_template::expand(store, request, members)
+    }
+
     fn targets(store: &Store<'_>, request: &RunRequest) -> Result<Vec<Target>, AwsError> {
-        let mut targets = vec![images::target(store, &request.image_id)?];
-        if let Ok(Some(profile)) = request.iam_instance_profile.resolve(store) {
-            targets.push(profile.pass_role(store, "*"));
-        }
-        let Ok(launch) = request.resolve(store) else {
-            // The handler returns the error.
-            targets.push(instance_target(store, request));
-            return Ok(targets);
-        };
-        // The zone is chosen later, so the caller needs permission for each candidate.
-        for subnet in &launch.network.subnets {
-            targets.extend(subnet_targets(store, request, launch, subnet)?);
-        }
-        if let Some(subnet) = launch.network.subnets.first() {
-            let vpc = kinds::VPC.arn(&store.scope, &subnet.vpc_id);
-            let groups = launch.network.group_ids.iter();
-            targets.extend(groups.map(|id| Target::of(kinds::SECURITY_GROUP, id).with("ec2:Vpc", &vpc)));
-        }
-        let snapshots = launch.image.mappings.iter().filter_map(|(_, mapping)| mapping.snapshot_id.as_ref());
-        targets.extend(snapshots.map(|id| Target::of(kinds::SNAPSHOT, id)));
-        targets.extend(launch.key.iter().map(|key| key.target()));
-        Ok(targets)
+        let targets = launch_targets(store, request)?;
+        Ok(match &request.used_template {
+            Some(template) => template.extend_targets(store, targets),
+            None => targets,
+        })
+    }
+
+    /// Auto Scaling takes a dry run as proof that the caller may launch these instances.
+    fn check_dry_run(store: &Store<'_>, request: &RunRequest) -> Result<(), AwsError> {
+        request.resolve(store)?;
+        request.iam_instance_profile.resolve(store).map(drop)
     }
 
     async fn handle(op: &Invocation<'_>, request: &RunRequest) -> Result<Value, AwsError> {
@@ -287,6 +307,7 @@ impl Ec2Operation for RunInstances {
                     state_changed_unix_ms: store.now_unix_ms,
                 };
                 store.create(&instance)?;
+                request.used_template.iter().try_for_each(|template| template.tag(store, &instance.id))?;
                 store.put(&InstanceDetails { id: instance.id.clone(), ..details.clone() })?;
                 for ((device, _), plan) in launch.image.mappings.iter().zip(plans) {
                     volumes::create_attached(store, plan, &instance, device)?;

@@ -1,11 +1,14 @@
 //! The request of RunInstances, and the resources that it resolves to.
 
+use super::from_template::UsedTemplate;
 use super::given;
 use super::key_pairs::{self, KeyPair};
-use super::metadata::RequestedOptions;
+use super::metadata::{self, RequestedOptions};
 use super::profiles::ProfileSpecification;
+use super::types::InstanceType;
 use crate::errors::{invalid_combination, invalid_value, missing, unsupported};
 use crate::images::{self, LaunchImage};
+use crate::launch_templates::TemplateReference;
 use crate::networks;
 use crate::store::Store;
 use crate::volumes::EbsMapping;
@@ -28,7 +31,6 @@ pub const REFUSED: &[&str] = &[
     "InstanceMarketOptions",
     "Ipv6Addresses",
     "KernelId",
-    "LaunchTemplate",
     "LicenseSpecifications",
     "Operator",
     "RamdiskId",
@@ -140,10 +142,13 @@ pub struct MaintenanceOptions {
 }
 
 /// Replaces a reference to a public parameter with its value, so that authorization sees the image.
-fn resolve_image<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
-    let id = String::deserialize(deserializer)?;
+pub fn resolve_image_id(id: String) -> String {
     let is_public = id.strip_prefix(PARAMETER_REFERENCE).is_some_and(|name| parameter_names().any(|one| one == name));
-    Ok(if is_public { BASE_IMAGE_ID.to_owned() } else { id })
+    if is_public { BASE_IMAGE_ID.to_owned() } else { id }
+}
+
+fn resolve_image<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    String::deserialize(deserializer).map(resolve_image_id)
 }
 
 #[derive(Default, Deserialize)]
@@ -176,6 +181,9 @@ pub struct RunRequest {
     pub disable_api_termination: bool,
     pub ebs_optimized: bool,
     pub instance_initiated_shutdown_behavior: Option<String>,
+    pub launch_template: TemplateReference,
+    #[serde(skip)]
+    pub used_template: Option<UsedTemplate>,
     /// It is resolved once, so that the resources which are used are those which were authorized.
     #[serde(skip)]
     resolved: OnceLock<Result<Launch, AwsError>>,
@@ -210,13 +218,11 @@ impl RunRequest {
         self.resolved.get_or_init(|| self.read(store)).as_ref().map_err(Clone::clone)
     }
 
-    fn read(&self, store: &Store<'_>) -> Result<Launch, AwsError> {
+    /// The checks that need no records, which also apply to a launch template.
+    pub fn check_members(&self) -> Result<(), AwsError> {
         if self.image_id.starts_with(PARAMETER_REFERENCE) {
             let message = "ImageId can refer only to the public image parameters of this Region. Pass an image id.";
-            return Err(crate::errors::unsupported(message.to_owned()));
-        }
-        if self.image_id.is_empty() {
-            return Err(missing("ImageId"));
+            return Err(unsupported(message.to_owned()));
         }
         if self.ipv6_address_count != 0 {
             return Err(unsupported("IPv6 is not supported in this Region.".to_owned()));
@@ -225,6 +231,21 @@ impl RunRequest {
         refuse_others("CpuOptions", &self.cpu_options.others, &["disabled"])?;
         refuse_others("PrivateDnsNameOptions", &self.private_dns_name_options, &["ip-name"])?;
         refuse_others("CapacityReservationSpecification", &self.capacity_reservation_specification, &["open", "none"])?;
+        match &self.network_interfaces[..] {
+            [] => {}
+            [specification] => refuse_others("NetworkInterfaces", &specification.others, &["interface"])?,
+            _ => return Err(unsupported("An instance has one network interface in this Region.".to_owned())),
+        }
+        InstanceType::named(self.instance_type())?;
+        decode_user_data(&self.user_data)?;
+        self.metadata_options.apply(metadata::DEFAULT).map(drop)
+    }
+
+    fn read(&self, store: &Store<'_>) -> Result<Launch, AwsError> {
+        if self.image_id.is_empty() {
+            return Err(missing("ImageId"));
+        }
+        self.check_members()?;
         Ok(Launch {
             image: merge_mappings(images::for_launch(store, &self.image_id)?, &self.block_device_mappings)?,
             network: self.network(store)?,
@@ -240,8 +261,7 @@ impl RunRequest {
                 let interface = Interface::New { private_address, has_public_address: None, description };
                 return self.in_subnet(store, subnet_id, &self.security_group_ids, interface);
             }
-            [specification] => specification,
-            _ => return Err(unsupported("An instance has one network interface in this Region.".to_owned())),
+            [specification, ..] => specification,
         };
         let has_groups = !self.security_group_ids.is_empty() || !self.security_groups.is_empty();
         let conflicts = [
@@ -254,7 +274,6 @@ impl RunRequest {
                 "Network interfaces and an instance-level {member} may not be specified on the same request"
             )));
         }
-        refuse_others("NetworkInterfaces", &specification.others, &["interface"])?;
         if let Some(id) = given(&specification.network_interface_id) {
             return self.with_existing_interface(store, id, specification);
         }

@@ -4,6 +4,7 @@ mod alarm_actions;
 mod attributes;
 mod credits;
 mod describe;
+mod from_template;
 mod hosts;
 mod key_formats;
 mod key_pairs;
@@ -21,6 +22,7 @@ mod types;
 
 pub use hosts::{host_in, on_host_report};
 pub use key_pairs::key_pair_name;
+pub use launch_request::{RunRequest, resolve_image_id};
 pub use lifecycle::reboot;
 pub use record::{CONDITION_KEYS, target};
 pub use reports::on_report;
@@ -72,6 +74,6 @@ pub fn start(ctx: &Arc<Context>) {
 }
 
 /// Some clients send an empty string for a member that isn't set.
-fn given(member: &Option<String>) -> Option<&str> {
+pub fn given(member: &Option<String>) -> Option<&str> {
     member.as_deref().filter(|text| !text.is_empty())
 }
