@@ -10,6 +10,7 @@ from calls import until
 from identities import allow
 from own_region import HERE, OwnRegion
 from stack_drift import assert_in_sync
+from stack_groups import BEANSTALK, SCALING, SCALING_DESCRIPTION_CALLS
 from stack_networks import NETWORK, SERVER
 from stack_services import SERVICE_DESCRIPTION_CALLS, SERVICES
 from stack_templates import TIMEOUT_S, Stack, database, resource, role, table
@@ -127,6 +128,8 @@ RESOURCES = {
     **SERVICES,
     **NETWORK,
     **SERVER,
+    **SCALING,
+    **BEANSTALK,
 }
 
 # The one call that changes each description.
@@ -136,7 +139,7 @@ DESCRIPTION_CALLS = {
     "DbSubnets": "ModifyDBSubnetGroup", "CacheSubnets": "ModifyCacheSubnetGroup", "Redis": "ModifyReplicationGroup",
     "DaxSubnets": "UpdateSubnetGroup", "Dax": "UpdateCluster", "CacheParameters": None,
     "Ingress": "UpdateSecurityGroupRuleDescriptionsIngress", "Egress": "UpdateSecurityGroupRuleDescriptionsEgress",
-    "Interface": "ModifyNetworkInterfaceAttribute", **SERVICE_DESCRIPTION_CALLS,
+    "Interface": "ModifyNetworkInterfaceAttribute", **SERVICE_DESCRIPTION_CALLS, **SCALING_DESCRIPTION_CALLS,
 }
 
 
@@ -170,7 +173,9 @@ def test_every_type_has_a_case():
     recorded = {"AWS::ECR::Repository", "AWS::Lambda::Function"}
     # These have handlers in place of calls, and test files of their own.
     handled = {f"AWS::CloudFormation::{name}" for name in ("CustomResource", "Stack", "WaitCondition", "WaitConditionHandle")}
-    assert kinds == set(SCHEMAS) == {one["Type"] for one, _ in RESOURCES.values()} | recorded | handled
+    # This one deploys an application, and has its case in test_stack_groups.py.
+    slow = {"AWS::ElasticBeanstalk::Environment"}
+    assert kinds == set(SCHEMAS) == {one["Type"] for one, _ in RESOURCES.values()} | recorded | handled | slow
     assert set(DESCRIPTION_CALLS) == {logical for logical, (one, _) in RESOURCES.items() if description_of(one["Type"])}
 
 

@@ -6,6 +6,10 @@ import jmespath
 
 # For each service: its operations, and where their responses have the ids. No template fills a page.
 LISTS = {
+    "autoscaling": {
+        "describe_auto_scaling_groups": "AutoScalingGroups[].AutoScalingGroupName",
+        "describe_launch_configurations": "LaunchConfigurations[].LaunchConfigurationName",
+    },
     "cloudformation": {"describe_stacks": "Stacks[].StackId"},
     "cloudtrail": {"describe_trails": "trailList[].Name"},
     "cloudwatch": {"describe_alarms": "MetricAlarms[].AlarmName", "list_dashboards": "DashboardEntries[].DashboardName"},
@@ -21,6 +25,7 @@ LISTS = {
         "describe_instances": "Reservations[].Instances[?State.Name != 'terminated'][].InstanceId",
         "describe_internet_gateways": "InternetGateways[].InternetGatewayId",
         "describe_key_pairs": "KeyPairs[].KeyName",
+        "describe_launch_templates": "LaunchTemplates[].LaunchTemplateId",
         "describe_nat_gateways": "NatGateways[?State != 'deleted'].NatGatewayId",
         "describe_network_acls": "NetworkAcls[].NetworkAclId",
         "describe_network_interfaces": "NetworkInterfaces[].NetworkInterfaceId",
@@ -33,6 +38,11 @@ LISTS = {
     "elasticache": {
         "describe_cache_clusters": "CacheClusters[].CacheClusterId",
         "describe_cache_subnet_groups": "CacheSubnetGroups[?CacheSubnetGroupName != 'default'].CacheSubnetGroupName",
+    },
+    "elasticbeanstalk": {"describe_applications": "Applications[].ApplicationName"},
+    "elbv2": {
+        "describe_load_balancers": "LoadBalancers[].LoadBalancerArn",
+        "describe_target_groups": "TargetGroups[].TargetGroupArn",
     },
     "iam": {
         "list_groups": "Groups[].GroupName",
