@@ -42,6 +42,7 @@ pub static SERVICES: &[&dyn Covered] = &[
     &breakwater_cloudwatch::SERVICE,
     &breakwater_autoscaling::SERVICE,
     &breakwater_cloudformation::SERVICE,
+    &breakwater_elasticbeanstalk::SERVICE,
     &dynamodb::SERVICE,
     &dynamodb::STREAMS,
 ];
@@ -115,6 +116,7 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
     breakwater_autoscaling::start(platform, Box::new(move |scope, alarm| cloudwatch.firing_revision(scope, alarm)));
     let stacks = breakwater_cloudformation::start(platform, settings.url.clone());
     let stacks = Arc::new(StackRequestsHandler { region: platform.region.clone(), ec2: instances, stacks });
+    breakwater_elasticbeanstalk::start(platform);
     let periods = Periods {
         files: settings.trail_files_every,
         digests: settings.trail_digests_every,
