@@ -6,6 +6,7 @@
 
 mod access;
 mod advisories;
+mod bundles;
 mod compliance;
 mod documents;
 mod expressions;
@@ -32,6 +33,7 @@ pub struct Target {
 
 pub const TARGETS: &[Target] = &[
     Target { name: "advisory", run: advisories::run },
+    Target { name: "bundle", run: bundles::run },
     Target { name: "dax", run: breakwater_dax_protocol::fuzz::run },
     Target { name: "document", run: documents::run },
     Target { name: "expression", run: expressions::run },
