@@ -12,7 +12,7 @@ from pathlib import Path
 from eb_steps import DeploymentError
 
 UNPACKED_BYTES_MAX = 2 << 30
-ENTRIES_MAX = 200_000
+ENTRIES_MAX = 100_000
 LINK_BYTES_MAX = 4096
 UTF8_FLAG, ENCRYPTED_FLAG = 0x800, 0x1
 APPLICATION_FILES = ("Procfile", "application.py", "requirements.txt", "package.json", "app.js", "server.js", ".ebextensions")
@@ -57,7 +57,7 @@ def extract(bundle: zipfile.ZipFile, root: Path) -> None:
     links: dict[Path, str] = {}
     for entry in entries:
         parts = parts_of(name := name_of(entry))
-        if not parts or "__MACOSX" in parts:
+        if not parts or "__MACOSX" in parts or parts[-1] == ".DS_Store" or parts[-1].startswith("._"):
             continue
         if entry.flag_bits & ENCRYPTED_FLAG:
             raise DeploymentError(f"{name} is encrypted")
@@ -84,6 +84,6 @@ def extract(bundle: zipfile.ZipFile, root: Path) -> None:
 
 def check_top_folder(root: Path, package: str) -> None:
     """Detects a bundle of the project's folder instead of its contents. Only the Python `package` may be alone."""
-    entries = [entry for entry in root.iterdir() if entry.name != ".DS_Store"]
+    entries = list(root.iterdir())
     if len(entries) == 1 and entries[0].name != package and any((entries[0] / name).exists() for name in APPLICATION_FILES):
         raise DeploymentError(f"all its files are in the folder {entries[0].name}. Zip the folder's contents, not the folder")

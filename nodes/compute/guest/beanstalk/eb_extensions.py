@@ -14,10 +14,22 @@ from eb_files import HOOKS_LOG, STAGING, log
 from eb_steps import Steps
 
 
+def without_nulls(sections: dict[str, Any]) -> dict[str, Any]:
+    """YAML makes an empty item null. A user or a group needs only its name, and any other such item does nothing."""
+    cleaned = {
+        section: {name: item or {} for name, item in items.items() if item is not None or section in ("users", "groups")}
+        for section, items in sections.items()
+        if items
+    }
+    for manager, services in cleaned.get("services", {}).items():
+        cleaned["services"][manager] = {name: service or {} for name, service in services.items()}
+    return cleaned
+
+
 def authentications(sections: dict[str, Any]) -> dict[str, Any]:
     """An assignment has no `AWS::CloudFormation::Authentication`, so the instance's role reads everything in S3."""
-    files = [file for file in (sections.get("files") or {}).values() if isinstance(file, dict)]
-    urls = [*(sections.get("sources") or {}).values(), *(file["source"] for file in files if "source" in file)]
+    files = [file for file in sections.get("files", {}).values() if isinstance(file, dict)]
+    urls = [*sections.get("sources", {}).values(), *(file["source"] for file in files if "source" in file)]
     locations = (s3_object(urllib.parse.urlsplit(str(url))) for url in urls)
     role = {"type": "s3", "buckets": [location.split("/")[0] for location in locations if location]}
     return dict.fromkeys(["role", *(file["authentication"] for file in files if "authentication" in file)], role)
@@ -26,7 +38,7 @@ def authentications(sections: dict[str, Any]) -> dict[str, Any]:
 def configure(steps: Steps, extensions: list[tuple[str, Any]]) -> None:
     for name, sections in extensions:
         # One for the whole file, whose services are restarted by changes of its other sections.
-        configuration = None
+        sections, configuration = without_nulls(sections), None
         for section in filter(sections.get, SECTIONS):
             steps.begin(f"Applying the {section} of {name}", Path(COMMAND_LOG))
             configuration = configuration or Configuration(authentications(sections), is_verbose=False)
@@ -35,7 +47,7 @@ def configure(steps: Steps, extensions: list[tuple[str, Any]]) -> None:
 
 def run_container_commands(steps: Steps, extensions: list[tuple[str, Any]], environment: dict[str, str], is_leader: bool) -> None:
     for name, sections in extensions:
-        for key, command in sorted((sections.get("container_commands") or {}).items()):
+        for key, command in sorted(without_nulls(sections).get("container_commands", {}).items()):
             steps.begin(f"Running the container command {key} of {name}", Path(COMMAND_LOG))
             command = dict(command)
             if is_true(command.get("leader_only")):

@@ -7,6 +7,7 @@ import http.client
 import itertools
 import json
 import socket
+import struct
 import time
 from typing import Any
 
@@ -14,7 +15,7 @@ ADDRESS = ("169.254.169.254", 80)
 TIMEOUT_S = 2
 # The host tries each control node for five seconds.
 RESPONSE_TIMEOUT_S = 20
-# The host accepts a report only from a port that only root can bind. They are used in turn, as a closed one lingers.
+# The host accepts a report only from a port that only root can bind.
 SOURCE_PORTS = range(700, 980)
 ports = itertools.cycle(SOURCE_PORTS)
 
@@ -40,6 +41,8 @@ class Poll:
         self.socket = self.connection.sock = connect()
         try:
             self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            # Closing resets the connection. Otherwise its port would stay in use for a minute, and the ports run out.
+            self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             self.connection.request("PUT", "/latest/api/token", headers={"x-aws-ec2-metadata-token-ttl-seconds": "60"})
             response = self.connection.getresponse()
             if response.status != http.HTTPStatus.OK:
