@@ -43,7 +43,10 @@ class Network:
         self.elb, self.ec2 = owner.client("elbv2"), owner.client("ec2")
         subnets = sorted(self.ec2.describe_subnets()["Subnets"], key=lambda subnet: subnet["AvailabilityZone"])
         self.vpc, self.subnets = subnets[0]["VpcId"], [subnet["SubnetId"] for subnet in subnets]
-        self.addresses = [subnet["CidrBlock"].replace(".0/20", ".200") for subnet in subnets]
+
+    def address(self, subnet):
+        """Returns an address that no load balancer can have."""
+        return self.ec2.create_network_interface(SubnetId=subnet)["NetworkInterface"]["PrivateIpAddress"]
 
     def balancer(self, **members):
         request = {"Name": name("web"), "Subnets": self.subnets[:2], **members}
@@ -305,7 +308,8 @@ def test_attributes_are_stored_or_refused(net, balancer, listener):
     ]:
         modify, describe = (getattr(net.elb, f"{verb}_{kind}_attributes") for verb in ("modify", "describe"))
         defaults = describe(**resource)["Attributes"]
-        modify(Attributes=defaults, **resource)
+        for attribute in defaults:
+            modify(Attributes=[attribute], **resource)
         modify(Attributes=pairs(stored), **resource)
         assert outcome(modify, Attributes=pairs(refused), **resource) == "InvalidConfigurationRequest"
         assert outcome(modify, Attributes=pairs(dict.fromkeys(stored, "0")), **resource) == "ValidationError"
@@ -327,9 +331,10 @@ def test_tags_change_on_all_resources_of_a_request_or_on_none(net, listener):
 def test_a_target_is_refused_beyond_the_reported_limit(net):
     limits = {limit["Name"]: int(limit["Max"]) for limit in net.elb.describe_account_limits()["Limits"]}
     group = net.group(TargetType="ip")
-    targets = [{"Id": net.addresses[0], "Port": port} for port in range(1, limits["targets-per-target-group"] + 1)]
+    address = net.address(net.subnets[0])
+    targets = [{"Id": address, "Port": port} for port in range(1, limits["targets-per-target-group"] + 1)]
     net.elb.register_targets(TargetGroupArn=group, Targets=targets)
-    assert outcome(net.elb.register_targets, TargetGroupArn=group, Targets=[{"Id": net.addresses[1]}]) == "TooManyTargets"
+    assert outcome(net.elb.register_targets, TargetGroupArn=group, Targets=[{"Id": address}]) == "TooManyTargets"
     net.elb.delete_target_group(TargetGroupArn=group)
 
 
@@ -358,11 +363,10 @@ def test_address_targets_are_in_the_vpc_and_used_only_in_enabled_zones(net, bala
     own_address = poll("an interface", lambda: net.interfaces(balancer))[0]["PrivateIpAddress"]
     for address, code in [
         ("192.0.2.1", "InvalidTarget"), ("172.31.0.1", "InvalidTarget"), (own_address, "InvalidTarget"),
-        ("i-0123", "ValidationError"),
+        ("172.31.200.200", "InvalidTarget"), ("i-0123", "ValidationError"),
     ]:
         assert outcome(net.elb.register_targets, TargetGroupArn=group, Targets=[{"Id": address}]) == code, address
-    # The first is in no subnet, so no interface can have it.
-    enabled, elsewhere = {"Id": "172.31.200.200"}, {"Id": net.addresses[2]}
+    enabled, elsewhere = ({"Id": net.address(subnet)} for subnet in net.subnets[1:])
     net.elb.register_targets(TargetGroupArn=group, Targets=[enabled, elsewhere])
     unused = ("unused", "Target.NotInUse")
     assert net.health(group) == [unused, unused]
@@ -422,7 +426,8 @@ def test_interfaces_and_health_survive_the_loss_of_the_leader_and_of_a_host():
         region.up()
         net = Network(region)
         group = net.group(TargetType="ip", **QUICK_CHECKS)
-        net.elb.register_targets(TargetGroupArn=group, Targets=[{"Id": "172.31.200.200"}])
+        targets = [{"Id": net.address(net.subnets[1])}]
+        net.elb.register_targets(TargetGroupArn=group, Targets=targets)
         leader = region.meta_leader()
         with concurrent.futures.ThreadPoolExecutor() as pool:
             creations = [pool.submit(retried, lambda n=n: net.balancer(Name=f"web-{n}")) for n in range(6)]
@@ -431,7 +436,7 @@ def test_interfaces_and_health_survive_the_loss_of_the_leader_and_of_a_host():
         balancers = [creation.result() for creation in creations]
 
         def interface_count():
-            return len(retried(net.ec2.describe_network_interfaces)["NetworkInterfaces"])
+            return sum(one["RequesterManaged"] for one in retried(net.ec2.describe_network_interfaces)["NetworkInterfaces"])
 
         for balancer in balancers:
             poll("an active state", lambda arn=balancer: retried(lambda: net.describe(arn))["State"]["Code"] == "active")
@@ -439,7 +444,7 @@ def test_interfaces_and_health_survive_the_loss_of_the_leader_and_of_a_host():
         net.listener(balancers[0], forward(group))
         region.chaos("pause", "compute-node-a1")
         poll("the other zone's result", lambda: net.health(group)[0][0] == "unhealthy")
-        net.elb.deregister_targets(TargetGroupArn=group, Targets=[{"Id": "172.31.200.200"}])
+        net.elb.deregister_targets(TargetGroupArn=group, Targets=targets)
         net.wait_for_health(group)
         region.chaos("resume", "compute-node-a1")
         for balancer in balancers:

@@ -98,7 +98,7 @@ resource "aws_lb_target_group" "sticky" {
 
 resource "aws_lb_target_group_attachment" "address" {
   target_group_arn = aws_lb_target_group.sticky.arn
-  target_id        = "172.31.200.200"
+  target_id        = "172.31.0.200"
 }
 
 resource "aws_lb_listener" "http" {

@@ -34,10 +34,10 @@ pub fn usage(
             Some(InstanceState::Pending | InstanceState::Running) => {}
         }
     }
-    Ok(match (balancer, &registration.zone) {
-        (None, _) => Usage::GroupNotInUse,
-        (Some(balancer), Some(zone)) if balancer.subnets.iter().all(|(own, _)| own != zone) => Usage::ZoneNotEnabled,
-        (Some(_), _) => Usage::InUse,
+    Ok(match balancer {
+        None => Usage::GroupNotInUse,
+        Some(balancer) if balancer.subnets.iter().any(|(zone, _)| *zone == registration.zone) => Usage::InUse,
+        Some(_) => Usage::ZoneNotEnabled,
     })
 }
 

@@ -92,8 +92,7 @@ pub enum TargetType {
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct Registration {
     pub target: Target,
-    /// None for an address that is in no subnet.
-    pub zone: Option<Zone>,
+    pub zone: Zone,
 }
 
 macro_rules! tagged_record {

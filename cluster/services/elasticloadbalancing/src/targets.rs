@@ -7,7 +7,7 @@ use crate::{Context, Operations, attributes, given, limits, target_groups};
 use breakwater_aws::{Access, AwsError, Call};
 use breakwater_balancer_contract::targets::Target;
 use breakwater_compute_contract::instances::{Instance, InstanceState};
-use breakwater_compute_contract::networks::{NetworkInterface, Subnet, Vpc};
+use breakwater_compute_contract::networks::{NetworkInterface, Subnet};
 use breakwater_ec2::{BalancerInterface, Store};
 use breakwater_resources::{ResourceOperation, operation, resource_entry};
 use breakwater_types::Zone;
@@ -35,7 +35,7 @@ fn invalid_target(message: String) -> AwsError {
     AwsError::client("InvalidTarget", message)
 }
 
-fn locate_instance(store: &Store<'_>, vpc_id: &str, id: &str) -> Result<(Ipv4Addr, Option<Zone>), AwsError> {
+fn locate_instance(store: &Store<'_>, vpc_id: &str, id: &str) -> Result<(Ipv4Addr, Zone), AwsError> {
     let refusal = |problem: &str| invalid_target(format!("The following targets are {problem}: '{}'", excerpt(id)));
     let instance = store.find::<Instance>(id)?.ok_or_else(|| refusal("not valid instances"))?;
     let interface = store.find::<NetworkInterface>(&instance.interface_id)?;
@@ -44,20 +44,18 @@ fn locate_instance(store: &Store<'_>, vpc_id: &str, id: &str) -> Result<(Ipv4Add
     if interface.vpc_id != vpc_id {
         return Err(refusal(&format!("not in the target group VPC '{vpc_id}'")));
     }
-    Ok((interface.private_address, Some(instance.zone)))
+    Ok((interface.private_address, instance.zone))
 }
 
-fn locate_address(store: &Store<'_>, vpc_id: &str, id: &str) -> Result<(Ipv4Addr, Option<Zone>), AwsError> {
+fn locate_address(store: &Store<'_>, vpc_id: &str, id: &str) -> Result<(Ipv4Addr, Zone), AwsError> {
     let address: Ipv4Addr =
         id.parse().map_err(|_| invalid(format!("The IP address '{}' is not valid", excerpt(id))))?;
-    let blocks = store.find::<Vpc>(vpc_id)?.map(|vpc| vpc.blocks).unwrap_or_default();
-    if !blocks.iter().any(|block| block.cidr.contains(&address)) {
-        return Err(invalid_target(format!("The IP address '{address}' is not within the VPC '{vpc_id}'")));
-    }
     let subnet = store.all::<Subnet>()?.into_iter().find(|one| one.vpc_id == vpc_id && one.cidr.contains(&address));
+    let Some(Subnet { cidr, zone, .. }) = subnet else {
+        return Err(invalid_target(format!("The IP address '{address}' is not in a subnet of the VPC '{vpc_id}'")));
+    };
     // The host itself answers at the first addresses of a subnet, as its gateway and resolver.
-    let mut ranges = subnet.iter().map(|subnet| subnet.cidr).chain(blocks.iter().map(|block| block.cidr));
-    if ranges.any(|range| range.contains(&address) && !is_assignable(range, address)) {
+    if !(cidr.network().to_bits().saturating_add(4)..cidr.broadcast().to_bits()).contains(&address.to_bits()) {
         return Err(invalid_target(format!("The IP address '{address}' is reserved")));
     }
     for BalancerInterface { id, .. } in store.all()? {
@@ -68,11 +66,7 @@ fn locate_address(store: &Store<'_>, vpc_id: &str, id: &str) -> Result<(Ipv4Addr
             return Err(invalid_target(format!("The IP address '{address}' is in use by a load balancer")));
         }
     }
-    Ok((address, subnet.map(|subnet| subnet.zone)))
-}
-
-fn is_assignable(range: ipnet::Ipv4Net, address: Ipv4Addr) -> bool {
-    (range.network().to_bits().saturating_add(4)..range.broadcast().to_bits()).contains(&address.to_bits())
+    Ok((address, zone))
 }
 
 impl TargetRequest {
@@ -180,9 +174,8 @@ impl ResourceOperation for DescribeTargetHealth {
         let describe = |id: &str, port: u16| {
             let mut all = group.registrations.iter().zip(&statuses);
             let (registration, status) = all.find(|(one, _)| one.target.port == port && one.target.id == id).unzip();
-            let zone = registration.filter(|_| group.target_type == TargetType::Ip).map(|registration| {
-                registration.zone.as_ref().map_or_else(|| "all".to_owned(), |zone| store.zone_name(zone))
-            });
+            let zone =
+                registration.filter(|_| group.target_type == TargetType::Ip).map(|one| store.zone_name(&one.zone));
             json!({
                 "Target": {"Id": id, "Port": port, "AvailabilityZone": zone},
                 "HealthCheckPort": group.check.port.unwrap_or(port).to_string(),

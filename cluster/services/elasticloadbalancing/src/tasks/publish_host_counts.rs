@@ -7,7 +7,6 @@ use crate::records::{Balancer, TargetGroup};
 use crate::{Context, target_groups};
 use breakwater_metrics::{Batcher, Datum, MetricName, Stats, Unit};
 use breakwater_resources::{Pass, Task, TaskError};
-use breakwater_types::Zone;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,9 +43,8 @@ impl PublishHostCounts {
             let dimensions = [("LoadBalancer", &*balancer.id), ("TargetGroup", &*group_name)];
             all.extend(data(group, &dimensions, &statuses, unix_s));
             for (zone, _) in &balancer.subnets {
-                let zones = group.registrations.iter().map(|registration| registration.zone.as_ref());
-                let is_here = |(own, _): &(Option<&Zone>, &Status)| own.is_none_or(|own| own == zone);
-                let in_zone: Vec<Status> = zones.zip(&statuses).filter(is_here).map(|(_, status)| *status).collect();
+                let here = group.registrations.iter().zip(&statuses).filter(|(one, _)| one.zone == *zone);
+                let in_zone: Vec<Status> = here.map(|(_, status)| *status).collect();
                 let zone_name = store.zone_name(zone);
                 all.extend(data(
                     group,
