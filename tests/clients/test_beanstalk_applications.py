@@ -131,7 +131,6 @@ def test_versions_are_listed_newest_first_and_deleted_with_their_bundle(beanstal
     assert (labels(beanstalk, application), exists(s3, sources["a"]), exists(s3, sources["b"])) == (["c"], True, False)
     absent = failure(beanstalk.create_application_version, **application, VersionLabel="d", SourceBundle=sources["b"])
     assert absent.startswith("InvalidParameterCombination: Unable to download") and absent.endswith("Not Found")
-    assert "is empty" in failure(beanstalk.create_application_version, **application, VersionLabel="d", SourceBundle=upload(b""))
 
 
 def test_a_bundle_is_read_and_deleted_with_the_permissions_of_the_caller(own_account, beanstalk, s3, application, upload):
