@@ -1,0 +1,33 @@
+//! Runs scheduled actions.
+
+use crate::records::{Group, Process, ScheduledAction};
+use crate::recurrence::Recurrence;
+
+fn next_after(action: &ScheduledAction, unix_s: i64) -> Option<i64> {
+    let next =
+        Recurrence::parse(action.recurrence.as_deref()?, action.time_zone.as_deref()).ok()?.next_after(unix_s)?;
+    action.end_unix_s.is_none_or(|end| next <= end).then_some(next)
+}
+
+/// An action that was missed, as while the region was down, runs once. One without a further time is removed.
+pub(super) fn run_due(group: &mut Group, now: i64) {
+    let now_s = now / 1_000;
+    let mut due: Vec<_> = group.scheduled_actions.extract_if(.., |action| action.next_unix_s <= now_s).collect();
+    due.sort_by_key(|action| action.next_unix_s);
+    for action in due {
+        if group.runs(Process::ScheduledActions) {
+            // A size that the action leaves unchanged gives way to one that it sets.
+            let min = action.min.unwrap_or(group.min.min(action.max.unwrap_or(group.min)));
+            let max = action.max.unwrap_or(group.max).max(min);
+            let sizes = [Some(min), Some(max), action.desired.map(|desired| desired.clamp(min, max))];
+            let reason =
+                format!("the scheduled action {} executed, an update of AutoScalingGroup constraints", action.name);
+            if let Err(error) = group.resize(sizes, &reason, now) {
+                tracing::warn!(group = group.name, action = action.name, %error, "failed to run scheduled action, skipping it");
+            }
+        }
+        if let Some(next_unix_s) = next_after(&action, now_s) {
+            group.scheduled_actions.push(ScheduledAction { next_unix_s, ..action });
+        }
+    }
+}
