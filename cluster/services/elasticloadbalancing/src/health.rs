@@ -47,8 +47,9 @@ pub fn status(
         Usage::InUse if registration.is_draining() => Status::Draining,
         Usage::InUse if reports.is_empty() && balancer.is_some_and(|one| one.has_served) => Status::Unavailable,
         Usage::InUse => {
-            let of_target = reports.iter().filter_map(|node| node.of(group, &registration.target));
-            merge(&of_target.map(|report| report.health).collect::<Vec<_>>())
+            // A node that lacks the target hasn't applied its registration yet, like one that still drains it.
+            let of_target = reports.iter().map(|node| node.of(group, &registration.target));
+            merge(&of_target.map(|report| report.map_or(Health::Draining, |report| report.health)).collect::<Vec<_>>())
         }
     })
 }
