@@ -10,8 +10,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 /// The names of services in AWS/Usage. Other services use their signing name in upper case.
-const NAMES: [(&str, &str); 6] = [
+const NAMES: [(&str, &str); 7] = [
     ("application-autoscaling", "Application Auto Scaling"),
+    ("autoscaling", "EC2 Auto Scaling"),
     ("cloudtrail", "CloudTrail"),
     ("dynamodb", "DynamoDB"),
     ("elasticache", "ElastiCache"),

@@ -15,6 +15,7 @@ mod members;
 mod node;
 mod objects;
 mod relayed;
+mod scaling_groups;
 mod service_roles;
 mod services;
 mod session_keys;

@@ -41,6 +41,7 @@ pub static SERVICES: &[&dyn Covered] = &[
     &breakwater_config::SERVICE,
     &breakwater_cloudwatch::SERVICE,
     &breakwater_autoscaling::SERVICE,
+    &breakwater_ec2_autoscaling::SERVICE,
     &breakwater_cloudformation::SERVICE,
     &breakwater_elasticbeanstalk::SERVICE,
     &dynamodb::SERVICE,
@@ -83,7 +84,7 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
         metric_replicas: control.clone(),
     };
     let (ec2, compute) = breakwater_ec2::start(platform, settings.ec2.clone(), parts);
-    breakwater_elasticloadbalancing::start(platform, ec2.clone(), control.clone());
+    let balancers = breakwater_elasticloadbalancing::start(platform, ec2.clone(), control.clone());
     let (iam, first_account) = (node.guard.mirror().clone(), common.account.clone());
     let instance_role = Box::new(move |instance: &_| roles.principal(instance));
     breakwater_ssm::start(
@@ -99,6 +100,7 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
     let readers = breakwater_config::Readers::default()
         .with(&dynamodb::SERVICE, &node.tables)
         .with(&breakwater_ec2::SERVICE, &ec2)
+        .with_launch_templates(breakwater_ec2::merge_launch_template)
         .with(&breakwater_elasticache::SERVICE, &caches)
         .with(&breakwater_rds::SERVICE, &rds)
         .with(&breakwater_s3::SERVICE, &s3)
@@ -107,12 +109,14 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
     breakwater_config::start(platform, audit, s3.clone(), sns.clone(), keys.clone(), readers, history_interval);
     let instances = View { mirror: ec2.mirror() };
     let names = instances.clone();
+    let alarm_target = ec2.clone();
     let plan_instance_action: breakwater_cloudwatch::PlanInstanceAction =
         Box::new(move |account, action, id, deadline| {
-            let ec2 = ec2.clone();
+            let ec2 = alarm_target.clone();
             Box::pin(async move { ec2.plan_alarm_action(&account, action, &id, deadline).await })
         });
-    let cloudwatch = breakwater_cloudwatch::start(platform, node.series, control, sns, plan_instance_action);
+    let cloudwatch = breakwater_cloudwatch::start(platform, node.series, control.clone(), sns, plan_instance_action);
+    crate::scaling_groups::start(platform, ec2, balancers, cloudwatch.clone(), control);
     breakwater_autoscaling::start(platform, Box::new(move |scope, alarm| cloudwatch.firing_revision(scope, alarm)));
     let stacks = breakwater_cloudformation::start(platform, settings.url.clone());
     let stacks = Arc::new(StackRequestsHandler { region: platform.region.clone(), ec2: instances, stacks });

@@ -3,7 +3,7 @@
 use super::blocking;
 use crate::host::{Host, RunningInstance};
 use crate::volumes;
-use breakwater_compute_contract::instances::Instance;
+use breakwater_compute_contract::instances::{Instance, Tags};
 use breakwater_metrics::{MetricName, Unit};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 /// An instance can create any number of interfaces.
 const INTERFACES_BYTES_MAX: u64 = 64 << 10;
+const GROUP_TAG: &str = "aws:autoscaling:groupName";
 const COUNTERS: [(&str, Unit); 8] = [
     ("NetworkIn", Unit::BYTES),
     ("NetworkPacketsIn", Unit::COUNT),
@@ -59,13 +60,20 @@ fn sample(host: &Host, instance: &RunningInstance) -> Option<Sample> {
 
 fn publish(host: &Host, instance: &RunningInstance, previous: &Sample, current: &Sample) {
     let Some(record) = host.view.get::<Instance>(&instance.account, &instance.id) else { return };
-    let metric = |name| MetricName::new(&instance.account, "AWS/EC2", name, &[("InstanceId", instance.id.as_str())]);
+    let tags = host.view.get::<Tags>(&instance.account, &instance.id);
+    let group = tags.as_ref().and_then(|record| record.tags.get(GROUP_TAG));
+    let add = |name: &str, unit: Unit, value: f64| {
+        let of_group = group.map(|group| ("AutoScalingGroupName", group.as_str()));
+        for dimension in [("InstanceId", instance.id.as_str())].into_iter().chain(of_group) {
+            host.metrics.add(MetricName::new(&instance.account, "AWS/EC2", name, &[dimension]), unit, value);
+        }
+    };
     let available_s = (current.taken - previous.taken).as_secs_f64() * f64::from(record.vcpus.max(1));
     let share = current.cpu_time.saturating_sub(previous.cpu_time).as_secs_f64() / available_s;
-    host.metrics.add(metric("CPUUtilization"), Unit::PERCENT, (share.min(1.0) * 10_000.0).round() / 100.0);
+    add("CPUUtilization", Unit::PERCENT, (share.min(1.0) * 10_000.0).round() / 100.0);
     for ((name, unit), (before, total)) in COUNTERS.into_iter().zip(previous.totals.into_iter().zip(current.totals)) {
         // A total decreases when a volume is detached, which isn't activity in this interval.
-        host.metrics.add(metric(name), unit, total.saturating_sub(before) as f64);
+        add(name, unit, total.saturating_sub(before) as f64);
     }
 }
 

@@ -13,4 +13,5 @@ pub mod put;
 pub mod reason;
 pub mod record;
 pub mod rule;
+mod scaling_actions;
 pub mod transition;

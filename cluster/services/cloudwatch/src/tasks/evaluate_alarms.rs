@@ -86,21 +86,33 @@ fn has_too_few_samples(definition: &Definition, observed: &Observation) -> bool 
     observed.periods.iter().filter_map(|(_, found)| *found).any(|(_, samples)| samples < needed)
 }
 
+/// The time up to which an alarm's periods are read.
+fn last_boundary_s(reader: &Reader, definition: &Definition) -> i64 {
+    reader.now_s - reader.now_s.rem_euclid(period_s(definition).min(MINUTE_S))
+}
+
+/// Returns the start and the value of the last period with data. A composite alarm has none.
+pub fn latest_value(reader: &Reader, alarm: &Alarm) -> Result<Option<(i64, f64)>, AwsError> {
+    let definition = alarm.definition().map_err(AwsError::internal)?;
+    let Some(condition) = Condition::of(&definition) else { return Ok(None) };
+    let observed =
+        observe(reader, &definition, &condition, last_boundary_s(reader, &definition), &Budget::for_alarm())?;
+    Ok(observed.periods.into_iter().find_map(|(start_s, found)| Some((start_s, found?.0))))
+}
+
 /// Returns the new state of a metric alarm, if it changes.
 fn evaluate(reader: &Reader, alarm: &Alarm) -> Result<Option<NewState>, AwsError> {
     let definition = alarm.definition().map_err(AwsError::internal)?;
     let condition = Condition::of(&definition).ok_or_else(|| AwsError::internal("an alarm without a condition"))?;
-    let step_s = if period_s(&definition) < MINUTE_S { period_s(&definition) } else { MINUTE_S };
     let budget = Budget::for_alarm();
-    let observed =
-        match observe(reader, &definition, &condition, reader.now_s - reader.now_s.rem_euclid(step_s), &budget) {
-            // A retry would fail too, so the owner must see that the alarm doesn't work.
-            Err(e) if budget.is_exceeded() => {
-                let (state, reason) = (State::InsufficientData, format!("Insufficient Data: {}.", e.message));
-                return Ok((state != alarm.state).then(|| NewState { state, reason, reason_data: String::new() }));
-            }
-            observed => observed?,
-        };
+    let observed = match observe(reader, &definition, &condition, last_boundary_s(reader, &definition), &budget) {
+        // A retry would fail too, so the owner must see that the alarm doesn't work.
+        Err(e) if budget.is_exceeded() => {
+            let (state, reason) = (State::InsufficientData, format!("Insufficient Data: {}.", e.message));
+            return Ok((state != alarm.state).then(|| NewState { state, reason, reason_data: String::new() }));
+        }
+        observed => observed?,
+    };
     let Some(state) = condition.state(&observed.values()) else { return Ok(None) };
     if state == alarm.state || has_too_few_samples(&definition, &observed) {
         return Ok(None);

@@ -3,5 +3,5 @@
 mod evaluate_alarms;
 mod expire_history;
 
-pub use evaluate_alarms::EvaluateAlarms;
+pub use evaluate_alarms::{EvaluateAlarms, latest_value};
 pub use expire_history::ExpireHistory;

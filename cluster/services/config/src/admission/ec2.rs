@@ -103,7 +103,24 @@ async fn candidate_subnets(request: &Request<'_>, subnet_id: &Value) -> Result<V
     Ok(subnets)
 }
 
+/// Returns the request with the members of its launch template, if it names one.
+async fn with_launch_template(request: &Request<'_>) -> Result<Value, Undetermined> {
+    let template = &request.input["LaunchTemplate"];
+    let members = ["LaunchTemplateId", "LaunchTemplateName"];
+    let Some(member) = members.into_iter().find(|member| text(&template[member]).is_some()) else {
+        return Ok(request.input.clone());
+    };
+    let input = json!({member: template[member], "Versions": [text(&template["Version"]).unwrap_or("$Default")], "ResolveAlias": true});
+    let data =
+        request.get("DescribeLaunchTemplateVersions", input, "/LaunchTemplateVersions/0/LaunchTemplateData").await?;
+    let merge =
+        request.readers.merge_launch_template.ok_or_else(|| AwsError::internal("launch templates have no reader"))?;
+    Ok(merge(&data, request.input))
+}
+
 async fn run(request: &Request<'_>) -> Proposal {
+    let input = with_launch_template(request).await?;
+    let request = &Request { input: &input, ..*request };
     let mut instance = new_resources::instance(request.scope(), request.input);
     let specification = &request.input["NetworkInterfaces"][0];
     let mut is_public = specification["AssociatePublicIpAddress"].as_bool();

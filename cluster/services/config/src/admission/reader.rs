@@ -20,9 +20,20 @@ type Read = dyn Fn(Call, &'static str, Value) -> BoxFuture<'static, Result<Value
 
 /// The services of this node whose resources rules are enforced on.
 #[derive(Default)]
-pub struct Readers(HashMap<&'static str, Box<Read>>);
+pub struct Readers {
+    services: HashMap<&'static str, Box<Read>>,
+    pub(super) merge_launch_template: Option<MergeLaunchTemplate>,
+}
+
+/// Takes a launch template's data and a request of RunInstances, and returns the request that EC2 acts on.
+type MergeLaunchTemplate = fn(&Value, &Value) -> Value;
 
 impl Readers {
+    #[must_use]
+    pub fn with_launch_templates(self, merge: MergeLaunchTemplate) -> Readers {
+        Readers { merge_launch_template: Some(merge), ..self }
+    }
+
     #[must_use]
     pub fn with<C: Send + Sync>(mut self, service: &'static Service<C>, context: &Arc<C>) -> Readers {
         let context = context.clone();
@@ -35,7 +46,7 @@ impl Readers {
                 serde_json::from_slice(&response).map_err(AwsError::internal)
             })
         };
-        self.0.insert(service.name, Box::new(read));
+        self.services.insert(service.name, Box::new(read));
         self
     }
 
@@ -47,7 +58,7 @@ impl Readers {
         operation: &'static str,
         request: Value,
     ) -> Result<Option<Value>, AwsError> {
-        let read = self.0.get(service).ok_or_else(|| AwsError::internal(format!("{service} has no reader")))?;
+        let read = self.services.get(service).ok_or_else(|| AwsError::internal(format!("{service} has no reader")))?;
         let call = Call { audit: None, content: None, provenance: Provenance::default(), ..call.clone() };
         match read(call, operation, request).await {
             Ok(response) => Ok(Some(response)),
