@@ -143,9 +143,9 @@ pub const TARGET_GROUP: ResourceKind =
 
 /// Policies know a resource that is being created by its name, with `*` for the rest of its id.
 pub const NEW_BALANCER: ResourceKind =
-    ResourceKind { canonical_name: |name| format!("app/{}/*", excerpt(name)), ..BALANCER };
+    ResourceKind { canonical_name: |name| format!("app/{}/*", excerpt(name)), tag_access: None, ..BALANCER };
 pub const NEW_TARGET_GROUP: ResourceKind =
-    ResourceKind { canonical_name: |name| format!("{}/*", excerpt(name)), ..TARGET_GROUP };
+    ResourceKind { canonical_name: |name| format!("{}/*", excerpt(name)), tag_access: None, ..TARGET_GROUP };
 
 /// Returns None if the ARN is of another account or Region.
 pub fn find<R: Resource + Record>(store: &Store<'_>, arn: &str) -> Result<Option<R>, AwsError> {

@@ -27,6 +27,7 @@ def create(account: Account) -> Fixtures:
             _resource("listener-rule", "RuleArn", rule, RulePriorities=[{"RuleArn": rule, "Priority": 1}]),
             _resource("targetgroup", "TargetGroupArn", group),
         ],
+        values={"Conditions": CONDITIONS},
         key_members={
             "elasticloadbalancing:ListenerProtocol": {"Protocol": "HTTP"},
             "elasticloadbalancing:SecurityGroup": {"SecurityGroups": balancer["SecurityGroups"]},
