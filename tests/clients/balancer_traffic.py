@@ -15,6 +15,10 @@ from identities import name
 
 TARGET_PORTS = (7080, 7081)
 ALL_PORTS = {"IpProtocol": "tcp", "FromPort": 1, "ToPort": 65535}
+# The key and its hash are the example of RFC 6455.
+UPGRADE = b"Upgrade: websocket\r\nConnection: Upgrade\r\n"
+UPGRADE_REQUEST = b"GET / HTTP/1.1\r\nHost: a\r\n" + UPGRADE + b"Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n"
+UPGRADE_RESPONSE = b"HTTP/1.1 101 OK\r\n" + UPGRADE + b"Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n\r\n"
 
 SERVER = f"""
 import http.server, json, os, socket, threading, time
@@ -23,7 +27,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         kind, _, argument = self.path[1:].partition("/")
         if self.headers["upgrade"]:
-            self.wfile.write(b"HTTP/1.1 101 Switching Protocols\\r\\nUpgrade: websocket\\r\\nConnection: Upgrade\\r\\n\\r\\n")
+            self.wfile.write({UPGRADE_RESPONSE!r})
             self.wfile.flush()
             self.wfile.write(self.rfile.readline().upper())
             self.close_connection = True
@@ -42,7 +46,11 @@ http.server.ThreadingHTTPServer.request_queue_size = 128
 for port in {TARGET_PORTS}:
     threading.Thread(target=http.server.ThreadingHTTPServer(("0.0.0.0", port), Handler).serve_forever).start()
 """
-USER_DATA = f"#!/bin/sh\nsystemd-run python3 -c {shlex.quote(SERVER)}\n"
+USER_DATA = f"""#!/bin/sh
+printf %s {shlex.quote(SERVER)} >/opt/server.py
+printf '[Service]\\nExecStart=python3 /opt/server.py\\n[Install]\\nWantedBy=multi-user.target\\n' >/etc/systemd/system/web.service
+systemctl enable --now web
+"""
 
 
 class Response:

@@ -10,7 +10,7 @@ import signal
 import socket
 
 import pytest
-from balancer_traffic import TARGET_PORTS, Balancer, Listener, Site, fixed, forward, steady_load
+from balancer_traffic import TARGET_PORTS, UPGRADE_REQUEST, Balancer, Listener, Site, fixed, forward, steady_load
 from ec2_lab import Lab, long_only, poll, tcp_rule
 from ec2_networks import Network, group_rule
 from own_region import OwnRegion
@@ -79,7 +79,7 @@ def test_a_client_cannot_name_another_source(web):
 
 def test_a_websocket_passes(web):
     with socket.create_connection((web.address, web.port), timeout=30) as connection, connection.makefile("rb") as lines:
-        connection.sendall(b"GET / HTTP/1.1\r\nHost: a\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n\r\n")
+        connection.sendall(UPGRADE_REQUEST)
         assert list(iter(lines.readline, b"\r\n"))[0].startswith(b"HTTP/1.1 101")
         connection.sendall(b"hello\n")
         assert lines.readline() == b"HELLO\n"
@@ -152,6 +152,7 @@ def test_weights_divide_requests_and_a_cookie_keeps_a_client_with_its_target(sit
     assert {listener.get(headers=cookie).target for _ in range(8)} == {first.target}
 
 
+@long_only
 def test_unhealthy_targets_get_requests_only_if_none_is_healthy(site):
     first, second = site.instances
     wrong_status = site.create_group([first], HealthCheckPath="/status/404", **FAST_CHECKS)
@@ -242,7 +243,7 @@ def test_a_target_leaves_and_returns_by_its_checks_and_drains_its_requests(site)
     finally:
         sick.run("rm /tmp/sick")
     with socket.create_connection((listener.address, listener.port), timeout=30) as connection:
-        connection.sendall(b"GET / HTTP/1.1\r\nHost: a\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n\r\n")
+        connection.sendall(UPGRADE_REQUEST)
         assert connection.recv(1000).startswith(b"HTTP/1.1 101")
         site.elb.deregister_targets(TargetGroupArn=group, Targets=[{"Id": well.id}])
         site.wait_for_states(group, "healthy", "draining")

@@ -99,8 +99,9 @@ fn global(plan: &NodePlan, user: u32) -> String {
     let mut lines = vec![
         "nbthread 1".to_owned(),
         "fd-hard-limit 20000".to_owned(),
-        // This is AWS's limit for the headers of a request.
-        "tune.bufsize 65536".to_owned(),
+        // This holds 16 KiB of headers. A request that may be retried is copied with all of its buffer, so AWS's 64 KiB
+        // would cost a third of the throughput.
+        "tune.bufsize 18432".to_owned(),
         "hard-stop-after 1h".to_owned(),
         format!("uid {user}"),
         format!("gid {user}"),

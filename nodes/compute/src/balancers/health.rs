@@ -95,10 +95,12 @@ impl TargetState {
     }
 
     /// Only the targets of the lowest rank in a group get requests, so unhealthy ones do only if none is healthy, as at
-    /// AWS. None for a target that gets no requests in any case.
-    pub fn rank(&self, is_preferred_zone: bool) -> Option<(bool, bool, bool)> {
-        let rank = (self.health != Health::Healthy, self.is_suspect, !is_preferred_zone);
-        (self.health != Health::Initial).then_some(rank)
+    /// AWS. None for a new target that has failed a check. One whose first check is still running is the last resort,
+    /// because a node may learn of it only together with the removal of the target that it replaces.
+    pub fn rank(&self, is_preferred_zone: bool) -> Option<(bool, bool, bool, bool)> {
+        let is_new = self.health == Health::Initial;
+        let rank = (is_new, self.health != Health::Healthy, self.is_suspect, !is_preferred_zone);
+        (!is_new || self.last_result.is_none()).then_some(rank)
     }
 }
 
@@ -152,6 +154,15 @@ mod tests {
         state.finish_probe(false);
         assert!(TargetState::new(Healthy).rank(false) < state.rank(true) && state.rank(true) < rank(TimedOut));
         state.finish_probe(true);
-        assert_eq!((state.rank(true), rank(Initial)), (rank(Healthy), None));
+        assert_eq!(state.rank(true), rank(Healthy));
+    }
+
+    #[test]
+    fn a_new_target_is_the_last_resort_until_it_fails_a_check() {
+        let mut state = TargetState::new(Initial);
+        assert!(state.start_check(&CHECK, Instant::now()));
+        assert!(state.rank(true) > TargetState::new(TimedOut).rank(false));
+        state.finish_check(ConnectionFailed, &CHECK, Instant::now());
+        assert_eq!(state.rank(true), None);
     }
 }
