@@ -1,6 +1,6 @@
 //! Dispatches calls from the nodes that run engines to the handler for the caller's kind of node.
 
-use crate::stack_requests;
+use crate::instance_requests;
 use breakwater_transport::{Handler, Inbound, Refusal};
 use breakwater_types::NodeKind;
 use bytes::Bytes;
@@ -12,7 +12,7 @@ pub struct EnginesHandler {
     pub dax: Arc<dyn Handler>,
     pub caches: Arc<dyn Handler>,
     pub compute: Arc<dyn Handler>,
-    pub stacks: Arc<dyn Handler>,
+    pub instances: Arc<dyn Handler>,
 }
 
 /// The kinds of node that may call this handler.
@@ -23,7 +23,7 @@ impl Handler for EnginesHandler {
         let handler = match call.from.kind {
             NodeKind::Dax => &self.dax,
             NodeKind::Cache => &self.caches,
-            NodeKind::Compute if call.group == stack_requests::GROUP => &self.stacks,
+            NodeKind::Compute if instance_requests::GROUPS.contains(&call.group) => &self.instances,
             NodeKind::Compute => &self.compute,
             _ => &self.sql,
         };

@@ -6,8 +6,10 @@ mod blobs;
 mod calls;
 mod dax;
 mod engines;
+mod environment_lookups;
 mod gateway;
 mod health;
+mod instance_requests;
 mod instance_roles;
 mod instances;
 mod join;
@@ -21,7 +23,6 @@ mod services;
 mod session_keys;
 mod settings;
 mod signing_keys;
-mod stack_requests;
 
 pub use services::SERVICES;
 

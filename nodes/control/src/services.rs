@@ -2,10 +2,11 @@
 
 use crate::dax::DaxHandler;
 use crate::engines::{self, EnginesHandler};
+use crate::environment_lookups::EnvironmentLookups;
+use crate::instance_requests::InstanceRequestsHandler;
 use crate::instance_roles::InstanceRoles;
 use crate::objects::Buckets;
 use crate::settings::Settings;
-use crate::stack_requests::StackRequestsHandler;
 use anyhow::{Context, Result};
 use breakwater_audit::AuditService;
 use breakwater_aws::coverage::Covered;
@@ -116,11 +117,18 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
             Box::pin(async move { ec2.plan_alarm_action(&account, action, &id, deadline).await })
         });
     let cloudwatch = breakwater_cloudwatch::start(platform, node.series, control.clone(), sns, plan_instance_action);
-    crate::scaling_groups::start(platform, ec2, balancers, cloudwatch.clone(), control);
+    let groups = crate::scaling_groups::start(platform, ec2, balancers.clone(), cloudwatch.clone(), control.clone());
     breakwater_autoscaling::start(platform, Box::new(move |scope, alarm| cloudwatch.firing_revision(scope, alarm)));
     let stacks = breakwater_cloudformation::start(platform, settings.url.clone());
-    let stacks = Arc::new(StackRequestsHandler { region: platform.region.clone(), ec2: instances, stacks });
-    breakwater_elasticbeanstalk::start(platform);
+    let parts = breakwater_elasticbeanstalk::environments::Parts {
+        ec2: instances.clone(),
+        lookups: Arc::new(EnvironmentLookups { groups, balancers }),
+        public_addresses: settings.ec2.public_addresses,
+        endpoint: settings.url.clone(),
+        metric_replicas: control,
+    };
+    let (region, environments) = (platform.region.clone(), breakwater_elasticbeanstalk::start(platform, parts));
+    let instances = Arc::new(InstanceRequestsHandler { region, ec2: instances, stacks, environments });
     let periods = Periods {
         files: settings.trail_files_every,
         digests: settings.trail_digests_every,
@@ -131,7 +139,7 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
     let kinds = &["rds/event/", "elasticache/event/", "dax/event/"];
     platform.tasks.spawn(ExpireEvents { meta: platform.meta.clone(), clock: platform.clock.clone(), kinds });
     let dax_handler = Arc::new(DaxHandler::new(platform.clone(), node.guard, dax.clone()));
-    let engines = EnginesHandler { sql: sql_handler, dax: dax_handler, caches: cache_handler, compute, stacks };
+    let engines = EnginesHandler { sql: sql_handler, dax: dax_handler, caches: cache_handler, compute, instances };
     platform.transport.register(Kind::Engines, &engines::CALLERS, Arc::new(engines));
     for name in &platform.mounts.lock().service_names {
         anyhow::ensure!(SERVICES.iter().any(|service| service.name() == *name), "{name} is missing from SERVICES");

@@ -4,6 +4,7 @@
 //! event comes first, and a period is a range of keys.
 
 use crate::applications::APPLICATION;
+use crate::environments::{ENVIRONMENT, ENVIRONMENT_BY_ID};
 use crate::names::NestedName;
 use crate::templates::TEMPLATE;
 use crate::versions::VERSION;
@@ -192,7 +193,12 @@ impl ResourceOperation for DescribeEvents {
 
     fn resources(request: &DescribeRequest) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
         let application = request.application_name.as_deref().unwrap_or("*");
-        let mut resources = vec![(APPLICATION, application)];
+        let by_id = request.environment_id.as_deref().map(|id| (ENVIRONMENT_BY_ID, id));
+        let mut resources = Vec::from_iter(by_id);
+        resources.extend(request.environment_name.as_deref().map(|name| (ENVIRONMENT, name)));
+        if request.application_name.is_some() || resources.is_empty() {
+            resources.insert(0, (APPLICATION, application));
+        }
         resources.extend(request.version_label.iter().map(|label| (VERSION, request.version.of(application, label))));
         resources.extend(request.template_name.iter().map(|name| (TEMPLATE, request.template.of(application, name))));
         Ok(resources)

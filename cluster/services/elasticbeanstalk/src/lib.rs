@@ -6,12 +6,14 @@
 //! Whatever adds to an application, or starts to use one of its versions, also writes the application's record.
 //! Deletions compare that record, so they never remove what is in use.
 //!
-//! Start reading at `applications.rs`. Platforms, options and bundles are in `breakwater-beanstalk-configuration`.
+//! Start reading at `applications.rs` and [`environments`]. Platforms, options and bundles are in
+//! `breakwater-beanstalk-configuration`.
 
 mod account;
 mod applications;
 mod bundles;
 mod environment_queries;
+pub mod environments;
 mod errors;
 mod events;
 pub mod instance_protocol;
@@ -23,11 +25,16 @@ mod tags;
 mod templates;
 mod versions;
 
-use breakwater_aws::{AwsError, OperationEntry, Protocol, Service, entry};
+use breakwater_aws::{AwsError, Call, OperationEntry, Protocol, Service, entry};
 use breakwater_meta::MetaClient;
-use breakwater_resources::{Api, Clients, Paging, Platform, ResourceKind, ServiceContext, Tagging, resource_entry};
+use breakwater_resources::{
+    Api, Clients, Location, Paging, Platform, ResourceKind, ServiceContext, Tagging, count_operations, join_operations,
+    resource_entry,
+};
 use breakwater_types::formats;
+use environments::{ENVIRONMENT, ENVIRONMENT_BY_ID, InstanceRequests};
 use errors::invalid;
+use futures::future::BoxFuture;
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 
@@ -49,6 +56,7 @@ pub struct Context {
     clients: Clients,
     /// The time of the last event that this node wrote.
     last_event_unix_ms: AtomicI64,
+    environments: environments::State,
 }
 
 impl ServiceContext for Context {
@@ -57,6 +65,20 @@ impl ServiceContext for Context {
 
     fn meta(&self) -> &MetaClient {
         &self.platform.meta
+    }
+
+    fn locate<'c>(
+        &'c self,
+        call: &'c Call,
+        kind: ResourceKind,
+        name: &'c str,
+    ) -> BoxFuture<'c, Result<Location, AwsError>> {
+        Box::pin(async move {
+            if kind == ENVIRONMENT || kind == ENVIRONMENT_BY_ID {
+                return environments::locate(self, call, kind, name).await;
+            }
+            Ok(Location { key: kind.key(&call.scope, name), arn: kind.arn(&call.scope, name) })
+        })
     }
 }
 
@@ -84,9 +106,13 @@ pub static SERVICE: Service<Context> = Service {
     target_prefix: "",
     model_namespace: "",
     protocol: Protocol::Model("elasticbeanstalk"),
-    operations: OPERATIONS,
+    operations: &ALL_OPERATIONS,
     missing: &[],
 };
+
+const GROUPS: &[&[OperationEntry<Context>]] = &[OPERATIONS, environments::OPERATIONS];
+
+static ALL_OPERATIONS: [OperationEntry<Context>; count_operations(GROUPS)] = join_operations(GROUPS);
 
 const OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<applications::CreateApplication>(),
@@ -114,13 +140,14 @@ const OPERATIONS: &[OperationEntry<Context>] = &[
     entry::<tags::UpdateTagsForResource>(),
 ];
 
-pub fn start(platform: &Arc<Platform>) -> Arc<Context> {
+pub fn start(platform: &Arc<Platform>, parts: environments::Parts) -> InstanceRequests {
     let context = Arc::new(Context {
         platform: platform.clone(),
         clients: platform.clients(CALLER),
         last_event_unix_ms: AtomicI64::default(),
+        environments: environments::State::new(platform, parts),
     });
     platform.tasks.spawn(events::ExpireEvents(context.clone()));
     platform.mount(&SERVICE, &context);
-    context
+    environments::start(&context)
 }

@@ -2,6 +2,7 @@
 
 use crate::account::TEMPLATES_MAX;
 use crate::applications::{self, APPLICATION};
+use crate::environments::{ENVIRONMENT, ENVIRONMENT_BY_ID};
 use crate::errors::{configuration_error, invalid, invalid_combination, missing_parameter};
 use crate::events::{Severity, Subject};
 use crate::names::{self, NestedName};
@@ -153,6 +154,7 @@ impl ResourceOperation for CreateConfigurationTemplate {
         let path = request.path.of(&request.application_name, &request.template_name);
         let mut resources = vec![(TEMPLATE, path)];
         resources.extend(request.source_path().map(|source| (TEMPLATE, source)));
+        resources.extend(request.environment_id.as_deref().map(|id| (ENVIRONMENT_BY_ID, id)));
         Ok(resources)
     }
 
@@ -283,7 +285,14 @@ impl ResourceOperation for DescribeConfigurationOptions {
 
     fn resources(request: &OptionsRequest) -> Result<Vec<(ResourceKind, &str)>, AwsError> {
         let application = request.application_name.as_deref().map(|name| (APPLICATION, name));
-        Ok(request.template_path().map(|path| (TEMPLATE, path)).or(application).into_iter().collect())
+        let environment = request.environment_name.as_deref().map(|name| (ENVIRONMENT, name));
+        Ok(request
+            .template_path()
+            .map(|path| (TEMPLATE, path))
+            .or(application)
+            .into_iter()
+            .chain(environment)
+            .collect())
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: OptionsRequest) -> Result<Value, AwsError> {

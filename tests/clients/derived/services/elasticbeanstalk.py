@@ -15,7 +15,26 @@ def create(account: Account) -> Fixtures:
     client.create_application_version(**version, AutoCreateApplication=True, Tags=TAGS)
     client.create_configuration_template(**template, **platform, Tags=TAGS)
     lifecycle = {"ResourceLifecycleConfig": {"ServiceRole": account.create_service_role("elasticbeanstalk")}}
+    # This caller may not create a stack, so the environment has no resources.
+    user = account.create_user({"Effect": "Allow", "Action": ["elasticbeanstalk:*", "iam:List*", "s3:*"], "Resource": "*"})
+    user.wait_until_allowed()
+    environment = {"ApplicationName": "plain", "EnvironmentName": NAME}
+    created = user.client("elasticbeanstalk").create_environment(**environment, **platform, Tags=TAGS)
+    by_id = {"EnvironmentId": created["EnvironmentId"]}
+    swap = {"SourceEnvironmentName": NAME, "DestinationEnvironmentName": "other"}
     resources = [
+        Resource(
+            "environment",
+            created["EnvironmentArn"],
+            environment,
+            {
+                "CreateConfigurationTemplate": by_id,
+                "DescribeConfigurationOptions": environment,
+                "DescribeEnvironments": {"EnvironmentNames": [NAME]},
+                "DescribeEvents": by_id,
+                "SwapEnvironmentCNAMEs": swap,
+            },
+        ),
         Resource(
             "application",
             account.arn("elasticbeanstalk", f"application/{NAME}"),

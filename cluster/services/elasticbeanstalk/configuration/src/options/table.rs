@@ -180,10 +180,10 @@ pub static NAMESPACES: &[Namespace] = &[
         option("Automatically Terminate Unhealthy Instances", Flag, "true").unsupported(),
     ]),
     namespace(TOPICS, NoInterruption, &[
-        option("Notification Endpoint", Text, ""),
+        option("Notification Endpoint", Text, "").unsupported(),
         option("Notification Protocol", OneOf(&["http", "https", "email", "email-json", "sqs"]), "email"),
-        option("Notification Topic ARN", Text, ""),
-        option("Notification Topic Name", Text, ""),
+        option("Notification Topic ARN", Text, "").unsupported(),
+        option("Notification Topic Name", Text, "").unsupported(),
     ]),
     namespace(XRAY, NoInterruption, &[option("XRayEnabled", Flag, "false").unsupported()]),
     // `eb create` sends these for every type of load balancer. As at AWS, they apply only to classic ones.

@@ -1,8 +1,9 @@
-//! Passes an instance's request about its stack to CloudFormation. Only the instance's own host may speak for it.
+//! Passes an instance's request to CloudFormation or Elastic Beanstalk. Only the instance's own host may speak for it.
 
 use breakwater_cloudformation::{InstanceRequests, Sender};
 use breakwater_compute_contract::instances::{Instance, Tags};
 use breakwater_compute_contract::{Failure, Response, View};
+use breakwater_elasticbeanstalk::{environments, instance_protocol};
 use breakwater_meta::records::{from_message, to_stored};
 use breakwater_transport::{Handler, Inbound, Refusal};
 use breakwater_types::{AccountId, Region, Scope};
@@ -10,16 +11,18 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use std::sync::Arc;
 
-/// The group of these calls among those of compute-nodes. The calls of the compute contract have the group 0.
-pub const GROUP: u64 = 1;
+const STACKS_GROUP: u64 = 1;
+/// The groups of these calls among those of compute-nodes. The calls of the compute contract have the group 0.
+pub const GROUPS: [u64; 2] = [STACKS_GROUP, instance_protocol::GROUP];
 
-pub struct StackRequestsHandler {
+pub struct InstanceRequestsHandler {
     pub region: Region,
     pub ec2: View,
     pub stacks: InstanceRequests,
+    pub environments: environments::InstanceRequests,
 }
 
-impl StackRequestsHandler {
+impl InstanceRequestsHandler {
     /// The request has the account, the instance's id and the HTTP body; the response has the HTTP status and body.
     async fn respond(&self, call: &Inbound) -> Response {
         let (account, id, body): (AccountId, String, Vec<u8>) =
@@ -28,14 +31,18 @@ impl StackRequestsHandler {
             // This node's mirror may be behind.
             return Err(Failure::retryable("the instance isn't on the calling host"));
         }
-        let tags = self.ec2.get::<Tags>(&account, &id).map(|record| record.tags).unwrap_or_default();
-        let sender = Sender { instance_id: &id, tags: &tags };
-        let response = self.stacks.respond(&Scope::new(account, self.region.clone()), &sender, &body).await;
+        let scope = Scope::new(account, self.region.clone());
+        let response = if call.group == STACKS_GROUP {
+            let tags = self.ec2.get::<Tags>(&scope.account, &id).map(|record| record.tags).unwrap_or_default();
+            self.stacks.respond(&scope, &Sender { instance_id: &id, tags: &tags }, &body).await
+        } else {
+            self.environments.respond(&scope, &id, &body).await
+        };
         to_stored(&response).map(Bytes::from).map_err(Failure::permanent)
     }
 }
 
-impl Handler for StackRequestsHandler {
+impl Handler for InstanceRequestsHandler {
     fn handle(self: Arc<Self>, call: Inbound) -> BoxFuture<'static, Result<Bytes, (Refusal, String)>> {
         Box::pin(
             async move { to_stored(&self.respond(&call).await).map(Bytes::from).map_err(|e| (Refusal::Failed, e)) },
