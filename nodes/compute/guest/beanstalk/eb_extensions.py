@@ -40,6 +40,9 @@ def configure(steps: Steps, extensions: list[tuple[str, Any]]) -> None:
         # One for the whole file, whose services are restarted by changes of its other sections.
         sections, configuration = without_nulls(sections), None
         for section in filter(sections.get, SECTIONS):
+            # A cancelled deployment may have interrupted dpkg, which then refuses further work.
+            if section == "packages" and any(Path("/var/lib/dpkg/updates").iterdir()):
+                steps.run("Finishing an interrupted installation", ["dpkg", "--configure", "--pending", "--force-confold"])
             steps.begin(f"Applying the {section} of {name}", Path(COMMAND_LOG))
             configuration = configuration or Configuration(authentications(sections), is_verbose=False)
             configuration.apply(name, {section: sections[section]})
