@@ -9,6 +9,7 @@ UNSIGNED = ("AssumeRoleWithSAML", "AssumeRoleWithWebIdentity")
 
 # Resource types whose tags no policy can test, by service and type.
 RESOURCE_TYPES = {
+    ("autoscaling", "launchConfiguration"): "Launch configurations have no tags.",
     ("config", "remediation-configuration"): "Remediation configurations have no tags.",
     ("ec2", "import-image-task"): "No operation is authorized on an existing task.",
     ("iam", "group"): "Groups have no tags.",
@@ -21,9 +22,12 @@ RESOURCE_TYPES = {
 WITHOUT_RESOURCE = {
     "application-autoscaling": "DescribeScalableTargets DescribeScalingActivities DescribeScalingPolicies "
                                "DescribeScheduledActions",
+    "autoscaling": "DescribeInstanceRefreshes DescribeLifecycleHooks DescribeLoadBalancerTargetGroups DescribePolicies "
+                   "DescribeScalingActivities DescribeScheduledActions DescribeTrafficSources",
     "config": "DeleteRemediationExceptions DescribeRemediationExceptions PutRemediationExceptions StartRemediationExecution",
     "dynamodb": "ListBackups ListStreams",
-    "ec2": "DescribeInstanceCreditSpecifications DescribeInstanceStatus DescribeInstances DescribeNetworkInterfaceAttribute",
+    "ec2": "DescribeInstanceCreditSpecifications DescribeInstanceStatus DescribeInstances DescribeLaunchTemplateVersions "
+           "DescribeNetworkInterfaceAttribute",
     "elbv2": "DescribeCapacityReservation DescribeListenerAttributes DescribeListeners DescribeLoadBalancerAttributes "
              "DescribeRules DescribeTargetGroupAttributes DescribeTargetGroups DescribeTargetHealth",
     "kms": "ListAliases",
@@ -59,6 +63,7 @@ OPERATIONS = [
     Operations("cloudtrail", "CreateTrail", CREATES),
     Operations("cloudwatch", "DescribeAlarmsForMetric ListDashboards", NAMES_NONE),
     Operations("ec2", "AllocateAddress CreateDhcpOptions CreateInternetGateway CreateKeyPair CreateVpc ImportKeyPair", CREATES),
+    Operations("ec2", "CreateLaunchTemplate", CREATES),
     Operations("ec2", "RunInstances", CREATES, resource_type="instance"),
     Operations("ec2", "CreateVolume", CREATES, resource_type="volume"),
     Operations("elasticache", "DescribeEngineDefaultParameters", NAMES_NONE),

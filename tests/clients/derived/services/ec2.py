@@ -22,8 +22,9 @@ INSTANCE_KEYS = (
 )
 # It starts the base image, and has no tags.
 OTHER_IMAGE = "ami-0123456789abcdef0"
-CREATED_TYPES = """dhcp-options elastic-ip image import-image-task instance internet-gateway key-pair natgateway network-acl
-network-interface replace-root-volume-task route-table security-group security-group-rule snapshot subnet volume vpc""".split()
+CREATED_TYPES = """dhcp-options elastic-ip image import-image-task instance internet-gateway key-pair launch-template
+natgateway network-acl network-interface replace-root-volume-task route-table security-group security-group-rule snapshot subnet
+volume vpc""".split()
 # All services share the account, and IAM's own fixtures have the usual name.
 PROFILE = "of-instances"
 
@@ -176,6 +177,10 @@ def create(account: Account) -> Fixtures:
         "TagSpecifications": [{"ResourceType": kind, "Tags": request_tags} for kind in CREATED_TYPES],
     }
     instance = launch(account, ec2, profile)
+    data = {"LaunchTemplateData": {"ImageId": OTHER_IMAGE}}
+    template = ec2.create_launch_template(LaunchTemplateName=NAME, **data, **tagged("launch-template"))["LaunchTemplate"]
+    template = template["LaunchTemplateId"]
+    from_template = {"LaunchTemplate": {"LaunchTemplateName": NAME}}
     return Fixtures(
         [
             instance,
@@ -194,8 +199,9 @@ def create(account: Account) -> Fixtures:
             ),
             resource(account, "key-pair", key, {"KeyName": NAME}, "RunInstances"),
             resource(account, "image", image, {"ImageId": image}, "RunInstances"),
+            resource(account, "launch-template", template, {"LaunchTemplateId": template}, RunInstances=from_template),
         ],
-        values={"SourceRegion": "us-east-1"},
+        values={"SourceRegion": "us-east-1", **data},
         overrides={
             "RunInstances": {"ImageId": OTHER_IMAGE, "InstanceType": "t3.nano"},
             "ModifyInstanceAttribute": {"Value": None},
@@ -217,6 +223,7 @@ def create(account: Account) -> Fixtures:
             **{("DeregisterImage", key): {"DeleteAssociatedSnapshots": True} for key in SNAPSHOT_KEYS},
             **related_resources(ec2, instance.names["InstanceId"], image),
             "ec2:Attribute": {"DisableApiStop": {"Value": False}, "HttpTokens": "required"},
+            **dict.fromkeys(("ec2:IsLaunchTemplateResource", "ec2:LaunchTemplate"), from_template),
             ("RunInstances", "ec2:KeyPairName"): {"KeyName": NAME},
             ("RunInstances", "ec2:ParentSnapshot"): from_snapshot,
         },
