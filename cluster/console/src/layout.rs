@@ -71,12 +71,13 @@ pub fn plain(title: &str, notice: Option<&Notice>, content: &Markup) -> Markup {
     document(title, &header, &main)
 }
 
-const SECTIONS: [(&str, &str); 17] = [
+const SECTIONS: [(&str, &str); 18] = [
     ("", "Who am I"),
     ("users", "Users"),
     ("roles", "Roles"),
     ("instances", "Instances"),
     ("fleet", "Fleet"),
+    ("applications", "Applications"),
     ("tables", "Tables"),
     ("databases", "Databases"),
     ("caches", "Caches"),

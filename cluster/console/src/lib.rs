@@ -145,6 +145,9 @@ impl Console {
             (false, "command") => pages::fleet::commands::show(&visitor).await,
             (false, "executions") => pages::fleet::executions::show_all(&visitor).await,
             (false, "execution") => pages::fleet::executions::show(&visitor).await,
+            (false, "applications") => pages::beanstalk::applications::show_all(&visitor).await,
+            (false, "environment") => pages::beanstalk::environment::show(&visitor).await,
+            (true, "environment/change") => pages::beanstalk::environment::change(&visitor).await,
             (false, "caches") => pages::caches::show_all(&visitor).await,
             (false, "cache") => pages::caches::show(&visitor).await,
             (true, "cache/failover") => pages::caches::fail_over(&visitor).await,
@@ -190,10 +193,12 @@ fn is_of_nothing(asked: &Asked) -> bool {
             | "dashboard" | "topic" | "stack" | "bucket" | "rule",
         ) => asked.query.get("name"),
         (true, "database/failover" | "cache/failover" | "secret/reveal" | "parameter/reveal") => asked.form.get("name"),
-        (false, "event" | "kms-key" | "instance" | "node" | "command" | "execution") => asked.query.get("id"),
+        (false, "event" | "kms-key" | "instance" | "node" | "command" | "execution" | "environment") => {
+            asked.query.get("id")
+        }
         (false, "resource") => asked.query.get("type").and(asked.query.get("id").or(asked.query.get("name"))),
         (true, "stack/detect-drift") => asked.form.get("name"),
-        (true, "instance/power") => asked.form.get("id"),
+        (true, "instance/power" | "environment/change") => asked.form.get("id"),
         (true, "kms-key/change") => asked.form.get("id"),
         (true, "key/create" | "key/change" | "mfa/create" | "mfa/enable" | "mfa/cancel" | "mfa/remove") => {
             asked.form.get("user")

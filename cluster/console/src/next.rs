@@ -2,7 +2,7 @@
 //! anybody's link may have put it: only a page of this console's that is read is gone on to.
 
 /// Those that are worth it: not signing in and out, nor what is posted.
-const PAGES: [&str; 46] = [
+const PAGES: [&str; 48] = [
     "users",
     "user",
     "roles",
@@ -17,6 +17,8 @@ const PAGES: [&str; 46] = [
     "command",
     "executions",
     "execution",
+    "applications",
+    "environment",
     "tables",
     "table",
     "databases",

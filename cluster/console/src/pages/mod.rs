@@ -1,5 +1,6 @@
 //! The pages, one in a file.
 
+pub mod beanstalk;
 pub mod buckets;
 pub mod caches;
 pub mod compliance;
