@@ -290,7 +290,8 @@ fn group_backend(balancer: &LoadBalancer, group: &TargetGroup, servers: Option<&
         lines.push(format!("cookie AWSALB insert indirect nocache dynamic maxidle {seconds}s attr Max-Age={seconds}"));
         lines.push(format!("dynamic-cookie-key {name}"));
     }
-    lines.push("http-request return status 503 if { nbsrv eq 0 }".to_owned());
+    // A process that is being replaced counts no servers, but still uses them.
+    lines.push("http-request return status 503 if { nbsrv eq 0 } !{ stopping }".to_owned());
     lines.push("http-request disable-l7-retry unless { method GET HEAD OPTIONS }".to_owned());
     lines.extend(request_headers(balancer));
     let response_time = variable(GroupCounter::ResponseTimeUs);
