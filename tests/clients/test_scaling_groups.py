@@ -10,6 +10,7 @@ from derived.account import Account
 from ec2_lab import long_only, poll
 from identities import name
 from scaling_lab import LIVE_STATES, SMALL, ZONES, Group, create_template, tags_of
+from subscribers import Subscriber, subscribe
 
 ALLOW_ALL = {"Effect": "Allow", "Action": "*", "Resource": "*"}
 GROUP_TAG = "aws:autoscaling:groupName"
@@ -110,8 +111,11 @@ def test_an_instance_goes_through_a_hook_standby_and_another_group(account, new_
     scaling.delete_launch_configuration(LaunchConfigurationName=configuration)
 
 
-def test_a_failed_launch_is_an_activity(account, new_group):
-    group = new_group(0)
+def test_a_failed_launch_is_an_activity_and_a_notification(account, new_group):
+    group, sns, subscriber = new_group(0), account.client("sns"), Subscriber()
+    topic, event = sns.create_topic(Name=group.name)["TopicArn"], "autoscaling:EC2_INSTANCE_LAUNCH_ERROR"
+    subscribe(sns, topic, subscriber, "/")
+    group.call("put_notification_configuration", TopicARN=topic, NotificationTypes=[event])
     account.client("ec2").delete_launch_template(LaunchTemplateId=group.template_id)
     group.call("set_desired_capacity", DesiredCapacity=1)
 
@@ -121,6 +125,8 @@ def test_a_failed_launch_is_an_activity(account, new_group):
 
     group.wait_until("a failure in each zone", lambda: sorted(failures()) == ZONES)
     assert all(group.template_id in message for message in failures().values())
+    expected = {"autoscaling:TEST_NOTIFICATION", event}
+    poll("the notifications", lambda: {json.loads(text)["Event"] for text in subscriber.texts("/")} == expected)
 
 
 @pytest.mark.parametrize(
