@@ -77,7 +77,11 @@ def create_with_instances(stack, template):
 
 
 def next_instance(scaling, stack, known):
-    [new] = poll("a new instance", lambda: versions(scaling, stack).keys() - known)
+    def new_instances():
+        assert stack.describe()["StackStatus"].endswith("_IN_PROGRESS"), stack.reasons()
+        return versions(scaling, stack).keys() - known
+
+    [new] = poll("a new instance", new_instances)
     return new
 
 
@@ -142,6 +146,7 @@ def test_a_replacing_update_creates_a_group_and_its_rollback_returns_to_the_old_
     assert stack.update(fleet(1, update=replacing)) == "UPDATE_COMPLETE"
     first = stack.ids()["Fleet"]
     assert stack.update(fleet(2, update=replacing, more={"Broken": BROKEN})) == "UPDATE_ROLLBACK_COMPLETE", stack.reasons()
+    assert "failed to create: [Broken]" in stack.reasons()
     assert (stack.ids()["Fleet"], group_of(scaling, stack)["LaunchTemplate"]["Version"]) == (first, "1")
     assert stack.update(fleet(2, update=replacing)) == "UPDATE_COMPLETE", stack.reasons()
     assert stack.ids()["Fleet"] != first

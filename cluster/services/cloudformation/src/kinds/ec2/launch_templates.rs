@@ -19,7 +19,9 @@ fn new_version(update: &Update<'_>) -> Vec<Step> {
     let properties = &update.new.effective;
     let mut request = renamed(&only(properties, &["VersionDescription"]), &[], data(properties));
     request["LaunchTemplateId"] = update.id.into();
-    request["ClientToken"] = format!("{}-{}-{}", update.token, update.id, update.is_rollback).into();
+    // A token has at most 64 characters. The template's id stands in for the stack's.
+    let started = update.token.rsplit('-').next().unwrap_or_default();
+    request["ClientToken"] = format!("{}-{started}-{}", update.id, update.is_rollback).into();
     Vec::from_iter(needs_version(update.old, update.new).then_some(("CreateLaunchTemplateVersion", request)))
 }
 

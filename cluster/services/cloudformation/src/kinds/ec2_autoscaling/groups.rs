@@ -6,12 +6,9 @@ use crate::kinds::tags::group_tags;
 pub const SIZES: [&str; 3] = ["DesiredCapacity", "MaxSize", "MinSize"];
 const SUBNETS: &str = "VPCZoneIdentifier";
 const HOOKS: &str = "LifecycleHookSpecificationList";
-const ZONES: [&str; 2] = ["AvailabilityZoneIds", "AvailabilityZones"];
 /// The other properties that UpdateAutoScalingGroup takes.
-const SETTINGS: [&str; 20] = [
+const SETTINGS: [&str; 17] = [
     "AvailabilityZoneDistribution",
-    "AvailabilityZoneIds",
-    "AvailabilityZoneImpairmentPolicy",
     "AvailabilityZones",
     "CapacityRebalance",
     "Cooldown",
@@ -20,7 +17,6 @@ const SETTINGS: [&str; 20] = [
     "DesiredCapacityType",
     "HealthCheckGracePeriod",
     "HealthCheckType",
-    "InstanceLifecyclePolicy",
     "InstanceMaintenancePolicy",
     "LaunchConfigurationName",
     "LaunchTemplate",
@@ -67,7 +63,7 @@ fn change_settings(update: &Update<'_>) -> Option<Step> {
     let sizes = SIZES.into_iter().filter(|name| update.differs(name) || update.is_uncertain(name));
     changes.extend(only(new, &Vec::from_iter(sizes)));
     // The service checks the zones against the subnets.
-    let placement = [ZONES[0], ZONES[1], SUBNETS];
+    let placement = ["AvailabilityZones", SUBNETS];
     if placement.iter().any(|name| update.differs(name)) {
         changes.extend(only(new, &placement));
     }
@@ -143,8 +139,11 @@ pub const GROUP: Kind = Kind {
     tagging: Some(Tagging { form: Form::Group, ..Tagging::with("CreateOrUpdateTags", "DeleteTags", |_, _| json!({})) }),
     defaults,
     refused: &[
+        "AvailabilityZoneIds",
+        "AvailabilityZoneImpairmentPolicy",
         "CapacityReservationSpecification",
         "InstanceId",
+        "InstanceLifecyclePolicy",
         "LoadBalancerNames",
         "MixedInstancesPolicy",
         "PlacementGroup",
@@ -152,11 +151,7 @@ pub const GROUP: Kind = Kind {
     ignored: &["Context", "SkipZonalShiftValidation"],
     effect: |name, _, new| match name {
         "LaunchConfigurationName" | "LaunchTemplate" | SUBNETS => Some(Effect::InPlace),
-        _ => ignore_removal(
-            &["AvailabilityZoneImpairmentPolicy", "InstanceLifecyclePolicy", "ServiceLinkedRoleARN"],
-            name,
-            new,
-        ),
+        _ => ignore_removal(&["ServiceLinkedRoleARN"], name, new),
     },
     update: update_group,
     around_update: Some(rolling_update::update),
