@@ -50,6 +50,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "policy", run: access::policy },
     Target { name: "proxy", run: proxy::run },
     Target { name: "record", run: records::run },
+    Target { name: "recurrence", run: patterns::recurrence },
     Target { name: "regex", run: patterns::regex },
     Target { name: "rule", run: monitoring::rule },
     Target { name: "runbook", run: runbooks::run },

@@ -43,6 +43,14 @@ pub(crate) fn schedule(data: &[u8]) {
     }
 }
 
+/// The Unix cron expression of a scheduled action of an Auto Scaling group.
+pub(crate) fn recurrence(data: &[u8]) {
+    let Ok(text) = std::str::from_utf8(data) else { return };
+    let Ok(recurrence) = breakwater_ec2_autoscaling::Recurrence::parse(text, Some("Europe/Berlin")) else { return };
+    let now = 1_792_888_200;
+    assert!(recurrence.next_after(now).is_none_or(|next| next > now));
+}
+
 /// A Java pattern and a value. What matches as a whole is also found, and agrees with a look-ahead of the same pattern.
 pub(crate) fn regex(data: &[u8]) {
     use breakwater_patterns::{Budget, Pattern};
