@@ -1,0 +1,205 @@
+"""What Elastic Beanstalk's platforms do with a bundle: hooks, extensions, secrets, dependencies and failures."""
+
+import json
+
+import pytest
+from beanstalk_lab import COMMAND, LAUNCH, PROPERTIES, SINGLE_INSTANCE, BeanstalkLab, get, python_files, request_id
+from derived.account import Account
+from ec2_lab import Instance, Lab, long_only, poll
+from identities import name
+
+pytestmark = long_only
+
+NODEJS = "64bit Debian 12 v4.0.0 running Node.js 18"
+SECRETS = "aws:elasticbeanstalk:application:environmentsecrets"
+STATIC_FILES = "aws:elasticbeanstalk:environment:proxy:staticfiles"
+
+EXTENSION = """
+groups:
+  shop:
+users:
+  clerk: {groups: [shop]}
+packages:
+  yum: {tree: []}
+files:
+  /etc/shop.conf: {content: "open", mode: "000640", owner: clerk}
+commands:
+  first: {command: "echo commands >/var/tmp/order"}
+container_commands:
+  a_leader: {command: 'echo "container $PWD $EXTRA" >>/var/tmp/order', leader_only: true, env: {EXTRA: extra}}
+  b_skipped: {command: "echo skipped >>/var/tmp/order", test: "false"}
+  c_ignored: {command: "false", ignoreErrors: true}
+"""
+
+
+@pytest.fixture(scope="module")
+def own_account(sts):
+    account = Account(sts.meta.endpoint_url)
+    yield account
+    account.delete()
+
+
+@pytest.fixture(scope="module")
+def logins(own_account):
+    with Lab(own_account.client("ec2")) as lab:
+        yield lab
+
+
+@pytest.fixture(scope="module")
+def lab(own_account, logins):
+    lab = BeanstalkLab(own_account.client)
+    yield lab
+    lab.close()
+
+
+@pytest.fixture(scope="module")
+def environment(lab, logins):
+    return lab.create(python_files("first"), SINGLE_INSTANCE | {LAUNCH: {"EC2KeyName": logins.key_name}})
+
+
+@pytest.fixture(scope="module")
+def instance(environment, logins):
+    return Instance(logins, *environment.instance_ids()).wait_for_ssh()
+
+
+def deploy(environment, files, options=None):
+    """Returns the errors as one text."""
+    return "\n".join(environment.update(options, VersionLabel=environment.lab.version(files)))
+
+
+def hooks(folder):
+    """From Windows: with CRLF, and without an execute bit."""
+    script = '#!/bin/bash\r\necho "{} $PWD" >>/var/tmp/order\r\n'
+    stages = ("prebuild", "predeploy", "postdeploy")
+    return {f".platform/{folder}/{stage}/01.sh": script.format(f"{folder}/{stage}") for stage in stages}
+
+
+def test_extensions_and_hooks_run_in_aws_order(environment, instance):
+    files = {".ebextensions/shop.config": EXTENSION, "Buildfile": "make: id -un >built-by"}
+    assert deploy(environment, python_files("hooks") | files | hooks("hooks") | hooks("confighooks")) == ""
+    assert instance.run("cat /var/tmp/order").splitlines() == [
+        "commands",
+        "hooks/prebuild /var/app/staging",
+        "container /var/app/staging extra",
+        "hooks/predeploy /var/app/staging",
+        "hooks/postdeploy /var/app/current",
+    ]
+    facts = "stat -c '%U %a' /etc/shop.conf; id -Gn clerk; cat /var/app/current/built-by; command -v tree"
+    assert instance.run(facts).splitlines() == ["clerk 640", "clerk shop", "webapp", "/usr/bin/tree"]
+    assert environment.update({PROPERTIES: {"COLOR": "blue"}}) == []
+    steps = [line.split()[0] for line in instance.run("cat /var/tmp/order").splitlines()]
+    assert steps == ["commands", "confighooks/prebuild", "confighooks/predeploy", "confighooks/postdeploy"]
+    assert instance.sudo("/opt/elasticbeanstalk/bin/get-config environment -k COLOR") == "blue"
+
+
+def test_a_bundle_from_windows_has_processes_static_files_and_nginx_rules(environment, instance):
+    files = {
+        "Procfile": "web: gunicorn --bind :$PORT application\r\nclock: echo 100% $PORT; sleep 9999\r\n".encode("utf-16"),
+        "public\\site.css": "body {}",
+        "public-old\\site.css": "private",
+        "__MACOSX/._application.py": "junk",
+        ".platform/nginx/conf.d/elasticbeanstalk/tea.conf": "location /tea { return 418; }",
+    }
+    assert deploy(environment, python_files("windows") | files, {STATIC_FILES: {"/static": "public"}}) == ""
+    assert get(environment.address, "/static/site.css") == (200, b"body {}")
+    assert environment.response("/static-old/site.css")["version"] == "windows"
+    assert get(environment.address, "/tea")[0] == 418
+    # nginx buffers a body of this size in a file.
+    assert instance.run("head -c 30000 /dev/zero | curl -so /dev/null -w '%{http_code}' --data-binary @- localhost") == "200"
+    assert instance.sudo("cat /var/log/clock.stdout.log") == "100% 8100"
+    assert deploy(environment, python_files("plain")) == ""
+    assert environment.response("/tea")["version"] == "plain"
+    assert instance.ssh("systemctl is-active clock").stdout == "inactive\n"
+
+
+def test_secrets_need_a_permission_stay_text_and_stay_out_of_events(lab, environment, instance):
+    value = "a \"b\" 'c' $HOME `id` %i \\n\nsecond line é"
+    secrets, ssm, parameter = lab.client_of("secretsmanager"), lab.client_of("ssm"), f"/{name('token')}"
+    secret_arn = secrets.create_secret(Name=name("login"), SecretString=json.dumps({"password": value}))["ARN"]
+    ssm.put_parameter(Name=parameter, Value="token-value", Type="SecureString")
+    parameter_arn = ssm.get_parameter(Name=parameter)["Parameter"]["ARN"]
+    options = {SECRETS: {"PASSWORD": f"{secret_arn}:password", "TOKEN": parameter_arn}, PROPERTIES: {"KEY": "key-value"}}
+    assert f"needs secretsmanager:GetSecretValue on {secret_arn}" in "\n".join(environment.update(options))
+    grant = {"Effect": "Allow", "Action": ["secretsmanager:GetSecretValue", "ssm:GetParameter"], "Resource": "*"}
+    document = json.dumps({"Version": "2012-10-17", "Statement": [grant]})
+    lab.client_of("iam").put_role_policy(RoleName=lab.profile, PolicyName="secrets", PolicyDocument=document)
+    poll("the permission", lambda: environment.update(options) == [])
+    variables = environment.response()["variables"]
+    assert (variables["PASSWORD"], variables["TOKEN"], variables["USER"]) == (value, "token-value", "webapp")
+    assert variables["AWS_ENDPOINT_URL"].startswith("http://169.254.")
+    assert instance.ssh("grep -rl 'token-valu[e]' /opt/elasticbeanstalk /etc/systemd /var/log /proc/*/cmdline").stdout == ""
+
+    errors = deploy(
+        environment, {"application.py": "import os\nraise SystemError([os.environ[n] for n in ('PASSWORD', 'TOKEN', 'KEY')])"}
+    )
+    assert "SystemError: ['****', '****', '****']" in errors
+
+    ssm.put_parameter(Name=parameter, Value="next-value", Type="SecureString", Overwrite=True)
+    assert environment.wait(request_id(lab.client.restart_app_server(EnvironmentId=environment.id))) == []
+    assert environment.response()["variables"]["TOKEN"] == "next-value"
+    removed = [{"Namespace": SECRETS, "OptionName": variable} for variable in options[SECRETS]]
+    assert environment.update(OptionsToRemove=removed) == []
+
+
+def test_only_root_gets_the_assignment(instance):
+    token = "$(curl -sX PUT -H 'x-aws-ec2-metadata-token-ttl-seconds: 60' 169.254.169.254/latest/api/token)"
+    assert instance.run(
+        f'curl -sd {{}} -H "x-aws-ec2-metadata-token: {token}" 169.254.169.254/latest/elasticbeanstalk'
+    ).startswith("403")
+
+
+@pytest.mark.parametrize(
+    ("files", "expected"),
+    [
+        ({".platform/hooks/predeploy/a": "echo no migration; exit 4"}, ["predeploy/a failed", "status 4", "no migration"]),
+        ({".platform/hooks/prebuild/a": "echo waiting; sleep 4242 & sleep 4242"}, ["timed out", "waiting"]),
+        ({".ebextensions/a.config": "container_commands: {migrate: {command: 'echo no table; false'}}"}, ["migrate", "no table"]),
+        ({".platform/nginx/conf.d/a.conf": "nonsense;"}, ['unknown directive "nonsense"']),
+        ({"requirements.txt": "flask=3"}, ["Installing requirements.txt failed", "Invalid requirement"]),
+        ({"Procfile": "web: true\nssh: true"}, ["already has a service named ssh"]),
+    ],
+)
+def test_a_failure_before_the_flip_leaves_the_application_running(environment, instance, files, expected):
+    process = instance.run("systemctl show --property=MainPID web")
+    errors = deploy(environment, python_files("broken") | files, {COMMAND: {"Timeout": 5 if "timed out" in expected else 600}})
+    assert all(text in errors for text in expected), errors
+    assert instance.run("systemctl show --property=MainPID web") == process
+    assert environment.response()["version"] != "broken"
+    assert instance.ssh("pgrep -fx 'sleep 4242'").stdout == ""
+
+
+def test_requirements_are_installed_only_when_they_change(environment, instance):
+    def version(label):
+        return {"application.py": "import flask\n" + python_files(label)["application.py"], "requirements.txt": "flask\r\n"}
+
+    count = "grep -c 'Installing requirements.txt$' /var/log/eb-engine.log"
+    assert deploy(environment, version("one")) == ""
+    installations = instance.sudo(count)
+    assert deploy(environment, version("two")) == ""
+    assert environment.response()["version"] == "two" and instance.sudo(count) == installations
+    assert instance.run("source /var/app/venv/*/bin/activate && pip show flask | head -1") == "Name: Flask"
+
+
+def test_reboots_and_a_killed_engine_lose_nothing(environment, instance):
+    hook = "[ -e /var/tmp/rebooted ] || { touch /var/tmp/rebooted; reboot; sleep 999; }"
+    assert deploy(environment, python_files("rebooted") | {".platform/hooks/predeploy/a": hook}) == ""
+    assert environment.response()["version"] == "rebooted"
+    instance.wait_for_ssh().sudo("systemctl kill --signal=KILL eb-engine; systemctl stop web")
+    environment.wait_for_health("Degraded", "Severe")
+    boot = instance.run("cat /proc/sys/kernel/random/boot_id")
+    instance.ec2.reboot_instances(InstanceIds=[instance.id])
+    poll("the reboot", lambda: instance.ssh("cat /proc/sys/kernel/random/boot_id").stdout.strip() not in ("", boot))
+    assert environment.response()["version"] == "rebooted"
+
+
+def test_npm_installs_production_packages_and_starts_the_application(lab):
+    package = {"dependencies": {"ms": "2.1.3"}, "devDependencies": {"isarray": "2.0.5"}, "scripts": {"start": "node main.js"}}
+    main = """
+        const body = JSON.stringify({ minute: require("ms")("1m"), modules: require("fs").readdirSync("node_modules") });
+        require("http").createServer((request, response) => response.end(body)).listen(process.env.PORT);
+    """
+    environment = lab.create({"package.json": json.dumps(package), "main.js": main}, SINGLE_INSTANCE, SolutionStackName=NODEJS)
+    assert environment.response() == {"minute": 60_000, "modules": [".package-lock.json", "ms"]}
+    assert "no app.js" in deploy(environment, {"index.html": "", "main.js": ""})
+    assert "not valid JSON" in deploy(environment, {"package.json": "{", "app.js": ""})
+    assert environment.response()["minute"] == 60_000
