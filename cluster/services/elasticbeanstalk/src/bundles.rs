@@ -1,6 +1,6 @@
 //! Reads source bundles from S3, in ranges and with a user's permissions.
 
-use crate::errors::{invalid, invalid_combination};
+use crate::errors::{invalid, invalid_combination, is_denied};
 use crate::instance_protocol::Object;
 use crate::{CALLER, Context};
 use breakwater_aws::{AwsError, Call, Principal};
@@ -53,7 +53,7 @@ impl Reader {
 pub fn unreadable(Object { bucket, key }: &Object, error: AwsError) -> AwsError {
     let reason = match error.status {
         500.. => return error,
-        403 => "Forbidden",
+        _ if is_denied(&error) => "Forbidden",
         404 => "Not Found",
         _ => &error.message,
     };

@@ -2,6 +2,7 @@
 
 use crate::Context;
 use crate::account::EmptyRequest;
+use crate::errors::is_denied;
 use breakwater_aws::{Access, AwsError, Call};
 use breakwater_resources::{Client, ResourceOperation, operation};
 use breakwater_types::Scope;
@@ -20,9 +21,9 @@ pub async fn ensure_bucket(client: &Client, scope: &Scope) -> Result<String, Aws
         return Ok(bucket);
     }
     match client.call::<Value>("s3", "CreateBucket", json!({"Bucket": bucket})).await {
-        Err(e) if e.code != "BucketAlreadyOwnedByYou" => Err(match (e.status, &*e.code) {
-            (403, _) => AwsError::new("InsufficientPrivilegesException", 403, e.message),
-            (_, "TooManyBuckets") => AwsError::client("TooManyBucketsException", e.message),
+        Err(e) if e.code != "BucketAlreadyOwnedByYou" => Err(match &*e.code {
+            _ if is_denied(&e) => AwsError::new("InsufficientPrivilegesException", 403, e.message),
+            "TooManyBuckets" => AwsError::client("TooManyBucketsException", e.message),
             _ => e,
         }),
         _ => Ok(bucket),

@@ -162,7 +162,7 @@ impl ResourceOperation for RetrieveEnvironmentInfo {
             let head = json!({"Bucket": object.bucket, "Key": object.key});
             match ctx.clients.as_caller(call).call::<Value>("s3", "HeadObject", head).await {
                 Err(e) if e.status == 404 => continue,
-                Err(e) if e.status == 403 => {
+                Err(e) if crate::errors::is_denied(&e) => {
                     return Err(AwsError::new("InsufficientPrivilegesException", 403, e.message));
                 }
                 result => result?,
