@@ -8,6 +8,7 @@ from derived.account import Account
 from ec2_lab import BASE_IMAGE
 from identities import name
 from scaling_lab import SMALL, create_template, tags_of
+from test_config_enforcement import enforced
 
 ALLOW_ALL = {"Effect": "Allow", "Action": "*", "Resource": "*"}
 ONE = {"MinCount": 1, "MaxCount": 1}
@@ -115,3 +116,10 @@ def test_a_launch_is_authorized_on_the_merged_request(account, ec2):
     assert [dry_run(own, with_role), dry_run(own, plain, ImageId=BASE_IMAGE)] == ["UnauthorizedOperation"] * 2
     # Nobody could be authorized for a role that doesn't exist yet.
     assert dry_run(own, create_template(ec2, IamInstanceProfile={"Name": "missing"})) == "InvalidParameterValue"
+
+
+def test_an_enforced_rule_sees_the_members_of_the_template(account, ec2):
+    template = create_template(ec2, MetadataOptions={"HttpTokens": "optional"})
+    with enforced(account, "EC2_IMDSV2_CHECK") as refused:
+        refused(ec2.run_instances, LaunchTemplate={"LaunchTemplateId": template}, DryRun=True, **ONE)
+        assert dry_run(ec2, template, MetadataOptions={"HttpTokens": "required"}) == "DryRunOperation"
