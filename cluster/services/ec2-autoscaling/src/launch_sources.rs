@@ -67,7 +67,10 @@ pub fn configuration_request(members: &Value, subnet_id: Option<&str>) -> Value 
         mapping["NoDevice"] = if mapping["NoDevice"] == true { "".into() } else { Value::Null };
         without_nulls(mapping)
     };
-    let profile = members["IamInstanceProfile"].as_str();
+    let profile = members["IamInstanceProfile"].as_str().map(|name| match name.starts_with("arn:") {
+        true => json!({"Arn": name}),
+        false => json!({"Name": name}),
+    });
     let (group_ids, group_names): (Vec<_>, Vec<_>) = elements(&members["SecurityGroups"])
         .iter()
         .filter_map(Value::as_str)
@@ -75,7 +78,7 @@ pub fn configuration_request(members: &Value, subnet_id: Option<&str>) -> Value 
     let mut request = json!({
         "MinCount": 1,
         "MaxCount": 1,
-        "IamInstanceProfile": profile.map(|name| if name.starts_with("arn:") { json!({"Arn": name}) } else { json!({"Name": name}) }),
+        "IamInstanceProfile": profile,
         "Monitoring": members["InstanceMonitoring"],
         "BlockDeviceMappings": elements(&members["BlockDeviceMappings"]).iter().map(mapping).collect::<Value>(),
         "SecurityGroups": group_names,
@@ -85,7 +88,9 @@ pub fn configuration_request(members: &Value, subnet_id: Option<&str>) -> Value 
     }
     match members["AssociatePublicIpAddress"].as_bool() {
         Some(is_public) => {
-            let interface = json!({"DeviceIndex": 0, "AssociatePublicIpAddress": is_public, "Groups": group_ids, "SubnetId": subnet_id});
+            let interface = json!({
+                "DeviceIndex": 0, "AssociatePublicIpAddress": is_public, "Groups": group_ids, "SubnetId": subnet_id,
+            });
             request["NetworkInterfaces"] = json!([without_nulls(interface)]);
         }
         None => (request["SecurityGroupIds"], request["SubnetId"]) = (json!(group_ids), json!(subnet_id)),
@@ -104,7 +109,8 @@ pub async fn run_request(
     let subnet_id = placement.subnet_id.as_deref();
     let mut request = match source {
         Source::Template { id, version, .. } => without_nulls(json!({
-            "MinCount": 1, "MaxCount": 1, "LaunchTemplate": {"LaunchTemplateId": id, "Version": version}, "SubnetId": subnet_id,
+            "MinCount": 1, "MaxCount": 1, "LaunchTemplate": {"LaunchTemplateId": id, "Version": version},
+            "SubnetId": subnet_id,
         })),
         Source::Configuration(name) => {
             let key = LAUNCH_CONFIGURATION.key(scope, name);

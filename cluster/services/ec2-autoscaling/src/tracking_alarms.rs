@@ -11,20 +11,22 @@ const LOW_PERIODS: i64 = 15;
 fn predefined(group_name: &str, specification: &Value) -> Result<Value, AwsError> {
     let of_instances = |name: &str| {
         let dimensions = json!([{"Name": "AutoScalingGroupName", "Value": group_name}]);
-        json!({"Namespace": "AWS/EC2", "MetricName": name, "Dimensions": dimensions, "Statistic": "Average", "Period": 60})
+        json!({"Namespace": "AWS/EC2", "MetricName": name, "Dimensions": dimensions})
+    };
+    let with_statistic = |mut metric: Value, statistic: &str| {
+        (metric["Statistic"], metric["Period"]) = (statistic.into(), 60.into());
+        metric
     };
     // An instance reports its traffic every ten seconds, and the target value is for a minute.
     let per_minute = |name: &str| {
-        let mut metric = of_instances(name);
-        metric
-            .as_object_mut()
-            .into_iter()
-            .for_each(|members| members.retain(|member, _| member != "Statistic" && member != "Period"));
-        let sampled = json!({"Id": "sampled", "MetricStat": {"Metric": metric, "Stat": "Average", "Period": 60}, "ReturnData": false});
-        json!({"Metrics": [sampled, {"Id": "minute", "Expression": "sampled * 6", "Label": name, "ReturnData": true}]})
+        let sampled = json!({"Metric": of_instances(name), "Stat": "Average", "Period": 60});
+        json!({"Metrics": [
+            {"Id": "sampled", "MetricStat": sampled, "ReturnData": false},
+            {"Id": "minute", "Expression": "sampled * 6", "Label": name, "ReturnData": true},
+        ]})
     };
     match specification["PredefinedMetricType"].as_str().unwrap_or_default() {
-        "ASGAverageCPUUtilization" => Ok(of_instances("CPUUtilization")),
+        "ASGAverageCPUUtilization" => Ok(with_statistic(of_instances("CPUUtilization"), "Average")),
         "ASGAverageNetworkIn" => Ok(per_minute("NetworkIn")),
         "ASGAverageNetworkOut" => Ok(per_minute("NetworkOut")),
         "ALBRequestCountPerTarget" => {
@@ -38,10 +40,9 @@ fn predefined(group_name: &str, specification: &Value) -> Result<Value, AwsError
                 {"Name": "LoadBalancer", "Value": format!("app/{balancer}/{balancer_id}")},
                 {"Name": "TargetGroup", "Value": format!("targetgroup/{group}/{group_id}")},
             ]);
-            Ok(
-                json!({"Namespace": "AWS/ApplicationELB", "MetricName": "RequestCountPerTarget", "Dimensions": dimensions,
-                "Statistic": "Sum", "Period": 60}),
-            )
+            let name = "RequestCountPerTarget";
+            let metric = json!({"Namespace": "AWS/ApplicationELB", "MetricName": name, "Dimensions": dimensions});
+            Ok(with_statistic(metric, "Sum"))
         }
         _ => Err(invalid("The PredefinedMetricType is not valid.")),
     }

@@ -110,7 +110,8 @@ async fn with_launch_template(request: &Request<'_>) -> Result<Value, Undetermin
     let Some(member) = members.into_iter().find(|member| text(&template[member]).is_some()) else {
         return Ok(request.input.clone());
     };
-    let input = json!({member: template[member], "Versions": [text(&template["Version"]).unwrap_or("$Default")], "ResolveAlias": true});
+    let version = text(&template["Version"]).unwrap_or("$Default");
+    let input = json!({member: template[member], "Versions": [version], "ResolveAlias": true});
     let data =
         request.get("DescribeLaunchTemplateVersions", input, "/LaunchTemplateVersions/0/LaunchTemplateData").await?;
     let merge =

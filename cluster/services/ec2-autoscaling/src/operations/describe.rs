@@ -24,7 +24,12 @@ fn describe(group: &Group, includes_instances: bool) -> Value {
     let settings = &group.settings;
     let subnet_ids: Vec<&str> =
         group.placements.iter().filter_map(|placement| placement.subnet_id.as_deref()).collect();
-    let suspension = |(process, unix_ms): (&Process, &i64)| json!({"ProcessName": process, "SuspensionReason": format!("User suspended at {}", rfc3339(unix_ms / 1_000))});
+    let suspension = |(process, unix_ms): (&Process, &i64)| {
+        let reason = format!("User suspended at {}", rfc3339(unix_ms / 1_000));
+        json!({"ProcessName": process, "SuspensionReason": reason})
+    };
+    let traffic_sources = group.target_group_arns.iter().map(|arn| json!({"Identifier": arn, "Type": "elbv2"}));
+    let metrics = group.enabled_metrics.iter().map(|name| json!({"Metric": name, "Granularity": "1Minute"}));
     let members = group.members.iter().filter(|_| includes_instances);
     let mut description = json!({
         "AutoScalingGroupName": group.name,
@@ -40,12 +45,14 @@ fn describe(group: &Group, includes_instances: bool) -> Value {
         "Instances": members.map(|member| describe_member(group, member)).collect::<Value>(),
         "LoadBalancerNames": [],
         "TargetGroupARNs": group.target_group_arns,
-        "TrafficSources": group.target_group_arns.iter().map(|arn| json!({"Identifier": arn, "Type": "elbv2"})).collect::<Value>(),
+        "TrafficSources": traffic_sources.collect::<Value>(),
         "SuspendedProcesses": group.suspended.iter().map(suspension).collect::<Value>(),
-        "EnabledMetrics": group.enabled_metrics.iter().map(|name| json!({"Metric": name, "Granularity": "1Minute"})).collect::<Value>(),
+        "EnabledMetrics": metrics.collect::<Value>(),
         "Tags": tags::describe(group),
     });
-    let maintenance = settings.maintenance;
+    let maintenance = settings
+        .maintenance
+        .map(|range| json!({"MinHealthyPercentage": range.min_percent, "MaxHealthyPercentage": range.max_percent}));
     let of_settings = json!({
         "DefaultCooldown": settings.cooldown_s,
         "DefaultInstanceWarmup": settings.warmup_s,
@@ -55,8 +62,7 @@ fn describe(group: &Group, includes_instances: bool) -> Value {
         "TerminationPolicies": settings.termination_policies,
         "NewInstancesProtectedFromScaleIn": settings.protects_new_instances,
         "ServiceLinkedRoleARN": settings.role_arn,
-        "InstanceMaintenancePolicy":
-            maintenance.map(|range| json!({"MinHealthyPercentage": range.min_percent, "MaxHealthyPercentage": range.max_percent})),
+        "InstanceMaintenancePolicy": maintenance,
         "DeletionProtection": settings.deletion_protection,
         "CapacityRebalance": settings.capacity_rebalance,
         "DesiredCapacityType": settings.desired_capacity_type,

@@ -210,7 +210,8 @@ impl ResourceOperation for DeleteAutoScalingGroup {
                 }
                 if !group.members.is_empty() || !group.launches.is_empty() {
                     return Err(activity_in_progress(
-                        "You cannot delete an AutoScalingGroup while there are scaling activities in progress for that group.",
+                        "You cannot delete an AutoScalingGroup while there are scaling activities in progress \
+                         for that group.",
                     ));
                 }
             }

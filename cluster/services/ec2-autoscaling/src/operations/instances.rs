@@ -54,8 +54,8 @@ fn shift_desired(group: &mut Group, by: i64, now: i64) -> Result<(), AwsError> {
     let (desired, Group { name, min, max, .. }) = (group.desired + by, &*group);
     if !(*min..=CAPACITY_MAX.min(*max)).contains(&desired) {
         return Err(invalid(format!(
-            "AutoScalingGroup {name} has min-size={min}, max-size={max}, and desired-size={}. To change the capacity by {by}, \
-             please update the AutoScalingGroup sizes appropriately.",
+            "AutoScalingGroup {name} has min-size={min}, max-size={max}, and desired-size={}. To change the capacity \
+             by {by}, please update the AutoScalingGroup sizes appropriately.",
             group.desired
         )));
     }
@@ -274,9 +274,9 @@ impl ResourceOperation for TerminateInstanceInAutoScalingGroup {
             if request.should_decrement_desired_capacity && member.state.is_active() && !group.is_deleting {
                 if group.desired <= group.min {
                     return Err(invalid(format!(
-                        "Currently, desiredSize equals minSize ({}). Terminating instance without replacement will violate \
-                         group's min size constraint. Either set shouldDecrementDesiredCapacity flag to false or lower \
-                         group's min size.",
+                        "Currently, desiredSize equals minSize ({}). Terminating instance without replacement will \
+                         violate group's min size constraint. Either set shouldDecrementDesiredCapacity flag to false \
+                         or lower group's min size.",
                         group.min
                     )));
                 }

@@ -170,7 +170,8 @@ fn describe(group: &Group, refresh: &Refresh) -> Value {
     });
     let rollback = refresh.rollback.as_ref().map(|rollback| {
         json!({"RollbackReason": rollback.reason, "RollbackStartTime": seconds(rollback.started_unix_ms),
-            "PercentageCompleteOnRollback": rollback.percent_complete, "InstancesToUpdateOnRollback": rollback.remaining})
+            "PercentageCompleteOnRollback": rollback.percent_complete,
+            "InstancesToUpdateOnRollback": rollback.remaining})
     });
     json!({
         "InstanceRefreshId": refresh.id,

@@ -53,7 +53,8 @@ pub async fn check(ctx: &Context, group: &Group, arns: &BTreeSet<String>) -> Res
     for described in elements(&response["TargetGroups"]) {
         if described["TargetType"] != "instance" {
             return Err(invalid(
-                "Provided Target Groups have invalid target type. Please ensure all provided Target Groups have target type of instance.",
+                "Provided Target Groups have invalid target type. Please ensure all provided Target Groups \
+                 have target type of instance.",
             ));
         }
         if group.vpc_id.as_ref().is_some_and(|vpc_id| described["VpcId"] != *vpc_id) {

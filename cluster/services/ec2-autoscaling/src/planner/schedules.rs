@@ -23,7 +23,8 @@ pub(super) fn run_due(group: &mut Group, now: i64) {
             let reason =
                 format!("the scheduled action {} executed, an update of AutoScalingGroup constraints", action.name);
             if let Err(error) = group.resize(sizes, &reason, now) {
-                tracing::warn!(group = group.name, action = action.name, %error, "failed to run scheduled action, skipping it");
+                let (group, action) = (&group.name, &action.name);
+                tracing::warn!(group, action, %error, "failed to run scheduled action, skipping it");
             }
         }
         if let Some(next_unix_s) = next_after(&action, now_s) {

@@ -92,7 +92,7 @@ impl HealthyRange {
         match (0..=100).contains(&min_percent) && (100..=min_percent + 100).contains(&max_percent) {
             true => Ok(HealthyRange { min_percent, max_percent }),
             false => Err(invalid(
-                "MinHealthyPercentage must be 0 to 100, and MaxHealthyPercentage from 100 to 100 more than the minimum.",
+                "MinHealthyPercentage is 0 to 100. MaxHealthyPercentage is at least 100, and at most 100 more.",
             )),
         }
     }

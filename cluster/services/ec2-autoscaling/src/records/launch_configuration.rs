@@ -12,7 +12,8 @@ pub const LAUNCH_CONFIGURATION: ResourceKind = ResourceKind {
     not_found: |name| invalid(format!("Launch configuration name not found - Launch configuration {name} not found")),
     already_exists: |name| {
         let message = format!(
-            "Launch Configuration by this name already exists - A launch configuration already exists with the name {name}"
+            "Launch Configuration by this name already exists - A launch configuration already exists \
+             with the name {name}"
         );
         AwsError::client("AlreadyExists", message)
     },

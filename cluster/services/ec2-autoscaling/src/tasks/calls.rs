@@ -108,7 +108,8 @@ impl Calls<'_> {
                 Err(error.into())
             }
             Err(error) => {
-                tracing::warn!(group = group.name, zone = launch.placement.zone, %error, "failed to launch instance, will retry");
+                let zone = &launch.placement.zone;
+                tracing::warn!(group = group.name, zone, %error, "failed to launch instance, will retry");
                 let fail = |group: &mut Group, now| {
                     group.fail_launch(number, &error.message, now);
                     (vec![Compare::Absent(receipt.clone())], empty_receipt())
@@ -179,7 +180,7 @@ impl Calls<'_> {
         if next.is_none() {
             refusal(self.call("ec2", "DeleteTags", request(own)).await)?;
         } else if let Some(error) = refusal(self.call("ec2", "CreateTags", request(self.instance_tags())).await)? {
-            tracing::warn!(group = self.group.name, instance = id, %error, "failed to propagate tags, adding only the group's name");
+            tracing::warn!(instance = id, %error, "failed to propagate tags, adding only the group's name");
             refusal(self.call("ec2", "CreateTags", request(own)).await)?;
         }
         let record = |group: &mut Group, _| {
@@ -223,7 +224,8 @@ impl Calls<'_> {
                 role.call::<Value>("sns", "Publish", message.request()).await
             };
             if let Some(error) = refusal(publish.await)? {
-                tracing::warn!(group = group.name, topic = message.topic_arn, %error, "failed to publish message, dropping it");
+                let topic = &message.topic_arn;
+                tracing::warn!(group = group.name, topic, %error, "failed to publish message, dropping it");
             }
             self.ctx
                 .edit_group(group, |group, _| group.outbox.retain(|queued| queued.number != message.number))

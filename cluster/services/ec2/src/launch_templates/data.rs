@@ -148,7 +148,8 @@ mod tests {
     #[test]
     fn a_request_overrides_members_and_devices_and_adds_tags() {
         let data = json!({
-            "ImageId": "ami-1", "InstanceType": "t3.nano", "SecurityGroups": ["web"], "IamInstanceProfile": {"Name": "a"},
+            "ImageId": "ami-1", "InstanceType": "t3.nano", "SecurityGroups": ["web"],
+            "IamInstanceProfile": {"Name": "a"},
             "MetadataOptions": {"HttpTokens": "optional", "HttpPutResponseHopLimit": 3},
             "BlockDeviceMappings": [{"DeviceName": "/dev/sdf"}, {"DeviceName": "/dev/sdg"}],
             "TagSpecifications": [{"ResourceType": "volume"}],

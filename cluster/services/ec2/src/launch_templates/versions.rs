@@ -145,10 +145,11 @@ impl Ec2Operation for DeleteLaunchTemplateVersions {
             let numbers = request.versions.iter().map(|text| template.parse_version(text));
             let (mut deleted, mut failed) = (Vec::new(), Vec::new());
             for number in numbers.collect::<Result<Vec<_>, _>>()? {
-                let mut item =
-                    json!({"LaunchTemplateId": template.id, "LaunchTemplateName": template.name, "VersionNumber": number});
+                let mut item = json!({
+                    "LaunchTemplateId": template.id, "LaunchTemplateName": template.name, "VersionNumber": number,
+                });
                 let (code, message) = if number == template.default_version {
-                    ("unexpectedError", "The default version cannot be deleted. Set another one, or delete the template.")
+                    ("unexpectedError", "The default version cannot be deleted. Set another one first.")
                 } else if template.versions.remove(&number) {
                     store.delete::<TemplateVersion>(&template.version_id(number));
                     deleted.push(item);
