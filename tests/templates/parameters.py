@@ -58,6 +58,8 @@ def by_type(kind: str, account: Account) -> str | None:
 
 def candidates(name: str, position: int, account: Account) -> list[str]:
     """Values for a parameter of a plain type, the most likely first."""
+    # A load balancer needs `Subnet1` and `Subnet2` to be in different zones.
+    subnet = account.subnets[-1] if name.endswith(("2", "B")) else account.subnets[0]
     by_name = {
         "password": "Sample1password",
         "email": "operator@example.com",
@@ -66,7 +68,7 @@ def candidates(name: str, position: int, account: Account) -> list[str]:
         "ip(address)?$": f"{account.network}.{100 + position}",
         "key(pair|name)": account.key_pair,
         "vpc(id)?$": account.vpc,
-        "subnet": account.subnets[0],
+        "subnet": subnet,
         "securitygroup": account.group,
         "image|^ami": IMAGE,
         "account|owner": account.id,
