@@ -13,6 +13,7 @@ mod kms;
 mod logs;
 mod node;
 mod output;
+mod peer;
 mod shell;
 mod status;
 mod trail_files;
@@ -72,6 +73,8 @@ enum Command {
     /// Creates, lists and deletes the region's AWS accounts, and resets their root users.
     #[command(subcommand)]
     Account(account::Account),
+    /// Lets this region and another replicate each other's databases and copy their snapshots, or lists the peers.
+    Peer(peer::Peer),
     /// Shows or sets the instance profile of a host, whose role's credentials the host's metadata service serves.
     HostProfile(host_profile::HostProfile),
     /// Manages the base image of EC2 instances.
@@ -141,6 +144,7 @@ fn run(Cli { args, command }: Cli) -> Result<ExitCode> {
         Command::Chaos(command) => command.run(&args)?,
         Command::Node(command) => command.run(&args)?,
         Command::Account(command) => command.run(&args)?,
+        Command::Peer(command) => command.run(&args)?,
         Command::HostProfile(command) => command.run(&args)?,
         Command::Image(command) => command.run(args.docker)?,
         Command::Shell(command) => return Ok(command.run(&args)),

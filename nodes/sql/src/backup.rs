@@ -4,6 +4,7 @@ use crate::archiver::{Archiver, number};
 use crate::backoff::Backoff;
 use crate::ballast;
 use crate::config::Primary;
+use crate::credentials;
 use crate::error::SqlError;
 use crate::pieces::read_piece;
 use crate::restore::Job;
@@ -159,7 +160,7 @@ impl Archiver {
         let key = self.storage.key.clone();
         Job { host, programs: &self.programs, files, log: server_log, record: &record, restore, key }.run().await?;
         let (mut tar, visible_dir) = self.programs.command(files, "/bin/tar");
-        tar.args(["-c", "-f", "-", "-C", &visible_dir, "."]);
+        tar.args(["-c", "-f", "-", &format!("--exclude=./{}/*", credentials::FOLDER), "-C", &visible_dir, "."]);
         let (pieces, count, bytes) = self.store_output(backup, "tar", tar).await?;
         Ok(CompleteBackup { pieces, count, bytes, wal_start: base.wal_start.clone(), completed_unix_ms })
     }
@@ -176,7 +177,13 @@ impl Archiver {
         let wal_start = rows.into_iter().flatten().flatten().next().ok_or(SqlError::UnexpectedResponse("a row"))?;
 
         let (mut command, visible_dir) = self.programs.command(&self.files, "pg_basebackup");
-        let own = Primary { address: self.host.address, port: self.port, name: "backup".to_owned(), is_standby: false };
+        let own = Primary {
+            address: self.host.address,
+            port: self.port,
+            name: "backup".to_owned(),
+            is_standby: false,
+            external: None,
+        };
         command.args([
             "-D",
             "-",

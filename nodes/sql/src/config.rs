@@ -1,9 +1,11 @@
 //! The configuration files that a sql-node writes for a server: settings and client authentication.
 
+use crate::credentials::{FOLDER, SOURCE_CA, SOURCE_PASSWORD};
 use crate::iam_auth::PORT;
 use crate::restore::WAL_FOLDER;
 use crate::session::SUPERUSER;
 use breakwater_handover::Preload;
+use breakwater_sql_contract::{ExternalSource, REPLICATION_ROLES, replication_role};
 use breakwater_supervisor::Programs;
 use std::fs;
 use std::io;
@@ -14,9 +16,9 @@ use std::path::Path;
 const COMMON: &str = "\
 unix_socket_directories = 'pg_stat_tmp'
 ssl = on
-ssl_cert_file = 'server.crt'
-ssl_key_file = 'server.key'
-ssl_ca_file = 'ca.crt'
+ssl_cert_file = 'pg_stat_tmp/server.crt'
+ssl_key_file = 'pg_stat_tmp/server.key'
+ssl_ca_file = 'pg_stat_tmp/ca.crt'
 password_encryption = 'scram-sha-256'
 shared_buffers = '32MB'
 max_connections = 100
@@ -63,6 +65,8 @@ pub struct ServerConfig {
     /// The database's id, if IAM authentication is enabled.
     pub tokens: Option<String>,
     pub is_encrypted: bool,
+    /// The numbers of the roles with which replicas in other accounts and regions may connect.
+    pub replication_roles: Vec<u8>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,6 +84,8 @@ pub struct Primary {
     /// Only a standby's connection times out within seconds, for failovers. On a busy host that would abort other
     /// streams.
     pub is_standby: bool,
+    /// The login at a source in another account or region. Without it the replica uses its host's certificate.
+    pub external: Option<ExternalSource>,
 }
 
 /// Quotes a value. Control characters are replaced, because a line break ends a value even inside quotes.
@@ -102,17 +108,35 @@ impl Primary {
                 "connect_timeout=20 options=-cwal_sender_timeout=60s keepalives_idle=20 keepalives_interval=10 keepalives_count=4"
             }
         };
-        format!(
-            "host={} port={} user={SUPERUSER} application_name={} {timeouts} sslmode=verify-ca sslrootcert={visible_dir}/ca.crt \
-             sslcert={visible_dir}/server.crt sslkey={visible_dir}/server.key",
-            self.address, self.port, self.name
-        )
+        let dir = format!("{visible_dir}/{FOLDER}");
+        let login = match &self.external {
+            None => {
+                format!("user={SUPERUSER} sslrootcert={dir}/ca.crt sslcert={dir}/server.crt sslkey={dir}/server.key")
+            }
+            // A certificate file that doesn't exist keeps libpq from using the one in the user's home folder.
+            Some(source) => format!(
+                "user={} passfile={dir}/{SOURCE_PASSWORD} channel_binding=require sslrootcert={dir}/{SOURCE_CA} \
+                 sslcert={dir}/none",
+                replication_role(source.role.unwrap_or_default())
+            ),
+        };
+        let Primary { address, port, name, .. } = self;
+        format!("host={address} port={port} application_name={name} {timeouts} sslmode=verify-ca {login}")
     }
 }
 
 impl ServerConfig {
     fn is_on(&self, name: &str) -> Option<bool> {
         self.settings.iter().find(|(setting, _)| setting == name).map(|(_, value)| value == "1")
+    }
+
+    /// The rules for replication roles, which never get an SQL session. Copies of a database contain its roles, so a
+    /// role can replicate only where the record lists it.
+    fn external_replicas(&self) -> String {
+        let all: Vec<String> = (0..REPLICATION_ROLES).map(replication_role).collect();
+        let allow = |role: &u8| format!("hostssl replication {} all scram-sha-256\n", replication_role(*role));
+        let allowed: String = self.replication_roles.iter().map(allow).collect();
+        format!("{allowed}host all {} all reject\n", all.join(","))
     }
 
     /// The rules for clients, which log in with a password. IAM tokens are sent in clear text, so they require TLS.
@@ -148,8 +172,14 @@ impl ServerConfig {
         let standby = self.standby.as_ref().map(|name| format!("\"{name}\""));
         set("synchronous_standby_names", &standby.unwrap_or_default());
         if let Some(primary) = &self.primary {
-            set("primary_conninfo", &primary.conninfo(visible_dir));
-            if !primary.is_standby {
+            if primary.external.as_ref().is_none_or(|source| source.role.is_some()) {
+                set("primary_conninfo", &primary.conninfo(visible_dir));
+            }
+            if primary.external.is_some() {
+                // The replica asks an idle source for a message after half of this, which bounds the lag it reports.
+                set("wal_receiver_timeout", "10s");
+                set("wal_retrieve_retry_interval", "1s");
+            } else if !primary.is_standby {
                 set("wal_receiver_timeout", "20s");
             }
         }
@@ -191,7 +221,11 @@ pub fn configure(programs: &Programs, folder: &Path, config: &ServerConfig) -> i
     programs.write(folder, "postgresql.conf", config.text(&visible_dir).as_bytes())?;
     // A copy contains its source's version of this file.
     programs.write(folder, "postgresql.auto.conf", b"")?;
-    programs.write(folder, "pg_hba.conf", format!("{ACCESS}{}", config.clients()).as_bytes())?;
+    programs.write(
+        folder,
+        "pg_hba.conf",
+        format!("{ACCESS}{}{}", config.external_replicas(), config.clients()).as_bytes(),
+    )?;
     let me = user_name()?;
     let names =
         format!("supervisor root {SUPERUSER}\nsupervisor \"{me}\" {SUPERUSER}\nnodes /^sql-node-.*$ {SUPERUSER}\n");
@@ -224,6 +258,7 @@ mod tests {
             settings,
             tokens: None,
             is_encrypted: false,
+            replication_roles: Vec::new(),
         };
         let text = config.text("/x");
         assert!(text.contains("synchronous_standby_names = '\"g1_b\"'\n"));

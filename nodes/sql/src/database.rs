@@ -9,6 +9,7 @@
 
 mod copying;
 mod encryption;
+mod external;
 mod primary;
 mod replica;
 mod roles;
@@ -29,6 +30,7 @@ use crate::storage::Storage;
 use breakwater_sql_contract::{DatabaseRecord, Report, StorageKey};
 use breakwater_supervisor::{Programs, Retry};
 use breakwater_types::NodeName;
+use external::ReplicationRoles;
 use replica::REPLICA_LIMITS;
 use serde::{Deserialize, Serialize};
 use std::fs;
@@ -128,6 +130,7 @@ struct Database {
     replayed: Option<u64>,
     /// For a replica that accepts no queries, the segment that it is replaying, and since when.
     stall: Option<(Option<String>, Instant)>,
+    replication_roles: ReplicationRoles,
 }
 
 /// Reconciles a database until it is deleted or this node stops.
@@ -170,6 +173,7 @@ pub async fn supervise(host: Arc<Host>, id: &str, mut stopping: watch::Receiver<
         receiver: None,
         replayed: None,
         stall: None,
+        replication_roles: ReplicationRoles::default(),
         host,
     };
     database.remove_staging();
@@ -273,6 +277,7 @@ impl Database {
             // Another host is the primary or about to be, so this server is fenced immediately.
             self.kill().await;
             self.verifier.clear();
+            self.replication_roles = ReplicationRoles::default();
             self.save_state(State {
                 is_primary: false,
                 may_have_diverged: true,
@@ -447,7 +452,18 @@ impl Database {
         }
         let tokens = record.iam_auth_enabled.then(|| record.id.clone());
         let is_encrypted = record.encryption.is_some();
-        ServerConfig { address, port, standby, primary, recovery: None, settings, tokens, is_encrypted }
+        let replication_roles = self.replication_roles.applied.iter().map(|replica| replica.role).collect();
+        ServerConfig {
+            address,
+            port,
+            standby,
+            primary,
+            recovery: None,
+            settings,
+            tokens,
+            is_encrypted,
+            replication_roles,
+        }
     }
 
     /// Updates the record by compare-and-set. Returns false if it was modified concurrently.

@@ -1,6 +1,7 @@
 //! The servers' metrics, for CloudWatch and, under the same names, for Prometheus.
 
 use crate::error::SqlError;
+use crate::external_lag::ExternalLags;
 use crate::node::Host;
 use crate::session::Session;
 use breakwater_metrics::{MetricName, Minute, Unit};
@@ -114,12 +115,16 @@ impl Collector for ServerMetrics {
     }
 }
 
-async fn measure(host: &Host, record: &DatabaseRecord) -> Result<Vec<f64>, SqlError> {
+async fn measure(host: &Host, record: &DatabaseRecord, lags: &mut ExternalLags) -> Result<Vec<f64>, SqlError> {
     let session = Session::open(&host.storage(&record.id)?.files(), record.port(), "postgres").await?;
     let all: Vec<&str> = METRICS.iter().map(|(.., sql)| *sql).collect();
     let rows = session.query(&format!("SELECT {}", all.join(", ")), QUERY_TIMEOUT).await?;
     let row = rows.into_iter().next().ok_or(SqlError::UnexpectedResponse("a row"))?;
-    Ok(row.iter().map(|value| value.as_ref().and_then(|value| value.parse().ok()).unwrap_or_default()).collect())
+    let lag = lags.measure(host, record).await?;
+    let values = METRICS.iter().zip(&row).map(|((name, ..), value)| {
+        lag.filter(|_| *name == "ReplicaLag").or_else(|| value.as_ref()?.parse().ok()).unwrap_or_default()
+    });
+    Ok(values.collect())
 }
 
 /// Reports a server to CloudWatch: its own values, and what its processes use of the host.
@@ -156,6 +161,7 @@ fn report(host: &Host, minute: &Minute, record: &DatabaseRecord, values: &[f64])
 
 /// Periodically samples the servers that are running on this host.
 pub async fn run(host: Arc<Host>, minute: Arc<Minute>) {
+    let mut lags = ExternalLags::default();
     loop {
         tokio::time::sleep(SAMPLE_INTERVAL).await;
         let running: Vec<String> =
@@ -166,7 +172,7 @@ pub async fn run(host: Arc<Host>, minute: Arc<Minute>) {
                 continue;
             }
             // A server that doesn't respond has no values.
-            if let Ok(values) = measure(&host, &record).await {
+            if let Ok(values) = measure(&host, &record, &mut lags).await {
                 report(&host, &minute, &record, &values);
                 let name = owner(&record.owner).map(|(_, name)| name.to_owned());
                 all.insert(name.unwrap_or_default(), values);

@@ -2,6 +2,7 @@
 
 use crate::ballast;
 use crate::config::{Recovery, ServerConfig, configure};
+use crate::credentials;
 use crate::diagnosis::{RunLog, fatal_error};
 use crate::error::SqlError;
 use crate::node::Host;
@@ -146,9 +147,10 @@ impl Job<'_> {
                 // The user's settings could keep the server from starting, and can be corrected only after the restore.
                 settings: Vec::new(),
                 tokens: None,
+                replication_roles: Vec::new(),
                 is_encrypted: record.encryption.is_some(),
             };
-            self.programs.install_certificate(self.files, &host.identity)?;
+            credentials::install(self.programs, self.files, &host.identity, None)?;
             configure(self.programs, self.files, &config)?;
             let log = RunLog::begin(self.log);
             let mut server = Server::start(self.programs, self.files, None, self.log)?;

@@ -53,6 +53,8 @@ pub struct BackupRecord {
     /// The id of the backup that a control node copies into this one, to change its key. Such a copy has no `database`.
     /// Set from format 8 on.
     pub copy_of: Option<String>,
+    /// The ARN of the snapshot in another region whose backup is `copy_of`. Set from format 8 on.
+    pub peer_snapshot: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,6 +5,7 @@
 
 mod archive;
 mod encryption;
+mod external;
 mod fault;
 
 pub use archive::{
@@ -12,6 +13,9 @@ pub use archive::{
     CompleteBackup, NAMES_MAX, PIECE_BYTES_MAX, archive_key, backup_key, backup_pieces, log_pieces,
 };
 pub use encryption::{Encryption, KeyState, StorageKey};
+pub use external::{
+    ExternalReplica, ExternalSource, REPLICATION_ROLE_PREFIX, REPLICATION_ROLES, Secret, replication_role,
+};
 pub use fault::{Fault, FaultKind, INCOMPATIBLE_PARAMETERS};
 
 use breakwater_failover::Group;
@@ -84,6 +88,10 @@ pub struct DatabaseRecord {
     pub key_state: KeyState,
     /// The data key of the backup and WAL in `restore`, wrapped with the database's own.
     pub restore_key: Option<Vec<u8>>,
+    /// Set, along with `source`, for a read replica of another account's or region's database. From format 8 on.
+    pub external_source: Option<ExternalSource>,
+    /// Its read replicas in other accounts and regions. Set from format 8 on.
+    pub external_replicas: Vec<ExternalReplica>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

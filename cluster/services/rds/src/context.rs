@@ -2,12 +2,13 @@
 
 use crate::hosts::Hosts;
 use crate::prelude::*;
+use breakwater_aws::Authorizer;
 use breakwater_blobs::Blobs;
 use breakwater_meta::MetaClient;
 use breakwater_resources::vpcs::Vpcs;
 use breakwater_resources::{Api, Location};
 use breakwater_service_keys::ServiceKeys;
-use breakwater_types::{Formats, SharedClock};
+use breakwater_types::{Formats, Region, SharedClock};
 use futures::future::BoxFuture;
 
 pub struct Context {
@@ -24,6 +25,8 @@ pub struct Context {
     pub keys: ServiceKeys,
     pub formats: Arc<Formats>,
     pub vpcs: Arc<Vpcs>,
+    pub region: Region,
+    pub authorizer: Arc<dyn Authorizer>,
 }
 
 impl ServiceContext for Context {
@@ -41,6 +44,8 @@ impl ServiceContext for Context {
         kind: ResourceKind,
         name: &'c str,
     ) -> BoxFuture<'c, Result<Location, AwsError>> {
+        // Describing a snapshot that another account shares takes the permission to list snapshots.
+        let name = if kind == SNAPSHOT && crate::arns::foreign(call, kind, name).is_some() { "*" } else { name };
         let location = match name.starts_with("arn:") && !name.starts_with(&call.scope.arn("rds", "")) {
             true => Err((kind.not_found)(name)),
             false => Ok(Location { key: kind.key(&call.scope, name), arn: kind.arn(&call.scope, name) }),

@@ -36,7 +36,7 @@ fn storage_key(key: &DataKey) -> Result<StorageKey, AwsError> {
 }
 
 /// Translates KMS's refusal. An unreachable KMS remains a server error, which clients retry.
-fn not_accessible(name: &str, error: AwsError) -> AwsError {
+pub fn not_accessible(name: &str, error: AwsError) -> AwsError {
     if error.status >= 500 {
         return error;
     }
@@ -137,9 +137,13 @@ impl Context {
             let unwrapped = self.unwrap_key(Actor::Caller(call), source, call.deadline).await;
             unwrapped.map_err(|error| not_accessible(&source.key_arn, error))?;
         }
+        let is_shared = source.is_some_and(|source| source.account != call.scope.account);
+        if is_shared && requested.is_none() {
+            return Err(invalid_combination("KmsKeyId is required to copy an encrypted snapshot of another account."));
+        }
         let Some(name) = requested else { return Ok(None) };
         let key = self.kms_key(call, Some(name)).await?;
-        if source.is_some_and(|source| source.key_arn == key.arn) {
+        if !is_shared && source.is_some_and(|source| source.key_arn == key.arn) {
             return Ok(None);
         }
         Ok(Some(self.generate_key(call, Actor::Caller(call), &key, database).await?.1))

@@ -3,6 +3,7 @@
 //! Where RDS has the same event, the first sentence is RDS's.
 
 use crate::health;
+use crate::instances::external_replica;
 use crate::prelude::*;
 use crate::subscriptions::{INSTANCES, notification_ops};
 use breakwater_resources::{EventRecord, Period, TaskError, event};
@@ -85,7 +86,8 @@ pub fn between(before: &DatabaseRecord, now: &DatabaseRecord, promoting_ms: Opti
     }
     events.extend(key_event(before.key_state, now));
     let kind = |record: &DatabaseRecord| record.fault.as_ref().map(|fault| fault.kind);
-    if kind(before) != kind(now) && !now.is_halted() {
+    events.extend(external_replica::events(before, now));
+    if kind(before) != kind(now) && !now.is_halted() && external_replica::termination(now).is_none() {
         events.extend(now.fault.as_ref().map(health::event).or_else(|| health::recovery_event(kind(before)?)));
     }
     if before.failover_requested && !now.failover_requested && !is_new_generation && now.restarts > before.restarts {

@@ -2,6 +2,7 @@
 
 use crate::context::Context;
 use crate::events::Event;
+use crate::instances::external_replica::termination;
 use crate::instances::{is_creating, owner_of};
 use breakwater_meta::records::from_stored;
 use breakwater_sql_contract::{DatabaseRecord, Fault, FaultKind, INCOMPATIBLE_PARAMETERS, PREFIX, Report};
@@ -66,7 +67,7 @@ pub fn observe<'r>(record: &DatabaseRecord, server: impl Fn(&NodeName) -> Server
             (None, true) => record.fault.clone().filter(|fault| fault.kind == FaultKind::Down),
         };
     };
-    if record.source.is_some() && report.timeline.is_none() && !is_creating(record) {
+    if record.source.is_some() && report.timeline.is_none() && !is_creating(record) && termination(record).is_none() {
         let reason = primary.problem(node).unwrap_or_else(|| "it receives nothing from its source".to_owned());
         return fault(FaultKind::NotReplicating, reason);
     }
@@ -169,6 +170,11 @@ pub fn status_infos(record: &DatabaseRecord) -> Vec<Value> {
     let error =
         |kind: &str, text: String| json!({"StatusType": kind, "Normal": false, "Status": "error", "Message": text});
     let is_replica = record.source.is_some();
+    if let Some(text) = termination(record) {
+        return vec![
+            json!({"StatusType": "read replication", "Normal": false, "Status": "terminated", "Message": text}),
+        ];
+    }
     match &record.fault {
         _ if record.is_halted() || record.is_deleted => vec![],
         Some(fault) if is_replica => vec![error("read replication", event(fault).1)],

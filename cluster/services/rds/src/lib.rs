@@ -7,6 +7,7 @@
 
 mod api;
 mod archive;
+mod arns;
 mod context;
 mod credentials;
 mod encryption;
@@ -20,6 +21,7 @@ mod listing;
 mod logs;
 mod parameter_groups;
 mod passwords;
+mod peers;
 mod prelude;
 mod snapshots;
 mod start;
@@ -31,6 +33,7 @@ mod validation;
 
 pub use context::Context;
 pub use health::degraded;
+pub use peers::serve_admin;
 pub use start::start;
 
 use api::invalid_combination;
@@ -75,7 +78,7 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<parameter_groups::DescribeDBParameterGroups>().ignores(FILTERS),
     resource_entry::<parameters::DescribeDBParameters>(),
     resource_entry::<snapshots::DescribeDBSnapshotAttributes>(),
-    resource_entry::<snapshots::DescribeDBSnapshots>().ignores(&["IncludePublic", "IncludeShared"]),
+    resource_entry::<snapshots::DescribeDBSnapshots>(),
     resource_entry::<subnet_groups::DescribeDBSubnetGroups>().ignores(FILTERS),
     resource_entry::<parameters::DescribeEngineDefaultParameters>(),
     resource_entry::<subscriptions::DescribeEventCategories>().ignores(FILTERS),
@@ -86,6 +89,7 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<ListTags<Context>>().ignores(FILTERS),
     resource_entry::<modify::ModifyDBInstance>().refuses(modify::REFUSED, invalid_combination).ignores(modify::IGNORED),
     resource_entry::<parameters::ModifyDBParameterGroup>(),
+    resource_entry::<snapshots::sharing::ModifyDBSnapshotAttribute>(),
     resource_entry::<subnet_groups::ModifyDBSubnetGroup>(),
     resource_entry::<subscriptions::ModifyEventSubscription>(),
     resource_entry::<replicas::PromoteReadReplica>().ignores(&["TagSpecifications"]),

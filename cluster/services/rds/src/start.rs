@@ -3,7 +3,8 @@
 use crate::archive::NodeHandler;
 use crate::credentials::Credentials;
 use crate::hosts::Hosts;
-use crate::tasks::{CopyBackups, ExpireBackups, Failover, KeyAccess, Orphans, ScheduleBackups};
+use crate::peers::route::{self, PeerRoute};
+use crate::tasks::{CopyBackups, ExpireBackups, ExternalReplication, Failover, KeyAccess, Orphans, ScheduleBackups};
 use crate::tokens::TokenVerifier;
 use crate::{Context, SERVICE};
 use breakwater_resources::Platform;
@@ -44,6 +45,8 @@ pub fn start(
         keys: ServiceKeys::new(platform, keys, "rds.amazonaws.com"),
         formats: platform.formats.clone(),
         vpcs: platform.vpcs.clone(),
+        region: platform.region.clone(),
+        authorizer: platform.authorizer.clone(),
     });
     let handler = Arc::new(NodeHandler { ctx: context.clone(), tokens });
     context.secrets.databases.get_or_init(|| Arc::new(Credentials(context.clone())));
@@ -54,6 +57,8 @@ pub fn start(
     platform.tasks.spawn(ScheduleBackups { ctx: context.clone(), backups: backups.clone() });
     platform.tasks.spawn(CopyBackups { ctx: context.clone(), backups });
     platform.tasks.spawn(ExpireBackups(context.clone()));
+    platform.tasks.spawn(ExternalReplication(context.clone()));
+    platform.route(route::PATH, Arc::new(PeerRoute(context.clone())));
     platform.vpcs.sources.lock().push(context.clone());
     platform.mount(&SERVICE, &context);
     (context, handler)

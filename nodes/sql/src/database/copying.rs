@@ -3,6 +3,7 @@
 use super::{CHECKPOINT_TIMEOUT, Database, POLL_INTERVAL, SLOW_OPERATION_TIMEOUT, State, is_assigned_to};
 use crate::ballast;
 use crate::config::Primary;
+use crate::credentials;
 use crate::error::SqlError;
 use crate::node::Host;
 use crate::server::clean_up_stale_server;
@@ -57,8 +58,12 @@ impl Database {
             self.require_room()?;
         }
         // The checkpoint also proves that the source is running, before this host discards any files.
-        let request = NodeRequest::Checkpoint { id: source.id.clone() };
-        self.host.region.call(&source.group.primary, &request, CHECKPOINT_TIMEOUT).await?;
+        if record.external_source.is_some() {
+            self.source_report(record, source).await?;
+        } else {
+            let request = NodeRequest::Checkpoint { id: source.id.clone() };
+            self.host.region.call(&source.group.primary, &request, CHECKPOINT_TIMEOUT).await?;
+        }
         if self.full_since.is_some() {
             self.make_room(record).await?;
         }
@@ -117,13 +122,20 @@ impl Database {
     /// connects. By then a busy source would have removed the next segments, and every later copy would fail in the
     /// same way. The slot is dropped when `psql` exits, and `psql` exits with this node.
     fn hold_wal(&mut self, programs: &Programs, primary: &Primary) {
-        let slot =
-            format!("SELECT pg_create_physical_replication_slot('copy_{:016x}', true, true)", rand::random::<u64>());
+        let name = format!("copy_{:016x}", rand::random::<u64>());
         let (mut psql, visible_dir) = programs.command(&self.files, "psql");
-        let server = format!("{} dbname=postgres", primary.for_copy().conninfo(&visible_dir));
-        psql.args(["-X", "-d", &server, "-c", "SET idle_session_timeout = 0", "-c", &slot, "-f", "-"]);
+        let server = primary.for_copy().conninfo(&visible_dir);
+        if primary.external.is_some() {
+            let slot = format!("CREATE_REPLICATION_SLOT {name} TEMPORARY PHYSICAL RESERVE_WAL");
+            psql.args(["-Xw", "-d", &format!("{server} replication=true"), "-c", &slot, "-f", "-"]);
+        } else {
+            let slot = format!("SELECT pg_create_physical_replication_slot('{name}', true, true)");
+            let server = format!("{server} dbname=postgres");
+            psql.args(["-X", "-d", &server, "-c", "SET idle_session_timeout = 0", "-c", &slot, "-f", "-"]);
+        }
         psql.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true).current_dir("/");
-        match programs.install_certificate(&self.files, &self.host.identity).and_then(|_| psql.spawn()) {
+        let installed = credentials::install(programs, &self.files, &self.host.identity, primary.external.as_ref());
+        match installed.and_then(|_| psql.spawn()) {
             Ok(child) => self.wal_hold = Some(child),
             Err(error) => {
                 tracing::warn!(database = self.id, %error, "failed to retain the source's WAL for a new copy")
@@ -153,7 +165,8 @@ impl Database {
             (now.group.generation == before.group.generation && !now.is_halted()).then_some(now)
         };
         let superseded = async {
-            while current(source).is_some() && current(record).is_some_and(|now| is_assigned_to(&now, &region.me)) {
+            let has_source = || record.external_source.is_some() || current(source).is_some();
+            while has_source() && current(record).is_some_and(|now| is_assigned_to(&now, &region.me)) {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
@@ -191,7 +204,7 @@ impl Database {
         if self.state.can_rewind {
             // An interrupted rewind leaves unusable files.
             self.save_state(State { can_rewind: false, ..self.state.clone() })?;
-            programs.install_certificate(&self.files, &self.host.identity)?;
+            credentials::install(programs, &self.files, &self.host.identity, None)?;
             let server = |visible_dir: &str| format!("{} dbname=postgres", primary.for_copy().conninfo(visible_dir));
             let arguments = |visible_dir: &str| {
                 vec!["-D".to_owned(), visible_dir.to_owned(), "--source-server".to_owned(), server(visible_dir)]
@@ -244,9 +257,9 @@ impl Database {
             fs::set_permissions(&path, fs::Permissions::from_mode(0o700))?;
             programs.chown(&path)?;
         }
-        programs.install_certificate(&staging, &self.host.identity)?;
+        credentials::install(programs, &staging, &self.host.identity, primary.external.as_ref())?;
         let arguments = |visible_dir: &str| {
-            let fixed = ["-X", "stream", "-c", "fast", "-D"].map(str::to_owned);
+            let fixed = ["-w", "-X", "stream", "-c", "fast", "-D"].map(str::to_owned);
             let target = [format!("{visible_dir}/{DATA}"), "-d".to_owned(), primary.for_copy().conninfo(visible_dir)];
             fixed.into_iter().chain(target).collect()
         };

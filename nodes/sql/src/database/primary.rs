@@ -91,6 +91,7 @@ impl Database {
             self.ensure_master_user(record).await?;
             self.verifier.clone_from(&record.master.verifier);
         }
+        self.update_replication_roles(record).await;
         if self.archiver.is_none() {
             let (host, files, programs) = (self.host.clone(), self.files.clone(), programs.clone());
             let (id, storage) = (self.id.clone(), self.storage.clone());
@@ -199,6 +200,7 @@ impl Database {
                 port: record.port(),
                 name: "nobody".to_owned(),
                 is_standby: true,
+                external: None,
             };
             self.ensure_running(programs, self.replica_settings(record, placeholder, self.state.limits)).await?;
         }

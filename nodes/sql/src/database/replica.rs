@@ -1,6 +1,6 @@
 //! Reconciles a replica, which is the standby or a read replica.
 
-use super::{Database, FAILURES_MAX, QUERY_TIMEOUT, State, replica_name};
+use super::{Database, FAILURES_MAX, QUERY_TIMEOUT, State, external, replica_name};
 use crate::backoff::Backoff;
 use crate::config::{Primary, ServerConfig};
 use crate::diagnosis::is_wal_removed;
@@ -9,7 +9,6 @@ use crate::session::position;
 use crate::wal::{SEGMENT_BYTES, branch_point, names, pending_timeline};
 use breakwater_sql_contract::{DatabaseRecord, Role};
 use breakwater_supervisor::Programs;
-use breakwater_types::NodeName;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -42,7 +41,10 @@ fn highest(one: [u32; REPLICA_LIMITS.len()], other: [u32; REPLICA_LIMITS.len()])
 
 impl Database {
     /// Returns the server to replicate from: the primary of this database, or of its source if it is a read replica.
-    fn primary(&self, record: &DatabaseRecord) -> Result<Option<(NodeName, DatabaseRecord, Primary)>, SqlError> {
+    fn primary(&self, record: &DatabaseRecord) -> Result<Option<(DatabaseRecord, Primary)>, SqlError> {
+        if let Some(source) = &record.external_source {
+            return Ok(Some((external::source_record(record, source), external::primary(record, source))));
+        }
         let source = match &record.source {
             Some(id) => self.host.region.databases.get(id)?.map(|(_, source)| source),
             None => Some(record.clone()),
@@ -55,8 +57,9 @@ impl Database {
         let generation = source.group.generation;
         let own = if record.source.is_some() { format!("{}_", record.id) } else { String::new() };
         let name = format!("{own}{}", replica_name(generation, &self.host.region.me));
-        let primary = Primary { address, port: source.port(), name, is_standby: record.source.is_none() };
-        Ok(Some((node, source, primary)))
+        let primary =
+            Primary { address, port: source.port(), name, is_standby: record.source.is_none(), external: None };
+        Ok(Some((source, primary)))
     }
 
     pub(super) async fn reconcile_replica(
@@ -65,7 +68,7 @@ impl Database {
         revision: u64,
         record: &DatabaseRecord,
     ) -> Result<(), SqlError> {
-        let Some((node, source, primary)) = self.primary(record)? else { return self.poll_replication().await };
+        let Some((source, primary)) = self.primary(record)? else { return self.poll_replication().await };
         let generation = source.group.generation;
         let needs_copy = self.state.generation == 0 || self.state.may_have_diverged;
         if needs_copy && !self.seed(programs, record, (&source, &primary)).await? {
@@ -97,7 +100,7 @@ impl Database {
         if let Some(idle_since) =
             self.idle_since.filter(|idle_since| idle_since.elapsed() > IDLE_TIMEOUT / 4 && self.full_since.is_none())
         {
-            let report = self.host.region.report_of(&node, &source.id).await;
+            let report = self.source_report(record, &source).await;
             let timeline = report.as_ref().ok().and_then(|report| report.timeline);
             if !report.is_ok_and(|report| report.is_running) || self.previous_timeline.is_some() && timeline.is_none() {
                 // The replica is idle because the primary is down.
@@ -117,7 +120,7 @@ impl Database {
         if record.source.is_none() {
             return Ok(());
         }
-        if self.full_since.is_none() && self.has_diverged(&node, &source.id).await? {
+        if self.full_since.is_none() && self.has_diverged(record, &source).await? {
             return self.reseed(programs, record, (&source, &primary), "has diverged from its source").await;
         }
         if record.restarted != record.restarts {
@@ -186,7 +189,7 @@ impl Database {
         };
         let Some(reason) = reason else { return Err(error) };
         // The files are retained while the source is unavailable for a new copy.
-        match self.host.region.report_of(&source.group.primary, &source.id).await {
+        match self.source_report(record, source).await {
             Ok(report) if report.is_running => self.discard(record, reason).await,
             _ => Err(error),
         }
@@ -194,7 +197,7 @@ impl Database {
 
     /// Whether the replica has replayed more of a previous primary's WAL than its source has. PostgreSQL then keeps
     /// serving that state, and never switches to the source's timeline.
-    async fn has_diverged(&mut self, node: &NodeName, source: &str) -> Result<bool, SqlError> {
+    async fn has_diverged(&mut self, record: &DatabaseRecord, source: &DatabaseRecord) -> Result<bool, SqlError> {
         let folder = self.files.join("pg_wal");
         let Some((own, timeline)) = pending_timeline(&names(&folder)?) else { return Ok(false) };
         let replayed = position(&self.query_value("SELECT pg_last_wal_replay_lsn()", QUERY_TIMEOUT).await?);
@@ -204,7 +207,7 @@ impl Database {
             return Ok(false);
         }
         // The files are retained while the source is unavailable for a new copy.
-        let report = self.host.region.report_of(node, source).await;
+        let report = self.source_report(record, source).await;
         Ok(report.is_ok_and(|report| report.is_running && report.timeline == Some(timeline)))
     }
 

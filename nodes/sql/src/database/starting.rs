@@ -2,6 +2,7 @@
 
 use super::{Database, POLL_INTERVAL, QUERY_TIMEOUT};
 use crate::config::{ServerConfig, configure};
+use crate::credentials;
 use crate::diagnosis::{RunLog, fatal_error, is_parameter_error, is_wal_removed};
 use crate::error::SqlError;
 use crate::server::{Server, clean_up_stale_server};
@@ -16,7 +17,8 @@ impl Database {
     /// Starts the server, or reloads its configuration if that has changed.
     pub(super) async fn ensure_running(&mut self, programs: &Programs, config: ServerConfig) -> Result<(), SqlError> {
         let failed = |e: std::io::Error| SqlError::context("failed to write the server's configuration", e);
-        let is_new = programs.install_certificate(&self.files, &self.host.identity).map_err(failed)?;
+        let source = config.primary.as_ref().and_then(|primary| primary.external.as_ref());
+        let is_new = credentials::install(programs, &self.files, &self.host.identity, source).map_err(failed)?;
         if is_new || self.config.as_ref() != Some(&config) {
             configure(programs, &self.files, &config).map_err(failed)?;
             if let Some(server) = &self.server {

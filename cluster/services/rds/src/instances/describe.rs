@@ -54,6 +54,7 @@ fn describe(
     };
     let apply_status = if instance.has_pending_parameters { "pending-reboot" } else { "in-sync" };
     let replicas = related.instances.iter().filter(|other| other.is_replica_of(&instance.name) && !other.is_deleted);
+    let external = database.iter().flat_map(|database| &database.external_replicas).map(|replica| &replica.arn);
     let groups = instance.security_groups.iter().map(|id| json!({"VpcSecurityGroupId": id, "Status": "active"}));
     let mut description = json!({
         "DBInstanceIdentifier": instance.name,
@@ -89,7 +90,7 @@ fn describe(
         "MonitoringInterval": 0,
         "CustomerOwnedIpEnabled": false,
         "NetworkType": "IPV4",
-        "ReadReplicaDBInstanceIdentifiers": replicas.map(|replica| &replica.name).collect::<Vec<_>>(),
+        "ReadReplicaDBInstanceIdentifiers": replicas.map(|replica| &replica.name).chain(external).collect::<Vec<_>>(),
         "TagList": API.describe_tags(&instance.tags),
     });
     for (member, value) in &instance.details {

@@ -6,6 +6,8 @@ pub mod create;
 pub mod delete;
 pub mod describe;
 mod details;
+pub mod external_replica;
+pub mod external_source;
 pub mod modify;
 mod options;
 pub mod power;
@@ -37,7 +39,7 @@ pub struct InstanceRecord {
     pub auto_minor_upgrade: bool,
     pub copies_tags: bool,
     pub is_public: bool,
-    /// The name of the instance that it is a read replica of.
+    /// The name of the instance that it is a read replica of, or its ARN if that is in another account or Region.
     pub source: Option<String>,
     pub tags: Tags,
     /// Its deletion has been requested.
@@ -133,6 +135,8 @@ pub fn new_database(id: &str, primary: NodeName, version: String, master: Master
         encryption: None,
         key_state: KeyState::Accessible,
         restore_key: None,
+        external_source: None,
+        external_replicas: vec![],
     }
 }
 

@@ -76,7 +76,7 @@ impl ResourceOperation for StopDBInstance {
             let (instance, mut database) = ctx.instance(call, &request.name).await?.available()?;
             let name = &instance.record.name;
             let has_replicas = ctx.instances(call).await?.iter().any(|other| other.is_replica_of(name));
-            if instance.record.source.is_some() || has_replicas {
+            if instance.record.source.is_some() || has_replicas || !database.record.external_replicas.is_empty() {
                 return Err(invalid_state(format!("Cannot stop {name}: it is a read replica, or has one.")));
             }
             database.record.is_stopped = true;

@@ -2,6 +2,7 @@
 
 use super::conditions::{BACKUP_TARGET, PUBLIC};
 use super::create::NewInstance;
+use crate::arns;
 use crate::encryption::{NewEncryption, key_name};
 use crate::hosts::major_version;
 use crate::prelude::*;
@@ -32,7 +33,7 @@ fn depth(all: &[InstanceRecord], instance: &InstanceRecord) -> usize {
 /// Stops replication and makes the replica writable.
 pub fn promote(instance: &mut InstanceRecord, database: &mut DatabaseRecord) {
     instance.source = None;
-    database.source = None;
+    (database.source, database.external_source) = (None, None);
     database.group.generation += 1;
     database.group.is_promoting = true;
     database.is_archived = instance.backup_days > 0;
@@ -42,7 +43,7 @@ pub fn multi_az_unsupported() -> AwsError {
     unsupported("MultiAZ for a read replica")
 }
 
-fn check_source(all: &[InstanceRecord], source: &InstanceRecord) -> Result<(), AwsError> {
+fn check_source(all: &[InstanceRecord], source: &InstanceRecord, external_replicas: usize) -> Result<(), AwsError> {
     let (name, is_replica) = (&source.name, source.source.is_some());
     let replicas_max = if is_replica { CASCADED_REPLICAS_MAX } else { REPLICAS_MAX };
     Err(invalid_state(if source.backup_days == 0 && !is_replica {
@@ -50,7 +51,7 @@ fn check_source(all: &[InstanceRecord], source: &InstanceRecord) -> Result<(), A
             "Automated backups are not enabled for this database instance. To enable automated backups, use \
              ModifyDBInstance to set the backup retention period of {name} to a non-zero value."
         )
-    } else if all.iter().filter(|other| other.is_replica_of(name)).count() >= replicas_max {
+    } else if all.iter().filter(|other| other.is_replica_of(name)).count() + external_replicas >= replicas_max {
         format!("The DB instance {name} already has {replicas_max} read replicas.")
     } else if depth(all, source) >= CASCADE_DEPTH_MAX {
         format!("The DB instance {name} can't have read replicas: cascades are limited to {CASCADE_DEPTH_MAX} levels.")
@@ -101,7 +102,9 @@ impl ResourceOperation for CreateDBInstanceReadReplica {
     const CONDITION_KEYS: &'static [&'static str] = &[BACKUP_TARGET, PUBLIC];
 
     fn resources(request: &CreateRequest) -> Targets<'_> {
-        Ok(request.new.options.with_groups(&[(INSTANCE, &request.name), (INSTANCE, &request.source)]))
+        let mut resources = vec![(INSTANCE, request.name.as_str())];
+        resources.extend(arns::unless_arn(INSTANCE, &request.source));
+        Ok(request.new.options.with_groups(&resources))
     }
 
     fn conditions(request: &CreateRequest, keys: &mut ConditionKeys) {
@@ -109,6 +112,9 @@ impl ResourceOperation for CreateDBInstanceReadReplica {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
+        let source = ("rds:CreateDBInstanceReadReplica", request.source.as_str());
+        let conditions = |keys: &mut ConditionKeys| Self::conditions(&request, keys);
+        ctx.authorize_source::<InstanceRecord>(call, source, &request.new.tags, &conditions).await?;
         let options = &request.new.options;
         let name = validation::name("DBInstanceIdentifier", &request.name)?;
         options.check_copy()?;
@@ -116,9 +122,13 @@ impl ResourceOperation for CreateDBInstanceReadReplica {
             return Err(multi_az_unsupported());
         }
         ctx.check_absent::<InstanceRecord>(call, &name).await?;
+        if let Some(source) = arns::foreign(call, INSTANCE, &request.source) {
+            let kms_key = key_name(request.kms_key_id.as_ref());
+            return ctx.create_external_replica(call, (&name, &request.new), source, kms_key).await;
+        }
         let (source, source_database) = ctx.instance(call, &request.source).await?.available()?;
         let (source, source_database) = (source.record, source_database.record);
-        check_source(&ctx.instances(call).await?, &source)?;
+        check_source(&ctx.instances(call).await?, &source, source_database.external_replicas.len())?;
         let encryption = request.encryption(ctx, call, &source).await?;
         let mut instance = InstanceRecord {
             class: source.class,

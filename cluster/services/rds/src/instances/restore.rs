@@ -2,6 +2,7 @@
 
 use super::conditions::{BACKUP_TARGET, PUBLIC};
 use super::create::NewInstance;
+use crate::arns;
 use crate::encryption::NewEncryption;
 use crate::hosts::major_version;
 use crate::prelude::*;
@@ -69,11 +70,12 @@ impl ResourceOperation for RestoreDBInstanceFromDBSnapshot {
     operation!(RestoreDBInstanceFromDBSnapshot, FromSnapshotRequest, Access::Write, SNAPSHOT);
     const OTHER_KINDS: &'static [ResourceKind] = &[INSTANCE, PARAMETER_GROUP, SUBNET_GROUP];
     const TAGS: RequestTags<FromSnapshotRequest> = RequestTags::Adds(|request| &request.new.tags);
-    const TAGGED_RESOURCE: usize = 1;
     const CONDITION_KEYS: &'static [&'static str] = &[BACKUP_TARGET, PUBLIC];
 
     fn resources(request: &FromSnapshotRequest) -> Targets<'_> {
-        Ok(request.new.options.with_groups(&[(SNAPSHOT, &request.snapshot), (INSTANCE, &request.name)]))
+        let mut resources = request.new.options.with_groups(&[(INSTANCE, &request.name)]);
+        resources.extend(arns::unless_arn(SNAPSHOT, &request.snapshot));
+        Ok(resources)
     }
 
     fn conditions(request: &FromSnapshotRequest, keys: &mut ConditionKeys) {
@@ -81,6 +83,9 @@ impl ResourceOperation for RestoreDBInstanceFromDBSnapshot {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: FromSnapshotRequest) -> Result<Value, AwsError> {
+        let source = ("rds:RestoreDBInstanceFromDBSnapshot", request.snapshot.as_str());
+        let conditions = |keys: &mut ConditionKeys| Self::conditions(&request, keys);
+        ctx.authorize_source::<SnapshotRecord>(call, source, &request.new.tags, &conditions).await?;
         validation::name("DBInstanceIdentifier", &request.name)?;
         request.new.options.check_copy()?;
         let (snapshot, backup) = ctx.available_snapshot(call, &request.snapshot).await?;

@@ -1,11 +1,12 @@
 //! CopyDBSnapshot. A copy with another KMS key gets a backup of its own, which a task writes.
 
 use super::{SnapshotRecord, new_backup_id};
+use crate::arns;
 use crate::encryption::key_name;
 use crate::prelude::*;
 use breakwater_sql_contract::{BackupRecord, BackupState, backup_key};
 
-/// These concern other Regions, Outposts, or option groups.
+/// These concern Outposts or option groups. A source's ARN names its Region, which trusts this one without a signed URL.
 #[rustfmt::skip]
 pub const IGNORED: &[&str] = &[
     "CopyOptionGroup", "OptionGroupName", "PreSignedUrl", "SnapshotAvailabilityZone", "SnapshotTarget", "SourceRegion",
@@ -34,11 +35,17 @@ impl ResourceOperation for CopyDBSnapshot {
     const TAGGED_RESOURCE: usize = 1;
 
     fn resources(request: &CopyRequest) -> Targets<'_> {
-        Ok(vec![(SNAPSHOT, &request.source), (SNAPSHOT, &request.target)])
+        Ok(arns::unless_arn(SNAPSHOT, &request.source).into_iter().chain([(SNAPSHOT, &*request.target)]).collect())
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CopyRequest) -> Result<Value, AwsError> {
+        let (source, tags) = (request.source.as_str(), &request.tags[..]);
+        ctx.authorize_source::<SnapshotRecord>(call, ("rds:CopyDBSnapshot", source), tags, &|_| {}).await?;
         let name = validation::name("TargetDBSnapshotIdentifier", &request.target)?;
+        if arns::parse(SNAPSHOT, source).is_some_and(|(owner, _)| owner.region != call.scope.region) {
+            let kms_key = key_name(request.kms_key_id.as_ref());
+            return ctx.request_peer_copy(call, (source, &name), kms_key, (request.copy_tags, tags)).await;
+        }
         ctx.commit(call, || async {
             let (source, mut backup) = ctx.available_snapshot(call, &request.source).await?;
             ctx.check_absent::<SnapshotRecord>(call, &name).await?;
@@ -51,6 +58,7 @@ impl ResourceOperation for CopyDBSnapshot {
                 created_unix_ms: ctx.clock.unix_ms(),
                 is_automated: false,
                 source: Some(source.name.clone()),
+                shared_with: BTreeSet::new(),
                 ..source
             };
             if !request.copy_tags {
@@ -73,6 +81,7 @@ impl ResourceOperation for CopyDBSnapshot {
                         wal_end: None,
                         encryption: Some(encryption),
                         copy_of: Some(backup.record.id.clone()),
+                        peer_snapshot: None,
                     };
                     let ops = vec![put(backup_key(&own.id), &own)?];
                     (own, ops)

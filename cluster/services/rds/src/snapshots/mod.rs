@@ -3,7 +3,10 @@
 
 mod consistency;
 pub mod copy;
+pub mod peer_copy;
+pub mod sharing;
 
+use crate::arns;
 use crate::hosts::major_version;
 use crate::listing::POLL_INTERVAL;
 use crate::prelude::*;
@@ -30,10 +33,12 @@ pub struct SnapshotRecord {
     pub database: Option<String>,
     pub parameter_group: String,
     pub tags: Tags,
-    /// The name of the snapshot that it is a copy of.
+    /// The name of the snapshot that it is a copy of, or its ARN if that is in another account or Region.
     pub source: Option<String>,
     /// The ARN of the KMS key of its backup. Set from format 8 on.
     pub kms_key: Option<String>,
+    /// The ids of the accounts that may copy and restore it, or `all`. Set from format 8 on.
+    pub shared_with: BTreeSet<String>,
 }
 
 impl Record for SnapshotRecord {
@@ -71,6 +76,7 @@ pub fn new_snapshot(
         wal_end: None,
         encryption: database.encryption.clone(),
         copy_of: None,
+        peer_snapshot: None,
     };
     let snapshot = SnapshotRecord {
         is_automated: name.starts_with(AUTOMATED),
@@ -90,6 +96,7 @@ pub fn new_snapshot(
         tags: if instance.copies_tags { instance.tags.clone() } else { Tags::new() },
         source: None,
         kms_key: instance.kms_key.clone(),
+        shared_with: BTreeSet::new(),
     };
     (snapshot, backup)
 }
@@ -141,7 +148,12 @@ fn invalid_snapshot_state(message: impl Into<String>) -> AwsError {
 
 impl SnapshotRecord {
     fn snapshot_type(&self) -> &'static str {
-        if self.is_automated { "automated" } else { "manual" }
+        match self.is_shared_view() {
+            true if self.is_public() => "public",
+            true => "shared",
+            false if self.is_automated => "automated",
+            false => "manual",
+        }
     }
 
     fn describe(&self, scope: &Scope, backup: Option<&BackupRecord>) -> Value {
@@ -176,7 +188,11 @@ impl SnapshotRecord {
             description["KmsKeyId"] = key.as_str().into();
         }
         if let Some(source) = &self.source {
-            description["SourceDBSnapshotIdentifier"] = SNAPSHOT.arn(scope, source).to_string().into();
+            let owner = arns::parse(SNAPSHOT, source).map_or_else(|| scope.clone(), |(owner, _)| owner);
+            description["SourceDBSnapshotIdentifier"] = SNAPSHOT.arn(&owner, source).to_string().into();
+            if owner.region != scope.region {
+                description["SourceRegion"] = owner.region.as_str().into();
+            }
         }
         description
     }
@@ -198,7 +214,7 @@ impl Context {
         call: &Call,
         name: &str,
     ) -> Result<(SnapshotRecord, Versioned<BackupRecord>), AwsError> {
-        let snapshot = self.get::<SnapshotRecord>(call, name).await?.record;
+        let snapshot = self.visible_snapshot(call, name).await?;
         match self.backup(call, &snapshot.backup).await? {
             Some(backup) if backup.record.completed().is_some() => Ok((snapshot, backup)),
             backup => {
@@ -295,7 +311,9 @@ impl ResourceOperation for DeleteDBSnapshot {
                 return Err(invalid_snapshot_state("Only manual snapshots may be deleted."));
             }
             let backup = ctx.backup(call, &snapshot.record.backup).await?.map(|stored| stored.record);
-            if status(backup.as_ref()) == "creating" {
+            // A copy from another Region can be abandoned, because that Region may never return.
+            let is_peer_copy = backup.as_ref().is_some_and(|backup| backup.peer_snapshot.is_some());
+            if status(backup.as_ref()) == "creating" && !is_peer_copy {
                 return Err(invalid_snapshot_state("The snapshot is being created."));
             }
             let mut response = json!({"DBSnapshot": snapshot.record.describe(&call.scope, backup.as_ref())});
@@ -316,16 +334,24 @@ pub struct DescribeRequest {
     dbi_resource_id: Option<String>,
     snapshot_type: Option<String>,
     #[serde(default)]
+    include_shared: bool,
+    #[serde(default)]
+    include_public: bool,
+    #[serde(default)]
     filters: Vec<Filter>,
     #[serde(flatten)]
     page: PageRequest,
 }
 
 impl DescribeRequest {
+    fn is_type(&self, snapshot_type: &str) -> bool {
+        self.snapshot_type.as_deref() == Some(snapshot_type)
+    }
+
     fn matches(&self, snapshot: &SnapshotRecord) -> bool {
         let passes = |filter: &Filter| match filter.name.as_str() {
             "db-instance-id" => filter.has_name(&snapshot.instance),
-            "db-snapshot-id" => filter.has_name(&snapshot.name),
+            "db-snapshot-id" => filter.has_name(&canonical_name(&snapshot.name)),
             "dbi-resource-id" => filter.has(&snapshot.database_id),
             "engine" => filter.has("postgres"),
             "snapshot-type" => filter.has(snapshot.snapshot_type()),
@@ -353,6 +379,9 @@ impl ResourceOperation for DescribeDBSnapshots {
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DescribeRequest) -> Result<Value, AwsError> {
         let supported = ["db-instance-id", "db-snapshot-id", "dbi-resource-id", "engine", "snapshot-type"];
         check_filters(&request.filters, &supported)?;
+        if let Some(response) = ctx.describe_shared(call, &request).await? {
+            return Ok(response);
+        }
         let started = Instant::now();
         loop {
             let matches = |snapshot: &SnapshotRecord| request.matches(snapshot);
@@ -368,7 +397,7 @@ impl ResourceOperation for DescribeDBSnapshots {
     }
 }
 
-/// Returns the accounts that a snapshot is shared with: none, since sharing isn't supported.
+/// Returns the accounts that a snapshot is shared with.
 pub struct DescribeDBSnapshotAttributes;
 
 impl ResourceOperation for DescribeDBSnapshotAttributes {
@@ -379,10 +408,7 @@ impl ResourceOperation for DescribeDBSnapshotAttributes {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: NameRequest) -> Result<Value, AwsError> {
-        Ok(json!({"DBSnapshotAttributesResult": {
-            "DBSnapshotIdentifier": ctx.get::<SnapshotRecord>(call, &request.name).await?.record.name,
-            "DBSnapshotAttributes": [{"AttributeName": "restore", "AttributeValues": []}],
-        }}))
+        Ok(ctx.get::<SnapshotRecord>(call, &request.name).await?.record.attributes_response())
     }
 }
 

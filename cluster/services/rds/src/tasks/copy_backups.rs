@@ -1,10 +1,11 @@
-//! Writes the pieces of a snapshot's copy that has another key than its source.
+//! Writes the pieces of a snapshot's copy that has another key than its source, or whose source is in another region.
 //!
 //! A piece's encryption is deterministic, so a new leader repeats an interrupted copy under the same names.
 
 use super::{BACKUP_POINT, deadline};
 use crate::archive;
 use crate::prelude::*;
+use crate::snapshots::peer_copy;
 use breakwater_meta::Mirror;
 use breakwater_resources::{Leadership, Pass, Task, TaskError};
 use breakwater_sql_contract::{BACKUPS, BackupRecord, BackupState, CompleteBackup, backup_key, backup_pieces};
@@ -57,6 +58,9 @@ async fn run(ctx: Arc<Context>, leadership: Leadership, mut backup: Versioned<Ba
 }
 
 async fn copy(ctx: &Context, leadership: &Leadership, backup: &BackupRecord) -> Result<CompleteBackup, TaskError> {
+    if let Some(arn) = &backup.peer_snapshot {
+        return peer_copy::fetch(ctx, leadership, backup, arn).await;
+    }
     let source = ctx.read::<BackupRecord>(&backup_key(backup.copy_of.as_deref().unwrap_or_default())).await?;
     let (Some(BackupRecord { state: BackupState::Complete(from), encryption, .. }), Some(new_encryption)) =
         (source, &backup.encryption)

@@ -2,6 +2,7 @@
 
 mod copy_backups;
 mod expire_backups;
+mod external_replication;
 pub mod failover;
 mod inventory;
 mod key_access;
@@ -10,6 +11,7 @@ mod schedule_backups;
 
 pub use copy_backups::CopyBackups;
 pub use expire_backups::ExpireBackups;
+pub use external_replication::ExternalReplication;
 pub use failover::Failover;
 pub use key_access::KeyAccess;
 pub use orphans::Orphans;
@@ -26,19 +28,19 @@ const DATABASE_POINT: &str = "task.database";
 const BACKUP_POINT: &str = "task.database_backup";
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
-fn deadline() -> Instant {
+pub fn deadline() -> Instant {
     Instant::now() + STORE_TIMEOUT
 }
 
 impl Context {
     /// Reads the current record. An unreadable record is an error, so that it is never mistaken for an absent one.
-    async fn read<T: DeserializeOwned>(&self, key: &[u8]) -> Result<Option<T>, MetaError> {
+    pub(crate) async fn read<T: DeserializeOwned>(&self, key: &[u8]) -> Result<Option<T>, MetaError> {
         let entry = self.meta.get(key, deadline()).await?;
         entry.map(|entry| from_stored(&entry.value)).transpose().map_err(MetaError::Invalid)
     }
 
     /// Returns whether the comparisons held.
-    async fn write(&self, compares: Vec<Compare>, success: Vec<Op>) -> Result<bool, MetaError> {
+    pub(crate) async fn write(&self, compares: Vec<Compare>, success: Vec<Op>) -> Result<bool, MetaError> {
         Ok(self.meta.txn(Txn { compares, success, failure: vec![] }, deadline()).await?.succeeded)
     }
 }
