@@ -12,7 +12,7 @@ fn environment_table(number: usize, application: &Value, environments: &[Value])
             td { (health_tag(one)) }
             td.name { (or_dash(text(one, "VersionLabel"))) }
             td.id { (url(one)) }
-            td.name { (text(one, "SolutionStackName")) }
+            td.id { (text(one, "SolutionStackName")) }
         }
     });
     let headings = ["Environment", "State", "Health", "Version", "URL", "Platform"];
