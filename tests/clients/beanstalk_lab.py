@@ -11,6 +11,7 @@ import zipfile
 from collections.abc import Callable, Iterator
 from typing import Any
 
+from boto3.s3.transfer import TransferConfig
 from calls import outcome
 from ec2_lab import FIRST_BOOT_TIMEOUT_S, poll
 from identities import name
@@ -158,7 +159,8 @@ class Environment:
 
     def terminate(self) -> None:
         if self.describe()["Status"] != "Terminated":
-            assert self.wait(request_id(self.client.terminate_environment(EnvironmentId=self.id)), "Terminated") == []
+            errors = self.wait(request_id(self.client.terminate_environment(EnvironmentId=self.id)), "Terminated")
+            assert not errors, errors
 
 
 class BeanstalkLab:
@@ -185,7 +187,8 @@ class BeanstalkLab:
             for path, text in files.items():
                 archive.writestr(path, text)
         source = {"S3Bucket": self.bucket, "S3Key": f"{self.application}/a b+{label}.zip"}
-        self.client_of("s3").put_object(Bucket=self.bucket, Key=source["S3Key"], Body=contents.getvalue())
+        s3, serial = self.client_of("s3"), TransferConfig(use_threads=False)
+        retried(lambda: s3.upload_fileobj(io.BytesIO(contents.getvalue()), self.bucket, source["S3Key"], Config=serial))
         self.client.create_application_version(ApplicationName=self.application, VersionLabel=label, SourceBundle=source)
         return label
 
@@ -199,7 +202,8 @@ class BeanstalkLab:
 
     def create(self, files: dict[str, str], options: Options, **members: Any) -> Environment:
         environment = self.begin_creation(files, options, **members)
-        assert environment.wait(environment.creation) == []
+        errors = environment.wait(environment.creation)
+        assert not errors, errors
         return environment
 
     def close(self) -> None:

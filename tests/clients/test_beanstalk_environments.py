@@ -291,6 +291,35 @@ def test_an_attached_database_is_reachable_and_leaves_a_snapshot(lab):
 
 
 @long_only
+def test_options_of_the_network_and_the_listeners_and_a_large_bundle(lab):
+    ec2, group = lab.client_of("ec2"), name("group")
+    subnets = ec2.describe_subnets()["Subnets"][:2]
+    ids = ",".join(subnet["SubnetId"] for subnet in subnets)
+    group_id = ec2.create_security_group(GroupName=group, Description="test")["GroupId"]
+    options = {
+        "aws:ec2:vpc": {"VPCId": subnets[0]["VpcId"], "Subnets": ids, "ELBSubnets": ids, "AssociatePublicIpAddress": "false"},
+        LAUNCH: {"RootVolumeSize": 9, "SecurityGroups": group_id},
+        "aws:elbv2:listener:default": {"Rules": "admin"},
+        "aws:elbv2:listenerrule:admin": {"PathPatterns": "/admin/*", "Process": "admin"},
+        "aws:elasticbeanstalk:environment:process:admin": {"HealthCheckPath": "/admin/health"},
+        "aws:autoscaling:trigger": {"MeasureName": "RequestCount", "Statistic": "Sum", "Unit": "Count"},
+    }
+    # Both need more than one request: the bundle to be copied, and the template to reach CloudFormation.
+    mappings = {"Mappings": {"Large": {"Key": {"Value": "x" * 60_000}}}}
+    files = python_files("large") | {"padding": "x" * (65 << 20), ".ebextensions/a.config": json.dumps(mappings)}
+    environment = lab.create(files, options)
+    assert environment.response("/admin/users")["version"] == "large"
+    assert {"admin", "admin80"} <= stack_resources(environment).keys()
+    instance = ec2.describe_instances(InstanceIds=list(environment.instance_ids()))["Reservations"][0]["Instances"][0]
+    assert instance["SubnetId"] in ids and "PublicIpAddress" not in instance
+    assert group in [one["GroupName"] for one in instance["SecurityGroups"]]
+    assert ec2.describe_volumes(VolumeIds=[instance["BlockDeviceMappings"][0]["Ebs"]["VolumeId"]])["Volumes"][0]["Size"] == 9
+    assert environment.update({ENVIRONMENT: {"EnvironmentType": "SingleInstance"}}) == []
+    assert environment.response()["version"] == "large" and environment.resources()["LoadBalancers"] == []
+    environment.terminate()
+
+
+@long_only
 def test_a_node_application_runs(lab):
     server = """
     const body = JSON.stringify({version: process.release.name, variables: process.env});
@@ -298,7 +327,9 @@ def test_a_node_application_runs(lab):
     """
     files = {"index.js": server, "package.json": json.dumps({"name": "shop", "scripts": {"start": "node index.js"}})}
     platform = next(one for one in lab.client.list_available_solution_stacks()["SolutionStacks"] if "Node.js" in one)
-    environment = lab.create(files, {PROPERTIES: {"STAGE": "live"}}, SolutionStackName=platform)
+    # In the default VPC, a security group may be given by its name.
+    options = {PROPERTIES: {"STAGE": "live"}, LAUNCH: {"SecurityGroups": "default"}}
+    environment = lab.create(files, options, SolutionStackName=platform)
     response = environment.response()
     assert (response["version"], response["variables"]["STAGE"]) == ("node", "live")
     environment.terminate()

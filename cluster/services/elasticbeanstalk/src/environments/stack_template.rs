@@ -21,6 +21,8 @@ const DATABASE_INSTANCE: &str = "AWSEBRDSDatabase";
 const DATABASE_SECURITY_GROUP: &str = "AWSEBRDSDBSecurityGroup";
 const DATABASE_SUBNETS: &str = "AWSEBRDSDBSubnetGroup";
 const DATABASE_NAME: &str = "ebdb";
+/// RDS refuses less, although Elastic Beanstalk's default is 5.
+const STORAGE_GIB_MIN: i64 = 20;
 const ANYWHERE: &str = "0.0.0.0/0";
 
 /// The default VPC.
@@ -326,12 +328,13 @@ impl Builder<'_> {
         let subnets = json!({"DBSubnetGroupDescription": "RDS DB Subnet Group", "SubnetIds": self.subnets("DBSubnets", |_, _| true)});
         self.add(DATABASE_SUBNETS, "AWS::RDS::DBSubnetGroup", subnets)["DeletionPolicy"] = groups_policy.into();
 
+        let storage_gib = options.integer(DATABASE, "DBAllocatedStorage").unwrap_or_default().max(STORAGE_GIB_MIN);
         let snapshot = options.text(DATABASE, "DBSnapshotIdentifier");
         let properties = json!({
             "Engine": options.text(DATABASE, "DBEngine"),
             "EngineVersion": options.text(DATABASE, "DBEngineVersion"),
             "DBInstanceClass": options.text(DATABASE, "DBInstanceClass"),
-            "AllocatedStorage": options.text(DATABASE, "DBAllocatedStorage"),
+            "AllocatedStorage": storage_gib.to_string(),
             "MultiAZ": options.flag(DATABASE, "MultiAZDatabase"),
             "DBSnapshotIdentifier": snapshot,
             "DBName": snapshot.is_none().then_some(DATABASE_NAME),
