@@ -315,7 +315,7 @@ def test_an_environment_is_deployed_reconfigured_and_rolled_back(session, reques
     s3, bucket = session.client("s3"), name("bundles")
     s3.create_bucket(Bucket=bucket)
     request.addfinalizer(lambda: s3.delete_bucket(Bucket=bucket))
-    for key, code in [("one", APP % "one"), ("two", APP % "two"), ("broken", "raise SystemExit(1)")]:
+    for key, code in [("one", APP % "one"), ("two", APP % "two"), ("broken", "import absent")]:
         archive = io.BytesIO()
         with zipfile.ZipFile(archive, "w") as files:
             files.writestr("application.py", code)
