@@ -3,6 +3,7 @@
 //!
 //! This crate must not: know what the servers are.
 
+pub mod cgroups;
 mod error;
 mod peers;
 mod programs;

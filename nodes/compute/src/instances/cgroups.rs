@@ -3,9 +3,9 @@
 //! In each hierarchy, an instance runs in `breakwater-HOST-HASH/ID/guest`, which is the top of its cgroup namespace.
 //! Its limits are set one level above, where it can't reach them.
 
-use super::hierarchies::{self, Hierarchies, enable_controllers};
 use anyhow::{Context, Result};
 use aws_lc_rs::digest::{SHA256, digest};
+use breakwater_supervisor::cgroups::{self, Hierarchies, enable_controllers};
 use std::collections::BTreeSet;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -52,24 +52,18 @@ impl Limits {
     }
 }
 
-impl Hierarchies {
-    fn join(&self, name: &str) -> Hierarchies {
-        Hierarchies {
-            unified: self.unified.join(name),
-            legacy: self.legacy.iter().map(|path| path.join(name)).collect(),
-        }
-    }
+pub fn discover(run_dir: &Path, is_privileged: bool) -> Result<Hierarchies> {
+    cgroups::discover(run_dir, is_privileged).context(
+        "systemd in an instance needs a cgroup (v2) that this user may write to: start the region with \
+         `systemd-run --user --scope -p Delegate=yes breakwater up`, or as root",
+    )
+}
 
-    fn all(&self) -> impl Iterator<Item = &PathBuf> {
-        self.legacy.iter().chain([&self.unified])
+fn create_all(cgroups: &Hierarchies) -> Result<()> {
+    for path in cgroups.all() {
+        fs::create_dir_all(path).with_context(|| format!("failed to create the cgroup {}", path.display()))?;
     }
-
-    fn create(&self) -> Result<()> {
-        for path in self.all() {
-            fs::create_dir_all(path).with_context(|| format!("failed to create the cgroup {}", path.display()))?;
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
 /// The host's top cgroups.
@@ -80,14 +74,14 @@ impl Cgroups {
         // Several regions of a machine have hosts of the same name.
         let hash = digest(&SHA256, fs::canonicalize(run_dir)?.as_os_str().as_bytes());
         let name = format!("breakwater-{host}-{}", hex::encode(&hash.as_ref()[..6]));
-        let tops = hierarchies::discover(run_dir, is_privileged)?.join(&name);
+        let tops = discover(run_dir, is_privileged)?.join(&name);
         let previous = fs::read_to_string(run_dir.join(LIST_FILE)).unwrap_or_default();
         let stale =
             previous.lines().map(Path::new).filter(|path| path.ends_with(&name) && tops.all().all(|top| top != path));
         let remaining = stale.filter(|path| remove_tree(path).is_err());
         let list = remaining.chain(tops.all().map(PathBuf::as_path)).map(|path| format!("{}\n", path.display()));
         fs::write(run_dir.join(LIST_FILE), list.collect::<String>()).context("failed to list the host's cgroups")?;
-        tops.create()?;
+        create_all(&tops)?;
         enable_controllers(&tops.unified);
         let is_available = |files: &[&str; 2]| tops.all().any(|top| files.iter().any(|file| top.join(file).exists()));
         let missing: Vec<_> =
@@ -132,7 +126,7 @@ pub struct Cgroup(Hierarchies);
 impl Cgroup {
     /// Creates them, moves the first process in, and lets the user and group `root_id` create more below.
     pub fn create(&self, limits: Limits, pid: u32, root_id: u32) -> Result<()> {
-        self.0.create()?;
+        create_all(&self.0)?;
         enable_controllers(&self.0.unified);
         for (name, value) in limits.files() {
             for file in self.0.all().map(|directory| directory.join(name)).filter(|file| file.exists()) {
@@ -144,7 +138,7 @@ impl Cgroup {
             }
         }
         let guest = self.0.join(GUEST);
-        guest.create()?;
+        create_all(&guest)?;
         for name in ["", "cgroup.procs", "cgroup.threads", "cgroup.subtree_control"] {
             std::os::unix::fs::chown(guest.unified.join(name), Some(root_id), Some(root_id))
                 .context("failed to delegate the instance's cgroup")?;

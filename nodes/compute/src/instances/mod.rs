@@ -9,7 +9,6 @@ mod boot;
 mod cgroups;
 mod channel;
 mod console;
-mod hierarchies;
 mod init;
 mod metrics;
 mod monitor;
@@ -107,7 +106,7 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + '
 /// Fails with what the machine lacks. It must be quick and leave nothing behind.
 pub fn check(settings: &crate::settings::Settings, sandbox: &Sandbox) -> Result<()> {
     monitor::probe()?;
-    hierarchies::discover(&settings.common.run_dir, sandbox.is_privileged()).map(drop)
+    cgroups::discover(&settings.common.run_dir, sandbox.is_privileged()).map(drop)
 }
 
 /// Finds the instances that outlived the previous node, fills `Host::running`, and registers the admin actions.

@@ -1,6 +1,5 @@
-//! Finds the cgroups under which this node may create its own.
+//! Finds the cgroups under which a node may create its own.
 
-use anyhow::{Context, Result};
 use rustix::fs::{Access, AtFlags, CWD, accessat};
 use rustix::mount::{MountFlags, mount, mount_remount};
 use std::fs;
@@ -14,6 +13,19 @@ pub struct Hierarchies {
     pub unified: PathBuf,
     /// The directories of cgroup v1 that have one of the [`CONTROLLERS`].
     pub legacy: Vec<PathBuf>,
+}
+
+impl Hierarchies {
+    pub fn join(&self, name: &str) -> Hierarchies {
+        Hierarchies {
+            unified: self.unified.join(name),
+            legacy: self.legacy.iter().map(|path| path.join(name)).collect(),
+        }
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = &PathBuf> {
+        self.legacy.iter().chain([&self.unified])
+    }
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -99,7 +111,19 @@ fn choose_unified(own: &OwnCgroup) -> Option<PathBuf> {
     candidates.iter().find(|path| has_memory && enable_controllers(path)).or(candidates.first()).map(PathBuf::from)
 }
 
-pub fn discover(run_dir: &Path, is_privileged: bool) -> Result<Hierarchies> {
+/// A cgroup whose children can have CPU limits, in either version. It mounts nothing.
+pub fn cpu_parent() -> Option<PathBuf> {
+    match own_cgroup(Some("cpu"), false) {
+        Some(legacy) => Some(legacy.directory).filter(|path| is_writable(path)),
+        None => choose_unified(&own_cgroup(None, false)?).filter(|path| {
+            let enabled = fs::read_to_string(path.join("cgroup.subtree_control")).unwrap_or_default();
+            enabled.split_whitespace().any(|controller| controller == "cpu")
+        }),
+    }
+}
+
+/// None if no cgroup of v2 is writable.
+pub fn discover(run_dir: &Path, is_privileged: bool) -> Option<Hierarchies> {
     let own = own_cgroup(None, is_privileged).or_else(|| {
         // The machine or the container has mounted only cgroup v1.
         let mount_point = run_dir.join("kernel/cgroup2");
@@ -107,15 +131,12 @@ pub fn discover(run_dir: &Path, is_privileged: bool) -> Result<Hierarchies> {
         mount("cgroup2", &mount_point, "cgroup2", MountFlags::empty(), None).ok()?;
         own_cgroup(None, is_privileged)
     });
-    let unified = own.as_ref().and_then(choose_unified).context(
-        "systemd in an instance needs a cgroup (v2) that this user may write to: start the region with \
-         `systemd-run --user --scope -p Delegate=yes breakwater up`, or as root",
-    )?;
+    let unified = own.as_ref().and_then(choose_unified)?;
     let own_legacy = CONTROLLERS.into_iter().filter_map(|controller| own_cgroup(Some(controller), is_privileged));
     let mut legacy: Vec<PathBuf> = own_legacy.map(|own| own.directory).filter(|path| is_writable(path)).collect();
     legacy.sort();
     legacy.dedup();
-    Ok(Hierarchies { unified, legacy })
+    Some(Hierarchies { unified, legacy })
 }
 
 #[cfg(test)]
