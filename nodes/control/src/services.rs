@@ -94,7 +94,14 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
     );
     breakwater_inspector2::start(platform, ec2.mirror(), pages);
     let sns = breakwater_sns::start(platform, sns_settings(settings)?, keys.clone()).map_err(anyhow::Error::msg)?;
-    let (rds, sql_handler) = breakwater_rds::start(platform, settings.databases, sns.clone(), secrets, keys.clone());
+    let (rds, sql_handler) = breakwater_rds::start(
+        platform,
+        settings.databases,
+        settings.maintenance_windows,
+        sns.clone(),
+        secrets,
+        keys.clone(),
+    );
     breakwater_rds::serve_admin(&rds, pages);
     let dax = breakwater_dax::start(platform, settings.dax);
     let (caches, cache_handler) = breakwater_elasticache::start(platform, settings.caches, keys.clone());

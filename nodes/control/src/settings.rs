@@ -17,6 +17,8 @@ pub struct Settings {
     pub front_names: Vec<String>,
     /// Where clients reach the endpoint of the first database; others have the ports after it.
     pub databases: SocketAddr,
+    /// RDS defers changes without ApplyImmediately to the instance's maintenance window.
+    pub maintenance_windows: bool,
     /// The same of clusters of DAX.
     pub dax: SocketAddr,
     /// And of caches.
@@ -109,6 +111,7 @@ impl Settings {
             },
             dax: source.or("dax", dax, "where clients reach the first cluster of DAX; others follow"),
             databases: source.or("databases", databases, "where clients reach the first database; others follow"),
+            maintenance_windows: source.or("maintenance_windows", false, "RDS honours ApplyImmediately=false"),
             functions: functions.unwrap_or_default(),
             table_keys_every: Duration::from_secs(table_keys_s),
             instance_credentials_s: lasts_s,

@@ -2,6 +2,7 @@
 
 use crate::credentials::{FOLDER, SOURCE_CA, SOURCE_PASSWORD};
 use crate::iam_auth::PORT;
+use crate::limits::{SENDERS_MIN, number};
 use crate::restore::WAL_FOLDER;
 use crate::session::SUPERUSER;
 use breakwater_handover::Preload;
@@ -24,8 +25,6 @@ shared_buffers = '32MB'
 max_connections = 100
 wal_level = replica
 wal_log_hints = on
-max_wal_senders = 20
-max_replication_slots = 20
 max_slot_wal_keep_size = '4GB'
 max_prepared_transactions = 0
 max_wal_size = '512MB'
@@ -38,6 +37,8 @@ wal_sender_timeout = 2s
 recovery_init_sync_method = syncfs
 hot_standby = on
 jit = off
+track_io_timing = on
+track_wal_io_timing = on
 log_line_prefix = '%m [%p] %q%u@%d '
 ";
 
@@ -103,7 +104,7 @@ impl Primary {
     /// The connection string for PostgreSQL's programs, which find the certificate in `visible_dir`.
     pub fn conninfo(&self, visible_dir: &str) -> String {
         let timeouts = match self.is_standby {
-            true => "connect_timeout=3",
+            true => "connect_timeout=3 options=-cwal_sender_timeout=2s",
             false => {
                 "connect_timeout=20 options=-cwal_sender_timeout=60s keepalives_idle=20 keepalives_interval=10 keepalives_count=4"
             }
@@ -148,7 +149,11 @@ impl ServerConfig {
             )
         });
         let kind = if self.is_on("rds.force_ssl") == Some(false) { "host   " } else { "hostssl" };
-        format!("{}{kind} all          all        all  scram-sha-256\n", tokens.unwrap_or_default())
+        // This method accepts SCRAM passwords too.
+        let is_md5 =
+            |(name, value): &(String, String)| name == "password_encryption" && value.eq_ignore_ascii_case("md5");
+        let method = if self.settings.iter().any(is_md5) { "md5" } else { "scram-sha-256" };
+        format!("{}{kind} all          all        all  {method}\n", tokens.unwrap_or_default())
     }
 
     /// Returns `postgresql.conf`. `visible_dir` is the path under which the server sees its folder.
@@ -158,6 +163,9 @@ impl ServerConfig {
         // The user's settings come first, so that ours override them.
         for (name, value) in &self.settings {
             set(name, value);
+        }
+        for name in ["max_wal_senders", "max_replication_slots"] {
+            set(name, &number(&self.settings, name).unwrap_or(0).max(SENDERS_MIN).to_string());
         }
         if self.is_on("rds.logical_replication") == Some(true) {
             set("wal_level", "logical");
@@ -181,6 +189,8 @@ impl ServerConfig {
                 set("wal_retrieve_retry_interval", "1s");
             } else if !primary.is_standby {
                 set("wal_receiver_timeout", "20s");
+            } else {
+                set("wal_receiver_timeout", "2s");
             }
         }
         if let Some(recovery) = &self.recovery {

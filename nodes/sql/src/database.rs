@@ -12,6 +12,7 @@ mod encryption;
 mod external;
 mod primary;
 mod replica;
+mod resizing;
 mod roles;
 mod starting;
 
@@ -22,6 +23,7 @@ use crate::ballast;
 use crate::config::{Primary, ServerConfig};
 use crate::diagnosis::RunLog;
 use crate::error::SqlError;
+use crate::limits::{Limits, StoredLimits};
 use crate::mount::{self, Mount};
 use crate::node::Host;
 use crate::server::{Server, clean_up_stale_server};
@@ -31,7 +33,7 @@ use breakwater_sql_contract::{DatabaseRecord, Report, StorageKey};
 use breakwater_supervisor::{Programs, Retry};
 use breakwater_types::NodeName;
 use external::ReplicationRoles;
-use replica::REPLICA_LIMITS;
+use resizing::{Sizing, fit_to_host};
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -69,9 +71,9 @@ struct State {
     /// The files are unchanged since their server was the primary. Only such files can be rewound.
     #[serde(default)]
     can_rewind: bool,
-    /// For a replica, the highest [`REPLICA_LIMITS`] that its primaries have had.
+    /// For a replica, the highest [`Limits`] that its primaries have had.
     #[serde(default, rename = "bounds")]
-    limits: [u32; REPLICA_LIMITS.len()],
+    limits: StoredLimits,
 }
 
 impl State {
@@ -115,8 +117,12 @@ struct Database {
     needs_refresh: bool,
     /// A primary's tasks for WAL archiving and backups.
     archiver: Option<ArchiverTasks>,
-    /// The [`REPLICA_LIMITS`] that a running replica was started with.
-    started_limits: [u32; REPLICA_LIMITS.len()],
+    /// The limits that the server was started with.
+    started_limits: Limits,
+    /// The limits in a replica's control file, when it last started or paused.
+    recorded_limits: Limits,
+    is_replay_paused: bool,
+    sizing: Sizing,
     /// Since when the disk has been full. A primary then rejects writes, and a replica can't be the standby.
     full_since: Option<Instant>,
     run_log: RunLog,
@@ -165,7 +171,10 @@ pub async fn supervise(host: Arc<Host>, id: &str, mut stopping: watch::Receiver<
         // The mirror may be stale at first.
         needs_refresh: true,
         archiver: None,
-        started_limits: Default::default(),
+        started_limits: Limits::default(),
+        recorded_limits: Limits::default(),
+        is_replay_paused: false,
+        sizing: Sizing::default(),
         full_since: None,
         run_log: RunLog::default(),
         backoff: Backoff::default(),
@@ -297,6 +306,7 @@ impl Database {
             return Ok(true);
         }
         let programs = self.storage.programs(programs);
+        self.sizing.desired.clone_from(&record.size);
         let result = match is_primary {
             true => self.reconcile_primary(&programs, revision, &record).await,
             false => self.reconcile_replica(&programs, revision, &record).await,
@@ -304,7 +314,8 @@ impl Database {
         if record.group.primary == me {
             self.record_disk_state(revision, &record).await;
         }
-        result.map(|()| true)
+        result?;
+        self.reconcile_size(revision, &record).await.map(|()| true)
     }
 
     fn check_disk_space(&mut self) -> Result<(), SqlError> {
@@ -379,6 +390,7 @@ impl Database {
         if self.folder.exists() {
             fs::remove_dir_all(&self.folder)?;
         }
+        self.host.cpu.release(&self.id);
         self.host.reports.lock().remove(&self.id);
         tracing::info!(database = self.id, "removed the files of a deleted database");
         Ok(false)
@@ -446,6 +458,7 @@ impl Database {
         primary: Option<Primary>,
     ) -> ServerConfig {
         let (address, port, mut settings) = (self.host.address, record.port(), record.settings.clone());
+        fit_to_host(&mut settings);
         if self.full_since.is_some() {
             // A session may still set it to off, to make room.
             settings.push(("default_transaction_read_only".to_owned(), "on".to_owned()));

@@ -8,7 +8,7 @@ const TAIL_BYTES: u64 = 4_096;
 /// One attempt to stream logs fewer lines than this.
 const ATTEMPT_LINES: usize = 5;
 /// Parts of the errors with which a server refuses its settings, or fails to allocate what they demand.
-const PARAMETER_ERRORS: [&str; 8] = [
+const PARAMETER_ERRORS: [&str; 11] = [
     "shared memory",
     "out of memory",
     "invalid memory alloc",
@@ -17,6 +17,9 @@ const PARAMETER_ERRORS: [&str; 8] = [
     "for parameter",
     "configuration file",
     "must be less than max_connections",
+    "maximum number of prepared transactions",
+    "too many replication slots",
+    "but wal_level <",
 ];
 
 /// The part of a server's log since one of its starts.

@@ -4,6 +4,7 @@ use crate::error::SqlError;
 use crate::external_lag::ExternalLags;
 use crate::node::Host;
 use crate::session::Session;
+use crate::usage::{IO_TOTALS, Usage};
 use breakwater_metrics::{MetricName, Minute, Unit};
 use breakwater_sql_contract::DatabaseRecord;
 use breakwater_supervisor::{cpu_seconds, free_memory, owner};
@@ -15,7 +16,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -115,20 +116,31 @@ impl Collector for ServerMetrics {
     }
 }
 
-async fn measure(host: &Host, record: &DatabaseRecord, lags: &mut ExternalLags) -> Result<Vec<f64>, SqlError> {
+async fn measure(
+    host: &Host,
+    record: &DatabaseRecord,
+    lags: &mut ExternalLags,
+) -> Result<(Vec<f64>, Option<Usage>), SqlError> {
     let session = Session::open(&host.storage(&record.id)?.files(), record.port(), "postgres").await?;
-    let all: Vec<&str> = METRICS.iter().map(|(.., sql)| *sql).collect();
+    let all: Vec<&str> = METRICS.iter().map(|(.., sql)| *sql).chain(IO_TOTALS).collect();
     let rows = session.query(&format!("SELECT {}", all.join(", ")), QUERY_TIMEOUT).await?;
     let row = rows.into_iter().next().ok_or(SqlError::UnexpectedResponse("a row"))?;
     let lag = lags.measure(host, record).await?;
     let values = METRICS.iter().zip(&row).map(|((name, ..), value)| {
         lag.filter(|_| *name == "ReplicaLag").or_else(|| value.as_ref()?.parse().ok()).unwrap_or_default()
     });
-    Ok(values.collect())
+    let total = |n: usize| row.get(METRICS.len() + n)?.as_ref()?.parse().ok();
+    Ok((values.collect(), usage(host, record, std::array::from_fn(|n| total(n).unwrap_or_default()))))
+}
+
+fn usage(host: &Host, record: &DatabaseRecord, io: [f64; IO_TOTALS.len()]) -> Option<Usage> {
+    let pid_file = std::fs::read_to_string(host.storage(&record.id).ok()?.files().join("postmaster.pid")).ok()?;
+    let pid = pid_file.lines().next()?.trim().parse().ok()?;
+    Some(Usage { at: Instant::now(), pid, cpu_s: cpu_seconds(pid)?, io })
 }
 
 /// Reports a server to CloudWatch: its own values, and what its processes use of the host.
-fn report(host: &Host, minute: &Minute, record: &DatabaseRecord, values: &[f64]) {
+fn report(host: &Host, minute: &Minute, record: &DatabaseRecord, values: &[f64], usages: Option<(&Usage, &Usage)>) {
     let Some((account, name)) = owner(&record.owner) else { return };
     let metric = |metric: &str| MetricName::new(&account, "AWS/RDS", metric, &[("DBInstanceIdentifier", name)]);
     for ((name, _, unit, _), value) in METRICS.iter().zip(values) {
@@ -140,16 +152,8 @@ fn report(host: &Host, minute: &Minute, record: &DatabaseRecord, values: &[f64])
         }
     }
     let folder = host.folder(&record.id);
-    let files = host.storage(&record.id).ok().map(|storage| storage.files());
-    let server = files.and_then(|files| std::fs::read_to_string(files.join("postmaster.pid")).ok());
-    let server = server.and_then(|text| text.lines().next()?.trim().parse().ok());
-    if let Some(busy_s) = server.and_then(cpu_seconds) {
-        let name = metric("CPUUtilization");
-        let processors = std::thread::available_parallelism().map_or(1.0, |count| count.get() as f64);
-        if let Some(busy_s) = minute.growth(&name, busy_s) {
-            let percent = busy_s / SAMPLE_INTERVAL.as_secs_f64() / processors * 100.0;
-            minute.add(name, Unit::PERCENT, (percent.min(100.0) * 100.0).round() / 100.0);
-        }
+    for (name, unit, value) in usages.iter().flat_map(|(before, now)| now.since(before, host.cpu.cores(&record.id))) {
+        minute.add(metric(name), unit, value);
     }
     if let Ok(disk) = rustix::fs::statvfs(&folder) {
         minute.add(metric("FreeStorageSpace"), Unit::BYTES, disk.f_bavail as f64 * disk.f_frsize as f64);
@@ -162,18 +166,24 @@ fn report(host: &Host, minute: &Minute, record: &DatabaseRecord, values: &[f64])
 /// Periodically samples the servers that are running on this host.
 pub async fn run(host: Arc<Host>, minute: Arc<Minute>) {
     let mut lags = ExternalLags::default();
+    let mut usages = BTreeMap::<String, Usage>::new();
     loop {
         tokio::time::sleep(SAMPLE_INTERVAL).await;
         let running: Vec<String> =
             host.reports.lock().values().filter(|report| report.is_running).map(|report| report.id.clone()).collect();
         let mut all = MetricValues::new();
+        usages.retain(|id, _| running.contains(id));
         for record in host.region.databases.all() {
             if !running.contains(&record.id) {
                 continue;
             }
             // A server that doesn't respond has no values.
-            if let Ok(values) = measure(&host, &record, &mut lags).await {
-                report(&host, &minute, &record, &values);
+            if let Ok((values, usage)) = measure(&host, &record, &mut lags).await {
+                // An idle standby would halve the instance's averages.
+                if record.group.primary == host.region.me {
+                    report(&host, &minute, &record, &values, usages.get(&record.id).zip(usage.as_ref()));
+                }
+                usages.extend(usage.map(|usage| (record.id.clone(), usage)));
                 let name = owner(&record.owner).map(|(_, name)| name.to_owned());
                 all.insert(name.unwrap_or_default(), values);
             }

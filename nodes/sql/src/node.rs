@@ -1,5 +1,6 @@
 //! Starts a sql-node, runs it, and shuts it down gracefully.
 
+use crate::cpu::CpuLimits;
 use crate::database;
 use crate::error::SqlError;
 use crate::handler::EnginesHandler;
@@ -56,6 +57,7 @@ pub struct Host {
     pub check_lock: tokio::sync::Mutex<()>,
     /// Wakes the archivers when a caller is waiting for them.
     pub archive_requested: Notify,
+    pub cpu: CpuLimits,
 }
 
 impl Host {
@@ -178,7 +180,7 @@ pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
         started = start(&settings, &pages, stopping.clone()) => started?,
         () = shutdown.asked() => return Ok(()),
     };
-    let databases = tokio::spawn(supervise_databases(host, stopping));
+    let databases = tokio::spawn(supervise_databases(host.clone(), stopping));
     pages.ready();
     tracing::info!("ready");
     shutdown.asked().await;
@@ -186,6 +188,7 @@ pub async fn run(settings: Settings, shutdown: Shutdown) -> Result<()> {
     stop.send_replace(true);
     // Each server stops gracefully, or is killed after its own timeout.
     let _ = databases.await;
+    host.cpu.remove_all();
     Ok(())
 }
 
@@ -213,6 +216,7 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
         metric_values: Mutex::default(),
         check_lock: tokio::sync::Mutex::default(),
         archive_requested: Notify::new(),
+        cpu: CpuLimits::new(common.name.to_string(), common.run_dir.clone()),
     });
     pages.set_status({
         let host = host.clone();

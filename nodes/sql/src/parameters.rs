@@ -1,4 +1,6 @@
-//! Lists PostgreSQL's parameters, and which of them users may set. PostgreSQL itself validates the values.
+//! Lists PostgreSQL's parameters, and which of them users may set. PostgreSQL itself validates most values.
+
+mod extra;
 
 use crate::error::SqlError;
 use breakwater_sql_contract::Parameter;
@@ -23,28 +25,49 @@ const MODIFIABLE_GROUPS: [&str; 12] = [
     "Write-Ahead Log / Checkpoints",
     "Error Handling",
 ];
-const MODIFIABLE_NAMES: [&str; 12] = [
+const MODIFIABLE_NAMES: &[&str] = &[
+    "authentication_timeout",
+    "client_connection_check_interval",
     "commit_delay",
     "commit_siblings",
+    "gin_fuzzy_search_limit",
     "hot_standby_feedback",
     "max_connections",
+    "max_logical_replication_workers",
+    "max_replication_slots",
+    "max_slot_wal_keep_size",
     "max_standby_archive_delay",
     "max_standby_streaming_delay",
+    "max_sync_workers_per_subscription",
+    "max_wal_senders",
+    "password_encryption",
+    "recovery_prefetch",
+    "session_preload_libraries",
+    "shared_preload_libraries",
+    "ssl_min_protocol_version",
     "synchronous_commit",
     "tcp_keepalives_count",
     "tcp_keepalives_idle",
     "tcp_keepalives_interval",
+    "tcp_user_timeout",
+    "track_commit_timestamp",
+    "vacuum_defer_cleanup_age",
     "wal_buffers",
     "wal_compression",
+    "wal_decode_buffer_size",
+    "wal_keep_size",
+    "wal_receiver_timeout",
+    "wal_sender_timeout",
+    "wal_skip_threshold",
+    "wal_writer_delay",
+    "wal_writer_flush_after",
 ];
 /// These could prevent a server from starting, or are set by this node.
-const EXCLUDED_NAMES: [&str; 9] = [
+const EXCLUDED_NAMES: [&str; 7] = [
     "cluster_name",
     "data_sync_retry",
     "dynamic_shared_memory_type",
-    "huge_pages",
     "log_line_prefix",
-    "max_prepared_transactions",
     "recovery_init_sync_method",
     "restart_after_crash",
     "shared_memory_type",
@@ -68,43 +91,22 @@ fn parse(line: &str) -> Option<Parameter> {
         is_modifiable: is_modifiable(&name, &group),
         is_static: context == "postmaster",
         kind: kind.to_lowercase(),
-        range: (!min.is_empty()).then(|| format!("{min}-{max}")),
+        range: extra::range(&name).or_else(|| (!min.is_empty()).then(|| format!("{min}-{max}"))),
         description,
         name,
     })
 }
 
-/// The parameters that RDS adds to PostgreSQL's.
-fn rds_parameters() -> impl Iterator<Item = Parameter> {
-    let switch = |name: &str, is_static, description: &str| Parameter {
-        name: name.to_owned(),
-        kind: "boolean".to_owned(),
-        range: Some("0,1".to_owned()),
-        description: description.to_owned(),
-        is_static,
-        is_modifiable: true,
-    };
-    [
-        switch("rds.force_ssl", false, "Refuses connections without TLS."),
-        switch("rds.logical_replication", true, "Writes what logical replication needs to the log."),
-    ]
-    .into_iter()
-}
-
 pub async fn all(programs: &Programs, folder: &Path) -> Result<Vec<Parameter>, SqlError> {
     let text = programs.run(folder, "postgres", |_| vec!["--describe-config".to_owned()], PROGRAM_TIMEOUT).await?;
-    let mut all: Vec<Parameter> = text.lines().filter_map(parse).chain(rds_parameters()).collect();
+    let mut all: Vec<Parameter> = text.lines().filter_map(parse).chain(extra::added()).collect();
     all.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(all)
 }
 
 /// Has PostgreSQL validate these settings in a scratch folder, without starting a server.
 pub async fn check(programs: &Programs, folder: &Path, settings: &[(String, String)]) -> Result<(), SqlError> {
-    if let Some((name, value)) =
-        settings.iter().find(|(name, value)| name.starts_with("rds.") && !["0", "1"].contains(&value.as_str()))
-    {
-        return Err(SqlError::InvalidRequest(format!("invalid value for parameter \"{name}\": \"{value}\"")));
-    }
+    settings.iter().try_for_each(|(name, value)| extra::check(name, value)).map_err(SqlError::InvalidRequest)?;
     fs::create_dir_all(folder)?;
     fs::write(folder.join("postgresql.conf"), b"")?;
     programs.chown(folder)?;
@@ -127,9 +129,9 @@ mod tests {
             |name: &str, group: &str| parse(&format!("{name}\tsighup\t{group}\tINTEGER\t0\t1\t9\tCounts.\t")).unwrap();
         for (name, group) in [
             ("archive_command", "Write-Ahead Log / Archiving"),
-            ("shared_preload_libraries", "Client Connection Defaults / Shared Library Preloading"),
+            ("local_preload_libraries", "Client Connection Defaults / Shared Library Preloading"),
             ("ssl_passphrase_command", "Connections and Authentication / SSL"),
-            ("huge_pages", "Resource Usage / Memory"),
+            ("shared_memory_type", "Resource Usage / Memory"),
         ] {
             assert!(!line(name, group).is_modifiable, "{name}");
         }

@@ -5,6 +5,7 @@ use crate::config::{Recovery, ServerConfig, configure};
 use crate::credentials;
 use crate::diagnosis::{RunLog, fatal_error};
 use crate::error::SqlError;
+use crate::limits;
 use crate::node::Host;
 use crate::server::Server;
 use crate::session::Session;
@@ -21,6 +22,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+/// The prepared transactions that a recovering server has room for.
+const PREPARED_TRANSACTIONS: std::ops::RangeInclusive<u32> = 1_000..=20_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The folder for archived WAL, within the server's folder.
@@ -137,6 +140,9 @@ impl Job<'_> {
     async fn recover(&self, until: String) -> Result<(), SqlError> {
         let (record, host) = (self.record, self.host);
         let mut until = Some(until);
+        // The WAL may contain prepared transactions, whatever the new instance's parameter group allows.
+        let prepared_max = limits::number(&record.settings, "max_prepared_transactions").unwrap_or(0);
+        let prepared_max = prepared_max.clamp(*PREPARED_TRANSACTIONS.start(), *PREPARED_TRANSACTIONS.end());
         loop {
             let config = ServerConfig {
                 address: host.address,
@@ -145,7 +151,7 @@ impl Job<'_> {
                 primary: None,
                 recovery: Some(Recovery { until: until.clone() }),
                 // The user's settings could keep the server from starting, and can be corrected only after the restore.
-                settings: Vec::new(),
+                settings: vec![("max_prepared_transactions".to_owned(), prepared_max.to_string())],
                 tokens: None,
                 replication_roles: Vec::new(),
                 is_encrypted: record.encryption.is_some(),

@@ -19,7 +19,7 @@ const QUIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub struct Server {
     child: Child,
-    pid: u32,
+    pub pid: u32,
 }
 
 pub fn send(pid: u32, signal: Signal) {
@@ -28,7 +28,7 @@ pub fn send(pid: u32, signal: Signal) {
     let _ = pid.map(|pid| kill_process(pid, signal));
 }
 
-fn children(parent_pid: u32) -> Vec<u32> {
+pub fn children(parent_pid: u32) -> Vec<u32> {
     let parent = |pid: u32| -> Option<u32> {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
         stat.rsplit_once(')')?.1.split_whitespace().nth(1)?.parse().ok()

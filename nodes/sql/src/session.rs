@@ -17,7 +17,8 @@ const SESSION_OPTIONS: &str = "-c default_transaction_read_only=off -c default_t
     -c default_transaction_deferrable=off -c statement_timeout=0 -c lock_timeout=0 -c idle_session_timeout=0 \
     -c idle_in_transaction_session_timeout=0 -c search_path=pg_catalog -c synchronous_commit=on -c DateStyle=ISO \
     -c log_statement=none -c log_min_duration_statement=-1 -c log_min_duration_sample=-1 -c log_transaction_sample_rate=0 \
-    -c log_min_error_statement=panic -c log_duration=off";
+    -c log_min_error_statement=panic -c log_duration=off -c password_encryption=scram-sha-256 \
+    -c pg_stat_statements.track=none -c auto_explain.log_min_duration=-1";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub struct Session(Client);

@@ -7,6 +7,7 @@ mod archive;
 mod encryption;
 mod external;
 mod fault;
+mod size;
 
 pub use archive::{
     ARCHIVES, AUTOMATED, ArchiveRecord, ArchiveRequest, ArchiveResponse, BACKUPS, BackupRecord, BackupState,
@@ -17,6 +18,7 @@ pub use external::{
     ExternalReplica, ExternalSource, REPLICATION_ROLE_PREFIX, REPLICATION_ROLES, Secret, replication_role,
 };
 pub use fault::{Fault, FaultKind, INCOMPATIBLE_PARAMETERS};
+pub use size::{SHARED_BUFFERS_BY_FORMULA, Size};
 
 use breakwater_failover::Group;
 use breakwater_types::NodeName;
@@ -92,6 +94,10 @@ pub struct DatabaseRecord {
     pub external_source: Option<ExternalSource>,
     /// Its read replicas in other accounts and regions. Set from format 8 on.
     pub external_replicas: Vec<ExternalReplica>,
+    /// None if its class has no effect. Set from format 8 on.
+    pub size: Option<Size>,
+    /// The generation in which `size` was changed, until the primary runs with it.
+    pub resize: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

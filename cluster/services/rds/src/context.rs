@@ -27,6 +27,8 @@ pub struct Context {
     pub vpcs: Arc<Vpcs>,
     pub region: Region,
     pub authorizer: Arc<dyn Authorizer>,
+    /// Changes that aren't requested with ApplyImmediately wait for the instance's maintenance window.
+    pub has_maintenance_windows: bool,
 }
 
 impl ServiceContext for Context {

@@ -1,5 +1,6 @@
 //! DescribeDBEngineVersions and DescribeOrderableDBInstanceOptions. The versions are those that hosts have installed.
 
+use crate::classes::Class;
 use crate::hosts::{major_version, matches_version, version_numbers};
 use crate::parameter_groups::family_of;
 use crate::prelude::*;
@@ -7,14 +8,6 @@ use crate::prelude::*;
 /// Every version is available, and PostgreSQL has no list of character sets or time zones.
 pub const VERSIONS_IGNORED: &[&str] = &["IncludeAll", "ListSupportedCharacterSets", "ListSupportedTimezones"];
 const LICENSE: &str = "postgresql-license";
-const CLASSES: [(&str, &[&str]); 6] = [
-    ("db.t3", &["micro", "small", "medium", "large", "xlarge", "2xlarge"]),
-    ("db.t4g", &["micro", "small", "medium", "large", "xlarge", "2xlarge"]),
-    ("db.m5", &["large", "xlarge", "2xlarge", "4xlarge"]),
-    ("db.m6g", &["large", "xlarge", "2xlarge", "4xlarge"]),
-    ("db.r5", &["large", "xlarge", "2xlarge", "4xlarge"]),
-    ("db.r6g", &["large", "xlarge", "2xlarge", "4xlarge"]),
-];
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -106,9 +99,7 @@ impl ResourceOperation for DescribeOrderableDBInstanceOptions {
         let versions = if is_offered { ctx.hosts.versions().await } else { BTreeSet::new() };
         let mut options = Vec::new();
         for version in versions.iter().filter(|version| matches_version(version, request.engine_version.as_deref())) {
-            for class in
-                CLASSES.iter().flat_map(|(family, sizes)| sizes.iter().map(move |size| format!("{family}.{size}")))
-            {
+            for class in Class::all().map(|class| class.size.class) {
                 if request.class.as_ref().is_some_and(|requested| *requested != class) {
                     continue;
                 }

@@ -96,6 +96,12 @@ pub fn between(before: &DatabaseRecord, now: &DatabaseRecord, promoting_ms: Opti
             "There is no standby to fail over to: the DB instance is rebooted in place.".to_owned(),
         ));
     }
+    if before.size != now.size {
+        events.push(("configuration change", "Applying modification to database instance class.".to_owned()));
+    }
+    if (before.resize.is_some() || before.size != now.size) && now.resize.is_none() {
+        events.push(("configuration change", "Finished applying modification to DB instance class.".to_owned()));
+    }
     // A reboot may have been requested and finished since the previous poll.
     if before.restarted != now.restarted && now.restarted == now.restarts {
         events.push(("availability", "DB instance restarted.".to_owned()));

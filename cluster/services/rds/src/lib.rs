@@ -8,6 +8,7 @@
 mod api;
 mod archive;
 mod arns;
+mod classes;
 mod context;
 mod credentials;
 mod encryption;
@@ -33,6 +34,7 @@ mod validation;
 
 pub use context::Context;
 pub use health::degraded;
+pub use parameter_groups::formula;
 pub use peers::serve_admin;
 pub use start::start;
 

@@ -4,7 +4,9 @@ use crate::archive::NodeHandler;
 use crate::credentials::Credentials;
 use crate::hosts::Hosts;
 use crate::peers::route::{self, PeerRoute};
-use crate::tasks::{CopyBackups, ExpireBackups, ExternalReplication, Failover, KeyAccess, Orphans, ScheduleBackups};
+use crate::tasks::{
+    CopyBackups, ExpireBackups, ExternalReplication, Failover, KeyAccess, Maintenance, Orphans, ScheduleBackups,
+};
 use crate::tokens::TokenVerifier;
 use crate::{Context, SERVICE};
 use breakwater_resources::Platform;
@@ -19,6 +21,7 @@ use std::sync::Arc;
 pub fn start(
     platform: &Platform,
     first_endpoint: SocketAddr,
+    has_maintenance_windows: bool,
     sns: Arc<breakwater_sns::Context>,
     secrets: Arc<breakwater_secretsmanager::Context>,
     keys: Arc<Keys>,
@@ -45,6 +48,7 @@ pub fn start(
         keys: ServiceKeys::new(platform, keys, "rds.amazonaws.com"),
         formats: platform.formats.clone(),
         vpcs: platform.vpcs.clone(),
+        has_maintenance_windows,
         region: platform.region.clone(),
         authorizer: platform.authorizer.clone(),
     });
@@ -53,6 +57,7 @@ pub fn start(
     platform.tasks.spawn(Failover(context.clone()));
     platform.tasks.spawn(Orphans(context.clone()));
     platform.tasks.spawn(KeyAccess(context.clone()));
+    platform.tasks.spawn(Maintenance(context.clone()));
     let backups = platform.mirror(BACKUPS);
     platform.tasks.spawn(ScheduleBackups { ctx: context.clone(), backups: backups.clone() });
     platform.tasks.spawn(CopyBackups { ctx: context.clone(), backups });

@@ -56,6 +56,7 @@ impl Database {
             return Ok(());
         }
         let standby = record.group.standby.as_ref().map(|node| replica_name(generation, node));
+        self.stop_if_resized(record).await;
         let is_new = self.server.is_none();
         self.ensure_running(programs, self.desired_config(record, standby, None)).await?;
         let timeline = match self.timeline().await {
@@ -202,7 +203,8 @@ impl Database {
                 is_standby: true,
                 external: None,
             };
-            self.ensure_running(programs, self.replica_settings(record, placeholder, self.state.limits)).await?;
+            let minimum = self.minimum_limits(programs).await;
+            self.ensure_running(programs, self.replica_settings(record, placeholder, minimum)).await?;
         }
         // The promotion continues after the wait times out. The server must keep its standby settings until it has
         // replayed all WAL.

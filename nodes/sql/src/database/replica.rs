@@ -5,6 +5,7 @@ use crate::backoff::Backoff;
 use crate::config::{Primary, ServerConfig};
 use crate::diagnosis::is_wal_removed;
 use crate::error::SqlError;
+use crate::limits::Limits;
 use crate::session::position;
 use crate::wal::{SEGMENT_BYTES, branch_point, names, pending_timeline};
 use breakwater_sql_contract::{DatabaseRecord, Role};
@@ -22,22 +23,7 @@ const STALL_REPORT_DELAY: Duration = Duration::from_secs(10);
 /// After this long a stalled replica is restarted, or copied again if it never became consistent.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 const WAL_REMOVED: &str = "needs WAL that its source has removed";
-/// A replica stops replaying if one of these parameters is lower than on its primary. The values are PostgreSQL's
-/// defaults.
-pub(super) const REPLICA_LIMITS: [(&str, u32); 3] =
-    [("max_connections", 100), ("max_worker_processes", 8), ("max_locks_per_transaction", 64)];
-
-/// The values of [`REPLICA_LIMITS`] under these settings.
-fn limits(settings: &[(String, String)]) -> [u32; REPLICA_LIMITS.len()] {
-    REPLICA_LIMITS.map(|(name, default)| {
-        let set = settings.iter().find(|(setting, _)| setting == name);
-        set.and_then(|(_, value)| value.parse().ok()).unwrap_or(default)
-    })
-}
-
-fn highest(one: [u32; REPLICA_LIMITS.len()], other: [u32; REPLICA_LIMITS.len()]) -> [u32; REPLICA_LIMITS.len()] {
-    std::array::from_fn(|n| one[n].max(other[n]))
-}
+const CONTROL_FILE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Database {
     /// Returns the server to replicate from: the primary of this database, or of its source if it is a read replica.
@@ -74,21 +60,22 @@ impl Database {
         if needs_copy && !self.seed(programs, record, (&source, &primary)).await? {
             return Ok(());
         }
-        let needed = highest(self.state.limits, highest(limits(&record.settings), limits(&source.settings)));
-        let config = self.replica_settings(record, primary.clone(), needed);
-        if self.server.is_some() && self.started_limits != needed {
+        self.stop_if_resized(record).await;
+        let configured = Limits::of(&record.settings).highest(Limits::of(&source.settings));
+        if self.server.is_some() && self.minimum_limits(programs).await.highest(configured) != self.started_limits {
             self.stop().await;
         }
+        let needed = self.minimum_limits(programs).await.highest(configured);
+        let config = self.replica_settings(record, primary.clone(), needed);
         let is_new = self.server.is_none();
-        self.started_limits = needed;
         if let Err(error) = self.ensure_running(programs, config).await {
             return self.repair(record, &source, error).await;
         }
         self.failures = 0;
         // The limits are saved only after a successful start: saved limits never decrease, and a value that prevents
         // the start must remain correctable.
-        if needed != self.state.limits {
-            self.save_state(State { limits: needed, ..self.state.clone() })?;
+        if needed.stored() != self.state.limits {
+            self.save_state(State { limits: needed.stored(), ..self.state.clone() })?;
         }
         if self.state.generation != generation {
             self.save_state(State { generation, ..self.state.clone() })?;
@@ -134,16 +121,25 @@ impl Database {
         Ok(())
     }
 
+    /// The highest limits that its primaries have had. A running primary may have higher ones than its record, which
+    /// the replica learns from the WAL: it stores them in its control file, and pauses or exits.
+    pub(super) async fn minimum_limits(&mut self, programs: &Programs) -> Limits {
+        if std::mem::take(&mut self.is_replay_paused) || self.server.is_none() {
+            let arguments = |visible_dir: &str| vec!["-D".to_owned(), visible_dir.to_owned()];
+            match programs.run(&self.files, "pg_controldata", arguments, CONTROL_FILE_TIMEOUT).await {
+                Ok(output) => self.recorded_limits = Limits::of_control_file(&output),
+                Err(error) => {
+                    tracing::warn!(database = self.id, %error, "failed to read the control file, ignoring it")
+                }
+            }
+        }
+        Limits::of_stored(self.state.limits).highest(self.recorded_limits)
+    }
+
     /// The settings of a server in recovery, which needs limits at least as high as its primaries had.
-    pub(super) fn replica_settings(
-        &self,
-        record: &DatabaseRecord,
-        primary: Primary,
-        minimum: [u32; REPLICA_LIMITS.len()],
-    ) -> ServerConfig {
+    pub(super) fn replica_settings(&self, record: &DatabaseRecord, primary: Primary, minimum: Limits) -> ServerConfig {
         let mut config = self.desired_config(record, None, Some(primary));
-        let limits = REPLICA_LIMITS.iter().zip(highest(minimum, limits(&record.settings)));
-        config.settings.extend(limits.map(|((name, _), limit)| ((*name).to_owned(), limit.to_string())));
+        config.settings.extend(minimum.highest(Limits::of(&record.settings)).settings());
         config
     }
 
@@ -217,10 +213,12 @@ impl Database {
             return Ok(());
         }
         let query =
-            "SELECT status, received_tli, coalesce(flushed_lsn, '0/0'), pid, pg_last_wal_replay_lsn(), latest_end_lsn
+            "SELECT status, received_tli, coalesce(flushed_lsn, '0/0'), pid, pg_last_wal_replay_lsn(), latest_end_lsn,
+                     CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() END
                      FROM (SELECT) AS server LEFT JOIN pg_stat_wal_receiver ON true";
         let rows = self.query(query, QUERY_TIMEOUT).await?;
         self.stall = None;
+        self.is_replay_paused = rows.first().is_some_and(|row| row[6].as_deref() == Some("t"));
         let streaming = rows.first().filter(|row| row[0].as_deref() == Some("streaming"));
         let timeline: Option<u32> = streaming.and_then(|row| row[1].as_ref()?.parse().ok());
         let flushed = streaming.and_then(|row| position(row[2].as_ref()?)).unwrap_or_default();

@@ -5,6 +5,7 @@ use crate::config::{ServerConfig, configure};
 use crate::credentials;
 use crate::diagnosis::{RunLog, fatal_error, is_parameter_error, is_wal_removed};
 use crate::error::SqlError;
+use crate::limits::Limits;
 use crate::server::{Server, clean_up_stale_server};
 use breakwater_supervisor::Programs;
 use std::net::SocketAddr;
@@ -33,7 +34,9 @@ impl Database {
         tokio::task::spawn_blocking(move || clean_up_stale_server(&files, config.port)).await?;
         let (log, address) = (self.log(), SocketAddr::new(config.address, config.port));
         self.run_log = RunLog::begin(&log);
-        self.server = Some(Server::start(programs, &self.files, Some(address), &log)?);
+        let pid = self.server.insert(Server::start(programs, &self.files, Some(address), &log)?).pid;
+        self.started_limits = Limits::of(&config.settings);
+        self.apply_size(pid).await?;
         (self.exited_at, self.session, self.idle_since, self.stall) = (None, None, None, None);
         let deadline = Instant::now() + START_TIMEOUT;
         while self.query("SELECT 1", QUERY_TIMEOUT).await.is_err() {

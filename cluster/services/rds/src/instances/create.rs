@@ -62,9 +62,11 @@ impl NewInstance {
         let (nodes, version) = ctx.hosts.choose(version, copies, zone.as_deref(), &[]).await?;
         let primary = nodes.first().cloned().ok_or_else(|| AwsError::internal("no host was chosen"))?;
         self.options.apply(ctx, call, instance, &version).await?;
+        instance.is_sized = ctx.formats.active() >= RECOVERY;
         Ok(DatabaseRecord {
             nodes,
             settings: ctx.settings_of(call, instance).await?,
+            size: instance.size(),
             owner: INSTANCE.key(&call.scope, &instance.name),
             is_archived: instance.backup_days > 0 && instance.source.is_none(),
             iam_auth_enabled: self.options.iam_auth == Some(true),

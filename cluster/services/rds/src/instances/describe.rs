@@ -74,7 +74,7 @@ fn describe(
         "VpcSecurityGroups": Value::from_iter(groups),
         "DBParameterGroups": [{"DBParameterGroupName": parameter_group, "ParameterApplyStatus": apply_status}],
         "OptionGroupMemberships": [{"OptionGroupName": format!("default:postgres-{major}"), "Status": "in-sync"}],
-        "PendingModifiedValues": {},
+        "PendingModifiedValues": instance.pending.describe(),
         "MultiAZ": instance.multi_az,
         "AutoMinorVersionUpgrade": instance.auto_minor_upgrade,
         "LicenseModel": "postgresql-license",

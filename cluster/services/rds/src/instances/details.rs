@@ -5,14 +5,14 @@ use crate::prelude::*;
 
 const LOG_EXPORTS: &str = "EnabledCloudwatchLogsExports";
 
-#[derive(Default, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct LogExportChanges {
     enable_log_types: Vec<String>,
     disable_log_types: Vec<String>,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Details {
     #[serde(rename = "CACertificateIdentifier")]

@@ -10,8 +10,10 @@ pub mod external_replica;
 pub mod external_source;
 pub mod modify;
 mod options;
+pub mod pending;
 pub mod power;
 pub mod replicas;
+pub mod resize;
 pub mod restore;
 
 use crate::prelude::*;
@@ -59,6 +61,10 @@ pub struct InstanceRecord {
     pub kms_key: Option<String>,
     /// The ARN of the KMS key of its managed secret, unless that is the default. Set from format 8 on.
     pub secret_key: Option<String>,
+    /// Its class takes effect: it was created, or its class was changed, from format 8 on.
+    pub is_sized: bool,
+    /// Set from format 8 on.
+    pub pending: pending::PendingChanges,
 }
 
 impl Record for InstanceRecord {
@@ -135,6 +141,8 @@ pub fn new_database(id: &str, primary: NodeName, version: String, master: Master
         encryption: None,
         key_state: KeyState::Accessible,
         restore_key: None,
+        size: None,
+        resize: None,
         external_source: None,
         external_replicas: vec![],
     }
@@ -174,6 +182,7 @@ pub fn status(instance: &InstanceRecord, database: Option<&DatabaseRecord>) -> &
         _ if database.group.is_promoting => "modifying",
         _ if database.is_full => "storage-full",
         Some(FaultKind::Down) => "rebooting",
+        _ if database.resize.is_some() => "modifying",
         _ if database.restarted != database.restarts || database.failover_requested => "rebooting",
         _ => "available",
     }
@@ -192,11 +201,14 @@ impl Instance {
         status(&self.instance.record, self.database.as_ref().map(|stored| &stored.record))
     }
 
-    /// Fails unless the status is `available`.
+    /// Fails unless the status is `available`. A change of the class is no obstacle, except during its failover.
     pub fn available(self) -> Result<BothRecords, AwsError> {
         let (status, instance) = (self.status(), self.instance);
+        let is_available = |database: &DatabaseRecord| {
+            self::status(&instance.record, Some(&DatabaseRecord { resize: None, ..database.clone() })) == "available"
+        };
         match self.database {
-            Some(database) if status == "available" => Ok((instance, database)),
+            Some(database) if is_available(&database.record) => Ok((instance, database)),
             _ => {
                 let name = &instance.record.name;
                 Err(invalid_state(format!("Instance {name} is not in available state: it is {status}.")))

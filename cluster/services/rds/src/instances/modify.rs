@@ -1,15 +1,17 @@
-//! ModifyDBInstance. Changes take effect immediately, regardless of ApplyImmediately.
+//! ModifyDBInstance. Changes take effect immediately, unless the region has maintenance windows.
 
 use super::conditions::{MANAGES_PASSWORD, PUBLIC};
 use super::options::{CREATE_SECRET, InstanceOptions, port_unsupported, set_key};
 use super::replicas::multi_az_unsupported;
-use super::status;
+use super::resize::resize;
+use super::{pending, status};
 use crate::encryption::key_name;
 use crate::hosts::major_version;
 use crate::passwords::verifier;
 use crate::prelude::*;
 use crate::snapshots::first_backup;
 use breakwater_sql_contract::FaultKind;
+use breakwater_types::formats::RECOVERY;
 
 #[rustfmt::skip]
 pub const REFUSED: &[&str] = &[
@@ -18,12 +20,12 @@ pub const REFUSED: &[&str] = &[
 ];
 #[rustfmt::skip]
 pub const IGNORED: &[&str] = &[
-    "AdditionalStorageVolumes", "AllowMajorVersionUpgrade", "ApplyImmediately", "AutomationMode",
+    "AdditionalStorageVolumes", "AllowMajorVersionUpgrade", "AutomationMode",
     "AwsBackupRecoveryPointArn", "CertificateRotationRestart", "DisableDomain", "Engine", "MultiTenant",
     "PerformanceInsightsKMSKeyId", "ReplicaMode", "ResumeFullAutomationModeMinutes", "TagSpecifications",
 ];
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ModifyRequest {
     #[serde(rename = "DBInstanceIdentifier")]
@@ -32,6 +34,8 @@ pub struct ModifyRequest {
     new_name: Option<String>,
     #[serde(rename = "DBPortNumber")]
     port: Option<u16>,
+    #[serde(default)]
+    apply_immediately: bool,
     engine_version: Option<String>,
     master_user_secret_kms_key_id: Option<String>,
     #[serde(default)]
@@ -53,6 +57,9 @@ impl ModifyRequest {
         }
         if self.port.is_some_and(|port| port != ctx.endpoint.1 + database.number) {
             return Err(port_unsupported());
+        }
+        if options.multi_az == Some(true) && instance.source.is_some() {
+            return Err(multi_az_unsupported());
         }
         // While the primary is down, the other host may have the only good copy. A new copy has no password yet.
         let is_up = |kind: FaultKind| matches!(kind, FaultKind::NoStandby | FaultKind::NotReplicating);
@@ -122,6 +129,24 @@ impl ModifyRequest {
 }
 
 impl Context {
+    /// Adds a host for the standby, or removes it.
+    pub async fn set_multi_az(&self, database: &mut DatabaseRecord, multi_az: bool) -> Result<(), AwsError> {
+        if !multi_az {
+            database.group = database.group.without_standby();
+            database.nodes = vec![database.group.primary.clone()];
+            // A change of the class may have requested a failover.
+            database.failover_requested = false;
+        } else if database.nodes.len() == 1 {
+            let major = Some(major_version(&database.version));
+            let (standby, _) = self.hosts.choose(major, 1, None, &database.nodes).await?;
+            if database.encryption.is_some() {
+                self.check_encryption_support(&standby).await?;
+            }
+            database.nodes.extend(standby);
+        }
+        Ok(())
+    }
+
     /// Gives the database a random master password. Returns the writes that store it in a new secret.
     pub async fn create_master_secret(
         &self,
@@ -159,33 +184,28 @@ impl ResourceOperation for ModifyDBInstance {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ModifyRequest) -> Result<Value, AwsError> {
-        let options = &request.options;
-        options.check()?;
+        request.options.check()?;
         ctx.commit(call, || async {
             let (mut stored_instance, mut stored_database) = ctx.instance(call, &request.name).await?.repairable()?;
             let (instance, database) = (&mut stored_instance.record, &mut stored_database.record);
             request.check(ctx, instance, database)?;
+            let (before, mut request) = (instance.clone(), request.clone());
+            pending::schedule(ctx, &mut request.options, instance, request.apply_immediately);
+            // The request may now include changes that were pending.
+            request.check(ctx, instance, database)?;
+            let options = &request.options;
             let mut ops = request.update_password(ctx, call, instance, database).await?;
-            match options.multi_az {
-                Some(true) if instance.source.is_some() => return Err(multi_az_unsupported()),
-                Some(true) if database.nodes.len() == 1 => {
-                    let major = Some(major_version(&database.version));
-                    let (standby, _) = ctx.hosts.choose(major, 1, None, &database.nodes).await?;
-                    if database.encryption.is_some() {
-                        ctx.check_encryption_support(&standby).await?;
-                    }
-                    database.nodes.extend(standby);
-                }
-                Some(false) => {
-                    database.group = database.group.without_standby();
-                    database.nodes = vec![database.group.primary.clone()];
-                }
-                _ => {}
+            if let Some(multi_az) = options.multi_az {
+                ctx.set_multi_az(database, multi_az).await?;
             }
             options.apply(ctx, call, instance, &database.version).await?;
             database.iam_auth_enabled = options.iam_auth.unwrap_or(database.iam_auth_enabled);
             if options.parameter_group.is_some() || options.subnet_group.is_some() {
                 database.settings = ctx.settings_of(call, instance).await?;
+            }
+            if instance.is_resized_from(&before) && ctx.formats.active() >= RECOVERY {
+                let group = ctx.group_values(call, instance).await?;
+                resize(&before, instance, database, group);
             }
             let is_archived = instance.backup_days > 0 && instance.source.is_none();
             if is_archived && !database.is_archived {

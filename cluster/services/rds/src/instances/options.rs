@@ -2,6 +2,7 @@
 
 use super::conditions;
 use super::details::Details;
+use super::pending::check_window;
 use crate::parameter_groups::family_of;
 use crate::prelude::*;
 use crate::subnet_groups::SubnetGroupRecord;
@@ -11,7 +12,7 @@ use breakwater_types::formats::RECOVERY;
 /// The action that a managed master password needs.
 pub const CREATE_SECRET: &str = "secretsmanager:CreateSecret";
 
-#[derive(Default, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct InstanceOptions {
     pub allocated_storage: Option<u32>,
@@ -38,7 +39,7 @@ pub struct InstanceOptions {
     preferred_maintenance_window: Option<String>,
     publicly_accessible: Option<bool>,
     pub storage_encrypted: bool,
-    storage_type: Option<String>,
+    pub storage_type: Option<String>,
     #[serde(rename = "DBSubnetGroupName")]
     pub subnet_group: Option<String>,
     vpc_security_group_ids: Vec<String>,
@@ -145,6 +146,9 @@ impl InstanceOptions {
         instance: &mut InstanceRecord,
         version: &str,
     ) -> Result<(), AwsError> {
+        if ctx.has_maintenance_windows {
+            self.preferred_maintenance_window.as_deref().map_or(Ok(()), check_window)?;
+        }
         set(&mut instance.storage_gb, self.allocated_storage.as_ref());
         set(&mut instance.storage_type, self.storage_type.as_ref());
         set(&mut instance.class, self.class.as_ref());

@@ -1,6 +1,8 @@
 //! DB parameter groups: custom values for PostgreSQL's parameters.
 
+pub mod formula;
 pub mod parameters;
+pub mod resolve;
 
 use crate::hosts::major_version;
 use crate::prelude::*;
@@ -52,7 +54,7 @@ impl ParameterGroupRecord {
         is_default(&self.name)
     }
 
-    fn settings(&self) -> Vec<(String, String)> {
+    pub fn settings(&self) -> Vec<(String, String)> {
         self.parameters.iter().map(|(name, (value, _))| (name.clone(), value.clone())).collect()
     }
 }
@@ -94,8 +96,17 @@ impl Context {
         }
     }
 
-    /// Returns the settings that an instance's parameter group gives its server.
+    /// Returns the settings that an instance's class and parameter group give its server.
     pub async fn settings_of(&self, call: &Call, instance: &InstanceRecord) -> Result<Vec<(String, String)>, AwsError> {
+        Ok(resolve::resolve(self.group_values(call, instance).await?, instance))
+    }
+
+    /// Returns the values in an instance's parameter group, which may be formulas.
+    pub async fn group_values(
+        &self,
+        call: &Call,
+        instance: &InstanceRecord,
+    ) -> Result<Vec<(String, String)>, AwsError> {
         match instance.parameter_group.as_str() {
             "" => Ok(vec![]),
             name => Ok(self.get::<ParameterGroupRecord>(call, name).await?.record.settings()),

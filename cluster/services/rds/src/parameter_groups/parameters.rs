@@ -1,12 +1,25 @@
 //! The parameters in a group. A host with the family's version of PostgreSQL lists them and validates their values.
 
+use super::formula::{evaluate, is_formula};
+use super::resolve::{class_default, resolve, variables};
 use super::{FAMILY_PREFIX, ParameterGroupRecord, Setting, check_not_default, unknown_family};
 use crate::instances::Instance;
 use crate::prelude::*;
 use breakwater_sql_contract::{FaultKind, NodeRequest, NodeResponse, Parameter};
+use breakwater_types::formats::RECOVERY;
 
 const CHANGES_MAX: usize = 20;
 const NODE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The formulas of a group without instances must give valid values for this class and storage size.
+const SAMPLE_INSTANCE: (&str, u32) = ("db.m5.large", 100);
+/// The sql-nodes of earlier builds don't protect replication from these.
+const REPLICATION_PARAMETERS: [&str; 5] = [
+    "max_prepared_transactions",
+    "max_replication_slots",
+    "max_wal_senders",
+    "wal_receiver_timeout",
+    "wal_sender_timeout",
+];
 
 /// New settings by parameter name. None resets a parameter.
 type Changes = Vec<(String, Option<Setting>)>;
@@ -54,11 +67,20 @@ async fn update(
         for member in ctx.instances(call).await?.iter().filter(|instance| instance.parameter_group == group.name) {
             let Instance { mut instance, database } = ctx.instance(call, &member.name).await?;
             let Some(mut database) = database else { continue };
-            if database.record.fault.as_ref().is_some_and(|fault| fault.kind == FaultKind::IncompatibleParameters) {
+            // During a change of the class, it may be the standby that doesn't start.
+            let is_resizing = database.record.resize.is_some();
+            if database
+                .record
+                .fault
+                .as_ref()
+                .is_some_and(|fault| is_resizing || fault.kind == FaultKind::IncompatibleParameters)
+            {
                 // The server is down, so its next start is the reboot that static parameters wait for.
-                (database.record.settings, instance.record.has_pending_parameters) = (group.settings(), false);
+                database.record.settings = resolve(group.settings(), &instance.record);
+                instance.record.has_pending_parameters = false;
             } else {
-                database.record.settings = apply_immediate(&database.record.settings, &changes);
+                database.record.settings =
+                    resolve(apply_immediate(&database.record.settings, &changes), &instance.record);
                 instance.record.has_pending_parameters |=
                     changes.iter().any(|change| matches!(change, (_, Some((_, true)))));
             }
@@ -124,6 +146,35 @@ impl ModifyRequest {
     }
 }
 
+/// Returns the different settings that these values give the group's instances.
+async fn evaluated(
+    ctx: &Context,
+    call: &Call,
+    group: &str,
+    values: &[(String, String)],
+) -> Result<BTreeSet<Vec<(String, String)>>, AwsError> {
+    let is_new =
+        |(name, value): &&(String, String)| is_formula(value) || REPLICATION_PARAMETERS.contains(&name.as_str());
+    if let Some((name, _)) = values.iter().find(is_new).filter(|_| ctx.formats.active() < RECOVERY) {
+        return Err(invalid_parameter(format!(
+            "{name} can't have this value until the region's upgrade is finalized."
+        )));
+    }
+    let mut members = ctx.instances(call).await?;
+    members.retain(|instance| instance.parameter_group == canonical_name(group));
+    let sizes = members.iter().map(|instance| (instance.class.as_str(), instance.storage_gb));
+    let settings_for = |(class, storage_gb)| {
+        let setting = |(name, value): &(String, String)| match is_formula(value) {
+            true => evaluate(value, variables(class, storage_gb))
+                .map(|number| (name.clone(), number.to_string()))
+                .map_err(|reason| invalid_parameter(format!("Invalid parameter value for {name}: {reason}."))),
+            false => Ok((name.clone(), value.clone())),
+        };
+        values.iter().map(setting).collect::<Result<Vec<_>, _>>()
+    };
+    sizes.chain(members.is_empty().then_some(SAMPLE_INSTANCE)).map(settings_for).collect()
+}
+
 pub struct ModifyDBParameterGroup;
 
 impl ResourceOperation for ModifyDBParameterGroup {
@@ -143,8 +194,11 @@ impl ResourceOperation for ModifyDBParameterGroup {
             changes.push((name, Some((value, is_pending))));
         }
         let (node, version) = ctx.hosts.any_with(family.trim_start_matches(FAMILY_PREFIX)).await?;
-        let checked = ctx.hosts.call(&node, &NodeRequest::Check { version, settings }, NODE_TIMEOUT).await;
-        checked.map_err(|error| invalid_parameter(format!("Invalid parameter value: {error}")))?;
+        for settings in evaluated(ctx, call, &request.name, &settings).await? {
+            let check = NodeRequest::Check { version: version.clone(), settings };
+            let checked = ctx.hosts.call(&node, &check, NODE_TIMEOUT).await;
+            checked.map_err(|error| invalid_parameter(format!("Invalid parameter value: {error}")))?;
+        }
         update(ctx, call, &request.name, |_| changes.clone()).await
     }
 }
@@ -188,6 +242,9 @@ fn describe(parameter: &Parameter, setting: Option<&Setting>) -> Value {
     }
     if let Some((value, _)) = setting {
         description["ParameterValue"] = value.as_str().into();
+    } else if let Some(formula) = class_default(&parameter.name) {
+        description["ParameterValue"] = formula.into();
+        description["Source"] = "system".into();
     }
     description
 }

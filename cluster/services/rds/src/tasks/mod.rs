@@ -6,6 +6,7 @@ mod external_replication;
 pub mod failover;
 mod inventory;
 mod key_access;
+mod maintenance;
 mod orphans;
 mod schedule_backups;
 
@@ -14,6 +15,7 @@ pub use expire_backups::ExpireBackups;
 pub use external_replication::ExternalReplication;
 pub use failover::Failover;
 pub use key_access::KeyAccess;
+pub use maintenance::Maintenance;
 pub use orphans::Orphans;
 pub use schedule_backups::ScheduleBackups;
 
