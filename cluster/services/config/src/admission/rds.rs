@@ -3,7 +3,7 @@
 use super::request::*;
 use crate::prelude::*;
 use crate::proactive::new_resources::{self, change_database, default_database, is_true, key_arn};
-use crate::proactive::resource::{DATABASE, DATABASE_SNAPSHOT, Resource, tags_in, text};
+use crate::proactive::resource::{DATABASE, DATABASE_SNAPSHOT, Resource, elements, tags_in, text};
 
 pub const OPERATIONS: &[(&str, Propose)] = &[
     ("AddTagsToResource", |request| Box::pin(retag(request))),
@@ -12,6 +12,7 @@ pub const OPERATIONS: &[(&str, Propose)] = &[
     ("CreateDBInstanceReadReplica", |request| Box::pin(create_replica(request))),
     ("CreateDBSnapshot", |request| Box::pin(create_snapshot(request))),
     ("ModifyDBInstance", |request| Box::pin(modify(request))),
+    ("ModifyDBSnapshotAttribute", |request| Box::pin(share_snapshot(request))),
     ("PromoteReadReplica", |request| Box::pin(promote(request))),
     ("RemoveTagsFromResource", |request| Box::pin(retag(request))),
     ("RestoreDBInstanceFromDBSnapshot", |request| Box::pin(restore_snapshot(request))),
@@ -47,6 +48,23 @@ async fn describe(request: &Request<'_>, kind: &'static str, name: &str) -> Resu
     Ok(Resource::new(kind, description).with_tags(&tags))
 }
 
+/// Describes the source of a replica or of a snapshot's copy. One in another account or Region may be unreadable from
+/// here, so it is assumed to have only what the request implies: RDS requires a key if the source is encrypted.
+async fn describe_source(request: &Request<'_>, kind: &'static str, name: &str) -> Result<Resource, Undetermined> {
+    let is_foreign = name.starts_with("arn:") && !name.starts_with(&request.scope().arn("rds", ""));
+    match describe(request, kind, name).await {
+        Err(Undetermined::Missing) if is_foreign => {
+            let mut source = Resource::new(kind, json!({"DBInstanceIdentifier": name, "Engine": "postgres"}));
+            if text(&request.input["KmsKeyId"]).is_some() {
+                source.set("StorageEncrypted", &true.into());
+                source.set("KmsKeyId", &key_arn(request.scope(), &request.input["KmsKeyId"], "rds"));
+            }
+            Ok(source)
+        }
+        described => described,
+    }
+}
+
 async fn create(request: &Request<'_>) -> Proposal {
     Ok(vec![Transition::creation(new_resources::database(request.scope(), request.input))])
 }
@@ -59,7 +77,7 @@ fn copy_of(request: &Request<'_>, name_member: &str, source: &Resource) -> Resou
 }
 
 async fn create_replica(request: &Request<'_>) -> Proposal {
-    let source = describe(request, DATABASE, request.text("SourceDBInstanceIdentifier")).await?;
+    let source = describe_source(request, DATABASE, request.text("SourceDBInstanceIdentifier")).await?;
     let mut replica = copy_of(request, "DBInstanceIdentifier", &source);
     let members = ["AutoMinorVersionUpgrade", "DBSubnetGroup", "IAMDatabaseAuthenticationEnabled", "VpcSecurityGroups"];
     replica.copy(&source.description, &members);
@@ -130,13 +148,27 @@ async fn create_snapshot(request: &Request<'_>) -> Proposal {
 }
 
 async fn copy_snapshot(request: &Request<'_>) -> Proposal {
-    let source = describe(request, DATABASE_SNAPSHOT, request.text("SourceDBSnapshotIdentifier")).await?;
+    let source = describe_source(request, DATABASE_SNAPSHOT, request.text("SourceDBSnapshotIdentifier")).await?;
     let mut copy = snapshot_of(request, "TargetDBSnapshotIdentifier", &source, is_true(&request.input["CopyTags"]));
     if text(&request.input["KmsKeyId"]).is_some() {
         copy.set("Encrypted", &true.into());
         copy.set("KmsKeyId", &key_arn(request.scope(), &request.input["KmsKeyId"], "rds"));
     }
     Ok(vec![Transition::creation(copy)])
+}
+
+async fn share_snapshot(request: &Request<'_>) -> Proposal {
+    const OPERATION: &str = "DescribeDBSnapshotAttributes";
+    const VALUES: &str = "/DBSnapshotAttributesResult/DBSnapshotAttributes/0/AttributeValues";
+    let name = request.text("DBSnapshotIdentifier");
+    let mut snapshot = describe(request, DATABASE_SNAPSHOT, name).await?;
+    let mut attributes = request.get(OPERATION, json!({"DBSnapshotIdentifier": name}), "").await?;
+    snapshot.settings.insert(OPERATION, attributes.clone());
+    if let Some(values) = attributes.pointer_mut(VALUES) {
+        let all = elements(values).iter().chain(elements(&request.input["ValuesToAdd"]));
+        *values = all.filter(|value| !elements(&request.input["ValuesToRemove"]).contains(value)).cloned().collect();
+    }
+    Ok(vec![Transition::change(snapshot, |snapshot| drop(snapshot.settings.insert(OPERATION, attributes)))])
 }
 
 async fn retag(request: &Request<'_>) -> Proposal {

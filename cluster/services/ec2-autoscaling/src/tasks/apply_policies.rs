@@ -74,7 +74,10 @@ fn firing<'a>(group: &'a Group, alarms: &'a [Value]) -> Vec<Firing<'a>> {
                 && alarm["ActionsSuppressedBy"].is_null()
                 && elements(&alarm[member]).contains(&arn)
         };
-        all.extend(alarms.iter().filter(has_action).map(|alarm| Firing { alarm, policy }));
+        // The alarms of an updated target tracking policy exist before the update, and must not be used up by then.
+        let own = policy.own_alarms();
+        let is_own = |alarm: &&Value| own.is_empty() || own.iter().any(|name| alarm["AlarmName"] == *name);
+        all.extend(alarms.iter().filter(has_action).filter(is_own).map(|alarm| Firing { alarm, policy }));
     }
     all
 }
