@@ -14,7 +14,7 @@ from subscribers import MailServer, Subscriber, subscribe
 # Work for the processor alone, whatever the disk does.
 REPORT = "SELECT sum(sqrt(n)) FROM generate_series(1, 300000) n;\n"
 PERIOD_S = 60
-# Percent of the host's CPU. The load, on half of the cores, exceeds it even while other tests run on the same host.
+# Percent of the cores that the instance may use. The load exceeds it even while other tests run on the same host.
 BUSY = 10
 CLIENTS = max(2, os.cpu_count() // 2)
 

@@ -72,6 +72,31 @@ def test_servers_take_the_parameters_of_their_group(session, rds, group):
         delete(rds, instance)
 
 
+def test_formulas_libraries_and_replication_parameters_reach_the_server(session, rds, group):
+    values = {
+        "shared_buffers": "{DBInstanceClassMemory/409600}", "max_connections": "GREATEST({DBInstanceVCPU*20},30)",
+        "shared_preload_libraries": "pg_stat_statements,auto_explain", "pg_stat_statements.track": "ALL",
+        "auto_explain.log_min_duration": "2s", "max_replication_slots": "30", "max_wal_senders": "5",
+        "rds.logical_replication": "1", "wal_sender_timeout": "0"}
+    rds.modify_db_parameter_group(DBParameterGroupName=group, Parameters=[
+        {"ParameterName": key, "ParameterValue": value, "ApplyMethod": "pending-reboot"} for key, value in values.items()])
+    stored = rds.describe_db_parameters(DBParameterGroupName=group, Source="user")["Parameters"]
+    assert {one["ParameterName"]: one["ParameterValue"] for one in stored} == values
+    instance = create(rds, DBParameterGroupName=group, BackupRetentionPeriod=0)
+    try:
+        def settings():
+            return dict(ask(session, rds, instance, "SELECT name, setting FROM pg_settings"))
+
+        expected = {
+            "shared_buffers": "2330", "max_connections": "40", "pg_stat_statements.track": "all", "wal_level": "logical",
+            "auto_explain.log_min_duration": "2000", "max_replication_slots": "30", "max_wal_senders": "20"}
+        assert expected.items() <= settings().items()
+        change(rds, group, "work_mem", "{AllocatedStorage/1048576}")
+        wait_for("the formula is applied", lambda: settings()["work_mem"] == "20480")
+    finally:
+        delete(rds, instance)
+
+
 def test_parameters_are_those_of_postgresql(rds, group):
     change(rds, group, "statement_timeout", "5000")
     pages = rds.get_paginator("describe_db_parameters").paginate(DBParameterGroupName=group)
@@ -90,6 +115,11 @@ def test_parameters_are_those_of_postgresql(rds, group):
     ("archive_command", "true", "immediate", "InvalidParameterValue"),
     ("max_connections", "10", "immediate", "InvalidParameterCombination"),
     ("rds.force_ssl", "yes", "immediate", "InvalidParameterValue"),
+    ("work_mem", "{DBInstanceClassMemory/0}", "immediate", "InvalidParameterValue"),
+    ("work_mem", "{DBInstanceVCPU}", "immediate", "InvalidParameterValue"),
+    ("shared_preload_libraries", "basebackup_to_shell", "pending-reboot", "InvalidParameterValue"),
+    ("pg_stat_statements.track", "some", "immediate", "InvalidParameterValue"),
+    ("wal_keep_size", "0", "immediate", "InvalidParameterValue"),
 ])
 def test_values_that_postgresql_does_not_take_are_refused(rds, group, parameter, value, method, code):
     wish = {"ParameterName": parameter, "ParameterValue": value, "ApplyMethod": method}
