@@ -54,6 +54,11 @@ async fn lag(visitor: &Visitor<'_>, name: &str) -> Result<Markup, AwsError> {
     Ok(html! { div #lag { (chart("Seconds behind the source", lines, LAG_HOURS, 60.0, vec![])) } })
 }
 
+/// An instance of another account or Region is named by its ARN, and has no page here.
+fn instance_link(name: &str) -> maud::Markup {
+    html! { @if name.starts_with("arn:") { (name) } @else { (layout::link("database", "name", name)) } }
+}
+
 pub async fn show(visitor: &Visitor<'_>) -> Reply {
     let name = visitor.asked.query.get("name").unwrap_or_default();
     let events = json!({"SourceIdentifier": name, "SourceType": "db-instance", "Duration": HOURS * 60});
@@ -95,12 +100,12 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
                 dt { "Endpoint" } dd { (or_dash(&endpoint(&instance["Endpoint"]))) }
                 dt { "Primary zone" } dd #primary { (or_dash(text(instance, "AvailabilityZone"))) }
                 dt { "Standby zone" } dd #standby { (or_dash(text(instance, "SecondaryAvailabilityZone"))) }
-                @if !source.is_empty() { dt { "Replica of" } dd.name { (layout::link("database", "name", source)) } }
+                @if !source.is_empty() { dt { "Replica of" } dd.name { (instance_link(source)) } }
                 dt { "Read replicas" }
                 dd.name {
                     @if replicas.is_empty() { "–" }
                     @for replica in replicas.iter().filter_map(Value::as_str) {
-                        (layout::link("database", "name", replica)) " "
+                        (instance_link(replica)) " "
                     }
                 }
                 dt { "Latest restorable time" } dd { (second(instance, "LatestRestorableTime")) }

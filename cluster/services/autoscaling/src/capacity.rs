@@ -126,7 +126,9 @@ async fn replicas(client: &Client, source: &str) -> Result<Vec<String>, AwsError
     let response = client.call::<DescribeInstancesResponse>("rds", "DescribeDBInstances", request).await;
     let missing = format!("RDS instance does not exist: {source}");
     let response = response.map_err(|e| explain(e, "rds:DescribeDBInstances", Some(missing)))?;
-    Ok(response.instances.into_iter().flat_map(|instance| instance.replicas).collect())
+    // Replicas in other accounts and Regions are listed by their ARNs, and are no capacity of this one.
+    let all = response.instances.into_iter().flat_map(|instance| instance.replicas);
+    Ok(all.filter(|name| !name.starts_with("arn:")).collect())
 }
 
 fn update_table(table: &str, index: Option<&str>, units: &Throughput) -> Value {

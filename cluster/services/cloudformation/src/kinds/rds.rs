@@ -74,7 +74,10 @@ fn effect(name: &str, old: &Properties, new: &Properties) -> Option<Effect> {
 /// A copy inherits its encryption, so a template that asks for encryption must have a source that provides it.
 fn describe_source(properties: &Properties) -> Option<Step> {
     let is_requested = properties.get("StorageEncrypted").is_some_and(|value| value == true || value == "true");
-    if !is_requested && !has(properties, "KmsKeyId") {
+    // A source in another account or Region can't be described. RDS refuses a key if it is unencrypted.
+    let has_source_arn = properties.get(SOURCE).and_then(Value::as_str).is_some_and(|name| name.starts_with("arn:"));
+    let has_key = has(properties, "KmsKeyId");
+    if !is_requested && !has_key || has_source_arn && has_key {
         None
     } else if has(properties, SOURCE) {
         Some(("DescribeDBInstances", json!({"DBInstanceIdentifier": properties[SOURCE]})))

@@ -54,10 +54,6 @@ fn is_verifier(text: &str) -> bool {
 }
 
 impl Context {
-    fn endpoint_address(&self, database: &DatabaseRecord) -> Result<SocketAddr, AwsError> {
-        Ok(SocketAddr::new(self.endpoint.0.parse().map_err(AwsError::internal)?, self.endpoint.1 + database.number))
-    }
-
     /// Returns the role for another replica, or fails if the database can't have one.
     fn free_role(&self, source: &DatabaseRecord) -> Result<u8, AwsError> {
         if self.formats.active() < RECOVERY {
@@ -94,7 +90,7 @@ impl Context {
             return Err(invalid_state("Automated backups are not enabled for this database instance."));
         }
         Ok(SourceDescription {
-            address: self.endpoint_address(&database)?,
+            address: self.addresses.shared(&database),
             id: database.id,
             version: database.version,
             master: database.master,
@@ -149,7 +145,7 @@ impl Context {
         }
         Ok(Registration {
             arn: INSTANCE.arn(&owner, &instance.name).to_string(),
-            address: self.endpoint_address(&database)?,
+            address: self.addresses.shared(&database),
             limits: database.settings.into_iter().filter(|(name, _)| name.starts_with("max_")).collect(),
             role,
         })
