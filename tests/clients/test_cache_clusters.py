@@ -314,7 +314,7 @@ def test_changes_reach_every_shard_or_are_refused(elasticache, group):
     wait_for("more memory", lambda: all(
         node.redis_connection.info("memory")["maxmemory"] > 1 << 30 for node in cache.get_nodes()))
     assert change(AutomaticFailoverEnabled=False) == "InvalidParameterValue"
-    assert change(SnapshotRetentionLimit=1) == change(CacheParameterGroupName="default.redis7") == "InvalidParameterCombination"
+    assert change(CacheParameterGroupName="default.redis7") == "InvalidParameterCombination"
 
 
 def test_what_does_not_fit_is_refused(elasticache):

@@ -87,6 +87,11 @@ pub struct Member {
 /// The Redis user with which members and cache-nodes log in. Its password is [`CacheRecord::secret`].
 pub const INTERNAL_USER: &str = "breakwater";
 
+/// The setting that only a Redis with its own build of jemalloc can enable. Debian's can't, and runs without it.
+pub const ACTIVE_DEFRAG: &str = "activedefrag";
+/// The only setting that a running Redis can't change.
+pub const DATABASES: &str = "databases";
+
 /// A Redis user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct User {

@@ -157,7 +157,7 @@ mod tests {
             (table, json!({}), json!({"KeySchema": [{"AttributeName": "a"}]}), Effect::Replacement),
             (table, json!({}), json!({"LocalSecondaryIndexes": [{"IndexName": "a"}]}), Effect::Refused),
             ("AWS::KMS::Key", json!({}), json!({"KeySpec": "RSA_2048"}), Effect::Refused),
-            ("AWS::ElastiCache::ReplicationGroup", json!({}), json!({"Engine": "valkey"}), Effect::Refused),
+            ("AWS::ElastiCache::ReplicationGroup", json!({}), json!({"Engine": "valkey"}), Effect::InPlace),
             ("AWS::DAX::Cluster", json!({}), json!({"AvailabilityZones": ["a"]}), Effect::Refused),
             (database, replica.clone(), json!({}), Effect::InPlace),
             (database, json!({}), replica, Effect::Refused),

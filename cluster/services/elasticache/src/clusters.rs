@@ -82,6 +82,7 @@ impl ResourceOperation for CreateCacheCluster {
             count,
             zones,
             shards: vec![],
+            has_slots: false,
         };
         let (config, servers) = request.options.build(ctx, call, (CLUSTER, engine), new).await?;
         let response = |servers: &[CacheRecord]| {

@@ -114,6 +114,16 @@ impl Context {
         self.formats.active() >= RECOVERY
     }
 
+    /// Fails while nodes of an earlier build would drop what a feature stores.
+    pub fn require_upgrade(&self, feature: &str) -> Result<(), AwsError> {
+        match self.can_store_new_fields() {
+            true => Ok(()),
+            false => {
+                Err(invalid_combination(format!("{feature} can't be used until all nodes of the Region are upgraded.")))
+            }
+        }
+    }
+
     /// Reads a group or a cluster. It doesn't resolve members to their group.
     pub async fn find_cache(
         &self,

@@ -1,5 +1,6 @@
 //! The part of creating a cache that replication groups and cache clusters share.
 
+use crate::aliases::VALKEY;
 use crate::conditions;
 use crate::describe::engine_name;
 use crate::events::cache_event;
@@ -9,6 +10,7 @@ use crate::options::DescriptiveOptions;
 use crate::parameter_groups::settings;
 use crate::prelude::*;
 use crate::shards::NewShard;
+use crate::snapshot_record::SHARDED_SNAPSHOTS;
 use crate::users::default_user;
 use crate::validation::{hash_token, refuse_cache_security_groups, snapshot_days};
 use breakwater_cache_contract::servers;
@@ -35,7 +37,7 @@ pub struct CreateOptions {
     preferred_maintenance_window: Option<String>,
     snapshot_retention_limit: Option<u32>,
     snapshot_window: Option<String>,
-    snapshot_name: Option<String>,
+    pub snapshot_name: Option<String>,
     #[serde(default)]
     snapshot_arns: Vec<String>,
     auto_minor_version_upgrade: Option<bool>,
@@ -65,17 +67,19 @@ pub struct NewCache {
     pub zones: Vec<String>,
     /// The shards in cluster mode. Each has its own members.
     pub shards: Vec<NewShard>,
+    /// The request assigns the slots to the shards.
+    pub has_slots: bool,
 }
 
 impl CreateOptions {
     pub fn engine(&self, default: Engine) -> Result<Engine, AwsError> {
         match self.engine.as_deref() {
             None => Ok(default),
-            Some("redis") => Ok(Engine::Redis),
+            Some("redis" | VALKEY) => Ok(Engine::Redis),
             Some("memcached") => Ok(Engine::Memcached),
-            Some(other) => {
-                Err(invalid_parameter(format!("Invalid cache engine {other}: the region has redis and memcached.")))
-            }
+            Some(other) => Err(invalid_parameter(format!(
+                "Invalid cache engine {other}: the region has redis, valkey and memcached."
+            ))),
         }
     }
 
@@ -171,27 +175,26 @@ impl CreateOptions {
         ctx: &Context,
         call: &Call,
         (kind, engine): (ResourceKind, Engine),
-        new: NewCache,
+        mut new: NewCache,
     ) -> Result<(CacheConfig, Vec<CacheRecord>), AwsError> {
         self.check(engine, ctx.published.own.is_some())?;
-        if !new.shards.is_empty()
-            && (self.snapshot_name.is_some() || self.snapshot_retention_limit.is_some_and(|days| days > 0))
-        {
-            return Err(not_in_cluster_mode("A snapshot"));
+        if !new.shards.is_empty() && self.snapshot_retention_limit.is_some_and(|days| days > 0) {
+            ctx.require_upgrade(SHARDED_SNAPSHOTS)?;
         }
-        let (snapshot, seed, seed_key) = match self.snapshot_name.as_deref() {
-            Some(identifier) => {
-                let (snapshot, copy, key) = ctx.complete_snapshot(call, identifier).await?;
-                ctx.authorize_decryption(call, key.as_ref()).await?;
-                (Some(snapshot), Some(copy), key)
-            }
-            None => (None, None, None),
+        let alias =
+            ctx.engine_alias(self.engine.as_deref().unwrap_or(engine_name(engine)), self.engine_version.as_deref())?;
+        let seed = match self.snapshot_name.as_deref() {
+            Some(identifier) => Some(ctx.seed(call, identifier).await?),
+            None => None,
         };
-        let node_type = self.cache_node_type.or_else(|| snapshot.map(|snapshot| snapshot.node_type));
+        let temporary_shards =
+            seed.as_ref().map(|seed| seed.plan_shards(&mut new.shards, new.has_slots)).transpose()?;
+        let node_type = self.cache_node_type.or_else(|| seed.as_ref().map(|seed| seed.snapshot.node_type.clone()));
         let node_type = node_type.ok_or_else(|| invalid_parameter("The parameter CacheNodeType must be provided."))?;
         // An unknown type is refused before the hosts are polled.
         memory_bytes(&node_type)?;
-        let (version, mut requested_zones) = (self.engine_version.as_deref(), new.zones.clone());
+        let (version, mut requested_zones) =
+            (self.engine_version.as_deref().filter(|_| alias.is_none()), new.zones.clone());
         if new.is_single_az && requested_zones.is_empty() {
             let (first, _) = ctx.hosts.choose_hosts(engine, version, 1, &[], &[]).await?;
             requested_zones = ctx.hosts.zone_repeated(&first, new.count);
@@ -242,19 +245,21 @@ impl CreateOptions {
             snapshotting_member: String::new(),
             log_deliveries: Vec::new(),
             security_groups: self.security_group_ids,
+            alias,
         };
         self.descriptive.apply(ctx, &mut config);
         if config.parameter_group.starts_with("default.") {
             if config.parameter_group != config.default_parameter_group() {
-                let (group, engine) = (&config.parameter_group, engine_name(engine));
+                let (group, engine) = (&config.parameter_group, config.engine_name());
                 return Err(invalid_combination(format!(
                     "The parameter group {group} is not compatible with {engine} {}.",
-                    config.version
+                    config.engine_version()
                 )));
             }
             config.parameter_group.clear();
         }
         let (settings, memory_bytes) = settings(ctx, call, &config).await?;
+        seed.as_ref().map_or(Ok(()), |seed| seed.check_settings(&settings))?;
         let mut servers = CacheRecord {
             id: config.id.clone(),
             number: 0,
@@ -274,12 +279,12 @@ impl CreateOptions {
             automatic_failover: config.automatic_failover,
             saves_on_shutdown: !config.is_encrypted,
             owner: kind.key(&call.scope, &config.name),
-            seed,
+            seed: None,
             final_copy: None,
             shard: None,
             desired_slots: None,
             data_key: None,
-            seed_key,
+            seed_key: None,
         };
         if self.kms_key_id.is_some() || config.is_encrypted && ctx.can_store_new_fields() {
             // A repeated request leaves no grant behind.
@@ -288,10 +293,13 @@ impl CreateOptions {
             }
             ctx.encrypt_cache(call, (kind, self.kms_key_id.as_deref()), &mut servers).await?;
         }
-        let servers = match new.shards.is_empty() {
+        let mut servers = match new.shards.is_empty() {
             true => vec![servers],
             false => ctx.create_shards(&config, &servers, &new.shards, &[]).await?,
         };
+        if let Some((seed, temporary_shards)) = seed.zip(temporary_shards) {
+            seed.apply(&mut config, &mut servers, &temporary_shards);
+        }
         Ok((config, servers))
     }
 }
@@ -319,6 +327,7 @@ pub async fn create(
             ops.push(group);
         }
         ops.extend([put(owner, config)?, cache_event(ctx, (&call.scope, kind, &config.name), "Created")?]);
+        ops.extend(ctx.alias_event((&call.scope, kind, config), None)?);
         for shard in &servers {
             ops.push(put(servers::key(&shard.id), shard)?);
         }

@@ -3,7 +3,7 @@
 use crate::context::check_not_deleting;
 use crate::events::cache_event;
 use crate::prelude::*;
-use crate::snapshots::snapshot_ops;
+use crate::snapshot_record::Source;
 use crate::tasks::delete_servers;
 
 impl Context {
@@ -13,7 +13,7 @@ impl Context {
     pub async fn delete_cache(
         &self,
         call: &Call,
-        (kind, config, shards): (ResourceKind, &Versioned<CacheConfig>, &[Versioned<CacheRecord>]),
+        (kind, config, shards): Source<'_>,
         final_snapshot: Option<&str>,
     ) -> Result<(Vec<Compare>, Vec<Op>), AwsError> {
         let mut compares: Vec<Compare> = shards.iter().map(Versioned::unchanged).chain([config.unchanged()]).collect();
@@ -23,15 +23,14 @@ impl Context {
             ops.extend(shards.iter().flat_map(delete_servers));
             return Ok((compares, ops));
         };
-        let [servers] = shards else {
-            return Err(not_in_cluster_mode("A final snapshot"));
-        };
-        check_not_deleting(&servers.record)?;
-        let (source, primary) = ((kind, &config.record, &servers.record), servers.record.group.primary);
-        let (snapshot, copy) = self.manual_snapshot(call, ("FinalSnapshotIdentifier", name), source, primary).await?;
-        compares.push(Compare::Absent(SNAPSHOT.key(&call.scope, &snapshot.name)));
-        let mut ops = snapshot_ops(&call.scope, &snapshot, &copy)?;
-        ops.push(put(servers.key.clone(), &CacheRecord { final_copy: Some(copy.id), ..servers.record.clone() })?);
+        shards.iter().try_for_each(|shard| check_not_deleting(&shard.record))?;
+        let source = (kind, config, shards);
+        let snapshot = self.manual_snapshot(call, ("FinalSnapshotIdentifier", name), source, None).await?;
+        compares.push(Compare::Absent(SNAPSHOT.key(&call.scope, &snapshot.record.name)));
+        let mut ops = snapshot.ops(&call.scope)?;
+        for (shard, copy) in shards.iter().zip(snapshot.copies) {
+            ops.push(put(shard.key.clone(), &CacheRecord { final_copy: Some(copy.id), ..shard.record.clone() })?);
+        }
         Ok((compares, ops))
     }
 }

@@ -4,7 +4,7 @@ use crate::encryption::describe_key;
 use crate::health::{CREATION_MS_MAX, Fault};
 use crate::options::LogDelivery;
 use crate::prelude::*;
-use crate::shards::slots;
+use crate::shards::{is_resharding, slots};
 use breakwater_cache_contract::servers::READERS;
 use breakwater_cache_contract::shards::node_group_id;
 use breakwater_resources::{seconds, zones};
@@ -27,16 +27,16 @@ pub fn engine_name(engine: Engine) -> &'static str {
 }
 
 /// Returns the parameter group family, such as `redis7` or `memcached1.6`.
-pub fn family(engine: Engine, version: &str) -> String {
-    let parts = if engine == Engine::Redis { 1 } else { 2 };
-    format!("{}{}", engine_name(engine), version.split('.').take(parts).collect::<Vec<_>>().join("."))
+pub fn family(engine: &str, version: &str) -> String {
+    let parts = if engine == engine_name(Engine::Memcached) { 2 } else { 1 };
+    format!("{engine}{}", version.split('.').take(parts).collect::<Vec<_>>().join("."))
 }
 
 impl CacheConfig {
     /// Returns the parameter group that applies if the cache names none.
     pub fn default_parameter_group(&self) -> String {
         let mode = if self.has_cluster_mode() { CLUSTER_MODE_SUFFIX } else { "" };
-        format!("default.{}{mode}", family(self.engine, &self.version))
+        format!("default.{}{mode}", self.family())
     }
 
     pub fn parameter_group(&self) -> String {
@@ -141,12 +141,6 @@ impl ShardView<'_> {
         status == "creating" || status != "available" && !is_faulty
     }
 
-    /// Whether slots are migrating to or from the shard, or the shard is about to be deleted.
-    fn is_resharding(&self) -> bool {
-        let (Some(shard), Some(desired)) = (&self.servers.shard, &self.servers.desired_slots) else { return false };
-        shard.slots != *desired || desired.is_empty()
-    }
-
     pub fn status(&self) -> &'static str {
         let group = &self.servers.group;
         let is_promoting = self.servers.engine == Engine::Redis && group.is_promoting;
@@ -160,7 +154,7 @@ impl ShardView<'_> {
         if !self.servers.is_replication_group && members.iter().all(|status| *status == UNAVAILABLE) {
             return UNAVAILABLE;
         }
-        if self.is_resharding() {
+        if is_resharding(self.servers) {
             return "modifying";
         }
         match (self.is_new(), members.contains(&"creating")) {
@@ -246,13 +240,13 @@ impl ShardView<'_> {
             "NetworkType": "ipv4",
             "IpDiscovery": self.ip_discovery(),
             "ClusterMode": state(has_cluster_mode),
-            "Engine": engine_name(config.engine),
+            "Engine": config.engine_name(),
         });
         describe_key(&mut description, servers.data_key.as_ref());
         if has_cluster_mode {
             description["ConfigurationEndpoint"] = self.endpoint(0);
         }
-        if shards.iter().any(ShardView::is_resharding) {
+        if shards.iter().any(|shard| is_resharding(shard.servers)) {
             let left: usize = shards.iter().map(|shard| shard.servers.leaving_slots().len()).sum();
             let done = 100.0 * (1.0 - left as f64 / f64::from(config.moving_slots.max(1)));
             description["PendingModifiedValues"] =
@@ -285,8 +279,8 @@ impl ShardView<'_> {
             "CacheClusterId": name,
             "ClientDownloadLandingPage": LANDING_PAGE,
             "CacheNodeType": config.node_type,
-            "Engine": engine_name(config.engine),
-            "EngineVersion": config.version,
+            "Engine": config.engine_name(),
+            "EngineVersion": config.engine_version(),
             "CacheClusterStatus": status,
             "NumCacheNodes": members.len(),
             "PreferredAvailabilityZone": match &zones[..] {
@@ -356,7 +350,7 @@ mod tests {
     #[test]
     fn families_follow_from_versions() {
         assert_eq!(
-            (family(Engine::Redis, "7.0.15"), family(Engine::Memcached, "1.6.18")),
+            (family("redis", "7.0.15"), family("memcached", "1.6.18")),
             ("redis7".into(), "memcached1.6".into())
         );
     }

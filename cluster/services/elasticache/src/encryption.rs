@@ -48,9 +48,7 @@ fn is_customer_managed(call: &Call, key: &Key) -> bool {
 impl Context {
     /// Resolves a request's `KmsKeyId`. None selects the service's own key.
     pub async fn resolve_key(&self, call: &Call, key_id: Option<&str>) -> Result<Arc<Key>, AwsError> {
-        if !self.can_store_new_fields() {
-            return Err(invalid_combination("KmsKeyId can't be used until all nodes of the Region are upgraded."));
-        }
+        self.require_upgrade("KmsKeyId")?;
         self.keys.resolve(&call.scope.account, key_id, call.deadline).await.map_err(from_kms)
     }
 

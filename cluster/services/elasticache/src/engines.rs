@@ -1,5 +1,6 @@
-//! DescribeCacheEngineVersions, which lists the versions that are installed on the hosts.
+//! DescribeCacheEngineVersions, which lists the versions that are installed on the hosts, and their aliases.
 
+use crate::aliases::{ALIASES, VALKEY};
 use crate::describe::{engine_name, family};
 use crate::prelude::*;
 
@@ -21,8 +22,14 @@ impl ResourceOperation for DescribeCacheEngineVersions {
 
     async fn handle(ctx: &Arc<Context>, _call: &Call, request: Request) -> Result<Value, AwsError> {
         let mut versions: BTreeMap<String, Value> = BTreeMap::new();
-        for (engine, version) in ctx.hosts.poll().await.into_values().flat_map(|host| host.engines) {
-            let (name, family) = (engine_name(engine), family(engine, &version));
+        let installed: Vec<(Engine, String)> =
+            ctx.hosts.poll().await.into_values().flat_map(|host| host.engines).collect();
+        let has_aliases = ctx.can_store_new_fields() && installed.iter().any(|(engine, _)| *engine == Engine::Redis);
+        // AWS lists these versions without their last number.
+        let aliases = ALIASES.iter().rev().filter_map(|(name, version)| Some((*name, version.rsplit_once('.')?.0)));
+        let installed = installed.iter().map(|(engine, version)| (engine_name(*engine), version.as_str()));
+        for (name, version) in installed.chain(aliases.filter(|_| has_aliases)) {
+            let family = family(name, version);
             let matches_filter = |requested: &Option<String>, actual: &str| {
                 requested.as_deref().is_none_or(|requested| requested == actual)
             };
@@ -35,10 +42,15 @@ impl ResourceOperation for DescribeCacheEngineVersions {
                     "Engine": name,
                     "EngineVersion": version,
                     "CacheParameterGroupFamily": family,
-                    "CacheEngineDescription": if engine == Engine::Redis { "Redis" } else { "memcached" },
+                    "CacheEngineDescription": match name {
+                        "redis" => "Redis",
+                        VALKEY => "Valkey",
+                        other => other,
+                    },
                     "CacheEngineVersionDescription": format!("{name} version {version}"),
                 });
-                // The default is the version on the first host, which a new cache gets unless it requests another.
+                // The default is the version on the first host, or Valkey's newest, which a new cache gets unless it
+                // requests another.
                 let key = if request.default_only == Some(true) { family } else { format!("{name} {version}") };
                 versions.entry(key).or_insert(description);
             }

@@ -7,6 +7,7 @@ use crate::kinds::of_kind;
 use crate::parameter_groups::is_for_cluster_mode;
 use crate::prelude::*;
 use crate::shards::{NodeGroup, requested_shards};
+use crate::snapshot_record::SnapshotRecord;
 use crate::validation::cache_name;
 use breakwater_cache_contract::servers::MEMBERS_MAX;
 use breakwater_types::formats::SHARDS;
@@ -86,14 +87,15 @@ impl ResourceOperation for CreateReplicationGroup {
         conditions::set(keys, conditions::REPLICAS, replicas.or(Some(0)));
     }
 
-    async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
+    async fn handle(ctx: &Arc<Context>, call: &Call, mut request: CreateRequest) -> Result<Value, AwsError> {
         let name = cache_name("ReplicationGroupId", &request.replication_group_id)?;
         if request.global_replication_group_id.is_some() || request.primary_cluster_id.is_some() {
             return Err(unsupported("Creating a group from GlobalReplicationGroupId or PrimaryClusterId"));
         }
         if request.options.engine(Engine::Redis)? != Engine::Redis {
-            return Err(invalid_combination("Replication groups support only the engine redis."));
+            return Err(invalid_combination("Replication groups support only the engines redis and valkey."));
         }
+        request.default_to_snapshot(ctx, call).await?;
         let has_cluster_mode = request.has_cluster_mode(ctx, call).await?;
         // An earlier build would drop the shards from the records that it changes.
         if has_cluster_mode && ctx.formats.active() < SHARDS {
@@ -116,9 +118,19 @@ impl ResourceOperation for CreateReplicationGroup {
             (request.automatic_failover_enabled.unwrap_or(has_cluster_mode), request.multi_az_enabled.unwrap_or(false));
         check_failover(has_cluster_mode, automatic_failover, is_multi_az, count)?;
         let zones = groups.first().and_then(NodeGroup::zones).unwrap_or(request.zones);
+        let has_slots = groups.iter().any(|group| group.slots.is_some());
         let description = request.replication_group_description;
-        let new =
-            NewCache { name, description, is_single_az: false, automatic_failover, is_multi_az, count, zones, shards };
+        let new = NewCache {
+            name,
+            description,
+            is_single_az: false,
+            automatic_failover,
+            is_multi_az,
+            count,
+            zones,
+            shards,
+            has_slots,
+        };
         let (config, servers) = request.options.build(ctx, call, (GROUP, Engine::Redis), new).await?;
         let response =
             |shards: &[CacheRecord]| json!({"ReplicationGroup": describe_group(ctx, &call.scope, &config, shards)});
@@ -129,6 +141,15 @@ impl ResourceOperation for CreateReplicationGroup {
 impl CreateRequest {
     fn shard_count(&self) -> usize {
         self.num_node_groups.unwrap_or(1).max(self.node_group_configuration.len())
+    }
+
+    /// A request without a number of shards gets that of its snapshot.
+    async fn default_to_snapshot(&mut self, ctx: &Context, call: &Call) -> Result<(), AwsError> {
+        let has_count = self.num_node_groups.is_some() || !self.node_group_configuration.is_empty();
+        if let Some(name) = self.options.snapshot_name.as_deref().filter(|_| !has_count) {
+            self.num_node_groups = Some(ctx.get::<SnapshotRecord>(call, name).await?.record.copy_ids().len());
+        }
+        Ok(())
     }
 
     /// Cluster mode follows from the parameter group, else from ClusterMode, else from the number of shards.

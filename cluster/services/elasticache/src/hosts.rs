@@ -155,18 +155,13 @@ impl Hosts {
         others: &[Member],
     ) -> Result<(Vec<Member>, String), AwsError> {
         let responses = self.poll().await;
-        let matches_version = |installed: &str| {
-            version.is_none_or(|requested| {
-                installed.strip_prefix(requested).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
-            })
-        };
         let version_on = |host: &HostReport| {
             host.engines.iter().find(|(installed, _)| *installed == engine).map(|(_, installed)| installed.clone())
         };
         let installed = responses.values().find_map(version_on);
         let candidates: Vec<(&NodeName, &HostReport)> = responses
             .iter()
-            .filter(|(_, host)| version_on(host).is_some_and(|installed| matches_version(&installed)))
+            .filter(|(_, host)| version_on(host).is_some_and(|installed| matches_version(&installed, version)))
             .collect();
         let Some((_, first)) = candidates.first() else {
             return Err(engine_unavailable(engine, installed.as_deref(), version));
@@ -256,6 +251,13 @@ impl Hosts {
         });
         routes.collect()
     }
+}
+
+/// Whether a version is the requested one, which may leave out its last numbers.
+pub fn matches_version(version: &str, requested: Option<&str>) -> bool {
+    requested.is_none_or(|requested| {
+        version.strip_prefix(requested).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+    })
 }
 
 /// The error for a request whose engine or version no responding host has.

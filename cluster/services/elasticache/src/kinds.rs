@@ -3,7 +3,7 @@
 use crate::errors::invalid_parameter;
 use crate::parameter_groups::ParameterGroupRecord;
 use crate::record::CacheConfig;
-use crate::snapshots::SnapshotRecord;
+use crate::snapshot_record::SnapshotRecord;
 use crate::subnet_groups::SubnetGroupRecord;
 use crate::user_groups::UserGroupRecord;
 use crate::users::UserRecord;

@@ -6,6 +6,7 @@
 //! Start reading at [`record`]. Automatic failover is in [`tasks::reconcile`].
 
 mod access_strings;
+mod aliases;
 mod archive;
 mod clusters;
 mod conditions;
@@ -31,8 +32,10 @@ mod parameters;
 mod prelude;
 mod record;
 mod resharding;
+mod restore;
 mod scaling;
 mod shards;
+mod snapshot_record;
 mod snapshots;
 mod start;
 mod subnet_groups;
@@ -98,15 +101,10 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<users::DescribeUsers>(),
     resource_entry::<scaling::IncreaseReplicaCount>().ignores(&["ApplyImmediately"]),
     resource_entry::<ListTags<Context>>(),
-    resource_entry::<modify::ModifyCacheCluster>().ignores(&["ApplyImmediately", "Engine", "ScaleConfig"]),
+    resource_entry::<modify::ModifyCacheCluster>().ignores(&["ApplyImmediately", "ScaleConfig"]),
     resource_entry::<parameter_groups::ModifyCacheParameterGroup>(),
     resource_entry::<subnet_groups::ModifyCacheSubnetGroup>(),
-    resource_entry::<modify::ModifyReplicationGroup>().ignores(&[
-        "ApplyImmediately",
-        "ClusterMode",
-        "Engine",
-        "NodeGroupId",
-    ]),
+    resource_entry::<modify::ModifyReplicationGroup>().ignores(&["ApplyImmediately", "ClusterMode", "NodeGroupId"]),
     resource_entry::<resharding::ModifyReplicationGroupShardConfiguration>(),
     resource_entry::<users::ModifyUser>(),
     resource_entry::<user_groups::ModifyUserGroup>(),

@@ -6,10 +6,12 @@ use crate::groups::check_failover;
 use crate::kinds::of_kind;
 use crate::options::DescriptiveOptions;
 use crate::parameter_groups::settings;
+use crate::parameters::server_databases;
 use crate::prelude::*;
+use crate::snapshot_record::SHARDED_SNAPSHOTS;
 use crate::users::default_user;
 use crate::validation::{hash_token, refuse_cache_security_groups, snapshot_days};
-use breakwater_cache_contract::servers::MEMBERS_MAX;
+use breakwater_cache_contract::servers::{DATABASES, MEMBERS_MAX};
 
 /// ROTATE retains the new token and the previous one.
 const TOKENS_MAX: usize = 2;
@@ -20,6 +22,7 @@ const TOKENS_MAX: usize = 2;
 struct ModifyOptions {
     cache_parameter_group_name: Option<String>,
     cache_node_type: Option<String>,
+    engine: Option<String>,
     engine_version: Option<String>,
     preferred_maintenance_window: Option<String>,
     snapshot_window: Option<String>,
@@ -74,20 +77,14 @@ impl ModifyOptions {
             config.security_groups.clone_from(&self.security_group_ids);
         }
         self.descriptive.apply(ctx, config);
-        if let Some(version) =
-            self.engine_version.as_deref().filter(|requested| !config.version.starts_with(*requested))
-        {
-            return Err(invalid_combination(format!(
-                "Cannot find version {version}: the hosts have {}.",
-                config.version
-            )));
-        }
+        let previous_family = config.family();
+        ctx.change_engine(config, self.engine.as_deref(), self.engine_version.as_deref())?;
         if let Some(days) = self.snapshot_retention_limit {
             if days > 0 && servers.engine != Engine::Redis {
                 return Err(invalid_combination("Snapshots are not supported for the engine memcached."));
             }
             if days > 0 && config.has_cluster_mode() {
-                return Err(not_in_cluster_mode("A snapshot"));
+                ctx.require_upgrade(SHARDED_SNAPSHOTS)?;
             }
             config.snapshot_days = snapshot_days(days)?;
         }
@@ -113,8 +110,17 @@ impl ModifyOptions {
             }
             config.parameter_group = if name.starts_with("default.") { String::new() } else { name };
         }
-        if self.cache_parameter_group_name.is_some() || self.cache_node_type.is_some() {
+        if self.cache_parameter_group_name.is_some()
+            || self.cache_node_type.is_some()
+            || config.family() != previous_family
+        {
             let (settings, memory_bytes) = settings(ctx, call, config).await?;
+            let databases = server_databases(&servers.settings);
+            if server_databases(&settings) != databases {
+                return Err(invalid_combination(format!(
+                    "The parameter {DATABASES} must be {databases} in the new parameter group: it is fixed at creation."
+                )));
+            }
             servers.memory_bytes = memory_bytes;
             if servers.engine == Engine::Redis {
                 servers.settings = settings;
@@ -241,6 +247,7 @@ impl ResourceOperation for ModifyReplicationGroup {
         ctx.commit(call, || async {
             let StoredGroup { mut config, mut shards } = ctx.group(call, &request.replication_group_id).await?;
             let record = &mut config.record;
+            let previous_alias = record.alias.clone();
             // The first shard is modified, and the others copy its settings.
             let Some((servers, others)) = shards.split_first_mut() else { return Err((GROUP.not_found)(&record.name)) };
             let fewest =
@@ -278,6 +285,7 @@ impl ResourceOperation for ModifyReplicationGroup {
             let mut change = ctx.group_change(call, &config, &shards)?;
             change.compares.extend(unchanged);
             change.ops.extend(group);
+            change.ops.extend(ctx.alias_event((&call.scope, GROUP, &config.record), previous_alias.as_ref())?);
             Ok(change)
         })
         .await
@@ -365,12 +373,15 @@ impl ResourceOperation for ModifyCacheCluster {
         }
         ctx.commit(call, || async {
             let StoredCluster { mut config, mut servers } = ctx.cluster(call, identifier).await?;
+            let previous_alias = config.record.alias.clone();
             request.resize(ctx, &mut config.record, &mut servers.record).await?;
             request.options.apply(ctx, call, &mut config.record, &mut servers.record).await?;
             let view = ShardView { ctx, scope: &call.scope, config: &config.record, servers: &servers.record };
             let response = json!({"CacheCluster": view.cluster(None, true)});
             let compares = vec![config.unchanged(), servers.unchanged()];
-            Ok(Change { compares, ops: vec![config.put()?, servers.put()?], response })
+            let mut ops = vec![config.put()?, servers.put()?];
+            ops.extend(ctx.alias_event((&call.scope, CLUSTER, &config.record), previous_alias.as_ref())?);
+            Ok(Change { compares, ops, response })
         })
         .await
     }

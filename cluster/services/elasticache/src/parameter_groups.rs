@@ -1,9 +1,10 @@
 //! Cache parameter groups, which hold custom values for an engine's parameters.
 
+use crate::aliases::VALKEY;
 use crate::conditions;
-use crate::describe::{CLUSTER_MODE_SUFFIX, family};
+use crate::describe::CLUSTER_MODE_SUFFIX;
 use crate::node_types::memory_bytes;
-use crate::parameters::{self, CLUSTER_ENABLED, Parameter, RESERVED_MEMORY};
+use crate::parameters::{self, CLUSTER_ENABLED, Parameter, RESERVED_MEMORY, databases};
 use crate::prelude::*;
 use crate::validation::validate_name;
 use breakwater_cache_contract::servers;
@@ -12,7 +13,12 @@ use serde::Serialize;
 
 const NAME_CHARS_MAX: usize = 255;
 /// The supported parameter group families.
-const FAMILIES: [(&str, Engine); 2] = [("redis7", Engine::Redis), ("memcached1.6", Engine::Memcached)];
+const FAMILIES: [(&str, Engine); 4] = [
+    ("redis7", Engine::Redis),
+    ("valkey7", Engine::Redis),
+    ("valkey8", Engine::Redis),
+    ("memcached1.6", Engine::Memcached),
+];
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ParameterGroupRecord {
@@ -100,8 +106,8 @@ pub async fn settings(
     config: &CacheConfig,
 ) -> Result<(Vec<(String, String)>, u64), AwsError> {
     let group = find(ctx, call, &config.parameter_group()).await?;
-    if group.family != family(config.engine, &config.version) {
-        let (name, version) = (&group.name, &config.version);
+    if group.family != config.family() {
+        let (name, version) = (&group.name, config.engine_version());
         return Err(invalid_combination(format!(
             "The parameter group {name} of family {} is not compatible with version {version}.",
             group.family
@@ -114,14 +120,9 @@ pub async fn settings(
              group is fixed at creation."
         )));
     }
-    let value = |parameter: &Parameter| {
-        group.values.get(parameter.name).map_or_else(|| parameter.default.to_owned(), Clone::clone)
-    };
-    let all = parameters::all(config.engine);
-    let reserved = all.iter().find(|parameter| parameter.name == RESERVED_MEMORY).and_then(|p| value(p).parse().ok());
-    let passed = all.iter().filter(|parameter| ![RESERVED_MEMORY, CLUSTER_ENABLED].contains(&parameter.name));
-    let memory_bytes = memory_bytes(&config.node_type)? / 100 * (100 - reserved.unwrap_or(0_u64));
-    Ok((passed.map(|parameter| (parameter.name.to_owned(), value(parameter))).collect(), memory_bytes))
+    let reserved: u64 = parameters::value_of(config.engine, &group.values, RESERVED_MEMORY).parse().unwrap_or(0);
+    let memory_bytes = memory_bytes(&config.node_type)? / 100 * (100 - reserved);
+    Ok((parameters::server_settings(config.engine, &group.values), memory_bytes))
 }
 
 #[derive(Deserialize)]
@@ -151,6 +152,9 @@ impl ResourceOperation for CreateCacheParameterGroup {
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
         engine_of(&request.cache_parameter_group_family)?;
+        if request.cache_parameter_group_family.starts_with(VALKEY) {
+            ctx.require_upgrade("Valkey")?;
+        }
         let tags = API.new_tags(&request.tags)?;
         let group = ParameterGroupRecord {
             name: validate_name("CacheParameterGroupName", &request.cache_parameter_group_name, NAME_CHARS_MAX)?,
@@ -197,9 +201,10 @@ async fn change(ctx: &Context, call: &Call, identifier: &str, edit: EditValues<'
     }
     ctx.commit(call, || async {
         let mut stored = ctx.get::<ParameterGroupRecord>(call, identifier).await?;
-        let had_cluster_mode = stored.record.has_cluster_mode();
+        let fixed_values = |group: &ParameterGroupRecord| (group.has_cluster_mode(), databases(&group.values));
+        let before = fixed_values(&stored.record);
         edit(engine_of(&stored.record.family)?, &mut stored.record.values)?;
-        if had_cluster_mode != stored.record.has_cluster_mode() {
+        if before != fixed_values(&stored.record) {
             ctx.check_unused(call, &stored.record.name).await?;
         }
         Ok(Change {
@@ -265,6 +270,9 @@ impl ResourceOperation for ModifyCacheParameterGroup {
                         "The parameter value {value} is not valid for {name}: {}",
                         parameter.allowed()
                     )));
+                }
+                if parameter.needs_upgrade() {
+                    ctx.require_upgrade(&format!("The parameter {}", parameter.name))?;
                 }
                 values.insert(parameter.name.to_owned(), value.to_owned());
             }

@@ -1,6 +1,7 @@
 //! The engine parameters that a parameter group can set.
 
-use breakwater_cache_contract::servers::Engine;
+use breakwater_cache_contract::servers::{ACTIVE_DEFRAG, DATABASES, Engine};
+use std::collections::BTreeMap;
 
 pub struct Parameter {
     pub name: &'static str,
@@ -33,9 +34,102 @@ pub const RESERVED_MEMORY: &str = "reserved-memory-percent";
 /// Selects cluster mode when a cache is created. It isn't passed to the server as a setting.
 pub const CLUSTER_ENABLED: &str = "cluster-enabled";
 
-const REDIS: [Parameter; 28] = [
+/// A server can't load keys of a database that it lacks, so a cache's number of databases is fixed at creation.
+const DATABASES_DEFAULT: u32 = 16;
+
+/// The prefix of the parameters that together form the server's setting of this name.
+const OUTPUT_LIMIT: &str = "client-output-buffer-limit";
+/// The cache-node is a normal client too, and must be able to read the replies that it supervises a server with.
+const NORMAL_OUTPUT_BYTES_MIN: u64 = 1 << 20;
+
+const PERCENT: ValueType = ValueType::Integer(1, 99);
+const SECONDS_MAX: i64 = i32::MAX as i64;
+
+const REDIS: [Parameter; 45] = [
     parameter("acllog-max-len", COUNT, "128", "Maximum entries in the ACL log"),
+    parameter("active-defrag-cycle-max", PERCENT, "75", "Maximum percent of CPU time for defragmentation"),
+    parameter("active-defrag-cycle-min", PERCENT, "25", "Minimum percent of CPU time for defragmentation"),
+    parameter(
+        "active-defrag-ignore-bytes",
+        ValueType::Integer(1 << 20, i64::MAX),
+        "104857600",
+        "Wasted bytes from which defragmentation starts",
+    ),
+    parameter(
+        "active-defrag-max-scan-fields",
+        ValueType::Integer(1, 1_000_000),
+        "1000",
+        "Maximum fields of a key that are defragmented at once",
+    ),
+    parameter(
+        "active-defrag-threshold-lower",
+        ValueType::Integer(1, 100),
+        "10",
+        "Percent of fragmentation from which defragmentation starts",
+    ),
+    parameter(
+        "active-defrag-threshold-upper",
+        ValueType::Integer(1, 100),
+        "100",
+        "Percent of fragmentation at which the effort is highest",
+    ),
+    parameter(ACTIVE_DEFRAG, FLAG, "no", "Defragment memory in the background, if the installed Redis can"),
     parameter("activerehashing", FLAG, "yes", "Rehash tables incrementally in the background"),
+    parameter(
+        "client-output-buffer-limit-normal-hard-limit",
+        COUNT,
+        "0",
+        "Unread bytes at which a client is disconnected, or 0",
+    ),
+    parameter(
+        "client-output-buffer-limit-normal-soft-limit",
+        COUNT,
+        "0",
+        "Unread bytes that a client may exceed only briefly, or 0",
+    ),
+    parameter(
+        "client-output-buffer-limit-normal-soft-seconds",
+        ValueType::Integer(0, SECONDS_MAX),
+        "0",
+        "Seconds for which a client may exceed its soft limit",
+    ),
+    parameter(
+        "client-output-buffer-limit-pubsub-hard-limit",
+        COUNT,
+        "33554432",
+        "Unread bytes at which a subscriber is disconnected, or 0",
+    ),
+    parameter(
+        "client-output-buffer-limit-pubsub-soft-limit",
+        COUNT,
+        "8388608",
+        "Unread bytes that a subscriber may exceed only briefly, or 0",
+    ),
+    parameter(
+        "client-output-buffer-limit-pubsub-soft-seconds",
+        ValueType::Integer(0, SECONDS_MAX),
+        "60",
+        "Seconds for which a subscriber may exceed its soft limit",
+    ),
+    // These can only be raised. With lower limits, a replica or a snapshot of a busy primary might never complete.
+    parameter(
+        "client-output-buffer-limit-replica-hard-limit",
+        ValueType::Integer(256 << 20, i64::MAX),
+        "268435456",
+        "Unread bytes at which a replica is disconnected",
+    ),
+    parameter(
+        "client-output-buffer-limit-replica-soft-limit",
+        ValueType::Integer(64 << 20, i64::MAX),
+        "67108864",
+        "Unread bytes that a replica may exceed only briefly",
+    ),
+    parameter(
+        "client-output-buffer-limit-replica-soft-seconds",
+        ValueType::Integer(60, SECONDS_MAX),
+        "60",
+        "Seconds for which a replica may exceed its soft limit",
+    ),
     parameter(
         "client-query-buffer-limit",
         ValueType::Integer(1 << 20, 1 << 30),
@@ -43,6 +137,7 @@ const REDIS: [Parameter; 28] = [
         "Maximum bytes in a client's query buffer",
     ),
     parameter(CLUSTER_ENABLED, FLAG, "no", "Whether replication groups have cluster mode"),
+    parameter(DATABASES, ValueType::Integer(1, 10_000), "16", "Number of databases without cluster mode"),
     parameter("hash-max-listpack-entries", COUNT, "512", "Maximum entries in a hash with the compact encoding"),
     parameter("hash-max-listpack-value", COUNT, "64", "Maximum bytes per value in a hash with the compact encoding"),
     parameter("hll-sparse-max-bytes", ValueType::Integer(1, 16_000), "3000", "Maximum bytes in a sparse HyperLogLog"),
@@ -122,7 +217,59 @@ pub fn all(engine: Engine) -> &'static [Parameter] {
     }
 }
 
+/// Returns the number of databases, from a group's values or a server's settings.
+pub fn databases<'v>(values: impl IntoIterator<Item = (&'v String, &'v String)>) -> u32 {
+    let value = values.into_iter().find(|(name, _)| *name == DATABASES);
+    value.and_then(|(_, value)| value.parse().ok()).unwrap_or(DATABASES_DEFAULT)
+}
+
+pub fn server_databases(settings: &[(String, String)]) -> u32 {
+    databases(settings.iter().map(|(name, value)| (name, value)))
+}
+
+/// Returns the value in a group, or else the default. It is empty if the engine has no such parameter.
+pub fn value_of<'v>(engine: Engine, values: &'v BTreeMap<String, String>, name: &str) -> &'v str {
+    let default = || all(engine).iter().find(|parameter| parameter.name == name).map_or("", |found| found.default);
+    values.get(name).map_or_else(|| default(), String::as_str)
+}
+
+/// Returns the limits of all classes of clients, in Redis's syntax.
+fn output_limits(values: &BTreeMap<String, String>) -> String {
+    let limits = |class: &str| {
+        let number = |name: &str| {
+            value_of(Engine::Redis, values, &format!("{OUTPUT_LIMIT}-{class}-{name}")).parse::<u64>().unwrap_or(0)
+        };
+        let bytes = |name: &str| match number(name) {
+            bytes if class == "normal" && bytes > 0 => bytes.max(NORMAL_OUTPUT_BYTES_MIN),
+            bytes => bytes,
+        };
+        format!("{class} {} {} {}", bytes("hard-limit"), bytes("soft-limit"), number("soft-seconds"))
+    };
+    ["normal", "replica", "pubsub"].map(limits).join(" ")
+}
+
+/// Translates a group's values into the settings of a server.
+pub fn server_settings(engine: Engine, values: &BTreeMap<String, String>) -> Vec<(String, String)> {
+    let is_passed =
+        |name: &&str| ![RESERVED_MEMORY, CLUSTER_ENABLED, DATABASES].contains(name) && !name.starts_with(OUTPUT_LIMIT);
+    let names = all(engine).iter().map(|parameter| parameter.name).filter(is_passed);
+    let mut settings: Vec<_> = names.map(|name| (name.to_owned(), value_of(engine, values, name).to_owned())).collect();
+    if engine == Engine::Redis {
+        settings.push((OUTPUT_LIMIT.to_owned(), output_limits(values)));
+    }
+    // A running server whose record lacks this setting would reject it, even with its current value.
+    if databases(values) != DATABASES_DEFAULT {
+        settings.push((DATABASES.to_owned(), databases(values).to_string()));
+    }
+    settings
+}
+
 impl Parameter {
+    /// Whether control nodes from before format 8 would leave it out of a server's settings.
+    pub fn needs_upgrade(&self) -> bool {
+        [DATABASES, ACTIVE_DEFRAG, "active-defrag-", OUTPUT_LIMIT].iter().any(|prefix| self.name.starts_with(prefix))
+    }
+
     pub fn accepts(&self, value: &str) -> bool {
         match self.kind {
             ValueType::Integer(min, max) => value.parse().is_ok_and(|value: i64| (min..=max).contains(&value)),
@@ -154,6 +301,23 @@ impl Parameter {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn output_limits_form_one_setting_and_databases_appear_only_if_changed() {
+        let setting = |values: &[(&str, &str)], name: &str| {
+            let values = values.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+            BTreeMap::from_iter(server_settings(Engine::Redis, &values)).remove(name)
+        };
+        let low = [
+            ("client-output-buffer-limit-normal-hard-limit", "1"),
+            ("client-output-buffer-limit-pubsub-hard-limit", "1"),
+        ];
+        let expected = "normal 1048576 0 0 replica 268435456 67108864 60 pubsub 1 8388608 60";
+        assert_eq!(setting(&low, OUTPUT_LIMIT).as_deref(), Some(expected));
+        assert_eq!(setting(&low, low[0].0), None);
+        assert_eq!(setting(&[(DATABASES, "16")], DATABASES), None);
+        assert_eq!(setting(&[(DATABASES, "+032")], DATABASES).as_deref(), Some("32"));
+    }
 
     #[test]
     fn default_values_are_valid() {

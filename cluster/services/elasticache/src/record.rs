@@ -1,6 +1,7 @@
 //! The configuration of a cache as the API describes it, stored at `aws/ACCOUNT/REGION/elasticache/KIND/NAME`. Its
 //! servers have a separate record ([`breakwater_cache_contract::servers::CacheRecord`]).
 
+use crate::aliases::EngineAlias;
 use crate::kinds::GROUP;
 use crate::options::LogDelivery;
 use breakwater_cache_contract::servers::Engine;
@@ -17,6 +18,7 @@ pub struct CacheConfig {
     pub id: String,
     pub description: String,
     pub engine: Engine,
+    /// The version that is installed on the hosts.
     pub version: String,
     pub node_type: String,
     pub created_unix_ms: i64,
@@ -56,6 +58,8 @@ pub struct CacheConfig {
     pub log_deliveries: Vec<LogDelivery>,
     /// Empty for the default group of its VPC. Set from format 8 on.
     pub security_groups: Vec<String>,
+    /// Set from format 8 on.
+    pub alias: Option<EngineAlias>,
 }
 
 impl CacheConfig {

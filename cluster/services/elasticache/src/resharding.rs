@@ -5,6 +5,7 @@ use crate::conditions;
 use crate::describe::describe_group;
 use crate::prelude::*;
 use crate::shards::{NewShard, node_group_number, too_many_shards};
+use breakwater_cache_contract::copies::{COPIES, CopyRecord, CopyState};
 use breakwater_cache_contract::servers;
 use breakwater_cache_contract::shards::{Range, SHARDS_MAX, balanced};
 use std::collections::BTreeSet;
@@ -116,11 +117,18 @@ impl ResourceOperation for ModifyReplicationGroupShardConfiguration {
                     format!("Replication group {name} is not in available state: it is {}.", description["Status"]);
                 return Err(AwsError::client("InvalidReplicationGroupState", message.replace('"', "")));
             }
+            // A key that migrates could be missing from the copies of both of its shards.
+            let copies: Vec<CopyRecord> = ctx.store().all(call, COPIES).await?;
+            let ids = config.record.server_ids();
+            if copies.iter().any(|copy| copy.state == CopyState::Requested && ids.contains(&copy.cache)) {
+                let message = format!("Replication group {name} is not in available state: it is snapshotting.");
+                return Err(AwsError::client("InvalidReplicationGroupState", message));
+            }
             let existing = config.record.shards.clone();
             let removed = request.removed(&existing)?;
             let added = request.added(&existing, &records[0]);
             let others: Vec<Member> = records.iter().flat_map(|record| record.members.clone()).collect();
-            let template = CacheRecord { requested_primary: None, seed: None, ..records[0].clone() };
+            let template = CacheRecord { requested_primary: None, seed: None, seed_key: None, ..records[0].clone() };
             let mut new = ctx.create_shards(&config.record, &template, &added, &others).await?;
             let (mut compares, mut ops) = ctx.reserve_numbers(call, &mut new).await?;
             records.extend(new);
@@ -144,7 +152,7 @@ impl ResourceOperation for ModifyReplicationGroupShardConfiguration {
 }
 
 /// Sets the desired slots of each shard.
-fn balance(shards: &mut [CacheRecord], removed: &BTreeSet<u16>) {
+pub fn balance(shards: &mut [CacheRecord], removed: &BTreeSet<u16>) {
     let slots_of = |record: &CacheRecord| record.shard.as_ref().map(|shard| shard.slots.clone()).unwrap_or_default();
     let current: Vec<(Vec<Range>, bool)> =
         shards.iter().map(|record| (slots_of(record), !removed.contains(&record.node_group()))).collect();

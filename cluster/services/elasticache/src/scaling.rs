@@ -5,7 +5,6 @@ use crate::context::{GroupMember, check_not_deleting};
 use crate::describe::{ShardView, describe_group};
 use crate::prelude::*;
 use crate::shards::node_group_number;
-use crate::snapshots::snapshot_ops;
 use breakwater_cache_contract::servers::MEMBERS_MAX;
 
 impl Context {
@@ -211,10 +210,10 @@ pub async fn remove_replica(
     cluster["CacheClusterStatus"] = "deleting".into();
     let (mut compares, mut ops) = (vec![config.unchanged(), servers.unchanged()], Vec::new());
     if let Some(name) = final_snapshot {
-        let source = (GROUP, &config.record, &servers.record);
-        let (snapshot, copy) = ctx.manual_snapshot(call, ("FinalSnapshotIdentifier", name), source, n).await?;
-        compares.push(Compare::Absent(SNAPSHOT.key(&call.scope, &snapshot.name)));
-        ops = snapshot_ops(&call.scope, &snapshot, &copy)?;
+        let source = (GROUP, &config, std::slice::from_ref(&servers));
+        let snapshot = ctx.manual_snapshot(call, ("FinalSnapshotIdentifier", name), source, Some(n)).await?;
+        compares.push(Compare::Absent(SNAPSHOT.key(&call.scope, &snapshot.record.name)));
+        ops = snapshot.ops(&call.scope)?;
     }
     servers.record.members.retain(|member| member.n != n);
     servers.record.version += 1;

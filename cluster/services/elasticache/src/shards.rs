@@ -15,7 +15,7 @@ const NODE_GROUP_DIGITS_MAX: usize = 4;
 #[serde(rename_all = "PascalCase")]
 pub struct NodeGroup {
     node_group_id: Option<String>,
-    slots: Option<String>,
+    pub slots: Option<String>,
     pub replica_count: Option<usize>,
     primary_availability_zone: Option<String>,
     #[serde(default)]
@@ -122,6 +122,12 @@ impl Context {
         }
         Ok(all)
     }
+}
+
+/// Whether slots are migrating to or from the shard, or the shard is about to be deleted.
+pub fn is_resharding(record: &CacheRecord) -> bool {
+    let (Some(shard), Some(desired)) = (&record.shard, &record.desired_slots) else { return false };
+    shard.slots != *desired || desired.is_empty()
 }
 
 /// Formats a shard's slots for responses.

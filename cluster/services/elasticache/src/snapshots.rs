@@ -1,189 +1,65 @@
-//! CreateSnapshot, CopySnapshot, DescribeSnapshots and DeleteSnapshot. A snapshot's data is a copy that the primary's
-//! host creates ([`breakwater_cache_contract::copies`]). CopySnapshot shares that data with its source, unless it
-//! names another KMS key.
+//! CreateSnapshot, CopySnapshot, DescribeSnapshots and DeleteSnapshot. CopySnapshot shares the data with its source,
+//! unless it names another KMS key.
 
 use crate::conditions;
-use crate::describe::engine_name;
-use crate::encryption::describe_key;
 use crate::kinds::of_kind;
 use crate::prelude::*;
+use crate::restore::Seed;
+use crate::shards::is_resharding;
+use crate::snapshot_record::{
+    Copies, NewSnapshot, SnapshotRecord, Source, data_key, describe, new_copy, new_snapshot, status,
+};
 use crate::validation::validate_name;
-use breakwater_cache_contract::copies::{CompleteCopy, CopyRecord, CopyState, copy_key};
+use breakwater_cache_contract::copies::{CopyRecord, CopyState, copy_key};
 use breakwater_cache_contract::keys::WrappedKey;
-use breakwater_resources::seconds;
-use breakwater_types::Scope;
 use futures::future::try_join_all;
-use serde::Serialize;
 
-/// The prefix of the names of automated snapshots.
-pub const AUTOMATED_PREFIX: &str = "automatic.";
 const NAME_CHARS_MAX: usize = 255;
 
-/// A snapshot, with the configuration that its cache had. New fields go at the end.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SnapshotRecord {
-    /// The name is in lower case.
-    pub name: String,
-    /// The copy's id.
-    pub copy: String,
-    pub created_unix_ms: i64,
-    pub is_automated: bool,
-    /// The id of the source cache.
-    pub cache: String,
-    /// The cache's name.
-    pub source: String,
-    pub description: String,
-    pub is_of_group: bool,
-    /// The name of the member that the request named, else of the primary.
-    pub member: String,
-    pub cache_created_unix_ms: i64,
-    pub node_type: String,
-    pub version: String,
-    pub port: u16,
-    pub parameter_group: String,
-    pub subnet_group: String,
-    pub maintenance_window: String,
-    pub snapshot_window: String,
-    pub snapshot_days: u32,
-    pub auto_minor: bool,
-    pub automatic_failover: bool,
-    pub tags: Tags,
+type StoredCopy = Option<Versioned<CopyRecord>>;
+
+fn records(copies: &[StoredCopy]) -> Vec<Option<&CopyRecord>> {
+    copies.iter().map(|copy| copy.as_ref().map(|stored| &stored.record)).collect()
 }
 
-impl Record for SnapshotRecord {
-    const KIND: ResourceKind = SNAPSHOT;
-
-    fn name(&self) -> &str {
-        &self.name
-    }
-}
-
-impl Tagged for SnapshotRecord {
-    fn tags(&mut self) -> &mut Tags {
-        &mut self.tags
-    }
-}
-
-/// Returns the request for the data of a snapshot.
-fn new_copy(owner: Vec<u8>, cache: String, data_key: Option<WrappedKey>) -> CopyRecord {
-    let id = format!("{:032x}", rand::random::<u128>());
-    CopyRecord { id, cache, state: CopyState::Requested, owners: vec![owner], data_key, source: None }
-}
-
-/// Returns a new snapshot of a cache, and the request for its data. It inherits the cache's tags and data key.
-pub fn new_snapshot(
-    scope: &Scope,
-    name: String,
-    now_unix_ms: i64,
-    (kind, config, servers): (ResourceKind, &CacheConfig, &CacheRecord),
-    member: u8,
-) -> (SnapshotRecord, CopyRecord) {
-    let copy = new_copy(SNAPSHOT.key(scope, &name), servers.id.clone(), servers.data_key.clone());
-    let snapshot = SnapshotRecord {
-        is_automated: name.starts_with(AUTOMATED_PREFIX),
-        name,
-        copy: copy.id.clone(),
-        created_unix_ms: now_unix_ms,
-        cache: servers.id.clone(),
-        source: config.name.clone(),
-        description: config.description.clone(),
-        is_of_group: kind == GROUP,
-        member: servers.member_name(member),
-        cache_created_unix_ms: config.created_unix_ms,
-        node_type: config.node_type.clone(),
-        version: config.version.clone(),
-        port: servers.port,
-        parameter_group: config.parameter_group(),
-        subnet_group: config.subnet_group.clone(),
-        maintenance_window: config.maintenance_window.clone(),
-        snapshot_window: config.snapshot_window.clone(),
-        snapshot_days: config.snapshot_days,
-        auto_minor: config.auto_minor,
-        automatic_failover: config.automatic_failover,
-        tags: config.tags.clone(),
-    };
-    (snapshot, copy)
-}
-
-/// Returns the writes of both records.
-pub fn snapshot_ops(scope: &Scope, snapshot: &SnapshotRecord, copy: &CopyRecord) -> Result<Vec<Op>, AwsError> {
-    Ok(vec![put(SNAPSHOT.key(scope, &snapshot.name), snapshot)?, put(copy_key(&copy.id), copy)?])
-}
-
-fn status(copy: Option<&CopyRecord>) -> &'static str {
-    match copy.map(|copy| &copy.state) {
-        Some(CopyState::Requested) => "creating",
-        Some(CopyState::Complete(_)) => "available",
-        Some(CopyState::Failed(_)) | None => "failed",
-    }
-}
-
-fn describe(scope: &Scope, snapshot: &SnapshotRecord, copy: Option<&CopyRecord>) -> Value {
-    let bytes = match copy.map(|copy| &copy.state) {
-        Some(CopyState::Complete(complete)) => complete.bytes,
-        _ => 0,
-    };
-    let mut node = json!({
-        "CacheNodeId": "0001",
-        "CacheSize": format!("{} MB", bytes.div_ceil(1 << 20)),
-        "CacheNodeCreateTime": seconds(snapshot.cache_created_unix_ms),
-        "SnapshotCreateTime": seconds(snapshot.created_unix_ms),
-    });
-    let mut description = json!({
-        "SnapshotName": snapshot.name,
-        "SnapshotStatus": status(copy),
-        "SnapshotSource": if snapshot.is_automated { "automated" } else { "manual" },
-        "CacheNodeType": snapshot.node_type,
-        "Engine": engine_name(Engine::Redis),
-        "EngineVersion": snapshot.version,
-        "PreferredMaintenanceWindow": snapshot.maintenance_window,
-        "Port": snapshot.port,
-        "CacheParameterGroupName": snapshot.parameter_group,
-        "CacheSubnetGroupName": if snapshot.subnet_group.is_empty() { "default" } else { &snapshot.subnet_group },
-        "AutoMinorVersionUpgrade": snapshot.auto_minor,
-        "SnapshotRetentionLimit": snapshot.snapshot_days,
-        "SnapshotWindow": snapshot.snapshot_window,
-        "ARN": SNAPSHOT.arn(scope, &snapshot.name).to_string(),
-        "DataTiering": "disabled",
-    });
-    if snapshot.is_of_group {
-        description["ReplicationGroupId"] = snapshot.source.as_str().into();
-        description["ReplicationGroupDescription"] = snapshot.description.as_str().into();
-        description["NumNodeGroups"] = 1.into();
-        description["AutomaticFailover"] = if snapshot.automatic_failover { "enabled" } else { "disabled" }.into();
-        (node["CacheClusterId"], node["NodeGroupId"]) = (snapshot.member.as_str().into(), "0001".into());
-    } else {
-        description["CacheClusterId"] = snapshot.source.as_str().into();
-        description["CacheClusterCreateTime"] = seconds(snapshot.cache_created_unix_ms);
-        description["NumCacheNodes"] = 1.into();
-    }
-    description["NodeSnapshots"] = json!([node]);
-    describe_key(&mut description, copy.and_then(|copy| copy.data_key.as_ref()));
-    description
-}
-
-fn not_available(snapshot: &SnapshotRecord, copy: Option<&CopyRecord>) -> AwsError {
-    let (name, status) = (&snapshot.name, status(copy));
+fn not_available(snapshot: &SnapshotRecord, copies: &Copies<'_>) -> AwsError {
+    let (name, status) = (&snapshot.name, status(copies));
     AwsError::client("InvalidSnapshotState", format!("Snapshot {name} is not in available state: it is {status}."))
 }
 
 impl Context {
-    async fn copy_of(&self, call: &Call, snapshot: &SnapshotRecord) -> Result<Option<Versioned<CopyRecord>>, AwsError> {
-        self.store().find(call, copy_key(&snapshot.copy)).await
+    async fn copies_of(&self, call: &Call, snapshot: &SnapshotRecord) -> Result<Vec<StoredCopy>, AwsError> {
+        let mut copies = Vec::new();
+        for id in snapshot.copy_ids() {
+            copies.push(self.store().find(call, copy_key(id)).await?);
+        }
+        Ok(copies)
     }
 
-    /// Returns a snapshot that can be restored, with its data and the key of that.
-    pub async fn complete_snapshot(
+    /// Returns a snapshot with its copies, and fails unless all of them are complete.
+    async fn available_snapshot(
         &self,
         call: &Call,
         identifier: &str,
-    ) -> Result<(SnapshotRecord, CompleteCopy, Option<WrappedKey>), AwsError> {
+    ) -> Result<(SnapshotRecord, Vec<StoredCopy>), AwsError> {
         let snapshot = self.get::<SnapshotRecord>(call, identifier).await?.record;
-        let copy = self.copy_of(call, &snapshot).await?.map(|stored| stored.record);
-        match copy.as_ref().map(|copy| copy.state.clone()) {
-            Some(CopyState::Complete(complete)) => Ok((snapshot, complete, copy.and_then(|copy| copy.data_key))),
-            _ => Err(not_available(&snapshot, copy.as_ref())),
+        let copies = self.copies_of(call, &snapshot).await?;
+        match status(&records(&copies)) {
+            "available" => Ok((snapshot, copies)),
+            _ => Err(not_available(&snapshot, &records(&copies))),
         }
+    }
+
+    /// Returns what a new cache needs of a snapshot, if the caller may read it.
+    pub async fn seed(&self, call: &Call, identifier: &str) -> Result<Seed, AwsError> {
+        let (snapshot, copies) = self.available_snapshot(call, identifier).await?;
+        let key = data_key(&records(&copies)).cloned();
+        self.authorize_decryption(call, key.as_ref()).await?;
+        let complete = |copy: Versioned<CopyRecord>| match copy.record.state {
+            CopyState::Complete(complete) => Some(complete),
+            _ => None,
+        };
+        Ok(Seed { snapshot, copies: copies.into_iter().flatten().filter_map(complete).collect(), key })
     }
 
     /// Validates a request for a snapshot, and returns the records to store. `parameter` is the member with its name.
@@ -191,10 +67,11 @@ impl Context {
         &self,
         call: &Call,
         (parameter, name): (&str, &str),
-        source: (ResourceKind, &CacheConfig, &CacheRecord),
-        member: u8,
-    ) -> Result<(SnapshotRecord, CopyRecord), AwsError> {
-        if source.1.engine != Engine::Redis {
+        source: Source<'_>,
+        member: Option<u8>,
+    ) -> Result<NewSnapshot, AwsError> {
+        let (_, config, shards) = source;
+        if config.record.engine != Engine::Redis {
             let message = "Snapshots are not supported for the engine memcached.";
             return Err(AwsError::client("SnapshotFeatureNotSupportedFault", message));
         }
@@ -202,10 +79,16 @@ impl Context {
         if self.find::<SnapshotRecord>(call, &name).await?.is_some() {
             return Err((SNAPSHOT.already_exists)(&name));
         }
-        if let Some(key) = &source.2.data_key {
+        // A key that migrates could be missing from the copies of both of its shards.
+        if shards.iter().any(|shard| is_resharding(&shard.record)) {
+            let message =
+                format!("Replication group {} is not in available state: it is resharding.", config.record.name);
+            return Err(AwsError::client("InvalidReplicationGroupState", message));
+        }
+        if let Some(key) = shards.first().and_then(|shard| shard.record.data_key.as_ref()) {
             self.granted_key(key, call.deadline).await?;
         }
-        Ok(new_snapshot(&call.scope, name, self.clock.unix_ms(), source, member))
+        new_snapshot(self, (&call.scope, name), source, member)
     }
 
     /// Generates a data key for a new snapshot if `key_id` names a KMS key other than that of its source's data key.
@@ -251,6 +134,9 @@ impl CreateRequest {
         match (&self.replication_group_id, &self.cache_cluster_id) {
             (Some(id), None) => Ok((GROUP, ctx.group_in_any_state(call, id).await?, None)),
             (None, Some(id)) => match ctx.owning_group(call, id).await? {
+                Some((group, ..)) if group.config.record.has_cluster_mode() => {
+                    Err(invalid_parameter("In cluster mode a snapshot needs ReplicationGroupId, not CacheClusterId."))
+                }
                 Some((group, _, n)) => Ok((GROUP, group, Some(n))),
                 None => {
                     let StoredCluster { config, servers } = ctx.cluster_in_any_state(call, id).await?;
@@ -282,21 +168,21 @@ impl ResourceOperation for CreateSnapshot {
         let name = validate_name("SnapshotName", &request.snapshot_name, NAME_CHARS_MAX)?;
         ctx.commit(call, || async {
             let (kind, StoredGroup { config, shards }, member) = request.source(ctx, call).await?;
-            let Some(servers) = shards.first().filter(|_| !config.record.has_cluster_mode()) else {
-                let message = "Snapshots are not supported for replication groups in cluster mode.";
-                return Err(AwsError::client("SnapshotFeatureNotSupportedFault", message));
-            };
-            let (source, member) =
-                ((kind, &config.record, &servers.record), member.unwrap_or(servers.record.group.primary));
-            let (mut snapshot, mut copy) = ctx.manual_snapshot(call, ("SnapshotName", &name), source, member).await?;
-            replace_tags(&mut snapshot, &request.tags)?;
-            let requested = (name.as_str(), request.kms_key_id.as_deref());
-            if let Some(key) = ctx.requested_key(call, requested, copy.data_key.as_ref()).await? {
-                copy.data_key = Some(key);
+            let source = (kind, &config, &shards[..]);
+            let mut snapshot = ctx.manual_snapshot(call, ("SnapshotName", &name), source, member).await?;
+            replace_tags(&mut snapshot.record, &request.tags)?;
+            let source_key = snapshot.copies.first().and_then(|copy| copy.data_key.as_ref());
+            if let Some(key) = ctx.requested_key(call, (&name, request.kms_key_id.as_deref()), source_key).await? {
+                snapshot.copies.iter_mut().for_each(|copy| copy.data_key = Some(key.clone()));
             }
-            let response = json!({"Snapshot": describe(&call.scope, &snapshot, Some(&copy))});
-            let compares = vec![Compare::Absent(SNAPSHOT.key(&call.scope, &name))];
-            Ok(Change { compares, ops: snapshot_ops(&call.scope, &snapshot, &copy)?, response })
+            let mut compares = vec![Compare::Absent(SNAPSHOT.key(&call.scope, &name))];
+            let mut ops = snapshot.ops(&call.scope)?;
+            if config.record.has_cluster_mode() {
+                // This fails a concurrent resharding, which hasn't seen the new copies.
+                compares.push(config.unchanged());
+                ops.push(config.put()?);
+            }
+            Ok(Change { compares, ops, response: json!({"Snapshot": snapshot.describe(&call.scope)}) })
         })
         .await
     }
@@ -335,11 +221,7 @@ impl ResourceOperation for CopySnapshot {
         }
         let name = validate_name("TargetSnapshotName", &request.target_snapshot_name, NAME_CHARS_MAX)?;
         ctx.commit(call, || async {
-            let source = ctx.get::<SnapshotRecord>(call, &request.source_snapshot_name).await?.record;
-            let mut copy = match ctx.copy_of(call, &source).await? {
-                Some(copy) if matches!(copy.record.state, CopyState::Complete(_)) => copy,
-                copy => return Err(not_available(&source, copy.as_ref().map(|stored| &stored.record))),
-            };
+            let (source, stored) = ctx.available_snapshot(call, &request.source_snapshot_name).await?;
             if ctx.find::<SnapshotRecord>(call, &name).await?.is_some() {
                 return Err((SNAPSHOT.already_exists)(&name));
             }
@@ -351,27 +233,31 @@ impl ResourceOperation for CopySnapshot {
                 ..source
             };
             replace_tags(&mut new, &request.tags)?;
-            let (compares, source_key) =
-                (vec![copy.unchanged(), Compare::Absent(key.clone())], copy.record.data_key.clone());
+            let source_key = data_key(&records(&stored)).cloned();
             if let Some(source_key) = &source_key {
                 ctx.enabled_key(source_key, call.deadline).await?;
             }
             let data_key = ctx.requested_key(call, (&name, request.kms_key_id.as_deref()), source_key.as_ref()).await?;
-            let mut ops = Vec::new();
-            let copy = match copy.record.state.clone() {
-                CopyState::Complete(complete) if data_key.is_some() => {
-                    // This fails a concurrent garbage collection of the source, which hasn't seen the new copy.
-                    ops.push(copy.put()?);
-                    CopyRecord { source: Some((complete, source_key)), ..new_copy(key, String::new(), data_key) }
-                }
-                _ => {
-                    copy.record.owners.push(key);
-                    copy.record
-                }
-            };
-            new.copy.clone_from(&copy.id);
-            let response = json!({"Snapshot": describe(&call.scope, &new, Some(&copy))});
-            ops.extend(snapshot_ops(&call.scope, &new, &copy)?);
+            let (mut compares, mut ops, mut copies) = (vec![Compare::Absent(key.clone())], Vec::new(), Vec::new());
+            for mut copy in stored.into_iter().flatten() {
+                compares.push(copy.unchanged());
+                copies.push(match copy.record.state.clone() {
+                    CopyState::Complete(complete) if data_key.is_some() => {
+                        // This fails a concurrent garbage collection of the source, which hasn't seen the new copy.
+                        ops.push(copy.put()?);
+                        let source = Some((complete, source_key.clone()));
+                        CopyRecord { source, ..new_copy(key.clone(), String::new(), data_key.clone()) }
+                    }
+                    _ => {
+                        copy.record.owners.push(key.clone());
+                        copy.record
+                    }
+                });
+            }
+            new.set_copies(&copies);
+            let new = NewSnapshot { record: new, copies };
+            let response = json!({"Snapshot": new.describe(&call.scope)});
+            ops.extend(new.ops(&call.scope)?);
             Ok(Change { compares, ops, response })
         })
         .await
@@ -402,7 +288,8 @@ impl DescribeRequest {
             .as_deref()
             .map(|requested| if requested == "system" { "automated" } else { requested });
         let is_of_cluster = self.cache_cluster_id.is_none()
-            || accepts(&self.cache_cluster_id, if snapshot.is_of_group { &snapshot.member } else { &snapshot.source });
+            || accepts(&self.cache_cluster_id, if snapshot.is_of_group { &snapshot.member } else { &snapshot.source })
+            || snapshot.shards.iter().any(|shard| accepts(&self.cache_cluster_id, &shard.member));
         (self.replication_group_id.is_none()
             || snapshot.is_of_group && accepts(&self.replication_group_id, &snapshot.source))
             && is_of_cluster
@@ -434,16 +321,11 @@ impl ResourceOperation for DescribeSnapshots {
             }
             None => ctx.page(call, token, size, |snapshot| request.matches(snapshot)).await?,
         };
-        let mut copies = try_join_all(page.items.iter().map(|snapshot| ctx.copy_of(call, snapshot))).await?.into_iter();
+        let mut copies =
+            try_join_all(page.items.iter().map(|snapshot| ctx.copies_of(call, snapshot))).await?.into_iter();
         Ok(API.page_response("Snapshots", page, |snapshot| {
-            let copy = copies.next().flatten().map(|copy| copy.record);
-            let mut description = describe(&call.scope, &snapshot, copy.as_ref());
-            if request.show_node_group_config == Some(true) && snapshot.is_of_group {
-                // Only groups without cluster mode have snapshots, and their one shard has all slots.
-                description["NodeSnapshots"][0]["NodeGroupConfiguration"] =
-                    json!({"NodeGroupId": "0001", "Slots": "0-16383"});
-            }
-            description
+            let copies = copies.next().unwrap_or_default();
+            describe(&call.scope, &snapshot, &records(&copies), request.show_node_group_config == Some(true))
         }))
     }
 }
@@ -467,13 +349,13 @@ impl ResourceOperation for DeleteSnapshot {
         ctx.commit(call, || async {
             let snapshot = ctx.get::<SnapshotRecord>(call, &request.snapshot_name).await?;
             let (mut compares, mut ops) = (vec![snapshot.unchanged()], vec![snapshot.delete()]);
-            let copy = ctx.copy_of(call, &snapshot.record).await?;
-            if copy.as_ref().is_some_and(|copy| copy.record.state == CopyState::Requested) {
-                return Err(not_available(&snapshot.record, copy.as_ref().map(|stored| &stored.record)));
+            let copies = ctx.copies_of(call, &snapshot.record).await?;
+            if status(&records(&copies)) == "creating" {
+                return Err(not_available(&snapshot.record, &records(&copies)));
             }
-            let mut description = describe(&call.scope, &snapshot.record, copy.as_ref().map(|stored| &stored.record));
+            let mut description = describe(&call.scope, &snapshot.record, &records(&copies), false);
             description["SnapshotStatus"] = "deleting".into();
-            if let Some(mut copy) = copy {
+            for mut copy in copies.into_iter().flatten() {
                 copy.record.owners.retain(|owner| *owner != snapshot.key);
                 compares.push(copy.unchanged());
                 ops.push(if copy.record.owners.is_empty() { copy.delete() } else { copy.put()? });

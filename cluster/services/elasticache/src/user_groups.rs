@@ -2,7 +2,7 @@
 
 use crate::kinds::of_kind;
 use crate::prelude::*;
-use crate::users::{DEFAULT_USER, UserRecord, check_engine};
+use crate::users::{DEFAULT_USER, UserRecord, default_user, is_valkey, user_engine};
 use crate::validation::validate_name;
 use breakwater_cache_contract::servers::{self, User};
 use breakwater_resources::Page;
@@ -21,6 +21,8 @@ pub struct UserGroupRecord {
     /// The ids of the users.
     pub users: Vec<String>,
     pub tags: Tags,
+    /// Set from format 8 on.
+    pub is_valkey: bool,
 }
 
 impl Record for UserGroupRecord {
@@ -44,7 +46,7 @@ impl UserGroupRecord {
         json!({
             "UserGroupId": self.id,
             "Status": "active",
-            "Engine": "redis",
+            "Engine": user_engine(self.is_valkey),
             "UserIds": self.users,
             "MinimumEngineVersion": "6.0",
             "ReplicationGroups": cache_names,
@@ -62,11 +64,11 @@ impl Context {
     async fn redis_users(
         &self,
         call: &Call,
-        ids: &[String],
+        group: &UserGroupRecord,
         changed: Option<&UserRecord>,
     ) -> Result<(Vec<User>, Vec<Compare>), AwsError> {
         let (mut users, mut compares) = (Vec::new(), Vec::new());
-        for id in ids {
+        for id in &group.users {
             if let Some(changed) = changed.filter(|changed| changed.id == *id) {
                 users.push(changed.redis_user());
             } else if id == DEFAULT_USER {
@@ -82,8 +84,12 @@ impl Context {
             return Err(AwsError::client("DuplicateUserName", "The users of a group must have different names."));
         }
         if !names.contains(DEFAULT_USER) {
-            let message = "A user group needs a user with the name default.";
-            return Err(AwsError::client("DefaultUserRequired", message));
+            if !group.is_valkey {
+                let message = "A user group needs a user with the name default.";
+                return Err(AwsError::client("DefaultUserRequired", message));
+            }
+            // A server always has this user, so a Valkey group without one disables it.
+            users.push(User { is_enabled: false, access: String::new(), ..default_user(vec![]) });
         }
         Ok((users, compares))
     }
@@ -92,7 +98,7 @@ impl Context {
     /// users, which doesn't see the cache yet, fails its comparison.
     pub async fn attach_user_group(&self, call: &Call, group: &str) -> Result<(Vec<User>, Vec<Compare>, Op), AwsError> {
         let group: Versioned<UserGroupRecord> = self.get(call, group).await?;
-        let (users, mut compares) = self.redis_users(call, &group.record.users, None).await?;
+        let (users, mut compares) = self.redis_users(call, &group.record, None).await?;
         compares.push(group.unchanged());
         Ok((users, compares, group.put()?))
     }
@@ -105,7 +111,7 @@ impl Context {
         changed: Option<&UserRecord>,
         (compares, ops): Writes<'_>,
     ) -> Result<(), AwsError> {
-        let (users, unchanged) = self.redis_users(call, &group.users, changed).await?;
+        let (users, unchanged) = self.redis_users(call, group, changed).await?;
         compares.extend(unchanged);
         for cache in self.all::<CacheConfig>(call).await?.iter().filter(|cache| cache.user_group == group.id) {
             for id in cache.server_ids() {
@@ -160,14 +166,15 @@ impl ResourceOperation for CreateUserGroup {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
-        check_engine(Some(&request.engine))?;
+        let is_valkey = is_valkey(ctx, &request.engine)?;
         let id = validate_name("UserGroupId", &request.user_group_id, NAME_CHARS_MAX)?;
-        let group = UserGroupRecord { id, users: user_ids(&request.user_ids)?, tags: API.new_tags(&request.tags)? };
+        let group =
+            UserGroupRecord { id, users: user_ids(&request.user_ids)?, tags: API.new_tags(&request.tags)?, is_valkey };
         ctx.commit(call, || async {
             if ctx.find::<UserGroupRecord>(call, &group.id).await?.is_some() {
                 return Err((USER_GROUP.already_exists)(&group.id));
             }
-            let (_, mut compares) = ctx.redis_users(call, &group.users, None).await?;
+            let (_, mut compares) = ctx.redis_users(call, &group, None).await?;
             let key = USER_GROUP.key(&call.scope, &group.id);
             compares.push(Compare::Absent(key.clone()));
             Ok(Change { compares, ops: vec![put(key, &group)?], response: group.describe(&call.scope, &[]) })
@@ -198,7 +205,7 @@ impl ResourceOperation for ModifyUserGroup {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ModifyRequest) -> Result<Value, AwsError> {
-        check_engine(request.engine.as_deref())?;
+        let is_valkey = request.engine.as_deref().map(|engine| is_valkey(ctx, engine)).transpose()?;
         let (add, remove) = (user_ids(&request.user_ids_to_add)?, user_ids(&request.user_ids_to_remove)?);
         ctx.commit(call, || async {
             let mut group: Versioned<UserGroupRecord> = ctx.get(call, &request.user_group_id).await?;
@@ -206,6 +213,7 @@ impl ResourceOperation for ModifyUserGroup {
             for id in remove.iter().filter(|id| *id != DEFAULT_USER && !group.record.users.contains(id)) {
                 ctx.get::<UserRecord>(call, id).await?;
             }
+            group.record.is_valkey = is_valkey.unwrap_or(group.record.is_valkey);
             let remaining = group.record.users.iter().filter(|id| !remove.contains(id)).cloned();
             group.record.users = user_ids(&remaining.chain(add.iter().cloned()).collect::<Vec<_>>())?;
             let (mut compares, mut ops) = (vec![group.unchanged()], vec![group.put()?]);

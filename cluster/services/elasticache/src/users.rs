@@ -1,6 +1,7 @@
 //! CreateUser, ModifyUser, DescribeUsers and DeleteUser.
 
 use crate::access_strings::validate_access_string;
+use crate::aliases::VALKEY;
 use crate::conditions;
 use crate::prelude::*;
 use crate::user_groups::UserGroupRecord;
@@ -29,6 +30,8 @@ pub struct UserRecord {
     pub passwords: Vec<String>,
     pub access: String,
     pub tags: Tags,
+    /// Set from format 8 on.
+    pub is_valkey: bool,
 }
 
 impl Record for UserRecord {
@@ -55,6 +58,7 @@ impl UserRecord {
             passwords: vec![],
             access: format!("on {access}"),
             tags: Tags::new(),
+            is_valkey: false,
         }
     }
 
@@ -74,7 +78,7 @@ impl UserRecord {
             "UserId": self.id,
             "UserName": self.user_name,
             "Status": "active",
-            "Engine": "redis",
+            "Engine": user_engine(self.is_valkey),
             "MinimumEngineVersion": "6.0",
             "AccessString": self.access,
             "UserGroupIds": group_ids,
@@ -141,10 +145,16 @@ impl Authentication {
     }
 }
 
-pub fn check_engine(engine: Option<&str>) -> Result<(), AwsError> {
-    match engine.map(str::to_lowercase).as_deref() {
-        None | Some("redis") => Ok(()),
-        Some(other) => Err(invalid_parameter(format!("Invalid engine {other}: users support only redis."))),
+pub fn user_engine(is_valkey: bool) -> &'static str {
+    if is_valkey { VALKEY } else { "redis" }
+}
+
+/// Validates the Engine of a user or a user group.
+pub fn is_valkey(ctx: &Context, engine: &str) -> Result<bool, AwsError> {
+    match engine.to_lowercase().as_str() {
+        "redis" => Ok(false),
+        VALKEY => ctx.require_upgrade("Valkey").map(|()| true),
+        other => Err(invalid_parameter(format!("Invalid engine {other}: users support only redis and valkey."))),
     }
 }
 
@@ -183,7 +193,7 @@ impl ResourceOperation for CreateUser {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
-        check_engine(Some(&request.engine))?;
+        let is_valkey = is_valkey(ctx, &request.engine)?;
         let passwords = request
             .authentication
             .passwords()?
@@ -194,6 +204,7 @@ impl ResourceOperation for CreateUser {
             passwords,
             access: validate_access_string(&request.access_string)?,
             tags: API.new_tags(&request.tags)?,
+            is_valkey,
         };
         if user.id == DEFAULT_USER {
             return Err((USER.already_exists)(&user.id));
@@ -228,10 +239,11 @@ impl ResourceOperation for ModifyUser {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ModifyRequest) -> Result<Value, AwsError> {
-        check_engine(request.engine.as_deref())?;
+        let is_valkey = request.engine.as_deref().map(|engine| is_valkey(ctx, engine)).transpose()?;
         let passwords = request.authentication.passwords()?;
         ctx.commit(call, || async {
             let mut user: Versioned<UserRecord> = ctx.get(call, &request.user_id).await?;
+            user.record.is_valkey = is_valkey.unwrap_or(user.record.is_valkey);
             if let Some(passwords) = &passwords {
                 user.record.passwords.clone_from(passwords);
             }
@@ -282,13 +294,14 @@ impl ResourceOperation for DescribeUsers {
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: DescribeRequest) -> Result<Value, AwsError> {
-        check_engine(request.engine.as_deref())?;
+        let is_valkey = request.engine.as_deref().map(|engine| is_valkey(ctx, engine)).transpose()?;
         if let Some(filter) = request.filters.iter().find(|filter| !["user-id", "user-name"].contains(&&*filter.name)) {
             return Err(invalid_parameter(format!("Invalid filter: {}", filter.name)));
         }
         let matches = |user: &UserRecord| {
             let value = |filter: &Filter| if filter.name == "user-id" { &user.id } else { &user.user_name };
             request.filters.iter().all(|filter| filter.values.contains(value(filter)))
+                && is_valkey.is_none_or(|requested| requested == user.is_valkey)
         };
         let (token, size) = (request.marker.as_deref(), request.max_records);
         let page = match &request.user_id {

@@ -5,7 +5,7 @@ use crate::error::CacheError;
 use crate::proxy::Fence;
 use crate::server::Server;
 use crate::{cluster, memcached, redis};
-use breakwater_cache_contract::servers::{CacheRecord, Engine};
+use breakwater_cache_contract::servers::{ACTIVE_DEFRAG, CacheRecord, DATABASES, Engine};
 use breakwater_supervisor::Programs;
 use std::fs;
 use std::net::SocketAddr;
@@ -53,17 +53,20 @@ impl Member {
             written.map_err(|e| CacheError::context("failed to write the server's files", e))
         };
         let (address, log) = (SocketAddr::new(host.address, record.client_port(n)), self.log_file());
-        write_config(record)?;
+        // A Redis that can't defragment wouldn't start with that setting, so it is left to `configure`.
+        let mut record = record.clone();
+        record.settings.retain(|(name, _)| name != ACTIVE_DEFRAG);
+        write_config(&record)?;
         match Server::start_redis(programs, &self.folder, address, &log, input).await {
-            Ok(server) => return Ok((server, config_of(record))),
+            Ok(server) => return Ok((server, config_of(&record))),
             Err(CacheError::StartFailed { exit_code: Some(_), .. }) => {}
             Err(error) => return Err(error),
         }
         // One bad value makes Redis reject the file. `configure` then sets the parameters one by one, and finds that
         // value.
-        let bare = CacheRecord { settings: Vec::new(), ..record.clone() };
-        write_config(&bare)?;
-        Ok((Server::start_redis(programs, &self.folder, address, &log, input).await?, config_of(&bare)))
+        record.settings.retain(|(name, _)| name == DATABASES);
+        write_config(&record)?;
+        Ok((Server::start_redis(programs, &self.folder, address, &log, input).await?, config_of(&record)))
     }
 
     /// Applies the changes that Redis accepts without a restart.
@@ -77,6 +80,10 @@ impl Member {
         for (name, value) in desired.0.iter().filter(|setting| !settings.contains(setting)) {
             match session.set(name, value).await {
                 Ok(()) => drop(rejected.remove(name)),
+                // Defragmentation only saves memory, so the server is healthy without it.
+                Err(CacheError::CommandRejected(error)) if name == ACTIVE_DEFRAG => {
+                    tracing::warn!(cache = self.key.0, member = self.key.1, %error, "Redis runs without defragmentation");
+                }
                 Err(CacheError::CommandRejected(error)) => {
                     tracing::warn!(cache = self.key.0, member = self.key.1, name, %error, "Redis rejects a parameter");
                     rejected.insert(name.clone(), error);

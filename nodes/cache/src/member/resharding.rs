@@ -63,6 +63,10 @@ impl Member {
     /// Migrates one batch of slots. Returns false if no further progress is possible now.
     async fn migrate_batch(&mut self, fence: &Arc<Fence>, deadline: Instant) -> Result<bool, CacheError> {
         let Some((revision, record)) = self.record()? else { return Ok(false) };
+        // Until a new cache is complete, a restart loads its seed again, with the keys of all its first slots.
+        if record.group.generation == 1 && record.group.is_promoting {
+            return Ok(false);
+        }
         let (Some(shard), leaving) = (&record.shard, record.leaving_slots()) else { return Ok(false) };
         let Some((to, to_revision, slots)) = self.next_slots(shard, &leaving)? else { return Ok(false) };
         let Some(to_shard) = to.shard.clone().filter(|_| !to.group.is_promoting) else { return Ok(false) };

@@ -52,8 +52,14 @@ fn common_changes(update: &Update<'_>) -> Properties {
 
 fn update_group(update: &Update<'_>) -> Vec<Step> {
     let mut changes = common_changes(update);
-    let names =
-        ["AuthToken", "AutomaticFailoverEnabled", "MultiAZEnabled", "PrimaryClusterId", "ReplicationGroupDescription"];
+    let names = [
+        "AuthToken",
+        "AutomaticFailoverEnabled",
+        "Engine",
+        "MultiAZEnabled",
+        "PrimaryClusterId",
+        "ReplicationGroupDescription",
+    ];
     changes.extend(update.changes(&names));
     if changes.contains_key("AuthToken") {
         // With the default, ROTATE, a token that is no longer in the template would stay valid.
@@ -120,14 +126,7 @@ pub const REPLICATION_GROUP: Kind = Kind {
     unordered: &[GROUPS],
     refused: &["CacheSecurityGroupNames", "Durability"],
     ignored: &["IpDiscovery", "LogDeliveryConfigurations", "NotificationTopicArn", "SnapshottingClusterId"],
-    fixed: &[
-        "ClusterMode",
-        "Engine",
-        "NumCacheClusters",
-        "NumNodeGroups",
-        "ReplicasPerNodeGroup",
-        "TransitEncryptionMode",
-    ],
+    fixed: &["ClusterMode", "NumCacheClusters", "NumNodeGroups", "ReplicasPerNodeGroup", "TransitEncryptionMode"],
     effect: |name, _, new| match name {
         // A token can be changed, and can give way to a user group.
         "AuthToken" if has(new, name) || has(new, "UserGroupIds") => Some(Effect::InPlace),

@@ -1,9 +1,9 @@
 //! Creates a snapshot in each snapshot window, and deletes those that are past their cache's retention limit.
 
-use super::{read, write};
+use super::{read, read_shards, write};
 use crate::prelude::*;
-use crate::snapshots::{AUTOMATED_PREFIX, SnapshotRecord, new_snapshot, snapshot_ops};
-use breakwater_cache_contract::servers;
+use crate::shards::is_resharding;
+use crate::snapshot_record::{AUTOMATED_PREFIX, SnapshotRecord, new_snapshot};
 use breakwater_resources::{Pass, Task, TaskError, name_with_time, window_began};
 use breakwater_types::Scope;
 use std::time::Duration;
@@ -71,12 +71,16 @@ async fn create(
     cache: &Versioned<CacheConfig>,
     now_unix_ms: i64,
 ) -> Result<(), TaskError> {
-    let servers = read::<CacheRecord>(ctx, &servers::key(&cache.record.id)).await?.map(|servers| servers.record);
-    let Some(servers) = servers.filter(|servers| !servers.group.is_promoting) else { return Ok(()) };
+    let is_stable = |shard: &Versioned<CacheRecord>| !shard.record.group.is_promoting && !is_resharding(&shard.record);
+    let shards = read_shards(ctx, &cache.record).await?;
+    let Some(shards) = shards.filter(|shards| shards.iter().all(is_stable)) else { return Ok(()) };
     let name = name_with_time(&format!("{AUTOMATED_PREFIX}{}", cache.record.name), now_unix_ms);
-    let (snapshot, copy) =
-        new_snapshot(scope, name, now_unix_ms, (kind, &cache.record, &servers), servers.group.primary);
-    write(ctx, vec![cache.unchanged()], snapshot_ops(scope, &snapshot, &copy)?).await.map(drop)
+    let mut ops = new_snapshot(ctx, (scope, name), (kind, cache, &shards), None)?.ops(scope)?;
+    if cache.record.has_cluster_mode() {
+        // This fails a concurrent resharding, which hasn't seen the new copies.
+        ops.push(cache.put()?);
+    }
+    write(ctx, vec![cache.unchanged()], ops).await.map(drop)
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use super::{STORE_TIMEOUT, read, write};
 use crate::archive::{BLOB_TIMEOUT, PREFIX, copy_id};
 use crate::prelude::*;
-use crate::snapshots::SnapshotRecord;
+use crate::snapshot_record::SnapshotRecord;
 use breakwater_cache_contract::copies::{COPIES, CopyRecord, CopyState};
 use breakwater_cache_contract::servers::{self, CACHES};
 use breakwater_meta::{Entry, RangeRequest};
@@ -57,7 +57,8 @@ impl Task for CollectCopies {
 async fn collect(ctx: &Context, mut copy: Versioned<CopyRecord>) -> Result<bool, TaskError> {
     let mut is_owned = false;
     for owner in &copy.record.owners {
-        is_owned |= read::<SnapshotRecord>(ctx, owner).await?.is_some_and(|owner| owner.record.copy == copy.record.id);
+        let owner = read::<SnapshotRecord>(ctx, owner).await?;
+        is_owned |= owner.is_some_and(|owner| owner.record.copy_ids().contains(&copy.record.id.as_str()));
     }
     if !is_owned {
         return write(ctx, vec![copy.unchanged()], vec![copy.delete()]).await;

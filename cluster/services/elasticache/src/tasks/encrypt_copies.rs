@@ -5,7 +5,7 @@ use crate::archive::{BLOB_TIMEOUT, PREFIX};
 use crate::encryption::is_refusal;
 use crate::events::{cache_event, owner_of};
 use crate::prelude::*;
-use crate::snapshots::SnapshotRecord;
+use crate::snapshot_record::SnapshotRecord;
 use breakwater_blobs::{Also, BlobError};
 use breakwater_cache_contract::copies::{COPIES, CompleteCopy, CopyRecord, CopyState};
 use breakwater_meta::Mirror;

@@ -16,7 +16,7 @@ pub use reconcile::Reconcile;
 pub use retire_grants::{CREATION_TIMEOUT_MS, GRANT_CHECKS, RetireGrants, grant_check};
 
 use crate::prelude::*;
-use breakwater_cache_contract::servers::number_key;
+use breakwater_cache_contract::servers::{self, number_key};
 use breakwater_meta::Txn;
 use breakwater_meta::records::from_stored;
 use breakwater_resources::TaskError;
@@ -31,6 +31,15 @@ pub async fn read<T: DeserializeOwned>(ctx: &Context, key: &[u8]) -> Result<Opti
     let Some(entry) = ctx.meta.get(key, Instant::now() + STORE_TIMEOUT).await? else { return Ok(None) };
     let record = from_stored(&entry.value).map_err(TaskError::Other)?;
     Ok(Some(Versioned { key: key.to_vec(), revision: entry.mod_revision, record }))
+}
+
+/// Returns the shards of a cache in order, or None if one has just been deleted.
+async fn read_shards(ctx: &Context, config: &CacheConfig) -> Result<Option<Vec<Versioned<CacheRecord>>>, TaskError> {
+    let mut shards = Vec::new();
+    for id in config.server_ids() {
+        shards.push(read(ctx, &servers::key(&id)).await?);
+    }
+    Ok(shards.into_iter().collect())
 }
 
 /// Returns whether the comparisons held.

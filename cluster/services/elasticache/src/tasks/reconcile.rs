@@ -2,7 +2,7 @@
 //! deletions that were waiting for a snapshot or for slots to migrate.
 
 use super::report_events::{EventReporter, event_op};
-use super::{delete_servers, read, write};
+use super::{delete_servers, read, read_shards, write};
 use crate::health::Fault;
 use crate::prelude::*;
 use breakwater_cache_contract::copies::{CopyRecord, CopyState, copy_key};
@@ -112,22 +112,37 @@ async fn cancel_failover(ctx: &Context, servers: &Versioned<CacheRecord>) -> Res
 /// whether it tried to change the record.
 async fn finish_deletion(ctx: &Context, servers: &Versioned<CacheRecord>) -> Result<bool, TaskError> {
     let record = &servers.record;
-    let Some(copy) = &record.final_copy else { return Ok(false) };
-    match read::<CopyRecord>(ctx, &copy_key(copy)).await?.map(|copy| copy.record.state) {
-        Some(CopyState::Requested) => return Ok(false),
-        Some(CopyState::Complete(_)) => {
-            let mut ops = delete_servers(servers);
-            ops.push(Op::Delete { key: record.owner.clone() });
-            ops.extend(event_op(ctx, record, "Deleted")?);
-            write(ctx, vec![servers.unchanged()], ops).await?;
-        }
-        Some(CopyState::Failed(_)) | None => {
-            tracing::error!(cache = record.id, "failed to create final snapshot, cancelling deletion");
-            let message = "Not deleted: the final snapshot failed. Delete it again, with or without a final snapshot.";
-            replace(ctx, servers, &CacheRecord { final_copy: None, ..record.clone() }, message).await?;
+    if record.final_copy.is_none() {
+        return Ok(false);
+    }
+    let Some(owner) = read::<CacheConfig>(ctx, &record.owner).await? else { return Ok(false) };
+    let Some(shards) = read_shards(ctx, &owner.record).await? else { return Ok(false) };
+    // The first shard acts for all. Its revision shows that they were read during the same deletion.
+    if shards.first().is_none_or(|first| first.key != servers.key || first.revision != servers.revision) {
+        return Ok(false);
+    }
+    let mut is_complete = true;
+    for shard in &shards {
+        let Some(copy) = &shard.record.final_copy else { return Ok(false) };
+        match read::<CopyRecord>(ctx, &copy_key(copy)).await?.map(|copy| copy.record.state) {
+            Some(CopyState::Requested) => return Ok(false),
+            Some(CopyState::Complete(_)) => {}
+            Some(CopyState::Failed(_)) | None => is_complete = false,
         }
     }
-    Ok(true)
+    let mut ops = Vec::new();
+    if is_complete {
+        ops.extend(shards.iter().flat_map(delete_servers).chain([owner.delete()]));
+        ops.extend(event_op(ctx, record, "Deleted")?);
+    } else {
+        tracing::error!(cache = record.id, "failed to create final snapshot, cancelling deletion");
+        for shard in &shards {
+            ops.push(put(shard.key.clone(), &CacheRecord { final_copy: None, ..shard.record.clone() })?);
+        }
+        let message = "Not deleted: the final snapshot failed. Delete it again, with or without a final snapshot.";
+        ops.extend(event_op(ctx, record, message)?);
+    }
+    write(ctx, shards.iter().map(Versioned::unchanged).collect(), ops).await.map(|_| true)
 }
 
 /// Promotes the standby if the primary has failed, and drops the standby if that has failed.
