@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from boto3.s3.transfer import TransferConfig
-from calls import outcome
+from botocore.exceptions import ClientError
 from ec2_lab import FIRST_BOOT_TIMEOUT_S, poll
 from identities import name
 from own_region import retried
@@ -157,9 +157,18 @@ class Environment:
             poll(f"a response of {self.name}", lambda: reply[1] if (reply := get(address, path))[0] == 200 else None)
         )
 
+    def begin_termination(self) -> str | None:
+        """Returns the request's id, or None if the environment is terminated already."""
+        try:
+            return request_id(self.client.terminate_environment(EnvironmentId=self.id))
+        except ClientError:
+            if self.describe()["Status"] != "Terminated":
+                raise
+            return None
+
     def terminate(self) -> None:
-        if self.describe()["Status"] != "Terminated":
-            errors = self.wait(request_id(self.client.terminate_environment(EnvironmentId=self.id)), "Terminated")
+        if request := self.begin_termination():
+            errors = self.wait(request, "Terminated")
             assert not errors, errors
 
 
@@ -207,7 +216,7 @@ class BeanstalkLab:
         return environment
 
     def close(self) -> None:
-        for environment in self.environments:
-            outcome(self.client.terminate_environment, EnvironmentId=environment.id)
-        for environment in self.environments:
-            environment.terminate()
+        requests = [(environment, environment.begin_termination()) for environment in self.environments]
+        for environment, request in requests:
+            errors = environment.wait(request, "Terminated") if request else []
+            assert not errors, errors
