@@ -215,6 +215,13 @@ def test_tables_and_hosts_tell_what_they_do(dynamodb, cloudwatch, hash_table):
     # The writes may be counted in two minutes.
     assert until(consumed, lambda units: units >= 60, seconds=90) == 60.0
 
+    def latency(statistic):
+        dimensions = [*of_table["Dimensions"], {"Name": "Operation", "Value": "PutItem"}]
+        found = statistics(cloudwatch, "AWS/DynamoDB", "SuccessfulRequestLatency", statistic, Dimensions=dimensions)
+        return sum(point[statistic] for point in found.values())
+    assert until(lambda: latency("SampleCount"), lambda count: count >= 20, seconds=90) == 20.0
+    assert latency("Minimum") > 0
+
 
 def test_a_dashboard_is_kept_as_it_was_sent(cloudwatch):
     board = name("board")

@@ -7,6 +7,7 @@
 
 mod batcher;
 mod datum;
+mod durations;
 mod publisher;
 mod sender;
 mod stats;

@@ -1,6 +1,7 @@
 //! Aggregates a node's measurements and publishes them once a minute.
 
 use crate::datum::{Datum, MetricName};
+use crate::durations::Durations;
 use crate::sender::{MetricSender, SendError};
 use crate::stats::Stats;
 use crate::unit::Unit;
@@ -30,6 +31,8 @@ struct Measurements {
     /// The last value of each total.
     totals: HashMap<MetricName, f64>,
     counters: Vec<(MetricName, Arc<Counter>)>,
+    /// By resource and operation.
+    durations: HashMap<String, BTreeMap<&'static str, (MetricName, Durations)>>,
 }
 
 /// Counts frequent events: each is recorded as a value of 1, and costs one atomic addition.
@@ -45,6 +48,22 @@ impl Counter {
 impl Minute {
     pub fn add(&self, metric: MetricName, unit: Unit, value: f64) {
         self.0.lock().values.entry((metric, unit)).or_default().add(&Stats::of(value));
+    }
+
+    /// Records the duration of a frequent operation on a resource. `metric` is called once in each minute.
+    pub fn time(
+        &self,
+        resource: &str,
+        operation: &'static str,
+        duration: Duration,
+        metric: impl FnOnce() -> MetricName,
+    ) {
+        let mut measured = self.0.lock();
+        let of_resource = match measured.durations.get_mut(resource) {
+            Some(of_resource) => of_resource,
+            None => measured.durations.entry(resource.to_owned()).or_default(),
+        };
+        of_resource.entry(operation).or_insert_with(|| (metric(), Durations::default())).1.add(duration);
     }
 
     /// Returns the increase of a total since the previous call, or None on the first call. A total that decreased is
@@ -77,7 +96,11 @@ impl Minute {
                 values.insert((metric.clone(), Unit::NONE), Stats::counted(1.0, count as f64));
             }
         }
+        let durations = std::mem::take(&mut measured.durations);
         drop(measured);
+        for (metric, durations) in durations.into_values().flat_map(BTreeMap::into_values) {
+            values.entry((metric, Unit::MILLISECONDS)).or_default().add(&durations.in_milliseconds());
+        }
         let datum = |((metric, unit), stats)| Datum { metric, unit, unix_s, by_second: false, stats };
         values.into_iter().map(datum).collect()
     }

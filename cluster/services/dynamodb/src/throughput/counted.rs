@@ -1,4 +1,5 @@
-//! CloudWatch's `ThrottledRequests`. It is counted at the front door, because a partition doesn't know the operation.
+//! CloudWatch's `ThrottledRequests` and `SuccessfulRequestLatency`. They are measured at the front door, because a
+//! partition doesn't know the operation.
 
 use super::exceeded::REASON_MEMBERS;
 use crate::node::Context;
@@ -7,9 +8,10 @@ use breakwater_aws::{
 };
 use breakwater_metrics::{MetricName, Unit};
 use breakwater_types::AccountId;
-use futures::TryFutureExt;
+use futures::FutureExt;
 use std::marker::PhantomData;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// Returns the name of the table whose throughput limit caused an error.
 pub fn throttled_table(error: &AwsError) -> Option<&str> {
@@ -24,7 +26,40 @@ pub fn count_throttled(ctx: &Context, call: &Call, table: &str, operation: &str)
     minute.add(metric, Unit::COUNT, 1.0);
 }
 
-/// The operation `O`, whose throttled requests are counted.
+/// Returns the ARN of the table that a resource belongs to, and the table's name.
+fn table_of(resource: &Arn) -> Option<(&str, &str)> {
+    let (prefix, rest) = resource.as_str().split_once('/')?;
+    let name = rest.split('/').next()?;
+    Some((&resource.as_str()[..=prefix.len() + name.len()], name))
+}
+
+/// A request for several tables counts once for each.
+fn record_latency(ctx: &Context, call: &Call, resources: &[Arn], operation: &'static str, latency: Duration) {
+    let Some(minute) = ctx.minute.get() else { return };
+    let tables = resources.iter().filter_map(table_of);
+    for (index, (arn, name)) in tables.clone().enumerate() {
+        if tables.clone().take(index).all(|(earlier, _)| earlier != arn) {
+            minute.time(arn, operation, latency, || {
+                let owner = arn.split(':').nth(4).and_then(|account| account.parse().ok());
+                let dimensions = [("TableName", name), ("Operation", operation)];
+                let account = owner.as_ref().unwrap_or(&call.scope.account);
+                MetricName::new(account, "AWS/DynamoDB", "SuccessfulRequestLatency", &dimensions)
+            });
+        }
+    }
+}
+
+fn count_error(ctx: &Context, call: &Call, operation: &str, error: &mut AwsError) {
+    if let Some(table) = throttled_table(error) {
+        count_throttled(ctx, call, table, operation);
+    }
+    // AWS's model of this error has no throttling reasons.
+    if let ("TransactionCanceledException", Some(extra)) = (&*error.code, &mut error.extra) {
+        extra.remove(REASON_MEMBERS[0]);
+    }
+}
+
+/// The operation `O`, whose throttled requests are counted, and whose successful ones are timed.
 pub struct Counted<O>(PhantomData<O>);
 
 impl<O: Operation<Context = Context>> Operation for Counted<O> {
@@ -47,15 +82,17 @@ impl<O: Operation<Context = Context>> Operation for Counted<O> {
         call: &Call,
         request: O::Request,
     ) -> impl Future<Output = Result<O::Response, AwsError>> + Send {
-        O::handle(ctx, call, request).map_err(move |mut error| {
-            if let Some(table) = throttled_table(&error) {
-                count_throttled(ctx, call, table, O::NAME);
+        let mut resources = O::resources(ctx, call, &request);
+        if resources.is_empty() {
+            resources.extend(O::parts(ctx, call, &request).into_iter().map(|part| part.resource));
+        }
+        let started = Instant::now();
+        O::handle(ctx, call, request).map(move |mut result| {
+            match &mut result {
+                Ok(_) => record_latency(ctx, call, &resources, O::NAME, started.elapsed()),
+                Err(error) => count_error(ctx, call, O::NAME, error),
             }
-            // AWS's model of this error has no throttling reasons.
-            if let ("TransactionCanceledException", Some(extra)) = (&*error.code, &mut error.extra) {
-                extra.remove(REASON_MEMBERS[0]);
-            }
-            error
+            result
         })
     }
 
