@@ -308,3 +308,9 @@ def test_the_cli_copies_and_synchronises(bucket, tmp_path):
     s3("mv", f"s3://{bucket}/here/one.txt", f"s3://{bucket}/two.txt")
     s3("rm", "--recursive", f"s3://{bucket}/here")
     assert s3("ls", "--recursive", f"s3://{bucket}").split()[-1] == "two.txt"
+
+
+def test_an_empty_upload_does_not_disturb_the_next_one(s3, bucket):
+    for body in b"", b"full", b"", b"again":
+        s3.put_object(Bucket=bucket, Key="file", Body=body)
+        assert s3.get_object(Bucket=bucket, Key="file")["ETag"] == f'"{hashlib.md5(body).hexdigest()}"'

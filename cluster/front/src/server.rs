@@ -7,7 +7,8 @@ use breakwater_aws::audit::Tls;
 use breakwater_build::boxed;
 use breakwater_handover::{ConnectionReceiver, ReceivedConnection};
 use breakwater_net::{Listener, Stream, proxy};
-use http::HeaderValue;
+use http::{HeaderValue, header};
+use hyper::body::{Body, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -317,8 +318,13 @@ where
     let front = &shared.front;
     let io = TokioIo::new(Noting::new(stream, connection.clone()));
     let Origin { source, of_proxy } = origin;
-    let service = service_fn(async |request| {
+    let service = service_fn(async |request: http::Request<Incoming>| {
+        // hyper sends no `100 Continue` for an empty body. botocore then misreads the connection's next response.
+        let is_last = request.body().is_end_stream() && request.headers().contains_key(header::EXPECT);
         let mut response = front.serve(request, source, &connection).await?;
+        if is_last {
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
         if of_proxy {
             response.headers_mut().insert(proxy::ACCEPTED, HeaderValue::from_static("2"));
         }
