@@ -191,7 +191,7 @@ def test_invalid_load_balancers_are_refused(net):
 def test_the_classic_api_is_refused(own_account, listener):
     with pytest.raises(ClientError) as info:
         own_account.client("elb").describe_load_balancers()
-    assert error_of(info)[0] == "InvalidAction"
+    assert error_of(info) == ("InvalidAction", "Only version 2015-12-01 of this API is supported.")
 
 
 def test_a_listener_has_its_own_port_and_speaks_http(net, balancer, listener):

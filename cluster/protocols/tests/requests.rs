@@ -60,7 +60,8 @@ fn another_services_request_is_an_unknown_operation() {
     let json = "application/x-amz-json-1.1";
     assert_eq!(refused("kms", &target("TrentService.Explode", json), b"{}"), unknown);
     assert_eq!(refused("kms", &target("AmazonSSM.ListKeys", json), b"{}"), unknown);
-    assert_eq!(refused("rds", &form(), b"Action=DescribeDBInstances&Version=2010-05-08"), unknown);
+    let other_version = (unknown.0.clone(), "Only version 2014-10-31 of this API is supported.".to_owned(), 400);
+    assert_eq!(refused("rds", &form(), b"Action=DescribeDBInstances&Version=2010-05-08"), other_version);
     assert_eq!(refused("rds", &form(), b"Version=2014-10-31"), unknown);
 }
 

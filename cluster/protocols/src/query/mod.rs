@@ -55,8 +55,12 @@ fn operation<'m>(model: &'m Model, request: &Request<'_>) -> Result<Operation<'m
     let form = form_of(request)?;
     let named = form::field(form, "Action").and_then(|name| model.operation(&name));
     let version = form::field(form, "Version");
-    let is_ours = version.is_none_or(|version| version == model.metadata().api_version);
-    named.filter(|_| is_ours).ok_or_else(WireError::unknown_operation)
+    let ours = &model.metadata().api_version;
+    if version.is_some_and(|version| version != *ours) {
+        let message = format!("Only version {ours} of this API is supported.").into();
+        return Err(WireError { message, ..WireError::unknown_operation() });
+    }
+    named.ok_or_else(WireError::unknown_operation)
 }
 
 fn input(operation: Operation<'_>, request: &Request<'_>, dialect: Dialect) -> Result<Value, WireError> {
