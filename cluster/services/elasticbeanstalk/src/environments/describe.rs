@@ -17,6 +17,10 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
+fn tier() -> Value {
+    json!({"Name": "WebServer", "Type": "Standard", "Version": "1.0"})
+}
+
 impl Environment {
     pub fn describe(&self) -> Value {
         let (release, stack) = (&self.release, &self.stack);
@@ -39,7 +43,7 @@ impl Environment {
             "AbortableOperationInProgress": self.operation.as_ref().is_some_and(Operation::is_abortable),
             "Health": self.health.color(),
             "HealthStatus": release.has_enhanced_health().then_some(self.health),
-            "Tier": {"Name": "WebServer", "Type": "Standard", "Version": "1.0"},
+            "Tier": tier(),
             "EnvironmentLinks": [],
         })
     }
@@ -189,6 +193,7 @@ impl ResourceOperation for DescribeConfigurationSettings {
             "SolutionStackName": environment.release.solution_stack.name(),
             "PlatformArn": environment.release.solution_stack.arn(ctx.region()),
             "DeploymentStatus": status,
+            "Tier": tier(),
             "DateCreated": seconds(environment.created_unix_ms),
             "DateUpdated": seconds(environment.updated_unix_ms),
             "OptionSettings": environment.release.options()?.describe(),
