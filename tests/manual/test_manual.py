@@ -17,7 +17,7 @@ UNTESTED_BLOCKS_MAX = 5
 
 TEXTS = {path.name: path.read_text() for path in [REPOSITORY / "README.md", *sorted(REPOSITORY.glob("docs/*.md"))]}
 # These pages install packages or providers, which the namespace would prevent. tests/clients/page_story.py runs them.
-RUN_ELSEWHERE = ("compliance.md", "ec2.md", "runbook.md")
+RUN_ELSEWHERE = ("beanstalk.md", "compliance.md", "ec2.md", "runbook.md")
 COMMANDS = {
     name: found for name, text in TEXTS.items() if name not in RUN_ELSEWHERE and (found := list(pages.commands(text, LONG)))
 }

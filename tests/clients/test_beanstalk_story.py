@@ -1,0 +1,40 @@
+"""Runs docs/beanstalk.md as it is written: the eb command deploys a Flask application with a database and a cache."""
+
+import os
+import subprocess
+import venv
+
+import pytest
+from ec2_lab import long_only
+from page_story import run_page
+
+EB_REQUIREMENT = "awsebcli==3.27.5"
+# The command has no switch against asking the package index for a newer version.
+EB_WITHOUT_VERSION_CHECK = """#!{python}
+import sys
+from ebcli.core import abstractcontroller, ebcore
+
+abstractcontroller.cli_update_exists = lambda version: False
+sys.exit(ebcore.main())
+"""
+
+
+@pytest.fixture
+def eb(tmp_path, monkeypatch):
+    """It has an environment of its own, because it needs other versions of botocore and its dependencies."""
+    venv.create(tmp_path / "venv", with_pip=True)
+    python = tmp_path / "venv/bin/python"
+    install = ["-m", "pip", "install", "--quiet", "--no-compile", "--disable-pip-version-check", EB_REQUIREMENT]
+    subprocess.run([python, *install], check=True)
+    command = tmp_path / "bin/eb"
+    command.parent.mkdir()
+    command.write_text(EB_WITHOUT_VERSION_CHECK.format(python=python))
+    command.chmod(0o755)
+    monkeypatch.setenv("PATH", f"{command.parent}:{os.environ['PATH']}")
+
+
+@long_only
+@pytest.mark.no_retry
+@pytest.mark.usefixtures("eb")
+def test_the_page_works_as_written(session):
+    run_page(session, "beanstalk.md")
