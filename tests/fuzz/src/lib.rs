@@ -11,6 +11,7 @@ mod compliance;
 mod documents;
 mod expressions;
 mod federation;
+mod formulas;
 mod imports;
 mod log;
 mod monitoring;
@@ -39,6 +40,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "expression", run: expressions::run },
     Target { name: "filter", run: patterns::filter },
     Target { name: "form", run: access::form },
+    Target { name: "formula", run: formulas::run },
     Target { name: "guard", run: compliance::guard },
     Target { name: "import", run: imports::run },
     Target { name: "jwt", run: federation::jwt },

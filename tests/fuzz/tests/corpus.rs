@@ -67,6 +67,7 @@ fn every_target_has_a_test() {
         "expression",
         "filter",
         "form",
+        "formula",
         "guard",
         "import",
         "jwt",
@@ -78,6 +79,7 @@ fn every_target_has_a_test() {
         "policy",
         "proxy",
         "record",
+        "recurrence",
         "regex",
         "rule",
         "runbook",
@@ -110,5 +112,5 @@ targets! {
     proxy 1_000_000, record 1_000_000, saml 20_000, signature 200_000, statement 200_000, stored 1_000_000, token 300_000,
     value 500_000, filter 50_000, math 20_000, pattern 3_000, rule 100_000, schedule 100_000, search 50_000, widget 2_000,
     template 10_000, regex 20_000, document 10_000, advisory 20_000, runbook 10_000, import 20_000, guard 50_000,
-    select 50_000, bundle 10_000,
+    select 50_000, bundle 10_000, formula 100_000, recurrence 10_000,
 }
