@@ -171,10 +171,9 @@ def test_an_empty_database_name_counts_as_absent(rds):
 
 def test_a_modification_may_repeat_the_name_and_the_port(rds, instance):
     port = describe(rds, instance)["Endpoint"]["Port"]
-    changes = [
-        {"NewDBInstanceIdentifier": instance}, {"DBPortNumber": port}, {"NewDBInstanceIdentifier": "b"}, {"DBPortNumber": 5432}]
-    outcomes = [outcome(rds.modify_db_instance, DBInstanceIdentifier=instance, **change) for change in changes]
-    assert outcomes == ["OK", "OK", "InvalidParameterCombination", "InvalidParameterCombination"]
+    for change in ({"NewDBInstanceIdentifier": instance}, {"DBPortNumber": port}):
+        modified = rds.modify_db_instance(DBInstanceIdentifier=instance, **change)["DBInstance"]
+        assert (modified["DBInstanceStatus"], modified["Endpoint"]["Port"]) == ("available", port)
 
 
 def test_filters_select_parameters_and_engine_versions(rds, group):

@@ -40,7 +40,7 @@ impl Health {
         status["problems"] = platform.blobs.problems().into();
         status["region_problems"] = [degraded, crash_guard::problems(), platform.tasks.problems()].concat().into();
         status["tasks"] = json!(platform.tasks.statuses());
-        let mut routes = rds.hosts.routes(rds.endpoint.1);
+        let mut routes = rds.hosts.routes(&rds.addresses);
         routes.extend(dax.hosts.routes(dax.endpoint.1));
         routes.extend(caches.hosts.routes(&caches.published));
         status["databases"] = routes.into();

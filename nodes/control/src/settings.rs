@@ -5,7 +5,7 @@ use breakwater_identity::{FRONT_NAMES, is_front_name};
 use breakwater_node::{Callers, Common, Source};
 use breakwater_secretsmanager::Functions;
 use breakwater_storage::{EngineKind, PowerLoss};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 const PERIOD_MS_MIN: u64 = 100;
@@ -15,11 +15,11 @@ pub struct Settings {
     pub common: Common,
     pub front_port: u16,
     pub front_names: Vec<String>,
-    /// Where clients reach the endpoint of the first database; others have the ports after it.
-    pub databases: SocketAddr,
+    /// Where clients reach databases.
+    pub databases: breakwater_rds::Addresses,
     /// RDS defers changes without ApplyImmediately to the instance's maintenance window.
     pub maintenance_windows: bool,
-    /// The same of clusters of DAX.
+    /// Where clients reach the first cluster of DAX; others have the ports after it.
     pub dax: SocketAddr,
     /// And of caches.
     pub caches: Published,
@@ -97,20 +97,30 @@ impl Settings {
         let public_addresses = public.parse().unwrap_or(first_public);
         let dax = SocketAddr::from((Ipv4Addr::LOCALHOST, 8_111));
         let caches = SocketAddr::from((Ipv4Addr::LOCALHOST, 16_379));
+        let cache_addresses =
+            source.optional("cache_addresses", "the first of the addresses that caches have of their own");
+        // The addresses of databases follow those of caches. Earlier builds read node.toml too, so it has no new line.
+        let after_caches = match cache_addresses {
+            Some(IpAddr::V4(first)) if first.is_loopback() => Some(Ipv4Addr::from_bits(first.to_bits() + 256)),
+            _ => None,
+        };
         Settings {
             url: source.or("url", "http://127.0.0.1:4566".to_owned(), "where clients reach the region's services"),
             sqs: source.optional("sqs", "server that has the queues of SNS's subscriptions, as http://127.0.0.1:9324"),
             smtp: source.optional("smtp", "mail server for messages of SNS, as 127.0.0.1:25"),
             caches: Published {
                 first: source.or("caches", caches, "where clients reach the first cache of ElastiCache; others follow"),
-                own: source.optional("cache_addresses", "the first of the addresses that caches have of their own"),
+                own: cache_addresses,
             },
             ec2: breakwater_ec2::Settings {
                 public_addresses,
                 allows_unknown_images: source.or("unknown_images", true, "an unknown image id starts the base image"),
             },
             dax: source.or("dax", dax, "where clients reach the first cluster of DAX; others follow"),
-            databases: source.or("databases", databases, "where clients reach the first database; others follow"),
+            databases: breakwater_rds::Addresses {
+                first: source.or("databases", databases, "where clients reach the first database; others follow"),
+                own: after_caches,
+            },
             maintenance_windows: source.or("maintenance_windows", false, "RDS honours ApplyImmediately=false"),
             functions: functions.unwrap_or_default(),
             table_keys_every: Duration::from_secs(table_keys_s),

@@ -3,6 +3,7 @@
 use crate::credentials::{FOLDER, SOURCE_CA, SOURCE_PASSWORD};
 use crate::iam_auth::PORT;
 use crate::limits::{SENDERS_MIN, number};
+use crate::rdsutils;
 use crate::restore::WAL_FOLDER;
 use crate::session::SUPERUSER;
 use breakwater_handover::Preload;
@@ -228,7 +229,9 @@ fn user_name() -> io::Result<String> {
 /// Writes all configuration files except the certificate.
 pub fn configure(programs: &Programs, folder: &Path, config: &ServerConfig) -> io::Result<()> {
     let (_, visible_dir) = programs.command(folder, "postgres");
-    programs.write(folder, "postgresql.conf", config.text(&visible_dir).as_bytes())?;
+    let text = config.text(&visible_dir);
+    let text = if rdsutils::install(programs, folder) { rdsutils::preload(&text) } else { text };
+    programs.write(folder, "postgresql.conf", text.as_bytes())?;
     // A copy contains its source's version of this file.
     programs.write(folder, "postgresql.auto.conf", b"")?;
     programs.write(

@@ -11,7 +11,9 @@ mod copying;
 mod encryption;
 mod external;
 mod primary;
+mod privileges;
 mod replica;
+mod replica_standby;
 mod resizing;
 mod roles;
 mod starting;
@@ -113,6 +115,8 @@ struct Database {
     previous_timeline: Option<u32>,
     /// The master user's password verifier, as last applied.
     verifier: String,
+    /// The master user's privileges have been checked since the server started.
+    has_checked_privileges: bool,
     /// The record must be read from the control store, for example because the outcome of a write is unknown.
     needs_refresh: bool,
     /// A primary's tasks for WAL archiving and backups.
@@ -168,6 +172,7 @@ pub async fn supervise(host: Arc<Host>, id: &str, mut stopping: watch::Receiver<
         received: (None, 0),
         previous_timeline: None,
         verifier: String::new(),
+        has_checked_privileges: false,
         // The mirror may be stale at first.
         needs_refresh: true,
         archiver: None,
@@ -309,6 +314,7 @@ impl Database {
         self.sizing.desired.clone_from(&record.size);
         let result = match is_primary {
             true => self.reconcile_primary(&programs, revision, &record).await,
+            false if record.source.is_some() => self.reconcile_read_replica(&programs, revision, &record).await,
             false => self.reconcile_replica(&programs, revision, &record).await,
         };
         if record.group.primary == me {

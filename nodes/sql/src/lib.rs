@@ -25,6 +25,7 @@ mod mount;
 mod node;
 mod parameters;
 mod pieces;
+mod rdsutils;
 mod region;
 mod restore;
 mod server;

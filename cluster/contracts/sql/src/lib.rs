@@ -98,6 +98,8 @@ pub struct DatabaseRecord {
     pub size: Option<Size>,
     /// The generation in which `size` was changed, until the primary runs with it.
     pub resize: Option<u64>,
+    /// The port that a user has chosen, on the database's own address. Set from format 8 on.
+    pub endpoint_port: Option<u16>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,5 +1,6 @@
 //! The state that RDS's operations and tasks share.
 
+use crate::addresses::Addresses;
 use crate::hosts::Hosts;
 use crate::prelude::*;
 use breakwater_aws::Authorizer;
@@ -15,8 +16,7 @@ pub struct Context {
     pub meta: MetaClient,
     pub clock: SharedClock,
     pub hosts: Arc<Hosts>,
-    /// The address at which clients reach databases, and the port of the first database.
-    pub endpoint: (String, u16),
+    pub addresses: Addresses,
     /// Holds backups and archived WAL.
     pub blobs: Arc<Blobs>,
     pub sns: Arc<breakwater_sns::Context>,

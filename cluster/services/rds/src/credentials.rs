@@ -15,7 +15,7 @@ pub struct Credentials(pub Arc<Context>);
 impl Credentials {
     /// Returns the entry and the record of the account's database that a login is for.
     fn database(&self, scope: &Scope, login: &Login) -> Result<(Arc<Entry>, DatabaseRecord), String> {
-        let (prefix, first_port) = (INSTANCE.prefix(scope), self.0.endpoint.1);
+        let (prefix, addresses) = (INSTANCE.prefix(scope), self.0.addresses);
         let entries = self.0.hosts.databases.scan_prefix(PREFIX);
         let mut all = entries.into_iter().filter_map(|entry| {
             let record: DatabaseRecord = from_stored(&entry.value).ok()?;
@@ -23,9 +23,9 @@ impl Credentials {
         });
         let found = all.find(|(_, record)| match &login.owned {
             Some(secret) => record.secret.as_ref() == Some(secret),
-            None => login.port == Some(first_port + record.number),
+            None => login.port.is_some_and(|port| addresses.is_endpoint(record, &login.host, port)),
         });
-        found.ok_or_else(|| "the secret's port is not that of a database in its account".to_owned())
+        found.ok_or_else(|| "the secret's port is not that of a database in its account, or not at its host".to_owned())
     }
 
     async fn call_primary(&self, record: &DatabaseRecord, request: NodeRequest) -> Result<NodeResponse, String> {

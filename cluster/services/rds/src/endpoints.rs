@@ -7,7 +7,6 @@ use breakwater_meta::records::from_stored;
 use breakwater_resources::vpcs::{EndpointSource, ServerEndpoint, read, scope_of};
 use breakwater_sql_contract::PREFIX;
 use futures::future::BoxFuture;
-use std::net::SocketAddr;
 use tokio::time::Instant;
 
 impl EndpointSource for Context {
@@ -34,8 +33,7 @@ impl EndpointSource for Context {
             if server.is_deleted || config.id != server.id {
                 return Ok(None);
             }
-            let address = self.endpoint.0.parse().map_err(AwsError::internal)?;
-            let addresses = vec![SocketAddr::new(address, self.endpoint.1 + server.number)];
+            let addresses = vec![self.addresses.advertised(&server)];
             Ok(Some(ServerEndpoint {
                 arn: INSTANCE.arn(&scope, &config.name).to_string(),
                 account: scope.account,

@@ -3,7 +3,7 @@
 //! Where RDS has the same event, the first sentence is RDS's.
 
 use crate::health;
-use crate::instances::external_replica;
+use crate::instances::{external_replica, owner_of};
 use crate::prelude::*;
 use crate::subscriptions::{INSTANCES, notification_ops};
 use breakwater_resources::{EventRecord, Period, TaskError, event};
@@ -51,7 +51,8 @@ pub fn between(before: &DatabaseRecord, now: &DatabaseRecord, promoting_ms: Opti
     let mut events = Vec::new();
     let (was, is, primary) = (&before.group, &now.group, &now.group.primary);
     let is_new_generation = is.generation > was.generation;
-    if is_new_generation && now.source.is_none() && before.source.is_none() {
+    let is_promoted = before.source.is_some() && now.source.is_none();
+    if is_new_generation && !is_promoted {
         let message = format!("Multi-AZ instance failover started. {primary} replaces {} as the primary.", was.primary);
         events.push(("failover", message));
     }
@@ -63,7 +64,7 @@ pub fn between(before: &DatabaseRecord, now: &DatabaseRecord, promoting_ms: Opti
             (1, Some(_)) => ("restoration", "Restored from snapshot.".to_owned()),
             (1, None) => ("creation", "DB instance created.".to_owned()),
             // A database with one copy can't fail over, so it was a read replica.
-            _ if now.nodes.len() == 1 => ("read replica", REPLICA_PROMOTED.to_owned()),
+            _ if is_promoted || now.nodes.len() == 1 => ("read replica", REPLICA_PROMOTED.to_owned()),
             _ => ("failover", format!("Multi-AZ instance failover completed. The primary is {primary}.{took}")),
         });
     }
@@ -74,6 +75,14 @@ pub fn between(before: &DatabaseRecord, now: &DatabaseRecord, promoting_ms: Opti
         }
         (None, Some(standby)) => events.push(("availability", format!("The standby on {standby} is in sync."))),
         _ => {}
+    }
+    if let (Some((_, old)), Some((_, new))) = (owner_of(before), owner_of(now))
+        && old != new
+    {
+        events.push(("configuration change", format!("Renamed the DB instance from {old} to {new}.")));
+    }
+    if let Some(port) = now.endpoint_port.filter(|_| now.endpoint_port != before.endpoint_port) {
+        events.push(("configuration change", format!("Changed the port of the DB instance to {port}.")));
     }
     if before.is_full != now.is_full {
         let message = match now.is_full {
@@ -171,7 +180,7 @@ impl ResourceOperation for DescribeEvents {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::instances::{owner_of, test_database};
+    use crate::instances::test_database;
 
     #[test]
     fn a_failover_has_events_for_its_start_and_its_completion() {

@@ -175,17 +175,15 @@ pub fn status_infos(record: &DatabaseRecord) -> Vec<Value> {
             json!({"StatusType": "read replication", "Normal": false, "Status": "terminated", "Message": text}),
         ];
     }
-    match &record.fault {
-        _ if record.is_halted() || record.is_deleted => vec![],
-        Some(fault) if is_replica => vec![error("read replication", event(fault).1)],
-        Some(fault) if fault.kind == FaultKind::NoStandby => vec![error("standby", event(fault).1)],
-        Some(fault) => vec![error("instance", event(fault).1)],
-        None if lacks_standby(record) => vec![error("standby", "The DB instance has no standby.".to_owned())],
-        None if is_replica && !is_creating(record) => {
-            vec![json!({"StatusType": "read replication", "Normal": true, "Status": "replicating"})]
-        }
-        None => vec![],
-    }
+    let standby = match &record.fault {
+        _ if record.is_halted() || record.is_deleted => return vec![],
+        Some(fault) if fault.kind == FaultKind::NoStandby => Some(event(fault).1),
+        Some(fault) => return vec![error(if is_replica { "read replication" } else { "instance" }, event(fault).1)],
+        None => lacks_standby(record).then(|| "The DB instance has no standby.".to_owned()),
+    };
+    let replicating = json!({"StatusType": "read replication", "Normal": true, "Status": "replicating"});
+    let replicating = (is_replica && !is_creating(record)).then_some(replicating);
+    replicating.into_iter().chain(standby.map(|text| error("standby", text))).collect()
 }
 
 /// The predicate of a sentence about a database that is down or has fewer copies than it should.

@@ -1,5 +1,6 @@
 //! The sql-nodes: calling them, choosing hosts for a database, and routing connections to primaries.
 
+use crate::addresses::Addresses;
 use crate::api::{invalid_combination, invalid_parameter};
 use breakwater_aws::AwsError;
 use breakwater_meta::Mirror;
@@ -163,7 +164,7 @@ impl Hosts {
     }
 
     /// Returns the edge's routes: each endpoint's port with the address of its primary, unless that is being promoted.
-    pub fn routes(&self, first_port: u16) -> Vec<Value> {
+    pub fn routes(&self, endpoints: &Addresses) -> Vec<Value> {
         let addresses: BTreeMap<NodeName, std::net::IpAddr> =
             self.sql_nodes().into_iter().map(|node| (node.name, node.rpc.ip())).collect();
         let all = self.databases.scan_prefix(PREFIX);
@@ -178,10 +179,13 @@ impl Hosts {
             let owner = String::from_utf8_lossy(&record.owner);
             let instance = owner.rsplit('/').next();
             let generation = group.generation + u64::from(is_deleting) * (1 << 32);
-            json!({"port": first_port + record.number, "to": to, "generation": generation,
-                   "instance": instance, "primary": group.primary, "standby": group.standby})
+            let shared = json!({"port": endpoints.shared(&record).port(), "to": to, "generation": generation,
+                   "instance": instance, "primary": group.primary, "standby": group.standby});
+            let own = endpoints.chosen(&record);
+            let own = own.map(|at| json!({"at": at.ip(), "port": at.port(), "to": to, "generation": generation}));
+            std::iter::once(shared).chain(own)
         };
-        records.filter(|record| !record.is_deleted).map(route).collect()
+        records.filter(|record| !record.is_deleted).flat_map(route).collect()
     }
 }
 

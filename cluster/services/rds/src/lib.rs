@@ -5,6 +5,7 @@
 //!
 //! Start reading at [`instances`]. [`tasks::failover`] promotes standbys.
 
+mod addresses;
 mod api;
 mod archive;
 mod arns;
@@ -32,6 +33,7 @@ mod tasks;
 mod tokens;
 mod validation;
 
+pub use addresses::Addresses;
 pub use context::Context;
 pub use health::degraded;
 pub use parameter_groups::formula;

@@ -8,19 +8,18 @@ use crate::tasks::{
     CopyBackups, ExpireBackups, ExternalReplication, Failover, KeyAccess, Maintenance, Orphans, ScheduleBackups,
 };
 use crate::tokens::TokenVerifier;
-use crate::{Context, SERVICE};
+use crate::{Addresses, Context, SERVICE};
 use breakwater_resources::Platform;
 use breakwater_service_keys::{Keys, ServiceKeys};
 use breakwater_signatures::Verifier;
 use breakwater_sql_contract::{BACKUPS, PREFIX};
 use breakwater_transport::Handler;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// Also returns the handler for calls from sql-nodes. `first_endpoint` is where clients reach the first database.
+/// Also returns the handler for calls from sql-nodes.
 pub fn start(
     platform: &Platform,
-    first_endpoint: SocketAddr,
+    addresses: Addresses,
     has_maintenance_windows: bool,
     sns: Arc<breakwater_sns::Context>,
     secrets: Arc<breakwater_secretsmanager::Context>,
@@ -29,19 +28,18 @@ pub fn start(
     let (meta, clock, blobs) = (platform.meta.clone(), platform.clock.clone(), platform.blobs.clone());
     let (transport, nodes) = (platform.transport.clone(), platform.nodes.clone());
     let hosts = Arc::new(Hosts { transport, nodes, databases: platform.mirror(PREFIX) });
-    let endpoint = (first_endpoint.ip().to_string(), first_endpoint.port());
     let tokens = TokenVerifier {
         verifier: Verifier::new(platform.region.as_str(), platform.secret_keys.clone(), clock.clone()),
         authorizer: platform.authorizer.clone(),
         hosts: hosts.clone(),
-        first_port: endpoint.1,
+        addresses,
         clock: clock.clone(),
     };
     let context = Arc::new(Context {
         meta,
         clock,
         hosts,
-        endpoint,
+        addresses,
         blobs,
         sns,
         secrets,

@@ -1,5 +1,6 @@
 //! IAM database authentication. A token is a presigned `rds-db` request to the database's endpoint.
 
+use crate::addresses::Addresses;
 use crate::hosts::Hosts;
 use crate::instances::owner_of;
 use breakwater_aws::query::Form;
@@ -22,8 +23,7 @@ pub struct TokenVerifier {
     pub verifier: Verifier,
     pub authorizer: Arc<dyn Authorizer>,
     pub hosts: Arc<Hosts>,
-    /// The port of the first database's endpoint.
-    pub first_port: u16,
+    pub addresses: Addresses,
     pub clock: SharedClock,
 }
 
@@ -44,7 +44,8 @@ impl TokenVerifier {
         let record = self.hosts.databases.get(&key(database)).ok_or("the database does not exist")?;
         let record: DatabaseRecord = from_stored(&record.value)?;
         let (host, port, query) = parts(token).ok_or("the password is not a token")?;
-        if port != self.first_port + record.number || !is_for(query, user) {
+        let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
+        if !self.addresses.is_endpoint(&record, name, port) || !is_for(query, user) {
             return Err("the token is for another endpoint or user".to_owned());
         }
         let mut headers = HeaderMap::new();

@@ -7,13 +7,14 @@ use crate::record::{RotationRecord, rotation_key, secret_key};
 use crate::versions::{CURRENT, RequestValue};
 use breakwater_build::boxed;
 use breakwater_meta::records::from_stored;
-use breakwater_meta::{MetaError, Op};
+use breakwater_meta::{Compare, MetaError, Op};
 use breakwater_types::Scope;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 use uuid::Uuid;
 
 const OWNER: &str = "rds";
+const INSTANCE_TAG: &str = "aws:rds:primaryDBInstanceArn";
 /// AWS's default for these secrets.
 const ROTATION_DAYS: u32 = 7;
 const DAY_S: i64 = 86_400;
@@ -43,7 +44,7 @@ impl Context {
         let (now, scope) = (self.clock.unix_ms(), &*call.scope);
         let mut record = SecretRecord {
             description: Some("The secret associated with the primary RDS DB instance".to_owned()),
-            tags: BTreeMap::from([("aws:rds:primaryDBInstanceArn".to_owned(), instance_arn.to_owned())]),
+            tags: BTreeMap::from([(INSTANCE_TAG.to_owned(), instance_arn.to_owned())]),
             owner: Some(OWNER.to_owned()),
             kms_key: kms_key.map(str::to_owned),
             ..SecretRecord::new(format!("rds!db-{}", Uuid::new_v4()), now)
@@ -78,6 +79,20 @@ impl Context {
         let Some(stored) = self.meta.get(&key, deadline).await? else { return Ok(vec![]) };
         let record: SecretRecord = from_stored(&stored.value).map_err(MetaError::Invalid)?;
         Ok(record.delete_ops(scope))
+    }
+
+    /// Returns the write that tags a managed secret with the new ARN of its instance, unless the secret isn't stored.
+    #[boxed]
+    pub async fn set_managed_instance(
+        &self,
+        call: &Call,
+        arn: &str,
+        instance_arn: &str,
+    ) -> Result<Option<(Compare, Op)>, AwsError> {
+        let store_key = name_of(arn).map(|name| secret_key(&call.scope, name)).ok_or_else(not_found)?;
+        let Some(mut stored) = self.store().find::<SecretRecord>(call, store_key).await? else { return Ok(None) };
+        stored.record.tags.insert(INSTANCE_TAG.to_owned(), instance_arn.to_owned());
+        Ok(Some((stored.unchanged(), stored.put()?)))
     }
 
     /// Returns the writes that make the next rotation due now.

@@ -35,7 +35,8 @@ impl Network {
             clock: clock.clone(),
         };
         let caches = settings.caches.own_addresses().map(|address| address.to_string());
-        let names: Vec<String> = settings.front_names.iter().cloned().chain(caches).collect();
+        let databases = settings.databases.own_addresses().map(|address| address.to_string());
+        let names: Vec<String> = settings.front_names.iter().cloned().chain(caches).chain(databases).collect();
         let ca = Arc::new(load_ca(&joining)?.with_front_names(&names)?);
         let certificate = joining.control_credentials(&ca)?;
         tokio::spawn(joining.clone().keep_renewed(certificate.clone(), Some(ca.clone())));

@@ -25,6 +25,8 @@ const FIRST_STANDBY_TIMEOUT: Duration = Duration::from_secs(60);
 const RESTART_DELAY: Duration = Duration::from_millis(2_500);
 /// How long a new standby may take to catch up. After that, the commits that wait for it continue without it.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
+/// The first major version in which ICU can provide a database's default collation.
+const ICU_VERSION_MIN: u32 = 15;
 const PROMOTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Database {
@@ -41,7 +43,7 @@ impl Database {
             }
             self.require_room()?;
             match &record.restore {
-                None => self.create(programs).await?,
+                None => self.create(programs, &record.version).await?,
                 Some(restore) => return self.restore(programs, revision, record, restore).await,
             }
         }
@@ -92,6 +94,7 @@ impl Database {
             self.ensure_master_user(record).await?;
             self.verifier.clone_from(&record.master.verifier);
         }
+        self.grant_master_privileges(record).await?;
         self.update_replication_roles(record).await;
         if self.archiver.is_none() {
             let (host, files, programs) = (self.host.clone(), self.files.clone(), programs.clone());
@@ -163,12 +166,15 @@ impl Database {
     }
 
     /// Creates an empty database.
-    async fn create(&mut self, programs: &Programs) -> Result<(), SqlError> {
+    async fn create(&mut self, programs: &Programs, version: &str) -> Result<(), SqlError> {
         let _ = fs::remove_dir_all(&self.files);
         fs::create_dir_all(&self.files)?;
         programs.chown(&self.files)?;
         // Syncing each file through gocryptfs takes much longer than syncing the disk once.
         let is_encrypted = self.mount.is_some();
+        // Unlike the locale en_US.UTF-8, ICU is installed wherever PostgreSQL is.
+        let has_icu = version.split('.').next().and_then(|major| major.parse::<u32>().ok()) >= Some(ICU_VERSION_MIN);
+        let collation: &[&str] = if has_icu { &["--locale-provider=icu", "--icu-locale=en-US"] } else { &[] };
         let arguments = |visible_dir: &str| {
             let fixed = [
                 "--auth-local=peer",
@@ -182,7 +188,8 @@ impl Database {
                 "-D",
                 visible_dir,
             ];
-            fixed.into_iter().chain(is_encrypted.then_some("--no-sync")).map(str::to_owned).collect()
+            let optional = collation.iter().copied().chain(is_encrypted.then_some("--no-sync"));
+            fixed.into_iter().chain(optional).map(str::to_owned).collect()
         };
         programs.run(&self.files, "initdb", arguments, SLOW_OPERATION_TIMEOUT).await?;
         if is_encrypted {

@@ -207,6 +207,10 @@ impl Database {
         Ok(report.is_ok_and(|report| report.is_running && report.timeline == Some(timeline)))
     }
 
+    pub(super) fn is_streaming_steadily(&self) -> bool {
+        self.receiver.as_ref().is_some_and(|(_, since)| since.elapsed() > STEADY_STREAM_AGE)
+    }
+
     /// Queries the replica's progress, and updates its report.
     async fn poll_replication(&mut self) -> Result<(), SqlError> {
         if self.server.is_none() {
@@ -226,7 +230,7 @@ impl Database {
         let pid = streaming.and_then(|row| row[3].clone());
         let same = self.receiver.take().filter(|(before, _)| Some(before) == pid.as_ref());
         self.receiver = same.or_else(|| Some((pid?, Instant::now())));
-        let is_steady = self.receiver.as_ref().is_some_and(|(_, since)| since.elapsed() > STEADY_STREAM_AGE);
+        let is_steady = self.is_streaming_steadily();
         let is_progressing =
             timeline.is_some() && (flushed > self.received.1 || is_steady && timeline != self.previous_timeline);
         let replayed = rows.first().and_then(|row| position(row[4].as_ref()?));

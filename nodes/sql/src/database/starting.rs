@@ -38,6 +38,7 @@ impl Database {
         self.started_limits = Limits::of(&config.settings);
         self.apply_size(pid).await?;
         (self.exited_at, self.session, self.idle_since, self.stall) = (None, None, None, None);
+        self.has_checked_privileges = false;
         let deadline = Instant::now() + START_TIMEOUT;
         while self.query("SELECT 1", QUERY_TIMEOUT).await.is_err() {
             self.detect_exit().await;

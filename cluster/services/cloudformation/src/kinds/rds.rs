@@ -135,6 +135,7 @@ fn update_instance(update: &Update<'_>) -> Vec<Step> {
     }
     let mut changes = update.changes(&MODIFIABLE);
     changes.extend(update.changes(&[GROUPS, SECRET]));
+    changes.extend(update.change("Port").map(|port| ("DBPortNumber".to_owned(), port.clone())));
     let mut changes = converted(changes);
     // Storage can't shrink, so a rollback leaves it as it is.
     let size = changes.get("AllocatedStorage").and_then(Value::as_str).and_then(|size| size.parse::<u64>().ok());
@@ -242,7 +243,6 @@ pub const INSTANCE: Kind = Kind {
         "Timezone",
         "UseDefaultProcessorFeatures",
     ],
-    fixed: &["Port"],
     // A snapshot that the stack takes at the same time keeps the source busy.
     on_error: |operation, e| {
         let needs_source = ["CreateDBInstanceReadReplica", "CreateDBSnapshot"].contains(&operation);

@@ -53,6 +53,7 @@ impl NewInstance {
         master: Master,
     ) -> Result<DatabaseRecord, AwsError> {
         instance.tags = API.new_tags(&self.tags)?;
+        let endpoint_port = self.options.port.map(|port| ctx.check_port(port)).transpose()?;
         ctx.check_absent::<InstanceRecord>(call, &instance.name).await?;
         let (region, zone) = (&call.scope.region, self.availability_zone.as_deref());
         instance.uses_aws_zone_names =
@@ -67,6 +68,7 @@ impl NewInstance {
             nodes,
             settings: ctx.settings_of(call, instance).await?,
             size: instance.size(),
+            endpoint_port,
             owner: INSTANCE.key(&call.scope, &instance.name),
             is_archived: instance.backup_days > 0 && instance.source.is_none(),
             iam_auth_enabled: self.options.iam_auth == Some(true),

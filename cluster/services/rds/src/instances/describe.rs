@@ -130,7 +130,8 @@ fn describe(
         description[member] = name.into();
     }
     if status != "creating" {
-        let (address, port) = (&ctx.endpoint.0, ctx.endpoint.1 + database.number);
+        let endpoint = ctx.addresses.advertised(database);
+        let (address, port) = (endpoint.ip(), endpoint.port());
         description["Endpoint"] = json!({"Address": address, "Port": port, "HostedZoneId": HOSTED_ZONE});
     }
     description

@@ -12,6 +12,7 @@ pub mod modify;
 mod options;
 pub mod pending;
 pub mod power;
+mod rename;
 pub mod replicas;
 pub mod resize;
 pub mod restore;
@@ -143,6 +144,7 @@ pub fn new_database(id: &str, primary: NodeName, version: String, master: Master
         restore_key: None,
         size: None,
         resize: None,
+        endpoint_port: None,
         external_source: None,
         external_replicas: vec![],
     }

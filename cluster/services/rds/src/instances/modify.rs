@@ -1,8 +1,8 @@
 //! ModifyDBInstance. Changes take effect immediately, unless the region has maintenance windows.
 
 use super::conditions::{MANAGES_PASSWORD, PUBLIC};
-use super::options::{CREATE_SECRET, InstanceOptions, port_unsupported, set_key};
-use super::replicas::multi_az_unsupported;
+use super::options::{CREATE_SECRET, InstanceOptions, set_key};
+use super::replicas::check_standby_support;
 use super::resize::resize;
 use super::{pending, status};
 use crate::encryption::key_name;
@@ -49,17 +49,16 @@ pub fn secret_key_without_secret() -> AwsError {
 }
 
 impl ModifyRequest {
-    /// The name, the port and the version can't change, but a request may repeat their current values.
+    /// None if the request repeats the current name.
+    fn new_name(&self) -> Option<&str> {
+        self.new_name.as_deref().filter(|name| canonical_name(name) != canonical_name(&self.name))
+    }
+
+    /// The version can't change, but a request may repeat it.
     fn check(&self, ctx: &Context, instance: &InstanceRecord, database: &DatabaseRecord) -> Result<(), AwsError> {
         let options = &self.options;
-        if self.new_name.as_ref().is_some_and(|name| canonical_name(name) != instance.name) {
-            return Err(unsupported("Renaming an instance (NewDBInstanceIdentifier)"));
-        }
-        if self.port.is_some_and(|port| port != ctx.endpoint.1 + database.number) {
-            return Err(port_unsupported());
-        }
         if options.multi_az == Some(true) && instance.source.is_some() {
-            return Err(multi_az_unsupported());
+            check_standby_support(ctx)?;
         }
         // While the primary is down, the other host may have the only good copy. A new copy has no password yet.
         let is_up = |kind: FaultKind| matches!(kind, FaultKind::NoStandby | FaultKind::NotReplicating);
@@ -171,7 +170,9 @@ impl ResourceOperation for ModifyDBInstance {
     const FURTHER_ACTIONS: &'static [&'static str] = &[CREATE_SECRET];
 
     fn resources(request: &ModifyRequest) -> Targets<'_> {
-        Ok(request.options.with_groups(&[(INSTANCE, &request.name)]))
+        let mut resources = vec![(INSTANCE, request.name.as_str())];
+        resources.extend(request.new_name().map(|name| (INSTANCE, name)));
+        Ok(request.options.with_groups(&resources))
     }
 
     fn conditions(request: &ModifyRequest, keys: &mut ConditionKeys) {
@@ -194,6 +195,10 @@ impl ResourceOperation for ModifyDBInstance {
             // The request may now include changes that were pending.
             request.check(ctx, instance, database)?;
             let options = &request.options;
+            if let Some(name) = request.new_name() {
+                instance.name = validation::name("NewDBInstanceIdentifier", name)?;
+            }
+            ctx.change_port(database, request.port)?;
             let mut ops = request.update_password(ctx, call, instance, database).await?;
             if let Some(multi_az) = options.multi_az {
                 ctx.set_multi_az(database, multi_az).await?;
@@ -212,7 +217,10 @@ impl ResourceOperation for ModifyDBInstance {
                 ops.extend(first_backup(&call.scope, ctx.clock.unix_ms(), instance, database)?);
             }
             database.is_archived = is_archived;
-            let mut change = ctx.instance_change(call, &stored_instance, &stored_database).await?;
+            let mut change = match instance.name == before.name {
+                true => ctx.instance_change(call, &stored_instance, &stored_database).await?,
+                false => ctx.rename_change(call, (stored_instance, stored_database), &before.name).await?,
+            };
             change.ops.extend(ops);
             Ok(change)
         })

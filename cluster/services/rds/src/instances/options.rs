@@ -34,7 +34,7 @@ pub struct InstanceOptions {
     option_group_name: Option<String>,
     #[serde(rename = "DBParameterGroupName")]
     pub parameter_group: Option<String>,
-    port: Option<u16>,
+    pub port: Option<u16>,
     preferred_backup_window: Option<String>,
     preferred_maintenance_window: Option<String>,
     publicly_accessible: Option<bool>,
@@ -57,10 +57,6 @@ pub fn set_key(keys: &mut ConditionKeys, key: &'static str, value: Option<impl T
     if let Some(value) = value {
         keys.set(key, value.to_string());
     }
-}
-
-pub fn port_unsupported() -> AwsError {
-    invalid_combination("Choosing a port is not supported in this Region. Each instance is assigned its own Port.")
 }
 
 impl InstanceOptions {
@@ -112,9 +108,6 @@ impl InstanceOptions {
         }
         if self.master_user_authentication_type.as_deref().is_some_and(|method| method != "password") {
             return Err(unsupported("A MasterUserAuthenticationType other than password"));
-        }
-        if self.port.is_some() {
-            return Err(port_unsupported());
         }
         if let Some(group) = self.option_group_name.as_deref().filter(|group| !group.starts_with("default:postgres-")) {
             return Err(not_found(

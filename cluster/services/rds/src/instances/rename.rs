@@ -11,24 +11,23 @@ const SNAPSHOTS_MAX: usize = 300;
 const SUBSCRIPTIONS_MAX: usize = 100;
 
 impl Context {
-    /// Returns the change that stores a modified instance under a new name, and reboots it.
+    /// Returns the change that moves a modified instance to the key of its new name, and reboots it.
     #[boxed]
     pub async fn rename_change(
         &self,
         call: &Call,
         (stored, mut database): (Versioned<InstanceRecord>, Versioned<DatabaseRecord>),
-        new_name: &str,
+        old_name: &str,
     ) -> Result<Change<Value>, AwsError> {
-        let (old_name, name) = (&stored.record.name, validation::name("NewDBInstanceIdentifier", new_name)?);
-        self.check_absent::<InstanceRecord>(call, &name).await?;
-        let (key, instance) =
-            (INSTANCE.key(&call.scope, &name), InstanceRecord { name: name.clone(), ..stored.record.clone() });
+        let (instance, name) = (&stored.record, &stored.record.name);
+        self.check_absent::<InstanceRecord>(call, name).await?;
+        let key = INSTANCE.key(&call.scope, name);
         database.record.owner.clone_from(&key);
         database.record.restarts += 1;
         let mut change = Change {
             compares: vec![stored.unchanged(), database.unchanged(), Compare::Absent(key.clone())],
-            ops: vec![stored.delete(), put(key, &instance)?, database.put()?],
-            response: self.instance_response(call, &instance, &database.record).await?,
+            ops: vec![stored.delete(), put(key, instance)?, database.put()?],
+            response: self.instance_response(call, instance, &database.record).await?,
         };
 
         let mut replicas = Vec::new();
@@ -44,7 +43,7 @@ impl Context {
         snapshots.retain(|snapshot| snapshot.database_id == instance.id);
         snapshots.sort_by_key(|snapshot| std::cmp::Reverse(snapshot.created_unix_ms));
         for snapshot in snapshots.iter().take(SNAPSHOTS_MAX) {
-            let update = |snapshot: &mut SnapshotRecord| snapshot.instance.clone_from(&name);
+            let update = |snapshot: &mut SnapshotRecord| snapshot.instance.clone_from(name);
             self.add_update(call, &mut change, &snapshot.name, update).await?;
         }
 
@@ -58,7 +57,7 @@ impl Context {
         }
 
         if let Some(secret) = &database.record.secret {
-            let arn = INSTANCE.arn(&call.scope, &name).to_string();
+            let arn = INSTANCE.arn(&call.scope, name).to_string();
             if let Some((compare, op)) = self.secrets.set_managed_instance(call, secret, &arn).await? {
                 change.compares.push(compare);
                 change.ops.push(op);

@@ -7,6 +7,7 @@ use crate::encryption::{NewEncryption, key_name};
 use crate::hosts::major_version;
 use crate::prelude::*;
 use crate::snapshots::first_backup;
+use breakwater_types::formats::RECOVERY;
 
 const REPLICAS_MAX: usize = 15;
 /// The limit for a source that is itself a read replica.
@@ -34,13 +35,19 @@ fn depth(all: &[InstanceRecord], instance: &InstanceRecord) -> usize {
 pub fn promote(instance: &mut InstanceRecord, database: &mut DatabaseRecord) {
     instance.source = None;
     (database.source, database.external_source) = (None, None);
+    // No commit has waited for a replica's standby, so the new primary has to add it again.
+    database.group = database.group.without_standby();
     database.group.generation += 1;
     database.group.is_promoting = true;
     database.is_archived = instance.backup_days > 0;
 }
 
-pub fn multi_az_unsupported() -> AwsError {
-    unsupported("MultiAZ for a read replica")
+/// The sql-nodes of earlier builds can't run a replica's standby.
+pub fn check_standby_support(ctx: &Context) -> Result<(), AwsError> {
+    match ctx.formats.active() >= RECOVERY {
+        true => Ok(()),
+        false => Err(unsupported("Until every node is upgraded, MultiAZ for a read replica")),
+    }
 }
 
 fn check_source(all: &[InstanceRecord], source: &InstanceRecord, external_replicas: usize) -> Result<(), AwsError> {
@@ -119,7 +126,7 @@ impl ResourceOperation for CreateDBInstanceReadReplica {
         let name = validation::name("DBInstanceIdentifier", &request.name)?;
         options.check_copy()?;
         if options.multi_az == Some(true) {
-            return Err(multi_az_unsupported());
+            check_standby_support(ctx)?;
         }
         ctx.check_absent::<InstanceRecord>(call, &name).await?;
         if let Some(source) = arns::foreign(call, INSTANCE, &request.source) {

@@ -57,6 +57,8 @@ impl Reports {
         self.hosts.server_state(now.into_std(), node, |host| {
             let report = host.reports.iter().find(|report| report.id == record.id && report.is_running);
             match report.map(|report| (report.role, report)) {
+                // Both servers of a read replica are in recovery.
+                Some(_) if record.source.is_some() && *node == record.group.primary => ServerState::Primary,
                 Some((Role::Primary, report)) if report.generation == record.group.generation => ServerState::Primary,
                 Some((Role::Replica, report)) => ServerState::Replica { reaches_primary: report.timeline.is_some() },
                 _ => ServerState::Stopped,
@@ -139,6 +141,12 @@ async fn reconcile(
 /// Publishes the events for the changes to a database since the previous poll.
 async fn publish_events(ctx: &Context, history: &mut History, record: &DatabaseRecord) -> Result<(), TaskError> {
     if history.previous.as_ref() == Some(record) {
+        return Ok(());
+    }
+    // The end of a Multi-AZ replica's promotion would look like that of a failover, so it is compared with the replica.
+    let was_replica = history.previous.as_ref().is_some_and(|previous| previous.source.is_some());
+    let is_being_promoted = was_replica && record.source.is_none() && record.group.is_promoting;
+    if is_being_promoted && record.nodes.len() > 1 && record.fault.is_none() && !record.is_deleted {
         return Ok(());
     }
     let since = history.promoting_since;

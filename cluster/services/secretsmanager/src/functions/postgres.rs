@@ -23,6 +23,8 @@ const TEST_INTERVAL: Duration = Duration::from_millis(200);
 pub struct Login {
     /// The secret's ARN if RDS manages it. The user is then the master user of the secret's instance.
     pub owned: Option<String>,
+    /// The address of the database's endpoint, or empty.
+    pub host: String,
     /// The port of the database's endpoint.
     pub port: Option<u16>,
     pub user: String,
@@ -43,6 +45,7 @@ fn login(secret: &Secret, value: &Value) -> Result<Login, String> {
     let missing = || "the secret's value lacks username or password".to_owned();
     Ok(Login {
         owned: secret.record.owner.as_ref().map(|_| secret.arn.clone()),
+        host: text("host").unwrap_or_default(),
         port: port.and_then(|port| port.try_into().ok()),
         user: text("username").ok_or_else(missing)?,
         password: text("password").ok_or_else(missing)?,
