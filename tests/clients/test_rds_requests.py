@@ -29,7 +29,8 @@ def rds(session):
 
 @pytest.fixture(scope="module")
 def instance(rds):
-    instance = create(rds, Tags=LIVE, StorageType="gp3", EnableCloudwatchLogsExports=["postgresql"], **DESCRIPTIVE)
+    instance = create(rds, Tags=LIVE, StorageType="gp3", EnableCloudwatchLogsExports=["postgresql"],
+                      EnablePerformanceInsights=True, **DESCRIPTIVE)
     yield instance
     delete(rds, instance)
 
@@ -145,7 +146,7 @@ def test_an_arn_of_another_region_does_not_name_the_local_instance(rds, instance
 def test_descriptive_members_are_stored_and_returned(rds, instance):
     before = describe(rds, instance)
     assert {member: before.get(member) for member in DESCRIPTIVE} == DESCRIPTIVE
-    assert before["EnabledCloudwatchLogsExports"] == ["postgresql"]
+    assert before["EnabledCloudwatchLogsExports"] == ["postgresql"] and before["PerformanceInsightsEnabled"]
     rds.modify_db_instance(
         DBInstanceIdentifier=instance, MaxAllocatedStorage=before["AllocatedStorage"], MonitoringInterval=0,
         PreferredMaintenanceWindow="Mon:03:00-Mon:04:00",
@@ -167,6 +168,12 @@ def test_an_empty_database_name_counts_as_absent(rds):
     """Terraform sends one if `db_name` isn't set. The missing group is noticed only after the request's validation."""
     request = new_instance(DBInstanceIdentifier=name("db"), DBName="", DBParameterGroupName="none")
     assert outcome(rds.create_db_instance, **request) == "DBParameterGroupNotFound"
+
+
+@pytest.mark.parametrize(("length", "error"), [(63, "DBParameterGroupNotFound"), (64, "InvalidParameterValue")])
+def test_a_master_user_name_is_as_long_as_postgresql_allows(rds, length, error):
+    request = new_instance(DBInstanceIdentifier=name("db"), MasterUsername="u" * length, DBParameterGroupName="none")
+    assert outcome(rds.create_db_instance, **request) == error
 
 
 def test_a_modification_may_repeat_the_name_and_the_port(rds, instance):

@@ -88,6 +88,8 @@ def test_a_master_password_is_kept_in_a_secret_and_rotated_there(session, rds, s
     with pytest.raises(ClientError) as refused:
         secrets.delete_secret(SecretId=secret)
     assert "managed by another service" in error_of(refused)[1]
+    secrets.cancel_rotate_secret(SecretId=secret)
+    assert not secrets.describe_secret(SecretId=secret)["RotationEnabled"]
     rds.modify_db_instance(DBInstanceIdentifier=instance, RotateMasterUserPassword=True)
     second = wait_for("another password", lambda: [now for now in [value(secrets, secret)] if now != first])[0]
     assert ask(session, rds, instance, "SELECT 1", password=second["password"]) == [(1,)]

@@ -103,7 +103,7 @@ impl Context {
         if stored.record.running.is_some() {
             return Ok(vec![]);
         }
-        stored.record.next_unix_s = self.clock.unix_s();
+        (stored.record.is_enabled, stored.record.next_unix_s) = (true, self.clock.unix_s());
         Ok(vec![stored.put()?])
     }
 }

@@ -218,14 +218,14 @@ impl OnSecret for CancelRotateSecret {
     secret_operation!(CancelRotateSecret, SecretRequest, Access::Write);
 
     async fn handle(ctx: &Arc<Context>, call: &Call, secret: Secret, _: SecretRequest) -> Result<Value, AwsError> {
-        secret.must_be_customer_managed()?;
         ctx.commit(call, || async {
             let Some(mut stored) = ctx.rotation(call, &secret).await? else {
                 return Err(invalid_request("Rotation isn't enabled for this secret."));
             };
             stored.record.is_enabled = false;
             let mut response = secret.response();
-            if let Some(version) = stored.record.running.take() {
+            // A managed rotation runs to its end, because the database may already have the new password.
+            if let Some(version) = stored.record.running.take_if(|_| secret.record.owner.is_none()) {
                 response["VersionId"] = version.into();
             }
             Ok(Change { compares: vec![stored.unchanged()], ops: vec![stored.put()?], response })

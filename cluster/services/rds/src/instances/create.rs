@@ -13,21 +13,21 @@ use breakwater_resources::zones;
 use breakwater_sql_contract::{DATABASES_MAX, Master, key, number_key};
 use breakwater_types::formats::RECOVERY;
 
-const USER_CHARS_MAX: usize = 16;
+const USER_CHARS_MAX: usize = 63;
 const DATABASE_CHARS_MAX: usize = 63;
 const RETIRE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[rustfmt::skip]
 pub const REFUSED: &[&str] = &[
     "CustomIamInstanceProfile", "DBClusterIdentifier", "DBSecurityGroups", "Domain", "DomainAuthSecretArn",
-    "DomainDnsIps", "DomainFqdn", "DomainIAMRoleName", "DomainOu", "EnablePerformanceInsights", "TdeCredentialArn",
+    "DomainDnsIps", "DomainFqdn", "DomainIAMRoleName", "DomainOu", "TdeCredentialArn",
     "TdeCredentialPassword",
 ];
-/// These apply only to other engines, to Performance Insights, or to retained backups.
+/// These apply only to other engines, or to retained backups.
 #[rustfmt::skip]
 pub const IGNORED: &[&str] = &[
     "AdditionalStorageVolumes", "CharacterSetName", "DBSystemId", "MultiTenant", "NcharCharacterSetName",
-    "PerformanceInsightsKMSKeyId", "TagSpecifications", "Timezone",
+    "TagSpecifications", "Timezone",
 ];
 
 /// The members of every request that creates an instance.

@@ -16,13 +16,13 @@ use breakwater_types::formats::RECOVERY;
 #[rustfmt::skip]
 pub const REFUSED: &[&str] = &[
     "DBSecurityGroups", "Domain", "DomainAuthSecretArn", "DomainDnsIps", "DomainFqdn", "DomainIAMRoleName", "DomainOu",
-    "EnablePerformanceInsights", "TdeCredentialArn", "TdeCredentialPassword",
+    "TdeCredentialArn", "TdeCredentialPassword",
 ];
 #[rustfmt::skip]
 pub const IGNORED: &[&str] = &[
     "AdditionalStorageVolumes", "AllowMajorVersionUpgrade", "AutomationMode",
     "AwsBackupRecoveryPointArn", "CertificateRotationRestart", "DisableDomain", "Engine", "MultiTenant",
-    "PerformanceInsightsKMSKeyId", "ReplicaMode", "ResumeFullAutomationModeMinutes", "TagSpecifications",
+    "ReplicaMode", "ResumeFullAutomationModeMinutes", "TagSpecifications",
 ];
 
 #[derive(Clone, Deserialize)]

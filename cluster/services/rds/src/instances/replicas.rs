@@ -17,11 +17,11 @@ const CASCADE_DEPTH_MAX: usize = 3;
 #[rustfmt::skip]
 pub const REFUSED: &[&str] = &[
     "CustomIamInstanceProfile", "Domain", "DomainAuthSecretArn", "DomainDnsIps", "DomainFqdn", "DomainIAMRoleName",
-    "DomainOu", "EnablePerformanceInsights", "SourceDBClusterIdentifier",
+    "DomainOu", "SourceDBClusterIdentifier",
 ];
 #[rustfmt::skip]
 pub const IGNORED: &[&str] = &[
-    "AdditionalStorageVolumes", "PerformanceInsightsKMSKeyId", "PreSignedUrl", "ReplicaMode", "SourceRegion",
+    "AdditionalStorageVolumes", "PreSignedUrl", "ReplicaMode", "SourceRegion",
     "TagSpecifications", "UpgradeStorageConfig",
 ];
 
