@@ -9,6 +9,9 @@ const SUBSTITUTE_AFTER_MS: i64 = 8_000;
 const ABANDON_AFTER_MS: i64 = 30_000;
 const STATUS_CHECK_TIMEOUT_MS: i64 = 10_000;
 const TARGET_CHECK_TIMEOUT_MS: i64 = 3_000;
+/// In a group without a grace period, a target group's checks count only after this long. AWS takes minutes to register,
+/// check and replace an instance, and templates rely on that to install their software.
+const TARGET_GRACE_PERIOD_DEFAULT_MS: i64 = 180_000;
 /// When a host returns, its instances may have to boot and to start their applications. They get this long.
 const RECOVERY_MS: i64 = 60_000;
 /// A check's duration is that at its last probe, which may be this old.
@@ -28,6 +31,8 @@ fn assess(group: &Group, member: &Member, status: &InstanceStatus, inputs: Input
     let has_other_zone =
         group.zones().iter().any(|zone| inputs.observed.zone(zone).has_passed_for(SUBSTITUTE_AFTER_MS));
     let is_checked = is_past_grace_period(group, member, status.host, inputs.now);
+    let is_starting =
+        group.settings.grace_period_s == 0 && inputs.now - member.in_service_unix_ms < TARGET_GRACE_PERIOD_DEFAULT_MS;
     match status.power {
         Power::Stopped(_) | Power::Terminated(_) if member.state == Lifecycle::InService => {
             unhealthy("an EC2 health check indicating it has been terminated or stopped")
@@ -39,6 +44,7 @@ fn assess(group: &Group, member: &Member, status: &InstanceStatus, inputs: Input
             unhealthy("an EC2 instance status checks failure")
         }
         _ if is_checked
+            && !is_starting
             && group.settings.uses_target_health
             && status.target.has_failed_for(TARGET_CHECK_TIMEOUT_MS) =>
         {

@@ -233,6 +233,16 @@ fn scaling_in_balances_zones_before_it_follows_policies_and_spares_protected_ins
 }
 
 #[test]
+fn without_a_grace_period_an_instance_has_minutes_to_pass_its_target_checks() {
+    let mut region = Region { broken_version: Some(1), ..Region::new(balanced(1)) };
+    region.group.settings.grace_period_s = 0;
+    region.run(170);
+    assert_eq!(region.ids(), ["i-1"]);
+    region.run(30);
+    assert_ne!(region.ids(), ["i-1"]);
+}
+
+#[test]
 fn a_suspended_process_keeps_a_stopped_instance() {
     let mut region = Region::settled(group(1));
     let before = region.ids();
