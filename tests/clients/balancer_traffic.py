@@ -5,13 +5,16 @@ import contextlib
 import http.client
 import json
 import shlex
+import ssl
 import threading
 from collections.abc import Iterator
 from typing import Any
 
+from cryptography.hazmat.primitives.asymmetric import ec
 from ec2_lab import Instance, Lab, poll, tcp_rule
 from ec2_networks import Network
 from identities import name
+from identity_provider import certificate, pem, private_pem
 
 TARGET_PORTS = (7080, 7081)
 ALL_PORTS = {"IpProtocol": "tcp", "FromPort": 1, "ToPort": 65535}
@@ -77,10 +80,35 @@ def fixed(body: str, status: int = 200) -> dict[str, Any]:
     return {"Type": "fixed-response", "FixedResponseConfig": config}
 
 
+class ServerCertificate:
+    """A certificate in IAM for a host name, with an intermediate authority as its chain."""
+
+    def __init__(self, iam: Any, host: str) -> None:
+        root_key, issuer_key, key = (ec.generate_private_key(ec.SECP256R1()) for _ in range(3))
+        self.root, self.name = pem(certificate(f"root of {host}", root_key)).decode(), name("certificate")
+        self.arn = iam.upload_server_certificate(
+            ServerCertificateName=self.name,
+            CertificateBody=pem(certificate(host, key, "issuer", issuer_key)).decode(),
+            CertificateChain=pem(certificate("issuer", issuer_key, f"root of {host}", root_key)).decode(),
+            PrivateKey=private_pem(key).decode(),
+        )["ServerCertificateMetadata"]["Arn"]
+        self.members = {"Certificates": [{"CertificateArn": self.arn}]}
+
+    def client_context(self) -> ssl.SSLContext:
+        """It trusts only this certificate, for any host."""
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname = False
+        context.load_verify_locations(cadata=self.root)
+        return context
+
+
 class Listener:
-    def __init__(self, balancer: "Balancer", port: int, action: dict[str, Any]) -> None:
+    def __init__(self, balancer: "Balancer", port: int, action: dict[str, Any], served: ServerCertificate | None = None) -> None:
         self.elb, self.address, self.port, self.priority = balancer.elb, balancer.address, port, 0
         members = {"LoadBalancerArn": balancer.arn, "Protocol": "HTTP", "Port": port, "DefaultActions": [action]}
+        self.tls = served.client_context() if served else None
+        if served:
+            members |= {"Protocol": "HTTPS", **served.members}
         self.arn = self.elb.create_listener(**members)["Listeners"][0]["ListenerArn"]
 
     def add_rule(self, action: dict[str, Any], *conditions: dict[str, Any]) -> None:
@@ -88,6 +116,8 @@ class Listener:
         self.elb.create_rule(ListenerArn=self.arn, Priority=self.priority, Conditions=list(conditions), Actions=[action])
 
     def connect(self, source: str = "127.0.0.1") -> http.client.HTTPConnection:
+        if self.tls:
+            return http.client.HTTPSConnection(self.address, self.port, timeout=30, source_address=(source, 0), context=self.tls)
         return http.client.HTTPConnection(self.address, self.port, timeout=30, source_address=(source, 0))
 
     def get(self, path: str = "/", headers: dict[str, str] | None = None, method: str = "GET", **options: str) -> Response:
@@ -119,9 +149,9 @@ class Balancer:
         site.lab.defer(self.elb.delete_load_balancer, LoadBalancerArn=self.arn)
         self.next_port = 7100
 
-    def listen(self, action: dict[str, Any]) -> Listener:
+    def listen(self, action: dict[str, Any], served: ServerCertificate | None = None) -> Listener:
         self.next_port += 1
-        return Listener(self, self.next_port, action)
+        return Listener(self, self.next_port, action, served)
 
 
 class Site:

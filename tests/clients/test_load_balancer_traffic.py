@@ -8,9 +8,20 @@ import os
 import re
 import signal
 import socket
+import ssl
 
 import pytest
-from balancer_traffic import TARGET_PORTS, UPGRADE_REQUEST, Balancer, Listener, Site, fixed, forward, steady_load
+from balancer_traffic import (
+    TARGET_PORTS,
+    UPGRADE_REQUEST,
+    Balancer,
+    Listener,
+    ServerCertificate,
+    Site,
+    fixed,
+    forward,
+    steady_load,
+)
 from ec2_lab import Lab, long_only, poll, tcp_rule
 from ec2_networks import Network, group_rule
 from own_region import OwnRegion
@@ -69,6 +80,47 @@ def test_every_node_reaches_every_target_and_names_the_client(site, web):
     assert re.fullmatch("Root=1-[0-9a-f]{8}-[0-9a-f]{24}", headers["x-amzn-trace-id"])
     trace = web.get(headers={"X-Amzn-Trace-Id": "Self=old;Root=given"}).report["headers"]["x-amzn-trace-id"]
     assert re.fullmatch("Self=1-[0-9a-f-]{33};Root=given", trace)
+
+
+def handshake(listener, context, host=None):
+    """The version of TLS, or None if the handshake fails."""
+    try:
+        with socket.create_connection((listener.address, listener.port), timeout=30) as plain:
+            with context.wrap_socket(plain, server_hostname=host) as connection:
+                return connection.version()
+    except OSError:
+        return None
+
+
+def test_an_https_listener_terminates_tls(site, session):
+    iam, balancer = session.client("iam"), Balancer(site, SecurityGroups=[site.balancer.group])
+    default, other = ServerCertificate(iam, "default.test"), ServerCertificate(iam, "other.test")
+    try:
+        secure = balancer.listen(forward(site.create_group(site.instances)), default)
+        plain = balancer.listen(redirect(Protocol="HTTPS", Port=str(secure.port)))
+        secure.add_rule(redirect(Path="/new"), path("/old"))
+        secure.wait_for_status(301, "/old")
+        secure.wait_for_status(200)
+        headers = secure.get(headers={"X-Forwarded-Proto": "http"}, source="127.1.2.3").report["headers"]
+        assert [headers[f"x-forwarded-{part}"] for part in ("proto", "port", "for")] == ["https", str(secure.port), "127.1.2.3"]
+        url = f"https://{secure.address}:{secure.port}"
+        assert [listener.get("/old").headers["Location"] for listener in (plain, secure)] == [f"{url}/old", f"{url}/new"]
+        assert (
+            json.loads(site.instances[0].ssh(f"curl -sfk --max-time 20 {url}/").stdout)["headers"]["x-forwarded-proto"] == "https"
+        )
+        assert handshake(secure, default.client_context()) == "TLSv1.2"
+
+        site.elb.modify_listener(ListenerArn=secure.arn, SslPolicy="ELBSecurityPolicy-TLS13-1-3-2021-06")
+        site.elb.add_listener_certificates(ListenerArn=secure.arn, **other.members)
+        poll("the other certificate", lambda: all(handshake(secure, other.client_context(), "other.test") for _ in range(6)))
+        context = default.client_context()
+        assert handshake(secure, context, "unknown.test") == "TLSv1.3"
+        context.maximum_version = ssl.TLSVersion.TLSv1_2
+        assert handshake(secure, context) is None
+    finally:
+        site.elb.delete_load_balancer(LoadBalancerArn=balancer.arn)
+        for uploaded in (default, other):
+            iam.delete_server_certificate(ServerCertificateName=uploaded.name)
 
 
 def test_a_client_cannot_name_another_source(web):

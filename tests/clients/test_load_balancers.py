@@ -4,6 +4,7 @@ import concurrent.futures
 import datetime
 
 import pytest
+from balancer_traffic import ServerCertificate
 from botocore.exceptions import ClientError
 from calls import error_of, outcome
 from derived.account import Account
@@ -166,7 +167,8 @@ def test_invalid_load_balancers_are_refused(net):
     vpc = net.ec2.create_vpc(CidrBlock="10.0.0.0/16")["Vpc"]["VpcId"]
     a, b, second_a = (
         net.ec2.create_subnet(VpcId=vpc, CidrBlock=f"10.0.{n}.0/24", AvailabilityZone=f"us-east-1{zone}")["Subnet"]["SubnetId"]
-        for n, zone in enumerate("aba"))
+        for n, zone in enumerate("aba")
+    )
     for members, code in [
         ({"Name": "two words"}, "ValidationError"),
         ({"Name": "internal-web"}, "ValidationError"),
@@ -200,7 +202,7 @@ def test_a_listener_has_its_own_port_and_speaks_http(net, balancer, listener):
     assert net.listener(balancer, forward(group)) == first
     assert outcome(net.listener, balancer=balancer) == "DuplicateListener"
     assert outcome(net.elb.modify_listener, ListenerArn=second, Port=8080) == "DuplicateListener"
-    assert outcome(net.listener, balancer=balancer, Port=443, Protocol="HTTPS") == "UnsupportedProtocol"
+    assert outcome(net.listener, balancer=balancer, Port=443, Protocol="TLS") == "UnsupportedProtocol"
     assert outcome(net.elb.modify_listener, ListenerArn=first, SslPolicy="policy") == "InvalidConfigurationRequest"
     assert outcome(net.rule, listener=listener, priority=1, actions=forward(group)) == "TargetGroupAssociationLimit"
 
@@ -212,6 +214,43 @@ def test_a_listener_has_its_own_port_and_speaks_http(net, balancer, listener):
     assert net.elb.describe_target_groups(TargetGroupArns=[group])["TargetGroups"][0]["LoadBalancerArns"] == []
     net.elb.delete_listener(ListenerArn=first)
     assert outcome(net.elb.delete_listener, ListenerArn=first) == "ListenerNotFound"
+
+
+def test_an_https_listener_has_server_certificates_of_its_account(own_account, net, balancer):
+    iam, elb = own_account.client("iam"), net.elb
+    first, second = ServerCertificate(iam, "first.test"), ServerCertificate(iam, "second.test")
+    https = {"balancer": balancer, "Protocol": "HTTPS", **first.members}
+    foreign = first.arn.replace(first.arn.split(":")[4], "999999999999")
+    for members, code in [
+        ({"Certificates": []}, "ValidationError"),
+        ({"Protocol": "HTTP"}, "ValidationError"),
+        ({"Certificates": [{"CertificateArn": own_account.arn("acm", f"certificate/{first.name}")}]}, "CertificateNotFound"),
+        ({"Certificates": [{"CertificateArn": foreign}]}, "CertificateNotFound"),
+        ({"SslPolicy": "unknown"}, "SSLPolicyNotFound"),
+        ({"AlpnPolicy": ["HTTP2Only"]}, "InvalidConfigurationRequest"),
+        ({"MutualAuthentication": {"Mode": "passthrough"}}, "InvalidConfigurationRequest"),
+        ({"actions": redirect(Protocol="HTTP", Port="80")}, "InvalidLoadBalancerAction"),
+        ({"actions": redirect(Protocol="HTTPS")}, "InvalidLoadBalancerAction"),
+    ]:
+        assert outcome(net.listener, **{**https, **members}) == code, members
+    listener = {"ListenerArn": net.listener(**https)}
+    assert net.listener(**https) == listener["ListenerArn"]
+    assert outcome(net.listener, **{**https, **second.members}) == "DuplicateListener"
+    (described,) = elb.modify_listener(**listener, Port=8443)["Listeners"]
+    assert (described["Protocol"], described["Certificates"]) == ("HTTPS", first.members["Certificates"])
+    (policy,) = elb.describe_ssl_policies(Names=[described["SslPolicy"]])["SslPolicies"]
+    assert (policy["Name"], policy["SslProtocols"]) == ("ELBSecurityPolicy-2016-08", ["TLSv1", "TLSv1.1", "TLSv1.2"])
+
+    elb.add_listener_certificates(**listener, **second.members)
+    listed = elb.describe_listener_certificates(**listener)["Certificates"]
+    assert [(one["CertificateArn"], one["IsDefault"]) for one in listed] == [(first.arn, True), (second.arn, False)]
+    assert outcome(elb.remove_listener_certificates, **listener, **first.members) == "OperationNotPermitted"
+    for used in (first, second):
+        assert outcome(iam.delete_server_certificate, ServerCertificateName=used.name) == "DeleteConflict"
+    elb.remove_listener_certificates(**listener, **second.members)
+    iam.delete_server_certificate(ServerCertificateName=second.name)
+    assert "Certificates" not in elb.modify_listener(**listener, Protocol="HTTP")["Listeners"][0]
+    iam.delete_server_certificate(ServerCertificateName=first.name)
 
 
 def test_rules_are_returned_as_they_were_given_in_the_order_of_their_priorities(net, balancer):
@@ -251,9 +290,17 @@ def test_invalid_conditions_and_actions_are_refused(net, listener):
         return {"Field": "http-header", "HttpHeaderConfig": {"HttpHeaderName": header_name, "Values": [value]}}
 
     for conditions in [
-        [path("/a b")], [path("/a\nb")], [path("/" + "a" * 128)], [path(*"abcdef")], [path("/*/*/*/*/*/*/*")],
-        [path("/a"), path("/b")], [{"Field": "path-pattern"}], [{"Field": "cookie", "Values": ["a"]}],
-        [header("Host", "a")], [header("a b", "a")], [header("a", "a\r\nb")],
+        [path("/a b")],
+        [path("/a\nb")],
+        [path("/" + "a" * 128)],
+        [path(*"abcdef")],
+        [path("/*/*/*/*/*/*/*")],
+        [path("/a"), path("/b")],
+        [{"Field": "path-pattern"}],
+        [{"Field": "cookie", "Values": ["a"]}],
+        [header("Host", "a")],
+        [header("a b", "a")],
+        [header("a", "a\r\nb")],
         [{"Field": "host-header", "Values": ["a{b}.com"]}],
         [{"Field": "http-request-method", "HttpRequestMethodConfig": {"Values": ["get"]}}],
         [{"Field": "source-ip", "SourceIpConfig": {"Values": ["192.0.2.1"]}}],
@@ -300,10 +347,18 @@ def test_a_target_group_has_health_checks_within_the_limits_of_aws(net):
 
 def test_attributes_are_stored_or_refused(net, balancer, listener):
     for kind, resource, stored, refused in [
-        ("load_balancer", {"LoadBalancerArn": balancer}, {"idle_timeout.timeout_seconds": "5"},
-         {"access_logs.s3.enabled": "true"}),
-        ("listener", {"ListenerArn": listener}, {"routing.http.response.server.enabled": "false"},
-         {"routing.http.response.x_frame_options.header_value": "DENY"}),
+        (
+            "load_balancer",
+            {"LoadBalancerArn": balancer},
+            {"idle_timeout.timeout_seconds": "5"},
+            {"access_logs.s3.enabled": "true"},
+        ),
+        (
+            "listener",
+            {"ListenerArn": listener},
+            {"routing.http.response.server.enabled": "false"},
+            {"routing.http.response.x_frame_options.header_value": "DENY"},
+        ),
         ("target_group", {"TargetGroupArn": net.group()}, {"stickiness.enabled": "true"}, {"stickiness.type": "app_cookie"}),
     ]:
         modify, describe = (getattr(net.elb, f"{verb}_{kind}_attributes") for verb in ("modify", "describe"))
@@ -345,7 +400,8 @@ def test_policies_name_resources_and_an_arn_of_another_account_names_nothing(own
     user = own_account.create_user(
         allow(["iam:ListAccountAliases", "ec2:DescribeSubnets"], "*"),
         allow(["elasticloadbalancing:CreateTargetGroup", "elasticloadbalancing:DeleteTargetGroup"], own),
-        allow("elasticloadbalancing:AddTags", own, Condition=on_creation))
+        allow("elasticloadbalancing:AddTags", own, Condition=on_creation),
+    )
     user.wait_until_allowed()
     team, tags, other = Network(user), pairs({"a": "1"}), net.group(Name="other")
     group = team.group(Name="team-a", Tags=tags)
@@ -362,8 +418,11 @@ def test_address_targets_are_in_the_vpc_and_used_only_in_enabled_zones(net, bala
     group = net.group(TargetType="ip")
     own_address = poll("an interface", lambda: net.interfaces(balancer))[0]["PrivateIpAddress"]
     for address, code in [
-        ("192.0.2.1", "InvalidTarget"), ("172.31.0.1", "InvalidTarget"), (own_address, "InvalidTarget"),
-        ("172.31.200.200", "InvalidTarget"), ("i-0123", "ValidationError"),
+        ("192.0.2.1", "InvalidTarget"),
+        ("172.31.0.1", "InvalidTarget"),
+        (own_address, "InvalidTarget"),
+        ("172.31.200.200", "InvalidTarget"),
+        ("i-0123", "ValidationError"),
     ]:
         assert outcome(net.elb.register_targets, TargetGroupArn=group, Targets=[{"Id": address}]) == code, address
     enabled, elsewhere = ({"Id": net.address(subnet)} for subnet in net.subnets[1:])
@@ -410,8 +469,14 @@ def test_unhealthy_targets_have_reasons_and_are_counted(own_account, net, balanc
         now, minutes = datetime.datetime.now(datetime.UTC), datetime.timedelta(minutes=5)
         dimensions = {"LoadBalancer": balancer.split(":loadbalancer/")[1], "TargetGroup": group.rsplit(":", 1)[1]}
         points = own_account.client("cloudwatch").get_metric_statistics(
-            Namespace="AWS/ApplicationELB", MetricName=metric, StartTime=now - minutes, EndTime=now + minutes, Period=60,
-            Dimensions=[{"Name": key, "Value": value} for key, value in dimensions.items()], Statistics=["Sum"])["Datapoints"]
+            Namespace="AWS/ApplicationELB",
+            MetricName=metric,
+            StartTime=now - minutes,
+            EndTime=now + minutes,
+            Period=60,
+            Dimensions=[{"Name": key, "Value": value} for key, value in dimensions.items()],
+            Statistics=["Sum"],
+        )["Datapoints"]
         return {point["Sum"] for point in points} - {0}
 
     poll("the counts of hosts", lambda: counts("HealthyHostCount") == counts("UnHealthyHostCount") == {1})

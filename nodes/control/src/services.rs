@@ -86,6 +86,7 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
     };
     let (ec2, compute) = breakwater_ec2::start(platform, settings.ec2.clone(), parts);
     let balancers = breakwater_elasticloadbalancing::start(platform, ec2.clone(), control.clone());
+    let certificates = Arc::new(breakwater_elasticloadbalancing::CertificateRequests(balancers.clone()));
     let (iam, first_account) = (node.guard.mirror().clone(), common.account.clone());
     let instance_role = Box::new(move |instance: &_| roles.principal(instance));
     breakwater_ssm::start(
@@ -147,7 +148,8 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
     let kinds = &["rds/event/", "elasticache/event/", "dax/event/"];
     platform.tasks.spawn(ExpireEvents { meta: platform.meta.clone(), clock: platform.clock.clone(), kinds });
     let dax_handler = Arc::new(DaxHandler::new(platform.clone(), node.guard, dax.clone()));
-    let engines = EnginesHandler { sql: sql_handler, dax: dax_handler, caches: cache_handler, compute, instances };
+    let engines =
+        EnginesHandler { sql: sql_handler, dax: dax_handler, caches: cache_handler, compute, instances, certificates };
     platform.transport.register(Kind::Engines, &engines::CALLERS, Arc::new(engines));
     for name in &platform.mounts.lock().service_names {
         anyhow::ensure!(SERVICES.iter().any(|service| service.name() == *name), "{name} is missing from SERVICES");

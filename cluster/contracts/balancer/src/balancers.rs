@@ -1,5 +1,6 @@
 //! Load balancers with their listeners and rules.
 
+use crate::tls::Tls;
 use breakwater_compute_contract::resource;
 use breakwater_types::AccountId;
 use ipnet::IpNet;
@@ -25,6 +26,14 @@ pub struct LoadBalancer {
 
 resource!(LoadBalancer, "load-balancer");
 
+impl LoadBalancer {
+    /// The certificates of all listeners. One may occur several times.
+    pub fn certificate_ids(&self) -> impl Iterator<Item = &str> {
+        let settings = self.listeners.iter().filter_map(|listener| listener.tls.as_ref());
+        settings.flat_map(|tls| &tls.certificate_ids).map(String::as_str)
+    }
+}
+
 /// What happens to the header `X-Forwarded-For`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ForwardedFor {
@@ -33,12 +42,13 @@ pub enum ForwardedFor {
     Remove,
 }
 
-/// It speaks HTTP.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Listener {
     pub port: u16,
     /// The first rule that matches applies. The last has no conditions.
     pub rules: Vec<Rule>,
+    /// None for plain HTTP.
+    pub tls: Option<Tls>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

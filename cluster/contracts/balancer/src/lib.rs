@@ -8,3 +8,4 @@ pub mod balancers;
 pub mod names;
 pub mod routes;
 pub mod targets;
+pub mod tls;

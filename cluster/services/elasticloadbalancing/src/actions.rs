@@ -2,7 +2,7 @@
 
 use crate::conditions::{is_host_character, is_path_character};
 use crate::errors::{excerpt, invalid, invalid_configuration, unsupported};
-use crate::records::{self, Balancer, Rule, TARGET_GROUP, TargetGroup, short_id};
+use crate::records::{self, Balancer, Listener, Rule, TARGET_GROUP, TargetGroup, is_below, short_id};
 use crate::{given, limits};
 use breakwater_aws::AwsError;
 use breakwater_balancer_contract::balancers::{self, Redirect};
@@ -133,11 +133,19 @@ impl RedirectConfig {
         if let Some((member, text, _)) = parts.iter().find(|(_, _, is_valid)| !is_valid) {
             return Err(invalid(format!("The {member} '{}' of the redirect is not valid", excerpt(text))));
         }
-        if protocol != "HTTPS" && [host, port, path] == ["#{host}", "#{port}", "/#{path}"] {
-            return Err(invalid_action("The redirect configuration is not valid because it creates a loop."));
-        }
         Ok(redirect)
     }
+}
+
+fn check_redirect(redirect: &Redirect, is_from_https: bool) -> Result<(), AwsError> {
+    let Redirect { protocol, host, port, path, .. } = redirect;
+    if is_from_https && protocol == "HTTP" {
+        return Err(invalid_action("You cannot redirect from HTTPS to HTTP."));
+    }
+    if (is_from_https || protocol != "HTTPS") && [host, port, path] == ["#{host}", "#{port}", "/#{path}"] {
+        return Err(invalid_action("The redirect configuration is not valid because it creates a loop."));
+    }
+    Ok(())
 }
 
 impl FixedResponseConfig {
@@ -196,7 +204,7 @@ impl ActionRequest {
 pub fn parse(store: &Store<'_>, balancer: &Balancer, requests: &[ActionRequest]) -> Result<Action, AwsError> {
     let is_routing = |request: &&ActionRequest| matches!(&*request.r#type, "forward" | "redirect" | "fixed-response");
     if let Some(other) = requests.iter().find(|request| !is_routing(request)) {
-        let message = format!("Actions of type '{}' are supported only on HTTPS listeners", other.r#type);
+        let message = format!("This Region does not support actions of type '{}'.", other.r#type);
         return Err(AwsError::client("InvalidLoadBalancerAction", message));
     }
     let [request] = requests else {
@@ -211,9 +219,16 @@ pub fn parse(store: &Store<'_>, balancer: &Balancer, requests: &[ActionRequest])
     Ok(Action { order: request.order, effect })
 }
 
-/// Checks the limits of a load balancer after a change of its rules.
-pub fn check_limits(store: &Store<'_>, balancer: &Balancer) -> Result<(), AwsError> {
+/// Checks the redirects and the limits of a load balancer after a change of its listeners or rules.
+pub fn check_rules(store: &Store<'_>, balancer: &Balancer) -> Result<(), AwsError> {
     let rules: Vec<Rule> = records::below(store, &balancer.id)?;
+    for listener in records::below::<Listener>(store, &balancer.id)? {
+        for rule in rules.iter().filter(|rule| is_below(&rule.id, &listener.id)) {
+            if let Effect::Redirect(redirect) = &rule.action.effect {
+                check_redirect(redirect, listener.https.is_some())?;
+            }
+        }
+    }
     limits::RULES.check(rules.iter().filter(|rule| rule.priority.is_some()).count())?;
     let group_ids: BTreeSet<&str> = rules.iter().flat_map(|rule| rule.action.group_ids()).collect();
     limits::GROUPS_PER_BALANCER.check(group_ids.len())?;

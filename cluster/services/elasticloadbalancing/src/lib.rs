@@ -10,6 +10,8 @@
 mod actions;
 mod attributes;
 mod balancers;
+mod certificate_requests;
+mod certificates;
 mod conditions;
 mod context;
 mod errors;
@@ -22,11 +24,13 @@ mod nodes;
 mod publishing;
 mod records;
 mod rules;
+mod security_policies;
 mod tags;
 mod target_groups;
 mod targets;
 mod tasks;
 
+pub use certificate_requests::CertificateRequests;
 pub use context::Context;
 pub use health::TargetHealth;
 
@@ -61,6 +65,8 @@ const GROUPS: &[Operations] = &[
     balancers::OPERATIONS,
     networking::OPERATIONS,
     listeners::OPERATIONS,
+    certificates::OPERATIONS,
+    security_policies::OPERATIONS,
     rules::OPERATIONS,
     target_groups::OPERATIONS,
     targets::OPERATIONS,

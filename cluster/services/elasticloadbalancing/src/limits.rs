@@ -21,6 +21,7 @@ const fn limit(name: &'static str, max: usize, error_code: &'static str) -> Limi
 pub const BALANCERS: Limit = limit("application-load-balancers", 50, "TooManyLoadBalancers");
 pub const TARGET_GROUPS: Limit = limit("target-groups", 3_000, "TooManyTargetGroups");
 pub const LISTENERS: Limit = limit("listeners-per-application-load-balancer", 50, "TooManyListeners");
+pub const CERTIFICATES: Limit = limit("certificates-per-application-load-balancer", 25, "TooManyCertificates");
 pub const RULES: Limit = limit("rules-per-application-load-balancer", 100, "TooManyRules");
 pub const GROUPS_PER_BALANCER: Limit =
     limit("target-groups-per-application-load-balancer", 100, "TooManyUniqueTargetGroupsPerLoadBalancer");
@@ -31,10 +32,11 @@ pub const TARGETS_PER_GROUP: Limit = limit("targets-per-target-group", 1_000, "T
 pub const CONDITION_VALUES: Limit = limit("condition-values-per-alb-rule", 5, "ValidationError");
 pub const CONDITION_WILDCARDS: Limit = limit("condition-wildcards-per-alb-rule", 6, "ValidationError");
 
-const ALL: [Limit; 10] = [
+const ALL: [Limit; 11] = [
     BALANCERS,
     TARGET_GROUPS,
     LISTENERS,
+    CERTIFICATES,
     RULES,
     GROUPS_PER_BALANCER,
     GROUPS_PER_ACTION,

@@ -2,9 +2,10 @@
 
 use crate::actions::{self, ActionRequest};
 use crate::attributes::{self, Attribute, Attributes};
-use crate::errors::{invalid, invalid_configuration};
-use crate::records::{self, BALANCER, Balancer, LISTENER, Listener, Rule, parent_id};
-use crate::{CREATE_ACTION_KEY, Context, Operations, PageRequest, given, limits, tags};
+use crate::certificates::{self, CertificateName};
+use crate::errors::{invalid, invalid_configuration, unsupported};
+use crate::records::{self, BALANCER, Balancer, Certificate, Https, LISTENER, Listener, Rule, parent_id};
+use crate::{CREATE_ACTION_KEY, Context, Operations, PageRequest, given, limits, security_policies, tags};
 use breakwater_aws::{Access, AwsError, Call, ConditionKeys};
 use breakwater_ec2::Store;
 use breakwater_resources::{RequestTags, ResourceOperation, Tag, Tags, operation, resource_entry};
@@ -12,24 +13,91 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-const TLS_MEMBERS: &[&str] = &["AlpnPolicy", "Certificates", "MutualAuthentication", "SslPolicy"];
-
 pub const OPERATIONS: Operations = &[
-    resource_entry::<CreateListener>().refuses(TLS_MEMBERS, invalid_configuration),
+    resource_entry::<CreateListener>().refuses(&["AlpnPolicy"], invalid_configuration),
     resource_entry::<DescribeListeners>(),
-    resource_entry::<ModifyListener>().refuses(TLS_MEMBERS, invalid_configuration),
+    resource_entry::<ModifyListener>().refuses(&["AlpnPolicy"], invalid_configuration),
     resource_entry::<DeleteListener>(),
     resource_entry::<DescribeListenerAttributes>(),
     resource_entry::<ModifyListenerAttributes>(),
 ];
 
 const PROTOCOL_KEY: &str = "elasticloadbalancing:ListenerProtocol";
+const POLICY_KEY: &str = "elasticloadbalancing:SecurityPolicy";
 
-fn check_protocol(protocol: &str) -> Result<(), AwsError> {
-    if protocol == "HTTP" {
-        return Ok(());
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct MutualAuthentication {
+    mode: Option<String>,
+    trust_store_arn: Option<String>,
+}
+
+/// The members of a request that choose between HTTP and HTTPS, and configure TLS.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct ProtocolRequest {
+    protocol: Option<String>,
+    ssl_policy: Option<String>,
+    #[serde(default)]
+    certificates: Vec<CertificateName>,
+    #[serde(default)]
+    mutual_authentication: MutualAuthentication,
+}
+
+impl ProtocolRequest {
+    fn set_conditions(&self, keys: &mut ConditionKeys) {
+        for (key, member) in [(PROTOCOL_KEY, &self.protocol), (POLICY_KEY, &self.ssl_policy)] {
+            if let Some(value) = given(member) {
+                keys.set(key, value);
+            }
+        }
     }
-    Err(AwsError::client("UnsupportedProtocol", format!("This Region supports HTTP listeners, but not {protocol}.")))
+
+    async fn find_certificate(&self, ctx: &Context, call: &Call) -> Result<Option<Certificate>, AwsError> {
+        match &self.certificates[..] {
+            [] => Ok(None),
+            [name] => certificates::find(ctx, call, name).await.map(Some),
+            _ => Err(AwsError::client("TooManyCertificates", "A listener has exactly one default certificate")),
+        }
+    }
+
+    /// Returns a listener's new settings. What the request omits stays as it is in `current`.
+    fn apply(
+        &self,
+        store: &mut Store<'_>,
+        current: Option<&Https>,
+        certificate: Option<&Certificate>,
+    ) -> Result<Option<Https>, AwsError> {
+        let MutualAuthentication { mode, trust_store_arn } = &self.mutual_authentication;
+        if given(mode).is_some_and(|mode| mode != "off") || given(trust_store_arn).is_some() {
+            return Err(unsupported("mutual TLS"));
+        }
+        let policy_name = given(&self.ssl_policy);
+        match given(&self.protocol).unwrap_or(if current.is_some() { "HTTPS" } else { "HTTP" }) {
+            "HTTPS" => {}
+            "HTTP" if certificate.is_some() => {
+                return Err(invalid("A certificate cannot be specified for HTTP listeners"));
+            }
+            // A client that changes the protocol may repeat the previous policy.
+            "HTTP" if policy_name.is_some() && current.is_none() => {
+                return Err(invalid_configuration("A security policy cannot be specified for HTTP listeners"));
+            }
+            "HTTP" => return Ok(None),
+            other => {
+                let message = format!("This Region supports HTTP and HTTPS listeners, but not {other}.");
+                return Err(AwsError::client("UnsupportedProtocol", message));
+            }
+        }
+        let policy_name = policy_name.or(current.map(|https| https.policy_name.as_str()));
+        let policy_name = policy_name.unwrap_or(security_policies::DEFAULT_NAME).to_owned();
+        security_policies::get(&policy_name)?;
+        let default_certificate = certificate.or(current.map(|https| &https.default_certificate)).cloned();
+        let default_certificate =
+            default_certificate.ok_or_else(|| invalid("A certificate must be specified for HTTPS listeners"))?;
+        certificates::reserve(store, &default_certificate);
+        let certificates = current.map(|https| https.certificates.clone()).unwrap_or_default();
+        Ok(Some(Https { policy_name, default_certificate, certificates }))
+    }
 }
 
 fn duplicate() -> AwsError {
@@ -43,11 +111,15 @@ fn default_rule(store: &Store<'_>, listener: &Listener) -> Result<Rule, AwsError
 }
 
 fn describe(store: &Store<'_>, listener: &Listener) -> Result<Value, AwsError> {
+    let https = listener.https.as_ref();
     Ok(json!({
         "ListenerArn": records::arn(store, LISTENER, &listener.id),
         "LoadBalancerArn": records::arn(store, BALANCER, parent_id(&listener.id)),
         "Port": listener.port,
-        "Protocol": "HTTP",
+        "Protocol": if https.is_some() { "HTTPS" } else { "HTTP" },
+        "SslPolicy": https.map(|https| &https.policy_name),
+        "Certificates": https.map(|https| json!([{"CertificateArn": https.default_certificate.arn}])),
+        "MutualAuthentication": https.map(|_| json!({"Mode": "off"})),
         "DefaultActions": [default_rule(store, listener)?.action.describe(store)],
     }))
 }
@@ -56,7 +128,8 @@ fn describe(store: &Store<'_>, listener: &Listener) -> Result<Value, AwsError> {
 #[serde(rename_all = "PascalCase")]
 struct CreateRequest {
     load_balancer_arn: String,
-    protocol: Option<String>,
+    #[serde(flatten)]
+    protocol: ProtocolRequest,
     port: Option<u16>,
     default_actions: Vec<ActionRequest>,
     #[serde(default)]
@@ -65,24 +138,28 @@ struct CreateRequest {
 
 impl CreateRequest {
     /// Returns the existing listener if the request repeats the one that created it.
-    fn create(&self, store: &mut Store<'_>) -> Result<Listener, AwsError> {
+    fn create(&self, store: &mut Store<'_>, certificate: Option<&Certificate>) -> Result<Listener, AwsError> {
         let balancer: Balancer = records::get(store, &self.load_balancer_arn)?;
-        check_protocol(given(&self.protocol).ok_or_else(|| invalid("A listener protocol must be specified"))?)?;
+        given(&self.protocol.protocol).ok_or_else(|| invalid("A listener protocol must be specified"))?;
+        let https = self.protocol.apply(store, None, certificate)?;
         let port = self.port.ok_or_else(|| invalid("A listener port must be specified"))?;
         let (action, tags) = (actions::parse(store, &balancer, &self.default_actions)?, tags::parse(&self.tags)?);
         let others: Vec<Listener> = records::below(store, &balancer.id)?;
         let count = others.len();
         if let Some(existing) = others.into_iter().find(|other| other.port == port) {
-            let is_same = default_rule(store, &existing)?.action == action && tags::includes(&existing.tags, &tags);
+            let [old, new] = [&existing.https, &https]
+                .map(|https| https.as_ref().map(|https| (&https.policy_name, &https.default_certificate)));
+            let is_same =
+                old == new && default_rule(store, &existing)?.action == action && tags::includes(&existing.tags, &tags);
             return if is_same { Ok(existing) } else { Err(duplicate()) };
         }
         limits::LISTENERS.check(count + 1)?;
         let (id, account) = (records::new_id(&balancer.id), store.account());
-        let listener = Listener { id, account, port, attributes: Attributes::default(), tags };
+        let listener = Listener { id, account, port, attributes: Attributes::default(), tags, https };
         store.put(&listener)?;
         let (id, account) = (records::new_id(&listener.id), store.account());
         store.put(&Rule { id, account, priority: None, conditions: Vec::new(), action, tags: Tags::new() })?;
-        actions::check_limits(store, &balancer)?;
+        actions::check_rules(store, &balancer)?;
         Ok(listener)
     }
 }
@@ -92,7 +169,7 @@ struct CreateListener;
 impl ResourceOperation for CreateListener {
     operation!(CreateListener, CreateRequest, Access::Write, BALANCER);
     const TAGS: RequestTags<CreateRequest> = RequestTags::Adds(|request| &request.tags);
-    const CONDITION_KEYS: &'static [&'static str] = &[CREATE_ACTION_KEY, PROTOCOL_KEY];
+    const CONDITION_KEYS: &'static [&'static str] = &[CREATE_ACTION_KEY, PROTOCOL_KEY, POLICY_KEY];
 
     fn name(request: &CreateRequest) -> &str {
         &request.load_balancer_arn
@@ -100,14 +177,13 @@ impl ResourceOperation for CreateListener {
 
     fn conditions(request: &CreateRequest, keys: &mut ConditionKeys) {
         keys.set(CREATE_ACTION_KEY, Self::NAME);
-        if let Some(protocol) = given(&request.protocol) {
-            keys.set(PROTOCOL_KEY, protocol);
-        }
+        request.protocol.set_conditions(keys);
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: CreateRequest) -> Result<Value, AwsError> {
+        let certificate = request.protocol.find_certificate(ctx, call).await?;
         ctx.transact(call, &|store| {
-            let listener = request.create(store)?;
+            let listener = request.create(store, certificate.as_ref())?;
             Ok(json!({"Listeners": [describe(store, &listener)?]}))
         })
         .await
@@ -146,7 +222,8 @@ impl ResourceOperation for DescribeListeners {
 struct ModifyRequest {
     listener_arn: String,
     port: Option<u16>,
-    protocol: Option<String>,
+    #[serde(flatten)]
+    protocol: ProtocolRequest,
     #[serde(default)]
     default_actions: Vec<ActionRequest>,
 }
@@ -155,20 +232,18 @@ struct ModifyListener;
 
 impl ResourceOperation for ModifyListener {
     operation!(ModifyListener, ModifyRequest, Access::Write, LISTENER);
-    const CONDITION_KEYS: &'static [&'static str] = &[PROTOCOL_KEY];
+    const CONDITION_KEYS: &'static [&'static str] = &[PROTOCOL_KEY, POLICY_KEY];
 
     fn name(request: &ModifyRequest) -> &str {
         &request.listener_arn
     }
 
     fn conditions(request: &ModifyRequest, keys: &mut ConditionKeys) {
-        if let Some(protocol) = given(&request.protocol) {
-            keys.set(PROTOCOL_KEY, protocol);
-        }
+        request.protocol.set_conditions(keys);
     }
 
     async fn handle(ctx: &Arc<Context>, call: &Call, request: ModifyRequest) -> Result<Value, AwsError> {
-        given(&request.protocol).map_or(Ok(()), check_protocol)?;
+        let certificate = request.protocol.find_certificate(ctx, call).await?;
         ctx.transact(call, &|store| {
             let mut listener: Listener = records::get(store, &request.listener_arn)?;
             let balancer: Balancer = store.get(parent_id(&listener.id))?;
@@ -177,13 +252,14 @@ impl ResourceOperation for ModifyListener {
                     return Err(duplicate());
                 }
                 listener.port = port;
-                store.put(&listener)?;
             }
+            listener.https = request.protocol.apply(store, listener.https.as_ref(), certificate.as_ref())?;
+            store.put(&listener)?;
             if !request.default_actions.is_empty() {
                 let action = actions::parse(store, &balancer, &request.default_actions)?;
                 store.put(&Rule { action, ..default_rule(store, &listener)? })?;
-                actions::check_limits(store, &balancer)?;
             }
+            actions::check_rules(store, &balancer)?;
             Ok(json!({"Listeners": [describe(store, &listener)?]}))
         })
         .await

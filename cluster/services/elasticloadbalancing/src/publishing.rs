@@ -1,11 +1,12 @@
 //! Derives the records that hosts read from the service's own, and from EC2's instances and interfaces.
 
 use crate::attributes as keys;
-use crate::networking;
-use crate::records::{Balancer, Listener, Registration, Rule, TargetGroup, TargetType, is_below, short_id};
+use crate::records::{Balancer, Https, Listener, Registration, Rule, TargetGroup, TargetType, is_below, short_id};
+use crate::{networking, security_policies};
 use breakwater_aws::AwsError;
 use breakwater_balancer_contract::balancers::{self, ForwardedFor};
 use breakwater_balancer_contract::targets::{self, Algorithm};
+use breakwater_balancer_contract::tls::Tls;
 use breakwater_compute_contract::Resource;
 use breakwater_compute_contract::instances::{Instance, InstanceState};
 use breakwater_ec2::Store;
@@ -102,8 +103,10 @@ fn balancer_for_hosts(
         let rule =
             |rule: &Rule| balancers::Rule { conditions: rule.conditions.clone(), action: rule.action.for_hosts() };
         let rules = rules.iter().filter(|rule| is_below(&rule.id, &listener.id)).map(rule).collect();
-        balancers::Listener { port: listener.port, rules }
+        let tls = listener.https.as_ref().map(tls_for_hosts).transpose()?;
+        Ok(balancers::Listener { port: listener.port, rules, tls })
     };
+    let listeners = listeners.iter().filter(|listener| is_below(&listener.id, &balancer.id)).map(listener);
     let attributes = &balancer.attributes;
     Ok(balancers::LoadBalancer {
         id: short_id(&balancer.id).to_owned(),
@@ -112,7 +115,7 @@ fn balancer_for_hosts(
         vpc_id: balancer.vpc_id.clone(),
         is_internal: balancer.is_internal,
         interface_ids: networking::interfaces(store, balancer)?.into_iter().map(|interface| interface.id).collect(),
-        listeners: listeners.iter().filter(|listener| is_below(&listener.id, &balancer.id)).map(listener).collect(),
+        listeners: listeners.collect::<Result<_, AwsError>>()?,
         idle_timeout_s: attributes.number(&keys::IDLE_TIMEOUT),
         preserves_host_header: attributes.flag(&keys::PRESERVE_HOST_HEADER),
         drops_invalid_headers: attributes.flag(&keys::DROP_INVALID_HEADERS),
@@ -122,6 +125,16 @@ fn balancer_for_hosts(
             _ => ForwardedFor::Append,
         },
     })
+}
+
+fn tls_for_hosts(https: &Https) -> Result<Tls, AwsError> {
+    let mut certificate_ids = vec![https.default_certificate.id.clone()];
+    for certificate in &https.certificates {
+        if !certificate_ids.contains(&certificate.id) {
+            certificate_ids.push(certificate.id.clone());
+        }
+    }
+    Ok(Tls { certificate_ids, policy: security_policies::get(&https.policy_name)? })
 }
 
 fn group_for_hosts(group: TargetGroup, targets: Vec<targets::Target>) -> targets::TargetGroup {

@@ -53,6 +53,24 @@ pub struct Listener {
     pub port: u16,
     pub attributes: Attributes,
     pub tags: Tags,
+    /// None for plain HTTP.
+    pub https: Option<Https>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Https {
+    pub policy_name: String,
+    pub default_certificate: Certificate,
+    /// Clients select among these by the name of the host. The default one may be here too.
+    pub certificates: Vec<Certificate>,
+}
+
+/// An IAM server certificate.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct Certificate {
+    pub id: String,
+    /// As it was when the listener got the certificate.
+    pub arn: String,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -89,7 +89,7 @@ impl ResourceOperation for CreateRule {
             };
             store.put(&rule)?;
             check_priorities(store, &listener.id)?;
-            actions::check_limits(store, &balancer)?;
+            actions::check_rules(store, &balancer)?;
             Ok(json!({"Rules": [describe(store, &rule)]}))
         })
         .await
@@ -153,7 +153,7 @@ impl ResourceOperation for ModifyRule {
                 rule.action = actions::parse(store, &balancer, &request.actions)?;
             }
             store.put(&rule)?;
-            actions::check_limits(store, &balancer)?;
+            actions::check_rules(store, &balancer)?;
             Ok(json!({"Rules": [describe(store, &rule)]}))
         })
         .await

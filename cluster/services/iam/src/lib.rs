@@ -25,7 +25,7 @@ pub mod roles;
 pub mod root_user;
 pub mod saml_providers;
 pub mod secrets;
-mod server_certificates;
+pub mod server_certificates;
 mod service_linked_roles;
 pub mod shapes;
 mod simulation;

@@ -2,13 +2,19 @@
 //!
 //! One frontend has all listeners, and tells them apart by the destination port. Every action is a backend, so the order
 //! of the `use_backend` lines is the order of the rules.
+//!
+//! The edge sends the connections of all listeners to one socket, but HAProxy enables TLS by socket. So a load balancer
+//! with an HTTPS listener has a second frontend, which relays each of them to an abstract socket of the first. Those are
+//! private to the node's network namespace.
 
+use super::certificates;
 use super::escape::{self, Backslash};
 use super::metrics::{self, BALANCER_COUNTERS, GroupCounter};
 use super::plan::NodePlan;
-use breakwater_balancer_contract::balancers::{Action, Condition, ForwardedFor, LoadBalancer, Redirect};
+use breakwater_balancer_contract::balancers::{Action, Condition, ForwardedFor, Listener, LoadBalancer, Redirect};
 use breakwater_balancer_contract::routes::NodeSockets;
 use breakwater_balancer_contract::targets::{Algorithm, TargetGroup};
+use breakwater_balancer_contract::tls::{Tls, Version};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddrV4};
 
@@ -19,6 +25,8 @@ pub const FRONTEND: &str = "listeners";
 /// The directory that HAProxy confines itself to.
 pub const ROOT_DIRECTORY: &str = "root";
 const UNAVAILABLE: &str = "unavailable";
+/// The abstract socket for the relayed connections of all HTTP listeners.
+const PLAIN_SOCKET: &str = "plain";
 const CONNECT_TIMEOUT_MS: u32 = 1_500;
 const RETRIES: u32 = 3;
 /// HAProxy doesn't tell why its attempts to connect failed. It waits at most a second after one that was refused, so
@@ -78,7 +86,7 @@ pub fn render(plan: &NodePlan, environment: Environment, servers: &Servers) -> S
                     frontend.extend(forward(plan, groups, &matches));
                     continue;
                 }
-                Action::Redirect(to) => redirect(to, listener.port),
+                Action::Redirect(to) => redirect(to, listener),
                 Action::FixedResponse { status, content_type, body } => {
                     fixed_response(*status, content_type.as_deref(), body)
                 }
@@ -91,6 +99,9 @@ pub fn render(plan: &NodePlan, environment: Environment, servers: &Servers) -> S
     sections.push(section(&format!("frontend {FRONTEND}"), frontend));
     sections.extend(backends);
     sections.extend(plan.groups.values().map(|group| group_backend(&plan.balancer, group, servers.get(&group.id))));
+    if has_tls(&plan.balancer) {
+        sections.extend(relay(&plan.balancer, environment.edge));
+    }
     sections.concat()
 }
 
@@ -136,14 +147,65 @@ fn increment(variable: &str) -> String {
     format!("set-var({variable}) var({variable}),add(1)")
 }
 
-fn frontend(balancer: &LoadBalancer, edge: Option<IpAddr>) -> Vec<String> {
+fn has_tls(balancer: &LoadBalancer) -> bool {
+    balancer.listeners.iter().any(|listener| listener.tls.is_some())
+}
+
+fn tls_socket(port: u16) -> String {
+    format!("tls_{port}")
+}
+
+fn tls_arguments(tls: &Tls) -> String {
+    let [min, max] = [tls.policy.version_min, tls.policy.version_max].map(|version| match version {
+        Version::Tls10 => "TLSv1.0",
+        Version::Tls11 => "TLSv1.1",
+        Version::Tls12 => "TLSv1.2",
+        Version::Tls13 => "TLSv1.3",
+    });
+    // OpenSSL 3 negotiates the versions before 1.2 only at its lowest security level.
+    let level = (tls.policy.version_min < Version::Tls12).then_some("@SECLEVEL=0");
+    let ciphers = tls.policy.ciphers().chain(level).collect::<Vec<_>>().join(":");
+    let files: Vec<_> = tls.certificate_ids.iter().map(|id| certificates::file_name(id)).collect();
+    format!("ssl crt {} alpn http/1.1 ssl-min-ver {min} ssl-max-ver {max} ciphers {ciphers}", files.join(" crt "))
+}
+
+fn relay(balancer: &LoadBalancer, edge: Option<IpAddr>) -> Vec<String> {
+    // These exceed every idle timeout, because the listeners' frontend enforces that.
+    let timeouts = ["connect 5s", "client 2h", "server 2h", "client-fin 30s"].map(|value| format!("timeout {value}"));
+    let backend =
+        |socket: &str| section(&format!("backend {socket}"), [format!("server relay abns@{socket} send-proxy-v2")]);
+    let (mut frontend, mut backends) = (edge_binds(edge), vec![backend(PLAIN_SOCKET)]);
+    for port in balancer.listeners.iter().filter(|listener| listener.tls.is_some()).map(|listener| listener.port) {
+        frontend.push(format!("use_backend {} if {{ dst_port {port} }}", tls_socket(port)));
+        backends.push(backend(&tls_socket(port)));
+    }
+    frontend.push(format!("default_backend {PLAIN_SOCKET}"));
+    let defaults = section("defaults", ["mode tcp".to_owned()].into_iter().chain(timeouts));
+    [defaults, section("frontend edge", frontend)].into_iter().chain(backends).collect()
+}
+
+fn edge_binds(edge: Option<IpAddr>) -> Vec<String> {
     let mut lines = vec![format!("bind unix@{} mode 600 accept-proxy", NodeSockets::FILE)];
     if let Some(edge) = edge {
         // This rule runs before the PROXY header is read, so it sees the real peer.
         lines.push("bind fd@0 id 100000 accept-proxy".to_owned());
         lines.push(format!("tcp-request connection reject if {{ so_id 100000 }} !{{ src {edge} }}"));
     }
-    lines.extend(balancer.listeners.iter().map(|listener| format!("bind 0.0.0.0:{}", listener.port)));
+    lines
+}
+
+fn frontend(balancer: &LoadBalancer, edge: Option<IpAddr>) -> Vec<String> {
+    let mut lines =
+        if has_tls(balancer) { vec![format!("bind abns@{PLAIN_SOCKET} accept-proxy")] } else { edge_binds(edge) };
+    for Listener { port, tls, .. } in &balancer.listeners {
+        match tls.as_ref().map(tls_arguments) {
+            None => lines.push(format!("bind 0.0.0.0:{port}")),
+            Some(tls) => lines.extend([
+                format!("bind 0.0.0.0:{port} {tls}"),
+                format!("bind abns@{} accept-proxy {tls}", tls_socket(*port)),
+            ]),
+        }
+    }
     if balancer.drops_invalid_headers {
         lines.push("option http-restrict-req-hdr-names delete".to_owned());
     }
@@ -198,10 +260,10 @@ fn forward(plan: &NodePlan, groups: &[(String, u16)], matches: &str) -> Vec<Stri
 }
 
 /// Translates a part of a redirect, with AWS's placeholders, to a log format.
-fn url_format(mut template: &str, port: u16) -> String {
-    let port = port.to_string();
+fn url_format(mut template: &str, listener: &Listener) -> String {
+    let port = listener.port.to_string();
     let placeholders = [
-        ("#{protocol}", "http"),
+        ("#{protocol}", if listener.tls.is_some() { "https" } else { "http" }),
         ("#{host}", "%[req.fhdr(host),field(1,:)]"),
         ("#{port}", port.as_str()),
         ("#{path}", "%[path,bytes(1)]"),
@@ -217,10 +279,11 @@ fn url_format(mut template: &str, port: u16) -> String {
     }
 }
 
-fn redirect(to: &Redirect, port: u16) -> Vec<String> {
+fn redirect(to: &Redirect, listener: &Listener) -> Vec<String> {
     let location = format!("{}://{}:{}{}", to.protocol.to_ascii_lowercase(), to.host, to.port, to.path);
     let code = if to.status == 301 { 301 } else { 302 };
-    let line = |location: &str| format!("http-request redirect location {} code {code}", url_format(location, port));
+    let line =
+        |location: &str| format!("http-request redirect location {} code {code}", url_format(location, listener));
     let with_query = line(&format!("{location}?{}", to.query));
     let mut lines = vec![format!("http-request {}", increment(&metrics::balancer_variable(metrics::REDIRECTS)))];
     match to.query.as_str() {
@@ -244,7 +307,8 @@ fn fixed_response(status: u16, content_type: Option<&str>, body: &str) -> Vec<St
 }
 
 fn request_headers(balancer: &LoadBalancer) -> Vec<String> {
-    let mut lines = vec!["set-header x-forwarded-proto http", "set-header x-forwarded-port %[dst_port]"];
+    let mut lines =
+        vec!["set-header x-forwarded-proto %[ssl_fc,iif(https,http)]", "set-header x-forwarded-port %[dst_port]"];
     match balancer.forwarded_for {
         ForwardedFor::Append => lines.extend([
             r"replace-header x-forwarded-for (.*) '\1, %[src]' if { req.fhdr_cnt(x-forwarded-for) eq 1 }",
@@ -256,6 +320,7 @@ fn request_headers(balancer: &LoadBalancer) -> Vec<String> {
     if !balancer.preserves_host_header {
         lines.extend([
             r"replace-header host '^(.*):80$' '\1' if { dst_port 80 } { req.fhdr(host) -m end :80 }",
+            r"replace-header host '^(.*):443$' '\1' if { dst_port 443 } { req.fhdr(host) -m end :443 }",
             r"replace-header host '^([^:]*)$' '\1:%[dst_port]' unless { dst_port 80 443 }",
         ]);
     }

@@ -5,6 +5,7 @@
 //! tracks their [`health`], and gives HAProxy only those that are in service, through its runtime socket. Every other
 //! change starts a new [`process`] with a new [`config`], which takes over the listeners.
 
+mod certificates;
 mod checks;
 mod config;
 mod escape;

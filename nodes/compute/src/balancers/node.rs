@@ -6,7 +6,7 @@ use super::plan::NodePlan;
 use super::process::{self, NAMESPACE_FILE, Process};
 use super::runtime::Statistics;
 use super::targets::{TargetKey, Targets};
-use super::{Serving, directory};
+use super::{Serving, certificates, directory};
 use crate::host::Host;
 use crate::network::{self, Namespace, RunningBalancer};
 use anyhow::{Context, Result};
@@ -228,6 +228,9 @@ impl Node {
         if self.current.as_ref().is_some_and(|proxy| proxy.config == config) || Instant::now() < self.next_start {
             return Ok(());
         }
+        certificates::remove_unused(&self.directory, &self.plan.balancer).context("failed to remove a certificate")?;
+        let fetched = certificates::fetch_missing(&self.host, &self.directory, &self.plan.balancer).await;
+        fetched.inspect_err(|_| self.next_start = Instant::now() + START_RETRY_DELAY)?;
         if environment.edge.is_some() && self.edge_listener.is_none() {
             self.edge_listener = Some(TcpListener::bind((address, 0)).context("failed to listen for the edge")?);
         }

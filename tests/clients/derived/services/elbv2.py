@@ -31,6 +31,7 @@ def create(account: Account) -> Fixtures:
         key_members={
             "elasticloadbalancing:ListenerProtocol": {"Protocol": "HTTP"},
             "elasticloadbalancing:SecurityGroup": {"SecurityGroups": balancer["SecurityGroups"]},
+            "elasticloadbalancing:SecurityPolicy": {"SslPolicy": "ELBSecurityPolicy-2016-08"},
             "elasticloadbalancing:Subnet": {"Subnets": subnet_ids},
         },
     )

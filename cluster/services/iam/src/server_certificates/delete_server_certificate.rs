@@ -1,5 +1,6 @@
 //! DeleteServerCertificate.
 
+use super::listeners::{check_unused, use_key};
 use super::{arn_of, body_key, chain_key, named, private_key};
 use crate::prelude::*;
 
@@ -29,10 +30,11 @@ impl Operation for DeleteServerCertificate {
         let account = &call.principal.account;
         let change = || async {
             let found = named(ctx, call, request.server_certificate_name.as_deref()).await?;
-            let apart = [body_key, chain_key, private_key].map(|key| key(account, &found.record.id));
+            let is_unused = check_unused(ctx, call, &found.record.id).await?;
+            let apart = [body_key, chain_key, private_key, use_key].map(|key| key(account, &found.record.id));
             let mut ops = vec![found.delete()];
             ops.extend(apart.map(|key| Op::Delete { key }));
-            Ok(Change { compares: vec![found.unchanged()], ops, response: json!({}) })
+            Ok(Change { compares: vec![found.unchanged(), is_unused], ops, response: json!({}) })
         };
         ctx.change(call, change).await
     }

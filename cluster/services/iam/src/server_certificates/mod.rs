@@ -4,6 +4,7 @@
 mod delete_server_certificate;
 mod get_server_certificate;
 mod list_server_certificates;
+pub mod listeners;
 mod update_server_certificate;
 mod upload_server_certificate;
 

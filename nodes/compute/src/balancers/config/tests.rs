@@ -1,6 +1,7 @@
 use super::*;
-use breakwater_balancer_contract::balancers::{Listener, Rule};
+use breakwater_balancer_contract::balancers::Rule;
 use breakwater_balancer_contract::targets::HealthCheck;
+use breakwater_balancer_contract::tls::{CipherMode, Policy};
 use breakwater_types::AccountId;
 
 const ENVIRONMENT: Environment = Environment { user: 65_534, edge: None };
@@ -34,7 +35,7 @@ fn plan(rules: Vec<Rule>) -> NodePlan {
         vpc_id: "vpc-1".to_owned(),
         is_internal: false,
         interface_ids: Vec::new(),
-        listeners: vec![Listener { port: 80, rules }],
+        listeners: vec![Listener { port: 80, rules, tls: None }],
         idle_timeout_s: 60,
         preserves_host_header: false,
         drops_invalid_headers: false,
@@ -102,7 +103,8 @@ fn rules_keep_their_order_and_weights_divide_a_draw() {
 #[test]
 fn placeholders_of_a_redirect_become_expressions() {
     let expected = r"http\x3a\x2f\x2f%[req.fhdr(host),field(1,:)]\x3a81\x2fa\x25\x25%[path,bytes(1)]";
-    assert_eq!(url_format("#{protocol}://#{host}:#{port}/a%#{path}", 81), expected);
+    let listener = Listener { port: 81, rules: Vec::new(), tls: None };
+    assert_eq!(url_format("#{protocol}://#{host}:#{port}/a%#{path}", &listener), expected);
 }
 
 #[test]
@@ -113,4 +115,26 @@ fn a_tcp_listener_with_the_proxy_protocol_admits_only_the_edge() {
     assert_eq!(lines_with(&config, "bind fd"), ["bind fd@0 id 100000 accept-proxy"]);
     let expected = ["tcp-request connection reject if { so_id 100000 } !{ src 172.29.0.10 }"];
     assert_eq!(lines_with(&config, "tcp-request"), expected);
+}
+
+#[test]
+fn the_edge_reaches_an_https_listener_only_through_tls() {
+    let (version_min, version_max) = (Version::Tls12, Version::Tls13);
+    let policy = Policy { version_min, version_max, requires_forward_secrecy: true, weakest_mode: CipherMode::Gcm };
+    let tls = Tls { certificate_ids: vec!["a".to_owned(), "b".to_owned()], policy };
+    let mut plan = plan(Vec::new());
+    plan.balancer.listeners.push(Listener { port: 443, rules: Vec::new(), tls: Some(tls) });
+    let config = render(&plan, Environment { edge: Some([172, 29, 0, 10].into()), ..ENVIRONMENT }, &Servers::new());
+    let (listeners, relay) = config.split_once("frontend edge").unwrap();
+    let arguments = "ssl crt a.pem crt b.pem alpn http/1.1 ssl-min-ver TLSv1.2 ssl-max-ver TLSv1.3 ciphers \
+        ECDHE-ECDSA-AES128-GCM-SHA256:ECDHE-RSA-AES128-GCM-SHA256:ECDHE-ECDSA-AES256-GCM-SHA384:ECDHE-RSA-AES256-GCM-SHA384";
+    let expected = [
+        "bind abns@plain accept-proxy".to_owned(),
+        "bind 0.0.0.0:80".to_owned(),
+        format!("bind 0.0.0.0:443 {arguments}"),
+        format!("bind abns@tls_443 accept-proxy {arguments}"),
+    ];
+    assert_eq!(lines_with(listeners, "bind"), expected);
+    assert_eq!(lines_with(relay, "use_backend"), ["use_backend tls_443 if { dst_port 443 }"]);
+    assert_eq!(lines_with(relay, "tcp-request connection reject").len(), 1);
 }
