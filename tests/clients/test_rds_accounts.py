@@ -1,6 +1,5 @@
 """RDS between accounts: shared snapshots, and read replicas that the source's account allows."""
 
-import contextlib
 import subprocess
 import urllib.error
 import urllib.request
@@ -216,10 +215,10 @@ def check_credentials(session, rds, source, theirs):
         ask(session, rds, instance, "SELECT 1", **login)
     with pytest.raises(psycopg.OperationalError, match=r"no pg_hba\.conf entry for replication"):
         ask(session, theirs, "replica", "IDENTIFY_SYSTEM", replication="true", **login)
-    with contextlib.suppress(psycopg.Error):
+    with pytest.raises(psycopg.errors.ReservedName):
         ask(session, rds, instance, "ALTER ROLE pg_replica_0 PASSWORD 'known'")
     endpoint = source["Endpoint"]
-    command = ["pg_basebackup", "-h", endpoint["Address"], "-p", str(endpoint["Port"]), "-U", login["user"], "-D-", "-Ft", "-Xnone",
-               "-cfast"]
+    command = ["pg_basebackup", "-h", endpoint["Address"], "-p", str(endpoint["Port"]), "-U", login["user"],
+               "-D-", "-Ft", "-Xnone", "-cfast"]
     backup = subprocess.run(command, env={"PATH": "/usr/bin", "PGPASSWORD": login["password"]}, capture_output=True, check=True)
     assert b"PG_VERSION" in backup.stdout and b"PRIVATE KEY" not in backup.stdout
