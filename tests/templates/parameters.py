@@ -1,8 +1,13 @@
 """Chooses values for the parameters of a template."""
 
 import dataclasses
+import datetime
 import re
 from typing import Any
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
 
 Json = dict[str, Any]
 IMAGE = "ami-0deb1a00000000012"
@@ -21,24 +26,44 @@ class Account:
     zones: tuple[str, ...] = ("us-east-1a",)
     # The first subnet's addresses, without their last part.
     network: str = "172.31.0"
+    certificate: str = "arn:aws:iam::111122223333:server-certificate/sample"
 
 
 class NoValue(Exception):
     """No value that the account can offer meets a parameter's constraints."""
 
 
+def upload_certificate(iam: Any) -> str:
+    """Returns the ARN of a self-signed server certificate."""
+    key, now = ec.generate_private_key(ec.SECP256R1()), datetime.datetime.now(datetime.UTC)
+    name, day = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "sample.test")]), datetime.timedelta(days=1)
+    builder = x509.CertificateBuilder().subject_name(name).issuer_name(name).public_key(key.public_key())
+    builder = builder.serial_number(x509.random_serial_number()).not_valid_before(now - day).not_valid_after(now + day)
+    pem = serialization.Encoding.PEM
+    return iam.upload_server_certificate(
+        ServerCertificateName="sample",
+        CertificateBody=builder.sign(key, hashes.SHA256()).public_bytes(pem).decode(),
+        PrivateKey=key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()).decode(),
+    )["ServerCertificateMetadata"]["Arn"]
+
+
 def prepare(session: Any) -> Account:
     ec2 = session.client("ec2")
     subnets = sorted(ec2.describe_subnets()["Subnets"], key=lambda subnet: subnet["AvailabilityZone"])
+    group = ec2.describe_security_groups(GroupNames=["default"])["SecurityGroups"][0]["GroupId"]
+    # A template may give its web servers only this group. Its load balancer's health checks must reach them.
+    block = ec2.describe_vpcs(VpcIds=[subnets[0]["VpcId"]])["Vpcs"][0]["CidrBlock"]
+    ec2.authorize_security_group_ingress(GroupId=group, IpProtocol="tcp", FromPort=80, ToPort=80, CidrIp=block)
     return Account(
         id=session.client("sts").get_caller_identity()["Account"],
         region=session.region_name,
         key_pair=ec2.create_key_pair(KeyName="sample", KeyType="ed25519")["KeyName"],
         vpc=subnets[0]["VpcId"],
-        group=ec2.describe_security_groups(GroupNames=["default"])["SecurityGroups"][0]["GroupId"],
+        group=group,
         subnets=tuple(subnet["SubnetId"] for subnet in subnets),
         zones=tuple(subnet["AvailabilityZone"] for subnet in subnets),
         network=subnets[0]["CidrBlock"].rsplit(".", 1)[0],
+        certificate=upload_certificate(session.client("iam")),
     )
 
 
@@ -62,6 +87,7 @@ def candidates(name: str, position: int, account: Account) -> list[str]:
     subnet = account.subnets[-1] if name.endswith(("2", "B")) else account.subnets[0]
     by_name = {
         "password": "Sample1password",
+        "certificate(arn|id)?$": account.certificate,
         "email": "operator@example.com",
         "endpoint": f"arn:aws:sqs:{account.region}:{account.id}:sample",
         "cidr": "10.0.0.0/16",
