@@ -3,6 +3,7 @@
 import codecs
 import importlib
 import json
+import os
 import pathlib
 import random
 import stat
@@ -126,6 +127,16 @@ def test_a_command_stays_text_in_its_unit():
     assert 'ExecStart=/bin/bash -c "echo \\x22$$PORT\\x22 100%% \\x5c"\n' in processes.unit_text(
         "web", 'echo "$PORT" 100% \\', 80
     )
+
+
+def test_only_workers_that_have_exited_since_the_start_fail_a_deployment(tmp_path):
+    # Linux has no pid above 2**22.
+    exited, running = (f"[INFO] Booting worker with pid: {pid}\n" * 6 for pid in (2**22 + 1, os.getpid()))
+    output = tmp_path / "web.stdout.log"
+    output.write_text(exited + running)
+    processes.check_workers(output, len(exited))
+    with pytest.raises(steps.DeploymentError, match="keep exiting"):
+        processes.check_workers(output, 0)
 
 
 def test_a_shell_reads_the_environment_file_unchanged(tmp_path):

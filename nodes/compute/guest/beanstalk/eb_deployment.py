@@ -216,7 +216,8 @@ class Deployment:
     def wait_for_response(self, process: Path, output_offset: int) -> None:
         self.steps.begin(f"Waiting for the application to answer on port {self.port}", WEB_OUTPUT)
         self.steps.offset = output_offset
-        eb_processes.wait_for_response(process, self.port, self.options.get(PROCESS_OPTIONS, {}).get("HealthCheckPath") or "/")
+        path = self.options.get(PROCESS_OPTIONS, {}).get("HealthCheckPath") or "/"
+        eb_processes.wait_for_response(process, self.port, path, output_offset)
 
 
 def deploy(request: dict[str, Any]) -> str | None:

@@ -13,7 +13,7 @@ import time
 import urllib.parse
 from pathlib import Path
 
-from eb_files import APP_USER, CURRENT, DEPLOYMENT, write_file
+from eb_files import APP_USER, CURRENT, DEPLOYMENT, size_of, write_file
 from eb_steps import DeploymentError, describe_exit
 
 WEB = "web"
@@ -30,6 +30,9 @@ PORT_STEP = 100
 CHECK_INTERVAL_S = 0.02
 # The value of ExecMainCode for a process that exited by itself.
 CODE_EXITED = "1"
+WORKER_START = re.compile(rb"Booting worker with pid: (\d{1,9})\n")
+EXITED_WORKERS_MAX = 5
+OUTPUT_BYTES_MAX = 256 << 10
 
 
 def parse_commands(content: bytes, file_name: str) -> dict[str, str]:
@@ -170,7 +173,16 @@ def web_process() -> Path:
     return Path("/proc", web_status()["MainPID"])
 
 
-def wait_for_response(process: Path, port: int, path: str) -> None:
+def check_workers(output: Path, offset: int) -> None:
+    """gunicorn stops at an exception in an import. But if the import exits or crashes, it starts workers forever."""
+    with contextlib.suppress(OSError), output.open("rb") as file:
+        file.seek(max(offset, size_of(output) - OUTPUT_BYTES_MAX))
+        pids = WORKER_START.findall(file.read(OUTPUT_BYTES_MAX))
+        if sum(not Path("/proc", pid.decode()).exists() for pid in pids) > EXITED_WORKERS_MAX:
+            raise DeploymentError(f"the workers of the {WEB} process keep exiting")
+
+
+def wait_for_response(process: Path, port: int, path: str, output_offset: int) -> None:
     """Returns when the web process answers a request with any status, and fails as soon as it exits."""
     target = urllib.parse.quote("/" + path.lstrip("/"), safe="/?=&%")
     request = f"GET {target} HTTP/1.1\r\nHost: localhost\r\nUser-Agent: eb-engine\r\nConnection: close\r\n\r\n"
@@ -178,7 +190,7 @@ def wait_for_response(process: Path, port: int, path: str) -> None:
         with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), 1) as connection:
             connection.sendall(request.encode())
             while process.exists() and not select.select([connection], [], [], CHECK_INTERVAL_S)[0]:
-                pass
+                check_workers(output_of(WEB), output_offset)
             if process.exists() and connection.recv(1 << 16).startswith(b"HTTP/"):
                 return
         time.sleep(CHECK_INTERVAL_S)
