@@ -180,6 +180,28 @@ def test_a_hanging_application_fails_at_the_timeout_with_its_output(lab, single)
 
 
 @long_only
+def test_an_application_that_exits_at_import_fails_with_its_output(lab, single):
+    errors = single.update(VersionLabel=lab.version({"application.py": "raise SystemExit('a setting is missing')\n"}))
+    assert "keep exiting" in errors[0] and "a setting is missing" in errors[0]
+
+
+@long_only
+def test_a_failed_termination_resumes_the_processes_of_the_deployment_that_it_interrupted(lab, single):
+    protect = lab.client_of("cloudformation").update_termination_protection
+    slow = python_files("interrupted") | {".platform/hooks/predeploy/wait.sh": "sleep 300\n"}
+    request = single.begin_update(VersionLabel=lab.version(slow))
+    poll("the first batch", lambda: any("Batch 1: Starting" in message for message in single.events(RequestId=request)))
+    protect(StackName=single.stack_name, EnableTerminationProtection=True)
+    try:
+        assert "TerminationProtection" in single.wait(single.begin_termination())[0]
+    finally:
+        protect(StackName=single.stack_name, EnableTerminationProtection=False)
+    names = [group["Name"] for group in single.resources()["AutoScalingGroups"]]
+    (group,) = lab.client_of("autoscaling").describe_auto_scaling_groups(AutoScalingGroupNames=names)["AutoScalingGroups"]
+    assert group["SuspendedProcesses"] == []
+
+
+@long_only
 def test_a_replacement_gets_the_address_and_the_last_good_version(lab, single):
     before, (old,) = single.response(), single.instance_ids()
     s3 = lab.client_of("s3")

@@ -39,7 +39,9 @@ impl ResourceOperation for TerminateEnvironment {
             let event = if environment.is_terminating() {
                 None
             } else {
-                Some(environment.begin(ctx, call, operation.clone())?)
+                // If the termination fails, it resumes the processes that an interrupted deployment has suspended.
+                let suspended = environment.operation.take().map(|previous| previous.suspended).unwrap_or_default();
+                Some(environment.begin(ctx, call, Operation { suspended, ..operation.clone() })?)
             };
             Ok((Vec::from_iter(event), environment.describe()))
         };

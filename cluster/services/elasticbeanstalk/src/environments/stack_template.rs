@@ -345,7 +345,8 @@ impl Builder<'_> {
         });
         let database = self.add(DATABASE_INSTANCE, "AWS::RDS::DBInstance", properties);
         database["DeletionPolicy"] = policy.into();
-        database["UpdateReplacePolicy"] = policy.into();
+        // A version can cause a replacement just by adding or dropping an override in `.ebextensions`.
+        database["UpdateReplacePolicy"] = if policy == "Retain" { "Retain" } else { "Snapshot" }.into();
     }
 }
 
@@ -468,6 +469,13 @@ mod tests {
         let group = &resources[GROUP]["Properties"];
         assert_eq!((&group["HealthCheckType"], &group["MinSize"]), (&json!("ELB"), &json!("1")));
         assert_eq!(resources[METADATA]["Metadata"]["Results"], json!({"0": {"Ref": "Topic"}}));
+    }
+
+    #[test]
+    fn a_replaced_database_leaves_a_snapshot() {
+        let body = template(&[(DATABASE, "DBPassword", "very-secret")], &Value::Null).body;
+        assert_eq!(body["Resources"][DATABASE_INSTANCE]["DeletionPolicy"], "Delete");
+        assert_eq!(body["Resources"][DATABASE_INSTANCE]["UpdateReplacePolicy"], "Snapshot");
     }
 
     #[test]

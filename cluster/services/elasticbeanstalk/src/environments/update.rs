@@ -9,7 +9,7 @@ use crate::events::Severity;
 use crate::{Context, applications, platforms, storage, templates, versions};
 use breakwater_aws::{Access, AwsError, Call};
 use breakwater_beanstalk_configuration::namespaces::DATABASE;
-use breakwater_beanstalk_configuration::{Bundle, OptionSetting, OptionSpecification, check_tier};
+use breakwater_beanstalk_configuration::{Bundle, OptionSetting, OptionSpecification, Settings, check_tier};
 use breakwater_meta::Compare;
 use breakwater_resources::{Change, ResourceKind, ResourceOperation, ServiceContext, operation};
 use serde::Deserialize;
@@ -39,6 +39,20 @@ pub struct ReleaseChange {
     options_to_remove: Vec<OptionSpecification>,
 }
 
+/// Returns the options of a saved configuration for an environment that has `current`. It must not remove the database,
+/// or reset the options that it lacks, such as the password and the deletion policy.
+fn keeping_database(mut saved: Settings, current: &Settings, has_database: bool) -> Settings {
+    if has_database {
+        saved.remove(DATABASE, "HasCoupledDatabase");
+    }
+    for (namespace, name, value) in current.iter() {
+        if namespace == DATABASE && saved.get(namespace, name).is_none() {
+            saved.set(namespace, name, value);
+        }
+    }
+    saved
+}
+
 impl ReleaseChange {
     /// Returns the environment's next release, and the comparison of its version. The operation gets the source.
     pub async fn apply(
@@ -54,12 +68,9 @@ impl ReleaseChange {
         let (mut release, mut version_unchanged) = (environment.release.clone(), None);
         if let Some(name) = &self.template_name {
             let template = templates::get(ctx, call, &environment.application, name).await?.record;
-            (release.solution_stack, release.settings) = (template.solution_stack, template.settings);
-            // A saved configuration never has the password.
-            let password = environment.release.settings.get(DATABASE, "DBPassword");
-            if let Some(password) = password.filter(|_| release.settings.get(DATABASE, "DBPassword").is_none()) {
-                release.settings.set(DATABASE, "DBPassword", password);
-            }
+            let has_database = release.options()?.has_database();
+            release.settings = keeping_database(template.settings, &release.settings, has_database);
+            release.solution_stack = template.solution_stack;
             release.template_name = Some(name.clone());
         }
         let requested = platforms::requested(ctx, self.solution_stack_name.as_deref(), self.platform_arn.as_deref())?;
@@ -157,5 +168,30 @@ impl ResourceOperation for UpdateEnvironment {
             Ok(Change { compares, ops, response })
         })
         .await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn database(options: &[(&str, &str)]) -> Settings {
+        let mut settings = Settings::default();
+        options.iter().for_each(|(name, value)| settings.set(DATABASE, name, *value));
+        settings
+    }
+
+    #[test]
+    fn a_saved_configuration_keeps_the_database_and_its_deletion_policy() {
+        let current = database(&[("DBDeletionPolicy", "Retain"), ("DBAllocatedStorage", "20")]);
+        let saved = database(&[("HasCoupledDatabase", "false"), ("DBAllocatedStorage", "30")]);
+        let expected = database(&[("DBDeletionPolicy", "Retain"), ("DBAllocatedStorage", "30")]);
+        assert_eq!(keeping_database(saved, &current, true), expected);
+    }
+
+    #[test]
+    fn a_saved_configuration_does_not_attach_a_database_after_one_was_decoupled() {
+        let current = database(&[("HasCoupledDatabase", "false"), ("DBPassword", "very-secret")]);
+        assert_eq!(keeping_database(Settings::default(), &current, false), current);
     }
 }

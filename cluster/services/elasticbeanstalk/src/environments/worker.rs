@@ -154,14 +154,14 @@ impl Step<'_> {
         // Once all instances have the new deployment, a failure to clean up doesn't undo it.
         self.operation.has_failed |= self.operation.phase <= Phase::Deploy;
         match self.operation.phase {
-            Phase::DeleteStack => self.enter(Phase::Finish),
+            Phase::DeleteStack if observation::group(self.ctx, self.environment).is_some() => self.enter(Phase::Resume),
             Phase::CopyBundle | Phase::Provision | Phase::Prepare | Phase::Suspend | Phase::Plan | Phase::Deploy => {
                 self.enter(Phase::Shrink);
             }
             Phase::Shrink => self.end_shrink(),
             Phase::Restore => self.enter(Phase::RollBack),
             Phase::RollBack => self.enter(Phase::Resume),
-            Phase::Resume => self.enter(Phase::Finish),
+            Phase::DeleteStack | Phase::Resume => self.enter(Phase::Finish),
             Phase::Finish => self.is_finished = true,
         }
         Ok(())
