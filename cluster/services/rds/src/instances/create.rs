@@ -143,7 +143,7 @@ impl Context {
             ops.push(put(number_key(number), &number)?);
             ops.extend_from_slice(extra_ops);
             if database.is_archived {
-                ops.extend(first_backup(&call.scope, self.clock.unix_ms(), instance, &database)?);
+                ops.extend(first_backup(self, call, instance, &database).await?);
             }
             Ok(Change { compares, ops, response })
         })

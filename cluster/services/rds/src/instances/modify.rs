@@ -214,7 +214,7 @@ impl ResourceOperation for ModifyDBInstance {
             }
             let is_archived = instance.backup_days > 0 && instance.source.is_none();
             if is_archived && !database.is_archived {
-                ops.extend(first_backup(&call.scope, ctx.clock.unix_ms(), instance, database)?);
+                ops.extend(first_backup(ctx, call, instance, database).await?);
             }
             database.is_archived = is_archived;
             let mut change = match instance.name == before.name {

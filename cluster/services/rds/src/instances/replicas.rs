@@ -195,7 +195,7 @@ impl ResourceOperation for PromoteReadReplica {
             }
             let mut change = ctx.instance_change(call, &instance, &database).await?;
             if database.record.is_archived {
-                change.ops.extend(first_backup(&call.scope, ctx.clock.unix_ms(), &instance.record, &database.record)?);
+                change.ops.extend(first_backup(ctx, call, &instance.record, &database.record).await?);
             }
             Ok(change)
         })

@@ -111,15 +111,22 @@ pub fn snapshot_ops(scope: &Scope, snapshot: &SnapshotRecord, backup: &BackupRec
 }
 
 /// Returns the writes that request an automated backup, for an instance whose backups have just been turned on.
-pub fn first_backup(
-    scope: &Scope,
-    now_unix_ms: i64,
+pub async fn first_backup(
+    ctx: &Context,
+    call: &Call,
     instance: &InstanceRecord,
     database: &DatabaseRecord,
 ) -> Result<Vec<Op>, AwsError> {
-    let name = automated_name(&instance.name, now_unix_ms);
-    let (snapshot, backup) = new_snapshot(scope, name, now_unix_ms, instance, database);
-    snapshot_ops(scope, &snapshot, &backup)
+    let now_unix_ms = ctx.clock.unix_ms();
+    for minutes in 0..60 {
+        let name = automated_name(&instance.name, now_unix_ms + minutes * 60_000);
+        // A renamed instance's backups keep their names, and must not be overwritten.
+        if ctx.find::<SnapshotRecord>(call, &name).await?.is_none_or(|other| other.record.instance == instance.name) {
+            let (snapshot, backup) = new_snapshot(&call.scope, name, now_unix_ms, instance, database);
+            return snapshot_ops(&call.scope, &snapshot, &backup);
+        }
+    }
+    Err(AwsError::unavailable("no name is free for the first automated backup"))
 }
 
 /// Returns the database's last automated snapshot that was complete at that time.
