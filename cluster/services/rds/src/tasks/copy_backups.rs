@@ -4,6 +4,7 @@
 
 use super::{BACKUP_POINT, deadline};
 use crate::archive;
+use crate::arns;
 use crate::prelude::*;
 use crate::snapshots::peer_copy;
 use breakwater_meta::Mirror;
@@ -11,7 +12,8 @@ use breakwater_resources::{Leadership, Pass, Task, TaskError};
 use breakwater_sql_contract::{BACKUPS, BackupRecord, BackupState, CompleteBackup, backup_key, backup_pieces};
 use tokio::task::spawn_blocking;
 
-/// Each copy holds a piece in memory. Further ones wait.
+/// Each copy holds a piece in memory. Further ones wait. The limit is per source region, so that copies from an
+/// unreachable one hold up no others.
 const CONCURRENCY_MAX: usize = 4;
 
 pub struct CopyBackups {
@@ -36,7 +38,14 @@ impl Task for CopyBackups {
         pending.retain(|backup| backup.record.copy_of.is_some() && backup.record.state == BackupState::Requested);
         pending.sort_by_key(|backup| backup.revision);
         *idle_at = pending.is_empty().then_some(version);
-        for backup in pending.into_iter().take(CONCURRENCY_MAX) {
+        let mut counts = BTreeMap::<Option<String>, usize>::new();
+        for backup in pending {
+            let source = backup.record.peer_snapshot.as_deref().and_then(|arn| arns::parse(SNAPSHOT, arn));
+            let count = counts.entry(source.map(|(owner, _)| owner.region.as_str().to_owned())).or_default();
+            if *count == CONCURRENCY_MAX {
+                continue;
+            }
+            *count += 1;
             let (key, revision) = (backup.key.clone(), backup.revision);
             pass.spawn_worker(BACKUP_POINT, (&key, revision), run(self.ctx.clone(), pass.leadership().clone(), backup));
         }
