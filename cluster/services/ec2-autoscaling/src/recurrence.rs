@@ -61,6 +61,10 @@ impl Recurrence {
     pub fn next_after(&self, time: i64) -> Option<i64> {
         self.0.iter().filter_map(|schedule| schedule.next_after(time)).min()
     }
+
+    pub fn last_until(&self, time: i64) -> Option<i64> {
+        self.0.iter().filter_map(|schedule| schedule.last_until(time)).max()
+    }
 }
 
 #[cfg(test)]

@@ -12,7 +12,8 @@ const TARGET_CHECK_TIMEOUT_MS: i64 = 3_000;
 /// In a group without a grace period, a target group's checks count only after this long. AWS takes minutes to register,
 /// check and replace an instance, and templates rely on that to install their software.
 const TARGET_GRACE_PERIOD_DEFAULT_MS: i64 = 180_000;
-/// When a host returns, its instances may have to boot and to start their applications. They get this long.
+/// When a host returns, its instances may have to boot and to start their applications. They get this long, or their
+/// grace period if that is longer.
 const RECOVERY_MS: i64 = 60_000;
 /// A check's duration is that at its last probe, which may be this old.
 const PROBE_AGE_MS_MAX: i64 = 5_000;
@@ -21,15 +22,20 @@ const EARLY_SHUTDOWN_MS: i64 = 60_000;
 
 /// Whether failed checks can be blamed on the instance.
 fn is_past_grace_period(group: &Group, member: &Member, host: Check, now: i64) -> bool {
-    let age_ms = now - member.in_service_unix_ms;
-    let is_host_stable = host.has_passed_for(RECOVERY_MS.min(age_ms - PROBE_AGE_MS_MAX));
-    member.state == Lifecycle::InService && age_ms >= group.settings.grace_period_s * 1_000 && is_host_stable
+    let (age_ms, grace_ms) = (now - member.in_service_unix_ms, group.settings.grace_period_s * 1_000);
+    let is_host_stable = host.has_passed_for(RECOVERY_MS.max(grace_ms).min(age_ms - PROBE_AGE_MS_MAX));
+    member.state == Lifecycle::InService && age_ms >= grace_ms && is_host_stable
+}
+
+/// Whether a host has been unreachable for this long while a zone of the group was reachable. The time in which none
+/// was, as when a region starts, says nothing about the host.
+fn is_down_alone(group: &Group, host: Check, inputs: Inputs<'_>, duration_ms: i64) -> bool {
+    let is_up = |zone: &&str| inputs.observed.zone(zone).has_passed_for(duration_ms);
+    host.has_failed_for(duration_ms) && group.zones().iter().any(is_up)
 }
 
 fn assess(group: &Group, member: &Member, status: &InstanceStatus, inputs: Inputs<'_>) -> Health {
     let unhealthy = |reason: &str| Health::Unhealthy(reason.to_owned());
-    let has_other_zone =
-        group.zones().iter().any(|zone| inputs.observed.zone(zone).has_passed_for(SUBSTITUTE_AFTER_MS));
     let is_checked = is_past_grace_period(group, member, status.host, inputs.now);
     let is_starting =
         group.settings.grace_period_s == 0 && inputs.now - member.in_service_unix_ms < TARGET_GRACE_PERIOD_DEFAULT_MS;
@@ -37,8 +43,7 @@ fn assess(group: &Group, member: &Member, status: &InstanceStatus, inputs: Input
         Power::Stopped(_) | Power::Terminated(_) if member.state == Lifecycle::InService => {
             unhealthy("an EC2 health check indicating it has been terminated or stopped")
         }
-        // While no zone is reachable, as when a region starts, nothing would be gained.
-        _ if status.host.has_failed_for(SUBSTITUTE_AFTER_MS) && has_other_zone => Health::Unreachable,
+        _ if is_down_alone(group, status.host, inputs, SUBSTITUTE_AFTER_MS) => Health::Unreachable,
         _ if !status.host.has_passed_for(0) => member.health.clone(),
         _ if is_checked && status.status_check.has_failed_for(STATUS_CHECK_TIMEOUT_MS) => {
             unhealthy("an EC2 instance status checks failure")
@@ -95,7 +100,7 @@ pub(super) fn replace(group: &mut Group, inputs: Inputs<'_>) {
             }
             _ if !member.state.is_active() => continue,
             Health::Unhealthy(reason) if is_replaced || !launches_first || status.power != Power::Running => reason,
-            Health::Unreachable if is_replaced && status.host.has_failed_for(ABANDON_AFTER_MS) => {
+            Health::Unreachable if is_replaced && is_down_alone(group, status.host, inputs, ABANDON_AFTER_MS) => {
                 "an EC2 system status check failure"
             }
             _ => continue,

@@ -3,17 +3,27 @@
 use crate::records::{Group, Process, ScheduledAction};
 use crate::recurrence::Recurrence;
 
+fn recurrence(action: &ScheduledAction) -> Option<Recurrence> {
+    Recurrence::parse(action.recurrence.as_deref()?, action.time_zone.as_deref()).ok()
+}
+
 fn next_after(action: &ScheduledAction, unix_s: i64) -> Option<i64> {
-    let next =
-        Recurrence::parse(action.recurrence.as_deref()?, action.time_zone.as_deref()).ok()?.next_after(unix_s)?;
+    let next = recurrence(action)?.next_after(unix_s)?;
     action.end_unix_s.is_none_or(|end| next <= end).then_some(next)
+}
+
+/// Returns the last time at which an action was due.
+fn last_due(action: &ScheduledAction, now_s: i64) -> i64 {
+    let until = action.end_unix_s.map_or(now_s, |end| end.min(now_s));
+    let last = recurrence(action).and_then(|recurrence| recurrence.last_until(until));
+    last.map_or(action.next_unix_s, |last| last.max(action.next_unix_s))
 }
 
 /// An action that was missed, as while the region was down, runs once. One without a further time is removed.
 pub(super) fn run_due(group: &mut Group, now: i64) {
     let now_s = now / 1_000;
     let mut due: Vec<_> = group.scheduled_actions.extract_if(.., |action| action.next_unix_s <= now_s).collect();
-    due.sort_by_key(|action| action.next_unix_s);
+    due.sort_by_cached_key(|action| last_due(action, now_s));
     for action in due {
         if group.runs(Process::ScheduledActions) {
             // A size that the action leaves unchanged gives way to one that it sets.

@@ -204,6 +204,32 @@ fn nothing_is_replaced_while_a_region_starts() {
 }
 
 #[test]
+fn a_host_that_starts_late_after_an_outage_keeps_its_instances() {
+    let mut region = Region::settled(balanced(2));
+    let before = region.ids();
+    ZONES.into_iter().for_each(|zone| region.set_reachable(zone, false));
+    region.run(300);
+    region.set_reachable("a", true);
+    region.run(25);
+    region.set_reachable("b", true);
+    region.run(100);
+    assert_eq!(region.ids(), before);
+}
+
+#[test]
+fn the_grace_period_begins_again_when_a_host_returns() {
+    let mut region = Region::settled(balanced(1));
+    region.group.settings.grace_period_s = 200;
+    region.run(1_000);
+    region.set_reachable("a", true);
+    region.broken_version = Some(1);
+    region.run(190);
+    assert_eq!(region.calls, []);
+    region.run(20);
+    assert!(region.calls.contains(&Effect::Terminate("i-1".to_owned())));
+}
+
+#[test]
 fn launches_move_to_another_zone_and_back_off() {
     let mut region = Region::new(group(3));
     region.full_zones.insert("a");
@@ -320,4 +346,26 @@ fn a_scheduled_action_runs_once_at_each_of_its_times() {
     region.group.resize([Some(0), None, Some(0)], "", region.now).unwrap();
     assert_eq!([region.run(60), region.run(60)], [(0, 0), (0, 2)]);
     assert_eq!(region.group.scheduled_actions, []);
+}
+
+#[test]
+fn of_the_missed_actions_the_latest_decides() {
+    const HOUR_S: i64 = 3_600;
+    let daily = |hour: i64, desired| ScheduledAction {
+        name: hour.to_string(),
+        id: String::new(),
+        recurrence: Some(format!("0 {hour} * * *")),
+        time_zone: None,
+        start_unix_s: None,
+        end_unix_s: None,
+        min: None,
+        max: None,
+        desired: Some(desired),
+        next_unix_s: hour * HOUR_S,
+    };
+    for (hours, desired) in [(20, 1), (34, 5), (44, 1), (250, 5)] {
+        let mut group = Group { scheduled_actions: vec![daily(9, 5), daily(18, 1)], ..group(3) };
+        schedules::run_due(&mut group, hours * HOUR_S * 1_000);
+        assert_eq!(group.desired, desired, "after {hours} hours");
+    }
 }
