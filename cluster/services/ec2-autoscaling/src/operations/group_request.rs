@@ -73,6 +73,8 @@ pub struct GroupRequest {
 /// What a request names in other services.
 pub struct Resolved {
     pub source: Option<Source>,
+    /// The id of the launch configuration that the caller was authorized for. Another one may take its name.
+    pub configuration_id: Option<String>,
     /// With the VPC, if they name subnets.
     placements: Option<(Vec<Placement>, Option<String>)>,
 }
@@ -181,7 +183,7 @@ impl GroupRequest {
         let changes_placements = existing.is_none() || self.subnet_ids.is_some() || !self.availability_zones.is_empty();
         let configuration = given(&self.launch_configuration_name);
         if !changes_placements && configuration.is_none() && self.launch_template.is_none() {
-            return Ok(Resolved { source: None, placements: None });
+            return Ok(Resolved { source: None, configuration_id: None, placements: None });
         }
         let role = ctx.as_default_role(&call.scope).await?;
         let source = match (configuration, &self.launch_template) {
@@ -193,8 +195,12 @@ impl GroupRequest {
         let launched = source.as_ref().or(existing.map(Group::launch_source)).ok_or_else(no_single_source)?;
         let placements = if changes_placements { Some(self.placements(ctx, &role, existing).await?) } else { None };
         let used = placements.as_ref().map(|(placements, _)| placements).or(existing.map(|group| &group.placements));
+        let configuration_id = match configuration {
+            Some(name) => Some(ctx.get::<LaunchConfiguration>(call, name).await?.record.id),
+            None => None,
+        };
         launch_sources::authorize(ctx, call, launched, used.map_or(&[], Vec::as_slice)).await?;
-        Ok(Resolved { source, placements })
+        Ok(Resolved { source, configuration_id, placements })
     }
 
     fn apply_settings(&self, settings: &mut Settings) -> Result<(), AwsError> {

@@ -1,6 +1,6 @@
 //! CreateAutoScalingGroup, UpdateAutoScalingGroup, SetDesiredCapacity and DeleteAutoScalingGroup.
 
-use super::group_request::{CONDITION_KEYS, GroupRequest, no_single_source};
+use super::group_request::{CONDITION_KEYS, GroupRequest, Resolved, no_single_source};
 use super::target_groups;
 use crate::context::limit_exceeded;
 use crate::planner::policies::is_cooling_down;
@@ -44,11 +44,13 @@ pub fn activity_in_progress(message: &'static str) -> AwsError {
     AwsError::client("ScalingActivityInProgress", message)
 }
 
-/// Keeps the group's launch configuration from being deleted concurrently.
-async fn holding_source(ctx: &Context, call: &Call, source: Option<&Source>) -> Result<Change<Value>, AwsError> {
+/// Keeps the group's launch configuration from being deleted or replaced concurrently.
+async fn holding_source(ctx: &Context, call: &Call, resolved: &Resolved) -> Result<Change<Value>, AwsError> {
     let change = ctx.serialized(call).await?;
-    if let Some(Source::Configuration(name)) = source {
-        ctx.get::<LaunchConfiguration>(call, name).await?;
+    if let Some(Source::Configuration(name)) = &resolved.source
+        && Some(ctx.get::<LaunchConfiguration>(call, name).await?.record.id) != resolved.configuration_id
+    {
+        return Err((API.conflict)());
     }
     Ok(change)
 }
@@ -88,7 +90,7 @@ impl ResourceOperation for CreateAutoScalingGroup {
             hook.put_into(&mut group)?;
         }
         ctx.commit(call, || async {
-            let mut change = holding_source(ctx, call, Some(&group.source)).await?;
+            let mut change = holding_source(ctx, call, &resolved).await?;
             let existing = ctx.all::<Group>(call).await?;
             if let Some(other) = existing.iter().find(|other| other.name == *name) {
                 let mut error = (GROUP.already_exists)(name);
@@ -128,7 +130,7 @@ impl ResourceOperation for UpdateAutoScalingGroup {
         let before = ctx.group(call, name).await?.record;
         let resolved = request.resolve(ctx, call, Some(&before)).await?;
         ctx.commit(call, || async {
-            let mut change = holding_source(ctx, call, resolved.source.as_ref()).await?;
+            let mut change = holding_source(ctx, call, &resolved).await?;
             let mut stored = ctx.group(call, name).await?;
             let group = &mut stored.record;
             group.require_active()?;
