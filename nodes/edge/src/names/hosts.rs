@@ -46,6 +46,11 @@ impl Observed {
             (false, false) => Rank::Responding,
         }
     }
+
+    /// A host whose network is cut responds, but has no nodes.
+    fn takes_connections(&self) -> bool {
+        self.rank() == Rank::Responding && !self.nodes.is_empty()
+    }
 }
 
 pub struct Host {
@@ -125,8 +130,7 @@ impl Hosts {
             Err(error) if error.kind() == ErrorKind::ConnectionRefused => None,
             Err(_) => {
                 let is_silent = host.observed.lock().silence() >= LOST;
-                return is_silent
-                    && self.all.lock().values().any(|other| other.observed.lock().rank() == Rank::Responding);
+                return is_silent && self.all.lock().values().any(|other| other.observed.lock().takes_connections());
             }
         };
         let mut observed = host.observed.lock();
