@@ -27,8 +27,8 @@ const PROT_READ_WRITE: c_int = 3;
 /// `pg_create_logical_replication_slot`.
 const CREATE_SLOT_FUNCTION: Oid = 3_786;
 /// The first argument of each is the slot. After the first one come `pg_drop_replication_slot`, the four
-/// `pg_logical_slot_…_changes` and `pg_replication_slot_advance`, which users may call too. The others create physical
-/// slots or copy slots.
+/// `pg_logical_slot_…_changes` and `pg_replication_slot_advance`, which users may call too. The others create
+/// physical slots or copy slots.
 const SLOT_FUNCTIONS: [Oid; 13] =
     [CREATE_SLOT_FUNCTION, 3_780, 3_782, 3_783, 3_784, 3_785, 3_878, 3_779, 4_220, 4_221, 4_222, 4_223, 4_224];
 const ALLOWED_FUNCTIONS: usize = 7;

@@ -230,7 +230,7 @@ fn user_name() -> io::Result<String> {
 pub fn configure(programs: &Programs, folder: &Path, config: &ServerConfig) -> io::Result<()> {
     let (_, visible_dir) = programs.command(folder, "postgres");
     let text = config.text(&visible_dir);
-    let text = if rdsutils::install(programs, folder) { rdsutils::preload(&text) } else { text };
+    let text = if rdsutils::install(programs, folder)? { rdsutils::preload(&text) } else { text };
     programs.write(folder, "postgresql.conf", text.as_bytes())?;
     // A copy contains its source's version of this file.
     programs.write(folder, "postgresql.auto.conf", b"")?;

@@ -60,17 +60,24 @@ const GRANTS: [(&str, &str); 5] = [
 ];
 
 /// Returns whether the server can load the module. On a full disk it uses the copy that it already has.
-pub fn install(programs: &Programs, folder: &Path) -> bool {
+///
+/// Data that has been served with the module must not be served without it, because users' event triggers would then
+/// run as the superuser. Copies and backups of such data contain the module's file.
+pub fn install(programs: &Programs, folder: &Path) -> io::Result<bool> {
     let is_supported = cfg!(target_pointer_width = "64")
         && fs::read_to_string(folder.join("PG_VERSION")).is_ok_and(|version| version.trim() == VERSION)
         && rustix::fs::statvfs(folder).is_ok_and(|disk| !disk.f_flag.contains(StatVfsMountFlags::NOEXEC));
+    let has_module = || folder.join(MODULE).exists();
     if !is_supported {
-        return false;
+        let message = "the database needs rdsutils, which can't be loaded on a 32-bit host or from a noexec mount";
+        return if has_module() { Err(io::Error::other(message)) } else { Ok(false) };
     }
-    if let Err(error) = write(programs, folder, Path::new(MODULE), LIBRARY).and_then(|()| trust(programs, folder)) {
-        tracing::warn!(%error, "failed to install rdsutils, the master user may lack some rights until the next start");
+    match write(programs, folder, Path::new(MODULE), LIBRARY).and_then(|()| trust(programs, folder)) {
+        Err(error) if !has_module() => return Err(error),
+        Err(error) => tracing::warn!(%error, "failed to update rdsutils, using the existing files"),
+        Ok(()) => {}
     }
-    folder.join(MODULE).exists()
+    Ok(true)
 }
 
 /// Adds the module to the libraries that `postgresql.conf` preloads. The last line for a setting counts.

@@ -124,6 +124,19 @@ impl Context {
         Err(error)
     }
 
+    /// Returns the source of a new read replica in the same account and Region, under its current name.
+    async fn local_source(
+        &self,
+        call: &Call,
+        replica: &DatabaseRecord,
+    ) -> Result<Option<Versioned<InstanceRecord>>, AwsError> {
+        let Some(id) = replica.source.as_ref().filter(|_| replica.external_source.is_none()) else { return Ok(None) };
+        let changed = || invalid_state("The source was renamed or deleted during the request.");
+        let database = self.store().find::<DatabaseRecord>(call, key(id)).await?.ok_or_else(changed)?;
+        let source = self.store().find::<InstanceRecord>(call, database.record.owner).await?;
+        source.filter(|source| source.record.id == *id).map(Some).ok_or_else(changed)
+    }
+
     /// Assigns a port and stores both records.
     #[boxed]
     async fn store_instance(
@@ -137,11 +150,20 @@ impl Context {
             self.check_absent::<InstanceRecord>(call, &instance.name).await?;
             let number = self.free_number(call).await?;
             let database = DatabaseRecord { number, ..database.clone() };
+            let source = self.local_source(call, &database).await?;
+            let source_name = source.as_ref().map(|source| source.record.name.clone());
+            let instance =
+                &InstanceRecord { source: source_name.or_else(|| instance.source.clone()), ..instance.clone() };
             let response = self.instance_response(call, instance, &database).await?;
-            let compares = vec![Compare::Absent(database.owner.clone()), Compare::Absent(number_key(number))];
+            let mut compares = vec![Compare::Absent(database.owner.clone()), Compare::Absent(number_key(number))];
             let mut ops = vec![put(database.owner.clone(), instance)?, put(key(&database.id), &database)?];
             ops.push(put(number_key(number), &number)?);
             ops.extend_from_slice(extra_ops);
+            // Rewriting the source's record makes a concurrent rename start again, and find this replica.
+            if let Some(source) = source {
+                compares.push(source.unchanged());
+                ops.push(source.put()?);
+            }
             if database.is_archived {
                 ops.extend(first_backup(self, call, instance, &database).await?);
             }

@@ -76,6 +76,7 @@ impl ResourceOperation for DeleteDBInstance {
             for replica in ctx.instances(call).await?.iter().filter(|other| other.is_replica_of(&name)) {
                 let Instance { mut instance, database } = ctx.instance(call, &replica.name).await?;
                 let Some(mut database) = database else { continue };
+                ctx.fail_over_if_down(&mut database.record).await;
                 promote(&mut instance.record, &mut database.record);
                 compares.extend([instance.unchanged(), database.unchanged()]);
                 ops.extend([instance.put()?, database.put()?]);

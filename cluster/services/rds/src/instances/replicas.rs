@@ -7,6 +7,7 @@ use crate::encryption::{NewEncryption, key_name};
 use crate::hosts::major_version;
 use crate::prelude::*;
 use crate::snapshots::first_backup;
+use breakwater_types::NodeName;
 use breakwater_types::formats::RECOVERY;
 
 const REPLICAS_MAX: usize = 15;
@@ -40,6 +41,21 @@ pub fn promote(instance: &mut InstanceRecord, database: &mut DatabaseRecord) {
     database.group.generation += 1;
     database.group.is_promoting = true;
     database.is_archived = instance.backup_days > 0;
+}
+
+impl Context {
+    /// Fails a replica over if its server is down. Call this before [`promote`], which gives up the standby.
+    pub async fn fail_over_if_down(&self, database: &mut DatabaseRecord) {
+        let Some(group) = database.group.promote_standby() else { return };
+        let hosts = self.hosts.reachable().await;
+        let is_running = |node: &NodeName| {
+            let mut reports = hosts.iter().filter(|host| host.node == *node).flat_map(|host| &host.reports);
+            reports.any(|report| report.id == database.id && report.is_running)
+        };
+        if !is_running(&database.group.primary) && is_running(&group.primary) {
+            database.group = group;
+        }
+    }
 }
 
 /// The sql-nodes of earlier builds can't run a replica's standby.
@@ -189,6 +205,7 @@ impl ResourceOperation for PromoteReadReplica {
                 return Err(invalid_state(format!("DB Instance {} is not a read replica.", instance.record.name)));
             }
             instance.record.backup_days = request.backup_retention_period.unwrap_or(1);
+            ctx.fail_over_if_down(&mut database.record).await;
             promote(&mut instance.record, &mut database.record);
             if let Some(window) = &request.preferred_backup_window {
                 instance.record.backup_window.clone_from(window);
