@@ -168,6 +168,15 @@ def test_the_first_rule_that_matches_applies(site):
         assert (response.status, response.headers["Location"]) == (301, f"https://{listener.address}:443/new{suffix}")
 
 
+def test_another_spelling_of_a_path_evades_no_rule(site):
+    listener = site.balancer.listen(fixed("default"))
+    listener.add_rule(fixed("closed"), path("/admin*"))
+    wait_for_rules(listener)
+    for spelling in ("/%61dmin", "/x/../admin", "/./admin/a", "/x/%2e%2e/admin", "/../admin"):
+        assert listener.get(spelling).body == b"closed", spelling
+    assert listener.get("/x/admin/100%").body == b"default"
+
+
 def test_text_in_rules_stays_text(site):
     body = "if \"${HOME}\" '$PATH' %[src] %ci #\\x41\\\n  bind :7099\r\n\té"
     listener = site.balancer.listen(fixed(body))

@@ -34,6 +34,15 @@ const RETRIES: u32 = 3;
 const TIMED_OUT_AFTER_US: u32 = (RETRIES + 1) * 1_000_000;
 const STARTED: &str = "{ var(txn.started) -m found }";
 const NO_RESPONSE: &str = "!{ var(txn.took) -m found }";
+/// Rules match the normalized path, so that another spelling can't evade them. Targets get the URI as it was sent.
+const NORMALIZE_PATH: [&str; 6] = [
+    "http-request set-var(txn.uri) url",
+    "http-request normalize-uri percent-decode-unreserved",
+    "http-request normalize-uri path-strip-dot",
+    "http-request normalize-uri path-strip-dotdot full",
+    "http-request set-var(txn.path) path",
+    "http-request set-uri %[var(txn.uri)] unless { url,strcmp(txn.uri) eq 0 }",
+];
 
 /// The targets that are in service, by their group's id.
 pub type Servers = BTreeMap<String, BTreeSet<SocketAddrV4>>;
@@ -114,6 +123,8 @@ fn global(plan: &NodePlan, user: u32) -> String {
         // would cost a third of the throughput.
         "tune.bufsize 18432".to_owned(),
         "hard-stop-after 1h".to_owned(),
+        // This enables `normalize-uri`.
+        "expose-experimental-directives".to_owned(),
         format!("uid {user}"),
         format!("gid {user}"),
         format!("chroot {ROOT_DIRECTORY}"),
@@ -209,6 +220,10 @@ fn frontend(balancer: &LoadBalancer, edge: Option<IpAddr>) -> Vec<String> {
     if balancer.drops_invalid_headers {
         lines.push("option http-restrict-req-hdr-names delete".to_owned());
     }
+    let rules = balancer.listeners.iter().flat_map(|listener| &listener.rules);
+    if rules.flat_map(|rule| &rule.conditions).any(|condition| matches!(condition, Condition::Path(_))) {
+        lines.extend(NORMALIZE_PATH.map(str::to_owned));
+    }
     lines.push("http-request set-var(txn.draw) rand".to_owned());
     for (name, (first, last)) in BALANCER_COUNTERS.iter().filter_map(|(name, statuses)| Some((name, (*statuses)?))) {
         let count = increment(&metrics::balancer_variable(name));
@@ -225,7 +240,7 @@ fn tests(condition: &Condition) -> Vec<String> {
         Condition::Host(hosts) => {
             each(hosts, &|host| format!("req.fhdr(host) -m reg '(?i)^{}(:[0-9]*)?$'", pattern(host, "[^:]")))
         }
-        Condition::Path(paths) => each(paths, &|path| format!("path -m reg '^{}$'", pattern(path, "."))),
+        Condition::Path(paths) => each(paths, &|path| format!("var(txn.path) -m reg '^{}$'", pattern(path, "."))),
         Condition::Method(methods) => each(methods, &|method| format!("method -m reg '^{}$'", escape::literal(method))),
         Condition::Header { name, values } => each(values, &|value| {
             format!(r"req.hdrs -m reg '(?im)^{}: {}\r$'", escape::literal(name), pattern(value, r"[^\r\n]"))
