@@ -91,6 +91,11 @@ impl Server {
             _ => None,
         });
         command.args(["-D", &visible_dir]).stdin(Stdio::null()).current_dir("/").env("LC_ALL", "C");
+        // dblink and postgres_fdw must not find the passwords and certificates of whoever started the region.
+        command.env("HOME", "/nonexistent");
+        for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"PG")) {
+            command.env_remove(name);
+        }
         command.stdout(output.try_clone().map_err(failed)?).stderr(output);
         let child = command.spawn().map_err(failed)?;
         let pid = child.id().ok_or(SqlError::NotRunning)?;
