@@ -33,6 +33,8 @@ const EXEMPT: &[(&str, &str, &str)] = &[
         "ec2",
         OTHER_TYPE,
         "AllocateAddress AssociateDhcpOptions AssociateRouteTable AssociateVpcCidrBlock AttachInternetGateway \
+         CreateLaunchTemplate CreateLaunchTemplateVersion DeleteLaunchTemplate DeleteLaunchTemplateVersions \
+         ModifyLaunchTemplate \
          CopySnapshot CreateDhcpOptions CreateImage CreateInternetGateway CreateKeyPair CreateNatGateway \
          CreateNetworkAcl CreateNetworkAclEntry CreateNetworkInterface CreateRoute CreateRouteTable CreateSnapshot \
          CreateSnapshots DeleteDhcpOptions DeleteInternetGateway DeleteKeyPair DeleteNatGateway DeleteNetworkAcl \
