@@ -28,8 +28,9 @@ WITHOUT_RESOURCE = {
     "dynamodb": "ListBackups ListStreams",
     "ec2": "DescribeInstanceCreditSpecifications DescribeInstanceStatus DescribeInstances DescribeLaunchTemplateVersions "
            "DescribeNetworkInterfaceAttribute",
-    "elbv2": "DescribeCapacityReservation DescribeListenerAttributes DescribeListeners DescribeLoadBalancerAttributes "
-             "DescribeRules DescribeTargetGroupAttributes DescribeTargetGroups DescribeTargetHealth",
+    "elbv2": "DescribeCapacityReservation DescribeListenerAttributes DescribeListenerCertificates DescribeListeners "
+             "DescribeLoadBalancerAttributes DescribeRules DescribeTargetGroupAttributes DescribeTargetGroups "
+             "DescribeTargetHealth",
     "kms": "ListAliases",
     "ssm": "CreateMaintenanceWindow CreatePatchBaseline DescribeMaintenanceWindowSchedule",
 }

@@ -3,6 +3,7 @@ from derived.fixtures import TAGS, Fixtures, Members, Resource
 
 NAME = "tagged"
 ACTIONS = [{"Type": "fixed-response", "FixedResponseConfig": {"StatusCode": "200"}}]
+CERTIFICATES = [{"CertificateArn": "arn:aws:iam::111122223333:server-certificate/absent"}]
 CONDITIONS = [{"Field": "path-pattern", "Values": ["/tagged"]}]
 
 
@@ -27,7 +28,7 @@ def create(account: Account) -> Fixtures:
             _resource("listener-rule", "RuleArn", rule, RulePriorities=[{"RuleArn": rule, "Priority": 1}]),
             _resource("targetgroup", "TargetGroupArn", group),
         ],
-        values={"Conditions": CONDITIONS},
+        values={"Certificates": CERTIFICATES, "Conditions": CONDITIONS},
         key_members={
             "elasticloadbalancing:ListenerProtocol": {"Protocol": "HTTP"},
             "elasticloadbalancing:SecurityGroup": {"SecurityGroups": balancer["SecurityGroups"]},
