@@ -60,7 +60,7 @@ def create(account: Account) -> Fixtures:
     ]
     return Fixtures(
         resources,
-        overrides={"UpdateTagsForResource": {"TagsToAdd": TAGS}},
+        overrides={"UpdateApplicationResourceLifecycle": lifecycle, "UpdateTagsForResource": {"TagsToAdd": TAGS}},
         key_members={"iam:PassedToService": lifecycle},
         denied_as_further_action=["iam:PassedToService"],
     )
