@@ -153,9 +153,8 @@ impl Entry {
                 decoder.read_to_end(&mut contents).map_err(|_| damaged())?;
             }
         }
-        let mut crc = flate2::Crc::new();
-        crc.update(&contents);
-        let is_intact = contents.len() as u64 == self.unpacked_bytes && u64::from(crc.sum()) == self.crc;
+        let crc = crc32fast::hash(&contents);
+        let is_intact = contents.len() as u64 == self.unpacked_bytes && u64::from(crc) == self.crc;
         if is_intact && bytes.starts_with(b"PK\x03\x04") { Ok(contents) } else { Err(damaged()) }
     }
 }
