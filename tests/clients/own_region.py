@@ -190,9 +190,9 @@ def load(client, name, keys):
         assert not answer["UnprocessedItems"]
 
 
-def retried(call, patience=PATIENCE):
+def retried(call, timeout_s=PATIENCE):
     """What the official client does by itself: failovers may cost an attempt."""
-    deadline = time.monotonic() + patience
+    deadline = time.monotonic() + timeout_s
     while True:
         try:
             return call()

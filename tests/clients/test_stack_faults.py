@@ -12,7 +12,7 @@ from nested_stacks import CHILD, parent, upload
 TIMEOUT_S = 900
 CONTROL_NODES = ["control-node-a1", "control-node-b1", "control-node-c1"]
 # While each new leader dies at once, the region answers nothing until the operation has ended.
-retried = functools.partial(own_region.retried, patience=TIMEOUT_S)
+retried = functools.partial(own_region.retried, timeout_s=TIMEOUT_S)
 
 
 @pytest.fixture

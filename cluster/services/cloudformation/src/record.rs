@@ -275,7 +275,7 @@ impl Stack {
         self.status == "UPDATE_ROLLBACK_IN_PROGRESS"
     }
 
-    /// Identifies an operation, and tells an update from its rollback.
+    /// Identifies an operation, and distinguishes an update from its rollback.
     pub fn phase(&self) -> (i64, bool) {
         (self.started_unix_ms, self.is_rollback())
     }

@@ -1,6 +1,6 @@
 //! Writes HAProxy's configuration. Users' text enters it only through [`super::escape`].
 //!
-//! One frontend has all listeners, and tells them apart by the destination port. Every action is a backend, so the order
+//! One frontend has all listeners, and distinguishes them by the destination port. Every action is a backend, so the order
 //! of the `use_backend` lines is the order of the rules.
 //!
 //! The edge sends the connections of all listeners to one socket, but HAProxy enables TLS by socket. So a load balancer

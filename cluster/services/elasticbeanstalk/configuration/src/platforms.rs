@@ -132,7 +132,7 @@ impl SolutionStack {
         *self != SolutionStack::of(self.language)
     }
 
-    /// Returns the message of the event that tells the user if another platform runs in this one's place.
+    /// Returns the message of the event that reports that another platform runs in this one's place.
     pub fn substitution_notice(&self) -> Option<String> {
         let actual = SolutionStack::of(self.language).name();
         self.is_substituted().then(|| format!("The platform '{}' is served by '{actual}' in this Region.", self.name()))

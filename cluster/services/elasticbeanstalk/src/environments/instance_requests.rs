@@ -32,6 +32,7 @@ fn assigned<'e>(environment: &'e Environment, instance_id: &str) -> Option<(&'e 
 
 impl InstanceRequests {
     /// Returns the HTTP status and the JSON body. The caller must have established that the instance sent `body`.
+    #[breakwater_build::boxed]
     pub async fn respond(&self, scope: &Scope, instance_id: &str, body: &[u8]) -> (u16, String) {
         match self.poll(scope, instance_id, body).await {
             Ok(assignment) => (200, json!(assignment).to_string()),
