@@ -2,15 +2,19 @@
 
 use super::PATH;
 use breakwater_aws::query::Form;
-use breakwater_aws::{HeaderValue, RequestId, audit};
+use breakwater_aws::{AwsError, HeaderValue, RequestId, audit};
 use breakwater_front::Origin;
+use bytes::Bytes;
 use http::{HeaderMap, Method, Request, StatusCode, header};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use std::net::SocketAddr;
+use std::sync::Mutex;
 
 /// No form of ours is longer.
 const FORM_BYTES_MAX: usize = 64 * 1024;
+/// Scripts send the session's token in this header, and their body isn't a form.
+const TOKEN_HEADER: &str = "x-console-token";
 const HOST_BYTES_MAX: usize = 255;
 /// Of all cookies together.
 const COOKIES_BYTES_MAX: usize = 16 * 1024;
@@ -31,6 +35,8 @@ pub struct Asked {
     pub host: Option<String>,
     user_agent: Option<HeaderValue>,
     cookies: String,
+    /// A script's request, whose body is read only after the session and the token have been checked.
+    unread: Mutex<Option<Request<Incoming>>>,
 }
 
 pub fn is_secure<B>(request: &Request<B>) -> bool {
@@ -67,7 +73,11 @@ impl Asked {
         };
         let headers = &parts.headers;
         let malformed = |_| StatusCode::BAD_REQUEST;
-        let form = if posted {
+        let mut unread = None;
+        let form = if let Some(token) = text(headers, TOKEN_HEADER).filter(|_| posted) {
+            unread = Some(body);
+            Form::parse(format!("token={token}").as_bytes()).map_err(malformed)?
+        } else if posted {
             let body = Limited::new(body, FORM_BYTES_MAX).collect().await;
             let body = body.map_err(|_| StatusCode::PAYLOAD_TOO_LARGE)?.to_bytes();
             Form::parse(&body).map_err(malformed)?
@@ -95,7 +105,21 @@ impl Asked {
             host,
             user_agent: headers.get(header::USER_AGENT).cloned(),
             cookies,
+            unread: Mutex::new(unread.map(|body| Request::from_parts(parts, body))),
         })
+    }
+
+    /// Takes a script's request, to read its body.
+    pub fn take_request(&self) -> Result<Request<Incoming>, AwsError> {
+        let request = self.unread.lock().ok().and_then(|mut unread| unread.take());
+        request.ok_or_else(|| AwsError::validation(format!("The request lacks the header {TOKEN_HEADER}.")))
+    }
+
+    /// Reads the body of a script's request into memory.
+    pub async fn body(&self, bytes_max: usize) -> Result<Bytes, AwsError> {
+        let body = Limited::new(self.take_request()?.into_body(), bytes_max).collect().await;
+        let error = |_| AwsError::validation(format!("The request is incomplete, or has more than {bytes_max} bytes."));
+        Ok(body.map_err(error)?.to_bytes())
     }
 
     pub fn cookie(&self, name: &str) -> Option<&str> {

@@ -1,7 +1,7 @@
 //! What all pages look like.
 
-use super::PATH;
 use super::visitor::Visitor;
+use super::{PATH, assets, navigation};
 use breakwater_aws::AwsError;
 use breakwater_iam::shapes;
 use maud::{DOCTYPE, Markup, html};
@@ -36,7 +36,7 @@ fn shown(notice: &Notice) -> Markup {
     }
 }
 
-fn document(title: &str, header: &Markup, main: &Markup) -> Markup {
+fn document(title: &str, class: &str, header: &Markup, main: &Markup) -> Markup {
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -45,11 +45,11 @@ fn document(title: &str, header: &Markup, main: &Markup) -> Markup {
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 meta name="color-scheme" content="light dark";
                 title { (title) " – Breakwater" }
-                link rel="stylesheet" href={(PATH) "/style.css"};
+                (assets::style("style.css"))
                 link rel="icon" href="data:,";
-                script src={(PATH) "/copy.js"} defer {}
+                (assets::script("copy.js"))
             }
-            body {
+            body class=(class) {
                 a.skip href="#main" { "Skip to the content" }
                 (header)
                 main #main { (main) }
@@ -68,41 +68,31 @@ pub fn plain(title: &str, notice: Option<&Notice>, content: &Markup) -> Markup {
             (content)
         }
     };
-    document(title, &header, &main)
+    document(title, "signed-out", &header, &main)
 }
-
-const SECTIONS: [(&str, &str); 18] = [
-    ("", "Who am I"),
-    ("users", "Users"),
-    ("roles", "Roles"),
-    ("instances", "Instances"),
-    ("fleet", "Fleet"),
-    ("applications", "Applications"),
-    ("tables", "Tables"),
-    ("databases", "Databases"),
-    ("caches", "Caches"),
-    ("buckets", "Buckets"),
-    ("monitoring", "Monitoring"),
-    ("topics", "Topics"),
-    ("stacks", "Stacks"),
-    ("kms-keys", "Keys"),
-    ("secrets", "Secrets"),
-    ("parameters", "Parameters"),
-    ("compliance", "Compliance"),
-    ("events", "Events"),
-];
 
 /// A page of a visitor's, in one of the sections.
 pub fn page(visitor: &Visitor<'_>, title: &str, section: &str, notice: Option<&Notice>, content: &Markup) -> Markup {
+    document(title, "signed-in", &header(visitor, section), &titled(title, notice, content))
+}
+
+/// The same, using the full width of the window.
+pub fn wide_page(
+    visitor: &Visitor<'_>,
+    title: &str,
+    section: &str,
+    notice: Option<&Notice>,
+    content: &Markup,
+) -> Markup {
+    document(title, "signed-in full-width", &header(visitor, section), &titled(title, notice, content))
+}
+
+fn header(visitor: &Visitor<'_>, section: &str) -> Markup {
     let person = &visitor.session.person;
-    let header = html! {
+    html! {
         header.bar {
+            (navigation::menu_button())
             a.brand href=(PATH) { "Breakwater" }
-            nav aria-label="Sections" {
-                @for (path, name) in SECTIONS {
-                    a href={(PATH) "/" (path)} aria-current=[(path == section).then_some("page")] { (name) }
-                }
-            }
             div.who {
                 span.where { (visitor.console.region.as_str()) }
                 span.person title={(person.name()) " @ " (person.account.as_str())} {
@@ -114,13 +104,16 @@ pub fn page(visitor: &Visitor<'_>, title: &str, section: &str, notice: Option<&N
                 }
             }
         }
-    };
-    let main = html! {
+        (navigation::sections(section))
+    }
+}
+
+fn titled(title: &str, notice: Option<&Notice>, content: &Markup) -> Markup {
+    html! {
         h1 { (title) }
         @if let Some(notice) = notice { (shown(notice)) }
         (content)
-    };
-    document(title, &header, &main)
+    }
 }
 
 /// Proves that a form is of a page of the same session.

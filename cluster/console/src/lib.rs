@@ -1,13 +1,15 @@
 //! The web console: sign-in with a password, and pages whose calls pass the front door's authorization and audit as
 //! those of any client do.
 //!
-//! Pages are rendered here and work without a script. Who is signed in stands sealed in a cookie that every control node
+//! Pages are rendered here; only the map, charts and uploads need a script. Who is signed in stands sealed in a cookie that every control node
 //! opens (`session`); it ends after twelve hours, when its user signs out, and when her password is another one. Whatever
 //! changes something is a form that was posted from a page of the same session ([`Console::answer`]).
 
 mod asked;
+mod assets;
 mod events;
 mod layout;
+mod navigation;
 mod next;
 mod pages;
 mod reply;
@@ -89,9 +91,11 @@ impl Console {
 
     async fn answer(&self, asked: Asked) -> Reply {
         let page = (asked.posted, asked.path.as_str());
+        if let (false, Some(name)) = (asked.posted, asked.path.strip_prefix(assets::FOLDER)) {
+            let asset = assets::serve(name, asked.query.get("v"));
+            return asset.unwrap_or_else(|| pages::refused::malformed(http::StatusCode::NOT_FOUND));
+        }
         match page {
-            (false, "style.css") => return reply::style(),
-            (false, "copy.js") => return reply::script(),
             (true, _) if asked.from_elsewhere => return pages::refused::elsewhere(),
             (false, "sign-in") => return pages::sign_in::show(self, &asked),
             (true, "sign-in") => return pages::sign_in::check(self, &asked).await,
@@ -156,6 +160,7 @@ impl Console {
             (false, "bucket") => pages::buckets::show(&visitor).await,
             (false, "monitoring") => pages::monitoring::show_all(&visitor).await,
             (false, "metrics") => pages::monitoring::metrics(&visitor).await,
+            (true, "metric-data") => pages::metric_data::read(&visitor).await,
             (false, "alarm") => pages::monitoring::alarm(&visitor).await,
             (false, "dashboard") => pages::monitoring::dashboard(&visitor).await,
             (false, "topics") => pages::topics::show_all(&visitor).await,

@@ -3,21 +3,21 @@
 use super::PATH;
 use breakwater_front::RouteBody;
 use bytes::Bytes;
-use http::{HeaderValue, Response, StatusCode, header};
+use http::{HeaderName, HeaderValue, Response, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use maud::Markup;
-
-const STYLE: &str = include_str!("style.css");
-const SCRIPT: &str = include_str!("copy.js");
+use serde_json::Value;
 
 /// Nothing from elsewhere, nothing inline, nowhere in a frame; pictures that are written into the page.
-const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; img-src data:; form-action 'self'; \
-                      frame-ancestors 'none'; base-uri 'none'";
+const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src data:; \
+                      form-action 'self'; frame-ancestors 'none'; base-uri 'none'";
 
 pub struct Reply {
     status: StatusCode,
     kind: &'static str,
-    body: Bytes,
+    body: RouteBody,
+    /// These replace the default headers of the same name.
+    headers: Vec<(HeaderName, HeaderValue)>,
     location: Option<String>,
     /// Name and value, with its life in seconds.
     cookies: Vec<(String, String, i64)>,
@@ -30,18 +30,29 @@ pub struct Reply {
 const AGAIN_S: &str = "30";
 const IN_PROGRESS_S: &str = "2";
 
-pub fn style() -> Reply {
-    Reply { kind: "text/css; charset=utf-8", kept: true, ..Reply::new(StatusCode::OK, STYLE) }
-}
-
-pub fn script() -> Reply {
-    Reply { kind: "text/javascript; charset=utf-8", kept: true, ..Reply::new(StatusCode::OK, SCRIPT) }
-}
-
 impl Reply {
     fn new(status: StatusCode, body: impl Into<Bytes>) -> Reply {
-        let (kind, body) = ("text/html; charset=utf-8", body.into());
-        Reply { status, kind, body, location: None, cookies: Vec::new(), kept: false, again: None }
+        let body = Full::new(body.into()).map_err(|never| match never {}).boxed();
+        Reply { status, ..Reply::stream("text/html; charset=utf-8", body) }
+    }
+
+    /// A body that is sent as it is produced.
+    pub fn stream(kind: &'static str, body: RouteBody) -> Reply {
+        let (headers, cookies) = (Vec::new(), Vec::new());
+        Reply { status: StatusCode::OK, kind, body, headers, location: None, cookies, kept: false, again: None }
+    }
+
+    pub fn asset(kind: &'static str, text: &'static str, is_cached: bool) -> Reply {
+        Reply { kind, kept: is_cached, ..Reply::new(StatusCode::OK, text) }
+    }
+
+    pub fn json(status: StatusCode, value: &Value) -> Reply {
+        Reply { kind: "application/json", ..Reply::new(status, value.to_string()) }
+    }
+
+    pub fn with_header(mut self, name: HeaderName, value: HeaderValue) -> Reply {
+        self.headers.push((name, value));
+        self
     }
 
     pub fn page(status: StatusCode, markup: Markup) -> Reply {
@@ -74,14 +85,13 @@ impl Reply {
     }
 
     pub fn into_response(self, secure: bool) -> Response<RouteBody> {
-        let body = Full::new(self.body).map_err(|never| match never {}).boxed();
-        let mut response = Response::new(body);
+        let mut response = Response::new(self.body);
         *response.status_mut() = self.status;
         let headers = response.headers_mut();
         for (name, value) in [
             (header::CONTENT_TYPE, self.kind),
             // A page holds what is its user's alone, and some of it is shown once.
-            (header::CACHE_CONTROL, if self.kept { "public, max-age=300" } else { "no-store" }),
+            (header::CACHE_CONTROL, if self.kept { "public, max-age=31536000, immutable" } else { "no-store" }),
             (header::CONTENT_SECURITY_POLICY, POLICY),
             (header::X_FRAME_OPTIONS, "DENY"),
             (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
@@ -91,6 +101,9 @@ impl Reply {
             headers.insert(name, HeaderValue::from_static(value));
         }
         headers.insert("cross-origin-opener-policy", HeaderValue::from_static("same-origin"));
+        for (name, value) in self.headers {
+            headers.insert(name, value);
+        }
         if let Some(seconds) = self.again {
             headers.insert(header::REFRESH, HeaderValue::from_static(seconds));
         }

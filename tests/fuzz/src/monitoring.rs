@@ -71,7 +71,7 @@ pub(crate) fn rule(data: &[u8]) {
     }
 }
 
-/// The properties of a widget, drawn in both forms. Each line has the numbers of the extra member `values`.
+/// The properties of a widget, drawn as a picture. Each line has the numbers of the extra member `values`.
 pub(crate) fn widget(data: &[u8]) {
     let Ok(properties) = serde_json::from_slice::<Value>(data) else { return };
     let queries = widgets::queries(&properties);
@@ -90,8 +90,6 @@ pub(crate) fn widget(data: &[u8]) {
         marks: widgets::marks(&properties),
         period_s,
     };
-    // Users' text never opens an element.
-    assert!(!chart.to_html().into_string().contains("<twice"));
     let pixels = |member: &str| properties[member].as_u64().map_or(64, |pixels| pixels.clamp(1, 320) as u32);
     let size = (pixels("width"), pixels("height"));
     if !chart.is_too_dense(size) {

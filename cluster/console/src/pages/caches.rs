@@ -1,12 +1,10 @@
 //! ElastiCache and DAX caches, with their nodes and hit rates.
 
-use super::monitoring::{chart, read};
+use super::charts::{self, MetricChart, Subject};
 use super::*;
 use layout::{button, or_dash, part, scrolled};
 
 const SECTION: &str = "caches";
-const HOURS: f64 = 3.0;
-const PERIOD_S: u32 = 60;
 const EVENTS_MINUTES: i64 = 24 * 60;
 
 /// A Redis replication group or a standalone cluster, whose descriptions have different shapes.
@@ -113,24 +111,38 @@ pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
     page(visitor, "Caches", SECTION, &html! { (part("ElastiCache", caches)) (part("DAX", dax)) })
 }
 
-/// Builds the queries for a hit rate. `of` is the namespace, the dimension and its value.
-fn rate(n: usize, label: &str, of: (&str, &str, &str), (hits, misses): (&str, &str)) -> [Value; 3] {
-    let (namespace, dimension, value) = of;
-    let counted = |id: String, metric: &str| {
-        let dimensions = json!([{"Name": dimension, "Value": value}]);
-        let metric = json!({"Namespace": namespace, "MetricName": metric, "Dimensions": dimensions});
-        json!({"Id": id, "ReturnData": false, "MetricStat": {"Metric": metric, "Period": PERIOD_S, "Stat": "Sum"}})
-    };
+/// Builds the queries for a hit rate. `value` names one of the subject's resources.
+fn rate(n: usize, label: &str, (subject, value): (&Subject<'_>, &str), (hits, misses): (&str, &str)) -> [Value; 3] {
+    let counted = |id: String, metric: &str| json!({"Id": id, "ReturnData": false, "MetricStat": subject.metric_stat(value, metric, "Sum")});
     // DAX doesn't report zeros.
     let expression = format!("100 * FILL(h{n}, 0) / (FILL(h{n}, 0) + FILL(m{n}, 0))");
     let rate = json!({"Id": format!("r{n}"), "Label": label, "Expression": expression});
     [counted(format!("h{n}"), hits), counted(format!("m{n}"), misses), rate]
 }
 
-/// Renders a chart of hit rates in percent.
-async fn hit_rate(visitor: &Visitor<'_>, queries: Vec<Value>) -> Result<Markup, AwsError> {
-    let lines = read(visitor, queries, HOURS).await?.into_iter().map(|(_, line)| line).collect();
-    Ok(html! { div #hits { (chart("Cache hit rate, in percent", lines, HOURS, PERIOD_S.into(), vec![])) } })
+fn hit_rate(queries: Vec<Value>) -> MetricChart {
+    MetricChart { title: "Hit rate".to_owned(), queries, unit: Some("Percent"), ..MetricChart::default() }
+}
+
+fn cache_metrics(visitor: &Visitor<'_>, members: &[String]) -> Markup {
+    let values: Vec<&str> = members.iter().map(String::as_str).collect();
+    let nodes = Subject { namespace: "AWS/ElastiCache", dimension: "CacheClusterId", values: &values };
+    let rates = values.iter().enumerate().flat_map(|(n, id)| rate(n, id, (&nodes, id), ("CacheHits", "CacheMisses")));
+    let all = [
+        hit_rate(rates.collect()),
+        nodes.chart("Engine CPU utilization", "Percent", "Average", &["EngineCPUUtilization"]),
+        nodes.chart("Memory in use", "Bytes", "Average", &["BytesUsedForCache"]),
+        nodes.chart("Connections", "Count", "Average", &["CurrConnections"]),
+    ];
+    charts::card(visitor, &all)
+}
+
+fn dax_metrics(visitor: &Visitor<'_>, name: &str) -> Markup {
+    let cluster = Subject { namespace: "AWS/DAX", dimension: "ClusterId", values: &[name] };
+    let (items, queries) = (("ItemCacheHits", "ItemCacheMisses"), ("QueryCacheHits", "QueryCacheMisses"));
+    let rates = [rate(0, "Items", (&cluster, name), items), rate(1, "Queries", (&cluster, name), queries)];
+    let reads = cluster.chart("Reads", "Count", "Sum", &[items.0, items.1, queries.0, queries.1]);
+    charts::card(visitor, &[hit_rate(rates.concat()), reads])
 }
 
 pub async fn show(visitor: &Visitor<'_>) -> Reply {
@@ -154,10 +166,6 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
     let member = if is_group { "ReplicationGroups" } else { "CacheClusters" };
     let cache = Cache { description: &response[member][0], is_group };
     let shards = cache.shards();
-    let queries = cache.metric_cluster_ids().into_iter().enumerate().flat_map(|(n, member)| {
-        rate(n, &member, ("AWS/ElastiCache", "CacheClusterId", &member), ("CacheHits", "CacheMisses"))
-    });
-    let hits = hit_rate(visitor, queries.collect()).await;
     let content = html! {
         section.card {
             dl {
@@ -179,10 +187,10 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
                 (button(visitor, "cache/failover", &[("name", cache.name())], "quiet", "Fail over to a replica"))
             }
         }
-        (part("Hit rate", hits))
+        (cache_metrics(visitor, &cache.metric_cluster_ids())) (charts::updates_cards())
         (part("Events", events.map(|events| timeline(&events))))
     };
-    page(visitor, cache.name(), SECTION, &content).again()
+    page(visitor, cache.name(), SECTION, &content)
 }
 
 pub async fn fail_over(visitor: &Visitor<'_>) -> Reply {
@@ -205,10 +213,6 @@ pub async fn show_dax(visitor: &Visitor<'_>) -> Reply {
         Err(e) => return failed(visitor, name, SECTION, &e),
     };
     let cluster = &response["Clusters"][0];
-    let of = ("AWS/DAX", "ClusterId", text(cluster, "ClusterName"));
-    let items = rate(0, "Items", of, ("ItemCacheHits", "ItemCacheMisses"));
-    let queries = items.into_iter().chain(rate(1, "Queries", of, ("QueryCacheHits", "QueryCacheMisses")));
-    let hits = hit_rate(visitor, queries.collect()).await;
     let content = html! {
         section.card {
             dl {
@@ -223,8 +227,8 @@ pub async fn show_dax(visitor: &Visitor<'_>) -> Reply {
                 }
             }
         }
-        (part("Hit rate", hits))
+        (dax_metrics(visitor, text(cluster, "ClusterName"))) (charts::updates_cards())
         (part("Events", events.map(|events| timeline(&events))))
     };
-    page(visitor, text(cluster, "ClusterName"), SECTION, &content).again()
+    page(visitor, text(cluster, "ClusterName"), SECTION, &content)
 }

@@ -1,11 +1,10 @@
 //! RDS instances, with their replicas, events and snapshots.
 
-use super::monitoring::{chart, read};
+use super::charts::{self, Subject};
 use super::*;
 use layout::{button, or_dash, part, scrolled};
 
 const HOURS: i64 = 24;
-const LAG_HOURS: f64 = 3.0;
 
 pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
     let mut request = json!({"MaxRecords": 50});
@@ -45,13 +44,19 @@ pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
     page(visitor, "Databases", "databases", &html! { (content) (more("databases", &response)) })
 }
 
-/// Renders the lag of a read replica.
-async fn lag(visitor: &Visitor<'_>, name: &str) -> Result<Markup, AwsError> {
-    let dimensions = json!([{"Name": "DBInstanceIdentifier", "Value": name}]);
-    let metric = json!({"Namespace": "AWS/RDS", "MetricName": "ReplicaLag", "Dimensions": dimensions});
-    let query = json!({"Id": "lag", "MetricStat": {"Metric": metric, "Period": 60, "Stat": "Maximum"}});
-    let lines = read(visitor, vec![query], LAG_HOURS).await?.into_iter().map(|(_, line)| line).collect();
-    Ok(html! { div #lag { (chart("Seconds behind the source", lines, LAG_HOURS, 60.0, vec![])) } })
+fn metrics(visitor: &Visitor<'_>, name: &str, is_replica: bool) -> Markup {
+    let instance = Subject { namespace: "AWS/RDS", dimension: "DBInstanceIdentifier", values: &[name] };
+    let activity = match is_replica {
+        true => instance.chart("Replica lag", "Seconds", "Maximum", &["ReplicaLag"]),
+        false => instance.chart("Commits", "Count/Second", "Average", &["CommitThroughput"]),
+    };
+    let all = [
+        instance.chart("CPU utilization", "Percent", "Average", &["CPUUtilization"]),
+        activity,
+        instance.chart("Connections", "Count", "Average", &["DatabaseConnections"]),
+        instance.chart("Disk latency", "Seconds", "Average", &["ReadLatency", "WriteLatency"]),
+    ];
+    charts::card(visitor, &all)
 }
 
 /// An instance of another account or Region is named by its ARN, and has no page here.
@@ -89,10 +94,6 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
             }
         }
     });
-    let lag = match source.is_empty() {
-        true => None,
-        false => Some(lag(visitor, name).await),
-    };
     let content = html! {
         section.card {
             dl {
@@ -116,7 +117,7 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
                 (button(visitor, "database/failover", &[("name", name)], "quiet", "Fail over to the standby"))
             }
         }
-        @if let Some(lag) = lag { (part("Replica lag", lag)) }
+        (metrics(visitor, name, !source.is_empty())) (charts::updates_cards())
         (part("Events", events.map(|response| timeline(&response))))
         (part("Snapshots", snapshots))
     };

@@ -1,14 +1,12 @@
 //! EC2's instances, volumes and security groups.
 
-use super::monitoring::{chart, read};
+use super::charts::{self, Subject};
 use super::*;
 use base64::Engine as _;
 use layout::{button, or_dash, part, scrolled};
 
 const SECTION: &str = "instances";
 const PAGE_SIZE: u32 = 100;
-const HOURS: f64 = 3.0;
-const PERIOD_S: u32 = 60;
 
 fn name_tag(resource: &Value) -> &str {
     list(resource, "Tags").iter().find(|tag| tag["Key"] == "Name").map_or("", |tag| text(tag, "Value"))
@@ -129,12 +127,15 @@ fn group_table(response: &Value) -> Markup {
     table("groups", "Security groups", &["Group", "Name", "VPC", "Inbound", "Outbound"], rows.collect())
 }
 
-async fn cpu_chart(visitor: &Visitor<'_>, id: &str) -> Result<Markup, AwsError> {
-    let dimensions = json!([{"Name": "InstanceId", "Value": id}]);
-    let metric = json!({"Namespace": "AWS/EC2", "MetricName": "CPUUtilization", "Dimensions": dimensions});
-    let query = json!({"Id": "cpu", "MetricStat": {"Metric": metric, "Period": PERIOD_S, "Stat": "Average"}});
-    let lines = read(visitor, vec![query], HOURS).await?.into_iter().map(|(_, line)| line).collect();
-    Ok(chart("CPU utilization, in percent", lines, HOURS, PERIOD_S.into(), vec![]))
+fn metrics(visitor: &Visitor<'_>, id: &str) -> Markup {
+    let instance = Subject { namespace: "AWS/EC2", dimension: "InstanceId", values: &[id] };
+    let all = [
+        instance.chart("CPU utilization", "Percent", "Average", &["CPUUtilization"]),
+        instance.chart("Network", "Bytes", "Sum", &["NetworkIn", "NetworkOut"]),
+        instance.chart("Volumes", "Bytes", "Sum", &["EBSReadBytes", "EBSWriteBytes"]),
+        instance.chart("Failed status checks", "Count", "Maximum", &["StatusCheckFailed"]),
+    ];
+    charts::card(visitor, &all)
 }
 
 fn console_output(response: &Value) -> Markup {
@@ -151,11 +152,10 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
     let instance = &response["Reservations"][0]["Instances"][0];
     let group_ids: Vec<&str> = list(instance, "SecurityGroups").iter().map(|group| text(group, "GroupId")).collect();
     let filter = |name: &str, values: &[&str]| json!({"Filters": [{"Name": name, "Values": values}]});
-    let (volumes, groups, output, cpu) = futures::join!(
+    let (volumes, groups, output) = futures::join!(
         visitor.call("ec2", "DescribeVolumes", filter("attachment.instance-id", &[id])),
         visitor.call("ec2", "DescribeSecurityGroups", filter("group-id", &group_ids)),
-        visitor.call("ec2", "GetConsoleOutput", json!({"InstanceId": id})),
-        cpu_chart(visitor, id)
+        visitor.call("ec2", "GetConsoleOutput", json!({"InstanceId": id}))
     );
     let state = text(&instance["State"], "Name");
     let actions: &[&str] = match state {
@@ -179,12 +179,12 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
             }
             @for action in actions { (button(visitor, "instance/power", &[("id", id), ("action", action)], "quiet", action)) }
         }
-        (part("CPU", cpu))
+        (metrics(visitor, id)) (charts::updates_cards())
         (part("Volumes", volumes.map(|response| volume_table(&response))))
         (part("Security groups", groups.map(|response| group_table(&response))))
         (part("Console output", output.map(|response| console_output(&response))))
     };
-    page(visitor, id, SECTION, &content).again()
+    page(visitor, id, SECTION, &content)
 }
 
 pub async fn change_state(visitor: &Visitor<'_>) -> Reply {

@@ -3,6 +3,7 @@
 pub mod beanstalk;
 pub mod buckets;
 pub mod caches;
+mod charts;
 pub mod compliance;
 pub mod credentials;
 pub mod databases;
@@ -13,6 +14,7 @@ pub mod home;
 pub mod instances;
 pub mod keys;
 pub mod kms_keys;
+pub mod metric_data;
 pub mod mfa;
 pub mod monitoring;
 pub mod password;
@@ -56,6 +58,12 @@ fn failed(visitor: &Visitor<'_>, title: &str, section: &str, e: &AwsError) -> Re
 fn noticed(visitor: &Visitor<'_>, title: &str, section: &str, e: Option<&AwsError>, content: &Markup) -> Reply {
     let status = e.map_or(StatusCode::OK, |e| StatusCode::from_u16(e.status).unwrap_or(StatusCode::BAD_REQUEST));
     Reply::page(status, layout::page(visitor, title, section, e.map(Notice::from).as_ref(), content))
+}
+
+/// The same for a script.
+fn failed_json(e: &AwsError) -> Reply {
+    let status = StatusCode::from_u16(e.status).unwrap_or(StatusCode::BAD_REQUEST);
+    Reply::json(status, &json!({"message": layout::words(e)}))
 }
 
 /// A time that an answer has in seconds.

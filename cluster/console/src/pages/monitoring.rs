@@ -1,26 +1,24 @@
 //! CloudWatch alarms, dashboards and metrics.
 
+use super::charts::{self, DEFAULT_RANGE_S, MetricChart, Threshold};
 use super::*;
-use breakwater_metrics_charts::{Chart, Line, hours, marks, period_s, queries};
+use breakwater_metrics_charts::{hours, marks, queries};
 use layout::{or_dash, part, scrolled};
-use std::collections::BTreeSet;
+use maud::Render;
+use std::collections::{BTreeMap, BTreeSet};
 
 const SECTION: &str = "monitoring";
-const HOUR_S: f64 = 3_600.0;
-const CHARTS_MAX: usize = 24;
+/// As at AWS, for a dashboard without a `start`.
+const DASHBOARD_HOURS: f64 = 3.0;
+const CHARTS_MAX: usize = 100;
 const PAGES_MAX: usize = 8;
-/// Widgets of a dashboard that are read and drawn at the same time.
+/// Widgets of a dashboard that are rendered at the same time.
 const CONCURRENCY_MAX: usize = 8;
-/// When a dashboard's drawings exceed this size, its remaining widgets are left out.
+/// When a dashboard's rendered widgets exceed this size, its remaining widgets are left out.
 const DRAWN_BYTES_MAX: usize = 16 << 20;
 /// Name suffixes of counters, which are charted as sums because their average is meaningless.
 const COUNTER_SUFFIXES: [&str; 9] =
     ["Units", "Requests", "Hits", "Misses", "Evictions", "NewConnections", "NetworkIn", "NetworkOut", "Reclaimed"];
-
-fn now_s() -> f64 {
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    now.map_or(0.0, |now| now.as_secs_f64().floor())
-}
 
 fn tag(state: &str) -> Markup {
     let class = match state {
@@ -29,31 +27,6 @@ fn tag(state: &str) -> Markup {
         _ => "tag off",
     };
     html! { span class=(class) { (state) } }
-}
-
-/// Calls GetMetricData for the last `hours`, and returns each series with the id of its query.
-pub(super) async fn read(
-    visitor: &Visitor<'_>,
-    queries: Vec<Value>,
-    hours: f64,
-) -> Result<Vec<(String, Line)>, AwsError> {
-    if queries.is_empty() {
-        return Ok(vec![]);
-    }
-    let now = now_s();
-    let request = json!({"StartTime": now - hours * HOUR_S, "EndTime": now, "ScanBy": "TimestampAscending", "MetricDataQueries": queries});
-    let response = visitor.call("monitoring", "GetMetricData", request).await?;
-    let line = |result: &Value| {
-        let numbers = |member: &str| list(result, member).iter().filter_map(Value::as_f64).collect::<Vec<_>>();
-        let points = numbers("Timestamps").into_iter().zip(numbers("Values")).collect();
-        (text(result, "Id").to_owned(), Line { label: text(result, "Label").to_owned(), points })
-    };
-    Ok(list(&response, "MetricDataResults").iter().map(line).collect())
-}
-
-pub(super) fn chart(title: &str, lines: Vec<Line>, hours: f64, period_s: f64, marks: Vec<(f64, String)>) -> Markup {
-    let now = now_s();
-    Chart { title: title.to_owned(), from_s: now - hours * HOUR_S, to_s: now, lines, marks, period_s }.to_html()
 }
 
 async fn namespaces(visitor: &Visitor<'_>) -> Result<BTreeSet<String>, AwsError> {
@@ -121,30 +94,23 @@ pub async fn metrics(visitor: &Visitor<'_>) -> Reply {
         Ok(response) => response,
         Err(e) => return failed(visitor, namespace, SECTION, &e),
     };
-    let names: BTreeSet<&str> = list(&response, "Metrics").iter().map(|metric| text(metric, "MetricName")).collect();
-    let names: Vec<&str> = names.into_iter().filter(|name| !name.contains('"')).take(CHARTS_MAX).collect();
-    let query = |(n, name): (usize, &&str)| {
+    let by_name: BTreeMap<&str, &Value> =
+        list(&response, "Metrics").iter().map(|metric| (text(metric, "MetricName"), metric)).collect();
+    let chart = |(name, sample): (&&str, &&Value)| {
         let statistic = if COUNTER_SUFFIXES.iter().any(|ending| name.ends_with(ending)) { "Sum" } else { "Average" };
         let search = format!("SEARCH('Namespace=\"{namespace}\" MetricName=\"{name}\"', '{statistic}', 60)");
-        json!({"Id": format!("q{n}"), "Expression": search})
+        let queries = vec![json!({"Id": "search", "Expression": search})];
+        MetricChart { title: (*name).to_owned(), queries, sample: Some((*sample).clone()), ..MetricChart::default() }
     };
-    let found = match read(visitor, names.iter().enumerate().map(query).collect(), 3.0).await {
-        Ok(found) => found,
-        Err(e) => return failed(visitor, namespace, SECTION, &e),
-    };
-    let mut found: Vec<(String, Line)> = found;
-    let mut charts = Vec::new();
-    for (n, name) in names.iter().enumerate() {
-        let (of_name, others) = found.into_iter().partition(|(id, _)| *id == format!("q{n}"));
-        found = others;
-        let lines = Vec::from_iter(of_name).into_iter().map(|(_, line)| line).collect();
-        charts.push(chart(name, lines, 3.0, 60.0, vec![]));
-    }
+    let shown: Vec<MetricChart> =
+        by_name.iter().filter(|(name, _)| !name.contains('"')).take(CHARTS_MAX).map(chart).collect();
     let content = html! {
-        @if charts.is_empty() { p.faint { "This namespace has no metrics." } }
-        div.widgets { @for one in &charts { div.card.half { (one) } } }
+        (charts::toolbar(visitor, DEFAULT_RANGE_S)) (charts::updates_cards())
+        @if by_name.is_empty() { p.faint { "This namespace has no metrics." } }
+        div.widgets { @for chart in &shown { div.card.half { (chart) } } }
+        @if shown.len() < by_name.len() { p.more.faint { (by_name.len() - shown.len()) " more metrics are left out." } }
     };
-    page(visitor, namespace, SECTION, &content).again()
+    page(visitor, namespace, SECTION, &content)
 }
 
 /// Returns the queries that an alarm evaluates.
@@ -159,19 +125,21 @@ fn watched(alarm: &Value) -> Vec<Value> {
     vec![json!({"Id": "m", "MetricStat": {"Metric": metric, "Period": alarm["Period"], "Stat": statistic}})]
 }
 
-async fn alarm_chart(visitor: &Visitor<'_>, alarm: &Value) -> Result<Markup, AwsError> {
-    if alarm["AlarmRule"].is_string() {
-        return Ok(html! { p { "Rule: " code { (text(alarm, "AlarmRule")) } } });
-    }
+fn alarm_chart(visitor: &Visitor<'_>, alarm: &Value) -> Markup {
     let queries = watched(alarm);
     let periods =
-        queries.iter().map(|query| query["MetricStat"]["Period"].as_f64().or(query["Period"].as_f64()).unwrap_or(60.0));
-    let period_s = periods.fold(1.0, f64::max);
-    let hours = if period_s < 60.0 { 0.5 } else { 3.0 };
-    let lines = read(visitor, queries, hours).await?.into_iter().map(|(_, line)| line).collect();
-    let threshold = alarm["Threshold"].as_f64();
-    let marks = threshold.map(|threshold| (threshold, format!("Threshold: {threshold}"))).into_iter().collect();
-    Ok(chart(text(alarm, "AlarmName"), lines, hours, period_s, marks))
+        queries.iter().filter_map(|query| query["MetricStat"]["Period"].as_i64().or(query["Period"].as_i64()));
+    let range_s = match periods.max().unwrap_or(60) {
+        ..60 => 900,
+        60 => DEFAULT_RANGE_S,
+        61..=600 => 10_800,
+        601..=3_600 => 86_400,
+        _ => 604_800,
+    };
+    let threshold = alarm["Threshold"].as_f64().map(|value| Threshold { label: "Threshold".to_owned(), value });
+    let title = text(alarm, "MetricName").to_owned();
+    let chart = MetricChart { title, queries, thresholds: threshold.into_iter().collect(), ..MetricChart::default() };
+    html! { (charts::toolbar(visitor, range_s)) (charts::updates_cards()) (chart) }
 }
 
 pub async fn alarm(visitor: &Visitor<'_>) -> Reply {
@@ -190,6 +158,7 @@ pub async fn alarm(visitor: &Visitor<'_>) -> Reply {
         let e = AwsError::new("ResourceNotFound", 404, format!("There is no alarm {name}."));
         return failed(visitor, name, SECTION, &e);
     };
+    let rule = alarm["AlarmRule"].as_str();
     let actions = ["AlarmActions", "OKActions", "InsufficientDataActions"];
     let history = history.map(|response| {
         html! {
@@ -217,23 +186,35 @@ pub async fn alarm(visitor: &Visitor<'_>) -> Reply {
                 }
             }
         }
-        (part("Recent data", alarm_chart(visitor, alarm).await))
+        @match rule {
+            Some(rule) => (part("Rule", Ok(html! { p { code { (rule) } } }))),
+            None => (part("Recent data", Ok(alarm_chart(visitor, alarm)))),
+        }
         (part("History", history))
     };
-    page(visitor, name, SECTION, &content).again()
+    let reply = page(visitor, name, SECTION, &content);
+    if rule.is_some() { reply.again() } else { reply }
 }
 
-async fn widget(visitor: &Visitor<'_>, widget: &Value, hours: f64) -> Result<Markup, AwsError> {
+fn widget_chart(properties: &Value) -> MetricChart {
+    let axis = &properties["yAxis"]["left"];
+    MetricChart {
+        title: text(properties, "title").to_owned(),
+        queries: queries(properties),
+        thresholds: marks(properties).into_iter().map(|(value, label)| Threshold { label, value }).collect(),
+        stacked: properties["stacked"] == true,
+        min: axis["min"].as_f64(),
+        max: axis["max"].as_f64(),
+        ..MetricChart::default()
+    }
+}
+
+async fn widget(visitor: &Visitor<'_>, widget: &Value) -> Result<Markup, AwsError> {
     let properties = &widget["properties"];
     let title = text(properties, "title");
     match text(widget, "type") {
         "text" => Ok(html! { p.prose { (text(properties, "markdown")) } }),
-        "metric" => {
-            let queries = queries(properties);
-            let period_s = period_s(&queries);
-            let lines = read(visitor, queries, hours).await?.into_iter().map(|(_, line)| line).collect();
-            Ok(chart(title, lines, hours, period_s, marks(properties)))
-        }
+        "metric" => Ok(widget_chart(properties).render()),
         "alarm" => {
             let names: Vec<&str> =
                 list(properties, "alarms").iter().filter_map(|arn| arn.as_str()?.split(":alarm:").nth(1)).collect();
@@ -260,7 +241,7 @@ pub async fn dashboard(visitor: &Visitor<'_>) -> Reply {
         Err(e) => return failed(visitor, name, SECTION, &e),
     };
     let body: Value = serde_json::from_str(text(&response, "DashboardBody")).unwrap_or_default();
-    let hours = body["start"].as_str().and_then(hours).unwrap_or(3.0);
+    let hours = body["start"].as_str().and_then(hours).unwrap_or(DASHBOARD_HOURS);
     let mut all: Vec<&Value> = list(&body, "widgets").iter().collect();
     all.sort_by_key(|widget| (widget["y"].as_i64(), widget["x"].as_i64()));
     let (mut drawn, mut bytes) = (Vec::new(), 0);
@@ -268,11 +249,12 @@ pub async fn dashboard(visitor: &Visitor<'_>) -> Reply {
         if bytes > DRAWN_BYTES_MAX {
             break;
         }
-        let batch = futures::future::join_all(batch.iter().map(|one| widget(visitor, one, hours))).await;
+        let batch = futures::future::join_all(batch.iter().map(|one| widget(visitor, one))).await;
         bytes += batch.iter().flatten().map(|markup| markup.0.len()).sum::<usize>();
         drawn.extend(batch);
     }
     let content = html! {
+        (charts::toolbar(visitor, (hours * 3_600.0).round() as i64)) (charts::updates_cards())
         div.widgets {
             @for (widget, drawn) in all.iter().zip(&drawn) {
                 // AWS's grid has 24 columns, which are mapped to three widths.
@@ -286,5 +268,5 @@ pub async fn dashboard(visitor: &Visitor<'_>) -> Reply {
             p.notice.failed { "This dashboard is too large for one page: " (all.len() - drawn.len()) " widgets are left out." }
         }
     };
-    page(visitor, name, SECTION, &content).again()
+    Reply::page(StatusCode::OK, layout::wide_page(visitor, name, SECTION, None, &content))
 }

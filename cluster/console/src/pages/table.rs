@@ -1,5 +1,6 @@
 //! One table, with its status, its indexes, its partitions, and the items of the table or of an index.
 
+use super::charts::{self, Subject};
 use super::table_items::{Keys, Search, items};
 use super::table_partitions::partitions;
 use super::*;
@@ -39,10 +40,20 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
                 }
             }
         }
+        (metrics(visitor, text(&table, "TableName")))
         (part("Partitions", Ok(partitions(&maps))))
     };
     let status = if notice.is_some() { StatusCode::BAD_REQUEST } else { StatusCode::OK };
     Reply::page(status, layout::page(visitor, name, "tables", notice.as_ref(), &content))
+}
+
+fn metrics(visitor: &Visitor<'_>, name: &str) -> Markup {
+    let table = Subject { namespace: "AWS/DynamoDB", dimension: "TableName", values: &[name] };
+    let all = [
+        table.chart("Consumed capacity", "Count", "Sum", &["ConsumedReadCapacityUnits", "ConsumedWriteCapacityUnits"]),
+        table.chart("Throttled items", "Count", "Sum", &["ReadThrottleEvents", "WriteThrottleEvents"]),
+    ];
+    charts::card(visitor, &all)
 }
 
 fn state(table: &Value, expiry: &Result<Value, AwsError>) -> Markup {

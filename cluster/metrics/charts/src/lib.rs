@@ -1,4 +1,4 @@
-//! Renders metric charts as SVG and PNG, and converts dashboard widgets to metric queries.
+//! Renders metric charts as PNG, and converts dashboard widgets to metric queries.
 //!
 //! This crate must not: read metrics.
 

@@ -1,0 +1,68 @@
+//! The list of sections: a sidebar on wide screens, and a menu on narrow ones.
+
+use super::PATH;
+use maud::{Markup, html};
+
+/// A path below [`PATH`], a name, and the AWS service that the section shows.
+type Section = (&'static str, &'static str, &'static str);
+
+const GROUPS: &[(&str, &[Section])] = &[
+    ("Region", &[("", "Map", "")]),
+    (
+        "Compute",
+        &[("instances", "Instances", "EC2"), ("fleet", "Fleet", "SSM"), ("applications", "Applications", "Beanstalk")],
+    ),
+    (
+        "Data",
+        &[
+            ("tables", "Tables", "DynamoDB"),
+            ("databases", "Databases", "RDS"),
+            ("caches", "Caches", "ElastiCache, DAX"),
+            ("buckets", "Buckets", "S3"),
+        ],
+    ),
+    (
+        "Operations",
+        &[
+            ("monitoring", "Monitoring", "CloudWatch"),
+            ("topics", "Topics", "SNS"),
+            ("stacks", "Stacks", "CloudFormation"),
+            ("compliance", "Compliance", "Config"),
+            ("events", "Events", "CloudTrail"),
+        ],
+    ),
+    (
+        "Security",
+        &[
+            ("identity", "Who am I", "STS"),
+            ("users", "Users", "IAM"),
+            ("roles", "Roles", "IAM"),
+            ("kms-keys", "Keys", "KMS"),
+            ("secrets", "Secrets", "Secrets Manager"),
+            ("parameters", "Parameters", "SSM"),
+        ],
+    ),
+];
+
+/// Opens the list on a narrow screen. As a popover it needs no script, and the browser handles Escape and the focus.
+pub fn menu_button() -> Markup {
+    html! { button.menu type="button" popovertarget="sections" { "Menu" } }
+}
+
+pub fn sections(current: &str) -> Markup {
+    html! {
+        nav #sections popover="auto" aria-label="Sections" {
+            @for (group, sections) in GROUPS {
+                div.group {
+                    p aria-hidden="true" { (group) }
+                    ul aria-label=(group) {
+                        @for (path, name, service) in *sections {
+                            @let marked = (*path == current).then_some("page");
+                            li { a href={(PATH) "/" (path)} data-service=(service) aria-current=[marked] { (name) } }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
