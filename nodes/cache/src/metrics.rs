@@ -60,7 +60,11 @@ const METRICS: [(&str, &str, &str, &str, MetricKind); 10] = [
     ),
 ];
 
-/// The values by member name, in the order of [`METRICS`].
+/// The names and help texts of the values that only Prometheus gets.
+const COMPUTED: [(&str, &str); 2] =
+    [("EngineCPUSeconds", "CPU time of the server"), ("MaxMemoryBytes", "Memory that keys and values may use")];
+
+/// The values by member name, in the order of [`METRICS`] and then [`COMPUTED`].
 pub type MetricValues = BTreeMap<String, Vec<f64>>;
 
 pub struct ServerMetrics(pub Arc<Host>);
@@ -74,7 +78,7 @@ impl fmt::Debug for ServerMetrics {
 impl Collector for ServerMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
         let metric_values = self.0.metric_values.lock();
-        for (n, (name, help, ..)) in METRICS.iter().enumerate() {
+        for (n, (name, help)) in METRICS.iter().map(|(name, help, ..)| (*name, *help)).chain(COMPUTED).enumerate() {
             let family = Family::<Vec<(String, String)>, Gauge<f64, AtomicU64>>::default();
             for (member, values) in &*metric_values {
                 let label = vec![("CacheClusterId".to_owned(), member.clone())];
@@ -123,7 +127,7 @@ async fn measure(host: &Host, record: &CacheRecord, n: u8) -> Result<(u32, Vec<f
 }
 
 /// Reports a member's values to CloudWatch.
-fn report(minute: &Minute, record: &CacheRecord, n: u8, process: u32, values: &[f64]) {
+fn report(minute: &Minute, record: &CacheRecord, n: u8, cpu_s: Option<f64>, values: &[f64]) {
     let Some((account, _)) = owner(&record.owner) else { return };
     let member = record.member_name(n);
     // CloudWatch has each value for the cache cluster, and for its node.
@@ -145,7 +149,7 @@ fn report(minute: &Minute, record: &CacheRecord, n: u8, process: u32, values: &[
         if let Some((_, used)) = used.filter(|_| record.memory_bytes > 0) {
             percent("DatabaseMemoryUsagePercentage", used / record.memory_bytes as f64);
         }
-        if let Some(busy_s) = cpu_seconds(process)
+        if let Some(busy_s) = cpu_s
             && let Some(busy_s) = minute.growth(&metric("EngineCPUUtilization"), busy_s)
         {
             percent("EngineCPUUtilization", busy_s / SAMPLE_INTERVAL.as_secs_f64());
@@ -163,8 +167,10 @@ pub async fn run(host: Arc<Host>, minute: Arc<Minute>) {
         for (id, n) in running {
             let Ok(Some((_, record))) = host.caches.get(&id) else { continue };
             // A server that doesn't respond has no values.
-            if let Ok((process, values)) = measure(&host, &record, n).await {
-                report(&minute, &record, n, process, &values);
+            if let Ok((process, mut values)) = measure(&host, &record, n).await {
+                let cpu_s = cpu_seconds(process);
+                report(&minute, &record, n, cpu_s, &values);
+                values.extend([cpu_s.unwrap_or(f64::NAN), record.memory_bytes as f64]);
                 all.insert(record.member_name(n), values);
             }
         }

@@ -7,6 +7,7 @@
 mod handler;
 #[cfg(test)]
 mod known_answers;
+mod metrics;
 mod node;
 mod protect;
 mod root;

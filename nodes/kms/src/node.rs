@@ -1,6 +1,7 @@
 //! Starts a kms-node, runs it, and shuts it down gracefully.
 
 use crate::handler::VaultHandler;
+use crate::metrics::Metrics;
 use crate::root;
 use crate::settings::Settings;
 use crate::store_keys::StoreKeysHandler;
@@ -60,7 +61,8 @@ async fn start(settings: &Settings, pages: &Pages) -> Result<tokio::sync::watch:
         let vault = vault.clone();
         move || json!({"root_key": vault.root().id(), "open_keys": vault.open_keys()})
     });
-    transport.register(Kind::Hsm, &[NodeKind::Control, NodeKind::Kms], Arc::new(VaultHandler(vault)));
+    let metrics = Metrics::register(pages, vault.clone());
+    transport.register(Kind::Hsm, &[NodeKind::Control, NodeKind::Kms], Arc::new(VaultHandler { vault, metrics }));
 
     joining.announce().await?;
     Ok(stop)

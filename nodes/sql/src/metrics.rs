@@ -90,8 +90,17 @@ const METRICS: [(&str, &str, Unit, &str); 10] = [
     ),
 ];
 
-/// The values by database, in the order of [`METRICS`].
-pub type MetricValues = BTreeMap<String, Vec<f64>>;
+/// The names and help texts of the metrics that the node computes.
+const COMPUTED: [(&str, &str); 5] = [
+    ("CPUUtilization", "Percentage of its cores that the server uses"),
+    ("ReadLatency", "Average seconds per page read"),
+    ("WriteLatency", "Average seconds per WAL write"),
+    ("FreeStorageSpace", "Free bytes on the server's disk"),
+    ("IsPrimary", "1 on the instance's primary, 0 on its standby"),
+];
+
+/// The values by database and metric.
+pub type MetricValues = BTreeMap<String, BTreeMap<&'static str, f64>>;
 
 pub struct ServerMetrics(pub Arc<Host>);
 
@@ -104,11 +113,13 @@ impl fmt::Debug for ServerMetrics {
 impl Collector for ServerMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
         let metric_values = self.0.metric_values.lock();
-        for (n, (name, help, ..)) in METRICS.iter().enumerate() {
+        for (name, help) in METRICS.iter().map(|(name, help, ..)| (*name, *help)).chain(COMPUTED) {
             let family = Family::<Vec<(String, String)>, Gauge<f64, AtomicU64>>::default();
             for (instance, values) in &*metric_values {
                 let label = vec![("DBInstanceIdentifier".to_owned(), instance.clone())];
-                family.get_or_create(&label).set(values.get(n).copied().unwrap_or_default());
+                if let Some(value) = values.get(name) {
+                    family.get_or_create(&label).set(*value);
+                }
             }
             family.encode(encoder.encode_descriptor(name, help, None, family.metric_type())?)?;
         }
@@ -139,8 +150,20 @@ fn usage(host: &Host, record: &DatabaseRecord, io: [f64; IO_TOTALS.len()]) -> Op
     Some(Usage { at: Instant::now(), pid, cpu_s: cpu_seconds(pid)?, io })
 }
 
+type HostValue = (&'static str, Unit, f64);
+
+/// Returns what a server's processes have used of the host between two samples, and what is left.
+fn host_values(host: &Host, record: &DatabaseRecord, usages: Option<(&Usage, &Usage)>) -> Vec<HostValue> {
+    let mut values = usages.map(|(before, now)| now.since(before, host.cpu.cores(&record.id))).unwrap_or_default();
+    if let Ok(disk) = rustix::fs::statvfs(host.folder(&record.id)) {
+        values.push(("FreeStorageSpace", Unit::BYTES, disk.f_bavail as f64 * disk.f_frsize as f64));
+    }
+    values.extend(free_memory().map(|free| ("FreeableMemory", Unit::BYTES, free)));
+    values
+}
+
 /// Reports a server to CloudWatch: its own values, and what its processes use of the host.
-fn report(host: &Host, minute: &Minute, record: &DatabaseRecord, values: &[f64], usages: Option<(&Usage, &Usage)>) {
+fn report(minute: &Minute, record: &DatabaseRecord, values: &[f64], host_values: &[HostValue]) {
     let Some((account, name)) = owner(&record.owner) else { return };
     let metric = |metric: &str| MetricName::new(&account, "AWS/RDS", metric, &[("DBInstanceIdentifier", name)]);
     for ((name, _, unit, _), value) in METRICS.iter().zip(values) {
@@ -151,15 +174,8 @@ fn report(host: &Host, minute: &Minute, record: &DatabaseRecord, values: &[f64],
             minute.add(metric(name), *unit, if is_rate { value / SAMPLE_INTERVAL.as_secs_f64() } else { value });
         }
     }
-    let folder = host.folder(&record.id);
-    for (name, unit, value) in usages.iter().flat_map(|(before, now)| now.since(before, host.cpu.cores(&record.id))) {
-        minute.add(metric(name), unit, value);
-    }
-    if let Ok(disk) = rustix::fs::statvfs(&folder) {
-        minute.add(metric("FreeStorageSpace"), Unit::BYTES, disk.f_bavail as f64 * disk.f_frsize as f64);
-    }
-    if let Some(free) = free_memory() {
-        minute.add(metric("FreeableMemory"), Unit::BYTES, free);
+    for (name, unit, value) in host_values {
+        minute.add(metric(name), *unit, *value);
     }
 }
 
@@ -179,13 +195,17 @@ pub async fn run(host: Arc<Host>, minute: Arc<Minute>) {
             }
             // A server that doesn't respond has no values.
             if let Ok((values, usage)) = measure(&host, &record, &mut lags).await {
+                let host_values = host_values(&host, &record, usages.get(&record.id).zip(usage.as_ref()));
+                let is_primary = record.group.primary == host.region.me;
                 // An idle standby would halve the instance's averages.
-                if record.group.primary == host.region.me {
-                    report(&host, &minute, &record, &values, usages.get(&record.id).zip(usage.as_ref()));
+                if is_primary {
+                    report(&minute, &record, &values, &host_values);
                 }
                 usages.extend(usage.map(|usage| (record.id.clone(), usage)));
                 let name = owner(&record.owner).map(|(_, name)| name.to_owned());
-                all.insert(name.unwrap_or_default(), values);
+                let named = METRICS.iter().map(|(name, ..)| *name).zip(values);
+                let named = named.chain(host_values.into_iter().map(|(name, _, value)| (name, value)));
+                all.insert(name.unwrap_or_default(), named.chain([("IsPrimary", f64::from(is_primary))]).collect());
             }
         }
         *host.metric_values.lock() = all;

@@ -164,6 +164,13 @@ impl Cgroup {
         fs::read_to_string(self.0.unified.join("cgroup.freeze")).is_ok_and(|value| value.trim() == "1")
     }
 
+    /// The memory in use, including the page cache. It is unknown on a host without the memory controller.
+    pub fn memory_bytes(&self) -> Option<u64> {
+        let mut files =
+            self.0.all().flat_map(|path| ["memory.current", "memory.usage_in_bytes"].map(|name| path.join(name)));
+        files.find_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok())
+    }
+
     /// The CPU time of the current boot.
     pub fn cpu_time(&self) -> Option<Duration> {
         let statistics = fs::read_to_string(self.0.unified.join("cpu.stat")).ok()?;

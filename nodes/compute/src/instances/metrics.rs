@@ -1,11 +1,16 @@
-//! Publishes each instance's use of CPU, network and volumes to CloudWatch.
+//! Publishes each instance's use of CPU, network and volumes to CloudWatch, and exports it to Prometheus.
 
 use super::blocking;
 use crate::host::{Host, RunningInstance};
 use crate::volumes;
 use breakwater_compute_contract::instances::{Instance, Tags};
 use breakwater_metrics::{MetricName, Unit};
+use parking_lot::Mutex;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::DescriptorEncoder;
+use prometheus_client::metrics::MetricType;
 use std::collections::BTreeMap;
+use std::fmt;
 use std::fs::File;
 use std::io::Read;
 use std::sync::Arc;
@@ -26,12 +31,59 @@ const COUNTERS: [(&str, Unit); 8] = [
     ("EBSWriteOps", Unit::COUNT),
 ];
 
+/// The names for Prometheus and the help texts of [`COUNTERS`].
+const EXPORTED_COUNTERS: [(&str, &str); 8] = [
+    ("instance_network_received_bytes", "Bytes that eth0 has received"),
+    ("instance_network_received_packets", "Packets that eth0 has received"),
+    ("instance_network_sent_bytes", "Bytes that eth0 has sent"),
+    ("instance_network_sent_packets", "Packets that eth0 has sent"),
+    ("instance_volume_read_bytes", "Bytes read from the attached volumes"),
+    ("instance_volume_reads", "Reads from the attached volumes"),
+    ("instance_volume_written_bytes", "Bytes written to the attached volumes"),
+    ("instance_volume_writes", "Writes to the attached volumes"),
+];
+
+#[derive(Clone, Debug)]
 struct Sample {
     pid: u32,
+    vcpus: Option<u32>,
+    memory_bytes: Option<u64>,
     taken: Instant,
     cpu_time: Duration,
     /// In the order of [`COUNTERS`].
     totals: [u64; 8],
+}
+
+/// The latest sample of each running instance, by id.
+#[derive(Clone, Debug, Default)]
+pub struct Exported(Arc<Mutex<BTreeMap<String, Sample>>>);
+
+impl Collector for Exported {
+    fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
+        let samples = self.0.lock();
+        let mut family = |name: &str, help: &str, kind: MetricType, value_of: &dyn Fn(&Sample) -> Option<f64>| {
+            let mut family = encoder.encode_descriptor(name, help, None, kind)?;
+            for (id, value) in samples.iter().filter_map(|(id, sample)| Some((id, value_of(sample)?))) {
+                let labels = [("instance_id", id.as_str())];
+                let mut metric = family.encode_family(&labels)?;
+                match kind {
+                    MetricType::Counter => metric.encode_counter::<[(&str, &str); 0], f64, f64>(&value, None)?,
+                    _ => metric.encode_gauge(&value)?,
+                }
+            }
+            fmt::Result::Ok(())
+        };
+        let (counter, gauge) = (MetricType::Counter, MetricType::Gauge);
+        family("instance_vcpus", "Virtual CPUs of the instance's type", gauge, &|sample| sample.vcpus.map(f64::from))?;
+        family("instance_memory_bytes", "Memory in use", gauge, &|sample| Some(sample.memory_bytes? as f64))?;
+        family("instance_cpu_seconds", "CPU time of this boot", counter, &|sample| {
+            Some(sample.cpu_time.as_secs_f64())
+        })?;
+        for (n, (name, help)) in EXPORTED_COUNTERS.into_iter().enumerate() {
+            family(name, help, counter, &|sample| Some(sample.totals[n] as f64))?;
+        }
+        Ok(())
+    }
 }
 
 /// Returns the bytes and packets that `eth0` has received, then those that it has sent.
@@ -50,10 +102,13 @@ fn network_totals(pid: u32) -> Option<[u64; 4]> {
 fn sample(host: &Host, instance: &RunningInstance) -> Option<Sample> {
     let [bytes_in, packets_in, bytes_out, packets_out] = network_totals(instance.pid).unwrap_or_default();
     let io = volumes::io_counters(host, &instance.id);
+    let cgroup = host.instances.cgroup(&instance.id);
     Some(Sample {
         pid: instance.pid,
+        vcpus: host.view.get::<Instance>(&instance.account, &instance.id).map(|record| record.vcpus),
+        memory_bytes: cgroup.memory_bytes(),
         taken: Instant::now(),
-        cpu_time: host.instances.cgroup(&instance.id).cpu_time()?,
+        cpu_time: cgroup.cpu_time()?,
         totals: [bytes_in, packets_in, bytes_out, packets_out, io.read_bytes, io.reads, io.written_bytes, io.writes],
     })
 }
@@ -98,8 +153,9 @@ pub async fn run(host: Arc<Host>) {
     let mut samples = BTreeMap::new();
     loop {
         let is_idle = running.borrow_and_update().is_empty();
-        let host = host.clone();
-        samples = blocking(move || Ok(update(&host, samples))).await.unwrap_or_default();
+        let sampled = host.clone();
+        samples = blocking(move || Ok(update(&sampled, samples))).await.unwrap_or_default();
+        host.instances.exported.0.lock().clone_from(&samples);
         tokio::select! {
             _ = running.changed() => {}
             () = tokio::time::sleep(SAMPLE_INTERVAL), if !is_idle => {}

@@ -77,6 +77,7 @@ pub struct State {
     /// The reconcilers that [`recover`] has created and [`run`] has yet to start.
     recovered: Mutex<Vec<Reconciler>>,
     is_shutting_down: AtomicBool,
+    exported: metrics::Exported,
 }
 
 impl State {
@@ -109,9 +110,10 @@ pub fn check(settings: &crate::settings::Settings, sandbox: &Sandbox) -> Result<
     cgroups::discover(&settings.common.run_dir, sandbox.is_privileged()).map(drop)
 }
 
-/// Finds the instances that outlived the previous node, fills `Host::running`, and registers the admin actions.
+/// Finds the instances that outlived the previous node, fills `Host::running`, and registers admin actions and metrics.
 pub async fn recover(host: &Arc<Host>, pages: &Pages) -> Result<()> {
     admin::register(host, pages);
+    pages.register(|registry| registry.register_collector(Box::new(host.instances.exported.clone())));
     let host = host.clone();
     blocking(move || {
         let (run_dir, is_privileged) = (&host.settings.common.run_dir, host.sandbox.is_privileged());
