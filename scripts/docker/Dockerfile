@@ -21,5 +21,6 @@ FROM debian:bookworm-slim
 COPY scripts/docker/install-engines /usr/local/sbin/
 RUN install-engines
 COPY --from=binaries /out/ /usr/local/bin/
+COPY cluster/console/assets/uplot/NOTICE cluster/console/assets/uplot/LICENSE /usr/share/doc/breakwater/uplot/
 ENTRYPOINT ["/usr/local/bin/host-agent"]
 CMD ["--config", "/var/lib/breakwater/agent.toml"]
