@@ -13,7 +13,9 @@ def _resource(kind: str, member: str, arn: str, **names: object) -> Resource:
 
 
 def create(account: Account) -> Fixtures:
-    elb, subnets = account.client("elbv2"), account.client("ec2").describe_subnets()["Subnets"]
+    elb = account.client("elbv2")
+    # EC2's fixtures add a second VPC to the account.
+    subnets = account.client("ec2").describe_subnets(Filters=[{"Name": "default-for-az", "Values": ["true"]}])["Subnets"]
     subnet_ids = [subnet["SubnetId"] for subnet in subnets[:2]]
     balancer = elb.create_load_balancer(Name=NAME, Subnets=subnet_ids, Tags=TAGS)["LoadBalancers"][0]
     balancer_arn, http = balancer["LoadBalancerArn"], {"Protocol": "HTTP", "Port": 80, "Tags": TAGS}
