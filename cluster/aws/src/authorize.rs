@@ -40,6 +40,11 @@ pub trait Authorizer: Send + Sync + 'static {
     fn admission(&self) -> Option<&dyn Admission> {
         None
     }
+
+    /// A fault that was injected for the resources that have been authorized. The operation runs if it ends without an error.
+    fn injected_fault(&self) -> Option<Pin<Box<dyn Future<Output = Result<(), AwsError>> + Send + '_>>> {
+        None
+    }
 }
 
 /// Rejects a call for what it would do, whichever principal makes it.

@@ -390,6 +390,9 @@ fn invoke<'a, O: Operation>(
         O::prepare(ctx, call, &mut request).await?;
         let decisions = authorize::<O>(ctx, call, &request, authorizer)?;
         O::decided(&mut request, decisions)?;
+        if let Some(fault) = authorizer.injected_fault() {
+            fault.await?;
+        }
         if let Some(body) = change
             && let Some(admission) = authorizer.admission()
         {

@@ -12,6 +12,7 @@ use crate::addresses::Addresses;
 use crate::answer::{self, Answer, Format};
 use crate::body::{Bodies, BodyError, HeldBody, Room, Sent};
 use crate::connection::{AnswerBody, Connection, Phase, RouteBody};
+use crate::faults::DrawnFaults;
 use crate::limits::Limits;
 use crate::metrics::Metrics;
 use crate::mount::{Described, Mounted};
@@ -28,6 +29,7 @@ use breakwater_aws::operation::{Access, Plane, Protocol};
 use breakwater_aws::query::{self, Form};
 use breakwater_aws::usage::{Usage, Used};
 use breakwater_build::boxed;
+use breakwater_faults_contract::api::ApiFaults;
 use breakwater_protocols::Side;
 use breakwater_signatures::{self as signatures, GLOBAL_REGION, SignedRequest, Verifier};
 use breakwater_types::{AccountId, Scope, SharedClock};
@@ -157,6 +159,7 @@ pub struct Front {
     routes: Vec<(String, Arc<dyn Route>)>,
     ready: Ready,
     usage: Arc<dyn Usage>,
+    faults: Arc<ApiFaults>,
     /// Only where nothing is checked.
     anybody: Option<Arc<Principal>>,
     draining: AtomicBool,
@@ -201,6 +204,8 @@ struct Input {
 struct Slot {
     front: Arc<Front>,
     room: Room,
+    /// False for calls of services and of the console, which injected faults spare.
+    is_from_client: bool,
 }
 
 impl Slot {
@@ -210,7 +215,7 @@ impl Slot {
             return None;
         }
         front.metrics.in_flight.inc();
-        Some(Slot { front: front.clone(), room })
+        Some(Slot { front: front.clone(), room, is_from_client: true })
     }
 }
 
@@ -598,13 +603,26 @@ impl Front {
         self: Arc<Self>,
         mount: Arc<dyn Mounted>,
         index: usize,
-        call: Call,
+        mut call: Call,
         body: Bytes,
         begun: Instant,
-        _slot: Slot,
+        slot: Slot,
     ) -> Result<Vec<u8>, AwsError> {
+        let (service, operation) = (mount.names().service, mount.operation(index).name);
+        let draw = || DrawnFaults::draw(&self.faults, &self.authorizer, &call, service, operation);
+        let faults = slot.is_from_client.then(draw).flatten();
+        if let Some(faults) = &faults {
+            call.deadline += faults.delay_max();
+        }
         let mut unanswered = Unanswered { recorder: &self.recorder, call: &call, armed: true };
-        let invoked = mount.invoke(index, &call, body, &*self.authorizer).instrument(call.span.clone());
+        let invoked = match &faults {
+            None => mount.invoke(index, &call, body, &*self.authorizer),
+            Some(faults) => Box::pin(async {
+                faults.apply_immediate().await?;
+                mount.invoke(index, &call, body, &**faults).await
+            }),
+        };
+        let invoked = invoked.instrument(call.span.clone());
         // Caught here and not only above, so that the operation's metrics count it.
         let caught = tokio::time::timeout_at(call.deadline, AssertUnwindSafe(invoked).catch_unwind()).await;
         let result = match caught {
@@ -643,7 +661,8 @@ impl Front {
     ) -> Result<Vec<u8>, AwsError> {
         let Target { mount, index, .. } =
             self.mounts.named(service, operation).ok_or_else(AwsError::unknown_operation)?;
-        let Some(slot) = Slot::take(&self, Room::default()) else { return Err(AwsError::throttling()) };
+        let Some(mut slot) = Slot::take(&self, Room::default()) else { return Err(AwsError::throttling()) };
+        slot.is_from_client = false;
         self.perform(mount, index, principal, input, origin, slot).await
     }
 

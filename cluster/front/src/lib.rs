@@ -15,6 +15,7 @@ mod answer;
 mod body;
 mod compression;
 mod connection;
+mod faults;
 pub mod front;
 pub mod limits;
 mod metrics;

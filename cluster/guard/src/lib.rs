@@ -9,6 +9,7 @@
 //!
 //! Start reading at [`Guard`], then [`records`].
 
+pub mod api_faults;
 mod guard;
 mod kept;
 mod managed;

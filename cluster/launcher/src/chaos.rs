@@ -1,5 +1,6 @@
 //! What to break, and how: the same words for processes and containers.
 
+use crate::faults::{CHAOS, hosts::record};
 use crate::hosts::METRICS_PORT;
 use crate::{Host, Region, Status, pages};
 use anyhow::{Context, Result, bail};
@@ -311,11 +312,13 @@ pub fn random(
                 continue;
             }
         };
+        record(region, action, &target, &hosts, CHAOS);
         let done = act(region, action, &hosts);
         line(tell(born, action, &target, &hosts, done.as_ref().err().map(ToString::to_string)));
         let lasts = slot.mul_f64(rng.random_range(0.3..0.6));
         std::thread::sleep(lasts);
         if let Some(undo) = action.undo() {
+            record(region, undo, &target, &hosts, CHAOS);
             let undone = act(region, undo, &hosts);
             line(tell(born, undo, &target, &hosts, undone.as_ref().err().map(ToString::to_string)));
             undone?;

@@ -1,6 +1,7 @@
 //! The command line of `breakwater`: each subcommand has a file of its own.
 
 mod account;
+mod api_faults;
 mod chaos;
 mod down;
 mod env;
@@ -66,7 +67,7 @@ enum Command {
     /// Shows the logs of hosts.
     Logs(logs::Logs),
     /// Injects or reverts a fault.
-    Chaos(chaos::Chaos),
+    Chaos(Box<chaos::Chaos>),
     /// Adds, drains, removes and lists DynamoDB's data nodes.
     #[command(subcommand)]
     Node(node::Node),
@@ -95,6 +96,9 @@ enum Command {
     Generate(generate::Generate),
     /// Creates the CA, join tokens and settings of a region of containers without starting it.
     Init(init::Init),
+    /// Carries out the faults that the console and FIS order. `up` starts it.
+    #[command(name = crate::faults::controller_process::SUBCOMMAND, hide = true)]
+    FaultController,
 }
 
 impl RegionArgs {
@@ -153,6 +157,7 @@ fn run(Cli { args, command }: Cli) -> Result<ExitCode> {
         Command::Vulnerabilities(command) => command.run(&args)?,
         Command::Generate(command) => command.run()?,
         Command::Init(command) => command.run(&args)?,
+        Command::FaultController => crate::faults::controller::run(&args.existing()?),
     }
     Ok(ExitCode::SUCCESS)
 }

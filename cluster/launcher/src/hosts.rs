@@ -146,6 +146,11 @@ impl Host {
     pub fn dir(&self, root: &Path) -> PathBuf {
         root.join("hosts").join(self.name.as_str())
     }
+
+    /// The admin socket of the host's node or agent.
+    pub(crate) fn socket(&self, root: &Path, program: NodeKind) -> PathBuf {
+        self.dir(root).join("run").join(format!("{}.sock", program.binary()))
+    }
 }
 
 pub const ZONES: [char; 3] = ['a', 'b', 'c'];

@@ -15,6 +15,7 @@ mod control_calls;
 mod data_folder;
 pub mod data_nodes;
 mod fault_records;
+mod faults;
 mod hints;
 mod host_commands;
 mod hosts;

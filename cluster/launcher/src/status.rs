@@ -73,6 +73,9 @@ pub struct Status {
     /// One sentence for everything that has too few copies or needs an operator. Meaningful only when all hosts were queried.
     #[serde(default)]
     pub problems: Vec<String>,
+    /// The injected faults. Only the command `status` lists them.
+    #[serde(default)]
+    pub faults: Vec<String>,
 }
 
 const ROWS_MAX: usize = 40;
@@ -155,6 +158,9 @@ impl Status {
         let instances: String = self.hosts.iter().filter_map(HostStatus::instances_row).collect();
         if !instances.is_empty() {
             let _ = write!(out, "\nINSTANCES\n{instances}");
+        }
+        if !self.faults.is_empty() {
+            let _ = writeln!(out, "\nFAULTS (`chaos clear` ends them)\n- {}", self.faults.join("\n- "));
         }
         if !self.problems.is_empty() {
             let _ = writeln!(out, "\nPROBLEMS");

@@ -22,6 +22,7 @@ const DYNAMO: &[Rule] = &[
     // Policies for authorization, and trails for auditing.
     ("iam/", Permission::Read),
     ("trail/", Permission::Read),
+    ("faults/api/", Permission::Read),
     (OUTBOX, Permission::Add),
 ];
 

@@ -6,7 +6,10 @@
 //!
 //! This crate must not: know TLS, HTTP or who a peer is.
 
+mod delay;
 pub mod proxy;
+
+pub use delay::set_delays;
 
 use parking_lot::Mutex;
 use std::collections::HashSet;
@@ -82,6 +85,9 @@ pub struct Stream<T = TcpStream> {
     tcp: T,
     peer: IpAddr,
     changed: Pin<Box<tokio_changes::Changes>>,
+    /// Only tokio's sockets can be delayed, because that takes its timers.
+    can_be_slow: bool,
+    delay_line: Option<Box<delay::DelayLine>>,
 }
 
 mod tokio_changes {
@@ -131,7 +137,7 @@ mod tokio_changes {
 impl Stream {
     fn new(tcp: TcpStream, peer: SocketAddr) -> io::Result<Self> {
         tcp.set_nodelay(true)?;
-        Ok(Stream::over(tcp, peer.ip()))
+        Ok(Stream { can_be_slow: true, ..Stream::over(tcp, peer.ip()) })
     }
 
     /// A connection that another process accepted.
@@ -143,6 +149,9 @@ impl Stream {
 
     /// For another process. This one isn't woken by it any more, and has to heed [`Cuts::cut_off`] itself.
     pub fn into_tcp(self) -> io::Result<std::net::TcpStream> {
+        if self.delay_line.is_some_and(|line| !line.is_empty()) {
+            return Err(io::Error::other("the connection has data that is still delayed"));
+        }
         self.tcp.into_std()
     }
 
@@ -160,7 +169,7 @@ impl Stream {
 impl<T> Stream<T> {
     /// Applies cuts to a connection that is read and written by other means than tokio's socket.
     pub fn over(tcp: T, peer: IpAddr) -> Self {
-        Stream { tcp, peer, changed: Box::pin(tokio_changes::Changes::new()) }
+        Stream { tcp, peer, changed: Box::pin(tokio_changes::Changes::new()), can_be_slow: false, delay_line: None }
     }
 
     fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
@@ -174,7 +183,13 @@ impl<T: AsyncRead + Unpin> AsyncRead for Stream<T> {
         if let Err(e) = self.check(cx) {
             return Poll::Ready(Err(e));
         }
-        Pin::new(&mut self.tcp).poll_read(cx, buf)
+        let this = &mut *self;
+        let delay = delay::of(this.peer).filter(|_| this.can_be_slow);
+        if delay.is_none() && this.delay_line.as_ref().is_none_or(|line| line.is_empty()) {
+            return Pin::new(&mut this.tcp).poll_read(cx, buf);
+        }
+        let line = this.delay_line.get_or_insert_with(|| Box::new(delay::DelayLine::new()));
+        line.poll_read(&mut this.tcp, delay, cx, buf)
     }
 }
 

@@ -14,6 +14,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Describes the disk of `dir` if it is full. The directory need not exist yet.
 pub fn full(dir: &Path) -> Option<String> {
+    if breakwater_types::faults::is_disk_full() {
+        return Some("the disk is full until `chaos clear`".to_owned());
+    }
     let stat = dir.ancestors().find_map(|dir| rustix::fs::statvfs(dir).ok())?;
     // Some network and FUSE file systems report no size at all.
     let free = (stat.f_blocks > 0).then(|| stat.f_bavail.saturating_mul(stat.f_frsize))?;

@@ -7,6 +7,7 @@
 mod callers;
 mod config;
 pub mod disk;
+mod injected;
 mod open_files;
 mod pages;
 mod process;
@@ -64,6 +65,7 @@ where
         let entered = runtime.enter();
         let telemetry = telemetry::start(program, common.name.as_str(), zone, &common.log)?;
         drop(entered);
+        injected::load(&common.run_dir);
         Ok((runtime, telemetry))
     };
     let (runtime, telemetry) = match telemetry_and_runtime() {

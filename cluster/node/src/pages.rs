@@ -3,6 +3,7 @@
 
 use crate::process::Process;
 use breakwater_build::boxed;
+use breakwater_faults_contract::hosts::RELOAD_PATH;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{Method, Request, Response, StatusCode};
@@ -129,6 +130,7 @@ impl Pages {
                 breakwater_net::cuts().heal();
                 Ok(Value::Null)
             }
+            RELOAD_PATH => crate::injected::reload().map(|()| Value::Null),
             "/faults/arm" => breakwater_types::faults::arm(&String::from_utf8_lossy(&body))
                 .map(|()| Value::Null)
                 .map_err(|e| e.to_string()),

@@ -5,6 +5,7 @@ use crate::task::Tasks;
 use crate::vpcs::Vpcs;
 use breakwater_aws::{Admission, Authorizer, Recorder, Service};
 use breakwater_blobs::Blobs;
+use breakwater_faults_contract::hosts::FaultController;
 use breakwater_front::{FrontBuilder, Route};
 use breakwater_meta::{MetaClient, Mirror};
 use breakwater_signatures::SecretKeys;
@@ -47,6 +48,9 @@ pub struct Platform {
     pub tasks: Tasks,
     pub gateway: Arc<dyn Gateway>,
     pub vpcs: Arc<Vpcs>,
+    pub fault_controller: Arc<dyn FaultController>,
+    /// A mirror of the injected API faults.
+    pub api_faults: Arc<Mirror>,
     pub mounts: Mutex<Mounts>,
 }
 

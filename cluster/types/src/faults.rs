@@ -15,6 +15,17 @@ use std::time::Duration;
 static ARMED: AtomicBool = AtomicBool::new(false);
 static PLAN: Mutex<Option<Plan>> = Mutex::new(None);
 
+static DISK_IS_FULL: AtomicBool = AtomicBool::new(false);
+
+/// Makes this process treat its disk as full, as `chaos fill-disk` does.
+pub fn set_disk_full(is_full: bool) {
+    DISK_IS_FULL.store(is_full, Ordering::Relaxed);
+}
+
+pub fn is_disk_full() -> bool {
+    DISK_IS_FULL.load(Ordering::Relaxed)
+}
+
 /// Every point there is, for those who choose some by seed.
 pub const POINTS: &[&str] = &[
     "feed.before_send",

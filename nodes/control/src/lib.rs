@@ -7,6 +7,7 @@ mod calls;
 mod dax;
 mod engines;
 mod environment_lookups;
+mod faults;
 mod gateway;
 mod health;
 mod instance_requests;

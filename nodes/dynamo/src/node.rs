@@ -9,8 +9,9 @@ use anyhow::{Context, Result};
 use breakwater_audit::{DataEvents, Spool, SpoolMetrics, trails};
 use breakwater_consensus::{FirstId, GroupMetrics, Groups, Member, Place, discard_damaged, is_rebuilding};
 use breakwater_dynamodb::node::{Front, FrontSettings, IndexMetrics, Replicas, work_without_me};
+use breakwater_faults_contract::api;
 use breakwater_front::{FrontBuilder, Server};
-use breakwater_guard::{Guard, GuardMetrics, Usages};
+use breakwater_guard::{Guard, GuardMetrics, Usages, api_faults};
 use breakwater_identity::{CertificateMetrics, Joining, PeerIdentity};
 use breakwater_kms_contract::{remove_legacy_key, store_keys};
 use breakwater_meta::formats::{self, FormatError};
@@ -215,6 +216,11 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
     follow_formats(&common.name, &meta, &member.store, &clock, formats.clone()).await?;
     register(record, context.nodes.clone(), meta.clone()).await?;
     let meta_of_trails = meta.clone();
+    let faults = api_faults::follow(Mirror::start(meta.clone(), api::PREFIX.into()));
+    pages.action(api::LIST_PATH, {
+        let (faults, clock) = (faults.clone(), clock.clone());
+        move |_| std::future::ready(Ok(json!(faults.active(clock.unix_ms()))))
+    });
     let replicas = Replicas::start(groups.clone(), &transport, meta, &context, clock.clone(), formats.clone());
     pages.register(|registry| registry.register_collector(Box::new(IndexMetrics::new(&replicas))));
     pages.register(|registry| registry.register_collector(Box::new(replicas.throughput_metrics())));
@@ -274,6 +280,7 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
             FrontBuilder::new((*scope).clone(), keys, guard, spool, clock, registry)
                 .ready(move || ready.is_ready())
                 .usage(usages)
+                .faults(faults)
                 .mount(&breakwater_dynamodb::SERVICE, front.context())
                 .mount(&breakwater_dynamodb::STREAMS, front.context())
                 .others(relay, BY_CONTROL_NODES)

@@ -25,7 +25,7 @@ fn allocate(path: &Path) -> io::Result<()> {
 
 fn free_bytes(folder: &Path) -> io::Result<u64> {
     let disk = statvfs(folder)?;
-    Ok(disk.f_bavail * disk.f_frsize)
+    Ok(if breakwater_types::faults::is_disk_full() { 0 } else { disk.f_bavail * disk.f_frsize })
 }
 
 /// Whether this many more bytes can be written without filling the disk.

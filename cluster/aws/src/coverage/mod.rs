@@ -124,6 +124,7 @@ pub fn table<C>(service: &Service<C>) -> String {
 /// A service without the type of its context, so that all services fit into one list.
 pub trait Covered: Sync {
     fn name(&self) -> &'static str;
+    fn operation_names(&self) -> Vec<&'static str>;
     fn table(&self) -> String;
     fn unaccounted_members(&self) -> Vec<String>;
 }
@@ -131,6 +132,10 @@ pub trait Covered: Sync {
 impl<C> Covered for Service<C> {
     fn name(&self) -> &'static str {
         self.name
+    }
+
+    fn operation_names(&self) -> Vec<&'static str> {
+        self.operations.iter().map(|operation| operation.name).collect()
     }
 
     fn table(&self) -> String {

@@ -14,6 +14,7 @@ use breakwater_aws::authorize::{Admission, Authorizer, WithAdmission};
 use breakwater_aws::call::Principal;
 use breakwater_aws::operation::Service;
 use breakwater_aws::usage::{Unnoted, Usage};
+use breakwater_faults_contract::api::ApiFaults;
 use breakwater_signatures::{Credentials, Verifier};
 use breakwater_types::{Scope, SharedClock};
 use bytes::Bytes;
@@ -53,6 +54,7 @@ impl FrontBuilder {
             routes: Vec::new(),
             ready: Arc::new(|| true),
             usage: Arc::new(Unnoted),
+            faults: Arc::default(),
             draining: AtomicBool::new(false),
             in_flight: AtomicUsize::new(0),
             unsigned: Addresses::new(UNSIGNED_AT_ONCE, UNSIGNED_PER_S),
@@ -63,6 +65,12 @@ impl FrontBuilder {
     /// Notes who uses what.
     pub fn usage(mut self, usage: Arc<dyn Usage>) -> Self {
         self.0.usage = usage;
+        self
+    }
+
+    /// Applies these injected faults to the calls of clients.
+    pub fn faults(mut self, faults: Arc<ApiFaults>) -> Self {
+        self.0.faults = faults;
         self
     }
 

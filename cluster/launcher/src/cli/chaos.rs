@@ -1,11 +1,16 @@
 //! `breakwater chaos`.
 
 use super::RegionArgs;
+use super::api_faults::ApiOptions;
 use super::output::say;
 use crate::chaos::{self, Action};
+use crate::faults::ledger::{Ledger, ResourceFault};
+use crate::faults::{self, CHAOS};
 use crate::tables::{self, Outcome, Target, ThrottleMode};
 use crate::{Host, Region, fault_records, instances};
 use anyhow::{Context, Result, bail, ensure};
+use breakwater_faults_contract::api::Effect;
+use breakwater_faults_contract::hosts::HostFaultKind;
 use breakwater_types::AccountId;
 use clap::Args;
 use clap::builder::PossibleValue;
@@ -17,6 +22,13 @@ const RANDOM: &str = "random";
 const SPLIT: &str = "split";
 const MOVE: &str = "move";
 const THROTTLE: &str = "throttle";
+const ERRORS: &str = "errors";
+const DELAY: &str = "delay";
+const CLEAR: &str = "clear";
+/// Actions on hosts that aren't an [`Action`] of the driver.
+const SLOW: &str = "slow";
+const FILL_DISK: &str = "fill-disk";
+const RANDOM_SECONDS: u64 = 60;
 
 #[derive(Args)]
 pub struct Chaos {
@@ -26,16 +38,17 @@ pub struct Chaos {
     /// A zone (az-b), a host (dynamo-node-b1), a kind of host (control-node), a leader (meta-leader,
     /// dynamodb-leader:TABLE, dynamodb-leader:TABLE/PARTITION), an EC2 instance (instance:ID) or all. stale and
     /// throttle take a table, split and move take TABLE or TABLE/PARTITION, and random takes no target.
+    /// errors and delay take services (dynamodb,s3) or all. clear takes the id of one such fault, or nothing.
     /// For start, resume and heal, a role selects the hosts that had it when the fault was injected.
     target: Option<String>,
-    /// For stale: the lag of reads in milliseconds; 0 removes the lag.
+    /// For stale, slow and delay: milliseconds. 0 undoes stale and slow.
     ms: Option<u64>,
     /// For random: the same seed repeats the same faults. Random if omitted.
     #[arg(long)]
     seed: Option<u64>,
-    /// For random: total duration in seconds.
-    #[arg(long, default_value_t = 60)]
-    seconds: u64,
+    /// For random: total duration in seconds [default: 60]. For errors and delay: end the fault after this long.
+    #[arg(long)]
+    seconds: Option<u64>,
     /// For random: number of faults.
     #[arg(long, default_value_t = 5)]
     faults: usize,
@@ -44,6 +57,8 @@ pub struct Chaos {
     table: Option<String>,
     #[command(flatten)]
     table_options: TableOptions,
+    #[command(flatten)]
+    api_options: ApiOptions,
 }
 
 #[derive(Args)]
@@ -52,6 +67,7 @@ struct TableOptions {
     #[arg(long, value_name = "NAME")]
     index: Option<String>,
     /// For split, move and throttle: the table's account, if several accounts have a table of that name.
+    /// For errors and delay: only calls by this account.
     #[arg(long)]
     account: Option<AccountId>,
     /// For split and move: return as soon as it has started.
@@ -67,7 +83,7 @@ struct ThrottleOptions {
     /// For throttle: allow no burst capacity.
     #[arg(long)]
     no_burst: bool,
-    /// For throttle: undo it.
+    /// For throttle and fill-disk: undo it.
     #[arg(long)]
     off: bool,
 }
@@ -77,10 +93,10 @@ impl TableOptions {
     fn check(&self, action: &str) -> Result<()> {
         let options: [(&str, bool, &[&str]); 5] = [
             ("--index", self.index.is_some(), &[SPLIT, MOVE]),
-            ("--account", self.account.is_some(), &[SPLIT, MOVE, THROTTLE]),
+            ("--account", self.account.is_some(), &[SPLIT, MOVE, THROTTLE, ERRORS, DELAY]),
             ("--no-wait", self.no_wait, &[SPLIT, MOVE]),
             ("--no-burst", self.throttling.no_burst, &[THROTTLE]),
-            ("--off", self.throttling.off, &[THROTTLE]),
+            ("--off", self.throttling.off, &[THROTTLE, FILL_DISK]),
         ];
         for (option, is_given, actions) in options {
             ensure!(!is_given || actions.contains(&action), "{action} doesn't take {option}");
@@ -140,6 +156,8 @@ impl TableOptions {
             _ => (ThrottleMode::Enforce, "is enforced"),
         };
         tables::throttle(region, target, mode)?;
+        let fault = ResourceFault::Throttle { table: target.table.clone(), account: target.account.clone() };
+        record(region, fault, mode != ThrottleMode::Off);
         say(&format!("the throughput of {} {result}", target.table));
         Ok(())
     }
@@ -152,6 +170,11 @@ fn actions() -> Vec<PossibleValue> {
         PossibleValue::new(SPLIT).help("Split one partition of a table, or each of them"),
         PossibleValue::new(MOVE).help("Move a replica of a partition to another node of its zone"),
         PossibleValue::new(THROTTLE).help("Refuse requests above the throughput of a table"),
+        PossibleValue::new(ERRORS).help("Make calls of a service fail"),
+        PossibleValue::new(DELAY).help("Make calls of a service wait"),
+        PossibleValue::new(SLOW).help("Delay the links between a zone or host and all other hosts"),
+        PossibleValue::new(FILL_DISK).help("Make the writes of a host fail as on a full disk"),
+        PossibleValue::new(CLEAR).help("End all faults"),
         PossibleValue::new(RANDOM).help("Inject random faults, reverting each before the next"),
     ];
     of_hosts.chain(others).collect()
@@ -161,20 +184,98 @@ impl Chaos {
     pub fn run(&self, args: &RegionArgs) -> Result<()> {
         let region = args.existing()?;
         let target = self.target.as_deref();
-        if let Some(ms) = self.ms.filter(|_| self.action != STALE) {
+        if let Some(ms) = self.ms.filter(|_| ![STALE, SLOW, DELAY].contains(&self.action.as_str())) {
             bail!("{} takes one target: unexpected argument {ms}", self.action);
         }
         let options = &self.table_options;
         options.check(&self.action)?;
+        self.check_api_options()?;
+        let inject = |effect| self.api_options.inject(&region, target, effect, options.account.clone(), self.seconds);
+        let ms = |example: &str| {
+            let example = region.hints.command(&format!("chaos {} {example}", self.action));
+            self.ms.with_context(|| format!("{} needs a target and milliseconds, as in {example}", self.action))
+        };
         match self.action.as_str() {
+            ERRORS => inject(self.api_options.error_effect()),
+            DELAY => inject(Effect::Delay { ms: ms("s3 500")? }),
+            SLOW => slow(&region, target.unwrap_or_default(), ms("az-b 100")?),
+            FILL_DISK => fill_disk(&region, target, !options.throttling.off),
+            CLEAR => clear(&region, target),
             SPLIT => options.split(&region, &options.target(&region, SPLIT, target)?),
             MOVE => options.move_replica(&region, &options.target(&region, MOVE, target)?),
             THROTTLE => options.throttle(&region, &options.target(&region, THROTTLE, target)?),
             STALE => stale(&region, target, self.ms),
-            RANDOM => random(&region, self.seed, Duration::from_secs(self.seconds), self.faults, self.table.as_deref()),
+            RANDOM => {
+                let duration = Duration::from_secs(self.seconds.unwrap_or(RANDOM_SECONDS));
+                random(&region, self.seed, duration, self.faults, self.table.as_deref())
+            }
             action => act(&region, action, target),
         }
     }
+
+    fn check_api_options(&self) -> Result<()> {
+        let action = self.action.as_str();
+        if let Some(option) = self.api_options.given_filter().filter(|_| ![ERRORS, DELAY].contains(&action)) {
+            bail!("{action} doesn't take {option}");
+        }
+        ensure!(!self.api_options.has_error() || action == ERRORS, "{action} doesn't take --error");
+        ensure!(
+            self.seconds.is_none() || ![SLOW, FILL_DISK, CLEAR].contains(&action),
+            "{action} doesn't take --seconds"
+        );
+        Ok(())
+    }
+}
+
+/// Records a fault of a table or an instance, or its end.
+fn record(region: &Region, fault: ResourceFault, is_set: bool) {
+    Ledger::record(region, |ledger| {
+        let text = fault.to_string();
+        let (action, target) = text.split_once(' ').unwrap_or_default();
+        let action = if is_set { action.to_owned() } else { format!("end {action}") };
+        ledger.add_event(&action, target.split(' ').next().unwrap_or_default(), &[], CHAOS, !is_set);
+        ledger.set_resource_fault(fault, is_set);
+    });
+}
+
+fn slow(region: &Region, target: &str, ms: u64) -> Result<()> {
+    ensure!(
+        ms == 0 || target != "all",
+        "slow delays the links between its target and the other hosts: name a zone or a host"
+    );
+    let hosts = faults::hosts::applicable(HostFaultKind::Slow { ms }, target, chaos::targets(region, target)?)?;
+    // A role may have moved to another host.
+    let slowed = Ledger::load(region).slow.into_iter().find(|slow| slow.target == target && ms == 0);
+    let is_slowed = |host: &&Host| slowed.iter().any(|slow| slow.hosts.contains(&host.name.to_string()));
+    let hosts = if slowed.is_some() { region.hosts.iter().filter(is_slowed).collect() } else { hosts };
+    faults::hosts::set_slow(region, target, &hosts, ms, CHAOS)?;
+    say(&match ms {
+        0 => format!("the links of {target} are no longer slow"),
+        ms => format!("the links of {target} are delayed by {ms} ms in each direction"),
+    });
+    Ok(())
+}
+
+fn fill_disk(region: &Region, target: Option<&str>, is_full: bool) -> Result<()> {
+    let example = || region.hints.command("chaos fill-disk dynamo-node-b1");
+    let target = target.with_context(|| format!("fill-disk needs a target, as in {}", example()))?;
+    ensure!(is_full || !chaos::is_role(target), "the role may have moved: name the host, or end all faults with clear");
+    let hosts = faults::hosts::applicable(HostFaultKind::FillDisk, target, chaos::targets(region, target)?)?;
+    faults::hosts::set_disk_full(region, target, &hosts, is_full, CHAOS)?;
+    for host in hosts {
+        say(&format!("the disk of {} {}", host.name, if is_full { "is full" } else { "has space again" }));
+    }
+    Ok(())
+}
+
+fn clear(region: &Region, id: Option<&str>) -> Result<()> {
+    if let Some(id) = id.filter(|id| *id != "all") {
+        faults::api::remove(region, Some(id))?.iter().for_each(|fault| say(&format!("ended {fault}")));
+        return Ok(());
+    }
+    faults::clear(region, &mut |line| say(line))?;
+    say("no faults are left");
+    Ok(())
 }
 
 fn random(region: &Region, seed: Option<u64>, duration: Duration, faults: usize, table: Option<&str>) -> Result<()> {
@@ -192,6 +293,7 @@ fn stale(region: &Region, table: Option<&str>, ms: Option<u64>) -> Result<()> {
         bail!("stale needs a table and a lag in milliseconds, as in {}", region.hints.command("chaos stale Music 500"));
     };
     let replicas = chaos::stale(region, table, ms)?;
+    record(region, ResourceFault::Stale { table: table.to_owned(), ms }, ms > 0);
     say(&match ms {
         0 => format!("eventually consistent reads of {table} no longer lag"),
         ms => format!("eventually consistent reads of {table} lag by {ms} ms on {replicas} replicas"),
@@ -205,6 +307,11 @@ fn act(region: &Region, word: &str, target: Option<&str>) -> Result<()> {
     let target = target.with_context(|| format!("{word} needs a target, as in {}", example()))?;
     if let Some(id) = target.strip_prefix(instances::TARGET_PREFIX) {
         let host = instances::act(region, action, id)?;
+        let fault = match action {
+            Action::Kill | Action::Start => ResourceFault::KilledInstance { id: id.to_owned() },
+            _ => ResourceFault::PausedInstance { id: id.to_owned() },
+        };
+        record(region, fault, action.undo().is_some());
         say(&format!("{word} {id} on {}", host.name));
         return Ok(());
     }
@@ -228,7 +335,11 @@ fn act(region: &Region, word: &str, target: Option<&str>) -> Result<()> {
     if let Some(undo) = action.undo().filter(|_| chaos::is_role(target)) {
         affected.iter().try_for_each(|host| fault_records::add(region, host, undo, target))?;
     }
+    faults::hosts::record(region, action, target, &affected, CHAOS);
     chaos::act(region, action, &affected)?;
+    if action == Action::Resume {
+        faults::hosts::reload(region, &affected)?;
+    }
     if action == Action::Heal {
         // An agent stays cut off when its node restarts, which the node's status doesn't show.
         chaos::act(region, action, &unaffected)?;

@@ -2,7 +2,7 @@
 
 use super::RegionArgs;
 use super::output::say;
-use crate::{Settings, sandbox, upgrade};
+use crate::{Settings, faults, sandbox, upgrade};
 use anyhow::Result;
 use clap::Args;
 
@@ -20,7 +20,12 @@ impl Down {
         if !region.root.exists() {
             region.must_exist()?;
         }
+        // First, so that the controller doesn't start a host meanwhile.
+        let faults_ended = faults::shut_down(&region);
         region.stop(&mut |line| say(&format!("  {line}")))?;
+        if let Err(error) = faults_ended {
+            say(&format!("  failed to end the injected faults: {error:#}"));
+        }
         upgrade::discard_progress(&region);
         if !self.wipe {
             say("The region is down.");

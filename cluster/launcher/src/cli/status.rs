@@ -4,7 +4,7 @@ use super::RegionArgs;
 use super::output::print;
 use crate::status::format_partitions;
 use crate::tables::{self, Target};
-use crate::{HostStatus, Region, Status};
+use crate::{HostStatus, Region, Status, faults};
 use anyhow::Result;
 use breakwater_types::AccountId;
 use clap::Args;
@@ -68,7 +68,8 @@ impl ShowStatus {
             return self.show_table(&region, name).map(|()| ExitCode::SUCCESS);
         }
         loop {
-            let status = if self.watch { Status::gather(&region) } else { settled(&region) };
+            let mut status = if self.watch { Status::gather(&region) } else { settled(&region) };
+            status.faults = faults::list(&region, &status);
             if self.json {
                 print(&serde_json::to_string(&status)?)?;
             } else if self.watch {

@@ -5,7 +5,7 @@ use super::input::hidden_line;
 use super::output::say;
 use crate::node_settings::{Change, NodeSettings};
 use crate::programs::is_installed;
-use crate::{AdminKey, Region, StartOptions, data_nodes, find_programs, host_commands, names};
+use crate::{AdminKey, Region, StartOptions, data_nodes, faults, find_programs, host_commands, names};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use std::time::{Duration, Instant};
@@ -104,7 +104,11 @@ impl Up {
         // An interrupted `node remove` may have taken a node off the lists.
         data_nodes::publish(&region)?;
         let before = region.restart_counts();
+        faults::hosts::record_start_of_all(&region);
         region.start(&mut report)?;
+        if let Err(error) = faults::controller_process::start(&region) {
+            report(&format!("the console's buttons and FIS can't act on hosts: {error:#}"));
+        }
         region.wait_started(READY_TIMEOUT, &before, &mut report)?;
         region.write_profile()?;
         say(&welcome(&region, began.elapsed()));

@@ -2,7 +2,7 @@
 
 use super::RegionArgs;
 use super::output::say;
-use crate::upgrade;
+use crate::{faults, upgrade};
 use anyhow::{Result, ensure};
 use breakwater_types::formats::NEWEST;
 use clap::{Args, value_parser};
@@ -29,6 +29,9 @@ impl Upgrade {
         let timeout = Duration::from_secs(self.timeout.into());
         let replaced =
             upgrade::run(&region, timeout, self.ignore_current_problems, &mut |line| say(&format!("  {line}")))?;
+        if let Err(error) = faults::controller_process::start(&region) {
+            say(&format!("  the console's buttons and FIS can't act on hosts: {error:#}"));
+        }
         say(&format!(
             "All {} hosts are up to date ({replaced} replaced). Format {NEWEST} is active.",
             region.hosts.len()

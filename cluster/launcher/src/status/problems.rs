@@ -164,6 +164,6 @@ impl Status {
         let reachable = hosts.iter().filter(|host| host.is_reached());
         problems.extend(reachable.flat_map(|host| &host.region_problems).cloned().collect::<BTreeSet<_>>());
         problems.extend(groups(&hosts).iter().filter_map(GroupHealth::problem));
-        Status { hosts, problems }
+        Status { hosts, problems, faults: Vec::new() }
     }
 }

@@ -13,6 +13,8 @@ pub use gateway::{FakeGateway, assert_response_members};
 
 use anyhow::Result;
 use breakwater_aws::{AwsError, Identity, Principal, RequestId, Unrecorded};
+use breakwater_faults_contract::api;
+use breakwater_faults_contract::hosts::NoController;
 use breakwater_front::{Front, FrontBuilder, Origin};
 use breakwater_meta::records::{NODES, from_stored};
 use breakwater_meta::{Mirror, Op, Txn};
@@ -75,6 +77,8 @@ impl TestNode {
             tasks: Tasks::start(store.meta.clone(), Leadership(Arc::new(move || *current.lock()))),
             gateway: gateway.clone(),
             vpcs: Arc::default(),
+            fault_controller: Arc::new(NoController),
+            api_faults: Mirror::start(store.meta.clone(), api::PREFIX.into()),
             mounts: Mutex::default(),
         };
         let platform = Arc::new(platform);

@@ -41,6 +41,11 @@ impl Ahead {
     }
 }
 
+/// Fails as the kernel would while `chaos fill-disk` lasts.
+fn check_space() -> io::Result<()> {
+    if breakwater_types::faults::is_disk_full() { Err(rustix::io::Errno::NOSPC.into()) } else { Ok(()) }
+}
+
 impl Disk for OsDisk {
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         if dir.is_dir() {
@@ -59,6 +64,7 @@ impl Disk for OsDisk {
             .collect()
     }
     fn create(&self, path: &Path, bytes: u64) -> io::Result<Arc<dyn DiskFile>> {
+        check_space()?;
         let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path)?;
         match rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, bytes) {
             Ok(()) => {}
@@ -80,6 +86,7 @@ impl Disk for OsDisk {
         std::fs::read(path)
     }
     fn replace(&self, temporary: &Path, path: &Path, bytes: &[u8]) -> io::Result<()> {
+        check_space()?;
         let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(temporary)?;
         file.write_all(bytes)?;
         file.sync_all()?;
@@ -110,6 +117,7 @@ impl DiskFile for OsFile {
         Ok(self.file.metadata()?.len())
     }
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        check_space()?;
         self.file.write_all_at(bytes, offset)?;
         self.ahead.as_ref().map_or(Ok(()), |ahead| ahead.go(&self.file, offset + bytes.len() as u64))
     }

@@ -5,6 +5,7 @@ use super::identities::Identities;
 use super::network::Network;
 use super::stores::Stores;
 use crate::blobs;
+use crate::faults::controller::ControllerLink;
 use crate::gateway::FrontGateway;
 use crate::settings::Settings;
 use anyhow::{Context, Result};
@@ -25,6 +26,7 @@ pub struct Base {
     pub tables: Arc<dynamodb::node::Context>,
     pub spool: Arc<Spool>,
     pub gateway: Arc<FrontGateway>,
+    pub controller: Arc<ControllerLink>,
 }
 
 impl Base {
@@ -56,6 +58,7 @@ impl Base {
             clock: clock.clone(),
             sessions: Default::default(),
         });
+        let controller = Arc::new(ControllerLink::default());
         let platform = Arc::new(Platform {
             region: settings.common.region.clone(),
             clock: clock.clone(),
@@ -70,9 +73,11 @@ impl Base {
             tasks,
             gateway: gateway.clone(),
             vpcs: Default::default(),
+            fault_controller: controller.clone(),
+            api_faults: Mirror::start(meta.clone(), breakwater_faults_contract::api::PREFIX.into()),
             mounts: Default::default(),
         });
-        Ok(Base { platform, tables, spool, gateway })
+        Ok(Base { platform, tables, spool, gateway, controller })
     }
 }
 

@@ -8,7 +8,7 @@ use super::stores::Stores;
 use crate::calls::CallCounter;
 use crate::relayed::RelayedHandler;
 use crate::settings::Settings;
-use crate::{account_deletion, instances};
+use crate::{account_deletion, faults, instances};
 use anyhow::{Context, Result};
 use breakwater_audit::{AuditMetrics, SpoolMetrics};
 use breakwater_blobs::BlobMetrics;
@@ -80,12 +80,15 @@ pub async fn open_front(
         Console::new(identities.iam.clone(), base.spool.clone(), common.region.clone(), console_keys, partitions);
     let listener = Listener::bind(common.at(settings.front_port)).await.context("front port")?;
     let (scope, ready) = (Scope::new(common.account.clone(), common.region.clone()), pages.clone());
+    base.controller.serve(pages);
+    let api_faults = faults::api::serve(platform, pages);
     let mut built = None;
     pages.register(|registry| {
         let (keys, authorizer) = (platform.secret_keys.clone(), platform.authorizer.clone());
         let minute = base.tables.minute.get_or_init(Arc::default).clone();
         let builder = FrontBuilder::new(scope, keys, authorizer, base.spool.clone(), platform.clock.clone(), registry)
             .ready(move || ready.is_ready())
+            .faults(api_faults)
             .usage(Arc::new(CallCounter::start(platform, settings.control_nodes(), minute, identities.usages.clone())))
             .route(console::PATH, console.route());
         built = Some(std::mem::take(&mut *platform.mounts.lock()).add_to(builder).build());

@@ -1,0 +1,192 @@
+//! The record of injected faults, `faults/ledger.json` in the region's folder.
+
+use super::now_unix_ms;
+use crate::Region;
+use crate::region::{create_folder, write_private};
+use anyhow::{Context, Result};
+use breakwater_faults_contract::hosts::{FaultEvent, FaultState, HostFault, HostFaultKind, HostState, Report};
+use breakwater_types::AccountId;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::fs::{self, File};
+use std::path::PathBuf;
+
+const EVENTS_MAX: usize = 200;
+/// Ended orders are retained so that a repeated order has no effect.
+const ENDED_ORDERS_MAX: usize = 200;
+/// A node's admin socket takes 64 KiB.
+const REPORT_BYTES_MAX: usize = 56 << 10;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Ledger {
+    /// The faults of each host, except slow links.
+    pub hosts: BTreeMap<String, Vec<HostFaultKind>>,
+    pub slow: Vec<SlowLinks>,
+    pub resources: Vec<ResourceFault>,
+    /// The faults that control nodes have ordered, oldest first.
+    pub orders: Vec<HostFault>,
+    /// Accepted orders to restore hosts, which the controller has yet to carry out.
+    pub restores: Vec<Restore>,
+    pub events: Vec<FaultEvent>,
+}
+
+/// The links between these hosts and all others are slow.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct SlowLinks {
+    pub target: String,
+    pub hosts: Vec<String>,
+    pub ms: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Restore {
+    pub target: String,
+    pub hosts: Vec<String>,
+    pub source: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum ResourceFault {
+    Stale { table: String, ms: u64 },
+    Throttle { table: String, account: Option<AccountId> },
+    KilledInstance { id: String },
+    PausedInstance { id: String },
+}
+
+impl ResourceFault {
+    fn has_same_target(&self, other: &ResourceFault) -> bool {
+        match (self, other) {
+            (ResourceFault::Stale { table, .. }, ResourceFault::Stale { table: other, .. }) => table == other,
+            _ => self == other,
+        }
+    }
+}
+
+impl fmt::Display for ResourceFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ResourceFault::Stale { table, ms } => write!(f, "stale {table} by {ms} ms"),
+            ResourceFault::Throttle { table, .. } => write!(f, "throttle {table}"),
+            ResourceFault::KilledInstance { id } => write!(f, "kill instance:{id}"),
+            ResourceFault::PausedInstance { id } => write!(f, "pause instance:{id}"),
+        }
+    }
+}
+
+pub fn has_ended(fault: &HostFault) -> bool {
+    matches!(fault.state, FaultState::Ended | FaultState::Failed(_))
+}
+
+pub fn folder(region: &Region) -> PathBuf {
+    region.root.join("faults")
+}
+
+pub fn path(region: &Region) -> PathBuf {
+    folder(region).join("ledger.json")
+}
+
+impl Ledger {
+    pub fn exists(region: &Region) -> bool {
+        path(region).exists()
+    }
+
+    /// Empty if the file is missing or unreadable, so that a damaged one can't block `chaos clear`.
+    pub fn load(region: &Region) -> Ledger {
+        fs::read(path(region)).ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
+    }
+
+    /// Changes the file while no other process or thread does.
+    pub fn update<T>(region: &Region, change: impl FnOnce(&mut Ledger) -> T) -> Result<T> {
+        create_folder(&folder(region))?;
+        let lock_path = folder(region).join("lock");
+        let lock = File::create(&lock_path).and_then(|file| file.lock().map(|()| file));
+        let _lock = lock.with_context(|| format!("failed to lock {}", lock_path.display()))?;
+        let before = Ledger::load(region);
+        let mut ledger = before.clone();
+        let result = change(&mut ledger);
+        ledger.trim();
+        if ledger != before {
+            write_private(&path(region), &serde_json::to_vec(&ledger)?)?;
+        }
+        Ok(result)
+    }
+
+    /// For faults that work without the ledger. The folder of a region in containers belongs to root, and the disk may be full.
+    pub fn record(region: &Region, change: impl FnOnce(&mut Ledger)) {
+        let _ = Ledger::update(region, change);
+    }
+
+    fn trim(&mut self) {
+        self.hosts.retain(|_, faults| !faults.is_empty());
+        self.events.drain(..self.events.len().saturating_sub(EVENTS_MAX));
+        let mut excess = self.orders.iter().filter(|fault| has_ended(fault)).count().saturating_sub(ENDED_ORDERS_MAX);
+        self.orders.retain(|fault| {
+            let is_removed = excess > 0 && has_ended(fault);
+            excess -= usize::from(is_removed);
+            !is_removed
+        });
+    }
+
+    pub fn hosts_with(&self, kind: HostFaultKind) -> Vec<String> {
+        self.hosts.iter().filter(|(_, faults)| faults.contains(&kind)).map(|(name, _)| name.clone()).collect()
+    }
+
+    pub fn set_host_fault(&mut self, names: &[String], kind: HostFaultKind, is_set: bool) {
+        for name in names {
+            let faults = self.hosts.entry(name.clone()).or_default();
+            faults.retain(|fault| *fault != kind);
+            faults.extend(is_set.then_some(kind));
+        }
+    }
+
+    pub fn set_resource_fault(&mut self, fault: ResourceFault, is_set: bool) {
+        self.resources.retain(|other| !other.has_same_target(&fault));
+        self.resources.extend(is_set.then_some(fault));
+    }
+
+    /// Marks orders as ended, because their faults were undone in another way.
+    pub fn end_orders(&mut self, is_undone: impl Fn(&HostFault) -> bool) {
+        for fault in self.orders.iter_mut().filter(|fault| !has_ended(fault) && is_undone(fault)) {
+            fault.state = FaultState::Ended;
+        }
+    }
+
+    pub fn add_event(&mut self, action: &str, target: &str, hosts: &[String], source: &str, is_undo: bool) {
+        let (action, target, source) = (action.to_owned(), target.to_owned(), source.to_owned());
+        self.events.push(FaultEvent {
+            at_unix_ms: now_unix_ms(),
+            action,
+            target,
+            hosts: hosts.to_vec(),
+            source,
+            is_undo,
+        });
+    }
+
+    pub fn report(&self, region: &Region) -> Report {
+        let hosts = region.hosts.iter().map(|host| {
+            let name = host.name.to_string();
+            let slow = self.slow.iter().filter(|slow| slow.hosts.contains(&name));
+            let mut faults = self.hosts.get(&name).cloned().unwrap_or_default();
+            faults.extend(slow.map(|slow| HostFaultKind::Slow { ms: slow.ms }));
+            HostState {
+                name,
+                kind: host.kind.binary().to_owned(),
+                zone: host.zone.as_ref().map(ToString::to_string),
+                faults,
+            }
+        });
+        let mut report = Report { hosts: hosts.collect(), faults: self.orders.clone(), events: self.events.clone() };
+        while serde_json::to_vec(&report).is_ok_and(|text| text.len() > REPORT_BYTES_MAX) {
+            let ended = report.faults.iter().filter(|fault| has_ended(fault)).count();
+            match report.faults.iter().position(has_ended) {
+                Some(oldest) if 2 * ended > report.events.len() => drop(report.faults.remove(oldest)),
+                _ if report.events.is_empty() => break,
+                _ => drop(report.events.drain(..report.events.len().div_ceil(8))),
+            }
+        }
+        report
+    }
+}
