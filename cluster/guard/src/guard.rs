@@ -387,6 +387,36 @@ impl Guard {
         Err(not_yet(action))
     }
 
+    /// Only S3 serves unsigned requests, and only the resource's policy can allow one.
+    fn authorize_anonymous(
+        &self,
+        call: &Call,
+        action: &'static str,
+        resource: &Arn,
+        about: &About<'_>,
+    ) -> Result<(), AwsError> {
+        if !action.starts_with("s3:") {
+            self.denied.inc();
+            return Err(not_yet(action));
+        }
+        let account = owner_of(resource, about, "");
+        let mut keys = self.request_keys(call, action, &Asked::default());
+        keys.set("aws:ResourceAccount", account);
+        keys.set("aws:PrincipalType", "Anonymous");
+        keys.set("aws:PrincipalAccount", "anonymous");
+        keys.set("aws:userid", "anonymous");
+        (about.conditions)(&mut keys);
+        let policy = about.policy.as_ref().map(|p| Named { name: "resource policy", policy: &p.policy });
+        let caller = &Caller { arn: String::new(), account: String::new(), kind: CallerKind::Anonymous };
+        let question = Question { caller, action, resource: resource.as_str(), account, context: &keys };
+        if decide(&question, &Sources { resource: policy, ..Sources::default() }).is_allowed() {
+            self.allowed.inc();
+            return Ok(());
+        }
+        self.denied.inc();
+        Err(AwsError::new("AccessDenied", 403, "Access Denied"))
+    }
+
     /// The condition keys of the request alone.
     fn request_keys(&self, call: &Call, action: &str, asked: &Asked) -> ConditionKeys {
         let mut keys = ConditionKeys::of(asked);
@@ -550,8 +580,7 @@ impl Authorizer for Guard {
             return self.authorize_federated(call, caller, action, resource, about);
         }
         if principal.identity == Identity::Anonymous {
-            self.denied.inc();
-            return Err(not_yet(action));
+            return self.authorize_anonymous(call, action, resource, about);
         }
         if matches!(principal.identity, Identity::Federated(_))
             && (action.starts_with("iam:") || action.starts_with("sts:"))

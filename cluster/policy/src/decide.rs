@@ -183,6 +183,7 @@ pub fn decide<'a>(question: &Question<'_>, sources: &Sources<'a>) -> Decision<'a
     let (needs_grant, grant_is_enough) = match &question.caller.kind {
         // They have no identity here whose policies could allow anything.
         CallerKind::Service { .. } | CallerKind::WebIdentity { .. } | CallerKind::Saml { .. } => (true, true),
+        CallerKind::Anonymous => (true, true),
         _ => (!at_home || sources.resource_must_allow, at_home),
     };
     if needs_grant && grant.is_none() {

@@ -32,6 +32,8 @@ pub enum CallerKind {
     Service {
         name: String,
     },
+    /// The sender of an unsigned request. Only the principal `*` matches it.
+    Anonymous,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,6 +7,7 @@ use crate::credentials::{Credentials, Found, Lookup};
 use crate::legacy::hmac_sha1;
 use crate::s3::{self, S3};
 use crate::sessions::Opened;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use breakwater_aws::call::Principal;
 use breakwater_aws::error::AwsError;
 use breakwater_types::SharedClock;
@@ -142,6 +143,57 @@ impl Verifier {
         }
         self.check_session(&found.principal)?;
         Ok(found.principal)
+    }
+
+    /// Returns who signed the policy of an S3 upload form. `credential` is the key id with its scope. The policy has
+    /// its own expiration, which the caller checks.
+    pub fn verify_policy(
+        &self,
+        (credential, token): (&str, Option<&str>),
+        policy: &str,
+        signature: &str,
+    ) -> Result<Arc<Principal>, AwsError> {
+        let malformed = |problem: &str| AwsError::client("InvalidArgument", format!("X-Amz-Credential {problem}"));
+        let parts: Vec<&str> = credential.splitn(6, '/').collect();
+        let (id, day, region) = match parts[..] {
+            [id, day, region, S3, "aws4_request"] if day.len() == 8 => (id, day, region),
+            _ => return Err(malformed("must have the form KEY/YYYYMMDD/REGION/s3/aws4_request.")),
+        };
+        if region != self.region {
+            return Err(malformed(&format!("has the wrong region; expecting '{}'.", self.region)));
+        }
+        let found = match token {
+            Some(token) => self.session(token, id, day, region, S3)?,
+            None => self.credentials.signing_key(id, day, region, S3).map_err(|_| AwsError::invalid_token())?,
+        };
+        self.check_policy_signature(&hex::encode(found.key.sign(policy.as_bytes())), signature, found.principal)
+    }
+
+    /// Like [`Verifier::verify_policy`], for signature version 2.
+    pub fn verify_legacy_policy(
+        &self,
+        (access_key_id, token): (&str, Option<&str>),
+        policy: &str,
+        signature: &str,
+    ) -> Result<Arc<Principal>, AwsError> {
+        let (expected, principal) =
+            self.legacy(access_key_id, token, policy.as_bytes()).map_err(|_| AwsError::invalid_token())?;
+        self.check_policy_signature(&BASE64_STANDARD.encode(expected), signature, principal)
+    }
+
+    fn check_policy_signature(
+        &self,
+        expected: &str,
+        signature: &str,
+        principal: Arc<Principal>,
+    ) -> Result<Arc<Principal>, AwsError> {
+        if !bool::from(expected.as_bytes().ct_eq(signature.as_bytes())) {
+            let message = "The request signature we calculated does not match the signature you provided. Check your \
+                           key and signing method.";
+            return Err(AwsError::new("SignatureDoesNotMatch", 403, message));
+        }
+        self.check_session(&principal)?;
+        Ok(principal)
     }
 
     pub(crate) fn now_s(&self) -> i64 {

@@ -241,6 +241,10 @@ impl Call {
     fn user_identity(&self, pending: &Pending) -> String {
         let principal = &self.principal;
         if principal.identity == Identity::Anonymous {
+            // S3's unsigned requests. The deliveries of services are recorded without a host.
+            if pending.service == "s3" && pending.host.is_some() {
+                return json!({"type": "AWSAccount", "principalId": "", "accountId": "anonymous"}).to_string();
+            }
             let identity = pending.federated.get().map_or_else(|| json!({"type": "Unknown"}), federated_identity);
             return identity.to_string();
         }
