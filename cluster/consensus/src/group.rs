@@ -451,6 +451,19 @@ impl Group {
         }
     }
 
+    /// How many committed entries each follower lacks. Only a leader knows, so the list is empty elsewhere.
+    pub fn follower_lags(&self) -> Vec<(NodeName, u64)> {
+        let receiver = self.raft.metrics();
+        let metrics = receiver.borrow_watched();
+        let applied = metrics.last_applied.as_ref().map_or(0, |id| id.index);
+        let followers = metrics.replication.iter().flatten().filter(|(id, _)| **id != metrics.id);
+        let lags = followers.filter_map(|(id, matched)| {
+            let node = metrics.membership_config.membership().get_node(id)?.name.clone();
+            Some((node, applied.saturating_sub(matched.as_ref()?.index)))
+        });
+        lags.collect()
+    }
+
     /// The voters by name, in no particular order.
     pub fn members(&self) -> Vec<NodeName> {
         self.voters().into_values().collect()

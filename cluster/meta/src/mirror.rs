@@ -88,6 +88,11 @@ impl Mirror {
         entries.range(prefix.to_vec()..crate::prefix_end(prefix)).map(|(_, e)| e.clone()).collect()
     }
 
+    /// The first key that isn't less than `start`.
+    pub fn next_key(&self, start: &[u8]) -> Option<Vec<u8>> {
+        self.entries.read().range(start.to_vec()..).next().map(|(key, _)| key.clone())
+    }
+
     pub fn count_prefix(&self, prefix: &[u8]) -> usize {
         self.entries.read().range(prefix.to_vec()..crate::prefix_end(prefix)).count()
     }

@@ -123,6 +123,18 @@ impl ResourceKind {
         (self.format_arn)(self, scope, &(self.canonical_name)(name))
     }
 
+    /// The condition keys that a stored resource gives to a request: its tags and attributes.
+    pub fn condition_keys(&self, stored: &[u8]) -> Result<Vec<(String, String)>, AwsError> {
+        let Some(access) = self.tag_access else { return Ok(Vec::new()) };
+        let TagsAndPolicy { tags, attributes, .. } = (access.read)(stored)?;
+        let mut keys: Vec<_> = attributes.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
+        for pattern in ["aws:ResourceTag/${TagKey}"].into_iter().chain(self.tag_key.or(self.api.tagging.condition_key))
+        {
+            keys.extend(tags.iter().map(|(name, value)| (pattern.replace("${TagKey}", name), value.clone())));
+        }
+        Ok(keys)
+    }
+
     /// Whether an ARN names a resource of this kind, in any account and Region.
     pub fn matches(&self, arn: &str) -> bool {
         let Some(["arn", _, service, _, _, resource]) = arn_parts(arn) else { return false };

@@ -67,10 +67,12 @@ pub enum Kind {
     Commands = 24,
     /// Interactive sessions in instances.
     Sessions = 25,
+    /// A node's counts of requests and the lag of its Raft groups, for the console's map. From format 8 on.
+    Sample = 26,
 }
 
 impl Kind {
-    pub const ALL: [Kind; 20] = [
+    pub const ALL: [Kind; 21] = [
         Kind::Raft,
         Kind::Meta,
         Kind::Item,
@@ -91,6 +93,7 @@ impl Kind {
         Kind::Packets,
         Kind::Commands,
         Kind::Sessions,
+        Kind::Sample,
     ];
 
     pub fn from_wire(n: u32) -> Option<Kind> {

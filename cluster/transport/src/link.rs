@@ -104,6 +104,10 @@ impl Link {
         self.heard.subscribe()
     }
 
+    pub(crate) fn is_connected(&self) -> bool {
+        matches!(&*self.state.lock(), State::Up(connection) if !connection.is_closed())
+    }
+
     pub(crate) async fn call(
         self: &Arc<Self>,
         kind: Kind,

@@ -126,6 +126,11 @@ impl Transport {
         self.link(peer).heard()
     }
 
+    /// Whether a connection to the peer is open. The end of the peer's process closes it at once.
+    pub fn is_connected(&self, peer: &NodeName) -> bool {
+        self.link(peer).is_connected()
+    }
+
     /// Asks a peer, or this process itself.
     #[boxed]
     pub async fn call(

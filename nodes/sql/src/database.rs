@@ -10,6 +10,7 @@
 mod copying;
 mod encryption;
 mod external;
+mod lags;
 mod primary;
 mod privileges;
 mod replica;
@@ -17,6 +18,8 @@ mod replica_standby;
 mod resizing;
 mod roles;
 mod starting;
+
+pub use lags::Lags;
 
 use crate::archiver::ArchiverTasks;
 use crate::backoff::Backoff;
@@ -228,6 +231,7 @@ impl Database {
             let revision = self.host.region.databases.revision(&self.id);
             let error = match self.reconcile().await {
                 Ok(true) => {
+                    self.measure_lags().await;
                     tokio::time::sleep(POLL_INTERVAL).await;
                     continue;
                 }

@@ -21,6 +21,7 @@ impl EnginesHandler {
                 host.check(&version, &settings).await?;
                 NodeResponse::Done
             }
+            NodeRequest::Lags { ids } => NodeResponse::Lags(host.lags.request(ids)),
             NodeRequest::CheckEncryption => {
                 mount::check_support(&host.data).await?;
                 NodeResponse::Done

@@ -58,6 +58,7 @@ pub struct Host {
     /// Wakes the archivers when a caller is waiting for them.
     pub archive_requested: Notify,
     pub cpu: CpuLimits,
+    pub lags: crate::database::Lags,
 }
 
 impl Host {
@@ -214,6 +215,7 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
         reports: Mutex::default(),
         archived: Mutex::default(),
         metric_values: Mutex::default(),
+        lags: Default::default(),
         check_lock: tokio::sync::Mutex::default(),
         archive_requested: Notify::new(),
         cpu: CpuLimits::new(common.name.to_string(), common.run_dir.clone()),

@@ -187,6 +187,21 @@ pub enum NodeRequest {
     },
     /// Checks whether the host can mount encrypted storage. From format 8 on.
     CheckEncryption,
+    /// Returns the lag of the replicas that stream from these databases on the host. The host measures it only while
+    /// the request is repeated, so the first response is empty. From format 8 on.
+    Lags {
+        ids: Vec<String>,
+    },
+}
+
+/// How far a replica is behind the server that it streams from.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaLag {
+    /// The database that the replica belongs to: its source's if it is a standby.
+    pub id: String,
+    pub host: NodeName,
+    /// The time from a recent flush at the source to its replay. It is zero while nothing is written.
+    pub micros: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -222,6 +237,7 @@ pub enum NodeResponse {
     LogPortion(Option<LogPortion>),
     /// Unix milliseconds, by the clock of the primary's host.
     Time(i64),
+    Lags(Vec<ReplicaLag>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

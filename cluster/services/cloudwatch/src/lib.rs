@@ -25,7 +25,7 @@ mod tasks;
 mod widget_image;
 
 pub use alarms::instance_actions::PlanInstanceAction;
-pub use alarms::record::State;
+pub use alarms::record::{ALARM, ALARMS, Alarm, State};
 pub use alarms::rule::Rule;
 pub use context::Context;
 pub use search::Search;
