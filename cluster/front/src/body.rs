@@ -1,13 +1,14 @@
 //! Reading bodies, each of them and all together within bounds.
 
 use crate::compression::{self, UnpackError};
-use crate::connection::{Connection, Phase};
+use crate::connection::{BoxError, RouteBody};
 use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, header};
-use http_body_util::BodyExt;
+use http_body_util::{BodyExt, Either};
 use hyper::body::Incoming;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use tokio::sync::Semaphore;
 
 #[derive(Debug, thiserror::Error)]
 pub enum BodyError {
@@ -21,7 +22,7 @@ pub enum BodyError {
     Malformed,
     /// The client went away or broke the protocol; nobody is left to answer.
     #[error("the body ended early: {0}")]
-    Lost(#[source] hyper::Error),
+    Lost(#[source] BoxError),
 }
 
 #[derive(Debug)]
@@ -29,9 +30,12 @@ pub struct Bodies {
     held: Arc<AtomicUsize>,
     one_max: usize,
     all_max: usize,
+    /// Uploads last long, so only some of the requests in flight may be uploads.
+    pub uploads: Arc<Semaphore>,
 }
 
 /// A body, and its place within the bound of all.
+#[derive(Default)]
 pub struct HeldBody {
     /// As it was sent, and signed.
     pub sent: Bytes,
@@ -58,6 +62,9 @@ impl Drop for Room {
 /// A body on its way, or one that another front door has read.
 pub enum Sent {
     Incoming(Incoming),
+    /// Contents that were extracted from another body, such as the file of a form.
+    #[allow(dead_code)]
+    Stream(RouteBody),
     Whole(Bytes),
 }
 
@@ -65,12 +72,11 @@ pub enum Sent {
 /// sending, gets to read the answer rather than a reset.
 const DISCARDED_BYTES_MAX: usize = 48 * 1_024 * 1_024;
 
-/// In the time that other bodies have as a whole.
-const PROGRESS_BYTES: usize = 256 << 10;
+const UPLOADS_MAX: usize = 512;
 
 impl Bodies {
     pub fn new(one_max: usize, all_max: usize) -> Self {
-        Bodies { held: Arc::default(), one_max, all_max }
+        Bodies { held: Arc::default(), one_max, all_max, uploads: Arc::new(Semaphore::new(UPLOADS_MAX)) }
     }
 
     fn reserve(&self, room: &mut Room, bytes: usize) -> Result<(), BodyError> {
@@ -88,42 +94,42 @@ impl Bodies {
         headers: &HeaderMap,
         sent: Sent,
         object_max: Option<usize>,
-        connection: &Connection,
     ) -> Result<HeldBody, BodyError> {
         let one_max = object_max.unwrap_or(self.one_max);
-        let unpacked = |sent: Bytes, room: Room| match object_max {
+        let mut room = Room { held: Some(self.held.clone()), bytes: 0 };
+        let sent = match sent {
+            Sent::Incoming(body) => self.receive(&mut room, headers, one_max, Either::Left(body)).await?,
+            Sent::Stream(body) => self.receive(&mut room, headers, one_max, Either::Right(body)).await?,
+            Sent::Whole(bytes) if bytes.len() > one_max => return Err(BodyError::TooLarge),
+            Sent::Whole(bytes) => self.reserve(&mut room, bytes.len()).map(|()| bytes)?,
+        };
+        match object_max {
             Some(_) => Ok(HeldBody { bytes: sent.clone(), sent, room }),
             None => self.unpacked(headers, sent, room),
-        };
-        let mut body = match sent {
-            Sent::Incoming(body) => body,
-            Sent::Whole(bytes) => {
-                let mut room = Room { held: Some(self.held.clone()), bytes: 0 };
-                if bytes.len() > one_max {
-                    return Err(BodyError::TooLarge);
-                }
-                self.reserve(&mut room, bytes.len())?;
-                return unpacked(bytes, room);
-            }
-        };
+        }
+    }
+
+    async fn receive(
+        &self,
+        room: &mut Room,
+        headers: &HeaderMap,
+        one_max: usize,
+        mut body: Either<Incoming, RouteBody>,
+    ) -> Result<Bytes, BodyError> {
         let declared =
             headers.get(header::CONTENT_LENGTH).and_then(|v| v.to_str().ok()).and_then(|v| v.parse::<usize>().ok());
-        let mut room = Room { held: Some(self.held.clone()), bytes: 0 };
-        match self.fill(&mut room, declared, one_max, object_max.map(|_| connection), &mut body).await {
-            Ok(sent) => unpacked(sent, room),
-            Err(e @ BodyError::Lost(_)) => Err(e),
-            Err(refused) => {
-                drop(room);
-                let mut left = DISCARDED_BYTES_MAX;
-                while let Some(Ok(frame)) = body.frame().await {
-                    match left.checked_sub(frame.data_ref().map_or(0, Bytes::len)) {
-                        Some(rest) => left = rest,
-                        None => break,
-                    }
+        let filled = self.fill(room, declared, one_max, &mut body).await;
+        if matches!(filled, Err(BodyError::TooLarge | BodyError::NoRoom)) {
+            drop(std::mem::take(room));
+            let mut left = DISCARDED_BYTES_MAX;
+            while let Some(Ok(frame)) = body.frame().await {
+                match left.checked_sub(frame.data_ref().map_or(0, Bytes::len)) {
+                    Some(rest) => left = rest,
+                    None => break,
                 }
-                Err(refused)
             }
         }
+        filled
     }
 
     fn unpacked(&self, headers: &HeaderMap, sent: Bytes, mut room: Room) -> Result<HeldBody, BodyError> {
@@ -146,8 +152,7 @@ impl Bodies {
         room: &mut Room,
         declared: Option<usize>,
         one_max: usize,
-        slow: Option<&Connection>,
-        body: &mut Incoming,
+        body: &mut Either<Incoming, RouteBody>,
     ) -> Result<Bytes, BodyError> {
         if declared.is_some_and(|n| n > one_max) {
             return Err(BodyError::TooLarge);
@@ -161,12 +166,6 @@ impl Bodies {
                 return Err(BodyError::TooLarge);
             }
             self.reserve(room, data.len())?;
-            if let Some(connection) = slow
-                && so_far / PROGRESS_BYTES != (so_far + data.len()) / PROGRESS_BYTES
-            {
-                // A large object may take as long as it needs, while it comes.
-                connection.enter(Phase::Body);
-            }
             if so_far == 0 {
                 // The usual case: the body came with its head, in one piece.
                 first = data;

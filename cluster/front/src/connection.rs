@@ -9,8 +9,9 @@ use bytes::Bytes;
 use http_body_util::combinators::BoxBody;
 use hyper::body::{Body, Frame, SizeHint};
 use std::io;
+use std::mem::MaybeUninit;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
@@ -56,6 +57,8 @@ pub struct Connection {
     since_ms: AtomicU64,
     /// Milliseconds after `started`, plus one, since when the client has taken nothing; zero when it takes.
     blocked_ms: AtomicU64,
+    /// Whether the client may still be sending a body that nothing will read.
+    has_unread_body: AtomicBool,
     pub abort: OnceLock<AbortHandle>,
     /// Where it speaks TLS.
     pub tls: TlsCell,
@@ -68,6 +71,7 @@ impl Connection {
             phase: AtomicU8::new(Phase::Idle as u8),
             since_ms: AtomicU64::new(0),
             blocked_ms: AtomicU64::new(0),
+            has_unread_body: AtomicBool::new(false),
             abort: OnceLock::new(),
             tls: TlsCell::new(),
         })
@@ -84,6 +88,14 @@ impl Connection {
     pub fn enter(&self, phase: Phase) {
         self.since_ms.store(self.now_ms(), Relaxed);
         self.phase.store(phase as u8, Relaxed);
+    }
+
+    pub fn has_unread_body(&self) -> bool {
+        self.has_unread_body.load(Relaxed)
+    }
+
+    pub fn set_unread_body(&self, is_unread: bool) {
+        self.has_unread_body.store(is_unread, Relaxed);
     }
 
     /// How long it has been between requests, if it is.
@@ -146,7 +158,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Noting<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Noting<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Noting<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         let poll = Pin::new(&mut self.stream).poll_write(cx, buf);
         self.wrote(poll.is_ready());
@@ -173,7 +185,18 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Noting<S> {
         }
         poll
     }
+    /// Closing a socket with unread data resets the connection, and the client would lose the response. So the rest of a
+    /// refused upload is discarded until the client closes, or until the body's timeout.
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.connection.phase() != Phase::Body {
+            self.connection.enter(Phase::Body);
+        }
+        while self.connection.has_unread_body() {
+            let mut discarded = [const { MaybeUninit::uninit() }; 32 << 10];
+            let mut discarded = ReadBuf::uninit(&mut discarded);
+            ready!(Pin::new(&mut self.stream).poll_read(cx, &mut discarded))?;
+            self.connection.set_unread_body(!discarded.filled().is_empty());
+        }
         Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }

@@ -3,7 +3,9 @@
 //! A [`Front`] is the process's; any number of [`crate::server::Server`]s (with TLS and without) may stand before it.
 
 mod builder;
+mod copies;
 mod modelled;
+mod transfers;
 
 pub use builder::FrontBuilder;
 
@@ -19,6 +21,7 @@ use crate::mount::{Described, Mounted};
 use crate::mounts::{Mounts, Target};
 use crate::objects;
 use crate::relay::{self, Relay, RelayedRequest, RelayedResponse};
+use crate::upload::Upload;
 use breakwater_aws::arn::Arn;
 use breakwater_aws::audit::{self, Pending, Recorder};
 use breakwater_aws::authorize::{About, Authorizer};
@@ -360,7 +363,7 @@ impl Front {
     async fn answer(
         self: &Arc<Self>,
         parts: &Parts,
-        sent: Sent,
+        mut sent: Sent,
         request_id: RequestId,
         source: SocketAddr,
         connection: &Arc<Connection>,
@@ -392,34 +395,40 @@ impl Front {
             relay.is_some() && service.is_some_and(|service| service == objects::SERVICE)
         };
         let object_max = match objects {
-            Some(_) => Some(self.limits.object_bytes_max),
+            Some(_) => Some(self.limits.body_bytes_max),
             None => is_relayed_object().then_some(relay::OBJECT_BYTES_MAX),
         };
-        let HeldBody { sent, bytes: body, room } =
-            match self.bodies.read(&parts.headers, sent, object_max, connection).await {
-                Ok(held) => held,
-                Err(e @ (BodyError::TooLarge | BodyError::NoRoom)) if objects.is_some() => {
-                    return Ok(self.refuse_object(parts, &e, &request_id));
-                }
-                Err(BodyError::TooLarge) if object_max.is_some() => {
-                    let (service, message) = (objects::SERVICE.to_owned(), relay::TOO_LARGE.to_owned());
-                    return Ok(Answer::NotServed { service, message });
-                }
-                Err(BodyError::TooLarge) => {
-                    self.metrics.refused(self.mounts.first_service(), "RequestEntityTooLarge".into());
-                    return Ok(Answer::TooLarge);
-                }
-                Err(BodyError::NoRoom) => {
-                    let format = Format::Json(Protocol::AwsJson10.content_type());
-                    return Ok(self.refuse(None, AwsError::throttling(), format, &request_id));
-                }
-                Err(BodyError::Malformed) => {
-                    let format = Format::Json(Protocol::AwsJson10.content_type());
-                    let e = AwsError::serialization("The body is not compressed as Content-Encoding says");
-                    return Ok(self.refuse(None, e, format, &request_id));
-                }
-                Err(e @ BodyError::Lost(_)) => return Err(e),
-            };
+        let mut upload = None;
+        if let Some((_, model)) = objects {
+            match Upload::take(&mut sent, model, parts, &self.bodies, connection, self.limits.body_timeout).await {
+                Ok(taken) => upload = taken,
+                Err(e) => return Ok(self.refuse_object(parts, &e, &request_id)),
+            }
+        }
+        let HeldBody { sent, bytes: body, room } = match self.bodies.read(&parts.headers, sent, object_max).await {
+            Ok(held) => held,
+            Err(e @ (BodyError::TooLarge | BodyError::NoRoom)) if objects.is_some() => {
+                return Ok(self.refuse_object(parts, &e, &request_id));
+            }
+            Err(BodyError::TooLarge) if object_max.is_some() => {
+                let (service, message) = (objects::SERVICE.to_owned(), relay::TOO_LARGE.to_owned());
+                return Ok(Answer::NotServed { service, message });
+            }
+            Err(BodyError::TooLarge) => {
+                self.metrics.refused(self.mounts.first_service(), "RequestEntityTooLarge".into());
+                return Ok(Answer::TooLarge);
+            }
+            Err(BodyError::NoRoom) => {
+                let format = Format::Json(Protocol::AwsJson10.content_type());
+                return Ok(self.refuse(None, AwsError::throttling(), format, &request_id));
+            }
+            Err(BodyError::Malformed) => {
+                let format = Format::Json(Protocol::AwsJson10.content_type());
+                let e = AwsError::serialization("The body is not compressed as Content-Encoding says");
+                return Ok(self.refuse(None, e, format, &request_id));
+            }
+            Err(e @ BodyError::Lost(_)) => return Err(e),
+        };
         connection.enter(Phase::Busy);
         if let Some(relay) = relay {
             let format = answer::format(&parts.headers, body.is_empty(), true).unwrap_or(Format::Xml);
@@ -439,7 +448,7 @@ impl Front {
         let came = Came { parts, sent: &sent, body: &body, query, request_id, source, connection, format };
         let work = AssertUnwindSafe(async {
             match modelled {
-                Some((mount, model)) => self.work_modelled(mount, model, came, slot).await,
+                Some((mount, model)) => self.work_modelled(mount, model, came, upload, slot).await,
                 None => self.work(came, slot).await,
             }
         });
@@ -624,7 +633,12 @@ impl Front {
         };
         let invoked = invoked.instrument(call.span.clone());
         // Caught here and not only above, so that the operation's metrics count it.
-        let caught = tokio::time::timeout_at(call.deadline, AssertUnwindSafe(invoked).catch_unwind()).await;
+        let mut invoked = AssertUnwindSafe(invoked).catch_unwind();
+        let caught = match tokio::time::timeout_at(call.deadline, &mut invoked).await {
+            Err(_) if call.content.as_ref().is_some_and(|content| content.is_transfer()) => Ok((&mut invoked).await),
+            caught => caught,
+        };
+        drop(invoked);
         let result = match caught {
             Ok(Ok(result)) => result,
             Ok(Err(panic)) => Err(AwsError::internal(format_args!("panic: {}", panic_text(&*panic)))),
@@ -792,6 +806,7 @@ impl Front {
         if let Some(tls) = connection.tls.get() {
             request.extensions_mut().insert(tls.clone());
         }
+        request.extensions_mut().insert(connection.clone());
         let served = AssertUnwindSafe(async { route.serve(request, source).await }).catch_unwind().await;
         match served {
             Ok(response) => {

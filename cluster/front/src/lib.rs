@@ -25,6 +25,7 @@ mod objects;
 mod relay;
 pub mod server;
 mod unchecked;
+mod upload;
 
 pub use addresses::Addresses;
 pub use connection::{BoxError, RouteBody};

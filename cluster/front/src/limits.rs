@@ -13,13 +13,11 @@ pub struct Limits {
     pub head_bytes_max: usize,
     /// One body, in bytes: 16 MiB is DynamoDB's.
     pub body_bytes_max: usize,
-    /// An object, or a part of one, in bytes: clients cut larger ones into parts.
-    pub object_bytes_max: usize,
     /// All bodies held at once, in bytes; past it: throttled.
     pub bodies_bytes_max: usize,
     /// For the whole head, from its first byte.
     pub head_timeout: Duration,
-    /// For the whole body, from the head's end.
+    /// For the whole body, from the head's end. An S3 upload has this long for each 256 KiB.
     pub body_timeout: Duration,
     /// Between an answer and the next request's first byte.
     pub idle_timeout: Duration,
@@ -37,7 +35,6 @@ impl Default for Limits {
             in_flight_max: 2_048,
             head_bytes_max: 32 * 1_024,
             body_bytes_max: 16 * 1_024 * 1_024,
-            object_bytes_max: 64 * 1_024 * 1_024,
             bodies_bytes_max: 256 * 1_024 * 1_024,
             head_timeout: Duration::from_secs(20),
             body_timeout: Duration::from_secs(60),

@@ -322,7 +322,7 @@ where
         // hyper sends no `100 Continue` for an empty body. botocore then misreads the connection's next response.
         let is_last = request.body().is_end_stream() && request.headers().contains_key(header::EXPECT);
         let mut response = front.serve(request, source, &connection).await?;
-        if is_last {
+        if is_last || connection.has_unread_body() {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         if of_proxy {

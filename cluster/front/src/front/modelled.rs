@@ -3,6 +3,7 @@
 //! A request is decoded into the JSON of its operation, and the operation's JSON is encoded in the request's protocol.
 //! The model also supplies the constraint checks, and the members that audit events omit.
 
+use super::copies::Encoder;
 use super::{Came, Front, Input, Origin, Slot};
 use crate::absent;
 use crate::answer::Answer;
@@ -10,11 +11,12 @@ use crate::body::BodyError;
 use crate::connection::AnswerBody;
 use crate::mount::{Mounted, Names};
 use crate::objects;
+use crate::upload::{self, Upload};
 use breakwater_aws::call::{Principal, RequestId};
-use breakwater_aws::content::{Authentication, Content};
+use breakwater_aws::content::{Authenticated, Authentication, Content};
 use breakwater_aws::error::{AwsError, Namespace};
 use breakwater_protocols::{ErrorSource, Model, Operation, Protocol, Request, Violations, WireError};
-use breakwater_signatures::{self as signatures, SignedObject, SignedRequest};
+use breakwater_signatures::{self as signatures, Payload, SignedObject, SignedRequest};
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderValue, header};
@@ -25,7 +27,7 @@ use tokio::time::Instant;
 /// Bodies up to this size are hashed on the request's task, and larger ones on a blocking thread.
 const INLINE_HASH_BYTES_MAX: usize = 256 << 10;
 
-fn wire_error(e: AwsError) -> WireError {
+pub(super) fn wire_error(e: AwsError) -> WireError {
     let sent_by = match e.namespace {
         Namespace::Model => ErrorSource::Service,
         Namespace::Framework => ErrorSource::Framework,
@@ -74,7 +76,7 @@ fn authentication(came: &Came<'_>, presigned_unix_s: Option<i64>) -> Authenticat
         presigned_unix_s,
         // A presigned URL without the header is verified as having an unsigned payload.
         payload_hash: payload_hash.filter(|_| !is_version_2).unwrap_or("UNSIGNED-PAYLOAD").to_owned(),
-        tls_version: came.connection.tls.get().map(|tls| tls.version.trim_start_matches("TLSv").to_owned()),
+        ..Authentication::default()
     }
 }
 
@@ -85,12 +87,13 @@ impl Front {
         mount: &Arc<dyn Mounted>,
         model: &'static Model,
         came: Came<'_>,
+        upload: Option<Upload>,
         slot: Slot,
     ) -> Answer {
         let request = Request { parts: came.parts, body: came.body };
         let Some(protocol) = model.protocol(&request) else { return Answer::NotFound };
         let id = came.request_id;
-        let result = self.call_modelled(mount, model, protocol, came, slot).await;
+        let result = self.call_modelled(mount, model, protocol, came, upload, slot).await;
         let service = mount.names().service;
         let mut response = result.unwrap_or_else(|e| {
             if e.status >= 500 {
@@ -108,15 +111,11 @@ impl Front {
         Answer::Whole(response)
     }
 
-    /// Rejects an upload that is too large, or for which there is no memory.
+    /// Rejects an S3 request whose document is too large, or for which there is no capacity.
     pub(super) fn refuse_object(&self, parts: &Parts, error_kind: &BodyError, id: &RequestId) -> Answer {
         let Some((mount, model)) = self.mounts.modelled(parts) else { return Answer::NotFound };
         let error = match error_kind {
-            BodyError::TooLarge => {
-                let mib_max = self.limits.object_bytes_max >> 20;
-                let message = format!("One request can upload at most {mib_max} MiB. Upload larger objects in parts.");
-                AwsError::new("EntityTooLarge", 400, message)
-            }
+            BodyError::TooLarge => AwsError::client("MaxMessageLengthExceeded", "Your request was too big."),
             _ => AwsError::throttling(),
         };
         self.metrics.refused(mount.names().service, error.code.clone());
@@ -128,8 +127,9 @@ impl Front {
         self: &Arc<Self>,
         mount: &Arc<dyn Mounted>,
         model: &'static Model,
-        protocol: &dyn Protocol,
+        protocol: &'static dyn Protocol,
         came: Came<'_>,
+        upload: Option<Upload>,
         slot: Slot,
     ) -> Result<http::Response<AnswerBody>, AwsError> {
         let names = mount.names();
@@ -150,7 +150,7 @@ impl Front {
             return Err(refused(AwsError { code, status, ..missing }));
         };
         let verified = if is_s3 {
-            self.verify_object(operation, addressed, &came).await
+            self.verify_object(operation, addressed, &came, upload).await
         } else {
             let unsigned = mount.operation(index).unsigned;
             self.verify_modelled(names, unsigned, &came).map(|principal| VerifiedRequest {
@@ -176,6 +176,12 @@ impl Front {
             },
         };
         let input = Input { json: Bytes::from(input.to_string()), value: Some(input), content: content.clone() };
+        if let Some(content) = content.as_ref().filter(|_| parts.headers.contains_key("x-amz-copy-source")) {
+            let (front, mount) = (self.clone(), mount.clone());
+            let copy = async move { front.perform(&mount, index, principal, input, origin, slot).await };
+            let encoder = Encoder { model, protocol, operation, request_id: came.request_id };
+            return encoder.respond_to_copy(Box::pin(copy), content, came.connection).await;
+        }
         let json = self.perform(mount, index, principal, input, origin, slot).await?;
         let output = serde_json::from_slice(&json).map_err(AwsError::internal)?;
         let response = protocol.write(operation, &output, came.request_id.as_str()).map_err(AwsError::internal)?;
@@ -201,47 +207,56 @@ impl Front {
         }
     }
 
-    /// Verifies the signature of an S3 request, which can mean hashing the whole body.
-    async fn verify_object<'a>(
-        self: &Arc<Self>,
-        operation: Operation<'_>,
-        addressed: Cow<'a, Parts>,
-        came: &Came<'_>,
-    ) -> Result<VerifiedRequest<'a>, AwsError> {
-        if signatures::is_unsigned(&came.parts.headers, came.parts.uri.query()) {
+    /// Returns the caller of an S3 request. `path` includes the bucket.
+    fn authenticate_object(&self, came: &Came<'_>, path: &str) -> Result<(Authenticated, Payload), AwsError> {
+        let Parts { method, uri, headers, extensions, .. } = came.parts;
+        if let Some(caller) = extensions.get::<Authenticated>() {
+            return Ok((caller.clone(), Payload::without_signature(headers)?));
+        }
+        if signatures::is_unsigned(headers, uri.query()) {
             return Err(AwsError::new("AccessDenied", 403, "Access Denied"));
         }
-        let (front, signed, sent) = (self.clone(), came.parts.clone(), came.sent.clone());
-        let path = addressed.uri.path().to_owned();
-        let verify = move || {
-            let request = SignedRequest {
-                method: signed.method.as_str(),
-                path: signed.uri.path(),
-                query: signed.uri.query(),
-                headers: &signed.headers,
-                body: &sent,
+        let request =
+            SignedRequest { method: method.as_str(), path: uri.path(), query: uri.query(), headers, body: b"" };
+        let SignedObject { principal, payload, presigned_unix_s } = self.verifier.verify_object(&request, path)?;
+        Ok((Authenticated { principal, authentication: authentication(came, presigned_unix_s) }, payload))
+    }
+
+    /// Verifies the signature of an S3 request, and its document. Contents are verified while the operation reads them.
+    async fn verify_object<'a>(
+        &self,
+        operation: Operation<'_>,
+        mut parts: Cow<'a, Parts>,
+        came: &Came<'_>,
+        upload: Option<Upload>,
+    ) -> Result<VerifiedRequest<'a>, AwsError> {
+        let (Authenticated { principal, authentication }, payload) =
+            self.authenticate_object(came, parts.uri.path())?;
+        let sent = came.sent.clone();
+        let (body, mut content) = if operation.takes_bytes() {
+            let raw = upload.map_or_else(|| sent.into(), Upload::into_body);
+            let (mut source, mut contents) = (upload::verified(raw, payload, &parts.headers)?.source, Vec::new());
+            while let Some(data) = source.next().await? {
+                contents.extend_from_slice(&data);
+                if contents.len() > 64 << 20 {
+                    return Err(AwsError::client("EntityTooLarge", "One request can upload at most 64 MiB."));
+                }
+            }
+            objects::add_trailers(&mut parts.to_mut().headers, source.trailers().to_vec());
+            (Bytes::new(), Content::new(contents.into()))
+        } else {
+            let (body, trailers) = match sent.len() < INLINE_HASH_BYTES_MAX {
+                true => payload.read(sent)?,
+                false => tokio::task::spawn_blocking(|| payload.read(sent)).await.map_err(AwsError::internal)??,
             };
-            let SignedObject { principal, chunks, presigned_unix_s } = front.verifier.verify_object(&request, &path)?;
-            let (body, trailers) = match chunks {
-                Some(chunks) => chunks.read(&sent)?,
-                None => (sent, Vec::new()),
-            };
-            Ok((principal, body, trailers, presigned_unix_s))
+            if !trailers.is_empty() {
+                objects::add_trailers(&mut parts.to_mut().headers, trailers);
+            }
+            (body.clone(), Content::of_document(objects::document(&parts.headers, body)))
         };
-        let verified = match came.sent.len() < INLINE_HASH_BYTES_MAX {
-            true => verify(),
-            false => tokio::task::spawn_blocking(verify).await.map_err(AwsError::internal)?,
-        };
-        let (principal, body, trailers, presigned_unix_s) = verified?;
-        let mut parts = addressed;
-        if !trailers.is_empty() {
-            objects::add_trailers(&mut parts.to_mut().headers, trailers);
-        }
-        let (body, mut content) = match operation.takes_bytes() {
-            true => (Bytes::new(), Content::new(body)),
-            false => (body.clone(), Content::of_document(objects::document(&parts.headers, body))),
-        };
-        content.authentication = Some(authentication(came, presigned_unix_s));
+        let tls_version = came.connection.tls.get().map(|tls| tls.version.trim_start_matches("TLSv").to_owned());
+        let host = parts.headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default().to_owned();
+        content.authentication = Some(Authentication { tls_version, host, ..authentication });
         Ok(VerifiedRequest { principal, parts, body, content: Some(Arc::new(content)) })
     }
 }
