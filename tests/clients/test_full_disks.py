@@ -160,10 +160,11 @@ def test_uploads_leave_a_reserve_for_the_control_store_and_deletions_free_space(
     assert all(region.status()[host]["ready"] for host in CONTROL)
     assert s3.get_object(Bucket="files", Key="parts")["Body"].read() == content * 2
 
+    chunks = [disk / host / "data/blobs" for disk, host in zip(disks, CONTROL, strict=True)]
+    assert any(file for folder in chunks for file in folder.glob("shards/*/*"))
     s3.delete_objects(Bucket="files", Delete={"Objects": [{"Key": key} for key in stored]})
     # A restart must not start the wait for garbage collection again.
     region.chaos("restart", CONTROL[0])
-    chunks = [disk / host / "data/blobs/files" for disk, host in zip(disks, CONTROL, strict=True)]
-    wait_for("the space is free", lambda: not any(os.listdir(folder) for folder in chunks))
+    wait_for("the space is free", lambda: not any(file for folder in chunks for file in folder.glob("shards/*/*")))
     retried(lambda: s3.put_object(Bucket="files", Key="again", Body=content))
     region.wait_whole()

@@ -301,7 +301,7 @@ def test_a_restore_survives_a_killed_leader_and_all_files_are_deleted_afterwards
 
         dynamodb.delete_backup(BackupArn=backup)
         set_recovery(dynamodb, table, enabled=False)
-        folders = list(region.root.glob("**/data/blobs/files"))
+        folders = list(region.root.glob("**/data/blobs/shards/*"))
         assert folders
         wait_for("the deletion of all files", lambda: not any(file for folder in folders for file in folder.iterdir()))
 

@@ -1,25 +1,30 @@
 //! A node's part in keeping blobs, and its access to all of them.
 
-use crate::catalogue::Catalogue;
+use crate::catalogue::{self, Catalogue};
 use crate::chunks::Chunks;
 use crate::in_use::InUse;
-use crate::model::CATALOGUE;
+use crate::model::ChunkRef;
 use crate::peers::Peers;
 use crate::placement::{Holder, Layout};
 use crate::put::PUT_ROOM;
+use crate::reserve::Reserve;
 use crate::service::Service;
-use crate::{collect, repair, scrub};
+use crate::upkeep::{Backlog, Repair};
+use crate::{collect, repair, scrub, sweep};
 use breakwater_build::boxed;
 use breakwater_meta::records::{NodeRecord, from_stored, node_key};
 use breakwater_meta::{MetaClient, Mirror};
-use breakwater_storage::{Disk, KeyProvider, StorageError};
+use breakwater_storage::{Disk, KeyProvider, SealedFiles, StorageError};
 use breakwater_transport::{Kind, Transport};
 use breakwater_types::{Formats, NodeKind, NodeName, SharedClock};
+use bytes::Bytes;
+use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 /// Who may bring chunks and fetch them.
 const CALLERS: &[NodeKind] = &[NodeKind::Control];
@@ -34,6 +39,8 @@ pub struct Settings {
     pub reserve_bytes: Option<u64>,
     /// Every chunk is read once in so long at least.
     pub scrub_every: Duration,
+    /// The longest time between two comparisons of this node's files with the whole catalogue.
+    pub sweep_every: Duration,
     /// How often what is missing here is looked for, and what is too much.
     pub look_every: Duration,
 }
@@ -45,6 +52,7 @@ impl Default for Settings {
             collect_after: Duration::from_secs(3_600),
             reserve_bytes: None,
             scrub_every: Duration::from_secs(7 * 86_400),
+            sweep_every: Duration::from_secs(6 * 3_600),
             look_every: Duration::from_secs(5),
         }
     }
@@ -53,6 +61,7 @@ impl Default for Settings {
 /// What blobs are made of on this node.
 pub struct Parts {
     pub transport: Arc<Transport>,
+    /// Must have this node's replica ([`MetaClient::set_replica`]).
     pub meta: MetaClient,
     /// Of [`breakwater_meta::records::NODES`].
     pub nodes: Arc<Mirror>,
@@ -78,10 +87,11 @@ pub struct Blobs {
     pub(crate) catalogue: Catalogue,
     /// What the puts of this node have in memory, in KiB.
     pub(crate) room: Arc<Semaphore>,
-    /// Copies that should be here, and aren't, or are damaged; as of the last look.
-    pub(crate) missing: AtomicU64,
-    /// Those of `missing` that are not just the last copies of recent puts.
-    pub(crate) overdue: AtomicU64,
+    pub(crate) backlog: Arc<Mutex<Backlog>>,
+    /// Whether copies are missing that are not just the last ones of recent puts.
+    pub(crate) is_behind: AtomicBool,
+    /// Whether the last attempts to repair all failed.
+    pub(crate) is_repair_stalled: AtomicBool,
     pub(crate) in_use: Arc<InUse>,
     nodes: Arc<Mirror>,
     pub(crate) holders: Vec<NodeName>,
@@ -89,14 +99,8 @@ pub struct Blobs {
 
 /// Chunks whose key is lost with the store's header can't be read by anybody: they are put aside, and copied again from the
 /// other holders, rather than the whole node be kept from starting.
-fn open(
-    dir: &Path,
-    disk: Arc<dyn Disk>,
-    provider: &dyn KeyProvider,
-    now: i64,
-    reserve: Option<u64>,
-) -> Result<Chunks, StorageError> {
-    let e = match Chunks::open(dir, disk.clone(), provider, reserve) {
+fn open(dir: &Path, disk: Arc<dyn Disk>, provider: &dyn KeyProvider, now: i64) -> Result<SealedFiles, StorageError> {
+    let e = match SealedFiles::open(dir, disk.clone(), provider) {
         Err(e) if e.is_corrupt() => e,
         opened => return opened,
     };
@@ -105,7 +109,7 @@ fn open(
     let failed =
         |source| StorageError::Io { doing: format!("putting {} aside", dir.display()), source: Arc::new(source) };
     disk.rename(dir, &aside).map_err(failed)?;
-    Chunks::open(dir, disk, provider, reserve)
+    SealedFiles::open(dir, disk, provider)
 }
 
 impl Blobs {
@@ -114,11 +118,15 @@ impl Blobs {
     #[boxed]
     pub async fn start(parts: Parts, settings: Settings) -> Result<Arc<Blobs>, StorageError> {
         let Parts { transport, meta, nodes, holders, formats, clock, dir, disk, provider } = parts;
-        let (now, reserve) = (clock.unix_ms(), settings.reserve_bytes);
-        let opened = tokio::task::spawn_blocking(move || open(&dir, disk, &*provider, now, reserve)).await;
-        let chunks = Arc::new(opened.map_err(|e| StorageError::Stopped { reason: e.to_string() })??);
+        let no_replica = || StorageError::Invalid("blobs need a replica of the control store".to_owned());
+        let replica = meta.replica().cloned().ok_or_else(no_replica)?;
+        let (now, reserve) = (clock.unix_ms(), Reserve::new(&dir, settings.reserve_bytes));
+        let opened = tokio::task::spawn_blocking(move || open(&dir, disk, &*provider, now)).await;
+        let files = opened.map_err(|e| StorageError::Stopped { reason: e.to_string() })??;
+        let backlog: Arc<Mutex<Backlog>> = Arc::default();
+        let chunks = Arc::new(Chunks::new(files, reserve, formats.clone(), backlog.clone()));
         let blobs = Arc::new(Blobs {
-            catalogue: Catalogue::new(Mirror::start(meta.clone(), CATALOGUE.to_vec())),
+            catalogue: Catalogue::new(replica, backlog.clone()),
             meta,
             formats,
             clock,
@@ -126,8 +134,9 @@ impl Blobs {
             peers: Peers(transport.clone()),
             chunks: chunks.clone(),
             room: Arc::new(Semaphore::new(PUT_ROOM as usize)),
-            missing: AtomicU64::new(0),
-            overdue: AtomicU64::new(0),
+            backlog,
+            is_behind: AtomicBool::new(false),
+            is_repair_stalled: AtomicBool::new(false),
             in_use: Arc::default(),
             nodes,
             holders,
@@ -136,6 +145,8 @@ impl Blobs {
             tracing::warn!("the region has one control node: what it keeps in blobs is stored once, in one zone");
         }
         transport.register(Kind::Blobs, CALLERS, Arc::new(Service(chunks, blobs.in_use.clone())));
+        tokio::spawn(catalogue::follow(Arc::downgrade(&blobs)));
+        tokio::spawn(sweep::run(Arc::downgrade(&blobs)));
         tokio::spawn(repair::run(Arc::downgrade(&blobs)));
         tokio::spawn(collect::run(Arc::downgrade(&blobs)));
         tokio::spawn(scrub::run(Arc::downgrade(&blobs)));
@@ -149,10 +160,24 @@ impl Blobs {
 
     /// Describes what an operator has to know about this node's chunks.
     pub fn problems(&self) -> Vec<String> {
-        let overdue = self.overdue.load(Ordering::Relaxed);
+        let overdue = if self.is_behind.load(Ordering::Relaxed) { self.missing() } else { 0 };
         let missing = (overdue > 0).then(|| format!("lacks its copy of {overdue} chunks of objects or backups"));
         let full = "has no disk space for objects and backups; delete some, or free space on its disk";
         missing.into_iter().chain((!self.chunks.has_space()).then(|| full.to_owned())).collect()
+    }
+
+    /// Copies that should be here and aren't, or are damaged. While a sweep waits for repairs, there are more.
+    pub(crate) fn missing(&self) -> usize {
+        let damaged = self.chunks.damaged().len();
+        let backlog = self.backlog.lock();
+        damaged.max(backlog.repairs.len() + backlog.dropped_repairs)
+    }
+
+    /// For a chunk that a read didn't find whole on this node.
+    pub(crate) fn request_repair(&self, blob: Bytes, chunk: ChunkRef) {
+        // A recent put's last copy may be on its way, which is no reason for a sweep.
+        self.catalogue.catch_up();
+        self.backlog.lock().add_repair(Repair { blob, chunk, since: Instant::now(), is_unexpected: true });
     }
 
     pub(crate) fn me(&self) -> &NodeName {

@@ -1,70 +1,86 @@
-//! What the catalogue names, from a mirror of it.
+//! Reads the catalogue from this node's replica of the control store, and follows its changes.
 
-use crate::model::{Blob, CATALOGUE, ChunkId, ChunkRef};
-use breakwater_meta::Mirror;
+use crate::blobs::Blobs;
+use crate::model::{Blob, CATALOGUE, ChunkId};
+use crate::upkeep::Backlog;
+use breakwater_meta::{Entry, RangeRequest, Replica};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::time::Instant;
 
-#[derive(Debug, Default)]
-pub(crate) struct View {
-    pub(crate) chunks: HashMap<ChunkId, ChunkRef>,
-    pub(crate) blobs: usize,
-    /// Blobs whose entries this build can't read: what they name isn't known.
-    pub(crate) unreadable: usize,
-}
-
-/// A blob's chunks as of a revision; none where its entry can't be read.
-type Known = (u64, Option<Vec<ChunkRef>>);
-
-#[derive(Default)]
-struct Cache {
-    blobs: HashMap<Bytes, Known>,
-    view: Arc<View>,
-}
+/// Changes are read in batches, often enough that the control store's history still has them.
+const FOLLOW_INTERVAL: Duration = Duration::from_millis(100);
+/// More entries than these are read off the runtime's threads.
+const INLINE_READS_MAX: usize = 8;
 
 pub(crate) struct Catalogue {
-    pub(crate) mirror: Arc<Mirror>,
-    cache: Mutex<Cache>,
+    pub(crate) replica: Replica,
+    backlog: Arc<Mutex<Backlog>>,
+    /// The backlog has the changes up to this revision.
+    followed: Mutex<u64>,
 }
 
 impl Catalogue {
-    pub(crate) fn new(mirror: Arc<Mirror>) -> Self {
-        Catalogue { mirror, cache: Mutex::default() }
+    pub(crate) fn new(replica: Replica, backlog: Arc<Mutex<Backlog>>) -> Self {
+        Catalogue { followed: Mutex::new(replica.revision()), replica, backlog }
     }
 
-    /// As of at least the mirror's revision before the call. Entries that didn't change aren't read again.
-    pub(crate) fn view(&self) -> Arc<View> {
-        let mut cache = self.cache.lock();
-        let entries = self.mirror.scan_prefix(CATALOGUE);
-        let known = |key: &Bytes, revision| cache.blobs.get(key).is_some_and(|(known, _)| *known == revision);
-        if entries.len() == cache.blobs.len() && entries.iter().all(|entry| known(&entry.key, entry.mod_revision)) {
-            return cache.view.clone();
-        }
-        let mut blobs = HashMap::with_capacity(entries.len());
-        let mut view = View { blobs: entries.len(), ..View::default() };
-        for entry in entries {
-            let (_, chunks) = match cache.blobs.remove(&entry.key) {
-                Some(known) if known.0 == entry.mod_revision => known,
-                _ => (entry.mod_revision, read(&entry.key, &entry.value)),
-            };
-            match &chunks {
-                Some(chunks) => view.chunks.extend(chunks.iter().map(|chunk| (chunk.id, *chunk))),
-                None => view.unreadable += 1,
+    /// Gives the backlog the changes that the replica has applied. Returns their last revision.
+    pub(crate) fn catch_up(&self) -> u64 {
+        let mut followed = self.followed.lock();
+        let changes = self.replica.changes(CATALOGUE, *followed);
+        let (mut backlog, now) = (self.backlog.lock(), Instant::now());
+        match changes {
+            Some((revision, changes)) => {
+                changes.into_iter().for_each(|change| backlog.apply(change, now));
+                *followed = revision;
             }
-            blobs.insert(entry.key.clone(), (entry.mod_revision, chunks));
+            None => {
+                backlog.missed_changes(now);
+                *followed = self.replica.revision();
+            }
         }
-        *cache = Cache { blobs, view: Arc::new(view) };
-        cache.view.clone()
+        *followed
+    }
+
+    /// The entries of these catalogue keys, possibly stale.
+    pub(crate) async fn entries(&self, keys: Vec<Bytes>) -> Result<Vec<Option<Entry>>, String> {
+        let (replica, is_inline) = (self.replica.clone(), keys.len() <= INLINE_READS_MAX);
+        let read = move || keys.iter().map(|key| replica.get(key).map_err(|e| e.to_string())).collect::<Result<_, _>>();
+        if is_inline { read() } else { tokio::task::spawn_blocking(read).await.map_err(|e| e.to_string())? }
+    }
+
+    /// Reads the next page and advances the range. Returns None at its end.
+    pub(crate) async fn next_page(&self, range: &mut RangeRequest) -> Result<Option<Vec<Entry>>, String> {
+        if range.start >= range.end {
+            return Ok(None);
+        }
+        let page = self.replica.range(range.clone()).await.map_err(|e| e.to_string())?;
+        range.start = match page.entries.last() {
+            Some(last) if page.more => [&last.key[..], &[0]].concat(),
+            _ => range.end.clone(),
+        };
+        Ok(Some(page.entries))
     }
 }
 
-fn read(key: &[u8], value: &[u8]) -> Option<Vec<ChunkRef>> {
-    Blob::from_stored(value)
-        .map(|blob| blob.chunks)
-        .inspect_err(
-            |e| tracing::error!(error = e, key = %String::from_utf8_lossy(key), "a blob's entry can't be read"),
-        )
-        .ok()
+/// An entry that can't be decoded may name any chunk.
+pub(crate) fn may_name(entry: Option<&Entry>, id: ChunkId) -> bool {
+    entry.is_some_and(|entry| match Blob::from_stored(&entry.value) {
+        Ok(blob) => blob.chunks.iter().any(|chunk| chunk.id == id),
+        Err(_) => true,
+    })
+}
+
+pub(crate) async fn follow(blobs: Weak<Blobs>) {
+    loop {
+        let Some(blobs) = blobs.upgrade() else { return };
+        let (followed, replica) = (blobs.catalogue.catch_up(), blobs.catalogue.replica.clone());
+        let interval = blobs.settings.look_every;
+        drop(blobs);
+        tokio::time::sleep(FOLLOW_INTERVAL.min(interval)).await;
+        replica.wait_for(followed + 1, Instant::now() + interval).await;
+    }
 }

@@ -1,43 +1,48 @@
-//! The chunks that this node holds.
+//! The chunks that this node holds. The files are the only list of them.
 
 use crate::model::{CHUNK_BYTES_MAX, ChunkId, ChunkRef, Digest};
 use crate::reserve::Reserve;
-use breakwater_storage::{Disk, KeyProvider, SealedFiles, StorageError};
+use crate::upkeep::Backlog;
+use breakwater_storage::{Folder, SealedFiles, StorageError};
+use breakwater_types::Formats;
+use breakwater_types::formats::RECOVERY;
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use sha2::{Digest as _, Sha256};
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
-use std::path::Path;
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use tokio::sync::{Notify, Semaphore};
+use tokio::time::Instant;
 
 /// Chunks that are in memory here for others at the same time; whoever brings or wants more is told to come again.
 const PLACES: usize = 64;
 /// Files that are read or written at the same time.
 const DISK_TOGETHER: usize = 8;
 
+const SHARDS: usize = 256;
+
+/// What a folder holds, for metrics: counted when it is listed, and adjusted since.
 #[derive(Debug, Default)]
-struct Held {
-    /// And how long each is.
-    all: BTreeMap<ChunkId, u64>,
-    /// Those of them that can't be read as they were written.
-    damaged: BTreeSet<ChunkId>,
-    bytes: u64,
+struct FolderSize {
+    files: AtomicI64,
+    bytes: AtomicI64,
 }
 
-impl Held {
-    fn insert(&mut self, id: ChunkId, bytes: u64) {
-        self.remove(id);
-        self.all.insert(id, bytes);
-        self.bytes += bytes;
+impl FolderSize {
+    fn add(&self, files: i64, bytes: i64) {
+        self.files.fetch_add(files, Ordering::Relaxed);
+        self.bytes.fetch_add(bytes, Ordering::Relaxed);
     }
+}
 
-    fn remove(&mut self, id: ChunkId) {
-        self.damaged.remove(&id);
-        self.bytes -= self.all.remove(&id).unwrap_or(0);
-    }
+pub(crate) fn shard_of(id: ChunkId) -> u8 {
+    id.0.to_be_bytes()[0]
+}
+
+/// Chunks that were stored before the format `RECOVERY` stay in the main folder.
+fn folders_of(id: ChunkId) -> [Folder; 2] {
+    [Folder::Shard(shard_of(id)), Folder::Main]
 }
 
 #[derive(Debug, Default)]
@@ -46,12 +51,20 @@ pub(crate) struct Counts {
     pub(crate) damaged: AtomicU64,
     pub(crate) collected: AtomicU64,
     pub(crate) scrubbed: AtomicU64,
+    pub(crate) sweeps: AtomicU64,
 }
 
 pub(crate) struct Chunks {
     files: SealedFiles,
     reserve: Reserve,
-    held: Mutex<Held>,
+    formats: Arc<Formats>,
+    backlog: Arc<Mutex<Backlog>>,
+    /// Held while a chunk of that shard is written or removed, in either of its folders.
+    shard_locks: [Mutex<()>; SHARDS],
+    /// Those of the shards, then that of the main folder.
+    sizes: [FolderSize; SHARDS + 1],
+    /// The chunks that can't be read as they were written.
+    damaged: Mutex<BTreeSet<ChunkId>>,
     places: Semaphore,
     disk: Arc<Semaphore>,
     /// Something here is damaged.
@@ -70,6 +83,12 @@ pub(crate) enum StoreError {
     NoSpace,
 }
 
+impl From<StorageError> for StoreError {
+    fn from(e: StorageError) -> Self {
+        StoreError::Busy(e.to_string())
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Read {
     Whole(Bytes),
@@ -83,30 +102,46 @@ pub(crate) fn sha256(data: &[u8]) -> Digest {
 }
 
 impl Chunks {
-    /// Blocks.
-    pub(crate) fn open(
-        dir: &Path,
-        disk: Arc<dyn Disk>,
-        provider: &dyn KeyProvider,
-        reserve_bytes: Option<u64>,
-    ) -> Result<Chunks, StorageError> {
-        let files = SealedFiles::open(dir, disk, provider)?;
-        let mut held = Held::default();
-        for (name, bytes) in files.list()? {
-            match ChunkId::parse(&name) {
-                Some(id) => held.insert(id, bytes),
-                None => tracing::warn!(name, "a file among the chunks that isn't one"),
-            }
-        }
-        Ok(Chunks {
+    pub(crate) fn new(
+        files: SealedFiles,
+        reserve: Reserve,
+        formats: Arc<Formats>,
+        backlog: Arc<Mutex<Backlog>>,
+    ) -> Self {
+        Chunks {
             files,
-            reserve: Reserve::new(dir, reserve_bytes),
-            held: Mutex::new(held),
+            reserve,
+            formats,
+            backlog,
+            shard_locks: std::array::from_fn(|_| Mutex::default()),
+            sizes: std::array::from_fn(|_| FolderSize::default()),
+            damaged: Mutex::default(),
             places: Semaphore::new(PLACES),
             disk: Arc::new(Semaphore::new(DISK_TOGETHER)),
             found_damage: Notify::new(),
             counts: Counts::default(),
-        })
+        }
+    }
+
+    fn lock(&self, id: ChunkId) -> MutexGuard<'_, ()> {
+        self.shard_locks[usize::from(shard_of(id))].lock()
+    }
+
+    fn size_of(&self, folder: Folder) -> &FolderSize {
+        match folder {
+            Folder::Shard(shard) => &self.sizes[usize::from(shard)],
+            Folder::Main => &self.sizes[SHARDS],
+        }
+    }
+
+    /// The folder that has the chunk's file, and the chunk's length.
+    fn locate(&self, id: ChunkId) -> Result<Option<(Folder, i64)>, StorageError> {
+        for folder in folders_of(id) {
+            if let Some(length) = self.files.length(folder, &id.to_string())? {
+                return Ok(Some((folder, length as i64)));
+            }
+        }
+        Ok(None)
     }
 
     /// Off the runtime's threads. It goes on to its end where the caller gives up.
@@ -123,40 +158,59 @@ impl Chunks {
         acted.await.map_err(|e| e.to_string())
     }
 
-    /// Durably. A whole chunk of this name that is here already stays.
-    pub(crate) async fn store(self: &Arc<Self>, id: ChunkId, digest: Digest, data: Bytes) -> Result<(), StoreError> {
+    /// Durably. A whole chunk of this name that is here already stays. `blob` is the catalogue key that is to name it.
+    pub(crate) async fn store(
+        self: &Arc<Self>,
+        id: ChunkId,
+        digest: Digest,
+        data: Bytes,
+        blob: Option<Bytes>,
+    ) -> Result<(), StoreError> {
         if data.is_empty() || data.len() > CHUNK_BYTES_MAX {
             return Err(StoreError::Malformed(format!("it has {} bytes", data.len())));
         }
         let Ok(_place) = self.places.try_acquire() else {
             return Err(StoreError::Busy("too many chunks at once".to_owned()));
         };
-        self.on_disk(move |chunks| chunks.write(id, &digest, &data)).await.map_err(StoreError::Busy)?
+        self.on_disk(move |chunks| chunks.write(id, &digest, &data, blob)).await.map_err(StoreError::Busy)?
     }
 
-    fn write(&self, id: ChunkId, digest: &Digest, data: &[u8]) -> Result<(), StoreError> {
+    fn write(&self, id: ChunkId, digest: &Digest, data: &[u8], blob: Option<Bytes>) -> Result<(), StoreError> {
         if sha256(data) != *digest {
             return Err(StoreError::Malformed("its checksum is another".to_owned()));
         }
-        let held = self.held.lock().all.contains_key(&id);
-        if held && let Ok(Some(there)) = self.files.read(&id.to_string()) {
+        let _lock = self.lock(id);
+        let existing = self.locate(id)?;
+        if let Some((folder, _)) = existing
+            && let Ok(Some(there)) = self.files.read_in(folder, &id.to_string())
+        {
             // A name is never used twice: of two contents the one that came first is meant.
-            let same = there == data;
-            return if same {
-                Ok(())
-            } else {
-                Err(StoreError::Malformed("there is another one of this name".to_owned()))
-            };
+            if there != data {
+                return Err(StoreError::Malformed("there is another one of this name".to_owned()));
+            }
+            return Ok(self.files.prepare(folder)?);
         }
-        self.write_file(id, data)
+        self.write_file(id, existing, data, blob)
     }
 
-    fn write_file(&self, id: ChunkId, data: &[u8]) -> Result<(), StoreError> {
+    /// Requires the chunk's lock.
+    fn write_file(
+        &self,
+        id: ChunkId,
+        existing: Option<(Folder, i64)>,
+        data: &[u8],
+        blob: Option<Bytes>,
+    ) -> Result<(), StoreError> {
         if !self.reserve.allows(data.len()) {
             return Err(StoreError::NoSpace);
         }
-        self.files.write(&id.to_string(), data).map_err(|e| StoreError::Busy(e.to_string()))?;
-        self.held.lock().insert(id, data.len() as u64);
+        // Until the format is active, this node can be downgraded to a release that doesn't read shards.
+        let new_folder = if self.formats.active() >= RECOVERY { Folder::Shard(shard_of(id)) } else { Folder::Main };
+        let (folder, previous_bytes) = existing.unwrap_or((new_folder, 0));
+        self.files.write_in(folder, &id.to_string(), data)?;
+        self.size_of(folder).add(existing.is_none().into(), data.len() as i64 - previous_bytes);
+        self.damaged.lock().remove(&id);
+        self.backlog.lock().stored(id, blob, Instant::now());
         Ok(())
     }
 
@@ -170,17 +224,19 @@ impl Chunks {
     }
 
     /// Puts a copy that has the catalogue's checksum in the place of whatever is here.
-    pub(crate) async fn replace(self: &Arc<Self>, chunk: ChunkRef, data: Bytes) -> Result<(), String> {
+    pub(crate) async fn replace(self: &Arc<Self>, chunk: ChunkRef, data: Bytes, blob: Bytes) -> Result<(), String> {
         let replaced = self.on_disk(move |chunks| {
             if sha256(&data) != chunk.sha256 {
                 return Err("the copy's checksum is another".to_owned());
             }
-            chunks.write_file(chunk.id, &data).map_err(|e| e.to_string())
+            let _lock = chunks.lock(chunk.id);
+            let existing = chunks.locate(chunk.id).map_err(|e| e.to_string())?;
+            chunks.write_file(chunk.id, existing, &data, Some(blob)).map_err(|e| e.to_string())
         });
         replaced.await?
     }
 
-    /// For another node.
+    /// What it returns has the chunk's checksum.
     pub(crate) async fn read(self: &Arc<Self>, chunk: ChunkRef) -> Read {
         let Ok(_place) = self.places.try_acquire() else { return Read::Busy("too many chunks at once".to_owned()) };
         self.on_disk(move |chunks| match chunks.read_file(chunk.id) {
@@ -192,20 +248,20 @@ impl Chunks {
         .unwrap_or_else(Read::Busy)
     }
 
-    /// Reads one as it lies here, and remembers where it is damaged. `named` is what the catalogue says of it.
-    pub(crate) async fn scrub(self: &Arc<Self>, id: ChunkId, named: Option<ChunkRef>) -> Read {
+    /// Reads a chunk that the catalogue names, and remembers if it is damaged.
+    pub(crate) async fn scrub(self: &Arc<Self>, chunk: ChunkRef) -> Read {
         self.on_disk(move |chunks| {
             // Reading it again could finish after its repair, and mark the new copy as damaged.
-            if chunks.held.lock().damaged.contains(&id) {
+            if chunks.damaged.lock().contains(&chunk.id) {
                 return Read::Damaged;
             }
             chunks.counts.scrubbed.fetch_add(1, Ordering::Relaxed);
-            match (chunks.read_file(id), named) {
-                (Read::Whole(data), Some(chunk)) if sha256(&data) != chunk.sha256 => {
-                    chunks.note_damage(id, "its checksum is not the catalogue's");
+            match chunks.read_file(chunk.id) {
+                Read::Whole(data) if sha256(&data) != chunk.sha256 => {
+                    chunks.note_damage(chunk.id, "its checksum is not the catalogue's");
                     Read::Damaged
                 }
-                (read, _) => read,
+                read => read,
             }
         })
         .await
@@ -213,34 +269,25 @@ impl Chunks {
     }
 
     fn read_file(&self, id: ChunkId) -> Read {
-        if !self.held.lock().all.contains_key(&id) {
-            return Read::Missing;
-        }
-        match self.files.read(&id.to_string()) {
-            Ok(Some(data)) => Read::Whole(data),
-            // It may have been removed just now, by us.
-            Ok(None) if !self.held.lock().all.contains_key(&id) => Read::Missing,
-            Ok(None) => {
-                self.note_damage(id, "its file is gone");
-                Read::Missing
-            }
-            Err(e) if e.is_corrupt() => {
-                self.note_damage(id, &e.to_string());
-                Read::Damaged
-            }
-            Err(e) => {
+        let name = id.to_string();
+        match folders_of(id).into_iter().find_map(|folder| self.files.read_in(folder, &name).transpose()) {
+            Some(Ok(data)) => Read::Whole(data),
+            None => Read::Missing,
+            Some(Err(e)) => {
                 // A sector that can't be read is as good as damaged: a new file gets another one.
                 self.note_damage(id, &e.to_string());
-                Read::Busy(e.to_string())
+                if e.is_corrupt() { Read::Damaged } else { Read::Busy(e.to_string()) }
             }
         }
     }
 
     fn note_damage(&self, id: ChunkId, why: &str) {
-        let new = self.held.lock().damaged.insert(id);
+        let new = self.damaged.lock().insert(id);
         if new {
             tracing::error!(chunk = %id, why, "a chunk on this node is damaged");
             self.counts.damaged.fetch_add(1, Ordering::Relaxed);
+            // A sweep finds the chunk's blob, which a repair needs.
+            self.backlog.lock().needs_sweep = true;
         }
         self.found_damage.notify_one();
     }
@@ -252,35 +299,64 @@ impl Chunks {
 
     pub(crate) async fn remove(self: &Arc<Self>, id: ChunkId) -> Result<(), String> {
         let removed = self.on_disk(move |chunks| {
-            // Not held any more from here on: who asks meanwhile doesn't find a file gone.
-            chunks.held.lock().remove(id);
-            chunks.files.remove(&id.to_string()).map_err(|e| e.to_string())
+            let _lock = chunks.lock(id);
+            if let Some((folder, bytes)) = chunks.locate(id)? {
+                chunks.files.remove_in(folder, &id.to_string())?;
+                chunks.size_of(folder).add(-1, -bytes);
+                chunks.counts.collected.fetch_add(1, Ordering::Relaxed);
+            }
+            chunks.damaged.lock().remove(&id);
+            Ok::<(), StorageError>(())
         });
-        if removed.await?? {
-            self.counts.collected.fetch_add(1, Ordering::Relaxed);
+        removed.await?.map_err(|e| e.to_string())
+    }
+
+    pub(crate) async fn has(self: &Arc<Self>, id: ChunkId) -> Result<bool, String> {
+        let found = self.on_disk(move |chunks| chunks.locate(id)).await?;
+        Ok(found.map_err(|e| e.to_string())?.is_some())
+    }
+
+    /// Lists a folder, and counts its files and bytes again.
+    pub(crate) async fn list(self: &Arc<Self>, folder: Folder) -> Result<Vec<ChunkId>, String> {
+        let listed = self.on_disk(move |chunks| {
+            let locks = match folder {
+                Folder::Shard(shard) => std::slice::from_ref(&chunks.shard_locks[usize::from(shard)]),
+                Folder::Main => &chunks.shard_locks[..],
+            };
+            let locks: Vec<_> = locks.iter().map(|lock| lock.lock()).collect();
+            let ids: Vec<ChunkId> =
+                chunks.files.names(folder)?.iter().filter_map(|name| ChunkId::parse(name)).collect();
+            let size = chunks.size_of(folder);
+            size.files.store(ids.len() as i64, Ordering::Relaxed);
+            let counted_bytes = size.bytes.load(Ordering::Relaxed);
+            // Writes don't wait for this, so a file that is removed meanwhile is subtracted twice until the next sweep.
+            drop(locks);
+            let lengths = ids.iter().filter_map(|id| chunks.files.length(folder, &id.to_string()).ok()?);
+            size.add(0, lengths.sum::<u64>() as i64 - counted_bytes);
+            Ok::<_, StorageError>(ids)
+        });
+        listed.await?.map_err(|e| e.to_string())
+    }
+
+    pub(crate) fn damaged(&self) -> BTreeSet<ChunkId> {
+        self.damaged.lock().clone()
+    }
+
+    /// A read can report damage just after the file was removed.
+    pub(crate) async fn forget_vanished_damage(self: &Arc<Self>) -> Result<(), String> {
+        for id in self.damaged() {
+            if !self.has(id).await? {
+                self.damaged.lock().remove(&id);
+            }
         }
         Ok(())
     }
 
-    pub(crate) fn ids(&self) -> BTreeSet<ChunkId> {
-        self.held.lock().all.keys().copied().collect()
-    }
-
-    pub(crate) fn damaged(&self) -> BTreeSet<ChunkId> {
-        self.held.lock().damaged.clone()
-    }
-
-    /// Goes round.
-    pub(crate) fn next_after(&self, id: Option<ChunkId>) -> Option<ChunkId> {
-        let held = self.held.lock();
-        let after = id.map_or(Bound::Unbounded, Bound::Excluded);
-        let next = held.all.range((after, Bound::Unbounded)).next().or_else(|| held.all.first_key_value());
-        next.map(|(id, _)| *id)
-    }
-
-    /// How many, and how many bytes.
-    pub(crate) fn size(&self) -> (usize, u64) {
-        let held = self.held.lock();
-        (held.all.len(), held.bytes)
+    /// How many, and how many bytes. Too few until the first sweep has listed the folders.
+    pub(crate) fn size(&self) -> (u64, u64) {
+        let sum = |of: fn(&FolderSize) -> &AtomicI64| {
+            self.sizes.iter().map(|size| of(size).load(Ordering::Relaxed).max(0) as u64).sum::<u64>()
+        };
+        (sum(|size| &size.files), sum(|size| &size.bytes))
     }
 }

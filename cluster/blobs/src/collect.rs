@@ -2,69 +2,86 @@
 //!
 //! A chunk of a put in progress isn't named yet either. So a chunk is removed early only if no node reports it as in use, and
 //! either every holder has responded or the chunk has been named before: names are never reused. Any other chunk stays until
-//! every put that could name it has timed out.
+//! every put that could name it has timed out. In both cases the catalogue is then read once more, after a [`barrier`].
 
 use crate::blobs::Blobs;
+use crate::catalogue::may_name;
 use crate::model::ChunkId;
-use crate::upkeep::{Since, unnamed};
+use crate::upkeep::Usage;
 use breakwater_meta::{Op, Txn};
+use bytes::Bytes;
 use futures::future::join_all;
-use std::collections::BTreeSet;
-use std::sync::{Arc, Weak};
+use futures::{StreamExt, TryStreamExt};
+use std::sync::Weak;
 use std::time::Duration;
 use tokio::time::Instant;
 
-const ASK: Duration = Duration::from_secs(3);
-/// Never stored; see [`remove`].
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(3);
+/// Never stored; see [`barrier`].
 const BARRIER_KEY: &[u8] = b"cluster/barrier";
+const BATCH_CHUNKS: usize = 500;
+const CONCURRENCY_MAX: usize = 2;
 
-/// For ever, as long as there is somebody to do it for.
 pub(crate) async fn run(blobs: Weak<Blobs>) {
-    // In this process's own time, which no setting of a clock moves; a restart begins anew, and only keeps them longer.
-    let (mut unnamed_since, mut unused_since) = (Since::default(), Since::default());
-    let mut once_named = BTreeSet::new();
     loop {
         let Some(every) = blobs.upgrade().map(|blobs| blobs.settings.look_every) else { return };
         tokio::time::sleep(every).await;
         let Some(blobs) = blobs.upgrade() else { return };
-        if !blobs.catalogue.mirror.is_fresh() {
-            continue;
-        }
-        let (held, view) = (blobs.chunks.ids(), blobs.catalogue.view());
-        let garbage = unnamed(&view, &held);
-        once_named = held.into_iter().filter(|id| view.chunks.contains_key(id) || once_named.contains(id)).collect();
-        let unused = unused(&blobs, &garbage, &once_named).await;
-        let mut due = unnamed_since.seen_for(blobs.settings.collect_after, Instant::now(), &garbage);
-        due.extend(unused_since.seen_for(blobs.settings.collect_unused_after, Instant::now(), &unused));
-        if due.is_empty() {
-            continue;
-        }
-        if let Err(why) = remove(&blobs, due.into_iter().collect()).await {
-            tracing::warn!(why, "chunks that no blob names stay for now");
+        check_usage(&blobs).await;
+        if let Err(error) = collect(&blobs).await {
+            tracing::warn!(error, "failed to remove unreferenced chunks, will retry");
         }
     }
 }
 
-/// Returns the chunks of `garbage` that no put in progress will name and that no reachable node is reading.
-async fn unused(blobs: &Blobs, garbage: &BTreeSet<ChunkId>, once_named: &BTreeSet<ChunkId>) -> BTreeSet<ChunkId> {
-    let ids: Vec<ChunkId> = garbage.iter().copied().collect();
+/// Times are this process's own, which no setting of a clock moves. A restart only keeps chunks longer.
+async fn check_usage(blobs: &Blobs) {
+    let asked_at = Instant::now();
+    let ids = blobs.backlog.lock().candidate_ids();
     let responses = join_all(blobs.holders.iter().map(|node| blobs.peers.in_use(node, &ids))).await;
     let all_responded = responses.iter().all(Option::is_some);
-    let in_use: BTreeSet<ChunkId> = responses.into_iter().flatten().flatten().collect();
-    garbage.difference(&in_use).filter(|id| all_responded || once_named.contains(id)).copied().collect()
+    let usage = Usage { asked_at, in_use: responses.into_iter().flatten().flatten().collect(), all_responded };
+    blobs.backlog.lock().record_usage(&usage, blobs.settings.collect_unused_after, blobs.settings.collect_after);
 }
 
-/// Checks the catalogue once more. The barrier is a write, because a read would not wait for a transaction that is in the log
-/// but not committed yet, such as one from a node that has crashed since.
-async fn remove(blobs: &Arc<Blobs>, due: BTreeSet<ChunkId>) -> Result<(), String> {
-    let deadline = Instant::now() + ASK;
-    let barrier = Txn { success: vec![Op::Delete { key: BARRIER_KEY.to_vec() }], ..Txn::default() };
-    let revision = blobs.meta.txn(barrier, deadline).await.map_err(|e| e.to_string())?.revision;
-    if !blobs.catalogue.mirror.wait_for(revision, deadline).await {
-        return Err("the catalogue's mirror lags behind".to_owned());
+/// Handles the due chunks whose blob is known. The others need a scan of the catalogue, which the sweep does.
+async fn collect(blobs: &Blobs) -> Result<(), String> {
+    let due: Vec<(ChunkId, Bytes)> =
+        blobs.backlog.lock().due().filter_map(|(id, blob)| Some((id, blob?.clone()))).collect();
+    if due.is_empty() {
+        return Ok(());
     }
-    for id in unnamed(&blobs.catalogue.view(), &due) {
-        blobs.chunks.remove(id).await?;
+    barrier(blobs).await?;
+    for batch in due.chunks(BATCH_CHUNKS) {
+        let entries = blobs.catalogue.entries(batch.iter().map(|(_, blob)| blob.clone()).collect()).await?;
+        let checked = batch.iter().zip(entries).map(|((id, _), entry)| (*id, may_name(entry.as_ref(), *id))).collect();
+        remove_unnamed(blobs, checked).await?;
     }
     Ok(())
+}
+
+/// Waits until this node's replica has every transaction that was proposed before. It is a write, because a read would not
+/// wait for a transaction that is in the log but not committed yet, such as one from a node that has crashed since.
+pub(crate) async fn barrier(blobs: &Blobs) -> Result<(), String> {
+    let deadline = Instant::now() + BARRIER_TIMEOUT;
+    let barrier = Txn { success: vec![Op::Delete { key: BARRIER_KEY.to_vec() }], ..Txn::default() };
+    let revision = blobs.meta.txn(barrier, deadline).await.map_err(|e| e.to_string())?.revision;
+    match blobs.catalogue.replica.wait_for(revision, deadline).await {
+        true => Ok(()),
+        false => Err("this node's replica of the control store lags behind".to_owned()),
+    }
+}
+
+/// Takes chunks that were due before a barrier, each with whether the catalogue named it after that barrier.
+pub(crate) async fn remove_unnamed(blobs: &Blobs, checked: Vec<(ChunkId, bool)>) -> Result<(), String> {
+    // A blob that was deleted during the check may still be read, so its chunks wait again.
+    blobs.catalogue.catch_up();
+    let removals = checked.into_iter().map(|(id, is_named)| async move {
+        let is_due = blobs.backlog.lock().take_if_due(id);
+        if is_due && !is_named {
+            blobs.chunks.remove(id).await.inspect_err(|_| blobs.backlog.lock().needs_sweep = true)?;
+        }
+        Ok::<(), String>(())
+    });
+    futures::stream::iter(removals).buffer_unordered(CONCURRENCY_MAX).try_collect::<()>().await
 }

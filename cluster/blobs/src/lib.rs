@@ -3,7 +3,8 @@
 //! A put cuts the contents into chunks, has them stored durably by holders (control nodes, for now) in two zones at
 //! least, and then catalogues the blob in one transaction of the control store, with whatever else the caller wants done
 //! in it. Every zone, up to three, is to have each chunk: a node looks by itself for what it lacks and copies it from
-//! another, finds what its disk has damaged by reading all of it now and then, and removes what no blob names.
+//! another, finds what its disk has damaged by reading all of it now and then, and removes what no blob names. It
+//! learns of both from the catalogue's changes, and from a rare sweep; nothing is held in memory for each blob.
 //!
 //! Where there is one holder, or one zone, a blob is stored once; it says so in a warning and in the metric
 //! `blob_zones_needed`.
@@ -12,7 +13,7 @@
 //!
 //! Invariants
 //! - A catalogued blob's chunks were synced in two zones (where there are two) before it was catalogued.
-//! - A chunk is never changed, and its name never used twice; a holder replaces its copy only by one that has the
+//! - A chunk is never changed, and only ever named under one key; a holder replaces its copy only by one that has the
 //!   catalogue's checksum.
 //! - A holder removes a chunk only when the control store, asked linearizably, names it in no blob, and no put can still
 //!   name it (`collect.rs`).
@@ -40,6 +41,7 @@ mod repair;
 mod reserve;
 mod scrub;
 mod service;
+mod sweep;
 mod upkeep;
 mod wire;
 

@@ -21,14 +21,15 @@ impl Collector for BlobMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
         let blobs = &self.0;
         let (chunks, bytes) = blobs.chunks.size();
+        let catalogued = blobs.backlog.lock().blobs;
         let gauges = [
-            ("blobs", "Blobs that the catalogue has", blobs.catalogue.view().blobs as f64),
+            ("blobs", "Blobs that the catalogue has, approximately", catalogued as f64),
             ("blob_chunks", "Chunks that this node holds", chunks as f64),
             ("blob_chunk_bytes", "Bytes of the chunks that this node holds", bytes as f64),
             (
                 "blob_chunks_missing",
                 "Chunks that this node should hold and doesn't, or holds damaged",
-                blobs.missing.load(Ordering::Relaxed) as f64,
+                blobs.missing() as f64,
             ),
             (
                 "blob_zones_needed",
@@ -46,6 +47,7 @@ impl Collector for BlobMetrics {
             ("blob_chunks_damaged", "Copies found to be damaged or gone", &counts.damaged),
             ("blob_chunks_collected", "Chunks removed because no blob named them", &counts.collected),
             ("blob_chunks_scrubbed", "Chunks read to find damage", &counts.scrubbed),
+            ("blob_sweeps", "Comparisons of this node's chunks with the whole catalogue", &counts.sweeps),
         ];
         for (name, help, value) in counters {
             let counter = ConstCounter::new(value.load(Ordering::Relaxed));

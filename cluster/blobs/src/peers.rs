@@ -39,9 +39,13 @@ impl Peers {
         node: &NodeName,
         chunk: ChunkRef,
         data: Bytes,
+        blob: Option<Bytes>,
         deadline: Instant,
     ) -> Result<(), BlobError> {
-        let request = Request::Store { id: chunk.id, sha256: chunk.sha256, data };
+        let request = match blob {
+            Some(blob) => Request::StoreFor { id: chunk.id, sha256: chunk.sha256, data, blob },
+            None => Request::Store { id: chunk.id, sha256: chunk.sha256, data },
+        };
         match self.ask(node, &request, deadline).await {
             Ok(Reply::Stored) => Ok(()),
             Ok(Reply::Busy(why)) | Err(why) => Err(BlobError::NotApplied(format!("{node}: {why}"))),

@@ -18,7 +18,7 @@ pub(crate) struct Holder {
 }
 
 /// The nodes that hold chunks, as far as they are known.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Layout {
     holders: Vec<Holder>,
     /// As many there are.
@@ -64,6 +64,10 @@ impl Layout {
         ranked.retain(|holder| zones.insert(&holder.zone));
         ranked.truncate(COPIES);
         ranked
+    }
+
+    pub(crate) fn is_holder(&self, chunk: ChunkId, name: &NodeName) -> bool {
+        self.of(chunk).iter().any(|holder| holder.name == *name)
     }
 
     /// Where to look for a chunk: `me`, those that are to have it, then all others.

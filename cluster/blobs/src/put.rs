@@ -9,7 +9,7 @@ use crate::placement::Layout;
 use breakwater_build::boxed;
 use breakwater_meta::{Compare, Op, OpResponse, Txn};
 use breakwater_types::Zone;
-use breakwater_types::formats::TRAILS;
+use breakwater_types::formats::{RECOVERY, TRAILS};
 use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt};
@@ -26,6 +26,8 @@ pub const PUT_MAX: Duration = Duration::from_secs(120);
 pub(crate) const PUT_ROOM: u32 = 256 << 10;
 /// Chunks of one blob that are on their way at the same time.
 const TOGETHER: usize = 4;
+/// Hashing so much takes less time than changing threads.
+const INLINE_BYTES_MAX: usize = 32 << 10;
 
 /// A chunk with its contents. A slice of the blob's, not a copy.
 type Piece = (ChunkRef, Bytes);
@@ -56,7 +58,9 @@ fn cut(content: &Bytes) -> (Vec<Piece>, [u8; 32]) {
         let chunk = ChunkRef { id: ChunkId(rand::random()), bytes: data.len() as u32, sha256: sha256(&data) };
         (chunk, data)
     });
-    (pieces.collect(), sha256(content))
+    let pieces: Vec<Piece> = pieces.collect();
+    let digest = if let [(only, _)] = &pieces[..] { only.sha256 } else { sha256(content) };
+    (pieces, digest)
 }
 
 impl Blobs {
@@ -82,16 +86,24 @@ impl Blobs {
         let deadline = deadline.min(Instant::now() + PUT_MAX);
         let room = self.room(content.len(), deadline).await?;
         let bytes = content.len() as u64;
-        let pieces = tokio::task::spawn_blocking(move || cut(&content)).await;
-        let (pieces, sha256) = pieces.map_err(|e| BlobError::NotApplied(e.to_string()))?;
-        let there = self.meta.get(&catalogue_key(key), deadline).await;
-        // A question that wasn't answered has changed nothing.
-        if let Some(entry) = there.map_err(|e| BlobError::NotApplied(e.to_string()))? {
-            return same(key, &entry.value, &sha256);
+        let (pieces, sha256) = if content.len() <= INLINE_BYTES_MAX {
+            cut(&content)
+        } else {
+            let pieces = tokio::task::spawn_blocking(move || cut(&content)).await;
+            pieces.map_err(|e| BlobError::NotApplied(e.to_string()))?
+        };
+        let entry_key = Bytes::from(catalogue_key(key));
+        // This only saves storing the chunks again. If the replica lags, the transaction finds the entry.
+        if !matches!(self.catalogue.replica.get(&entry_key), Ok(None)) {
+            let there = self.meta.get(&entry_key, deadline).await;
+            // A question that wasn't answered has changed nothing.
+            if let Some(entry) = there.map_err(|e| BlobError::NotApplied(e.to_string()))? {
+                return same(key, &entry.value, &sha256);
+            }
         }
         let chunks: Vec<ChunkRef> = pieces.iter().map(|(chunk, _)| *chunk).collect();
         let mut pin = PutPin { pin: Some(self.in_use.pin(&chunks)), is_in_doubt: false };
-        self.spread(pieces, &Arc::new(room), deadline).await?;
+        self.spread(pieces, &entry_key, &Arc::new(room), deadline).await?;
         let blob = Blob { bytes, sha256, created_unix_ms: self.clock.unix_ms(), metadata, chunks };
         pin.is_in_doubt = true;
         let entered = self.enter(key, &blob, also, deadline).await;
@@ -112,11 +124,12 @@ impl Blobs {
     async fn spread(
         &self,
         pieces: Vec<Piece>,
+        entry_key: &Bytes,
         room: &Arc<OwnedSemaphorePermit>,
         deadline: Instant,
     ) -> Result<(), BlobError> {
         let layout = self.layout();
-        let stores = pieces.into_iter().map(|piece| self.store(&layout, piece, room, deadline));
+        let stores = pieces.into_iter().map(|piece| self.store(&layout, piece, entry_key, room, deadline));
         futures::stream::iter(stores).buffer_unordered(TOGETHER).try_collect::<Vec<()>>().await?;
         Ok(())
     }
@@ -126,6 +139,7 @@ impl Blobs {
         &self,
         layout: &Layout,
         (chunk, data): Piece,
+        entry_key: &Bytes,
         room: &Arc<OwnedSemaphorePermit>,
         deadline: Instant,
     ) -> Result<(), BlobError> {
@@ -134,9 +148,10 @@ impl Blobs {
             .into_iter()
             .map(|holder| {
                 let (peers, holder, data, room) = (self.peers.clone(), holder.clone(), data.clone(), room.clone());
+                let blob = (self.formats.active() >= RECOVERY).then(|| entry_key.clone());
                 let copy = tokio::spawn(async move {
                     let _room = room;
-                    let stored = peers.store(&holder.name, chunk, data, deadline).await;
+                    let stored = peers.store(&holder.name, chunk, data, blob, deadline).await;
                     stored.map(|()| holder.zone)
                 });
                 async { copy.await.unwrap_or_else(|e| Err(BlobError::NotApplied(e.to_string()))) }

@@ -10,6 +10,15 @@ use std::sync::Arc;
 
 pub(crate) struct Service(pub(crate) Arc<Chunks>, pub(crate) Arc<InUse>);
 
+fn store_reply(stored: Result<(), StoreError>) -> Result<Reply, (Refusal, String)> {
+    match stored {
+        Ok(()) => Ok(Reply::Stored),
+        Err(e @ StoreError::Malformed(_)) => Err((Refusal::Malformed, e.to_string())),
+        Err(StoreError::Busy(why)) => Ok(Reply::Busy(why)),
+        Err(StoreError::NoSpace) => Ok(Reply::NoSpace),
+    }
+}
+
 impl Handler for Service {
     fn handle(self: Arc<Self>, call: Inbound) -> BoxFuture<'static, Result<Bytes, (Refusal, String)>> {
         Box::pin(async move {
@@ -17,12 +26,10 @@ impl Handler for Service {
             // It is held once, not twice, while it is written.
             drop(call.payload);
             let reply = match request {
-                Request::Store { id, sha256, data } => match self.0.store(id, sha256, data).await {
-                    Ok(()) => Reply::Stored,
-                    Err(e @ StoreError::Malformed(_)) => return Err((Refusal::Malformed, e.to_string())),
-                    Err(StoreError::Busy(why)) => Reply::Busy(why),
-                    Err(StoreError::NoSpace) => Reply::NoSpace,
-                },
+                Request::Store { id, sha256, data } => store_reply(self.0.store(id, sha256, data, None).await)?,
+                Request::StoreFor { id, sha256, data, blob } => {
+                    store_reply(self.0.store(id, sha256, data, Some(blob)).await)?
+                }
                 Request::InUse(ids) => Reply::InUse(self.1.among(ids)),
                 Request::Fetch(chunk) => match self.0.read(chunk).await {
                     Read::Whole(data) => Reply::Chunk(data),

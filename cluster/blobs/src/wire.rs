@@ -1,12 +1,12 @@
 //! What holders ask each other. The order of variants is on the wire.
 
-use crate::model::{CHUNK_BYTES_MAX, ChunkId, ChunkRef, Digest};
+use crate::model::{CHUNK_BYTES_MAX, ChunkId, ChunkRef, Digest, KEY_BYTES_MAX};
 use breakwater_meta::records::{from_message, to_stored};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 /// A chunk and what is around it.
-const MESSAGE_BYTES_MAX: usize = CHUNK_BYTES_MAX + 1_024;
+const MESSAGE_BYTES_MAX: usize = CHUNK_BYTES_MAX + KEY_BYTES_MAX + 256;
 
 /// An id takes up to 19 bytes, so these fit into one message.
 pub(crate) const IN_USE_IDS_MAX: usize = 50_000;
@@ -21,6 +21,13 @@ pub(crate) enum Request {
     Fetch(ChunkRef),
     /// Which of these chunks is the node writing or reading? At most [`IN_USE_IDS_MAX`].
     InUse(Vec<ChunkId>),
+    /// `Store`, with the catalogue key of the blob that is to name the chunk. From the format `RECOVERY` on.
+    StoreFor {
+        id: ChunkId,
+        sha256: Digest,
+        data: Bytes,
+        blob: Bytes,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,7 +77,8 @@ mod tests {
     #[test]
     fn the_largest_chunk_passes_and_nothing_beyond() {
         let data = Bytes::from(vec![1; CHUNK_BYTES_MAX]);
-        let message = encode(&Request::Store { id: ChunkId(u128::MAX), sha256: [9; 32], data }).unwrap();
+        let blob = crate::model::catalogue_key(&"k".repeat(KEY_BYTES_MAX)).into();
+        let message = encode(&Request::StoreFor { id: ChunkId(u128::MAX), sha256: [9; 32], data, blob }).unwrap();
         assert!(decode::<Request>(&message).is_ok());
         assert!(decode::<Request>(&[1; CHUNK_BYTES_MAX + 2_000]).is_err());
     }

@@ -4,9 +4,13 @@ mod region;
 
 use anyhow::Result;
 use breakwater_blobs::{Also, BlobError, Settings};
+use breakwater_meta::{Op, Txn};
+use breakwater_types::Formats;
+use breakwater_types::formats::{PARCELS, RECOVERY};
 use region::{Node, Region, content, damage, patience, quick, until};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 const ZONES: &[&str] = &["az-a", "az-b", "az-c"];
@@ -45,7 +49,8 @@ async fn a_damaged_chunk_is_found_by_who_reads_it_and_repaired() -> Result<()> {
     let broken = bytes_of(&files);
     assert!(gets(node, 3).await?);
     until("three repairs", async || (node.metric("blob_chunks_repaired_total") == 3.0).then_some(())).await;
-    assert_eq!(node.metric("blob_chunks_damaged_total"), 3.0);
+    // The file that is gone counts as missing, not as damaged.
+    assert_eq!(node.metric("blob_chunks_damaged_total"), 2.0);
     node.holds(3).await;
     let repaired = bytes_of(&files);
     assert!(broken.iter().zip(&repaired).all(|(before, after)| before != after));
@@ -113,7 +118,7 @@ async fn a_node_that_lost_its_disk_gets_its_chunks_back() -> Result<()> {
 async fn a_node_whose_chunks_can_not_be_opened_gets_them_back() -> Result<()> {
     let region = filled(&quick(), 2).await?;
     let node = &region.nodes[1];
-    let store = node.chunk_files()[0].ancestors().nth(2).expect("the store").to_owned();
+    let store = node.chunk_files()[0].ancestors().nth(3).expect("the store").to_owned();
     node.stop_blobs();
     damage(&store.join("STORE"));
     node.start_blobs(&quick()).await;
@@ -253,6 +258,102 @@ async fn chunks_leave_the_reserve_free() -> Result<()> {
     b.start_blobs(&quick()).await;
     b.holds(1).await;
     assert_eq!(b.blobs().problems(), Vec::<String>::new());
+    region.stop().await;
+    Ok(())
+}
+
+fn eager() -> Settings {
+    Settings { collect_unused_after: Duration::from_millis(100), ..quick() }
+}
+
+async fn wait_for_sweeps(node: &Node, count: f64) {
+    until("a sweep", async || (node.metric("blob_sweeps_total") >= count).then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn puts_failed_puts_and_deletions_need_no_sweep() -> Result<()> {
+    let region = Region::start(&["az-a"], &eager()).await?;
+    let node = &region.nodes[0];
+    wait_for_sweeps(node, 1.0).await;
+    put(node, "kept", 1, 100).await?;
+    put(node, "deleted", 2, 2 << 20).await?;
+    let fails = Also { compares: vec![breakwater_meta::Compare::Exists(b"none".to_vec())], ops: vec![] };
+    assert!(node.blobs().put("failed", content(3, 100), BTreeMap::new(), fails, patience()).await.is_err());
+    assert!(node.blobs().delete("deleted", patience()).await?);
+    node.holds(1).await;
+    assert_eq!((node.metric("blob_sweeps_total"), node.metric("blobs")), (1.0, 1.0));
+    assert_eq!(node.metric("blob_chunk_bytes"), 100.0);
+    region.stop().await;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn chunks_of_an_earlier_format_are_read_and_collected_where_they_are() -> Result<()> {
+    let mut region = Region::start(&["az-a"], &eager()).await?;
+    let node = &mut region.nodes[0];
+    node.stop_blobs();
+    node.formats = Arc::new(Formats::default());
+    node.formats.raise_to(PARCELS);
+    node.start_blobs(&eager()).await;
+    put(node, "k", 1, 2 << 20).await?;
+    put(node, "deleted", 2, 100).await?;
+    let unsharded = |node: &Node| {
+        node.chunk_files().iter().filter(|path| path.parent().is_some_and(|dir| dir.ends_with("files"))).count()
+    };
+    assert_eq!(unsharded(node), 3);
+    node.formats.raise_to(RECOVERY);
+    put(node, "new", 3, 100).await?;
+    assert!(node.blobs().delete("deleted", patience()).await?);
+    node.stop_blobs();
+    node.start_blobs(&eager()).await;
+    node.holds(3).await;
+    assert_eq!(unsharded(node), 2);
+    assert!(gets(node, 2).await?);
+    region.stop().await;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_entry_that_can_not_be_decoded_keeps_all_chunks_whose_blob_is_unknown() -> Result<()> {
+    let region = Region::start(&["az-a"], &eager()).await?;
+    let node = &region.nodes[0];
+    put(node, "k", 1, 1 << 20).await?;
+    node.stop_blobs();
+    let key = b"control/blobs/blob/k";
+    let write =
+        async |value| node.meta.txn(Txn { success: vec![Op::put(*key, value)], ..Txn::default() }, patience()).await;
+    let entry = node.meta.get(key, patience()).await?.expect("it exists");
+    write(vec![99]).await?;
+    node.start_blobs(&Settings { sweep_every: Duration::ZERO, ..eager() }).await;
+    wait_for_sweeps(node, 15.0).await;
+    write(entry.value.to_vec()).await?;
+    assert!(gets(node, 1).await?);
+    region.stop().await;
+    Ok(())
+}
+
+/// Sweeps run all the time, and chunks are due as soon as they are unused.
+#[tokio::test(flavor = "multi_thread")]
+async fn sweeps_during_puts_and_deletions_remove_exactly_the_unreferenced_chunks() -> Result<()> {
+    let settings = Settings { collect_unused_after: Duration::ZERO, sweep_every: Duration::ZERO, ..quick() };
+    let region = Region::start(ZONES, &settings).await?;
+    let writers = region.nodes.iter().enumerate().map(|(writer, node)| async move {
+        for n in 0..60 {
+            let key = format!("{n}/{writer}");
+            until("a put", async || put(node, &key, n, 100).await.ok()).await;
+            if n % 2 == 0 {
+                until("a deletion", async || node.blobs().delete(&key, patience()).await.ok()).await;
+            }
+        }
+    });
+    futures::future::join_all(writers).await;
+    for node in &region.nodes {
+        node.holds(90).await;
+    }
+    for (n, writer) in (1..60).step_by(2).flat_map(|n| (0..3).map(move |writer| (n, writer))) {
+        let found = region.nodes[0].blobs().get(&format!("{n}/{writer}"), patience()).await?;
+        assert_eq!(found.expect("it stays").1, content(n, 100));
+    }
     region.stop().await;
     Ok(())
 }

@@ -1,13 +1,15 @@
 //! How nodes use the store: finds the leader, repeats what may be repeated, ends by the deadline.
 
+use crate::machine::MetaMachine;
 use crate::model::{
     Entry, Event, LeaseId, RangeRequest, RangeResponse, Request, Response, Revision, Txn, TxnOutcome, decode, encode,
 };
+use crate::replica::Replica;
 use breakwater_build::boxed;
 use breakwater_transport::{CallError, Kind, Refusal, Transport};
 use breakwater_types::NodeName;
 use parking_lot::Mutex;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -37,6 +39,7 @@ struct Inner {
     /// The node's own zone first.
     nodes: Vec<NodeName>,
     leader: Mutex<Option<NodeName>>,
+    replica: OnceLock<Replica>,
 }
 
 /// Entries page by page: those of the first page as of `revision`, those of later ones up to `newest`. What changed
@@ -64,7 +67,16 @@ fn other_answer(answer: &Response) -> String {
 impl MetaClient {
     /// `nodes` are the control nodes, those that are nearest first.
     pub fn new(transport: Arc<Transport>, nodes: Vec<NodeName>) -> Self {
-        MetaClient { inner: Arc::new(Inner { transport, nodes, leader: Mutex::new(None) }) }
+        MetaClient { inner: Arc::new(Inner { transport, nodes, leader: Mutex::new(None), replica: OnceLock::new() }) }
+    }
+
+    /// On a control node, gives this client and its clones access to the node's own replica.
+    pub fn set_replica(&self, machine: Arc<MetaMachine>) {
+        self.inner.replica.get_or_init(|| Replica(machine));
+    }
+
+    pub fn replica(&self) -> Option<&Replica> {
+        self.inner.replica.get()
     }
 
     async fn ask(&self, node: &NodeName, request: &Request, deadline: Instant) -> Result<Response, CallError> {

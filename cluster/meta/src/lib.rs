@@ -1,10 +1,11 @@
 //! The replicated control store: transactions with compare, range reads, watches, leases.
 //!
-//! One Raft group among the control nodes. Its state is small and stands in memory on every control node; the store
-//! below holds it durably. Data nodes keep mirrors of the parts that they need, so that they go on without it.
+//! One Raft group among the control nodes. The store below holds its state durably. Every control node also has it in
+//! memory, except for the keys that grow with users' data (`cold.rs`).
+//! Data nodes keep mirrors of the parts that they need, so that they go on without it.
 //!
 //! This crate must not: know what its keys mean, but for the rules of [`access`], which say what other kinds of node than
-//! control nodes may read and write.
+//! control nodes may read and write, and for the list of cold keys.
 //!
 //! Invariants:
 //! - Revisions grow by one with every transaction that changed something; an entry carries those of its creation and
@@ -17,6 +18,7 @@
 pub mod access;
 pub mod bootstrap;
 pub mod client;
+mod cold;
 pub mod formats;
 mod kept;
 mod machine;
@@ -24,6 +26,7 @@ mod metrics;
 pub mod mirror;
 pub mod model;
 pub mod records;
+mod replica;
 pub mod service;
 mod state;
 
@@ -32,6 +35,7 @@ pub use machine::MetaMachine;
 pub use metrics::MirrorMetrics;
 pub use mirror::Mirror;
 pub use model::{Compare, Entry, Op, OpResponse, RangeRequest, RangeResponse, Txn, TxnOutcome};
+pub use replica::{KeyChange, Replica};
 pub use service::MetaService;
 pub use state::VALUE_BYTES_MAX;
 

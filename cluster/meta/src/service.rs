@@ -1,8 +1,9 @@
 //! The store's service on a control node.
 
 use crate::access::Access;
+use crate::cold;
 use crate::machine::MetaMachine;
-use crate::model::{Command, LeaseId, Reply, Request, Response, decode, encode};
+use crate::model::{Command, LeaseId, Op, RangeRequest, RangeResponse, Reply, Request, Response, Txn, decode, encode};
 use breakwater_consensus::{Group, Lead, ProposeError, ReadError};
 use breakwater_transport::{Handler, Inbound, Kind, Refusal, Transport};
 use breakwater_types::{NodeKind, SharedClock};
@@ -20,6 +21,8 @@ const PROPOSALS_MAX: usize = 1_024;
 const EVENTS_PER_ANSWER: usize = 1_000;
 /// A log entry has to fit well into one message to a follower.
 const COMMAND_BYTES_MAX: usize = 4 << 20;
+/// The most entries that a transaction deletes with ranges of cold keys, since they pass through memory.
+const COLD_DELETIONS_MAX: usize = 10_000;
 const NOTHING_NEW: Duration = Duration::from_millis(100);
 /// A watch answers a little before its caller gives up.
 const WATCH_MARGIN: Duration = Duration::from_millis(500);
@@ -104,14 +107,42 @@ impl MetaService {
         }
     }
 
+    /// Refuses what would make a replica read an unbounded number of cold entries to apply one command.
+    async fn check_cold_keys(&self, txn: &Txn) -> Result<(), Response> {
+        let mut deletions = 0;
+        for op in txn.success.iter().chain(&txn.failure) {
+            match op {
+                Op::Put { key, lease: Some(_), .. } if cold::contains(key) => {
+                    return Err(Response::Invalid("a lease on a cold key".to_owned()));
+                }
+                Op::DeleteRange { start, end } if cold::overlaps(start, end) => {
+                    // A follower may still have entries that are deleted.
+                    self.group.lead().await.map_err(Self::not_leading)?;
+                    let limit = COLD_DELETIONS_MAX - deletions;
+                    let found = self.read(RangeRequest { start: start.clone(), end: end.clone(), limit }).await?;
+                    if found.more {
+                        return Err(Response::Invalid("a range with too many cold keys to delete at once".to_owned()));
+                    }
+                    deletions += found.entries.len();
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    async fn read(&self, range: RangeRequest) -> Result<RangeResponse, Response> {
+        self.machine.read(range).await.map_err(|e| Response::Busy(e.to_string()))
+    }
+
     async fn answer(&self, request: Request, access: Access, deadline: Instant) -> Response {
         match request {
-            Request::Txn { request_id, txn } => self.write(Command::Txn { request_id, txn }).await,
+            Request::Txn { request_id, txn } => match self.check_cold_keys(&txn).await {
+                Ok(()) => self.write(Command::Txn { request_id, txn }).await,
+                Err(refusal) => refusal,
+            },
             Request::Range(range) => match self.group.lead().await {
-                Ok(_) => {
-                    let (revision, entries, more) = self.machine.range(&range.start, &range.end, range.limit);
-                    Response::Range(crate::RangeResponse { revision, entries, more })
-                }
+                Ok(_) => self.read(range).await.map_or_else(|failure| failure, Response::Range),
                 Err(e) => Self::not_leading(e),
             },
             // A replica that only learns may know nothing yet, and what it doesn't know would be taken for deleted.
@@ -122,7 +153,11 @@ impl MetaService {
                 let (mut start, end) = (start.max(prefix.clone()), crate::prefix_end(&prefix));
                 let mut first = None;
                 loop {
-                    let (now, entries, more) = self.machine.range(&start, &end, usize::MAX);
+                    let range = RangeRequest { start, end: end.clone(), limit: usize::MAX };
+                    let RangeResponse { revision: now, entries, more } = match self.read(range).await {
+                        Ok(page) => page,
+                        Err(failure) => return failure,
+                    };
                     // What changes behind this page's back a watch from here on tells.
                     let revision = *first.get_or_insert(now);
                     // The caller continues after the last entry that it gets.
@@ -134,10 +169,11 @@ impl MetaService {
                     }
                 }
             }
-            Request::List { prefix } => {
-                let (revision, entries) = self.machine.list(&prefix);
-                Response::List { revision, entries }
-            }
+            Request::List { prefix } => match self.read(RangeRequest::prefix(&prefix, usize::MAX)).await {
+                Ok(RangeResponse { revision, entries, more: false }) => Response::List { revision, entries },
+                Ok(_) => Response::Invalid("too many entries for one response".to_owned()),
+                Err(failure) => failure,
+            },
             Request::Watch { prefix, after } => self.watch(&prefix, after, deadline).await,
             Request::LeaseGrant { request_id, ttl_ms } => {
                 if !(LEASE_TTL_MS_MIN..=LEASE_TTL_MS_MAX).contains(&ttl_ms) {
@@ -158,23 +194,30 @@ impl MetaService {
         if !seen {
             return Response::Busy("this node lags behind".to_owned());
         }
+        let mut hot_revision = self.machine.hot_revision();
+        let has_cold_keys = cold::overlaps(prefix, &crate::prefix_end(prefix));
+        let mut is_due = false;
         loop {
             // What this node doesn't hear of would pass for what hasn't happened.
             if !self.group.in_touch() {
                 return Response::Busy("this node has lost touch with the others".to_owned());
             }
             revision.mark_unchanged();
+            hot_revision.mark_unchanged();
             match self.machine.events(prefix, after, EVENTS_PER_ANSWER) {
-                None => return Response::Compacted,
-                Some((revision, events)) if !events.is_empty() => return Response::Events { revision, events },
-                Some((up_to, events)) => {
+                Err(e) => return Response::Busy(e.to_string()),
+                Ok(None) => return Response::Compacted,
+                Ok(Some((revision, events))) if is_due || !events.is_empty() => {
+                    return Response::Events { revision, events };
+                }
+                Ok(Some((up_to, _))) => {
                     // Who waits for a revision that changed nothing here should hear of it soon.
                     if up_to > after {
                         until = until.min(Instant::now() + NOTHING_NEW);
                     }
-                    if tokio::time::timeout_at(until, revision.changed()).await.is_err() && self.group.in_touch() {
-                        return Response::Events { revision: up_to, events };
-                    }
+                    // Otherwise every upload of an object would wake the watches of all mirrors.
+                    let wake = if up_to > after && !has_cold_keys { &mut hot_revision } else { &mut revision };
+                    is_due = tokio::time::timeout_at(until, wake.changed()).await.is_err() || Instant::now() >= until;
                 }
             }
         }

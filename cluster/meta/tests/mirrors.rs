@@ -3,7 +3,7 @@
 use anyhow::Result;
 use breakwater_consensus::{Groups, raft_id_of};
 use breakwater_identity::{Ca, Credentials, PeerIdentity, new_request};
-use breakwater_meta::{MetaClient, MetaMachine, MetaService, Mirror, Op, Txn};
+use breakwater_meta::{MetaClient, MetaError, MetaMachine, MetaService, Mirror, Op, Txn};
 use breakwater_net::Listener;
 use breakwater_storage::{DevKeyFile, Engine, LogOptions, LogStore, MemoryEngine};
 use breakwater_transport::Transport;
@@ -40,26 +40,22 @@ async fn node(ca: &Ca, clock: &SharedClock, name: &str, kind: NodeKind) -> Resul
     Ok(Node { name, transport, address })
 }
 
-fn open(node: &Node, dir: &Path) -> Result<Arc<Groups>> {
+fn open(node: &Node, dir: &Path) -> Result<(Arc<Groups>, Arc<MetaMachine>)> {
     let dir = dir.join(node.name.as_str());
     std::fs::create_dir_all(&dir)?;
     let provider = Arc::new(DevKeyFile::open_or_create(dir.join("dev.key"))?);
     let log = LogStore::open(&dir.join("log"), LogOptions::new(provider))?;
     let store = Arc::new(MemoryEngine::new(1));
+    let machine = Arc::new(MetaMachine::new(store.clone()));
     let id = raft_id_of(&node.name, 1);
-    Ok(Groups::open(id, node.transport.clone(), log, store, &[NodeKind::Control], Default::default()))
+    Ok((Groups::open(id, node.transport.clone(), log, store, &[NodeKind::Control], Default::default()), machine))
 }
 
-async fn serve(
-    node: &Node,
-    groups: &Arc<Groups>,
-    founders: BTreeMap<u64, NodeName>,
-    clock: &SharedClock,
-) -> Result<()> {
-    let machine = Arc::new(MetaMachine::default());
+async fn serve(node: &Node, dir: &Path, founders: BTreeMap<u64, NodeName>, clock: &SharedClock) -> Result<Arc<Groups>> {
+    let (groups, machine) = open(node, dir)?;
     let group = groups.start(GroupId::META, machine.clone(), founders).await?;
     MetaService::start(group, machine, &node.transport, clock.clone());
-    Ok(())
+    Ok(groups)
 }
 
 /// A control node with the store, a second one that only waits to become a member, and a data node.
@@ -83,10 +79,9 @@ impl Store {
         let data = node(&ca, &clock, "dynamo-node-b1", NodeKind::Dynamo).await?;
         data.transport.set_address(&control.name, control.address);
         data.transport.set_address(&waiting.name, waiting.address);
-        let groups = vec![open(&control, &dir)?, open(&waiting, &dir)?];
         let founders = BTreeMap::from([(raft_id_of(&control.name, 1), control.name.clone())]);
-        serve(&control, &groups[0], founders, &clock).await?;
-        serve(&waiting, &groups[1], BTreeMap::new(), &clock).await?;
+        let groups =
+            vec![serve(&control, &dir, founders, &clock).await?, serve(&waiting, &dir, BTreeMap::new(), &clock).await?];
         Ok(Store { control, groups, data, waiting: waiting.name, dir })
     }
 
@@ -212,6 +207,42 @@ async fn a_data_node_mirrors_only_what_it_may_read_also_behind_pages_of_other_ke
     assert!(mirror.wait_for(newest, patience()).await);
     let keys: Vec<_> = mirror.scan_prefix(b"").iter().map(|entry| entry.key.clone()).collect();
     assert_eq!(keys, [table.as_bytes()]);
+    store.stop().await;
+    Ok(())
+}
+
+/// Nodes of earlier releases mirror the catalogue of blobs.
+#[tokio::test(flavor = "multi_thread")]
+async fn cold_keys_can_be_mirrored_and_advance_other_mirrors() -> Result<()> {
+    let store = Store::start().await?;
+    for n in 0..6 {
+        store.put_as_control(&format!("control/blobs/blob/{n}"), vec![n; 1_000_000]).await?;
+    }
+    let client = MetaClient::new(store.control.transport.clone(), vec![store.control.name.clone()]);
+    let cold = Mirror::start(client.clone(), b"control/blobs/blob/".to_vec());
+    let hot = Mirror::start(client, b"cluster/".to_vec());
+    assert!(cold.filled(patience()).await && hot.filled(patience()).await);
+    let newest = store.put_as_control("control/blobs/blob/new", vec![1]).await?;
+    assert!(cold.wait_for(newest, patience()).await && hot.wait_for(newest, patience()).await);
+    assert_eq!((cold.count_prefix(b""), hot.count_prefix(b"")), (7, 0));
+    store.stop().await;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unbounded_work_on_cold_keys_is_refused() -> Result<()> {
+    let store = Store::start().await?;
+    let client = MetaClient::new(store.control.transport.clone(), vec![store.control.name.clone()]);
+    let write = async |success| client.txn(Txn { success, ..Txn::default() }, patience()).await;
+    for batch in 0..11 {
+        write((0..1_000).map(|n| Op::put(format!("s3/1/{batch:02}/{n}"), "")).collect()).await?;
+    }
+    let delete = |end: &str| vec![Op::DeleteRange { start: b"s3/".to_vec(), end: end.into() }];
+    assert!(matches!(write(delete("s3/2")).await, Err(MetaError::Invalid(_))));
+    assert_eq!(write(delete("s3/1/10")).await?.responses, [breakwater_meta::OpResponse::Deleted(10_000)]);
+    let lease = Some(client.lease_grant(60_000, patience()).await?);
+    let leased = Op::Put { key: b"s3/1/leased".to_vec(), value: vec![], lease };
+    assert!(matches!(write(vec![leased]).await, Err(MetaError::Invalid(_))));
     store.stop().await;
     Ok(())
 }

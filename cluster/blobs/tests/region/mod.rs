@@ -143,8 +143,9 @@ impl Node {
     }
 
     pub fn chunk_files(&self) -> Vec<PathBuf> {
-        let Ok(entries) = std::fs::read_dir(self.dir.join("blobs/files")) else { return vec![] };
-        let mut paths: Vec<PathBuf> = entries.map(|entry| entry.expect("an entry").path()).collect();
+        let list = |dir: PathBuf| std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+        let folders = list(self.dir.join("blobs/shards")).chain([self.dir.join("blobs/files")]);
+        let mut paths: Vec<PathBuf> = folders.flat_map(list).collect();
         paths.sort();
         paths
     }
@@ -234,13 +235,14 @@ impl Region {
             let id = raft_id_of(&peer.name, 1);
             let store = engine(n, &node_dir, provider)?;
             let kinds = &[NodeKind::Control];
+            let machine = Arc::new(MetaMachine::new(store.clone()));
             let groups = Groups::open(id, peer.transport.clone(), log, store, kinds, Default::default());
-            let machine = Arc::new(MetaMachine::default());
             let group = groups.start(GroupId::META, machine.clone(), founders.clone()).await?;
-            MetaService::start(group, machine, &peer.transport, clock.clone());
+            MetaService::start(group, machine.clone(), &peer.transport, clock.clone());
             let mut nearest = names.clone();
             nearest.sort_by_key(|name| *name != peer.name);
             let meta = MetaClient::new(peer.transport.clone(), nearest);
+            meta.set_replica(machine);
             let formats = Arc::new(Formats::default());
             formats.raise_to(NEWEST.max(TRAILS));
             nodes.push(Node {

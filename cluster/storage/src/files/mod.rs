@@ -1,7 +1,8 @@
 //! Files that are written once, read as a whole and removed: each is there as it was written, or isn't there.
 //!
 //! `dir/STORE` is the store's header, `dir/files/NAME` a sealed file. A write goes to a temporary file that is synced, then
-//! renamed, then the directory is synced; a crash leaves at most the temporary file, which the next opening removes.
+//! renamed, then the directory is synced; a crash leaves at most the temporary file, which is removed before the directory
+//! is next used. Many files are spread over shards, `dir/shards/XX/NAME`.
 //!
 //! Not detected: a file that was removed by somebody else. Who uses the files knows which there must be.
 
@@ -10,7 +11,7 @@ use crate::error::StorageError;
 use crate::seal::{KeyProvider, SEAL_BYTES, Sealer, StoreHeader};
 use breakwater_types::faults;
 use bytes::Bytes;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use std::any::Any;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,13 +21,24 @@ use std::sync::atomic::{AtomicU64, Ordering};
 const KIND: &str = "files";
 const LABEL: &str = "breakwater files 1";
 const FILES_DIR: &str = "files";
+const SHARDS_DIR: &str = "shards";
 /// No name ends in it.
 const TEMPORARY: &str = ".new";
 const NAME_BYTES_MAX: usize = 128;
 const FILE_BYTES_MAX: usize = 64 << 20;
 
+/// Where a file is. A name must be used in only one folder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Folder {
+    Main,
+    Shard(u8),
+}
+
 pub struct SealedFiles {
     dir: PathBuf,
+    shards_dir: PathBuf,
+    /// For each shard, whether this process has recovered it. That waits for its first use, so that opening is quick.
+    is_recovered: [Mutex<bool>; 256],
     disk: Arc<dyn Disk>,
     sealer: Sealer,
     /// A directory couldn't be synced: nobody knows what of it is durable.
@@ -44,6 +56,17 @@ fn check_name(name: &str) -> Result<(), StorageError> {
     Ok(())
 }
 
+fn recover(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    disk.create_dir_all(dir)?;
+    for name in disk.list(dir)? {
+        if name.ends_with(TEMPORARY) {
+            disk.remove(&dir.join(name))?;
+        }
+    }
+    // A file that was renamed just before a crash may not be durable yet, and looks as if it were.
+    disk.sync_dir(dir)
+}
+
 impl SealedFiles {
     /// Opens or makes the store in `dir`. What was written before is durable when it returns. Blocks, as all of this does.
     pub fn open(dir: &Path, disk: Arc<dyn Disk>, provider: &dyn KeyProvider) -> Result<Self, StorageError> {
@@ -55,34 +78,82 @@ impl SealedFiles {
         let mut header = StoreHeader::open(&*disk, dir, KIND, provider)?;
         let sealer = Sealer::new(&header, LABEL)?;
         let files = dir.join(FILES_DIR);
-        disk.create_dir_all(&files).map_err(failed)?;
-        for name in disk.list(&files).map_err(failed)? {
-            if name.ends_with(TEMPORARY) {
-                disk.remove(&files.join(name)).map_err(failed)?;
-            }
-        }
-        // A file that was renamed just before a crash may not be durable yet, and looks as if it were.
-        disk.sync_dir(&files).map_err(failed)?;
+        recover(&*disk, &files).map_err(failed)?;
+        let shards_dir = dir.join(SHARDS_DIR);
+        recover(&*disk, &shards_dir).map_err(failed)?;
         header.set_initialized(&*disk, dir)?;
         let (failed, next_temporary) = (RwLock::default(), AtomicU64::new(0));
-        Ok(SealedFiles { dir: files, disk, sealer, failed, next_temporary, _lock: lock })
+        let is_recovered = std::array::from_fn(|_| Mutex::new(false));
+        Ok(SealedFiles { dir: files, shards_dir, is_recovered, disk, sealer, failed, next_temporary, _lock: lock })
     }
 
-    /// All files and the length of what each of them keeps, as far as can be told without opening it.
+    fn path(&self, folder: Folder) -> PathBuf {
+        match folder {
+            Folder::Main => self.dir.clone(),
+            Folder::Shard(shard) => self.shards_dir.join(format!("{shard:02x}")),
+        }
+    }
+
+    /// Creates the folder if it is missing, and makes the files in it durable.
+    pub fn prepare(&self, folder: Folder) -> Result<(), StorageError> {
+        let Folder::Shard(shard) = folder else { return Ok(()) };
+        let mut is_recovered = self.is_recovered[usize::from(shard)].lock();
+        if !*is_recovered {
+            let dir = self.path(folder);
+            recover(&*self.disk, &dir).map_err(|e| StorageError::io(format!("opening {}", dir.display()), e))?;
+            *is_recovered = true;
+        }
+        Ok(())
+    }
+
+    /// The names of a folder's files, in no order.
+    pub fn names(&self, folder: Folder) -> Result<Vec<String>, StorageError> {
+        let dir = self.path(folder);
+        let mut names = match self.disk.list(&dir) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound && folder != Folder::Main => Vec::new(),
+            listed => listed.map_err(|e| StorageError::io(format!("listing {}", dir.display()), e))?,
+        };
+        if names.iter().any(|name| name.ends_with(TEMPORARY)) {
+            self.prepare(folder)?;
+        }
+        names.retain(|name| check_name(name).is_ok());
+        Ok(names)
+    }
+
+    /// The length of a file's contents, without reading them. None if there is no such file.
+    pub fn length(&self, folder: Folder, name: &str) -> Result<Option<u64>, StorageError> {
+        check_name(name)?;
+        let path = self.path(folder).join(name);
+        match self.disk.open(&path).and_then(|file| file.size()) {
+            Ok(size) => Ok(Some(size.saturating_sub(SEAL_BYTES as u64))),
+            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(e) => Err(StorageError::io(format!("opening {}", path.display()), e)),
+        }
+    }
+
+    /// The files of the main folder, each with its length.
     pub fn list(&self) -> Result<Vec<(String, u64)>, StorageError> {
-        let failed = |e| StorageError::io(format!("listing {}", self.dir.display()), e);
         let mut found = Vec::new();
-        for name in self.disk.list(&self.dir).map_err(failed)? {
-            if check_name(&name).is_ok() {
-                let size = self.disk.open(&self.dir.join(&name)).and_then(|file| file.size()).map_err(failed)?;
-                found.push((name, size.saturating_sub(SEAL_BYTES as u64)));
-            }
+        for name in self.names(Folder::Main)? {
+            found.extend(self.length(Folder::Main, &name)?.map(|length| (name, length)));
         }
         Ok(found)
     }
 
-    /// Durable on return, in the place of what had this name. Where it fails, what had the name before may be there still.
     pub fn write(&self, name: &str, plain: &[u8]) -> Result<(), StorageError> {
+        self.write_in(Folder::Main, name, plain)
+    }
+
+    pub fn read(&self, name: &str) -> Result<Option<Bytes>, StorageError> {
+        self.read_in(Folder::Main, name)
+    }
+
+    pub fn remove(&self, name: &str) -> Result<bool, StorageError> {
+        self.remove_in(Folder::Main, name)
+    }
+
+    /// Durable on return, in the place of what had this name. Where it fails, what had the name before may be there still.
+    pub fn write_in(&self, folder: Folder, name: &str, plain: &[u8]) -> Result<(), StorageError> {
         check_name(name)?;
         if let Some(e) = &*self.failed.read() {
             return Err(e.clone());
@@ -90,15 +161,17 @@ impl SealedFiles {
         if plain.len() > FILE_BYTES_MAX {
             return Err(StorageError::invalid(format!("a file of {} bytes", plain.len())));
         }
+        self.prepare(folder)?;
+        let dir = self.path(folder);
         let sealed = self.sealer.seal(name.as_bytes(), plain)?;
         // Two that write the same don't write into each other's file.
         let number = self.next_temporary.fetch_add(1, Ordering::Relaxed);
-        let temporary = self.dir.join(format!("{name}.{number}{TEMPORARY}"));
+        let temporary = dir.join(format!("{name}.{number}{TEMPORARY}"));
         self.write_temporary(&temporary, &sealed).inspect_err(|_| {
             // What can't be removed now is removed by the next opening.
             let _ = self.disk.remove(&temporary);
         })?;
-        self.name_durably(&temporary, &self.dir.join(name)).inspect_err(|e| {
+        self.name_durably(&dir, &temporary, &dir.join(name)).inspect_err(|e| {
             tracing::error!(error = %e, "the files' store has stopped");
             *self.failed.write() = Some(StorageError::stopped(e.to_string()));
         })
@@ -120,17 +193,17 @@ impl SealedFiles {
         Ok(())
     }
 
-    fn name_durably(&self, temporary: &Path, path: &Path) -> Result<(), StorageError> {
+    fn name_durably(&self, dir: &Path, temporary: &Path, path: &Path) -> Result<(), StorageError> {
         let failed = |e| StorageError::io(format!("naming {}", path.display()), e);
         self.disk.rename(temporary, path).map_err(failed)?;
         faults::point("files.after_rename")?;
-        self.disk.sync_dir(&self.dir).map_err(failed)
+        self.disk.sync_dir(dir).map_err(failed)
     }
 
     /// None where there is none of this name; `Corrupt` where it isn't what was written.
-    pub fn read(&self, name: &str) -> Result<Option<Bytes>, StorageError> {
+    pub fn read_in(&self, folder: Folder, name: &str) -> Result<Option<Bytes>, StorageError> {
         check_name(name)?;
-        let path = self.dir.join(name);
+        let path = self.path(folder).join(name);
         let failed = |e| StorageError::io(format!("reading {}", path.display()), e);
         let corrupt = |what: String| StorageError::corrupt(path.display().to_string(), what);
         let file = match self.disk.open(&path) {
@@ -152,9 +225,9 @@ impl SealedFiles {
     }
 
     /// Whether it was there. After a crash it may be there again.
-    pub fn remove(&self, name: &str) -> Result<bool, StorageError> {
+    pub fn remove_in(&self, folder: Folder, name: &str) -> Result<bool, StorageError> {
         check_name(name)?;
-        let path = self.dir.join(name);
+        let path = self.path(folder).join(name);
         match self.disk.remove(&path) {
             Ok(()) => Ok(true),
             Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(false),
@@ -232,14 +305,19 @@ mod tests {
                 let open = || SealedFiles::open(&root, Arc::new(disk.clone()), &provider).unwrap();
                 let files = open();
                 files.write("kept", b"acknowledged").unwrap();
+                files.write_in(Folder::Shard(7), "sharded", b"acknowledged").unwrap();
                 disk.set_faults(DiskFaults { sync_fails: true, ..DiskFaults::default() });
                 assert!(files.write("lost", &[7; 5_000]).is_err());
+                assert!(files.write_in(Folder::Shard(7), "lost", &[7; 5_000]).is_err());
                 disk.crash(style);
                 drop(files);
                 let files = open();
                 assert_eq!(files.read("kept").unwrap().unwrap(), "acknowledged");
                 assert!(files.read("lost").unwrap().is_none());
                 assert_eq!(files.list().unwrap().len(), 1, "no temporary file");
+                assert_eq!(files.read_in(Folder::Shard(7), "sharded").unwrap().unwrap(), "acknowledged");
+                assert_eq!(files.names(Folder::Shard(7)).unwrap(), ["sharded"]);
+                assert!(files.names(Folder::Shard(8)).unwrap().is_empty());
             }
         }
     }

@@ -98,7 +98,8 @@ impl Stores {
             registry.register_collector(Box::new(CertificateMetrics(certificate.clone())));
             registry.register_collector(Box::new(GroupMetrics::new(&groups)));
         });
-        let machine = Arc::new(MetaMachine::default());
+        let machine = Arc::new(MetaMachine::new(member.store.clone()));
+        meta.set_replica(machine.clone());
         let founders: BTreeMap<u64, NodeName> =
             common.control.iter().map(|c| (raft_id_of(&c.name, 1), c.name.clone())).collect();
         let started = groups.start(GroupId::META, machine.clone(), founders.clone()).await;
