@@ -43,11 +43,12 @@ impl ControlStore {
         let key = Arc::new(DevKeyFile::open_or_create(dir.join("dev.key"))?);
         let log = LogStore::open(&dir.join("log"), LogOptions::new(key.clone()))?;
         let (id, engine) = (raft_id_of(&name, 1), Arc::new(MemoryEngine::new(1)));
+        let machine = Arc::new(MetaMachine::new(engine.clone()));
         let groups = Groups::open(id, transport.clone(), log, engine, &[NodeKind::Control], Default::default());
-        let machine = Arc::new(MetaMachine::default());
         let group = groups.start(GroupId::META, machine.clone(), BTreeMap::from([(id, name.clone())])).await?;
-        MetaService::start(group, machine, &transport, clock);
+        MetaService::start(group, machine.clone(), &transport, clock);
         let meta = MetaClient::new(transport.clone(), vec![name.clone()]);
+        meta.set_replica(machine);
         meta.revision(crate::deadline()).await?;
         Ok(ControlStore { meta, transport, name, key, dir, _groups: groups })
     }
