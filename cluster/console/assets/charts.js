@@ -190,7 +190,7 @@ const Charts = (() => {
         cursor: {y: false, drag: {x: Boolean(onZoom), y: false, setScale: false, dist: 8}, bind: {dblclick: () => null}},
         scales: {x: {range: () => [this.data.from, this.data.to]}, y: {range: (plot, low, high) => this.valueRange(low, high)}},
         axes: [
-          {...axis, size: 26, space: 70, values: timeLabels},
+          {...axis, size: 28, gap: 8, space: 70, values: timeLabels},
           {
             ...axis,
             space: 28,
@@ -231,13 +231,13 @@ const Charts = (() => {
       const [areas, bars] = [new Path2D(), new Path2D()];
       for (const fault of this.data.faults) {
         const [left, right] = this.edges(plot, fault, true);
-        areas.rect(left, bbox.top, Math.max(right - left, 2 * pixel), bbox.height);
-        bars.rect(left - pixel, bbox.top + bbox.height, Math.max(right - left, 2 * pixel) + 2 * pixel, 4 * pixel);
+        areas.rect(left, bbox.top, Math.max(right - left, 3 * pixel), bbox.height);
+        bars.rect(left - pixel, bbox.top + bbox.height, Math.max(right - left, 3 * pixel) + 2 * pixel, 4 * pixel);
       }
       ctx.save();
-      ctx.fillStyle = variable("--hint");
+      ctx.fillStyle = variable("--fault");
       ctx.fill(bars);
-      ctx.globalAlpha = 0.16;
+      ctx.globalAlpha = 0.18;
       ctx.fill(areas);
       ctx.restore();
     }

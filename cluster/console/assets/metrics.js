@@ -10,10 +10,12 @@
   const RANGE_MIN_S = 30;
 
   const toolbar = document.getElementById("time-range");
-  const buttons = [...toolbar.querySelectorAll("button")];
+  const buttons = [...toolbar.querySelectorAll("button[value]")];
   const panels = new Map();
   let view;
   let faults;
+  // The region's time at the last response.
+  let now = Math.floor(Date.now() / 1000);
 
   function readView() {
     const query = new URLSearchParams(location.search);
@@ -89,6 +91,7 @@
     try {
       const body = JSON.stringify({...requested, queries, sample, needsAlarms, needsUnit: !panel.unit});
       const data = await request("metric-data", {method: "POST", headers: {"x-console-token": toolbar.dataset.token}, body});
+      now = data.now;
       const marked = await readFaults(data);
       if (requested !== view) return;
       panel.unit ??= data.unit;
@@ -140,6 +143,12 @@
     observer.observe(container);
   }
   for (const button of buttons) button.addEventListener("click", () => setView(button.value));
+  for (const button of toolbar.querySelectorAll("[data-shift]")) {
+    button.addEventListener("click", () => {
+      const to = (view.to ?? now) + button.dataset.shift * Math.round(view.range / 2);
+      setView(view.range, to < now - view.range / 4 ? to : null);
+    });
+  }
   addEventListener("popstate", readView);
   readView();
   setInterval(refresh, 500);

@@ -22,6 +22,7 @@ const ASSETS: &[(&str, &str)] = &[
     asset!("copy.js"),
     asset!("metrics.js"),
     asset!("style.css"),
+    asset!("upload.js"),
     asset!("uplot/uPlot.iife.min.js"),
     asset!("uplot/uPlot.min.css"),
 ];

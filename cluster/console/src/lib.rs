@@ -158,6 +158,8 @@ impl Console {
             (false, "dax") => pages::caches::show_dax(&visitor).await,
             (false, "buckets") => pages::buckets::show_all(&visitor).await,
             (false, "bucket") => pages::buckets::show(&visitor).await,
+            (true, "bucket/upload") => pages::transfers::upload(&visitor).await,
+            (false, "bucket/download") => pages::transfers::download(&visitor).await,
             (false, "monitoring") => pages::monitoring::show_all(&visitor).await,
             (false, "metrics") => pages::monitoring::metrics(&visitor).await,
             (true, "metric-data") => pages::metric_data::read(&visitor).await,

@@ -6,6 +6,7 @@ use super::sealing::Purpose;
 use super::session::{Person, Session};
 use breakwater_aws::authorize::About;
 use breakwater_aws::{Arn, AwsError, Principal, query};
+use breakwater_front::{Front, RouteBody};
 use breakwater_guard::records::{self, Kind, User};
 use breakwater_iam::errors;
 use breakwater_iam::passwords::login::{self, Due, Login};
@@ -62,12 +63,30 @@ impl Visitor<'_> {
 
     /// A call of hers, as if she had sent it signed.
     pub async fn call(&self, service: &str, operation: &str, request: Value) -> Result<Value, AwsError> {
-        let front = self.console.front.get().and_then(std::sync::Weak::upgrade);
-        let front = front.ok_or_else(|| AwsError::unavailable("the front door is just being built"))?;
+        let front = self.front()?;
         let body = request.to_string().into();
         let answer = front.call(service, operation, self.principal.clone(), body, self.asked.origin()).await;
         let answer = answer.map_err(|e| if QUERY.contains(&service) { as_query_has_it(e) } else { e })?;
         serde_json::from_slice(&answer).map_err(AwsError::internal)
+    }
+
+    /// Calls PutObject with the body of the visitor's request as the contents.
+    pub async fn put_object(&self, request: Value) -> Result<(), AwsError> {
+        let front = self.front()?;
+        let contents = front.stream_body(self.asked.take_request()?);
+        front.upload(self.principal.clone(), request.to_string().into(), contents, self.asked.origin()).await.map(drop)
+    }
+
+    /// Calls GetObject, and returns its response and a stream of the contents.
+    pub async fn get_object(&self, request: Value) -> Result<(Value, RouteBody), AwsError> {
+        let download = self.front()?.download(self.principal.clone(), request.to_string().into(), self.asked.origin());
+        let (response, contents) = download.await?;
+        Ok((serde_json::from_slice(&response).map_err(AwsError::internal)?, contents))
+    }
+
+    fn front(&self) -> Result<Arc<Front>, AwsError> {
+        let front = self.console.front.get().and_then(std::sync::Weak::upgrade);
+        front.ok_or_else(|| AwsError::unavailable("the front door is just being built"))
     }
 
     /// Whether the visitor is allowed an action, for data that a page reads without calling an operation.

@@ -83,6 +83,10 @@ pub fn toolbar(visitor: &Visitor<'_>, range_s: i64) -> Markup {
                     button type="button" value=(seconds) title={"The last " (words)} { (name) }
                 }
             }
+            div {
+                button type="button" data-shift="-1" aria-label="Earlier" title="Earlier" { "‹" }
+                button type="button" data-shift="1" aria-label="Later" title="Later" { "›" }
+            }
             span.faint { noscript { "Charts need JavaScript." } }
         }
     }

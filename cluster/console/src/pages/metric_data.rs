@@ -90,7 +90,8 @@ async fn chart_data(visitor: &Visitor<'_>) -> Result<Value, AwsError> {
         })
     });
     let mut data = json!({
-        "from": from, "to": to, "series": series.collect::<Vec<_>>(), "partial": response["NextToken"].is_string(),
+        "now": now, "from": from, "to": to, "series": series.collect::<Vec<_>>(),
+        "partial": response["NextToken"].is_string(),
     });
     let drawn: Vec<&Value> = request.queries.iter().filter(|query| query["ReturnData"] != false).collect();
     if request.needs_unit && results.iter().any(|result| !list(result, "Values").is_empty()) {

@@ -33,6 +33,7 @@ mod table_items;
 mod table_partitions;
 pub mod tables;
 pub mod topics;
+pub mod transfers;
 pub mod user;
 pub mod users;
 
