@@ -2,7 +2,7 @@
 //!
 //! One bidirectional gRPC stream per peer carries the calls of all Raft groups and services, batched: what waits
 //! when the stream can take more goes out as one frame. Both ends are known by their certificates, and a handler
-//! says which kinds of node may call it.
+//! says which kinds of node may call it. Chunks of blobs have a second connection of their own.
 //!
 //! This crate must not: know what a call means, or retry one.
 //!

@@ -46,11 +46,18 @@ pub(crate) struct Registry {
     pub(crate) uploads: HashMap<Kind, (Vec<NodeKind>, Arc<dyn UploadHandler>)>,
 }
 
+type Links = Mutex<HashMap<NodeName, Arc<Link>>>;
+
+/// How much longer a peer may be silent on a connection whose frames are large.
+const BULK_SILENCE_FACTOR: u64 = 3;
+
 pub struct Transport {
     me: PeerIdentity,
     credentials: Arc<Credentials>,
     settings: Settings,
-    links: Mutex<HashMap<NodeName, Arc<Link>>>,
+    links: Links,
+    /// For [`Kind::Blobs`], so that no other call waits behind megabytes of chunks.
+    bulk_links: Links,
     registry: ArcSwap<Registry>,
     order: Mutex<()>,
 }
@@ -70,6 +77,7 @@ impl Transport {
             credentials,
             settings,
             links: Mutex::default(),
+            bulk_links: Mutex::default(),
             registry: ArcSwap::default(),
             order: Mutex::new(()),
         });
@@ -105,11 +113,30 @@ impl Transport {
     }
 
     fn link(&self, peer: &NodeName) -> Arc<Link> {
-        let mut links = self.links.lock();
+        self.link_in(&self.links, peer, self.settings)
+    }
+
+    fn bulk_link(&self, peer: &NodeName) -> Arc<Link> {
+        let silence_ms_max = self.settings.silence_ms_max * BULK_SILENCE_FACTOR;
+        self.link_in(&self.bulk_links, peer, Settings { silence_ms_max, ..self.settings })
+    }
+
+    /// The bulk link can be idle for long, so only the other one knows whether a peer is back. That serves until both are up.
+    fn link_for_chunks(&self, peer: &NodeName, deadline: Instant) -> Arc<Link> {
+        let bulk = self.bulk_link(peer);
+        if bulk.is_connected() {
+            return bulk;
+        }
+        tokio::spawn(async move { bulk.connection(deadline).await.is_ok() });
+        self.link(peer)
+    }
+
+    fn link_in(&self, links: &Links, peer: &NodeName, settings: Settings) -> Arc<Link> {
+        let mut links = links.lock();
         match links.get(peer) {
             Some(link) => link.clone(),
             None => {
-                let link = Link::new(peer.clone(), self.credentials.clone(), self.settings);
+                let link = Link::new(peer.clone(), self.credentials.clone(), settings);
                 links.insert(peer.clone(), link.clone());
                 link
             }
@@ -119,6 +146,7 @@ impl Transport {
     /// Where a peer is reached. A peer that has moved is connected to anew.
     pub fn set_address(&self, peer: &NodeName, address: SocketAddr) {
         self.link(peer).set_address(address);
+        self.bulk_link(peer).set_address(address);
     }
 
     /// When the peer was last heard.
@@ -150,7 +178,8 @@ impl Transport {
                 Err(_) => Err(CallError::Unknown("no answer in time".to_owned())),
             };
         }
-        self.link(to).call(kind, group, payload, current_traceparent(), deadline).await
+        let link = if kind == Kind::Blobs { self.link_for_chunks(to, deadline) } else { self.link(to) };
+        link.call(kind, group, payload, current_traceparent(), deadline).await
     }
 
     /// Sends what is too large for a call: a header and chunks of at most a few MiB. An error among them ends the upload
