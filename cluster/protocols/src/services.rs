@@ -23,7 +23,7 @@ macro_rules! services {
 services! {
     "application-autoscaling" "autoscaling" "cloudformation" "cloudtrail" "cloudwatch" "config" "dax" "dynamodb"
     "dynamodbstreams" "ec2" "elasticache" "elasticbeanstalk" "elbv2" "fis" "iam" "inspector2" "kms" "rds" "s3"
-    "secretsmanager" "sns" "ssm" "sts"
+    "s3control" "secretsmanager" "sns" "ssm" "sts"
 }
 
 impl Model {
