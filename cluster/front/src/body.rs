@@ -63,7 +63,6 @@ impl Drop for Room {
 pub enum Sent {
     Incoming(Incoming),
     /// Contents that were extracted from another body, such as the file of a form.
-    #[allow(dead_code)]
     Stream(RouteBody),
     Whole(Bytes),
 }

@@ -6,8 +6,10 @@ mod builder;
 mod copies;
 mod modelled;
 mod transfers;
+mod web;
 
 pub use builder::FrontBuilder;
+pub use web::{Next, WebHandler};
 
 use crate::absent;
 use crate::addresses::Addresses;
@@ -160,6 +162,7 @@ pub struct Front {
     metrics: Metrics,
     mounts: Mounts,
     routes: Vec<(String, Arc<dyn Route>)>,
+    web: Option<Arc<dyn WebHandler>>,
     ready: Ready,
     usage: Arc<dyn Usage>,
     faults: Arc<ApiFaults>,
@@ -270,15 +273,12 @@ impl Front {
         connection: &Arc<Connection>,
     ) -> Result<Response<AnswerBody>, BodyError> {
         connection.enter(Phase::Body);
-        let path = request.uri().path();
-        // An object's key may begin like this too.
-        let is_object =
-            || objects::bucket_of(request.headers()).is_some() && self.route(path).is_none() && path != HEALTH_PATH;
-        if path.starts_with("/_") && !is_object() {
+        // Pages of buckets run their scripts on subdomains, so no route may share such an origin or its cookies.
+        if request.uri().path().starts_with("/_") && objects::subdomain_of(request.headers()).is_none() {
             return Ok(self.serve_route(request, source, connection).await);
         }
         let (parts, incoming) = request.into_parts();
-        let response = self.respond(&parts, Sent::Incoming(incoming), source, connection).await?;
+        let response = self.dispatch(parts, Sent::Incoming(incoming), source, connection).await?;
         let is_whole = matches!(response.body(), AnswerBody::Whole(_));
         connection.enter(if is_whole { Phase::Answering } else { Phase::Streaming });
         Ok(response)
@@ -294,7 +294,7 @@ impl Front {
         }
         let source = request.source;
         let (parts, body) = request.into_parts()?;
-        let response = self.respond(&parts, Sent::Whole(body), source, &connection).await.ok()?;
+        let response = self.dispatch(parts.clone(), Sent::Whole(body), source, &connection).await.ok()?;
         if let Some(answer) = RelayedResponse::new(response, relay::OBJECT_BYTES_MAX).await {
             return Some(answer);
         }
@@ -323,7 +323,8 @@ impl Front {
             Answer::TooLarge => answer::too_large(&request_id, self.limits.body_bytes_max),
             Answer::Whole(response) => response,
         };
-        if parts.headers.contains_key(header::ORIGIN) {
+        // For S3 the bucket's own rules decide.
+        if parts.headers.contains_key(header::ORIGIN) && !self.mounts.is_for_s3(parts) {
             answer::allow_origin(response.headers_mut());
         }
         // What this node can't reach, another one may: the client's retry is a new connection, which the edge gives to the next.

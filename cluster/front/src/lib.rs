@@ -21,7 +21,7 @@ pub mod limits;
 mod metrics;
 mod mount;
 mod mounts;
-mod objects;
+pub mod objects;
 mod relay;
 pub mod server;
 mod unchecked;
@@ -29,7 +29,7 @@ mod upload;
 
 pub use addresses::Addresses;
 pub use connection::{BoxError, RouteBody};
-pub use front::{Front, FrontBuilder, HEALTH_PATH, Origin, Route};
+pub use front::{Front, FrontBuilder, HEALTH_PATH, Next, Origin, Route, WebHandler};
 pub use limits::Limits;
 pub use relay::{Relay, RelayedRequest, RelayedResponse};
 pub use server::Server;

@@ -4,6 +4,7 @@ use crate::absent::{self, truncated};
 use crate::mount::Mounted;
 use crate::objects;
 use crate::relay::Relay;
+use breakwater_aws::content::Authenticated;
 use breakwater_aws::error::AwsError;
 use breakwater_aws::operation::Protocol;
 use breakwater_aws::query::Form;
@@ -27,12 +28,23 @@ pub struct Mounts {
     by_prefix: HashMap<&'static str, Arc<dyn Mounted>>,
     /// Services that a model describes, by signing name.
     by_signature: HashMap<&'static str, (Arc<dyn Mounted>, &'static Model)>,
+    /// S3 Control, which has S3's signing name.
+    s3_control: Option<(Arc<dyn Mounted>, &'static Model)>,
     first: Option<&'static str>,
     queries: bool,
     /// The relay to the region's front doors that have more services.
     others: Option<Arc<dyn Relay>>,
     /// Operations of local services that only those front doors can perform.
     relayed: &'static [&'static str],
+}
+
+/// Whether a request whose signature names no service is for a bucket. The path `/` also belongs to other services.
+fn names_bucket(parts: &Parts) -> bool {
+    let is_for_s3 = || {
+        let is_legacy = signatures::is_legacy(parts.uri.query()) && objects::bucket_of(&parts.headers).is_some();
+        is_legacy || parts.extensions.get::<Authenticated>().is_some()
+    };
+    parts.uri.path() != "/" || is_for_s3()
 }
 
 impl Mounts {
@@ -42,6 +54,9 @@ impl Mounts {
         self.queries |= names.protocol == Protocol::Query;
         let (service, model) = (names.service, mount.model());
         let is_first = match model {
+            Some(model) if names.protocol == Protocol::Model("s3control") => {
+                self.s3_control.replace((mount, model)).is_none()
+            }
             Some(model) => self.by_signature.insert(service, (mount, model)).is_none(),
             None => self.by_prefix.insert(prefix, mount).is_none(),
         };
@@ -59,9 +74,10 @@ impl Mounts {
             return None;
         }
         let named = match signatures::service_of(&parts.headers, parts.uri.query()) {
+            Some(service) if service == objects::SERVICE && objects::is_control(parts) => self.s3_control.as_ref(),
             Some(service) => self.by_signature.get(&*service),
             // Only S3 gets requests without credentials, or with a signature that names no service.
-            None if parts.uri.path() != "/" && objects::is_plain(parts) => self.by_signature.get(objects::SERVICE),
+            None if names_bucket(parts) && objects::is_plain(parts) => self.by_signature.get(objects::SERVICE),
             None => None,
         };
         named.map(|(mount, model)| (mount, *model))
@@ -83,6 +99,13 @@ impl Mounts {
         }
         let service = signatures::service_of(&parts.headers, parts.uri.query())?;
         (!self.serves(&service)).then_some(&**relay)
+    }
+
+    /// Whether a request is for S3, on this front door or another.
+    pub fn is_for_s3(&self, parts: &Parts) -> bool {
+        let is_signed =
+            signatures::service_of(&parts.headers, parts.uri.query()).is_some_and(|s| s == objects::SERVICE);
+        is_signed || self.modelled(parts).is_some_and(|(mount, _)| mount.names().service == objects::SERVICE)
     }
 
     /// The service under which requests that name no service are counted.

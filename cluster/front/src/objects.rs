@@ -23,24 +23,40 @@ pub const REGION: HeaderName = HeaderName::from_static("x-amz-bucket-region");
 /// Every name with this suffix resolves to the loopback address.
 const LOCALHOST_SUFFIX: &str = ".localhost";
 
-/// Returns the bucket of a virtual-hosted request, as in `photos.localhost:4566`.
-pub fn bucket_of(headers: &HeaderMap) -> Option<&str> {
+/// Returns what precedes `.localhost` in the request's host name. Pages of buckets run scripts on these hosts, and can
+/// set cookies for their parents, such as `s3.localhost`.
+pub fn subdomain_of(headers: &HeaderMap) -> Option<&str> {
     let host = headers.get(HOST)?.to_str().ok()?;
     let host = host.rsplit_once(':').map_or(host, |(host, _)| host);
-    let bucket = host.strip_suffix(LOCALHOST_SUFFIX)?;
-    let bucket = bucket.strip_suffix(".s3").unwrap_or(bucket);
+    host.strip_suffix('.').unwrap_or(host).strip_suffix(LOCALHOST_SUFFIX)
+}
+
+/// Returns the bucket of a virtual-hosted request, as in `photos.localhost:4566`, or of a request to a website.
+pub fn bucket_of(headers: &HeaderMap) -> Option<&str> {
+    let subdomain = subdomain_of(headers)?;
+    let bucket = website_of(headers).or(subdomain.strip_suffix(".s3")).unwrap_or(subdomain);
     (!bucket.is_empty() && bucket != "s3").then_some(bucket)
 }
 
+/// Returns the bucket of a request to a website, as in `photos.s3-website.localhost:4566`.
+pub fn website_of(headers: &HeaderMap) -> Option<&str> {
+    subdomain_of(headers)?.strip_suffix(".s3-website")
+}
+
+/// Whether a request is for S3 Control, which has the settings of accounts. Its host name begins with the account's id.
+pub fn is_control(parts: &Parts) -> bool {
+    parts.uri.path().starts_with("/v20180820/") && parts.headers.contains_key("x-amz-account-id")
+}
+
 /// Whether a request is unsigned, or has a version 2 signature, which names no service.
-pub fn is_plain(parts: &Parts) -> bool {
+pub(crate) fn is_plain(parts: &Parts) -> bool {
     let query = parts.uri.query();
     is_unsigned(&parts.headers, query) || is_legacy(query)
 }
 
 /// Rewrites a virtual-hosted request to path style, which the model expects.
 pub fn addressed(parts: &Parts) -> Cow<'_, Parts> {
-    let Some(bucket) = bucket_of(&parts.headers) else { return Cow::Borrowed(parts) };
+    let Some(bucket) = bucket_of(&parts.headers).filter(|_| !is_control(parts)) else { return Cow::Borrowed(parts) };
     let rest = parts.uri.path_and_query().map_or("/", |rest| rest.as_str());
     let Ok(uri) = format!("/{bucket}{rest}").parse::<Uri>() else { return Cow::Borrowed(parts) };
     let mut parts = parts.clone();
@@ -58,7 +74,7 @@ pub fn normalized(parts: &Parts) -> Result<Cow<'_, Parts>, AwsError> {
     Ok(parts)
 }
 
-pub fn document(headers: &HeaderMap, body: Bytes) -> Document {
+pub(crate) fn document(headers: &HeaderMap, body: Bytes) -> Document {
     let is_checksum = |name: &str| name == "content-md5" || name.starts_with("x-amz-checksum-");
     let checksums = headers.iter().filter(|(name, _)| is_checksum(name.as_str()));
     let checksums = checksums.map(|(name, value)| (name.to_string(), String::from_utf8_lossy(value.as_bytes()).into()));
@@ -66,7 +82,7 @@ pub fn document(headers: &HeaderMap, body: Bytes) -> Document {
 }
 
 /// Adds the checksum trailers to the headers. Other headers must be signed with the request.
-pub fn add_trailers(headers: &mut HeaderMap, trailers: Vec<(String, String)>) {
+pub(crate) fn add_trailers(headers: &mut HeaderMap, trailers: Vec<(String, String)>) {
     for (name, value) in trailers.into_iter().filter(|(name, _)| name.starts_with("x-amz-checksum-")) {
         if let (Ok(name), Ok(value)) = (name.parse::<HeaderName>(), HeaderValue::from_str(&value)) {
             headers.insert(name, value);
@@ -89,7 +105,7 @@ impl hyper::body::Body for ChunkStream {
 }
 
 /// Replaces the body that the model encoded with the operation's own, if it has one.
-pub fn with_body(
+pub(crate) fn with_body(
     mut response: Response<Vec<u8>>,
     content: Option<ContentResponse>,
     connection: &Arc<Connection>,
@@ -112,7 +128,7 @@ pub fn with_body(
 }
 
 /// Collects a response's body in memory, up to `bytes_max`.
-pub async fn contents(content: Option<ContentResponse>, bytes_max: usize) -> Result<Vec<u8>, AwsError> {
+pub(crate) async fn contents(content: Option<ContentResponse>, bytes_max: usize) -> Result<Vec<u8>, AwsError> {
     let too_large = || AwsError::client("EntityTooLarge", format!("The object has more than {bytes_max} bytes."));
     let (first, mut rest) = match content.map(|content| content.body) {
         Some(Body::Whole(bytes)) => (bytes, None),
@@ -144,6 +160,7 @@ mod tests {
         };
         assert_eq!(path("photos.localhost:4566", "/a%20b?x=1"), "/photos/a%20b?x=1");
         assert_eq!(path("my.photos.s3.localhost", "/"), "/my.photos/");
+        assert_eq!(path("photos.s3-website.localhost.:80", "/a"), "/photos/a");
         for host in ["localhost:4566", "127.0.0.1:4566", "s3.localhost", "photos.example.com"] {
             assert_eq!(path(host, "/photos/a"), "/photos/a", "{host}");
         }

@@ -6,7 +6,7 @@ use crate::vpcs::Vpcs;
 use breakwater_aws::{Admission, Authorizer, Recorder, Service};
 use breakwater_blobs::Blobs;
 use breakwater_faults_contract::hosts::FaultController;
-use breakwater_front::{FrontBuilder, Route};
+use breakwater_front::{FrontBuilder, Route, WebHandler};
 use breakwater_meta::{MetaClient, Mirror};
 use breakwater_signatures::SecretKeys;
 use breakwater_transport::Transport;
@@ -65,6 +65,11 @@ impl Platform {
     /// Serves pages under a path that begins with `/_`.
     pub fn route(&self, prefix: &'static str, route: Arc<dyn Route>) {
         self.mounts.lock().mounts.push(Box::new(move |builder| builder.route(prefix, route)));
+    }
+
+    /// Lets a service see requests before they are authenticated. A node has one such handler.
+    pub fn handle_web(&self, handler: Arc<dyn WebHandler>) {
+        self.mounts.lock().mounts.push(Box::new(move |builder| builder.web(handler)));
     }
 
     /// Adds the check that the management calls of all services pass. A node has one.

@@ -1,6 +1,6 @@
 //! Everything that a front is made of.
 
-use super::{Front, Route};
+use super::{Front, Route, WebHandler};
 use crate::addresses::Addresses;
 use crate::body::Bodies;
 use crate::limits::Limits;
@@ -52,6 +52,7 @@ impl FrontBuilder {
             metrics: Metrics::register(registry),
             mounts: Mounts::default(),
             routes: Vec::new(),
+            web: None,
             ready: Arc::new(|| true),
             usage: Arc::new(Unnoted),
             faults: Arc::default(),
@@ -107,6 +108,12 @@ impl FrontBuilder {
     pub fn route(mut self, prefix: &str, route: Arc<dyn Route>) -> Self {
         assert!(prefix.starts_with("/_"), "{prefix} could be an AWS path");
         self.0.routes.push((prefix.to_owned(), route));
+        self
+    }
+
+    /// Offers every request that isn't for a route to this handler first. A front door has one.
+    pub fn web(mut self, handler: Arc<dyn WebHandler>) -> Self {
+        self.0.web = Some(handler);
         self
     }
 

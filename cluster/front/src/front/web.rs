@@ -1,0 +1,114 @@
+//! Lets a service see requests before the front door authenticates them. S3 serves browsers this way: forms, unsigned
+//! requests, CORS and websites.
+
+use super::{Front, panic_text};
+use crate::answer;
+use crate::body::{BodyError, Sent};
+use crate::connection::{AnswerBody, BoxError, Connection, RouteBody};
+use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use http::request::Parts;
+use http::{Response, StatusCode};
+use http_body_util::BodyExt;
+use hyper::body::{Body, Frame, Incoming, SizeHint};
+use std::net::SocketAddr;
+use std::panic::AssertUnwindSafe;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+pub trait WebHandler: Send + Sync + 'static {
+    /// Called for every request that isn't for a [`super::Route`], so it must be cheap.
+    fn accepts(&self, parts: &Parts) -> bool;
+
+    fn serve(&self, parts: Parts, body: RouteBody, next: Next) -> BoxFuture<'_, Response<RouteBody>>;
+}
+
+/// The rest of the front door, for the requests that a [`WebHandler`] passes on.
+pub struct Next {
+    front: Arc<Front>,
+    connection: Arc<Connection>,
+    pub source: SocketAddr,
+}
+
+impl Next {
+    /// Serves a request as if the client had sent it. With [`breakwater_aws::content::Authenticated`] in its
+    /// extensions it needs no signature. Returns None if the body ended with an error.
+    pub async fn send(&self, parts: &Parts, body: RouteBody) -> Option<Response<RouteBody>> {
+        let sent = if body.is_end_stream() { Sent::Whole(Bytes::new()) } else { Sent::Stream(body) };
+        let response = self.front.respond(parts, sent, self.source, &self.connection).await.ok()?;
+        Some(response.map(BodyExt::boxed))
+    }
+
+    pub fn is_secure(&self) -> bool {
+        self.connection.tls.get().is_some()
+    }
+}
+
+/// Marks its connection when it is dropped early, so that the client can read a refusal while it is still sending.
+struct ClientBody {
+    body: Incoming,
+    connection: Arc<Connection>,
+    is_read: bool,
+}
+
+impl Body for ClientBody {
+    type Data = Bytes;
+    type Error = BoxError;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        self.is_read = frame.is_none();
+        Poll::Ready(frame.map(|frame| frame.map_err(BoxError::from)))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.is_read || self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+impl Drop for ClientBody {
+    fn drop(&mut self) {
+        if !self.is_end_stream() {
+            self.connection.set_unread_body(true);
+        }
+    }
+}
+
+impl Front {
+    /// Passes a request to the web handler if that accepts it, and otherwise to the API.
+    pub(super) async fn dispatch(
+        self: &Arc<Self>,
+        parts: Parts,
+        sent: Sent,
+        source: SocketAddr,
+        connection: &Arc<Connection>,
+    ) -> Result<Response<AnswerBody>, BodyError> {
+        let Some(handler) = self.web.as_ref().filter(|handler| handler.accepts(&parts)) else {
+            return self.respond(&parts, sent, source, connection).await;
+        };
+        let next = Next { front: self.clone(), connection: connection.clone(), source };
+        let body = match sent {
+            Sent::Incoming(body) => RouteBody::new(ClientBody { body, connection: connection.clone(), is_read: false }),
+            Sent::Stream(body) => body,
+            Sent::Whole(bytes) => RouteBody::new(AnswerBody::whole(bytes)),
+        };
+        let served = AssertUnwindSafe(handler.serve(parts, body, next)).catch_unwind().await;
+        let mut response = match served {
+            Ok(response) => response.map(|body| AnswerBody::Route { body, connection: connection.clone() }),
+            Err(panic) => {
+                tracing::error!(panic = panic_text(&*panic), "the web handler panicked");
+                answer::failed()
+            }
+        };
+        if self.is_draining() || response.status() == StatusCode::SERVICE_UNAVAILABLE {
+            answer::close(response.headers_mut());
+        }
+        Ok(response)
+    }
+}
