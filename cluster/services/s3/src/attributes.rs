@@ -1,122 +1,175 @@
 //! Reads an object's headers, metadata and tags from requests, and adds them to responses.
 
 use crate::encryption::add_encryption;
-use crate::errors::invalid_argument;
+use crate::errors::invalid_value;
 use crate::lifecycle::add_expiration;
 use crate::prelude::*;
 use crate::record::{Attributes, Checksum};
+use crate::requests::{Timestamp, decoded};
+use breakwater_resources::{Tag, Tags};
 use time::OffsetDateTime;
 use time::macros::format_description;
 
-pub const HEADERS: &[&str] = &[
-    "CacheControl",
-    "ContentDisposition",
-    "ContentEncoding",
-    "ContentLanguage",
-    "ContentType",
-    "Expires",
-    "WebsiteRedirectLocation",
-];
+pub const REDIRECT: &str = "WebsiteRedirectLocation";
+const REDIRECT_BYTES_MAX: usize = 2_048;
 /// The classes whose objects can be read without a restore. All are stored in the same way.
 pub const CLASSES: &[&str] =
     &["STANDARD", "REDUCED_REDUNDANCY", "STANDARD_IA", "ONEZONE_IA", "INTELLIGENT_TIERING", "GLACIER_IR"];
 const METADATA_BYTES_MAX: usize = 2_048;
-const OBJECT_TAGS_MAX: usize = 10;
+pub const OBJECT_TAGS_MAX: usize = 10;
 pub const BUCKET_TAGS_MAX: usize = 50;
 
-pub fn check_tags(tags: &BTreeMap<String, String>, count_max: usize) -> Result<(), AwsError> {
-    let invalid = |message: &str| Err(AwsError::client("InvalidTag", message.to_owned()));
+fn check_tags(tags: &Tags, count_max: usize) -> Result<(), AwsError> {
     for (key, value) in tags {
+        let invalid = |message: &'static str| AwsError::client("InvalidTag", message).with_extra("TagKey", json!(key));
         if key.is_empty() || key.chars().count() > 128 {
-            return invalid("The TagKey you have provided is invalid");
+            return Err(invalid("The TagKey you have provided is invalid"));
         }
         if value.chars().count() > 256 {
-            return invalid("The TagValue you have provided is invalid");
+            return Err(invalid("The TagValue you have provided is invalid").with_extra("TagValue", json!(value)));
         }
         if key.to_lowercase().starts_with("aws:") {
-            return invalid("System tags cannot be added/updated by requester");
+            return Err(invalid(match count_max {
+                OBJECT_TAGS_MAX => "Your TagKey cannot be prefixed with aws:",
+                _ => "System tags cannot be added/updated by requester",
+            }));
         }
     }
+    let what = if count_max == OBJECT_TAGS_MAX { "Object tags" } else { "Bucket tag count" };
     match tags.len() > count_max {
-        true => Err(AwsError::client("BadRequest", format!("Object tags cannot be greater than {count_max}"))),
+        true => Err(AwsError::client("BadRequest", format!("{what} cannot be greater than {count_max}"))),
         false => Ok(()),
     }
 }
 
-/// Reads the `TagSet` of a request body.
-pub fn tag_set(tagging: &Value, count_max: usize) -> Result<BTreeMap<String, String>, AwsError> {
+/// Validates the tags in a request's body.
+pub fn tag_set(requested: &[Tag], count_max: usize) -> Result<Tags, AwsError> {
     let mut tags = BTreeMap::new();
-    for tag in tagging["TagSet"].as_array().into_iter().flatten() {
-        let text = |name: &str| tag[name].as_str().unwrap_or_default().to_owned();
-        if tags.insert(text("Key"), text("Value")).is_some() {
-            return Err(AwsError::client("InvalidTag", "Cannot provide multiple Tags with the same key"));
+    for Tag { key, value } in requested {
+        if tags.insert(key.clone(), value.clone()).is_some() {
+            let error = AwsError::client("InvalidTag", "Cannot provide multiple Tags with the same key");
+            return Err(error.with_extra("TagKey", json!(key)));
         }
     }
     check_tags(&tags, count_max)?;
     Ok(tags)
 }
 
-pub fn describe_tags(tags: &BTreeMap<String, String>) -> Value {
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Tagging {
+    tag_set: Vec<Tag>,
+}
+
+/// The request of PutBucketTagging and PutObjectTagging.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct TaggingRequest {
+    tagging: Tagging,
+}
+
+impl TaggingRequest {
+    pub fn tags(&self, count_max: usize) -> Result<Tags, AwsError> {
+        tag_set(&self.tagging.tag_set, count_max)
+    }
+}
+
+pub fn describe_tags(tags: &Tags) -> Value {
     tags.iter().map(|(key, value)| json!({"Key": key, "Value": value})).collect()
 }
 
 /// Parses the `x-amz-tagging` header, as `a=1&b=2`.
-fn tags_of_header(text: &str) -> Result<BTreeMap<String, String>, AwsError> {
-    let mut tags = BTreeMap::new();
-    for pair in text.split('&').filter(|pair| !pair.is_empty()) {
+pub fn tags_of_header(header: Option<&str>) -> Result<Tags, AwsError> {
+    let (header, mut tags) = (header.unwrap_or_default(), BTreeMap::new());
+    for pair in header.split('&').filter(|pair| !pair.is_empty()) {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-        let decoded = |text: &str| crate::on_bucket::decoded(&text.replace('+', " "));
-        let pair = decoded(key).zip(decoded(value)).filter(|(key, _)| !tags.contains_key(key));
-        let (key, value) = pair.ok_or_else(|| invalid_argument("The header 'x-amz-tagging' shall be encoded as UTF-8 then URLEncoded URL query parameters without tag name duplicates."))?;
+        let decode = |text: &str| decoded(&text.replace('+', " "));
+        let pair = decode(key).zip(decode(value)).filter(|(key, _)| !tags.contains_key(key));
+        let message = "The header 'x-amz-tagging' shall be encoded as UTF-8 then URLEncoded URL query parameters \
+                       without tag name duplicates.";
+        let (key, value) = pair.ok_or_else(|| invalid_value("x-amz-tagging", header, message))?;
         tags.insert(key, value);
     }
     check_tags(&tags, OBJECT_TAGS_MAX)?;
     Ok(tags)
 }
 
-/// Reads an object's tags from a request, which has them in a header or in its body.
-pub fn object_tags(members: &Map<String, Value>) -> Result<BTreeMap<String, String>, AwsError> {
-    match members.get("Tagging").unwrap_or(&Value::Null) {
-        Value::String(header) => tags_of_header(header),
-        body => tag_set(body, OBJECT_TAGS_MAX),
+/// The members that become a new object's [`Attributes`].
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ObjectHeaders {
+    cache_control: Option<String>,
+    content_disposition: Option<String>,
+    content_encoding: Option<String>,
+    content_language: Option<String>,
+    content_type: Option<String>,
+    expires: Option<Timestamp>,
+    metadata: Option<BTreeMap<String, String>>,
+    pub storage_class: Option<String>,
+    pub tagging: Option<String>,
+    pub website_redirect_location: Option<String>,
+}
+
+impl ObjectHeaders {
+    /// `aws-chunked` describes the transfer, not the object.
+    fn stored_encoding(&self) -> Option<String> {
+        let encodings = self.content_encoding.as_deref()?.split(',').filter(|one| one.trim() != "aws-chunked");
+        Some(encodings.collect::<Vec<_>>().join(",").trim().to_owned()).filter(|encoding| !encoding.is_empty())
+    }
+
+    fn check_redirect(&self) -> Result<(), AwsError> {
+        let message = match &self.website_redirect_location {
+            Some(target) if !["/", "http://", "https://"].iter().any(|prefix| target.starts_with(prefix)) => {
+                "The website redirect location must have a prefix of 'http://' or 'https://' or '/'."
+            }
+            Some(target) if target.len() > REDIRECT_BYTES_MAX => {
+                "The length of website redirect location cannot exceed 2,048 characters."
+            }
+            _ => return Ok(()),
+        };
+        Err(AwsError::client("InvalidRedirectLocation", message))
+    }
+
+    pub fn attributes(&self) -> Result<Attributes, AwsError> {
+        self.check_redirect()?;
+        let headers = [
+            ("CacheControl", json!(self.cache_control)),
+            ("ContentDisposition", json!(self.content_disposition)),
+            ("ContentEncoding", json!(self.stored_encoding())),
+            ("ContentLanguage", json!(self.content_language)),
+            ("ContentType", json!(self.content_type)),
+            ("Expires", json!(self.expires)),
+            (REDIRECT, json!(self.website_redirect_location)),
+        ];
+        let headers = headers.into_iter().filter(|(_, value)| !value.is_null());
+        let metadata: BTreeMap<String, String> =
+            self.metadata.iter().flatten().map(|(name, value)| (name.to_lowercase(), value.clone())).collect();
+        let bytes: usize = metadata.iter().map(|(name, value)| name.len() + value.len()).sum();
+        if bytes > METADATA_BYTES_MAX {
+            let message = "Your metadata headers exceed the maximum allowed metadata size";
+            let error = AwsError::client("MetadataTooLarge", message).with_extra("Size", json!(bytes));
+            return Err(error.with_extra("MaxSizeAllowed", json!(METADATA_BYTES_MAX)));
+        }
+        let storage_class = match self.storage_class.as_deref() {
+            None | Some("STANDARD") => String::new(),
+            Some(class) if CLASSES.contains(&class) => class.to_owned(),
+            Some(class) => {
+                let error = AwsError::client("InvalidStorageClass", "The storage class you specified is not valid");
+                return Err(error.with_extra("StorageClassRequested", json!(class)));
+            }
+        };
+        Ok(Attributes {
+            headers: headers.map(|(name, value)| (name.to_owned(), value.to_string())).collect(),
+            metadata,
+            tags: tags_of_header(self.tagging.as_deref())?,
+            storage_class,
+        })
     }
 }
 
 impl Attributes {
-    pub fn of(members: &Map<String, Value>) -> Result<Attributes, AwsError> {
-        let mut attributes = Attributes::default();
-        for name in HEADERS {
-            if let Some(value) = members.get(*name) {
-                attributes.headers.insert((*name).to_owned(), value.to_string());
-            }
-        }
-        if let Some(encoding) = members.get("ContentEncoding").and_then(Value::as_str) {
-            // `aws-chunked` describes the transfer, not the object.
-            let encodings: Vec<&str> =
-                encoding.split(',').map(str::trim).filter(|one| !["aws-chunked", ""].contains(one)).collect();
-            match encodings.is_empty() {
-                true => drop(attributes.headers.remove("ContentEncoding")),
-                false => drop(
-                    attributes.headers.insert("ContentEncoding".to_owned(), json!(encodings.join(",")).to_string()),
-                ),
-            }
-        }
-        for (name, value) in members.get("Metadata").and_then(Value::as_object).into_iter().flatten() {
-            attributes.metadata.insert(name.to_lowercase(), value.as_str().unwrap_or_default().to_owned());
-        }
-        if attributes.metadata.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>() > METADATA_BYTES_MAX
-        {
-            let message = "Your metadata headers exceed the maximum allowed metadata size";
-            return Err(AwsError::client("MetadataTooLarge", message));
-        }
-        attributes.tags = object_tags(members)?;
-        if let Some(class) = members.get("StorageClass").and_then(Value::as_str) {
-            if !CLASSES.contains(&class) {
-                return Err(AwsError::client("InvalidStorageClass", "The storage class you specified is not valid"));
-            }
-            attributes.storage_class = if class == "STANDARD" { String::new() } else { class.to_owned() };
-        }
-        Ok(attributes)
+    pub fn class(&self) -> &str {
+        if self.storage_class.is_empty() { "STANDARD" } else { &self.storage_class }
     }
 }
 
@@ -156,7 +209,7 @@ pub fn add_version(response: &mut Value, bucket: &Bucket, object: &Object) {
 
 impl Object {
     /// Returns the response members of GetObject and HeadObject.
-    pub fn describe(&self, bucket: &Bucket, with_checksum: bool) -> Result<Value, AwsError> {
+    pub fn describe(&self, bucket: &Bucket) -> Result<Value, AwsError> {
         let mut response = json!({
             "AcceptRanges": "bytes",
             "ContentLength": self.bytes,
@@ -176,9 +229,6 @@ impl Object {
             response["TagCount"] = json!(self.attributes.tags.len());
         }
         add_version(&mut response, bucket, self);
-        if with_checksum {
-            add_checksum(&mut response, self.checksum.as_ref());
-        }
         Ok(response)
     }
 }
@@ -188,8 +238,7 @@ mod tests {
     use super::*;
 
     fn of(members: Value) -> Result<Attributes, String> {
-        let Value::Object(members) = members else { unreachable!() };
-        Attributes::of(&members).map_err(|e| e.code.into_owned())
+        ObjectHeaders::deserialize(members).unwrap().attributes().map_err(|e| e.code.into_owned())
     }
 
     #[test]

@@ -1,8 +1,11 @@
 //! DeleteObject and DeleteObjects. No bucket can enable MFA delete, so their `MFA` member has no effect.
 
-use crate::errors::denied;
+use crate::conditions::{IF_MATCH, set_keys};
+use crate::errors::{denied, unimplemented_header};
+use crate::object_lock::{BYPASS, Bypass};
 use crate::on_bucket::ObjectName;
 use crate::prelude::*;
+use crate::requests::Timestamp;
 use crate::versions::{Condition, Deleted};
 use futures::StreamExt;
 use futures::future::BoxFuture;
@@ -11,25 +14,52 @@ const OBJECTS_MAX: usize = 1_000;
 /// How many deletions of one request run at the same time.
 const CONCURRENCY_MAX: usize = 16;
 
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct DeleteObjectRequest {
+    if_match: Option<String>,
+    /// Conditions that AWS implements only for directory buckets.
+    if_match_last_modified_time: Option<Timestamp>,
+    if_match_size: Option<i64>,
+    #[serde(flatten)]
+    bypass: Bypass,
+}
+
 pub struct DeleteObject;
 
 impl OnBucket for DeleteObject {
-    type Request = NoFields;
+    type Request = DeleteObjectRequest;
     on_bucket!(DeleteObject, Access::Write, Plane::Data);
-    const MEMBERS: &'static Members = &Members::OBJECT
-        .reads(&["IfMatch", "VersionId"])
-        .refuses(&["BypassGovernanceRetention", "IfMatchLastModifiedTime", "IfMatchSize"])
-        .ignores(&["MFA"]);
+    const SUBJECT: Subject = Subject::Version;
+    const OTHER_MEMBERS: Other =
+        Other { read: &[], ignored: &["MFA", "RequestPayer"], refused: &["IfMatchLastModifiedTime", "IfMatchSize"] };
+    const CONDITION_KEYS: &[&[&str]] = &[&[IF_MATCH]];
     const VERSION_ACTION: Option<&'static str> = Some("s3:DeleteObjectVersion");
-    const FURTHER_ACTIONS: &'static [&'static str] = &["s3:DeleteObjectVersion"];
+    const FURTHER_ACTIONS: &[&str] = &[BYPASS];
+
+    fn set_keys(request: &DeleteObjectRequest, _now_unix_ms: i64, keys: &mut ConditionKeys) {
+        set_keys(keys, &[IF_MATCH], [&request.if_match]);
+    }
+
+    fn further_actions(request: &DeleteObjectRequest, bucket: &Bucket) -> Vec<&'static str> {
+        request.bypass.further_actions(bucket)
+    }
 
     async fn handle(
         ctx: &Arc<Context>,
         call: &Call,
         bucket: Bucket,
-        input: Input<NoFields>,
+        input: Input<DeleteObjectRequest>,
     ) -> Result<Value, AwsError> {
-        let condition = Condition::of(&input.members)?;
+        let request = &input.request;
+        if request.if_match_last_modified_time.is_some() {
+            return Err(unimplemented_header("x-amz-if-match-last-modified-time"));
+        }
+        if request.if_match_size.is_some() {
+            return Err(unimplemented_header("x-amz-if-match-size"));
+        }
+        let bypasses_governance = request.bypass.is_granted(&bucket)?;
+        let condition = Condition { bypasses_governance, ..Condition::matching(request.if_match.as_deref()) };
         let deleted = ctx.delete_object(call, &bucket, &input.key, input.version.as_deref(), &condition).await?;
         let mut response = json!({});
         if let Some(version) = deleted.version.filter(|_| bucket.versioning != Versioning::Never) {
@@ -50,8 +80,8 @@ pub struct ObjectIdentifier {
     #[serde(rename = "ETag")]
     etag: Option<String>,
     /// Conditions that AWS implements only for directory buckets.
-    last_modified_time: Option<Value>,
-    size: Option<Value>,
+    last_modified_time: Option<Timestamp>,
+    size: Option<i64>,
 }
 
 #[derive(Deserialize)]
@@ -67,6 +97,8 @@ pub struct Delete {
 #[serde(rename_all = "PascalCase")]
 pub struct DeleteRequest {
     delete: Delete,
+    #[serde(flatten)]
+    bypass: Bypass,
 }
 
 pub struct DeleteObjects;
@@ -74,12 +106,14 @@ pub struct DeleteObjects;
 impl OnBucket for DeleteObjects {
     type Request = DeleteRequest;
     on_bucket!(DeleteObjects, Access::Write, Plane::Data, "DeleteObject");
-    const MEMBERS: &'static Members = &Members::BUCKET
-        .reads(&["Delete"])
-        .refuses(&["BypassGovernanceRetention"])
-        .ignores(&["ChecksumAlgorithm", "MFA", "RequestPayer"]);
+    const SUBJECT: Subject = Subject::Batch;
+    const OTHER_MEMBERS: Other = Other { ignored: &["ChecksumAlgorithm", "MFA", "RequestPayer"], ..Other::NONE };
     const VERSION_ACTION: Option<&'static str> = Some("s3:DeleteObjectVersion");
-    const FURTHER_ACTIONS: &'static [&'static str] = &["s3:DeleteObjectVersion"];
+    const FURTHER_ACTIONS: &[&str] = &[BYPASS];
+
+    fn further_actions(request: &DeleteRequest, bucket: &Bucket) -> Vec<&'static str> {
+        request.bypass.further_actions(bucket)
+    }
 
     fn objects(request: &DeleteRequest) -> Vec<ObjectName<'_>> {
         let objects = request.delete.objects.iter();
@@ -98,7 +132,10 @@ impl OnBucket for DeleteObjects {
         if objects.is_empty() || objects.len() > OBJECTS_MAX {
             return Err(errors::malformed_xml());
         }
-        let conditions: Vec<Condition> = objects.iter().map(|one| Condition::matching(one.etag.as_deref())).collect();
+        let bypasses_governance = input.request.bypass.is_granted(&bucket)?;
+        let condition =
+            |one: &ObjectIdentifier| Condition { bypasses_governance, ..Condition::matching(one.etag.as_deref()) };
+        let conditions: Vec<Condition> = objects.iter().map(condition).collect();
         let mut deletions: Vec<BoxFuture<'_, Result<Deleted, AwsError>>> = Vec::with_capacity(objects.len());
         for ((one, condition), decision) in objects.iter().zip(&conditions).zip(&input.decisions) {
             deletions.push(match decision {

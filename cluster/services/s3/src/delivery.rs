@@ -1,6 +1,7 @@
 //! Delivers the files of other services, such as CloudTrail and Config, as objects.
 
 use crate::checksums::md5;
+use crate::encryption::EncryptionMembers;
 use crate::policies;
 use crate::prelude::*;
 use crate::record::Attributes;
@@ -96,7 +97,9 @@ impl Context {
             (object.bytes, object.etag) = (file.contents.len() as u64, hex::encode(md5(file.contents)));
             object.external_blob = Some(file.blob.to_owned());
             let (source, mut encrypted) = ((sender, file.source_arn), None);
-            if let Some(key) = self.new_delivery_key(&call, source, (&bucket, file.key), &Map::new()).await? {
+            if let Some(key) =
+                self.new_delivery_key(&call, source, (&bucket, file.key), &EncryptionMembers::default()).await?
+            {
                 key.seal_record(&mut object)?;
                 encrypted = Some(key.seal_contents(file.blob, Bytes::copy_from_slice(file.contents)).await?);
             }
@@ -139,11 +142,7 @@ impl Context {
         Box::pin(async move {
             let call = self.internal_call(sender.account);
             let found = self.find_bucket(&call, bucket).await?.ok_or_else(|| errors::no_bucket(bucket))?.record;
-            let mut members = Map::new();
-            if let Some(arn) = kms_key_arn {
-                members.insert("ServerSideEncryption".to_owned(), json!("aws:kms"));
-                members.insert("SSEKMSKeyId".to_owned(), json!(arn));
-            }
+            let members = kms_key_arn.map(EncryptionMembers::kms).unwrap_or_default();
             if !policies::allows_delivery(sender, &found, key, &members) {
                 return Err(errors::denied());
             }

@@ -34,17 +34,27 @@ pub fn deleted(key: &str, marker: &Object) -> AwsError {
 }
 
 /// The request names a delete marker by its version id.
-pub fn is_marker(key: &str, marker: &Object) -> AwsError {
+pub fn is_marker(marker: &Object) -> AwsError {
     let headers = json!({
         "allow": "DELETE",
         "last-modified": http_date(marker.written_unix_ms),
         "x-amz-delete-marker": "true",
         "x-amz-version-id": marker.id(),
     });
+    not_allowed_on_marker("GET", headers)
+}
+
+fn not_allowed_on_marker(method: &str, headers: Value) -> AwsError {
     AwsError::new("MethodNotAllowed", 405, "The specified method is not allowed against this resource.")
-        .with_extra("Key", json!(key))
+        .with_extra("Method", json!(method))
         .with_extra("ResourceType", json!("DeleteMarker"))
         .with_extra(RestXml::ERROR_HEADERS, headers)
+}
+
+/// Converts the error of a read for an update, which is never allowed on a delete marker, even the current one.
+pub fn for_update(e: AwsError) -> AwsError {
+    let marker_headers = e.extra.as_ref().and_then(|extra| extra.get(RestXml::ERROR_HEADERS)).cloned();
+    marker_headers.map_or(e, |headers| not_allowed_on_marker("PUT", headers))
 }
 
 /// The error has the headers that caches need to refresh their copy (RFC 9110, section 15.4.5).
@@ -81,6 +91,10 @@ pub fn invalid_argument(message: impl Into<String>) -> AwsError {
 
 pub fn invalid_header(header: &str, message: impl Into<String>) -> AwsError {
     invalid_argument(message).with_extra("ArgumentName", json!(header))
+}
+
+pub fn invalid_value(argument: &str, value: &str, message: impl Into<String>) -> AwsError {
+    invalid_header(argument, message).with_extra("ArgumentValue", json!(value))
 }
 
 pub fn invalid_request(message: impl Into<String>) -> AwsError {

@@ -1,8 +1,10 @@
 //! S3. The contents of objects are encrypted blobs (`breakwater_blobs`) in at least two zones. Everything else is in
 //! the control store.
 //!
-//! Start reading at [`record`], then `versions` and `on_bucket`. `encryption` adds SSE-KMS and SSE-C.
+//! Start reading at [`record`], then `versions` and `on_bucket`. `encryption` adds SSE-KMS and SSE-C, `acl`
+//! access control lists, and `object_lock` retention and legal holds.
 
+mod acl;
 mod attributes;
 mod buckets;
 mod checksums;
@@ -15,15 +17,14 @@ mod encryption;
 pub(crate) mod errors;
 mod lifecycle;
 mod listing;
-mod members;
 mod multipart;
-mod multipart_listing;
-mod object_tags;
+mod object_lock;
 mod objects;
 mod on_bucket;
 mod policies;
 mod prelude;
 pub mod record;
+mod requests;
 mod settings;
 mod start;
 mod tasks;
@@ -50,31 +51,31 @@ pub static SERVICE: Service<Context> = Service {
 };
 
 static OPERATIONS: &[OperationEntry<Context>] = &[
-    bucket_entry::<multipart::AbortMultipartUpload>(),
-    bucket_entry::<multipart::CompleteMultipartUpload>(),
-    bucket_entry::<objects::CopyObject>(),
-    buckets::create_entry(),
-    bucket_entry::<multipart::CreateMultipartUpload>(),
+    bucket_entry::<multipart::completion::AbortMultipartUpload>(),
+    bucket_entry::<multipart::completion::CompleteMultipartUpload>(),
+    bucket_entry::<objects::copy::CopyObject>(),
+    entry::<buckets::create::CreateBucket>(),
+    bucket_entry::<multipart::create::CreateMultipartUpload>(),
     bucket_entry::<buckets::DeleteBucket>(),
     bucket_entry::<settings::DeleteBucketEncryption>(),
     bucket_entry::<settings::DeleteBucketLifecycle>(),
-    bucket_entry::<settings::DeleteBucketOwnershipControls>(),
+    bucket_entry::<acl::operations::DeleteBucketOwnershipControls>(),
     bucket_entry::<settings::DeleteBucketPolicy>(),
     bucket_entry::<settings::DeleteBucketTagging>(),
     bucket_entry::<deletions::DeleteObject>(),
-    bucket_entry::<object_tags::DeleteObjectTagging>(),
+    bucket_entry::<objects::tags::DeleteObjectTagging>(),
     bucket_entry::<deletions::DeleteObjects>(),
     bucket_entry::<settings::DeletePublicAccessBlock>(),
     bucket_entry::<settings::GetBucketAbac>(),
     bucket_entry::<settings::GetBucketAccelerateConfiguration>(),
-    bucket_entry::<settings::GetBucketAcl>(),
+    bucket_entry::<acl::operations::GetBucketAcl>(),
     bucket_entry::<settings::GetBucketCors>(),
     bucket_entry::<settings::GetBucketEncryption>(),
     bucket_entry::<settings::GetBucketLifecycleConfiguration>(),
     bucket_entry::<buckets::GetBucketLocation>(),
     bucket_entry::<settings::GetBucketLogging>(),
     bucket_entry::<settings::GetBucketNotificationConfiguration>(),
-    bucket_entry::<settings::GetBucketOwnershipControls>(),
+    bucket_entry::<acl::operations::GetBucketOwnershipControls>(),
     bucket_entry::<settings::GetBucketPolicy>(),
     bucket_entry::<settings::GetBucketPolicyStatus>(),
     bucket_entry::<settings::GetBucketReplication>(),
@@ -82,32 +83,39 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     bucket_entry::<settings::GetBucketTagging>(),
     bucket_entry::<settings::GetBucketVersioning>(),
     bucket_entry::<settings::GetBucketWebsite>(),
-    bucket_entry::<objects::GetObject>(),
-    bucket_entry::<objects::GetObjectAcl>(),
-    bucket_entry::<objects::GetObjectAttributes>(),
-    bucket_entry::<settings::GetObjectLockConfiguration>(),
-    bucket_entry::<object_tags::GetObjectTagging>(),
+    bucket_entry::<objects::get::GetObject>(),
+    bucket_entry::<acl::operations::GetObjectAcl>(),
+    bucket_entry::<objects::describe::GetObjectAttributes>(),
+    bucket_entry::<object_lock::operations::GetObjectLegalHold>(),
+    bucket_entry::<object_lock::operations::GetObjectLockConfiguration>(),
+    bucket_entry::<object_lock::operations::GetObjectRetention>(),
+    bucket_entry::<objects::tags::GetObjectTagging>(),
     bucket_entry::<settings::GetPublicAccessBlock>(),
     bucket_entry::<buckets::HeadBucket>(),
-    bucket_entry::<objects::HeadObject>(),
+    bucket_entry::<objects::get::HeadObject>(),
     entry::<buckets::ListBuckets>(),
-    bucket_entry::<multipart_listing::ListMultipartUploads>(),
-    bucket_entry::<listing::ListObjectVersions>(),
-    bucket_entry::<listing::ListObjects>(),
-    bucket_entry::<listing::ListObjectsV2>(),
-    bucket_entry::<multipart_listing::ListParts>(),
+    bucket_entry::<multipart::listing::ListMultipartUploads>(),
+    bucket_entry::<listing::versions::ListObjectVersions>(),
+    bucket_entry::<listing::objects::ListObjects>(),
+    bucket_entry::<listing::objects::ListObjectsV2>(),
+    bucket_entry::<multipart::listing::ListParts>(),
     bucket_entry::<settings::PutBucketAbac>(),
+    bucket_entry::<acl::operations::PutBucketAcl>(),
     bucket_entry::<settings::PutBucketEncryption>(),
     bucket_entry::<settings::PutBucketLifecycleConfiguration>(),
-    bucket_entry::<settings::PutBucketOwnershipControls>(),
+    bucket_entry::<acl::operations::PutBucketOwnershipControls>(),
     bucket_entry::<settings::PutBucketPolicy>(),
     bucket_entry::<settings::PutBucketTagging>(),
     bucket_entry::<settings::PutBucketVersioning>(),
-    bucket_entry::<objects::PutObject>(),
-    bucket_entry::<object_tags::PutObjectTagging>(),
+    bucket_entry::<objects::put::PutObject>(),
+    bucket_entry::<acl::operations::PutObjectAcl>(),
+    bucket_entry::<object_lock::operations::PutObjectLegalHold>(),
+    bucket_entry::<object_lock::operations::PutObjectLockConfiguration>(),
+    bucket_entry::<object_lock::operations::PutObjectRetention>(),
+    bucket_entry::<objects::tags::PutObjectTagging>(),
     bucket_entry::<settings::PutPublicAccessBlock>(),
-    bucket_entry::<multipart::UploadPart>(),
-    bucket_entry::<multipart::UploadPartCopy>(),
+    bucket_entry::<multipart::parts::UploadPart>(),
+    bucket_entry::<multipart::parts::UploadPartCopy>(),
 ];
 
 /// Returns the request parameters of a data event.

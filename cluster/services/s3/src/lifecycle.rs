@@ -237,7 +237,7 @@ fn convert_dates(value: &mut Value) -> Result<(), AwsError> {
 }
 
 /// Validates a lifecycle configuration, and returns it for storing, with an id for each rule.
-pub fn validate(configuration: &Value, size: Option<&Value>) -> Result<Value, AwsError> {
+pub fn validate(configuration: &Value, size: Option<&str>) -> Result<Value, AwsError> {
     let mut rules = configuration["Rules"].as_array().cloned().unwrap_or_default();
     rules.iter_mut().try_for_each(convert_dates)?;
     if rules.is_empty() || rules.len() > RULES_MAX {
@@ -259,9 +259,9 @@ pub fn validate(configuration: &Value, size: Option<&Value>) -> Result<Value, Aw
             return Err(invalid_argument("Rule ID must be unique. Found same ID for more than one rule"));
         }
     }
-    let size = size.and_then(Value::as_str).unwrap_or(SIZES[0]);
+    let size = size.unwrap_or(SIZES[0]);
     if !SIZES.contains(&size) {
-        return Err(invalid_argument("TransitionDefaultMinimumObjectSize is not valid"));
+        return Err(invalid_request(format!("Invalid {SIZE} found: {size}")));
     }
     Ok(json!({"Rules": rules, SIZE: size}))
 }
@@ -317,11 +317,14 @@ impl Rules {
         Self::class(version.object, due.map(|(days, _, class)| (*days, class)))
     }
 
-    pub fn aborts_upload(&self, key: &str, initiated_unix_ms: i64, now_unix_ms: i64) -> bool {
+    /// Returns when an upload is aborted, and the id of the rule.
+    fn abort_time(&self, key: &str, initiated_unix_ms: i64) -> Option<(i64, &String)> {
         let matching = self.0.iter().filter(|rule| key.starts_with(&rule.prefix));
-        matching
-            .filter_map(|rule| rule.uploads)
-            .any(|days| Schedule::Days(days).is_reached(initiated_unix_ms, now_unix_ms))
+        matching.filter_map(|rule| Some((Schedule::Days(rule.uploads?).at(initiated_unix_ms), &rule.id))).min()
+    }
+
+    pub fn aborts_upload(&self, key: &str, initiated_unix_ms: i64, now_unix_ms: i64) -> bool {
+        self.abort_time(key, initiated_unix_ms).is_some_and(|(at, _)| now_unix_ms >= at)
     }
 
     /// Returns the value of the `x-amz-expiration` header.
@@ -345,6 +348,14 @@ pub fn add_expiration(response: &mut Value, bucket: &Bucket, key: &str, object: 
         && let Some(header) = Rules::of(bucket).expiration_header(key, object)
     {
         response["Expiration"] = json!(header);
+    }
+}
+
+/// Adds the date on which a rule aborts an upload to a response.
+pub fn add_abort_date(response: &mut Value, bucket: &Bucket, key: &str, initiated_unix_ms: i64) {
+    let rules = Rules::of(bucket);
+    if let Some((at, id)) = rules.abort_time(key, initiated_unix_ms).filter(|(at, _)| http_date(*at).is_some()) {
+        (response["AbortDate"], response["AbortRuleId"]) = (json!(at / 1_000), json!(percent_encode(id)));
     }
 }
 

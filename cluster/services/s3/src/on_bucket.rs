@@ -1,38 +1,78 @@
 //! The adapter for operations on a bucket or an object. It loads the bucket, and the object if there is one, before
-//! authorization, because their owner, policy and tags decide the result.
+//! authorization, because their owner, policy, ACL and tags decide the result.
 
-use crate::errors::{invalid_request, no_bucket};
+use crate::acl::{self, AclAccess, Acls};
+use crate::errors::{invalid_request, invalid_value, no_bucket};
 use crate::prelude::*;
-use crate::{checksums, conditions, encryption, members, policies};
-use breakwater_aws::{ConditionKeys, Decisions, OperationEntry, Part, ResourcePolicy};
+use crate::record::NULL;
+use crate::requests::{CopySource, Source};
+use crate::{checksums, conditions, policies};
+use breakwater_aws::members::OtherMembers;
+use breakwater_aws::{Decisions, OperationEntry, Part, ResourcePolicy};
 use breakwater_resources::Names;
-use serde::de::{DeserializeOwned, Deserializer};
+use serde::de::DeserializeOwned;
 use std::future::Future;
 use std::marker::PhantomData;
+use std::sync::OnceLock;
 
 const KEY_BYTES_MAX: usize = 1_024;
+pub const LIST_BUCKET: &str = "s3:ListBucket";
+
+/// What a request names.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Subject {
+    Bucket,
+    Key,
+    /// A key, and optionally one of its versions.
+    Version,
+    /// The keys of [`OnBucket::objects`].
+    Batch,
+}
 
 pub trait OnBucket: 'static {
+    /// The members besides those of [`Input`].
     type Request: DeserializeOwned + Send + Sync + 'static;
     const NAME: &'static str;
     const ACTION: &'static str;
     const ACCESS: Access;
     const PLANE: Plane;
-    const MEMBERS: &'static Members = &Members::BUCKET;
+    const SUBJECT: Subject = Subject::Bucket;
+    const OTHER_MEMBERS: Other = Other::NONE;
+    /// The keys that [`OnBucket::set_keys`] may set, in groups.
+    const CONDITION_KEYS: &'static [&'static [&'static str]] = &[];
     /// Replaces the action if the request names a version.
     const VERSION_ACTION: Option<&'static str> = None;
-    /// The other actions that a request may need, including [`OnBucket::VERSION_ACTION`].
+    /// What [`OnBucket::further_actions`] and [`OnBucket::optional_actions`] may return, and the actions on a copy's
+    /// source.
     const FURTHER_ACTIONS: &'static [&'static str] = &[];
     /// Whether it acts on an existing object, whose tags are then `s3:ExistingObjectTag`. As at AWS, overwrites and
     /// deletions don't have that key.
     const LOADS_OBJECT: bool = false;
     /// Whether a missing object is reported as AccessDenied to a caller who may not list the bucket.
     const HIDES_MISSING_OBJECT: bool = false;
-    /// Whether the request's tags go on a new object, which requires `s3:PutObjectTagging`.
-    const TAGS_NEW_OBJECT: bool = false;
 
     /// The objects that the request's body names. Each is authorized separately.
     fn objects(_request: &Self::Request) -> Vec<ObjectName<'_>> {
+        Vec::new()
+    }
+
+    fn copy_source(_request: &Self::Request) -> Option<&CopySource> {
+        None
+    }
+
+    fn upload_id(_request: &Self::Request) -> Option<&str> {
+        None
+    }
+
+    fn set_keys(_request: &Self::Request, _now_unix_ms: i64, _keys: &mut ConditionKeys) {}
+
+    /// The other actions that this request needs, on the same resources.
+    fn further_actions(_request: &Self::Request, _bucket: &Bucket) -> Vec<&'static str> {
+        Vec::new()
+    }
+
+    /// Actions that only add to the response. The handler asks [`Input::may`].
+    fn optional_actions(_object: &Object) -> Vec<&'static str> {
         Vec::new()
     }
 
@@ -44,10 +84,29 @@ pub trait OnBucket: 'static {
     ) -> impl Future<Output = Result<Value, AwsError>> + Send;
 }
 
+/// The members of a request that aren't fields of its type, or that are always refused, for the coverage table.
+pub struct Other {
+    pub read: &'static [&'static str],
+    /// Accepted without effect. None of them may protect data or access.
+    pub ignored: &'static [&'static str],
+    /// The handler refuses them, because each has its own error at AWS.
+    pub refused: &'static [&'static str],
+}
+
+impl Other {
+    pub const NONE: Other = Other { read: &[], ignored: &[], refused: &[] };
+    /// The region has no billing, so `RequestPayer` has no meaning.
+    pub const PAYER: Other = Other { ignored: &["RequestPayer"], ..Other::NONE };
+    /// For requests with a document as their body. The checksum header is verified, whichever algorithm is announced.
+    pub const DOCUMENT: Other = Other { read: &["ContentMD5"], ignored: &["ChecksumAlgorithm"], refused: &[] };
+    pub const OBJECT_DOCUMENT: Other = Other { ignored: &["ChecksumAlgorithm", "RequestPayer"], ..Other::DOCUMENT };
+}
+
 /// Returns the operation's line in the service's list.
 pub const fn bucket_entry<T: OnBucket>() -> OperationEntry<Context> {
     let mut entry = breakwater_aws::entry::<Adapter<T>>();
-    entry.other_members = T::MEMBERS.listed();
+    let Other { read, ignored, refused } = T::OTHER_MEMBERS;
+    entry.other_members = OtherMembers { read, ignored, refused, is_refused_by_handler: true, ..OtherMembers::NONE };
     entry
 }
 
@@ -59,54 +118,30 @@ pub struct ObjectName<'r> {
     pub if_match: Option<&'r str>,
 }
 
-/// The request type of operations that read all their members from [`Input::members`].
+/// The request type of operations that have only the members of [`Input`].
 #[derive(Deserialize)]
 pub struct NoFields {}
-
-/// The source of a copy.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Source {
-    pub bucket: String,
-    pub key: String,
-    pub version: Option<String>,
-}
-
-impl Source {
-    /// Parses `bucket/key%20of%20it?versionId=x`, with or without a leading slash.
-    fn parse(text: &str) -> Option<Source> {
-        let (path, version) = match text.rsplit_once("?versionId=") {
-            Some((path, version)) => (path, Some(version.to_owned())),
-            None => (text, None),
-        };
-        let path = decoded(path)?;
-        let (bucket, key) = path.strip_prefix('/').unwrap_or(&path).split_once('/')?;
-        (!bucket.is_empty() && !key.is_empty()).then(|| Source { bucket: bucket.into(), key: key.into(), version })
-    }
-}
-
-pub fn decoded(text: &str) -> Option<String> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let [first, more @ ..] = rest {
-        rest = more;
-        match (first, more) {
-            (b'%', [high, low, after @ ..]) => {
-                let digit = |byte: &u8| char::from(*byte).to_digit(16).map(|digit| digit as u8);
-                bytes.push(digit(high)? << 4 | digit(low)?);
-                rest = after;
-            }
-            _ => bytes.push(*first),
-        }
-    }
-    String::from_utf8(bytes).ok()
-}
 
 /// A bucket and one of its objects, as they were stored when the request arrived.
 struct Target {
     bucket: Bucket,
-    policy: Option<ResourcePolicy>,
+    /// None while ACLs are disabled.
+    acls: Option<Acls>,
+    /// By [`AclAccess::index`]. Each is parsed once, even for a batch.
+    policies: [OnceLock<Option<ResourcePolicy>>; AclAccess::COUNT],
     /// None if the operation loads no object. An error is returned only after authorization.
     object: Option<Result<Object, AwsError>>,
+}
+
+/// Compares `ExpectedBucketOwner` or `ExpectedSourceBucketOwner` with the bucket's account.
+fn check_owner(expected: Option<&str>, bucket: &Bucket) -> Result<(), AwsError> {
+    let Some(expected) = expected else { return Ok(()) };
+    if expected.len() != 12 || !expected.bytes().all(|byte| byte.is_ascii_digit()) {
+        let message =
+            format!("The value of the expected bucket owner parameter must be an AWS Account ID... [{expected}]");
+        return Err(AwsError::client("InvalidBucketOwnerAWSAccountID", message));
+    }
+    if expected == bucket.account.as_str() { Ok(()) } else { Err(errors::denied()) }
 }
 
 impl Target {
@@ -114,85 +149,113 @@ impl Target {
     async fn load(
         ctx: &Context,
         call: &Call,
-        operation: &'static str,
         name: &str,
-        expected_owner: Option<&Value>,
+        expected_owner: Option<&str>,
         object: Option<(&str, Option<&str>)>,
     ) -> Result<Target, AwsError> {
         let bucket = ctx.find_bucket(call, name).await?.ok_or_else(|| no_bucket(name))?.record;
-        members::check_owner(expected_owner.and_then(Value::as_str), &bucket)?;
+        check_owner(expected_owner, &bucket)?;
         let object = match object {
             Some(object) => Some(ctx.version(call, &bucket, object).await),
             None => None,
         };
-        Ok(Target { policy: policies::for_caller(call, &bucket, operation), bucket, object })
+        Ok(Target { acls: Acls::for_caller(call, &bucket)?, policies: Default::default(), bucket, object })
     }
 
     fn object(&self) -> Result<Object, AwsError> {
         self.object.clone().unwrap_or_else(|| Err(AwsError::internal("the operation loads no object")))
     }
+
+    /// Returns the bucket's policy, combined with what the ACLs say about one action.
+    fn policy(&self, call: &Call, operation: &str, action: &str, key: &str) -> Option<ResourcePolicy> {
+        let object = self.object.as_ref().map(|object| object.as_ref().ok());
+        let access = self.acls.as_ref().map(|acls| acls.access(action, key, object)).unwrap_or_default();
+        let parse = || policies::for_caller(call, &self.bucket, operation, access);
+        self.policies[access.index()].get_or_init(parse).clone()
+    }
+}
+
+/// What was loaded to authorize a request, and the results.
+#[derive(Default)]
+struct Loaded {
+    target: Option<Target>,
+    source: Option<(Source, Target)>,
+    /// How the upload that the request adds to is encrypted, as members of its first request.
+    upload_members: BTreeMap<String, String>,
+    /// The optional actions, and after authorization those that are allowed.
+    optional_actions: Vec<&'static str>,
 }
 
 /// A request, with the records that were loaded to authorize it.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
 pub struct Input<R> {
-    target: Option<Target>,
-    source_target: Option<Target>,
-    may_list: bool,
-    /// How the upload that the request adds to is encrypted, as members of its first request.
-    upload_members: BTreeMap<String, String>,
+    #[serde(default)]
+    bucket: String,
+    expected_bucket_owner: Option<String>,
     /// Empty for an operation on the bucket.
+    #[serde(default)]
     pub key: String,
+    #[serde(rename = "VersionId")]
     pub version: Option<String>,
-    pub source: Option<Source>,
-    /// In the order of [`OnBucket::objects`].
-    pub decisions: Decisions,
-    pub members: Map<String, Value>,
+    #[serde(flatten)]
     pub request: R,
+    /// In the order of [`OnBucket::objects`].
+    #[serde(skip)]
+    pub decisions: Decisions,
+    #[serde(skip)]
+    loaded: Loaded,
 }
 
 impl<R> Input<R> {
     /// Returns the version that the request was authorized for. Reading it again could find one with other tags.
     pub fn object(&self) -> Result<Object, AwsError> {
-        let target = self.target.as_ref().ok_or_else(|| AwsError::internal("the bucket wasn't loaded"))?;
-        target.object().map_err(|e| if self.may_list || e.status != 404 { e } else { errors::denied() })
+        self.target()?.object()
     }
 
     /// Like [`Input::object`], for the source of a copy.
-    pub fn source_object(&self) -> Result<(Bucket, Object), AwsError> {
-        let target = self.source_target.as_ref().ok_or_else(|| invalid_request("The request has no copy source."))?;
-        Ok((target.bucket.clone(), target.object()?))
+    pub fn source_object(&self) -> Result<(&Source, Bucket, Object), AwsError> {
+        let source = self.loaded.source.as_ref();
+        let (source, target) = source.ok_or_else(|| invalid_request("The request has no copy source."))?;
+        let object = target.object().map_err(|e| match &*e.code {
+            "MethodNotAllowed" => invalid_request(
+                "The source of a copy request may not specifically refer to a delete marker by version id.",
+            ),
+            // The delete marker's headers are dropped, because clients would take them for the target's.
+            "NoSuchKey" => errors::no_key(&source.key),
+            _ => e,
+        })?;
+        Ok((source, target.bucket.clone(), object))
+    }
+
+    /// Whether one of [`OnBucket::optional_actions`] is allowed.
+    pub fn may(&self, action: &str) -> bool {
+        self.loaded.optional_actions.contains(&action)
+    }
+
+    fn target(&self) -> Result<&Target, AwsError> {
+        self.loaded.target.as_ref().ok_or_else(|| AwsError::internal("the bucket wasn't loaded"))
     }
 
     fn object_name(&self) -> Option<ObjectName<'_>> {
         (!self.key.is_empty()).then(|| ObjectName { key: &self.key, version: self.version.as_deref(), if_match: None })
     }
-
-    fn source_name(&self) -> Option<ObjectName<'_>> {
-        let source = self.source.as_ref()?;
-        Some(ObjectName { key: &source.key, version: source.version.as_deref(), if_match: None })
-    }
 }
 
-impl<'de, R: DeserializeOwned> Deserialize<'de> for Input<R> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let members = Map::deserialize(deserializer)?;
-        let text = |name: &str| members.get(name).and_then(Value::as_str).map(str::to_owned);
-        let source = text("CopySource").map(|source| {
-            Source::parse(&source).ok_or_else(|| serde::de::Error::custom("CopySource must name a bucket and a key"))
-        });
-        let request = serde_json::from_value(Value::Object(members.clone())).map_err(serde::de::Error::custom)?;
-        Ok(Input {
-            target: None,
-            source_target: None,
-            may_list: true,
-            upload_members: BTreeMap::new(),
-            key: text("Key").unwrap_or_default(),
-            version: text("VersionId"),
-            source: source.transpose()?,
-            decisions: Vec::new(),
-            members,
-            request,
-        })
+fn check_key(key: &str) -> Result<(), AwsError> {
+    if key.len() > KEY_BYTES_MAX {
+        let error = AwsError::client("KeyTooLongError", "Your key is too long").with_extra("Size", json!(key.len()));
+        return Err(error.with_extra("MaxSizeAllowed", json!(KEY_BYTES_MAX)));
+    }
+    if key.contains('\0') { Err(invalid_request("A key can't contain the character NUL.")) } else { Ok(()) }
+}
+
+fn check_version(version: Option<&str>) -> Result<(), AwsError> {
+    match version {
+        None | Some(NULL) => Ok(()),
+        Some("") => Err(invalid_value("versionId", "", "Version id cannot be the empty string")),
+        Some(id) if id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit()) => Ok(()),
+        Some(id) => Err(invalid_value("versionId", id, "Invalid version id specified")),
     }
 }
 
@@ -200,6 +263,10 @@ struct Adapter<T>(PhantomData<T>);
 
 impl<T: OnBucket> Adapter<T> {
     const KEYS: &'static Names = &conditions::keys_of::<T>();
+    const ACTIONS: &'static Names = &Names::EMPTY
+        .with_if(true, T::VERSION_ACTION.as_slice())
+        .with_if(true, T::FURTHER_ACTIONS)
+        .with_if(T::HIDES_MISSING_OBJECT, &[LIST_BUCKET]);
 
     /// Builds the permission for an action on an object, or on the bucket if `object` is None.
     fn part<'r>(
@@ -211,14 +278,13 @@ impl<T: OnBucket> Adapter<T> {
     ) -> Part<'r> {
         let (content, received_unix_ms) = (call.content.clone(), call.received_unix_ms);
         let conditions = move |keys: &mut ConditionKeys| {
-            let listed = Self::KEYS.as_slice();
             conditions::set_request_keys(keys, content.as_deref(), received_unix_ms, &target.bucket.account);
-            conditions::set_encryption_keys(keys, &input.upload_members);
-            conditions::set_member_keys(keys, T::NAME, listed, &input.members);
+            conditions::set_encryption_keys(keys, &input.loaded.upload_members);
+            T::set_keys(&input.request, received_unix_ms, keys);
             conditions::set_bucket_tags(keys, &target.bucket);
             let Some(ObjectName { version, if_match, .. }) = object else { return };
             for (key, value) in [(conditions::VERSION_ID, version), (conditions::IF_MATCH, if_match)] {
-                if let Some(value) = value.filter(|_| listed.contains(&key)) {
+                if let Some(value) = value.filter(|_| Self::KEYS.as_slice().contains(&key)) {
                     keys.set(key, value);
                 }
             }
@@ -226,11 +292,12 @@ impl<T: OnBucket> Adapter<T> {
                 conditions::set_existing_object_tags(keys, &object.attributes.tags);
             }
         };
+        let key = object.map(|object| object.key);
         Part {
             action,
-            resource: Arn::raw(target.bucket.arn(object.map(|object| object.key))),
+            resource: Arn::raw(target.bucket.arn(key)),
             conditions: Box::new(conditions),
-            policy: target.policy.clone(),
+            policy: target.policy(call, T::NAME, action, key.unwrap_or_default()),
             owner: Some(target.bucket.account.clone()),
         }
     }
@@ -244,75 +311,81 @@ impl<T: OnBucket> Operation for Adapter<T> {
     const ACTION: &'static str = T::ACTION;
     const ACCESS: Access = T::ACCESS;
     const PLANE: Plane = T::PLANE;
-    const RESOURCE_TYPE: &'static str =
-        if T::MEMBERS.has("Key") || T::MEMBERS.has("Delete") { "object" } else { "bucket" };
+    const RESOURCE_TYPE: &'static str = if matches!(T::SUBJECT, Subject::Bucket) { "bucket" } else { "object" };
     const CONDITION_KEYS: &'static [&'static str] = Self::KEYS.as_slice();
-    const FURTHER_ACTIONS: &'static [&'static str] = T::FURTHER_ACTIONS;
+    const FURTHER_ACTIONS: &'static [&'static str] = Self::ACTIONS.as_slice();
 
     fn validate(_call: &Call, input: &Self::Request) -> Result<(), AwsError> {
-        let keys = T::objects(&input.request).into_iter().map(|object| object.key);
-        for key in keys.chain([&*input.key]) {
-            if key.len() > KEY_BYTES_MAX {
-                return Err(AwsError::client("KeyTooLongError", "Your key is too long"));
-            }
-            if key.contains('\0') {
-                return Err(invalid_request("A key can't contain the character NUL."));
-            }
-        }
-        Ok(())
+        T::objects(&input.request).iter().try_for_each(|object| check_key(object.key))?;
+        check_key(&input.key)?;
+        check_version(input.version.as_deref())
     }
 
     async fn prepare(ctx: &Arc<Context>, call: &Call, input: &mut Self::Request) -> Result<(), AwsError> {
-        let name = input.members.get("Bucket").and_then(Value::as_str).unwrap_or_default();
         let object = T::LOADS_OBJECT.then(|| (&*input.key, input.version.as_deref()));
-        let owner = input.members.get("ExpectedBucketOwner");
-        let target = Target::load(ctx, call, T::NAME, name, owner, object).await?;
-        if conditions::adds_to_upload::<T>() {
-            let id = input.members.get("UploadId").and_then(Value::as_str).unwrap_or_default();
-            input.upload_members = ctx.policy_members(call, &target.bucket, (&input.key, id)).await?;
+        let mut target = Target::load(ctx, call, &input.bucket, input.expected_bucket_owner.as_deref(), object).await?;
+        let upload = T::upload_id(&input.request).map(|id| (&*input.key, id));
+        if let Some(upload) = upload.filter(|_| T::ACTION == acl::PUT_OBJECT) {
+            input.loaded.upload_members = ctx.policy_members(call, &target.bucket, upload).await?;
         }
-        input.target = Some(target);
-        if let Some(Source { bucket, key, version }) = input.source.as_ref().filter(|_| T::MEMBERS.has("CopySource")) {
-            let (owner, object) = (input.members.get("ExpectedSourceBucketOwner"), Some((&**key, version.as_deref())));
-            input.source_target = Some(Target::load(ctx, call, T::NAME, bucket, owner, object).await?);
+        if let Some(acls) = &mut target.acls {
+            let mut keys: Vec<&str> = T::objects(&input.request).iter().map(|object| object.key).collect();
+            keys.extend(input.object_name().map(|object| object.key));
+            acls.load_owners(ctx, call, &target.bucket, T::ACTION, &keys, upload).await?;
+        }
+        input.loaded.optional_actions = match &target.object {
+            Some(Ok(object)) => T::optional_actions(object),
+            Some(Err(_)) if T::HIDES_MISSING_OBJECT => vec![LIST_BUCKET],
+            _ => Vec::new(),
+        };
+        input.loaded.target = Some(target);
+        if let Some(copy) = T::copy_source(&input.request) {
+            let source = copy.source()?;
+            check_key(&source.key)?;
+            let object = Some((&*source.key, source.version.as_deref()));
+            let target = Target::load(ctx, call, &source.bucket, copy.expected_owner.as_deref(), object).await?;
+            input.loaded.source = Some((source, target));
         }
         Ok(())
     }
 
+    /// Each object's actions come first, then the source of a copy, then the optional actions.
     fn parts<'r>(_ctx: &Context, call: &Call, input: &'r Self::Request) -> Vec<Part<'r>> {
-        let Some(target) = &input.target else { return Vec::new() };
-        let own_part = |object: Option<ObjectName<'r>>| {
-            let has_version = object.is_some_and(|object| object.version.is_some());
-            Self::part(call, input, T::VERSION_ACTION.filter(|_| has_version).unwrap_or(T::ACTION), target, object)
-        };
-        let objects = T::objects(&input.request);
-        if !objects.is_empty() {
-            return objects.into_iter().map(Some).map(own_part).collect();
+        let Some(target) = &input.loaded.target else { return Vec::new() };
+        let further_actions = T::further_actions(&input.request, &target.bucket);
+        let mut objects: Vec<_> = T::objects(&input.request).into_iter().map(Some).collect();
+        if objects.is_empty() {
+            objects.push(input.object_name());
         }
-        let mut parts = vec![own_part(input.object_name())];
-        if let Some((source, object)) = input.source_target.as_ref().zip(input.source_name()) {
-            let action = if object.version.is_some() { "s3:GetObjectVersion" } else { "s3:GetObject" };
+        let mut parts = Vec::new();
+        for object in objects {
+            let has_version = object.is_some_and(|object| object.version.is_some());
+            let action = T::VERSION_ACTION.filter(|_| has_version).unwrap_or(T::ACTION);
+            let actions = std::iter::once(action).chain(further_actions.iter().copied());
+            parts.extend(actions.map(|action| Self::part(call, input, action, target, object)));
+        }
+        if let Some((Source { key, version, .. }, source)) = &input.loaded.source {
+            let action = if version.is_some() { "s3:GetObjectVersion" } else { "s3:GetObject" };
+            let object = ObjectName { key, version: version.as_deref(), if_match: None };
             parts.push(Self::part(call, input, action, source, Some(object)));
         }
-        if T::TAGS_NEW_OBJECT && input.members.contains_key("Tagging") {
-            parts.push(Self::part(call, input, "s3:PutObjectTagging", target, input.object_name()));
-        }
-        if T::HIDES_MISSING_OBJECT {
-            parts.push(Self::part(call, input, "s3:ListBucket", target, None));
+        for action in input.loaded.optional_actions.iter().copied() {
+            parts.push(Self::part(call, input, action, target, input.object_name().filter(|_| action != LIST_BUCKET)));
         }
         parts
     }
 
     fn decided(input: &mut Self::Request, mut decisions: Decisions) -> Result<(), AwsError> {
-        if decisions.is_empty() {
+        let required = decisions.len().saturating_sub(input.loaded.optional_actions.len());
+        if required == 0 {
             return Err(AwsError::internal("the request wasn't authorized for any resource"));
         }
-        if !T::objects(&input.request).is_empty() {
-            input.decisions = decisions;
+        let mut optional = decisions.split_off(required).into_iter();
+        input.loaded.optional_actions.retain(|_| optional.next().is_some_and(|decision| decision.is_ok()));
+        if let Some(actions_per_object) = required.checked_div(T::objects(&input.request).len()) {
+            let of_each = decisions.chunks(actions_per_object.max(1));
+            input.decisions = of_each.map(|actions| actions.iter().cloned().collect()).collect();
             return Ok(());
-        }
-        if T::HIDES_MISSING_OBJECT {
-            input.may_list = decisions.pop().is_some_and(|decision| decision.is_ok());
         }
         decisions.into_iter().collect()
     }
@@ -322,29 +395,14 @@ impl<T: OnBucket> Operation for Adapter<T> {
         Vec::new()
     }
 
-    async fn handle(ctx: &Arc<Context>, call: &Call, mut input: Self::Request) -> Result<Value, AwsError> {
-        let bucket =
-            input.target.as_ref().ok_or_else(|| AwsError::internal("the bucket wasn't loaded"))?.bucket.clone();
-        T::MEMBERS.apply(&mut input.members)?;
-        checksums::check_document(call, T::NAME == "CompleteMultipartUpload").await?;
-        let key_digest = input.members.get("SSECustomerKeyMD5").cloned();
-        Ok(encryption::add_key_digest(T::handle(ctx, call, bucket, input).await?, key_digest))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn sources_of_copies_are_decoded() {
-        let parse = |text| Source::parse(text).map(|s| (s.bucket, s.key, s.version.unwrap_or_default()));
-        let is = |bucket: &str, key: &str, version: &str| Some((bucket.to_owned(), key.to_owned(), version.to_owned()));
-        assert_eq!(parse("/b/a/c%20d%2B+"), is("b", "a/c d++", ""));
-        assert_eq!(parse("b/k?versionId=3"), is("b", "k", "3"));
-        assert_eq!(parse("b%2Fk%3FversionId=3"), is("b", "k?versionId=3", ""));
-        for invalid in ["", "b", "/b/", "//k", "b/%ff"] {
-            assert_eq!(parse(invalid), None, "{invalid}");
+    async fn handle(ctx: &Arc<Context>, call: &Call, input: Self::Request) -> Result<Value, AwsError> {
+        let target = input.target()?;
+        let is_missing = matches!(&target.object, Some(Err(e)) if e.status == 404);
+        if T::HIDES_MISSING_OBJECT && is_missing && !input.may(LIST_BUCKET) {
+            return Err(errors::denied());
         }
+        let bucket = target.bucket.clone();
+        checksums::check_document(call, T::NAME == "CompleteMultipartUpload").await?;
+        T::handle(ctx, call, bucket, input).await
     }
 }

@@ -1,11 +1,13 @@
 //! Validates bucket policies, and decides which policy applies to a caller.
 
+use crate::acl::{AclAccess, Reach};
 use crate::conditions;
 use crate::delivery::Sender;
+use crate::encryption::EncryptionMembers;
 use crate::errors::denied;
 use crate::prelude::*;
 use crate::settings::PUBLIC_ACCESS;
-use breakwater_aws::{ConditionKeys, Identity, ResourcePolicy};
+use breakwater_aws::{Identity, ResourcePolicy};
 use breakwater_policy::{Caller, CallerKind, Named, Policy, Question, Sources, Use, decide};
 use breakwater_resources::resource_policies::{for_authorization, is_public};
 
@@ -20,9 +22,18 @@ fn one_or_many(value: &Value) -> Vec<&Value> {
     }
 }
 
-fn blocks(bucket: &Bucket, setting: &str) -> bool {
+/// The settings of Block Public Access, with AWS's names.
+#[derive(Clone, Copy, Debug)]
+pub enum PublicAccess {
+    BlockPublicAcls,
+    BlockPublicPolicy,
+    IgnorePublicAcls,
+    RestrictPublicBuckets,
+}
+
+pub fn blocks(bucket: &Bucket, setting: PublicAccess) -> bool {
     let settings = bucket.settings.get(PUBLIC_ACCESS).and_then(|text| serde_json::from_str::<Value>(text).ok());
-    settings.is_some_and(|settings| settings[setting] == true)
+    settings.is_some_and(|settings| settings[format!("{setting:?}")] == true)
 }
 
 /// Validates a new policy for a bucket.
@@ -57,7 +68,7 @@ pub fn check(document: &str, bucket: &Bucket, is_upgraded: bool) -> Result<(), A
     {
         return Err(malformed("Policy has invalid resource".to_owned()));
     }
-    if blocks(bucket, "BlockPublicPolicy") && is_public(document) {
+    if blocks(bucket, PublicAccess::BlockPublicPolicy) && is_public(document) {
         let message = "public policies are prevented by the BlockPublicPolicy setting in S3 Block Public Access.";
         return Err(AwsError { message: message.into(), ..denied() });
     }
@@ -65,13 +76,13 @@ pub fn check(document: &str, bucket: &Bucket, is_upgraded: bool) -> Result<(), A
 }
 
 /// Whether the policy allows a service to put an object for an account. `members` request its encryption.
-pub fn allows_delivery(sender: Sender<'_>, bucket: &Bucket, key: &str, members: &Map<String, Value>) -> bool {
+pub fn allows_delivery(sender: Sender<'_>, bucket: &Bucket, key: &str, members: &EncryptionMembers) -> bool {
     let stored = bucket.policy.as_deref().and_then(|document| for_authorization(document, &bucket.principal_ids));
     let Some(ResourcePolicy { policy, .. }) = stored else { return false };
     let mut keys = ConditionKeys::default();
     conditions::set_request_keys(&mut keys, None, 0, &bucket.account);
     conditions::set_bucket_tags(&mut keys, bucket);
-    conditions::set_encryption_keys(&mut keys, &conditions::upload_members(members));
+    conditions::set_encryption_keys(&mut keys, &members.policy_members());
     keys.set("s3:ObjectCreationOperation", "true");
     keys.set("aws:PrincipalIsAWSService", "true");
     keys.set("aws:PrincipalServiceName", sender.service);
@@ -91,19 +102,46 @@ pub fn allows_delivery(sender: Sender<'_>, bucket: &Bucket, key: &str, members: 
     decide(&question, &sources).is_allowed()
 }
 
-/// Returns the bucket's policy, unless it doesn't apply to this caller.
-pub fn for_caller(call: &Call, bucket: &Bucket, operation: &str) -> Option<ResourcePolicy> {
-    let document = bucket.policy.as_deref()?;
-    let is_owner = call.principal.account == bucket.account;
+/// Returns the policy that decides one action of a caller: the bucket's, with an ACL's grant as another statement.
+pub fn for_caller(call: &Call, bucket: &Bucket, operation: &str, acl: AclAccess) -> Option<ResourcePolicy> {
+    // The principal of an unsigned request has the bucket's account.
+    let is_owner = call.principal.account == bucket.account && call.principal.identity != Identity::Anonymous;
     // The root user can always replace a policy that denies everyone.
     let manages_policy = ["DeleteBucketPolicy", "GetBucketPolicy", "PutBucketPolicy"].contains(&operation);
     if manages_policy && is_owner && call.principal.identity == Identity::Root {
         return None;
     }
-    if !is_owner && blocks(bucket, "RestrictPublicBuckets") && is_public(document) {
-        return None;
+    let document = bucket.policy.as_deref();
+    let is_restricted =
+        !is_owner && blocks(bucket, PublicAccess::RestrictPublicBuckets) && document.is_some_and(is_public);
+    let only_denies = is_restricted || acl.is_foreign_object;
+    let grantee = match acl.grant {
+        Some(Reach::Everyone) => Some("*"),
+        Some(Reach::Account) if only_denies || !is_owner => Some(call.principal.account.as_str()),
+        // The owner's IAM policies suffice.
+        Some(Reach::Account) | None => None,
+    };
+    if grantee.is_none() && !only_denies {
+        return for_authorization(document?, &bucket.principal_ids);
     }
-    for_authorization(document, &bucket.principal_ids)
+    let policy = for_authorization(&combine(document, only_denies, grantee), &bucket.principal_ids)?;
+    Some(ResourcePolicy { must_allow: acl.is_foreign_object, ..policy })
+}
+
+/// Returns a document that allows `grantee` everything, besides the statements of the bucket's.
+fn combine(document: Option<&str>, only_denies: bool, grantee: Option<&str>) -> String {
+    // An empty document can't be parsed, and so denies everything.
+    let Ok(mut policy) = serde_json::from_str::<Map<String, Value>>(document.unwrap_or("{}")) else {
+        return String::new();
+    };
+    let stored = policy.get("Statement").map(one_or_many).unwrap_or_default();
+    let mut statements: Vec<Value> =
+        stored.into_iter().filter(|statement| !only_denies || statement["Effect"] != "Allow").cloned().collect();
+    // A policy needs a statement, so without a grantee there is one that matches no caller.
+    let principal = grantee.map_or_else(|| json!({"CanonicalUser": "none"}), |grantee| json!({"AWS": grantee}));
+    statements.push(json!({"Effect": "Allow", "Principal": principal, "Action": "s3:*", "Resource": "*"}));
+    policy.insert("Statement".to_owned(), statements.into());
+    Value::Object(policy).to_string()
 }
 
 #[cfg(test)]
@@ -144,7 +182,7 @@ mod tests {
             (json!({"Resource": ["arn:aws:s3:::b", "*"]}), "MalformedPolicy"),
             (json!({"Condition": {"StringEquals": {"s3:Prefix": "a"}}}), ""),
             (json!({"Condition": {"StringEquals": {"s3:ExistingObjectTag/a": "b"}}}), ""),
-            (json!({"Condition": {"StringEquals": {"s3:object-lock-mode": "b"}}}), "MalformedPolicy"),
+            (json!({"Condition": {"StringEquals": {"s3:AccessPointNetworkOrigin": "b"}}}), "MalformedPolicy"),
         ] {
             assert_eq!(code(overrides.clone(), block_all_public_access()), expected, "{overrides}");
         }

@@ -2,10 +2,9 @@
 
 pub use crate::context::Context;
 pub(crate) use crate::errors;
-pub use crate::members::Members;
-pub use crate::on_bucket::{Input, NoFields, OnBucket};
+pub use crate::on_bucket::{Input, NoFields, OnBucket, Other, Subject};
 pub use crate::record::{Bucket, Object, Versioning};
-pub use breakwater_aws::{Access, Arn, AwsError, Call, Operation, Plane};
+pub use breakwater_aws::{Access, Arn, AwsError, Call, ConditionKeys, Operation, Plane};
 pub use breakwater_meta::{Compare, Op};
 pub use breakwater_resources::{Change, Versioned, put, seconds};
 pub use serde::Deserialize;

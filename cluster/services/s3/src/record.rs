@@ -174,6 +174,57 @@ pub struct WrappedKey {
     pub is_bucket_key: bool,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Grantee {
+    /// By its canonical id.
+    Account(String),
+    AllUsers,
+    AuthenticatedUsers,
+    LogDelivery,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Permission {
+    FullControl,
+    Read,
+    ReadAcl,
+    Write,
+    WriteAcl,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Grant {
+    pub grantee: Grantee,
+    pub permission: Permission,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Acl {
+    /// A canonical id.
+    pub owner: String,
+    pub grants: Vec<Grant>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RetentionMode {
+    Governance,
+    Compliance,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Retention {
+    pub mode: RetentionMode,
+    pub until_unix_ms: i64,
+}
+
+/// What Object Lock has set on a version.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lock {
+    pub retention: Option<Retention>,
+    /// None until a legal hold is set for the first time.
+    pub legal_hold: Option<bool>,
+}
+
 /// A version of an object, or a delete marker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Object {
@@ -192,6 +243,11 @@ pub struct Object {
     pub external_blob: Option<String>,
     /// None for SSE-S3: only the blob store encrypts the contents.
     pub encryption: Option<Encryption>,
+    /// None if the bucket's owner owns the object and shares it with no one.
+    pub acl: Option<Acl>,
+    pub lock: Lock,
+    /// The values that a composite checksum was computed from, separated by commas.
+    pub part_checksums: Option<Checksum>,
 }
 
 impl Object {
@@ -208,6 +264,9 @@ impl Object {
             pieces: Vec::new(),
             external_blob: None,
             encryption: None,
+            acl: None,
+            lock: Lock::default(),
+            part_checksums: None,
         }
     }
 
@@ -237,6 +296,10 @@ pub struct Upload {
     pub encryption: Option<Encryption>,
     /// The members of CreateMultipartUpload that set condition keys for the upload's later requests.
     pub policy_members: BTreeMap<String, String>,
+    pub acl: Option<Acl>,
+    pub lock: Lock,
+    /// The ARN of the principal that created the upload.
+    pub initiator: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,41 +1,40 @@
 //! Operations that read and change a bucket's configuration.
 
-use crate::attributes::{BUCKET_TAGS_MAX, describe_tags, tag_set};
+use crate::attributes::{BUCKET_TAGS_MAX, TaggingRequest, describe_tags};
 use crate::encryption::{CONFIGURATION as ENCRYPTION, Rule};
 use crate::errors::not_implemented;
 use crate::lifecycle::{self, LIFECYCLE, SIZE};
-use crate::objects::owner_acl;
 use crate::policies;
 use crate::prelude::*;
 use breakwater_resources::resource_policies;
+use serde::Serialize;
 
 pub const PUBLIC_ACCESS: &str = "PublicAccessBlockConfiguration";
 /// This setting exists only while attribute-based access control is enabled.
 pub const ABAC: &str = "AbacStatus";
-pub const OWNERSHIP: &str = "OwnershipControls";
 
 /// The Block Public Access settings of new buckets.
 pub fn block_all_public_access() -> Value {
     json!({"BlockPublicAcls": true, "IgnorePublicAcls": true, "BlockPublicPolicy": true, "RestrictPublicBuckets": true})
 }
 
-fn not_set(code: &'static str, message: &'static str, bucket: &Bucket) -> AwsError {
+pub fn not_set(code: &'static str, message: &'static str, bucket: &Bucket) -> AwsError {
     AwsError::new(code, 404, message).with_extra("BucketName", json!(bucket.name))
 }
 
-fn stored_setting(bucket: &Bucket, member: &'static str) -> Result<Option<Value>, AwsError> {
+pub fn stored_setting(bucket: &Bucket, member: &'static str) -> Result<Option<Value>, AwsError> {
     let stored = bucket.settings.get(member).map(|value| serde_json::from_str::<Value>(value)).transpose();
     Ok(stored.map_err(AwsError::internal)?.map(|value| json!({ member: value })))
 }
 
-async fn store_setting(
+pub async fn store_setting(
     ctx: &Context,
     call: &Call,
     bucket: &Bucket,
-    members: &Map<String, Value>,
     member: &'static str,
+    value: &Value,
 ) -> Result<Value, AwsError> {
-    let value = members.get(member).cloned().unwrap_or_else(|| json!({})).to_string();
+    let value = value.to_string();
     ctx.change_bucket(call, bucket, &|bucket| {
         bucket.settings.insert(member.to_owned(), value.clone());
         Ok(())
@@ -43,7 +42,12 @@ async fn store_setting(
     .await
 }
 
-async fn remove_setting(ctx: &Context, call: &Call, bucket: &Bucket, member: &'static str) -> Result<Value, AwsError> {
+pub async fn remove_setting(
+    ctx: &Context,
+    call: &Call,
+    bucket: &Bucket,
+    member: &'static str,
+) -> Result<Value, AwsError> {
     ctx.change_bucket(call, bucket, &|bucket| {
         bucket.settings.remove(member);
         Ok(())
@@ -52,34 +56,99 @@ async fn remove_setting(ctx: &Context, call: &Call, bucket: &Bucket, member: &'s
 }
 
 /// The arguments of an operation on a setting.
-struct Setting<'a> {
-    ctx: &'a Context,
-    call: &'a Call,
-    bucket: &'a Bucket,
-    members: &'a Map<String, Value>,
+pub struct Setting<'a, R> {
+    pub ctx: &'a Context,
+    pub call: &'a Call,
+    pub bucket: &'a Bucket,
+    pub request: &'a R,
 }
 
-/// Declares an operation on a setting, with a closure as its handler.
+/// Declares an operation on a setting, with a closure as its handler. One with a `request` has a document as its body.
 macro_rules! setting {
-    ($name:ident, $access:expr, $action:literal, $(members = $members:expr,)? |$it:ident| $body:expr) => {
+    ($name:ident, $access:expr, $action:literal, |$it:ident| $body:expr) => {
+        setting!($name, $access, $action, request = NoFields, other = Other::NONE, |$it| $body);
+    };
+    ($name:ident, $access:expr, $action:literal, request = $request:ty, |$it:ident| $body:expr) => {
+        setting!($name, $access, $action, request = $request, other = Other::DOCUMENT, |$it| $body);
+    };
+    ($name:ident, $access:expr, $action:literal, request = $request:ty, other = $other:expr, |$it:ident| $body:expr) => {
         pub struct $name;
 
         impl OnBucket for $name {
-            type Request = NoFields;
+            type Request = $request;
             on_bucket!($name, $access, Plane::Control, $action);
-            $(const MEMBERS: &'static Members = &$members;)?
+            const OTHER_MEMBERS: Other = $other;
 
             async fn handle(
                 ctx: &Arc<Context>,
                 call: &Call,
                 bucket: Bucket,
-                input: Input<NoFields>,
+                input: Input<$request>,
             ) -> Result<Value, AwsError> {
-                let $it = Setting { ctx, call, bucket: &bucket, members: &input.members };
+                let $it = $crate::settings::Setting { ctx, call, bucket: &bucket, request: &input.request };
                 $body
             }
         }
     };
+}
+
+pub(crate) use setting;
+
+/// The document of PutBucketVersioning and PutBucketAbac.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Status {
+    status: Option<String>,
+    #[serde(rename = "MFADelete")]
+    mfa_delete: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct VersioningRequest {
+    versioning_configuration: Status,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct AbacRequest {
+    abac_status: Status,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct PolicyRequest {
+    policy: String,
+}
+
+/// The configuration is stored as it was sent, once [`Rule::parse`] has accepted it.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct EncryptionRequest {
+    server_side_encryption_configuration: Value,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct PublicAccessBlock {
+    block_public_acls: bool,
+    ignore_public_acls: bool,
+    block_public_policy: bool,
+    restrict_public_buckets: bool,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct PublicAccessRequest {
+    public_access_block_configuration: PublicAccessBlock,
+}
+
+/// The configuration is stored as it was sent, once [`lifecycle::validate`] has accepted it.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct LifecycleRequest {
+    lifecycle_configuration: Value,
+    transition_default_minimum_object_size: Option<String>,
 }
 
 setting!(GetBucketVersioning, Access::Read, "GetBucketVersioning", |it| Ok(match it.bucket.versioning {
@@ -92,22 +161,29 @@ setting!(
     PutBucketVersioning,
     Access::Write,
     "PutBucketVersioning",
-    members = Members::DOCUMENT.reads(&["VersioningConfiguration"]).ignores(&["MFA"]),
+    request = VersioningRequest,
+    other = Other { ignored: &["ChecksumAlgorithm", "MFA"], ..Other::DOCUMENT },
     |it| {
-        let requested = it.members.get("VersioningConfiguration").unwrap_or(&Value::Null);
-        let versioning = match requested["Status"].as_str() {
+        let requested = &it.request.versioning_configuration;
+        let versioning = match requested.status.as_deref() {
             Some("Enabled") => Versioning::Enabled,
             Some("Suspended") => Versioning::Suspended,
-            _ => {
+            Some(_) => return Err(errors::malformed_xml()),
+            None => {
                 let message = "The Versioning element must be specified";
                 return Err(AwsError::client("IllegalVersioningConfigurationException", message));
             }
         };
-        if requested["MFADelete"] == "Enabled" {
+        if requested.mfa_delete.as_deref() == Some("Enabled") {
             return Err(not_implemented("MFA delete"));
         }
         it.ctx
             .change_bucket(it.call, it.bucket, &|changed| {
+                if changed.has_object_lock() && versioning != Versioning::Enabled {
+                    let message = "An Object Lock configuration is present on this bucket, so the versioning state \
+                                   cannot be changed.";
+                    return Err(AwsError::new("InvalidBucketState", 409, message));
+                }
                 changed.versioning = versioning;
                 Ok(())
             })
@@ -119,10 +195,10 @@ setting!(GetBucketAbac, Access::Read, "GetBucketAbac", |it| {
     Ok(stored_setting(it.bucket, ABAC)?.unwrap_or_else(|| json!({ABAC: {"Status": "Disabled"}})))
 });
 
-setting!(PutBucketAbac, Access::Write, "PutBucketAbac", members = Members::DOCUMENT.reads(&[ABAC]), |it| {
-    match it.members.get(ABAC).and_then(|abac| abac["Status"].as_str()) {
+setting!(PutBucketAbac, Access::Write, "PutBucketAbac", request = AbacRequest, |it| {
+    match it.request.abac_status.status.as_deref() {
         Some("Enabled") if !it.ctx.is_upgraded() => Err(AwsError::unavailable("the region still has older nodes")),
-        Some("Enabled") => store_setting(it.ctx, it.call, it.bucket, it.members, ABAC).await,
+        Some("Enabled") => store_setting(it.ctx, it.call, it.bucket, ABAC, &json!({"Status": "Enabled"})).await,
         Some("Disabled") => remove_setting(it.ctx, it.call, it.bucket, ABAC).await,
         _ => Err(errors::malformed_xml()),
     }
@@ -142,22 +218,16 @@ setting!(GetBucketTagging, Access::Read, "GetBucketTagging", |it| match it.bucke
     false => Ok(json!({"TagSet": describe_tags(&it.bucket.tags)})),
 });
 
-setting!(
-    PutBucketTagging,
-    Access::Tagging,
-    "PutBucketTagging",
-    members = Members::DOCUMENT.reads(&["Tagging"]),
-    |it| {
-        let tags = tag_set(it.members.get("Tagging").unwrap_or(&Value::Null), BUCKET_TAGS_MAX)?;
-        it.ctx
-            .change_bucket(it.call, it.bucket, &|changed| {
-                check_tags_are_unlocked(changed)?;
-                changed.tags = tags.clone();
-                Ok(())
-            })
-            .await
-    }
-);
+setting!(PutBucketTagging, Access::Tagging, "PutBucketTagging", request = TaggingRequest, |it| {
+    let tags = it.request.tags(BUCKET_TAGS_MAX)?;
+    it.ctx
+        .change_bucket(it.call, it.bucket, &|changed| {
+            check_tags_are_unlocked(changed)?;
+            changed.tags = tags.clone();
+            Ok(())
+        })
+        .await
+});
 
 setting!(DeleteBucketTagging, Access::Tagging, "PutBucketTagging", |it| {
     it.ctx
@@ -186,9 +256,10 @@ setting!(
     PutBucketPolicy,
     Access::PermissionsManagement,
     "PutBucketPolicy",
-    members = Members::DOCUMENT.reads(&["Policy"]).ignores(&["ConfirmRemoveSelfBucketAccess"]),
+    request = PolicyRequest,
+    other = Other { ignored: &["ChecksumAlgorithm", "ConfirmRemoveSelfBucketAccess"], ..Other::DOCUMENT },
     |it| {
-        let policy = it.members.get("Policy").and_then(Value::as_str).unwrap_or_default();
+        let policy = it.request.policy.as_str();
         policies::check(policy, it.bucket, it.ctx.is_upgraded())?;
         let invalid = |arn: String| {
             AwsError::client("MalformedPolicy", "Invalid principal in policy").with_extra("Detail", json!(arn))
@@ -218,19 +289,13 @@ setting!(DeleteBucketPolicy, Access::PermissionsManagement, "DeleteBucketPolicy"
 
 setting!(GetBucketEncryption, Access::Read, "GetEncryptionConfiguration", |it| Ok(Rule::of(it.bucket)?.describe()));
 
-setting!(
-    PutBucketEncryption,
-    Access::Write,
-    "PutEncryptionConfiguration",
-    members = Members::DOCUMENT.reads(&[ENCRYPTION]),
-    |it| {
-        let rule = Rule::parse(it.members.get(ENCRYPTION).unwrap_or(&Value::Null))?;
-        if rule.is_kms() {
-            it.ctx.check_upgraded()?;
-        }
-        it.ctx.change_bucket(it.call, it.bucket, &|changed| rule.store(changed)).await
+setting!(PutBucketEncryption, Access::Write, "PutEncryptionConfiguration", request = EncryptionRequest, |it| {
+    let rule = Rule::parse(&it.request.server_side_encryption_configuration)?;
+    if rule.is_kms() {
+        it.ctx.check_upgraded()?;
     }
-);
+    it.ctx.change_bucket(it.call, it.bucket, &|changed| rule.store(changed)).await
+});
 
 setting!(DeleteBucketEncryption, Access::Write, "PutEncryptionConfiguration", |it| {
     remove_setting(it.ctx, it.call, it.bucket, ENCRYPTION).await
@@ -246,36 +311,15 @@ setting!(
     PutPublicAccessBlock,
     Access::PermissionsManagement,
     "PutBucketPublicAccessBlock",
-    members = Members::DOCUMENT.reads(&[PUBLIC_ACCESS]),
-    |it| store_setting(it.ctx, it.call, it.bucket, it.members, PUBLIC_ACCESS).await
+    request = PublicAccessRequest,
+    |it| {
+        let configuration = json!(it.request.public_access_block_configuration);
+        store_setting(it.ctx, it.call, it.bucket, PUBLIC_ACCESS, &configuration).await
+    }
 );
 
 setting!(DeletePublicAccessBlock, Access::PermissionsManagement, "PutBucketPublicAccessBlock", |it| {
     remove_setting(it.ctx, it.call, it.bucket, PUBLIC_ACCESS).await
-});
-
-setting!(GetBucketOwnershipControls, Access::Read, "GetBucketOwnershipControls", |it| {
-    let message = "The bucket ownership controls were not found";
-    stored_setting(it.bucket, OWNERSHIP)?.ok_or_else(|| not_set("OwnershipControlsNotFoundError", message, it.bucket))
-});
-
-setting!(
-    PutBucketOwnershipControls,
-    Access::Write,
-    "PutBucketOwnershipControls",
-    members = Members::DOCUMENT.reads(&[OWNERSHIP]),
-    |it| {
-        let rule =
-            it.members.get(OWNERSHIP).map_or(&Value::Null, |requested| &requested["Rules"][0]["ObjectOwnership"]);
-        if rule != "BucketOwnerEnforced" {
-            return Err(not_implemented("Object ownership other than BucketOwnerEnforced"));
-        }
-        store_setting(it.ctx, it.call, it.bucket, it.members, OWNERSHIP).await
-    }
-);
-
-setting!(DeleteBucketOwnershipControls, Access::Write, "PutBucketOwnershipControls", |it| {
-    remove_setting(it.ctx, it.call, it.bucket, OWNERSHIP).await
 });
 
 setting!(GetBucketLifecycleConfiguration, Access::Read, "GetLifecycleConfiguration", |it| {
@@ -289,12 +333,13 @@ setting!(
     PutBucketLifecycleConfiguration,
     Access::Write,
     "PutLifecycleConfiguration",
-    members = Members::BUCKET.reads(&[LIFECYCLE, SIZE]).ignores(&["ChecksumAlgorithm"]),
+    request = LifecycleRequest,
+    other = Other { read: &[], ..Other::DOCUMENT },
     |it| {
-        let requested = lifecycle::validate(it.members.get(LIFECYCLE).unwrap_or(&Value::Null), it.members.get(SIZE))?;
-        let size = json!({SIZE: requested[SIZE]});
-        let members = Map::from_iter([(LIFECYCLE.to_owned(), requested)]);
-        store_setting(it.ctx, it.call, it.bucket, &members, LIFECYCLE).await.map(|_| size)
+        let size = it.request.transition_default_minimum_object_size.as_deref();
+        let requested = lifecycle::validate(&it.request.lifecycle_configuration, size)?;
+        store_setting(it.ctx, it.call, it.bucket, LIFECYCLE, &requested).await?;
+        Ok(json!({SIZE: requested[SIZE]}))
     }
 );
 
@@ -302,14 +347,13 @@ setting!(DeleteBucketLifecycle, Access::Write, "PutLifecycleConfiguration", |it|
     remove_setting(it.ctx, it.call, it.bucket, LIFECYCLE).await
 });
 
-setting!(GetBucketAcl, Access::Read, "GetBucketAcl", |it| Ok(owner_acl(it.bucket)));
-
 // The region lacks these features, so none is ever configured. Terraform's provider reads them for every bucket.
 setting!(
     GetBucketAccelerateConfiguration,
     Access::Read,
     "GetAccelerateConfiguration",
-    members = Members::BUCKET.ignores(&["RequestPayer"]),
+    request = NoFields,
+    other = Other::PAYER,
     |_it| Ok(json!({}))
 );
 setting!(GetBucketLogging, Access::Read, "GetBucketLogging", |_it| Ok(json!({})));
@@ -327,8 +371,4 @@ setting!(GetBucketWebsite, Access::Read, "GetBucketWebsite", |it| {
 setting!(GetBucketReplication, Access::Read, "GetReplicationConfiguration", |it| {
     let message = "The replication configuration was not found";
     Err(not_set("ReplicationConfigurationNotFoundError", message, it.bucket))
-});
-setting!(GetObjectLockConfiguration, Access::Read, "GetBucketObjectLockConfiguration", |it| {
-    let message = "Object Lock configuration does not exist for this bucket";
-    Err(not_set("ObjectLockConfigurationNotFoundError", message, it.bucket))
 });

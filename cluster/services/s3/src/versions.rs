@@ -7,6 +7,7 @@ use crate::encryption::ObjectKey;
 use crate::errors::{conflict, from_blobs, no_bucket, no_key, no_version, precondition};
 use crate::prelude::*;
 use crate::record::{Garbage, NULL, PendingDeletion, Piece, Versioning, bucket_key, pending_key, random_id};
+use crate::requests::WriteConditions;
 use breakwater_blobs::{Also, BlobError, deletion};
 use breakwater_build::boxed;
 use breakwater_meta::{Entry, RangeRequest};
@@ -21,20 +22,22 @@ const ATTEMPTS_MAX: usize = 20;
 pub struct Condition {
     pub matches: Option<String>,
     pub is_new: bool,
+    /// Whether a deletion may remove a version whose retention is in governance mode.
+    pub bypasses_governance: bool,
 }
 
 impl Condition {
-    pub fn of(members: &Map<String, Value>) -> Result<Self, AwsError> {
-        let text = |name: &str| members.get(name).and_then(Value::as_str);
-        if text("IfNoneMatch").is_some_and(|none| none != "*") {
-            return Err(errors::not_implemented("An If-None-Match other than * on a write"));
+    pub fn of(WriteConditions { if_match, if_none_match }: &WriteConditions) -> Result<Self, AwsError> {
+        match (if_match, if_none_match) {
+            (Some(_), Some(_)) => Err(errors::unimplemented_header("If-Match,If-None-Match")
+                .with_extra("additionalMessage", json!("Multiple conditional request headers present in the request"))),
+            (_, Some(etag)) if etag != "*" => Err(errors::unimplemented_header("If-None-Match")),
+            _ => Ok(Condition { is_new: if_none_match.is_some(), ..Condition::matching(if_match.as_deref()) }),
         }
-        let matches = text("IfMatch").map(|etag| etag.trim_matches('"').to_owned());
-        Ok(Condition { matches, is_new: text("IfNoneMatch").is_some() })
     }
 
     pub fn matching(etag: Option<&str>) -> Self {
-        Condition { matches: etag.map(|etag| etag.trim_matches('"').to_owned()), is_new: false }
+        Condition { matches: etag.map(|etag| etag.trim_matches('"').to_owned()), ..Condition::default() }
     }
 
     fn check(&self, key: &str, current: Option<&Object>) -> Result<(), AwsError> {
@@ -105,7 +108,7 @@ impl Context {
         };
         let found = self.any_version(call, bucket, key, version).await?;
         let found = found.ok_or_else(|| no_version(key, version))?.record;
-        if found.is_marker { Err(errors::is_marker(key, &found)) } else { Ok(found) }
+        if found.is_marker { Err(errors::is_marker(&found)) } else { Ok(found) }
     }
 
     /// Finds a version by id. It can change between current and noncurrent from one read to the next.
@@ -178,6 +181,9 @@ impl Context {
         let earliest = previous.map_or(0, |previous| previous.written_unix_ms + 1);
         new.set_write_time(self.clock.unix_ms().max(earliest));
         new.is_null = bucket.versioning != Versioning::Enabled;
+        bucket.apply_default_retention(new)?;
+        // ACLs may have been disabled since the request or its upload began.
+        new.acl = new.acl.take().filter(|_| bucket.has_acls());
         let record_key = bucket.object(key);
         let revision = current.as_ref().map_or(0, |found| found.revision);
         let mut plan = Plan::default();
@@ -275,6 +281,38 @@ impl Context {
         }
     }
 
+    /// Changes the tags, ACL or lock of the version that a request was authorized for, and returns it.
+    #[boxed]
+    pub async fn update_version(
+        &self,
+        call: &Call,
+        bucket: &Bucket,
+        (key, version): (&str, Option<&str>),
+        authorized: Object,
+        edit: &(dyn Fn(&mut Object) -> Result<(), AwsError> + Sync),
+    ) -> Result<Object, AwsError> {
+        let mut order = authorized.order.clone();
+        for _ in 0..ATTEMPTS_MAX {
+            // The version is stored under the first key while it is current, and under the second afterwards.
+            for record_key in [bucket.object(key), bucket.version(key, &order)] {
+                let found = self.store().find::<Object>(call, record_key).await?;
+                let Some(mut found) = found.filter(|found| found.record.order == order) else { continue };
+                edit(&mut found.record)?;
+                if self.write(call, vec![found.unchanged()], vec![found.put()?]).await? {
+                    return Ok(found.record);
+                }
+            }
+            let object = self.version(call, bucket, (key, version)).await?;
+            // A new object with other tags or another ACL needs its own authorization, which the client's retry gets.
+            let is_alike = object.attributes.tags == authorized.attributes.tags && object.acl == authorized.acl;
+            if object.order != authorized.order && !is_alike {
+                break;
+            }
+            order = object.order;
+        }
+        Err(conflict())
+    }
+
     /// Deletes a key, or one of its versions.
     #[boxed]
     pub async fn delete_object(
@@ -327,6 +365,7 @@ impl Context {
         let removed = self.any_version(call, bucket, key, version).await?;
         condition.check(key, removed.as_ref().map(|found| &found.record))?;
         let Some(removed) = removed else { return Ok((plan, deleted)) };
+        removed.record.lock.check_deletion(self.clock.unix_ms(), condition.bypasses_governance)?;
         plan.compares.push(removed.unchanged());
         let next = match removed.key == bucket.object(key) {
             true => self.newest_noncurrent(call, bucket, key).await?,
@@ -356,7 +395,7 @@ mod tests {
     fn writes_check_their_preconditions() {
         let object = Object { etag: "abc".to_owned(), ..Object::new(Attributes::default()) };
         let code = |members: Value, current: Option<&Object>| {
-            let Value::Object(members) = members else { unreachable!() };
+            let members = serde_json::from_value(members).unwrap();
             let checked = Condition::of(&members).and_then(|condition| condition.check("k", current));
             checked.err().map(|e| e.code.into_owned()).unwrap_or_default()
         };

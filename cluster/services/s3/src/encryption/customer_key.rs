@@ -9,6 +9,8 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use breakwater_service_keys::DataKey;
 
+pub const ALGORITHM_KEY: &str = "s3:x-amz-server-side-encryption-customer-algorithm";
+
 pub struct CustomerKey(DataKey);
 
 /// The errors never include the value of a header.
@@ -20,19 +22,53 @@ pub fn requirement(what: &str) -> String {
     format!("Requests specifying Server Side Encryption with Customer provided keys must {what}.")
 }
 
+/// The members with the key of the object that the request names.
+#[derive(Default, Deserialize)]
+pub struct CustomerKeyMembers {
+    #[serde(rename = "SSECustomerAlgorithm")]
+    pub(super) algorithm: Option<String>,
+    #[serde(rename = "SSECustomerKey")]
+    key: Option<String>,
+    #[serde(rename = "SSECustomerKeyMD5")]
+    digest: Option<String>,
+}
+
+impl CustomerKeyMembers {
+    pub fn key(&self, call: &Call) -> Result<Option<CustomerKey>, AwsError> {
+        CustomerKey::parse([&self.algorithm, &self.key, &self.digest].map(super::text), call.secure)
+    }
+
+    /// Only writes have this key. AWS doesn't set it for reads.
+    pub fn set_keys(&self, keys: &mut ConditionKeys) {
+        crate::conditions::set_keys(keys, &[ALGORITHM_KEY], [&self.algorithm]);
+    }
+
+    /// Responses about an object with SSE-C repeat the request's MD5 of the key, which isn't stored.
+    pub fn add_digest(&self, response: &mut Value) {
+        if let Some(digest) = self.digest.as_ref().filter(|_| response.get("SSECustomerAlgorithm").is_some()) {
+            response["SSECustomerKeyMD5"] = json!(digest);
+        }
+    }
+}
+
+#[derive(Deserialize)]
+pub struct CopySourceKey {
+    #[serde(rename = "CopySourceSSECustomerAlgorithm")]
+    algorithm: Option<String>,
+    #[serde(rename = "CopySourceSSECustomerKey")]
+    key: Option<String>,
+    #[serde(rename = "CopySourceSSECustomerKeyMD5")]
+    digest: Option<String>,
+}
+
+impl CopySourceKey {
+    pub fn key(&self, call: &Call) -> Result<Option<CustomerKey>, AwsError> {
+        CustomerKey::parse([&self.algorithm, &self.key, &self.digest].map(super::text), call.secure)
+    }
+}
+
 impl CustomerKey {
-    /// Returns the key of the object that the request names.
-    pub fn of(call: &Call, members: &Map<String, Value>) -> Result<Option<CustomerKey>, AwsError> {
-        CustomerKey::parse(members, "", call.secure)
-    }
-
-    pub fn of_copy_source(call: &Call, members: &Map<String, Value>) -> Result<Option<CustomerKey>, AwsError> {
-        CustomerKey::parse(members, "CopySource", call.secure)
-    }
-
-    fn parse(members: &Map<String, Value>, prefix: &str, is_secure: bool) -> Result<Option<CustomerKey>, AwsError> {
-        let [algorithm, key, digest] =
-            ["Algorithm", "Key", "KeyMD5"].map(|name| super::text(members, &format!("{prefix}SSECustomer{name}")));
+    fn parse([algorithm, key, digest]: [Option<&str>; 3], is_secure: bool) -> Result<Option<CustomerKey>, AwsError> {
         if algorithm.or(key).or(digest).is_none() {
             return Ok(None);
         }
@@ -43,7 +79,7 @@ impl CustomerKey {
         let key = key.ok_or_else(|| invalid(requirement("provide an appropriate secret key")))?;
         if algorithm != "AES256" {
             let message = "The Encryption request you specified is not valid. Supported value: AES256.";
-            return Err(AwsError::client("InvalidEncryptionAlgorithmError", message));
+            return Err(AwsError { code: "InvalidEncryptionAlgorithmError".into(), ..invalid(message) });
         }
         let key = BASE64_STANDARD.decode(key).ok().and_then(|bytes| DataKey::new(bytes).ok());
         let key = key.ok_or_else(|| invalid("The secret key was invalid for the specified algorithm."))?;
@@ -77,36 +113,35 @@ impl CustomerKey {
 mod tests {
     use super::*;
 
-    fn members(key: &[u8]) -> Map<String, Value> {
-        let values = [
-            ("SSECustomerAlgorithm", "AES256".to_owned()),
-            ("SSECustomerKey", BASE64_STANDARD.encode(key)),
-            ("SSECustomerKeyMD5", BASE64_STANDARD.encode(md5(key))),
-        ];
-        values.into_iter().map(|(name, value)| (name.to_owned(), value.into())).collect()
+    fn members(key: &[u8]) -> [Option<String>; 3] {
+        ["AES256".to_owned(), BASE64_STANDARD.encode(key), BASE64_STANDARD.encode(md5(key))].map(Some)
+    }
+
+    fn parse(members: &[Option<String>; 3], is_secure: bool) -> Result<Option<CustomerKey>, AwsError> {
+        CustomerKey::parse(members.each_ref().map(Option::as_deref), is_secure)
     }
 
     #[test]
     fn a_key_needs_all_its_headers_and_tls() {
-        let code = |members: &Map<String, Value>, is_secure| {
-            CustomerKey::parse(members, "", is_secure).map(|key| key.is_some()).map_err(|e| e.code.into_owned())
+        let code = |members: &[Option<String>; 3], is_secure| {
+            parse(members, is_secure).map(|key| key.is_some()).map_err(|e| e.code.into_owned())
         };
         let (valid, invalid) = (members(&[1; 32]), Err("InvalidArgument".to_owned()));
-        assert_eq!([code(&valid, true), code(&Map::new(), false)], [Ok(true), Ok(false)]);
+        assert_eq!([code(&valid, true), code(&[None, None, None], false)], [Ok(true), Ok(false)]);
         assert_eq!(code(&valid, false), invalid);
         assert_eq!(code(&members(&[1; 31]), true), invalid);
-        for name in valid.keys() {
+        for index in 0..valid.len() {
             let mut changed = valid.clone();
-            changed[name] = json!("eA==");
-            assert!(code(&changed, true).is_err(), "{name}");
-            changed.remove(name);
-            assert_eq!(code(&changed, true), invalid, "{name}");
+            changed[index] = Some("eA==".to_owned());
+            assert!(code(&changed, true).is_err(), "{index}");
+            changed[index] = None;
+            assert_eq!(code(&changed, true), invalid, "{index}");
         }
     }
 
     #[test]
     fn only_the_same_key_matches_an_object() {
-        let key = |byte| CustomerKey::parse(&members(&[byte; 32]), "", true).unwrap().unwrap();
+        let key = |byte| parse(&members(&[byte; 32]), true).unwrap().unwrap();
         let [first, second] = [(); 2].map(|()| key(1).new_object_key().unwrap());
         assert_ne!(first.encryption.source, second.encryption.source);
         assert_eq!(key(1).object_key(&first.encryption).unwrap().unwrap().etag("a"), first.etag("a"));

@@ -10,13 +10,15 @@ mod request;
 
 pub use cipher::{BlobCipher, ObjectKey, Segment};
 pub use configuration::{CONFIGURATION, Rule};
-pub use customer_key::CustomerKey;
+pub use customer_key::{CopySourceKey, CustomerKey, CustomerKeyMembers};
+pub use request::{EncryptionMembers, POLICY_MEMBERS};
 
 use crate::delivery::Sender;
 use crate::errors::{denied, from_kms, invalid_header, invalid_request};
 use crate::prelude::*;
 use crate::record::{Encryption, KeySource, WrappedKey};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use breakwater_aws::Identity;
 use breakwater_build::boxed;
 use breakwater_service_keys::{Actor, Authority, EncryptionContext, Key, ServiceCall};
 use breakwater_types::AccountId;
@@ -27,8 +29,9 @@ const HEADER: &str = "x-amz-server-side-encryption";
 const ARN_CONTEXT_KEY: &str = "aws:s3:arn";
 const DUAL_LAYER: &str = "Dual-layer encryption (aws:kms:dsse)";
 
-fn text<'m>(members: &'m Map<String, Value>, name: &str) -> Option<&'m str> {
-    members.get(name).and_then(Value::as_str).filter(|text| !text.is_empty())
+/// An empty header counts as absent.
+fn text(member: &Option<String>) -> Option<&str> {
+    member.as_deref().filter(|text| !text.is_empty())
 }
 
 /// What a key is needed for. AWS has different errors for each.
@@ -94,17 +97,9 @@ pub fn add_context(response: &mut Value, encryption: Option<&Encryption>) {
     }
 }
 
-/// Responses about an object with SSE-C repeat the request's MD5 of the key, which isn't stored.
-pub fn add_key_digest(mut response: Value, digest: Option<Value>) -> Value {
-    if let Some(digest) = digest.filter(|_| response.get("SSECustomerAlgorithm").is_some()) {
-        response["SSECustomerKeyMD5"] = digest;
-    }
-    response
-}
-
 fn check_signature_version(call: &Call) -> Result<(), AwsError> {
     let client = call.content.as_ref().and_then(|content| content.authentication.as_ref());
-    if client.is_some_and(|client| client.is_version_2) {
+    if client.is_some_and(|client| client.is_version_2 || call.principal.identity == Identity::Anonymous) {
         let message =
             "Requests specifying Server Side Encryption with AWS KMS managed keys require AWS Signature Version 4.";
         return Err(invalid_header("Authorization", message));
@@ -119,9 +114,10 @@ impl Context {
         &self,
         call: &Call,
         bucket: &Bucket,
-        input: &Input<NoFields>,
+        key: &str,
+        members: &EncryptionMembers,
     ) -> Result<Option<ObjectKey>, AwsError> {
-        match Requested::of(&input.members, CustomerKey::of(call, &input.members)?, bucket, &input.key)? {
+        match Requested::of(members, members.customer_key.key(call)?, bucket, key)? {
             Requested::RegionKey => Ok(None),
             Requested::Customer(customer_key) => {
                 self.check_upgraded()?;
@@ -143,7 +139,7 @@ impl Context {
         call: &Call,
         (sender, source_arn): (Sender<'_>, &str),
         (bucket, key): (&Bucket, &str),
-        members: &Map<String, Value>,
+        members: &EncryptionMembers,
     ) -> Result<Option<ObjectKey>, AwsError> {
         let Requested::Kms(request) = Requested::of(members, None, bucket, key)? else { return Ok(None) };
         self.check_upgraded()?;

@@ -1,7 +1,7 @@
 //! Chooses the encryption of a new object, from its request and its bucket's configuration.
 
 use super::configuration::Rule;
-use super::customer_key::CustomerKey;
+use super::customer_key::{ALGORITHM_KEY, CustomerKey, CustomerKeyMembers};
 use super::{ARN_CONTEXT_KEY, DUAL_LAYER, HEADER, text};
 use crate::errors::{denied, invalid_header, not_implemented};
 use crate::prelude::*;
@@ -9,6 +9,41 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 
 /// The limit of the header. Each object's record holds the context.
 const CONTEXT_BYTES_MAX: usize = 8 << 10;
+
+/// The members whose condition keys, [`EncryptionMembers::KEYS`], are also set for an upload's parts and its
+/// completion. Clients can't repeat them there, so a policy that requires encryption would otherwise deny every
+/// multipart upload.
+pub const POLICY_MEMBERS: [&str; 3] = ["ServerSideEncryption", "SSEKMSKeyId", "SSECustomerAlgorithm"];
+
+/// The members that choose the encryption of a new object.
+#[derive(Default, Deserialize)]
+pub struct EncryptionMembers {
+    #[serde(rename = "ServerSideEncryption")]
+    pub method: Option<String>,
+    #[serde(rename = "SSEKMSKeyId")]
+    key_id: Option<String>,
+    #[serde(rename = "SSEKMSEncryptionContext")]
+    context: Option<String>,
+    #[serde(rename = "BucketKeyEnabled")]
+    is_bucket_key: Option<bool>,
+    #[serde(flatten)]
+    pub customer_key: CustomerKeyMembers,
+}
+
+impl EncryptionMembers {
+    pub const KEYS: &[&str] =
+        &["s3:x-amz-server-side-encryption", "s3:x-amz-server-side-encryption-aws-kms-key-id", ALGORITHM_KEY];
+
+    pub fn kms(key_id: &str) -> Self {
+        Self { method: Some("aws:kms".to_owned()), key_id: Some(key_id.to_owned()), ..Self::default() }
+    }
+
+    /// Returns the values of [`POLICY_MEMBERS`].
+    pub fn policy_members(&self) -> BTreeMap<String, String> {
+        let members = POLICY_MEMBERS.into_iter().zip([&self.method, &self.key_id, &self.customer_key.algorithm]);
+        members.filter_map(|(name, value)| Some((name.to_owned(), value.clone()?))).collect()
+    }
+}
 
 pub enum Requested {
     /// SSE-S3.
@@ -51,13 +86,12 @@ fn context(header: Option<&str>, arn: String) -> Result<BTreeMap<String, String>
 
 impl Requested {
     pub fn of(
-        members: &Map<String, Value>,
+        members: &EncryptionMembers,
         customer_key: Option<CustomerKey>,
         bucket: &Bucket,
         key: &str,
     ) -> Result<Requested, AwsError> {
-        let [method, key_id, header] =
-            ["ServerSideEncryption", "SSEKMSKeyId", "SSEKMSEncryptionContext"].map(|name| text(members, name));
+        let [method, key_id, header] = [&members.method, &members.key_id, &members.context].map(text);
         let rule = Rule::of(bucket)?;
         let key_id = match (method, customer_key) {
             (Some(_), Some(_)) => {
@@ -84,7 +118,7 @@ impl Requested {
             (None, None) if rule.is_kms() => rule.key_id(),
             (_, None) => return Ok(Requested::RegionKey),
         };
-        let is_bucket_key = members.get("BucketKeyEnabled").and_then(Value::as_bool).unwrap_or(rule.has_bucket_key());
+        let is_bucket_key = members.is_bucket_key.unwrap_or(rule.has_bucket_key());
         let context = context(header, bucket.arn((!is_bucket_key).then_some(key)))?;
         Ok(Requested::Kms(KmsRequest { key_id: key_id.map(str::to_owned), context, is_bucket_key }))
     }
@@ -111,7 +145,9 @@ mod tests {
         if let Some(rule) = rule {
             Rule::parse(&json!({"Rules": [rule]})).unwrap().store(&mut bucket).unwrap();
         }
-        match Requested::of(members.as_object().unwrap(), None, &bucket, "k").map_err(|e| e.code.into_owned())? {
+        match Requested::of(&serde_json::from_value(members).unwrap(), None, &bucket, "k")
+            .map_err(|e| e.code.into_owned())?
+        {
             Requested::Kms(request) => Ok(Some(request)),
             Requested::RegionKey | Requested::Customer(_) => Ok(None),
         }

@@ -159,7 +159,11 @@ impl BucketScan<'_> {
         Ok(())
     }
 
+    /// A locked version is left to a later scan. So is one that is locked concurrently, because its record changes.
     async fn delete(&self, stored: &Versioned<Object>) -> Result<(), Interruption> {
+        if stored.record.lock.check_deletion(self.now_unix_ms, false).is_err() {
+            return Ok(());
+        }
         let mut ops = vec![stored.delete()];
         ops.extend(self.ctx.release_pieces(self.bucket, &stored.record.pieces)?);
         self.commit(stored, Plan { compares: vec![], ops }).await

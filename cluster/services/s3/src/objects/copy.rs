@@ -1,0 +1,150 @@
+//! CopyObject.
+
+use crate::acl::AclHeaders;
+use crate::attributes::{REDIRECT, add_checksum, write_response};
+use crate::checksums::{check, member_of};
+use crate::conditions::{OBJECT_CREATION, set_keys};
+use crate::contents::Readable;
+use crate::encryption::{EncryptionMembers, add_context};
+use crate::errors::{invalid_request, invalid_value};
+use crate::object_lock::LockHeaders;
+use crate::prelude::*;
+use crate::record::Attributes;
+use crate::requests::{CopySource, NewObject, WriteConditions};
+use crate::versions::Condition;
+
+const DIRECTIVE_KEYS: &[&str] = &["s3:x-amz-metadata-directive"];
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct CopyRequest {
+    checksum_algorithm: Option<String>,
+    metadata_directive: Option<String>,
+    tagging_directive: Option<String>,
+    #[serde(flatten)]
+    source: CopySource,
+    #[serde(flatten)]
+    new: NewObject,
+    #[serde(flatten)]
+    conditions: WriteConditions,
+}
+
+fn is_replace(what: &str, directive: Option<&str>) -> Result<bool, AwsError> {
+    match directive {
+        None | Some("COPY") => Ok(false),
+        Some("REPLACE") => Ok(true),
+        Some(other) => {
+            Err(invalid_value(&format!("x-amz-{what}-directive"), other, format!("Unknown {what} directive.")))
+        }
+    }
+}
+
+/// Replaces the request's headers and metadata by the source's. The redirect is never copied.
+fn copy_metadata(attributes: &mut Attributes, original: &Attributes) {
+    let redirect = attributes.headers.remove_entry(REDIRECT);
+    (attributes.headers, attributes.metadata) = (original.headers.clone(), original.metadata.clone());
+    attributes.headers.remove(REDIRECT);
+    attributes.headers.extend(redirect);
+}
+
+pub struct CopyObject;
+
+impl OnBucket for CopyObject {
+    type Request = CopyRequest;
+    on_bucket!(CopyObject, Access::Write, Plane::Data, "PutObject");
+    const SUBJECT: Subject = Subject::Key;
+    const OTHER_MEMBERS: Other = Other::PAYER;
+    const CONDITION_KEYS: &[&[&str]] = &[
+        NewObject::KEYS,
+        AclHeaders::KEYS,
+        EncryptionMembers::KEYS,
+        LockHeaders::KEYS,
+        WriteConditions::KEYS,
+        CopySource::KEYS,
+        DIRECTIVE_KEYS,
+    ];
+    const FURTHER_ACTIONS: &[&str] = &[
+        "s3:GetObject",
+        "s3:GetObjectVersion",
+        "s3:PutObjectAcl",
+        "s3:PutObjectLegalHold",
+        "s3:PutObjectRetention",
+        "s3:PutObjectTagging",
+    ];
+
+    fn copy_source(request: &CopyRequest) -> Option<&CopySource> {
+        Some(&request.source)
+    }
+
+    fn set_keys(request: &CopyRequest, now_unix_ms: i64, keys: &mut ConditionKeys) {
+        keys.set(OBJECT_CREATION, "true");
+        set_keys(keys, DIRECTIVE_KEYS, [&request.metadata_directive]);
+        request.source.set_keys(keys);
+        request.new.set_keys(now_unix_ms, keys);
+        request.conditions.set_keys(keys);
+        // Unless it replaces them, a copy gets the tags of its source, whatever the request has.
+        if request.tagging_directive.as_deref() == Some("REPLACE") {
+            request.new.set_tag_keys(keys);
+        }
+    }
+
+    fn further_actions(request: &CopyRequest, bucket: &Bucket) -> Vec<&'static str> {
+        request.new.further_actions(bucket)
+    }
+
+    async fn handle(
+        ctx: &Arc<Context>,
+        call: &Call,
+        bucket: Bucket,
+        input: Input<CopyRequest>,
+    ) -> Result<Value, AwsError> {
+        let request = &input.request;
+        let condition = Condition::of(&request.conditions)?;
+        let replaces_metadata = is_replace("metadata", request.metadata_directive.as_deref())?;
+        let replaces_tags = is_replace("tagging", request.tagging_directive.as_deref())?;
+        let algorithm = request.checksum_algorithm.as_deref().map(member_of).transpose()?;
+        let mut object = request.new.object(call, &bucket)?;
+        let (name, source_bucket, mut original) = input.source_object()?;
+        request.source.check(&original)?;
+        let source_key = ctx.unlock(call, &mut original, request.source.customer_key.key(call)?).await?;
+        let key = ctx.new_key(call, &bucket, &input.key, &request.new.encryption).await?;
+        let is_itself = source_bucket.id == bucket.id && name.key == input.key && name.version.is_none();
+        let changes = replaces_metadata
+            || request.new.headers.storage_class.is_some()
+            || object.attributes.storage_class != original.attributes.storage_class
+            || request.new.headers.website_redirect_location.is_some()
+            || request.new.encryption.method.is_some()
+            || source_key.is_some()
+            || key.is_some();
+        if is_itself && !changes {
+            let message = "This copy request is illegal because it is trying to copy an object to itself without changing the \
+                           object's metadata, storage class, website redirect location or encryption attributes.";
+            return Err(invalid_request(message));
+        }
+        if !replaces_metadata {
+            copy_metadata(&mut object.attributes, &original.attributes);
+        }
+        if !replaces_tags {
+            object.attributes.tags = original.attributes.tags.clone();
+        }
+        let source = Readable { account: &source_bucket.account, object: &original, key: source_key.as_ref() };
+        let (content, _permit) = ctx.read_for_copy(call, source, 0..original.bytes).await?;
+        let member = algorithm.or(original.checksum.as_ref().map(|checksum| checksum.member.as_str()));
+        let computed = check(&Map::new(), member, &content).await?;
+        (object.bytes, object.etag, object.checksum) = (original.bytes, computed.etag, Some(computed.checksum));
+        let object = ctx.write_object(call, &bucket, (&input.key, &condition), object, content, key.as_ref()).await?;
+        let mut response = write_response(&bucket, &input.key, &object);
+        add_context(&mut response, object.encryption.as_ref());
+        request.new.encryption.customer_key.add_digest(&mut response);
+        let mut result = json!({"ETag": response["ETag"].take(), "LastModified": seconds(object.written_unix_ms)});
+        add_checksum(&mut result, object.checksum.as_ref());
+        if let Value::Object(members) = &mut response {
+            members.retain(|name, _| name != "ETag" && !name.starts_with("Checksum"));
+        }
+        response["CopyObjectResult"] = result;
+        if source_bucket.versioning != Versioning::Never {
+            response["CopySourceVersionId"] = json!(original.id());
+        }
+        Ok(response)
+    }
+}

@@ -1,0 +1,85 @@
+//! PutObject.
+
+use super::sent;
+use crate::acl::AclHeaders;
+use crate::attributes::write_response;
+use crate::checksums::check;
+use crate::conditions::OBJECT_CREATION;
+use crate::encryption::{EncryptionMembers, add_context};
+use crate::object_lock::LockHeaders;
+use crate::prelude::*;
+use crate::requests::{NewObject, SentChecksums, WriteConditions};
+use crate::versions::Condition;
+use bytes::Bytes;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct PutRequest {
+    /// AWS implements it only for directory buckets.
+    write_offset_bytes: Option<i64>,
+    #[serde(flatten)]
+    new: NewObject,
+    #[serde(flatten)]
+    checksums: SentChecksums,
+    #[serde(flatten)]
+    conditions: WriteConditions,
+}
+
+impl Context {
+    /// Validates a request and stores its object. The result has its checksum in plaintext.
+    pub(crate) async fn store_object(
+        &self,
+        call: &Call,
+        bucket: &Bucket,
+        key: &str,
+        request: &PutRequest,
+        content: Bytes,
+    ) -> Result<Object, AwsError> {
+        if request.write_offset_bytes.is_some() {
+            return Err(errors::unimplemented_header("x-amz-write-offset-bytes"));
+        }
+        let condition = Condition::of(&request.conditions)?;
+        let mut object = request.new.object(call, bucket)?;
+        let computed = check(&request.checksums.to_members()?, None, &content).await?;
+        (object.bytes, object.etag, object.checksum) = (content.len() as u64, computed.etag, Some(computed.checksum));
+        let object_key = self.new_key(call, bucket, key, &request.new.encryption).await?;
+        self.write_object(call, bucket, (key, &condition), object, content, object_key.as_ref()).await
+    }
+}
+
+pub struct PutObject;
+
+impl OnBucket for PutObject {
+    type Request = PutRequest;
+    on_bucket!(PutObject, Access::Write, Plane::Data);
+    const SUBJECT: Subject = Subject::Key;
+    const OTHER_MEMBERS: Other =
+        Other { read: &["Body", "ContentLength"], refused: &["WriteOffsetBytes"], ..Other::PAYER };
+    const CONDITION_KEYS: &[&[&str]] =
+        &[NewObject::KEYS, AclHeaders::KEYS, EncryptionMembers::KEYS, LockHeaders::KEYS, WriteConditions::KEYS];
+    const FURTHER_ACTIONS: &[&str] = NewObject::ACTIONS;
+
+    fn set_keys(request: &PutRequest, now_unix_ms: i64, keys: &mut ConditionKeys) {
+        keys.set(OBJECT_CREATION, "true");
+        request.new.set_keys(now_unix_ms, keys);
+        request.new.set_tag_keys(keys);
+        request.conditions.set_keys(keys);
+    }
+
+    fn further_actions(request: &PutRequest, bucket: &Bucket) -> Vec<&'static str> {
+        request.new.further_actions(bucket)
+    }
+
+    async fn handle(
+        ctx: &Arc<Context>,
+        call: &Call,
+        bucket: Bucket,
+        input: Input<PutRequest>,
+    ) -> Result<Value, AwsError> {
+        let object = ctx.store_object(call, &bucket, &input.key, &input.request, sent(call)).await?;
+        let mut response = write_response(&bucket, &input.key, &object);
+        add_context(&mut response, object.encryption.as_ref());
+        input.request.new.encryption.customer_key.add_digest(&mut response);
+        Ok(response)
+    }
+}
