@@ -34,7 +34,7 @@ mod topics;
 mod undelivered;
 
 pub use context::Context;
-pub use service_message::ServiceMessage;
+pub use service_message::{Publisher, Rejection, ServiceMessage};
 pub use start::{Settings, start};
 pub use topic_permissions::TopicPermissions;
 pub use undelivered::{Undelivered, decrypt_undelivered, undelivered};

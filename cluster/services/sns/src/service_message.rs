@@ -33,6 +33,47 @@ pub struct ServiceMessage<'n> {
     pub text: String,
 }
 
+/// Why a topic doesn't accept a service's messages.
+#[derive(Debug)]
+pub struct Rejection {
+    pub reason: String,
+    /// Whether it ends without a change to the topic or its key: too many deliveries are pending, or KMS is unavailable.
+    pub is_temporary: bool,
+}
+
+impl Rejection {
+    fn permanent(reason: impl Into<String>) -> Self {
+        Rejection { reason: reason.into(), is_temporary: false }
+    }
+}
+
+/// A topic that has accepted a service, for several messages at once.
+pub struct Publisher {
+    scope: Scope,
+    topic: String,
+    subscriptions: Vec<Subscription>,
+    key: Option<MessageKey>,
+}
+
+impl Publisher {
+    /// Returns the writes that publish a message, or the reason why it is invalid.
+    pub fn ops(&self, subject: &str, text: String, unix_ms: i64) -> Result<Vec<Op>, String> {
+        let message = Message {
+            id: Uuid::new_v4().to_string(),
+            topic: self.topic.clone(),
+            unix_ms,
+            subject: Some(subject.chars().filter(|c| !c.is_control()).take(SUBJECT_CHARS_MAX).collect()),
+            texts: BTreeMap::from([("default".to_owned(), text)]),
+            attributes: BTreeMap::new(),
+            kind: MessageKind::Notification,
+            order: None,
+            sealed: None,
+            scope: self.scope.clone(),
+        };
+        deliveries(&self.subscriptions, &message, self.key.as_ref()).map_err(|e| e.message.into_owned())
+    }
+}
+
 impl ServiceMessage<'_> {
     /// Returns the topic's scope and name.
     fn topic(&self) -> Option<(Scope, &str)> {
@@ -49,7 +90,10 @@ impl ServiceMessage<'_> {
         keys.set("aws:PrincipalIsAWSService", "true");
         keys.set("aws:PrincipalServiceName", self.service);
         keys.set("aws:SourceAccount", self.scope.account.as_str());
-        keys.set("aws:SourceOwner", self.scope.account.as_str());
+        // S3 doesn't send this deprecated key, so a topic's default policy doesn't admit it.
+        if self.service != "s3.amazonaws.com" {
+            keys.set("aws:SourceOwner", self.scope.account.as_str());
+        }
         keys.set("aws:SourceArn", self.source_arn);
         keys.set("aws:SecureTransport", "true");
         let kind = CallerKind::Service { name: self.service.to_owned() };
@@ -114,41 +158,46 @@ impl ServiceMessage<'_> {
         role: Option<(&dyn Authorizer, &Call)>,
         deadline: Instant,
     ) -> Result<Result<Vec<Op>, String>, MetaError> {
-        let Some((scope, name)) = self.topic() else { return Ok(Err("Topic ARN is invalid".to_owned())) };
+        let publisher = self.publisher(ctx, role, deadline).await?.map_err(|rejection| rejection.reason);
+        Ok(publisher.and_then(|publisher| publisher.ops(&self.subject, self.text.clone(), ctx.clock.unix_ms())))
+    }
+
+    /// Checks that the topic accepts messages from this source. The subject and the text don't matter.
+    #[boxed]
+    pub async fn publisher(
+        &self,
+        ctx: &Context,
+        role: Option<(&dyn Authorizer, &Call)>,
+        deadline: Instant,
+    ) -> Result<Result<Publisher, Rejection>, MetaError> {
+        let Some((scope, name)) = self.topic() else { return Ok(Err(Rejection::permanent("Topic ARN is invalid"))) };
         let namespace = Namespace(&scope);
         let found = ctx.meta.get(&namespace.topic(name), deadline).await?;
         let Some(topic) = found.and_then(|entry| from_stored::<Topic>(&entry.value).ok()) else {
-            return Ok(Err("Topic does not exist".to_owned()));
+            return Ok(Err(Rejection::permanent("Topic does not exist")));
         };
         if is_fifo(&topic.name) {
-            return Ok(Err("Publishing from services to FIFO topics is not supported in this Region".to_owned()));
+            return Ok(Err(Rejection::permanent(
+                "Publishing from services to FIFO topics is not supported in this Region",
+            )));
         }
         if !self.is_allowed(&topic, &scope) && !role.is_some_and(|role| self.is_allowed_to(&topic, role)) {
             let reason =
                 format!("{} is not authorized to perform: SNS:Publish on resource: {}", self.service, self.topic_arn);
-            return Ok(Err(reason));
+            return Ok(Err(Rejection::permanent(reason)));
         }
         if let Err(full) = ctx.check_backlog(&scope.account) {
-            return Ok(Err(full.message.into_owned()));
+            return Ok(Err(Rejection { reason: full.message.into_owned(), is_temporary: true }));
         }
         let key = match self.key(ctx, &scope, &topic, deadline).await?.map_err(from_kms) {
             Ok(key) => key,
-            Err(e) => return Ok(Err(format!("Failed to use the topic's KMS key: {}: {}", e.code, e.message))),
+            Err(e) => {
+                let reason = format!("Failed to use the topic's KMS key: {}: {}", e.code, e.message);
+                return Ok(Err(Rejection { reason, is_temporary: e.status >= 500 || e.code == "KMSThrottling" }));
+            }
         };
-        let message = Message {
-            id: Uuid::new_v4().to_string(),
-            topic: topic.name,
-            unix_ms: ctx.clock.unix_ms(),
-            subject: Some(self.subject.chars().filter(|c| !c.is_control()).take(SUBJECT_CHARS_MAX).collect()),
-            texts: BTreeMap::from([("default".to_owned(), self.text.clone())]),
-            attributes: BTreeMap::new(),
-            kind: MessageKind::Notification,
-            order: None,
-            sealed: None,
-            scope: scope.clone(),
-        };
-        let subscriptions: Vec<Subscription> = all(ctx, &namespace.subscriptions(name), deadline).await?;
-        Ok(deliveries(&subscriptions, &message, key.as_ref()).map_err(|e| e.message.into_owned()))
+        let subscriptions = all(ctx, &namespace.subscriptions(name), deadline).await?;
+        Ok(Ok(Publisher { scope, topic: topic.name, subscriptions, key }))
     }
 }
 
