@@ -186,6 +186,9 @@ impl Member {
         let Some(member) = record.member(self.key.1) else { return Ok(true) };
         self.start_proxy(&record).await?;
         self.detect_exit();
+        if self.host.has_outage(&record) {
+            return self.power_off(revision, &record).await;
+        }
         if self.server.is_some() && member.restarts != self.restarts {
             tracing::info!(cache = self.key.0, member = self.key.1, "restarting server on request");
             self.kill().await;
@@ -198,6 +201,18 @@ impl Member {
             Engine::Redis => self.reconcile_replica(&record).await?,
         }
         Ok(true)
+    }
+
+    /// Kills the server, which loses its data, and keeps it stopped.
+    async fn power_off(&mut self, revision: u64, record: &CacheRecord) -> Result<bool, CacheError> {
+        if self.server.is_some() {
+            self.kill().await;
+        }
+        // Control nodes promote only a standby, and there may be none outside this zone.
+        if record.group.primary == self.key.1 && self.has_copy_elsewhere(record).await {
+            self.may_start(revision, record).await?;
+        }
+        Err(CacheError::NotReady("an experiment has interrupted its power"))
     }
 
     /// Starts listening for clients. The proxy runs for the member's whole lifetime.

@@ -12,13 +12,14 @@ use crate::settings::Settings;
 use anyhow::{Context, Result};
 use breakwater_bootstrap::JoiningNode;
 use breakwater_cache_contract::copies::{COPIES, CopyRecord};
+use breakwater_cache_contract::outages::{OUTAGES, PowerOutage};
 use breakwater_cache_contract::servers::{CACHES, CacheRecord, Published, Report};
 use breakwater_identity::Credentials;
 use breakwater_metrics::{MetricSender, Minute, publish};
 use breakwater_node::{Pages, Shutdown, raise_open_files_limit};
 use breakwater_supervisor::{Peers, Records, supervise_all};
 use breakwater_transport::Kind;
-use breakwater_types::{NodeKind, NodeName};
+use breakwater_types::{NodeKind, NodeName, SharedClock, Zone};
 use parking_lot::Mutex;
 use rustix::process::{Resource, Rlimit, setrlimit};
 use serde_json::json;
@@ -44,6 +45,9 @@ pub struct ActivePrimary {
 pub struct Host {
     pub me: NodeName,
     pub address: IpAddr,
+    zone: Option<Zone>,
+    clock: SharedClock,
+    outages: Records<PowerOutage>,
     pub caches: Records<CacheRecord>,
     pub copies: Records<CopyRecord>,
     pub peers: Peers,
@@ -65,6 +69,15 @@ pub struct Host {
 impl Host {
     pub fn folder(&self, key: &Key) -> PathBuf {
         self.data.join(format!("{}-{}", key.0, key.1))
+    }
+
+    /// Whether an experiment has interrupted the power of the cache's servers in this zone.
+    pub fn has_outage(&self, record: &CacheRecord) -> bool {
+        self.outages.all().iter().any(|outage| {
+            outage.owner == record.owner
+                && self.zone.as_ref() == Some(&outage.zone)
+                && self.clock.unix_ms() < outage.ends_unix_ms
+        })
     }
 }
 
@@ -102,13 +115,16 @@ async fn start(settings: &Settings, pages: &Pages, stopping: watch::Receiver<boo
     joining.wait_for_control_store(pages).await?;
     let (transport, meta) = (joining.transport.clone(), joining.meta.clone());
     let (caches, peers) = (Records::new(meta.clone(), CACHES), Peers::new(transport.clone(), &meta));
-    let copies = Records::new(meta, COPIES);
-    for mirror in [&caches.mirror, &copies.mirror, &peers.nodes] {
+    let (copies, outages) = (Records::new(meta.clone(), COPIES), Records::new(meta, OUTAGES));
+    for mirror in [&caches.mirror, &copies.mirror, &outages.mirror, &peers.nodes] {
         mirror.filled(Instant::now() + START_TIMEOUT).await;
     }
     let host = Arc::new(Host {
         me: common.name.clone(),
         address: common.address,
+        zone: common.zone.clone(),
+        clock: common.clock(),
+        outages,
         caches,
         copies,
         peers,

@@ -44,7 +44,7 @@ impl Health {
         routes.extend(dax.hosts.routes(dax.endpoint.1));
         routes.extend(caches.hosts.routes(&caches.published));
         status["databases"] = routes.into();
-        status["names"] = json!(Routes::read(names, &platform.nodes));
+        status["names"] = json!(Routes::read(names, &platform.nodes, platform.clock.unix_ms()));
     }
 }
 

@@ -3,6 +3,7 @@
 use crate::balancers::LoadBalancer;
 use crate::names::{DnsName, NameTarget, PREFIX};
 use breakwater_compute_contract::View;
+use breakwater_compute_contract::disruptions;
 use breakwater_compute_contract::firewall::TCP;
 use breakwater_compute_contract::networks::{NetworkInterface, Peer, Rule, SecurityGroup};
 use breakwater_meta::Mirror;
@@ -99,7 +100,7 @@ pub fn allowed_sources(rules: &[Rule], port: u16) -> Vec<Ipv4Net> {
 
 impl Routes {
     /// `nodes` mirrors the records of nodes. Returns None until both mirrors are filled.
-    pub fn read(view: &View, nodes: &Mirror) -> Option<Routes> {
+    pub fn read(view: &View, nodes: &Mirror, now_unix_ms: i64) -> Option<Routes> {
         let revision = view.mirror.revision();
         if revision == 0 || nodes.revision() == 0 {
             return None;
@@ -114,7 +115,7 @@ impl Routes {
                 vec![Route { address: name.address, port: PUBLIC_PORT, target: RouteTarget::PublicAddress(*to) }]
             }
             Some(NameTarget::LoadBalancer(id)) => match view.get(&name.account, id) {
-                Some(balancer) => balancer_routes(view, name.address, &balancer, &hosts),
+                Some(balancer) => balancer_routes(view, name.address, &balancer, &hosts, now_unix_ms),
                 None => Vec::new(),
             },
         });
@@ -122,9 +123,17 @@ impl Routes {
     }
 }
 
-fn balancer_routes(view: &View, address: Ipv4Addr, balancer: &LoadBalancer, hosts: &[NodeRecord]) -> Vec<Route> {
-    let interfaces = read_interfaces(view, balancer);
+fn balancer_routes(
+    view: &View,
+    address: Ipv4Addr,
+    balancer: &LoadBalancer,
+    hosts: &[NodeRecord],
+    now_unix_ms: i64,
+) -> Vec<Route> {
+    let mut interfaces = read_interfaces(view, balancer);
     let rules = interfaces.first().map(|interface| read_rules(view, interface)).unwrap_or_default();
+    let disruptions = disruptions::read_active(view, &balancer.account, now_unix_ms);
+    interfaces.retain(|interface| !disruptions::is_isolated(&disruptions, &interface.subnet_id));
     let has_node = |host: &&NodeRecord| interfaces.iter().any(|interface| host.zone.as_ref() == Some(&interface.zone));
     let hosts: Vec<_> = hosts.iter().filter(has_node).map(|host| host.rpc.ip()).collect();
     let route = |port| {

@@ -4,5 +4,6 @@
 
 pub mod copies;
 pub mod keys;
+pub mod outages;
 pub mod servers;
 pub mod shards;

@@ -1,6 +1,7 @@
 //! Decides by security groups and routes whether a connection is allowed.
 
 use crate::View;
+use crate::disruptions::{self, Disruption, is_isolated};
 use crate::networks::{
     Endpoint, InternetGateway, NatGateway, NetworkInterface, Peer, RouteTable, RouteTarget, Rule, SecurityGroup,
     Subnet, Vpc,
@@ -29,6 +30,8 @@ pub struct VpcNetwork {
     pub interfaces: Vec<NetworkInterface>,
     pub groups: Vec<SecurityGroup>,
     pub endpoints: Vec<Endpoint>,
+    /// The active ones of the account, which may concern other VPCs.
+    pub disruptions: Vec<Disruption>,
 }
 
 /// The other side of a connection. A rule matches it by one of its blocks or one of its groups.
@@ -61,7 +64,7 @@ impl Rule {
 }
 
 impl VpcNetwork {
-    pub fn read(view: &View, account: &AccountId, vpc_id: &str) -> Option<VpcNetwork> {
+    pub fn read(view: &View, account: &AccountId, vpc_id: &str, now_unix_ms: i64) -> Option<VpcNetwork> {
         fn select<R: crate::Resource>(view: &View, account: &AccountId, belongs: impl Fn(&R) -> bool) -> Vec<R> {
             view.of_account(account).into_iter().filter(belongs).collect()
         }
@@ -78,6 +81,7 @@ impl VpcNetwork {
             interfaces: select(view, account, |interface: &NetworkInterface| interface.vpc_id == vpc_id),
             groups: select(view, account, |group: &SecurityGroup| group.vpc_id == vpc_id),
             endpoints: select(view, account, |endpoint: &Endpoint| endpoint.vpc_id == vpc_id),
+            disruptions: disruptions::read_active(view, account, now_unix_ms),
         })
     }
 
@@ -109,8 +113,11 @@ impl VpcNetwork {
             && self.allows_tcp(&endpoint.group_ids, false, &client, port)
     }
 
-    /// A subnet's IPv4 routes, the most specific first.
+    /// A subnet's IPv4 routes out of the VPC, the most specific first.
     fn routes(&self, subnet_id: &str) -> Vec<(Ipv4Net, &RouteTarget)> {
+        if is_isolated(&self.disruptions, subnet_id) {
+            return Vec::new();
+        }
         let associated = |subnet_id: Option<&str>| {
             let mut tables = self.route_tables.iter();
             tables.find(|table| table.associations.iter().any(|entry| entry.subnet_id.as_deref() == subnet_id))

@@ -135,7 +135,7 @@ impl Member {
 
     /// Whether this primary, which has no data in memory, may start. If another member has a copy, that one is promoted
     /// instead.
-    async fn may_start(&mut self, revision: u64, record: &CacheRecord) -> Result<bool, CacheError> {
+    pub(super) async fn may_start(&mut self, revision: u64, record: &CacheRecord) -> Result<bool, CacheError> {
         let group = &record.group;
         if group.generation == 1 && group.is_promoting {
             return Ok(true);

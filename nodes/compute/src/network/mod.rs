@@ -8,6 +8,7 @@
 //! Traffic between the instances of one host continues while the node restarts. All other traffic pauses or is reset.
 
 mod commands;
+mod disruptions;
 mod dns;
 mod guest;
 mod listening;
@@ -102,7 +103,8 @@ async fn reconcile_routers(host: &Arc<Host>) -> Result<()> {
         nodes.mark_unchanged();
         let mut owners: Vec<_> = running.borrow_and_update().values().cloned().map(Owner::Instance).collect();
         owners.extend(balancers.borrow_and_update().values().cloned().map(Owner::Balancer));
-        let (plan, mut results) = HostPlan::read(&host.view, &owners, &host.peers.of_kind(NodeKind::Compute));
+        let hosts = host.peers.of_kind(NodeKind::Compute);
+        let (plan, mut results) = HostPlan::read(&host.view, &owners, &hosts, host.clock.unix_ms());
         let plan = Arc::new(plan);
         host.network.plan.send_replace(plan.clone());
         results.extend(apply(host, &plan, &mut routers).await);
@@ -117,7 +119,9 @@ async fn reconcile_routers(host: &Arc<Host>) -> Result<()> {
             }
         }
         retry_delay = if has_failed { RETRY_DELAY_MAX.min(retry_delay * 2) } else { RETRY_DELAY_MIN };
+        let left_ms = plan.expires_unix_ms().map(|end| u64::try_from(end - host.clock.unix_ms()).unwrap_or(0));
         tokio::select! {
+            () = tokio::time::sleep(Duration::from_millis(left_ms.unwrap_or(0))), if left_ms.is_some() => {}
             changed = records.changed() => changed?,
             changed = running.changed() => changed?,
             changed = balancers.changed() => changed?,

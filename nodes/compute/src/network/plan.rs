@@ -138,15 +138,21 @@ impl VpcPlan {
 }
 
 impl HostPlan {
+    /// When the plan becomes outdated although no record changes.
+    pub fn expires_unix_ms(&self) -> Option<i64> {
+        self.vpcs.values().flat_map(|vpc| &vpc.network.disruptions).map(|disruption| disruption.ends_unix_ms).min()
+    }
+
     /// `hosts` are the compute-nodes. Also returns an error for each owner that lacks a record, by the name of its link.
     pub fn read(
         view: &View,
         owners: &[Owner],
         hosts: &[NodeRecord],
+        now_unix_ms: i64,
     ) -> (HostPlan, BTreeMap<String, Result<(), String>>) {
         let (mut vpcs, mut public_hosts, mut errors) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         for owner in owners {
-            if let Err(error) = add_member(view, owner, &mut vpcs) {
+            if let Err(error) = add_member(view, owner, now_unix_ms, &mut vpcs) {
                 errors.insert(owner.link_name(), Err(error.to_string()));
             }
         }
@@ -182,13 +188,14 @@ fn add_balancer_hosts(view: &View, hosts: &[NodeRecord], vpcs: &mut BTreeMap<Vpc
     }
 }
 
-fn add_member(view: &View, owner: &Owner, vpcs: &mut BTreeMap<VpcKey, VpcPlan>) -> Result<()> {
+fn add_member(view: &View, owner: &Owner, now_unix_ms: i64, vpcs: &mut BTreeMap<VpcKey, VpcPlan>) -> Result<()> {
     let interface = owner.read_interface(view)?;
     let account = &interface.account;
     let vpc = match vpcs.entry(VpcKey { account: account.clone(), vpc_id: interface.vpc_id.clone() }) {
         Entry::Occupied(entry) => entry.into_mut(),
         Entry::Vacant(entry) => {
-            let network = VpcNetwork::read(view, account, &interface.vpc_id).context("the VPC has no record")?;
+            let network =
+                VpcNetwork::read(view, account, &interface.vpc_id, now_unix_ms).context("the VPC has no record")?;
             entry.insert(VpcPlan { network, ..VpcPlan::default() })
         }
     };

@@ -1,5 +1,6 @@
 //! Writes a router's nftables rules. They hold only numbers, addresses and generated names, never a user's text.
 
+use super::disruptions;
 use super::plan::{Member, VpcPlan, nth_address};
 use super::services::{PROXY, SERVICE_ADDRESSES};
 use super::tunnel::DEVICE;
@@ -13,6 +14,7 @@ use std::net::SocketAddrV4;
 /// The script replaces all rules in one transaction. Connections that are tracked stay open, as at AWS.
 pub fn render(plan: &VpcPlan, api_reported: Option<SocketAddrV4>) -> String {
     let mut parts = group_chains(plan);
+    parts.extend(disruptions::chains(plan));
     let (mut sources, mut egress, mut redirects, mut ingress) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     let resolver = plan.network.blocks.first().map_or(RESOLVER_ADDRESS, |block| nth_address(*block, 2));
     for (address, member) in &plan.members {
@@ -85,7 +87,7 @@ pub fn render(plan: &VpcPlan, api_reported: Option<SocketAddrV4>) -> String {
     format!("flush ruleset\ntable ip vpc {{\n{}}}\n", parts.concat())
 }
 
-fn chain(name: &str, rules: impl IntoIterator<Item = String>) -> String {
+pub fn chain(name: &str, rules: impl IntoIterator<Item = String>) -> String {
     let rules: Vec<_> = rules.into_iter().map(|rule| format!("    {rule}\n")).collect();
     format!("  chain {name} {{\n{}  }}\n", rules.concat())
 }

@@ -78,6 +78,7 @@ fn network() -> VpcNetwork {
         interfaces: vec![interface("nat-interface", "public", "10.0.1.4", Some("203.0.113.4"))],
         groups: vec![group("clients", vec![tcp(true, 400, 443, cidr("0.0.0.0/0"))]), group("servers", Vec::new())],
         endpoints: Vec::new(),
+        disruptions: Vec::new(),
     }
 }
 
@@ -91,6 +92,18 @@ fn an_internet_gateway_needs_a_public_address_an_attachment_and_an_egress_rule()
     network.internet_gateways.clear();
     assert_eq!(network.outbound_source(&client, OUTSIDE, 443), None);
     assert!(!network.has_way_out(&client));
+}
+
+#[test]
+fn a_nat_gateway_in_a_disrupted_subnet_passes_no_traffic() {
+    use crate::disruptions::DisruptionScope::{All, Vpc, Zone};
+    let (mut network, client) = (network(), interface("client", "private", "10.0.2.5", None));
+    for (scope, passes) in [(All, false), (Vpc, false), (Zone, true)] {
+        let subnet_ids = vec!["public".into()];
+        network.disruptions =
+            vec![Disruption { id: "a".into(), account: account(), subnet_ids, scope, ends_unix_ms: 1 }];
+        assert_eq!(network.outbound_source(&client, OUTSIDE, 443).is_some(), passes, "{scope:?}");
+    }
 }
 
 #[test]
