@@ -255,6 +255,8 @@ const TYPES: &[(&str, &str, &str)] = &[
     ("elasticloadbalancing", "listener-rule", "AWS::ElasticLoadBalancingV2::ListenerRule"),
     ("elasticloadbalancing", "loadbalancer", "AWS::ElasticLoadBalancingV2::LoadBalancer"),
     ("elasticloadbalancing", "targetgroup", "AWS::ElasticLoadBalancingV2::TargetGroup"),
+    ("fis", "experiment", "AWS::FIS::Experiment"),
+    ("fis", "experiment-template", "AWS::FIS::ExperimentTemplate"),
     ("iam", "group", "AWS::IAM::Group"),
     ("iam", "instance-profile", "AWS::IAM::InstanceProfile"),
     ("iam", "mfa", "AWS::IAM::VirtualMFADevice"),

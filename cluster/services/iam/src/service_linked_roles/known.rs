@@ -14,7 +14,7 @@ const fn known(service: &'static str, role: &'static str, policy: &'static str, 
     Known { service, role, policy, suffix }
 }
 
-pub const ALL: [Known; 16] = [
+pub const ALL: [Known; 17] = [
     known("autoscaling.amazonaws.com", "AWSServiceRoleForAutoScaling", "AutoScalingServiceRolePolicy", true),
     known("cloudtrail.amazonaws.com", "AWSServiceRoleForCloudTrail", "CloudTrailServiceRolePolicy", false),
     known("config.amazonaws.com", "AWSServiceRoleForConfig", "AWSConfigServiceRolePolicy", false),
@@ -44,6 +44,7 @@ pub const ALL: [Known; 16] = [
         "AWSElasticLoadBalancingServiceRolePolicy",
         false,
     ),
+    known("fis.amazonaws.com", "AWSServiceRoleForFIS", "AmazonFISServiceRolePolicy", false),
     known(
         "kinesisreplication.dynamodb.amazonaws.com",
         "AWSServiceRoleForDynamoDBKinesisDataStreamsReplication",
