@@ -19,7 +19,7 @@ use breakwater_metrics_store::MetricsService;
 use breakwater_node::Pages;
 use breakwater_resources::{ExpireEvents, Platform};
 use breakwater_transport::Kind;
-use breakwater_types::NodeKind;
+use breakwater_types::{AccountId, NodeKind};
 use std::sync::Arc;
 
 /// Every service, for `tests/coverage.md` and the tests that are derived from it. A node that mounts another doesn't
@@ -45,6 +45,7 @@ pub static SERVICES: &[&dyn Covered] = &[
     &breakwater_ec2_autoscaling::SERVICE,
     &breakwater_cloudformation::SERVICE,
     &breakwater_elasticbeanstalk::SERVICE,
+    &breakwater_fis::SERVICE,
     &dynamodb::SERVICE,
     &dynamodb::STREAMS,
 ];
@@ -126,6 +127,7 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
             Box::pin(async move { ec2.plan_alarm_action(&account, action, &id, deadline).await })
         });
     let cloudwatch = breakwater_cloudwatch::start(platform, node.series, control.clone(), sns, plan_instance_action);
+    start_fis(platform, common.account.clone(), cloudwatch.clone());
     let groups = crate::scaling_groups::start(platform, ec2, balancers.clone(), cloudwatch.clone(), control.clone());
     breakwater_autoscaling::start(platform, Box::new(move |scope, alarm| cloudwatch.firing_revision(scope, alarm)));
     let stacks = breakwater_cloudformation::start(platform, settings.url.clone());
@@ -155,6 +157,14 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
         anyhow::ensure!(SERVICES.iter().any(|service| service.name() == *name), "{name} is missing from SERVICES");
     }
     Ok((rds, dax, caches, names))
+}
+
+fn start_fis(platform: &Arc<Platform>, first_account: AccountId, cloudwatch: Arc<breakwater_cloudwatch::Context>) {
+    let alarm_state: breakwater_fis::AlarmState = Box::new(move |scope, name, deadline| {
+        let cloudwatch = cloudwatch.clone();
+        Box::pin(async move { Ok(cloudwatch.alarm_state(&scope, &name, deadline).await?.map(|state| state.name())) })
+    });
+    breakwater_fis::start(platform, breakwater_fis::Parts { first_account, alarm_state });
 }
 
 fn sns_settings(settings: &Settings) -> Result<breakwater_sns::Settings> {

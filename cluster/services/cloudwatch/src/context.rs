@@ -130,6 +130,14 @@ impl Context {
         (from_stored::<Alarm>(&entry.value).ok()?.state == State::Alarm).then_some(entry.mod_revision)
     }
 
+    /// Returns None if the alarm doesn't exist. The read is linearizable, and leaves no audit event.
+    #[boxed]
+    pub async fn alarm_state(&self, scope: &Scope, name: &str, deadline: Instant) -> Result<Option<State>, AwsError> {
+        let entry = self.meta.get(&ALARM.key(scope, name), deadline).await.map_err(AwsError::unavailable)?;
+        let alarm = entry.map(|entry| from_stored::<Alarm>(&entry.value)).transpose().map_err(AwsError::internal)?;
+        Ok(alarm.map(|alarm| alarm.state))
+    }
+
     pub fn now_s(&self) -> i64 {
         self.clock.unix_ms().div_euclid(1_000)
     }
