@@ -112,8 +112,6 @@ pub struct Authentication {
 /// The request and response bodies of a call whose operation transfers raw bytes.
 #[derive(Default)]
 pub struct Content {
-    /// The complete contents, for operations that don't read [`Content::take_body`].
-    pub sent: Bytes,
     body: Mutex<Option<RequestBody>>,
     pub document: Document,
     /// None if another service of the region calls.
@@ -125,7 +123,7 @@ pub struct Content {
 
 impl Content {
     pub fn new(contents: Bytes) -> Self {
-        Content { sent: contents.clone(), ..Content::streamed(contents.into()) }
+        Content::streamed(contents.into())
     }
 
     pub fn streamed(body: RequestBody) -> Self {

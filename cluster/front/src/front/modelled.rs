@@ -235,15 +235,7 @@ impl Front {
         let sent = came.sent.clone();
         let (body, mut content) = if operation.takes_bytes() {
             let raw = upload.map_or_else(|| sent.into(), Upload::into_body);
-            let (mut source, mut contents) = (upload::verified(raw, payload, &parts.headers)?.source, Vec::new());
-            while let Some(data) = source.next().await? {
-                contents.extend_from_slice(&data);
-                if contents.len() > 64 << 20 {
-                    return Err(AwsError::client("EntityTooLarge", "One request can upload at most 64 MiB."));
-                }
-            }
-            objects::add_trailers(&mut parts.to_mut().headers, source.trailers().to_vec());
-            (Bytes::new(), Content::new(contents.into()))
+            (Bytes::new(), Content::streamed(upload::verified(raw, payload, &parts.headers)?))
         } else {
             let (body, trailers) = match sent.len() < INLINE_HASH_BYTES_MAX {
                 true => payload.read(sent)?,

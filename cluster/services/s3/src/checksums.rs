@@ -1,116 +1,197 @@
 //! Computes and verifies checksums: MD5 for the ETag, and the algorithm that the client chooses.
+//!
+//! An algorithm is identified by the request member that carries its value, as `ChecksumCRC32`.
 
 use crate::errors::invalid_request;
 use crate::record::Checksum;
-use aws_lc_rs::digest;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use breakwater_aws::{AwsError, Call};
+use breakwater_s3_checksums::{Algorithm, Hasher};
 use bytes::Bytes;
-use md5::{Digest as _, Md5};
-use serde_json::{Map, Value};
 
-/// The supported algorithms, each with the member that carries its value.
-const ALGORITHMS: [(&str, &str); 5] = [
-    ("CRC32", "ChecksumCRC32"),
-    ("CRC32C", "ChecksumCRC32C"),
-    ("CRC64NVME", "ChecksumCRC64NVME"),
-    ("SHA1", "ChecksumSHA1"),
-    ("SHA256", "ChecksumSHA256"),
+const ALGORITHMS: [(&str, Algorithm); 10] = [
+    ("ChecksumCRC32", Algorithm::Crc32),
+    ("ChecksumCRC32C", Algorithm::Crc32c),
+    ("ChecksumCRC64NVME", Algorithm::Crc64Nvme),
+    ("ChecksumMD5", Algorithm::Md5),
+    ("ChecksumSHA1", Algorithm::Sha1),
+    ("ChecksumSHA256", Algorithm::Sha256),
+    ("ChecksumSHA512", Algorithm::Sha512),
+    ("ChecksumXXHASH128", Algorithm::XxHash128),
+    ("ChecksumXXHASH3", Algorithm::XxHash3),
+    ("ChecksumXXHASH64", Algorithm::XxHash64),
 ];
+/// Objects get this checksum if the client chooses none.
+const DEFAULT_MEMBER: &str = "ChecksumCRC64NVME";
+const HEADER_PREFIX: &str = "x-amz-checksum-";
 /// Contents up to this size are hashed on the request's task, and larger ones on a blocking thread.
 const INLINE_HASH_BYTES_MAX: usize = 128 << 10;
 
-/// Builds the lookup table of a reflected CRC.
-const fn table(polynomial: u64) -> [u64; 256] {
-    let mut table = [0; 256];
-    let mut byte = 0;
-    while byte < 256 {
-        let mut value = byte as u64;
-        let mut bit = 0;
-        while bit < 8 {
-            value = if value & 1 == 1 { value >> 1 ^ polynomial } else { value >> 1 };
-            bit += 1;
-        }
-        table[byte] = value;
-        byte += 1;
-    }
-    table
+pub fn algorithm_of(member: &str) -> &str {
+    member.trim_start_matches("Checksum")
 }
 
-static CRC32C: [u64; 256] = table(0x82f6_3b78);
-static CRC64NVME: [u64; 256] = table(0x9a6c_9329_ac4b_c9b5);
-
-fn crc(table: &[u64; 256], ones: u64, data: &[u8]) -> u64 {
-    data.iter().fold(ones, |value, byte| table[(value as u8 ^ byte) as usize] ^ value >> 8) ^ ones
-}
-
-type Matrix = [u64; 64];
-
-fn times(matrix: &Matrix, vector: u64) -> u64 {
-    (0..64).filter(|bit| vector >> bit & 1 == 1).fold(0, |sum, bit| sum ^ matrix[bit])
-}
-
-/// Advances a CRC over `bytes` zero bytes.
-fn shifted(polynomial: u64, mut value: u64, bytes: u64) -> u64 {
-    let mut matrix: Matrix = std::array::from_fn(|bit| if bit == 0 { polynomial } else { 1 << (bit - 1) });
-    // The matrix advances by one bit. Squaring it three times makes that one byte.
-    let square = |matrix: &Matrix| -> Matrix { std::array::from_fn(|bit| times(matrix, matrix[bit])) };
-    (0..3).for_each(|_| matrix = square(&matrix));
-    let mut remaining = bytes;
-    while remaining > 0 {
-        if remaining & 1 == 1 {
-            value = times(&matrix, value);
-        }
-        matrix = square(&matrix);
-        remaining >>= 1;
-    }
-    value
-}
-
-/// Combines the CRCs and lengths of parts into the CRC of the object. Returns None for other algorithms.
-pub fn combine_crcs(member: &str, parts: &[(String, u64)]) -> Option<String> {
-    let (polynomial, bytes) = match member {
-        "ChecksumCRC32" => (0xedb8_8320, 4),
-        "ChecksumCRC32C" => (0x82f6_3b78, 4),
-        "ChecksumCRC64NVME" => (0x9a6c_9329_ac4b_c9b5, 8),
-        _ => return None,
-    };
-    let mut combined = 0;
-    for (value, length) in parts {
-        let value = BASE64_STANDARD.decode(value).ok()?;
-        let part = value.iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte));
-        combined = shifted(polynomial, combined, *length) ^ part;
-    }
-    Some(BASE64_STANDARD.encode(&combined.to_be_bytes()[8 - bytes..]))
-}
-
-/// Returns the checksum of the parts' checksums.
-pub fn composite(member: &str, parts: &[(String, u64)]) -> Option<String> {
-    let all: Vec<Vec<u8>> = parts.iter().map(|(value, _)| BASE64_STANDARD.decode(value).ok()).collect::<Option<_>>()?;
-    Some(format!("{}-{}", value_of(member, &all.concat()), parts.len()))
+/// Finds an algorithm by its name or its member.
+fn find(name: &str) -> Result<(&'static str, Algorithm), AwsError> {
+    let found = ALGORITHMS.iter().find(|(member, _)| algorithm_of(member).eq_ignore_ascii_case(algorithm_of(name)));
+    found.copied().ok_or_else(|| {
+        let names = ALGORITHMS.map(|(member, _)| algorithm_of(member)).join(", ");
+        invalid_request(format!(
+            "Checksum algorithm provided is unsupported. Please try again with any of the valid types: [{names}]"
+        ))
+    })
 }
 
 /// Returns the member that carries an algorithm's checksum.
 pub fn member_of(algorithm: &str) -> Result<&'static str, AwsError> {
-    let found = ALGORITHMS.iter().find(|(name, _)| *name == algorithm).map(|(_, member)| *member);
-    found.ok_or_else(unsupported)
+    find(algorithm).map(|(member, _)| member)
 }
 
-fn unsupported() -> AwsError {
-    invalid_request(
-        "Checksum algorithm provided is unsupported. Please try again with any of the valid types: [CRC32, CRC32C, CRC64NVME, SHA1, SHA256]",
-    )
+fn decoded(parts: &[(String, u64)]) -> Option<Vec<(Vec<u8>, u64)>> {
+    parts.iter().map(|(value, bytes)| Some((BASE64_STANDARD.decode(value).ok()?, *bytes))).collect()
 }
 
-/// Refuses checksums that would not be verified: those of other algorithms, and a second one.
-pub fn check_supported(members: &Map<String, Value>) -> Result<(), AwsError> {
-    let algorithms = members.keys().filter_map(|name| name.strip_prefix("Checksum"));
-    let algorithms = algorithms.filter(|name| !["Algorithm", "Mode", "Type"].contains(name));
-    match algorithms.map(member_of).collect::<Result<Vec<_>, _>>()?.len() {
-        0 | 1 => Ok(()),
-        _ => {
-            Err(invalid_request("Expecting a single x-amz-checksum- header. Multiple checksum Types are not allowed."))
+/// Combines the CRCs and lengths of parts into the CRC of the object. Returns None for other algorithms.
+pub fn combine_crcs(member: &str, parts: &[(String, u64)]) -> Option<String> {
+    Some(BASE64_STANDARD.encode(find(member).ok()?.1.combine(&decoded(parts)?)?))
+}
+
+/// Returns the checksum of the parts' checksums.
+pub fn composite(member: &str, parts: &[(String, u64)]) -> Option<String> {
+    let all: Vec<u8> = decoded(parts)?.into_iter().flat_map(|(value, _)| value).collect();
+    Some(format!("{}-{}", BASE64_STANDARD.encode(find(member).ok()?.1.checksum(&all)), parts.len()))
+}
+
+pub fn md5(data: &[u8]) -> Vec<u8> {
+    Algorithm::Md5.checksum(data)
+}
+
+fn several_checksums() -> AwsError {
+    invalid_request("Expecting a single x-amz-checksum- header. Multiple checksum Types are not allowed.")
+}
+
+fn malformed_trailer() -> AwsError {
+    let message =
+        "The request contained trailing data that was not well-formed or did not conform to our published schema.";
+    AwsError::client("MalformedTrailerError", message)
+}
+
+/// `position` is `header` or `trailing header`.
+fn check_format(member: &str, value: &str, position: &str) -> Result<(), AwsError> {
+    let bytes = find(member)?.1.bytes();
+    if BASE64_STANDARD.decode(value).is_ok_and(|value| value.len() == bytes) {
+        return Ok(());
+    }
+    let name = algorithm_of(member).to_lowercase();
+    Err(invalid_request(format!("Value for {HEADER_PREFIX}{name} {position} is invalid.")))
+}
+
+/// The checksums that a request has for its contents.
+#[derive(Default)]
+pub struct Expected {
+    /// The algorithm that the client chose.
+    pub member: Option<&'static str>,
+    /// None if the client sent none, or sends it as a trailer.
+    value: Option<String>,
+    has_trailer: bool,
+    md5: Option<Vec<u8>>,
+}
+
+impl Expected {
+    /// `checksum` is a member with its value. `trailer` is the name of the trailer that the client declared.
+    pub fn new(
+        checksum: Option<(&str, &str)>,
+        content_md5: Option<&str>,
+        algorithm: Option<&str>,
+        trailer: Option<&str>,
+    ) -> Result<Expected, AwsError> {
+        let chosen = algorithm.map(member_of).transpose()?;
+        let member = match (checksum, trailer) {
+            (Some(_), Some(_)) => return Err(several_checksums()),
+            (Some((member, value)), None) => Some(check_format(member, value, "header").and(member_of(member))?),
+            (None, Some(trailer)) => {
+                let member = trailer.strip_prefix(HEADER_PREFIX).and_then(|name| member_of(name).ok());
+                let message = "The value specified in the x-amz-trailer header is not supported";
+                Some(member.ok_or_else(|| invalid_request(message))?)
+            }
+            (None, None) => chosen,
+        };
+        let md5 = content_md5.map(|text| {
+            let decoded = BASE64_STANDARD.decode(text).ok().filter(|digest| digest.len() == Algorithm::Md5.bytes());
+            decoded.ok_or_else(|| AwsError::client("InvalidDigest", "The Content-MD5 you specified was invalid."))
+        });
+        let value = checksum.map(|(_, value)| value.to_owned());
+        Ok(Expected { member, value, has_trailer: trailer.is_some(), md5: md5.transpose()? })
+    }
+
+    /// `stored_member` is the algorithm of the checksum to store. By default it is the client's.
+    pub fn verifier(self, stored_member: Option<&str>) -> Result<Verifier, AwsError> {
+        let (member, algorithm) = find(stored_member.or(self.member).unwrap_or(DEFAULT_MEMBER))?;
+        let other = self.member.filter(|sent| *sent != member).map(find).transpose()?;
+        Ok(Verifier {
+            expected: self,
+            md5: Hasher::new(Algorithm::Md5),
+            stored: (member, Hasher::new(algorithm)),
+            other: other.map(|(_, algorithm)| Hasher::new(algorithm)),
+        })
+    }
+}
+
+/// The ETag and checksums of some contents.
+pub struct Digests {
+    /// In hexadecimal.
+    pub etag: String,
+    pub checksum: Checksum,
+    /// The member and value of the checksum that the client sent.
+    pub sent: Option<(&'static str, String)>,
+}
+
+/// Hashes contents as they arrive.
+pub struct Verifier {
+    expected: Expected,
+    md5: Hasher,
+    stored: (&'static str, Hasher),
+    /// For the client's checksum, if another one is stored.
+    other: Option<Hasher>,
+}
+
+impl Verifier {
+    pub async fn update(mut self, data: Bytes) -> Result<Verifier, AwsError> {
+        let is_inline = data.len() <= INLINE_HASH_BYTES_MAX;
+        let update = move || {
+            [&mut self.md5, &mut self.stored.1].into_iter().chain(&mut self.other).for_each(|one| one.update(&data));
+            self
+        };
+        if is_inline { Ok(update()) } else { tokio::task::spawn_blocking(update).await.map_err(AwsError::internal) }
+    }
+
+    /// Compares the checksums with those in the request's headers and trailers.
+    pub fn finish(self, trailers: &[(String, String)]) -> Result<Digests, AwsError> {
+        let Verifier { mut expected, md5, stored: (member, stored), other } = self;
+        for (name, value) in trailers {
+            let Some(algorithm) = name.strip_prefix(HEADER_PREFIX) else { continue };
+            if expected.value.is_some() || member_of(algorithm).ok() != expected.member.or(Some(member)) {
+                return Err(malformed_trailer());
+            }
+            check_format(algorithm, value, "trailing header")?;
+            expected.value = Some(value.clone());
         }
+        if expected.has_trailer && expected.value.is_none() {
+            return Err(malformed_trailer());
+        }
+        let md5 = md5.finish();
+        if expected.md5.is_some_and(|expected| expected != md5) {
+            return Err(AwsError::client("BadDigest", "The Content-MD5 you specified did not match what we received."));
+        }
+        let value = BASE64_STANDARD.encode(stored.finish());
+        let computed = other.map_or_else(|| value.clone(), |other| BASE64_STANDARD.encode(other.finish()));
+        let sent = expected.value.map(|sent| (expected.member.unwrap_or(member), sent));
+        if let Some((member, _)) = sent.as_ref().filter(|(_, sent)| *sent != computed) {
+            let message = format!("The {} you specified did not match the calculated checksum.", algorithm_of(member));
+            return Err(AwsError::client("BadDigest", message));
+        }
+        let checksum = Checksum { member: member.to_owned(), value, is_full_object: true };
+        Ok(Digests { etag: hex::encode(md5), checksum, sent })
     }
 }
 
@@ -120,143 +201,61 @@ pub fn check_supported(members: &Map<String, Value>) -> Result<(), AwsError> {
 pub async fn check_document(call: &Call, is_completion: bool) -> Result<(), AwsError> {
     let document = call.content.as_ref().map(|content| &content.document);
     let Some(document) = document.filter(|document| !document.body.is_empty()) else { return Ok(()) };
-    let member = |header: &str| match header.strip_prefix("x-amz-checksum-") {
-        Some(algorithm) => member_of(&algorithm.to_uppercase()).ok().filter(|_| !is_completion),
-        None => Some("ContentMD5"),
-    };
-    let sent = document.checksums.iter();
-    let sent: Map<String, Value> =
-        sent.filter_map(|(header, value)| Some((member(header)?.to_owned(), value.as_str().into()))).collect();
-    if sent.is_empty() { Ok(()) } else { check(&sent, None, &document.body).await.map(|_| ()) }
-}
-
-pub fn algorithm_of(member: &str) -> &str {
-    member.trim_start_matches("Checksum")
-}
-
-pub fn value_of(member: &str, data: &[u8]) -> String {
-    let sha = |algorithm| BASE64_STANDARD.encode(digest::digest(algorithm, data));
-    match member {
-        "ChecksumCRC32" => BASE64_STANDARD.encode(crc32fast::hash(data).to_be_bytes()),
-        "ChecksumCRC32C" => BASE64_STANDARD.encode((crc(&CRC32C, u32::MAX.into(), data) as u32).to_be_bytes()),
-        "ChecksumSHA1" => sha(&digest::SHA1_FOR_LEGACY_USE_ONLY),
-        "ChecksumSHA256" => sha(&digest::SHA256),
-        _ => BASE64_STANDARD.encode(crc(&CRC64NVME, u64::MAX, data).to_be_bytes()),
+    let mut headers = document.checksums.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+    let content_md5 = headers.clone().find(|(name, _)| *name == "content-md5").map(|(_, value)| value);
+    let checksum = headers.find_map(|(name, value)| Some((member_of(name.strip_prefix(HEADER_PREFIX)?).ok()?, value)));
+    let checksum = checksum.filter(|_| !is_completion);
+    if checksum.is_some() || content_md5.is_some() {
+        let verifier = Expected::new(checksum, content_md5, None, None)?.verifier(None)?;
+        verifier.update(document.body.clone()).await?.finish(&[])?;
     }
-}
-
-pub fn md5(data: &[u8]) -> [u8; 16] {
-    Md5::digest(data).into()
-}
-
-/// Returns the member and value of the request's checksum, if it has one.
-pub fn request_checksum(members: &Map<String, Value>) -> Option<(&'static str, String)> {
-    ALGORITHMS.iter().find_map(|(_, member)| Some((*member, members.get(*member)?.as_str()?.to_owned())))
-}
-
-/// The ETag and checksum of some contents.
-pub struct Digests {
-    /// In hexadecimal.
-    pub etag: String,
-    pub checksum: Checksum,
-}
-
-/// Verifies contents against the request's checksums. `default_member` chooses the algorithm if the request has none.
-pub async fn check(
-    members: &Map<String, Value>,
-    default_member: Option<&str>,
-    data: &Bytes,
-) -> Result<Digests, AwsError> {
-    let (expected, expected_md5) =
-        (request_checksum(members), members.get("ContentMD5").and_then(Value::as_str).map(str::to_owned));
-    let algorithm = members.get("ChecksumAlgorithm").and_then(Value::as_str).map(member_of).transpose()?;
-    let member = expected
-        .as_ref()
-        .map(|(member, _)| *member)
-        .or(default_member)
-        .or(algorithm)
-        .unwrap_or("ChecksumCRC64NVME")
-        .to_owned();
-    let contents = data.clone();
-    let compute = move || (md5(&contents), value_of(&member, &contents), member);
-    let (md5, value, member) = match data.len() <= INLINE_HASH_BYTES_MAX {
-        true => compute(),
-        false => tokio::task::spawn_blocking(compute).await.map_err(AwsError::internal)?,
-    };
-    if let Some(expected) = expected_md5 {
-        let decoded = BASE64_STANDARD.decode(&expected).ok().filter(|digest| digest.len() == md5.len());
-        let decoded =
-            decoded.ok_or_else(|| AwsError::client("InvalidDigest", "The Content-MD5 you specified was invalid."))?;
-        if decoded != md5 {
-            let message = "The Content-MD5 you specified did not match what we received.";
-            return Err(AwsError::client("BadDigest", message));
-        }
-    }
-    if let Some((_, expected)) = expected
-        && expected != value
-    {
-        if BASE64_STANDARD.decode(&expected).is_err() {
-            return Err(invalid_request(format!(
-                "Value for x-amz-checksum-{} header is invalid.",
-                algorithm_of(&member).to_lowercase()
-            )));
-        }
-        let message = format!("The {} you specified did not match the calculated checksum.", algorithm_of(&member));
-        return Err(AwsError::client("BadDigest", message));
-    }
-    Ok(Digests { etag: hex::encode(md5), checksum: Checksum { member, value, is_full_object: true } })
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// These are the check values that the algorithms are published with.
-    #[test]
-    fn checksums_are_the_published_ones() {
-        let hex = |member| hex::encode(BASE64_STANDARD.decode(value_of(member, b"123456789")).unwrap());
-        assert_eq!(hex("ChecksumCRC32"), "cbf43926");
-        assert_eq!(hex("ChecksumCRC32C"), "e3069283");
-        assert_eq!(hex("ChecksumCRC64NVME"), "ae8b14860a799888");
-        assert_eq!(hex("ChecksumSHA1"), "f7c3bc1d808e04732adf679965ccc34ca7ae3441");
-        assert_eq!(hex::encode(md5(b"123456789")), "25f9e794323b453885f5181f1b624d0b");
-    }
+    const CRC32: &str = "y/Q5Jg==";
+    const TRAILER: &str = "x-amz-checksum-crc32";
 
-    #[test]
-    fn combined_crcs_equal_the_crc_of_the_object() {
-        let data: Vec<u8> = (0..100_000_u32).map(|n| (n * 7 % 251) as u8).collect();
-        for member in ["ChecksumCRC32", "ChecksumCRC32C", "ChecksumCRC64NVME"] {
-            for cuts in [vec![], vec![1], vec![70_000, 70_001], vec![5, 5, 99_999]] {
-                let ends = cuts.iter().copied().chain([data.len()]);
-                let begins = std::iter::once(0).chain(cuts.iter().copied());
-                let parts: Vec<(String, u64)> = begins
-                    .zip(ends)
-                    .map(|(from, to)| (value_of(member, &data[from..to]), (to - from) as u64))
-                    .collect();
-                assert_eq!(
-                    combine_crcs(member, &parts).as_deref(),
-                    Some(&*value_of(member, &data)),
-                    "{member} {cuts:?}"
-                );
-            }
-        }
-        assert_eq!(combine_crcs("ChecksumSHA1", &[]), None);
+    /// Returns the member of the stored checksum, or the error's code.
+    async fn outcome(expected: Result<Expected, AwsError>, stored: Option<&str>, trailer: Option<&str>) -> String {
+        let trailers = Vec::from_iter(trailer.map(|value| (TRAILER.to_owned(), value.to_owned())));
+        let verify = async {
+            let verifier = expected?.verifier(stored)?.update(Bytes::from_static(b"1234")).await?;
+            verifier.update(Bytes::from_static(b"56789")).await?.finish(&trailers)
+        };
+        verify.await.map_or_else(|e| e.code.into_owned(), |digests| digests.checksum.member)
     }
 
     #[tokio::test]
-    async fn contents_must_match_the_checksums_in_the_request() {
-        let code = async |members: Value| {
-            let Value::Object(members) = members else { unreachable!() };
-            let checked = check(&members, None, &Bytes::from_static(b"123456789")).await;
-            checked.map(|computed| computed.checksum.member).map_err(|e| e.code.into_owned())
-        };
-        let json = |name: &str, value: &str| serde_json::json!({ name: value });
-        assert_eq!(code(json("ChecksumCRC32", "y/Q5Jg==")).await, Ok("ChecksumCRC32".to_owned()));
-        assert_eq!(code(json("ChecksumCRC32", "y/Q5Jw==")).await, Err("BadDigest".to_owned()));
-        assert_eq!(code(json("ChecksumAlgorithm", "SHA1")).await, Ok("ChecksumSHA1".to_owned()));
-        assert_eq!(code(json("ChecksumAlgorithm", "MD4")).await, Err("InvalidRequest".to_owned()));
-        assert_eq!(code(json("ContentMD5", "eA==")).await, Err("InvalidDigest".to_owned()));
-        assert_eq!(code(json("ContentMD5", "AAAAAAAAAAAAAAAAAAAAAA==")).await, Err("BadDigest".to_owned()));
-        assert_eq!(code(serde_json::json!({})).await, Ok("ChecksumCRC64NVME".to_owned()));
+    async fn contents_must_match_the_checksums_in_the_headers() {
+        let crc32 = |value| Expected::new(Some(("ChecksumCRC32", value)), None, None, None);
+        let algorithm = |name| Expected::new(None, None, Some(name), None);
+        let md5 = |value| Expected::new(None, Some(value), None, None);
+        for (expected, stored, result) in [
+            (crc32(CRC32), None, "ChecksumCRC32"),
+            (crc32(CRC32), Some("ChecksumSHA1"), "ChecksumSHA1"),
+            (crc32("y/Q5Jw=="), None, "BadDigest"),
+            (crc32("y/Q5Jw=="), Some("ChecksumSHA1"), "BadDigest"),
+            (crc32("eA=="), None, "InvalidRequest"),
+            (algorithm("XXHASH3"), None, "ChecksumXXHASH3"),
+            (algorithm("MD4"), None, "InvalidRequest"),
+            (md5("eA=="), None, "InvalidDigest"),
+            (md5("AAAAAAAAAAAAAAAAAAAAAA=="), None, "BadDigest"),
+            (Ok(Expected::default()), None, DEFAULT_MEMBER),
+        ] {
+            assert_eq!(outcome(expected, stored, None).await, result);
+        }
+    }
+
+    #[tokio::test]
+    async fn no_trailer_is_ignored() {
+        let declared = || Expected::new(None, None, None, Some(TRAILER));
+        assert_eq!(outcome(declared(), None, Some(CRC32)).await, "ChecksumCRC32");
+        assert_eq!(outcome(declared(), None, Some("y/Q5Jw==")).await, "BadDigest");
+        assert_eq!(outcome(declared(), None, None).await, "MalformedTrailerError");
+        assert_eq!(outcome(Ok(Expected::default()), None, Some(CRC32)).await, "MalformedTrailerError");
     }
 }

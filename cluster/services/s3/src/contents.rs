@@ -1,27 +1,32 @@
 //! Reads an object's contents, or a range of them.
 
-use crate::encryption::{BlobCipher, ObjectKey, Segment};
+use crate::encryption::{ObjectKey, Segment};
 use crate::errors::{from_blobs, invalid_argument, invalid_request};
+use crate::memory::{Permit, counted};
+use crate::piece::SPLIT_BYTES;
 use crate::prelude::*;
-use breakwater_aws::content::{Body, ContentResponse, Piece};
+use crate::staging::REQUEST_BYTES_MAX;
+use breakwater_aws::content::{Body, BodySource, ContentResponse, NextBytes, Piece, RequestBody};
 use breakwater_blobs::OpenBlob;
-use breakwater_build::boxed;
 use breakwater_types::AccountId;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use http::StatusCode;
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 /// Contents up to this size are buffered, so that a failure is an error response and not a closed connection.
 const BUFFERED_BYTES_MAX: u64 = 1 << 20;
-/// The most that one request can copy.
-const COPY_BYTES_MAX: u64 = 64 << 20;
-/// The timeout for reading one chunk.
+/// The size of a blob's chunks, and so of each read.
+const CHUNK_BYTES: u64 = 1 << 20;
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
-/// How many chunks are read ahead of the client.
-const READ_AHEAD_CHUNKS: usize = 2;
+/// How many chunks of a download are read at the same time.
+const READS_MAX: usize = 3;
+/// How many blobs are opened at a time. An open blob stays readable if its object is replaced, so a download of up to
+/// 5 GiB completes. A longer one fails then, because the names of blobs are never reused.
+const OPEN_BLOBS_MAX: usize = (REQUEST_BYTES_MAX / SPLIT_BYTES) as usize;
 
 /// Parses a `Range` header, as `bytes=5-9`, `bytes=5-` or `bytes=-5`. Returns None if it must be ignored.
 pub fn range(header: &str, length: u64) -> Result<Option<Range<u64>>, AwsError> {
@@ -64,27 +69,24 @@ pub fn copy_range(header: &str, length: u64) -> Result<Range<u64>, AwsError> {
     }
 }
 
+type BlobRanges = Box<dyn Iterator<Item = (String, Range<u64>)> + Send>;
+
 /// Returns the blobs that overlap a range of an object, each with the range within it.
-fn blob_ranges(account: &AccountId, object: &Object, range: Range<u64>) -> Vec<(String, Range<u64>)> {
+fn blob_ranges(account: &AccountId, object: &Object, range: Range<u64>) -> BlobRanges {
     if let Some(name) = &object.external_blob {
-        return vec![(name.clone(), range)];
+        return Box::new((!range.is_empty()).then(|| (name.clone(), range)).into_iter());
     }
-    let mut start = 0;
-    let mut all = Vec::new();
+    let (mut start, mut pieces) = (0, Vec::new());
     for piece in &object.pieces {
         let end = start + piece.bytes;
         let within = range.start.max(start)..range.end.min(end);
         if !within.is_empty() {
-            all.push((piece.blob(account), within.start - start..within.end - start));
+            pieces.push((*piece, within.start - start..within.end - start));
         }
         start = end;
     }
-    all
-}
-
-/// Recovers the error that ended a stream of chunks.
-fn error_of(e: Box<dyn std::error::Error + Send + Sync>) -> AwsError {
-    e.downcast::<AwsError>().map_or_else(AwsError::internal, |e| *e)
+    let account = account.clone();
+    Box::new(pieces.into_iter().flat_map(move |(piece, range)| piece.blob_ranges(account.clone(), range)))
 }
 
 /// An object that the caller may read.
@@ -97,106 +99,148 @@ pub struct Readable<'a> {
     pub key: Option<&'a ObjectKey>,
 }
 
-impl Context {
-    /// Returns the start of a range, up to the end of its first chunk. It is empty at the end of the blob.
-    async fn read_chunk(&self, blob: &OpenBlob, range: Range<u64>) -> Result<Bytes, AwsError> {
-        self.blobs.read(blob, range, Instant::now() + READ_TIMEOUT).await.map_err(|e| from_blobs(&e))
-    }
+struct Blob {
+    ctx: Arc<Context>,
+    name: String,
+    open: OpenBlob,
+    key: Option<ObjectKey>,
+}
 
-    /// Like [`Context::read_chunk`], for a range of an encrypted blob's plaintext.
-    async fn read_segment(&self, blob: &OpenBlob, cipher: &BlobCipher, range: &Range<u64>) -> Result<Bytes, AwsError> {
-        let (mut unread, mut sealed) = (Segment::at(range.start).sealed_range(), Vec::new());
-        loop {
-            let data = self.read_chunk(blob, unread.clone()).await?;
+impl Blob {
+    /// Reads a range of the stored bytes, or less at the end of the blob.
+    async fn read_stored(&self, mut range: Range<u64>) -> Result<Bytes, AwsError> {
+        let mut all = Bytes::new();
+        while !range.is_empty() {
+            let read = self.ctx.blobs.read(&self.open, range.clone(), Instant::now() + READ_TIMEOUT).await;
+            let data = read.map_err(|e| from_blobs(&e))?;
             if data.is_empty() {
-                return cipher.open(sealed, range);
+                break;
             }
-            unread.start += data.len() as u64;
-            sealed.extend_from_slice(&data);
+            range.start += data.len() as u64;
+            all = if all.is_empty() { data } else { [all, data].concat().into() };
         }
+        Ok(all)
     }
 
-    /// Sends the chunks of the ranges, until the receiver is dropped.
-    #[boxed]
-    async fn read(
-        &self,
-        ranges: Vec<(String, Range<u64>)>,
-        key: Option<ObjectKey>,
-        chunks: &mpsc::Sender<Piece>,
-    ) -> Result<(), AwsError> {
-        // All are opened first: an open blob stays readable if the object is replaced during a long download.
-        let names: Vec<&str> = ranges.iter().map(|(name, _)| name.as_str()).collect();
-        let opened = self.blobs.open_all(&names, Instant::now() + READ_TIMEOUT).await.map_err(|e| from_blobs(&e))?;
-        let blobs = opened.ok_or_else(|| AwsError::unavailable("the object was just replaced"))?;
-        for ((name, mut range), blob) in ranges.into_iter().zip(blobs) {
-            let cipher = key.as_ref().map(|key| key.blob_cipher(&name)).transpose()?;
-            while !range.is_empty() {
-                let data = match &cipher {
-                    Some(cipher) => self.read_segment(&blob, cipher, &range).await?,
-                    None => self.read_chunk(&blob, range.clone()).await?,
-                };
-                if data.is_empty() {
-                    return Err(AwsError::internal(format!("{name} is shorter than the object's recorded size")));
-                }
-                range.start += data.len() as u64;
-                if chunks.send(Ok(data)).await.is_err() {
-                    return Ok(());
-                }
+    /// Reads a range of the plaintext that lies in one chunk.
+    async fn read(self: Arc<Self>, range: Range<u64>) -> Result<Bytes, AwsError> {
+        let data = match &self.key {
+            Some(key) => {
+                let sealed = self.read_stored(Segment::at(range.start).sealed_range()).await?;
+                key.open_segment(&self.name, sealed, range.clone()).await?
             }
+            None => self.read_stored(range.clone()).await?,
+        };
+        if data.len() as u64 != range.end - range.start {
+            return Err(AwsError::internal(format!("{} is shorter than the object's recorded size", self.name)));
+        }
+        Ok(data)
+    }
+}
+
+/// Reads a range of an object, chunk by chunk.
+struct Reader {
+    ctx: Arc<Context>,
+    key: Option<ObjectKey>,
+    unopened: BlobRanges,
+    /// Each with its range that is still to be read.
+    opened: VecDeque<(Arc<Blob>, Range<u64>)>,
+    _copy_permit: Option<Permit>,
+}
+
+impl Reader {
+    fn new(ctx: &Arc<Context>, Readable { account, object, key }: Readable<'_>, range: Range<u64>) -> Reader {
+        let unopened = blob_ranges(account, object, range);
+        Reader { ctx: ctx.clone(), key: key.cloned(), unopened, opened: VecDeque::new(), _copy_permit: None }
+    }
+
+    async fn open(&mut self) -> Result<(), AwsError> {
+        let ranges: Vec<(String, Range<u64>)> = self.unopened.by_ref().take(OPEN_BLOBS_MAX).collect();
+        if ranges.is_empty() {
+            return Ok(());
+        }
+        let names: Vec<&str> = ranges.iter().map(|(name, _)| name.as_str()).collect();
+        let opened = self.ctx.blobs.open_all(&names, Instant::now() + READ_TIMEOUT).await;
+        let opened = opened.map_err(|e| from_blobs(&e))?;
+        let opened = opened.ok_or_else(|| AwsError::unavailable("the object was just replaced"))?;
+        for ((name, range), open) in ranges.into_iter().zip(opened) {
+            self.opened.push_back((Arc::new(Blob { ctx: self.ctx.clone(), name, open, key: self.key.clone() }), range));
         }
         Ok(())
     }
 
-    fn chunks(
-        self: &Arc<Self>,
-        Readable { account, object, key }: Readable<'_>,
-        range: Range<u64>,
-    ) -> mpsc::Receiver<Piece> {
-        let (sender, receiver) = mpsc::channel(READ_AHEAD_CHUNKS);
-        let (ctx, ranges, key) = (self.clone(), blob_ranges(account, object, range), key.cloned());
-        tokio::spawn(async move {
-            if let Err(e) = ctx.read(ranges, key, &sender).await {
-                let cause = e.cause.as_deref().unwrap_or_default();
-                tracing::warn!(error = %e, cause, "failed to read object, aborting the response");
-                // Sending fails if the client has disconnected.
-                let _ = sender.send(Err(Box::new(e))).await;
+    /// Returns the next range to read, which lies in one chunk.
+    async fn advance(&mut self) -> Result<Option<(Arc<Blob>, Range<u64>)>, AwsError> {
+        if self.opened.is_empty() {
+            self.open().await?;
+        }
+        let Some((blob, range)) = self.opened.pop_front() else { return Ok(None) };
+        let chunk_end = match self.key {
+            Some(_) => Segment::at(range.start).plain_end(),
+            None => (range.start / CHUNK_BYTES + 1) * CHUNK_BYTES,
+        };
+        if chunk_end < range.end {
+            self.opened.push_front((blob.clone(), chunk_end..range.end));
+        }
+        Ok(Some((blob, range.start..range.end.min(chunk_end))))
+    }
+
+    async fn read(&mut self) -> Result<Option<Bytes>, AwsError> {
+        let Some((blob, range)) = self.advance().await? else { return Ok(None) };
+        blob.read(range).await.map(Some)
+    }
+
+    /// Sends the chunks, until the receiver is dropped.
+    async fn send_all(mut self, chunks: &mpsc::Sender<Piece>) -> Result<(), AwsError> {
+        let (ctx, mut reads) = (self.ctx.clone(), VecDeque::new());
+        // Nothing is read before there is room for it, so a slow client holds little memory.
+        while let Ok(slot) = chunks.reserve().await {
+            while reads.len() < READS_MAX {
+                // A download waits for memory only while it has no reads, which others might be waiting for.
+                let permit = match reads.is_empty() {
+                    true => Some(ctx.transfers.download_buffer(CHUNK_BYTES).await?),
+                    false => ctx.transfers.spare_download_buffer(CHUNK_BYTES),
+                };
+                let Some(permit) = permit else { break };
+                let Some((blob, range)) = self.advance().await? else { break };
+                reads.push_back(tokio::spawn(async move { blob.read(range).await.map(|data| counted(data, permit)) }));
             }
-        });
-        receiver
-    }
-
-    /// Reads a range into memory.
-    async fn buffered(self: &Arc<Self>, source: Readable<'_>, range: Range<u64>) -> Result<Bytes, AwsError> {
-        let length = range.end - range.start;
-        let mut chunks = self.chunks(source, range);
-        let mut buffered = BytesMut::new();
-        while let Some(chunk) = chunks.recv().await {
-            buffered.extend_from_slice(&chunk.map_err(error_of)?);
+            let Some(read) = reads.pop_front() else { break };
+            slot.send(Ok(read.await.map_err(AwsError::internal)??));
         }
-        match buffered.len() as u64 == length {
-            true => Ok(buffered.freeze()),
-            false => Err(AwsError::internal("an object's contents ended early")),
-        }
+        Ok(())
     }
+}
 
-    /// Reads a range of at most [`COPY_BYTES_MAX`] for a copy. The permit accounts for its memory.
-    pub(crate) async fn read_for_copy(
+impl BodySource for Reader {
+    fn next(&mut self) -> NextBytes<'_> {
+        Box::pin(self.read())
+    }
+}
+
+impl Context {
+    /// Returns a range as the contents of a copy. If it is long, the client may get the headers of `early_output` first.
+    pub(crate) async fn copy_body(
         self: &Arc<Self>,
         call: &Call,
         source: Readable<'_>,
         range: Range<u64>,
-    ) -> Result<(Bytes, OwnedSemaphorePermit), AwsError> {
+        early_output: Value,
+    ) -> Result<RequestBody, AwsError> {
         let length = range.end - range.start;
-        if length > COPY_BYTES_MAX {
-            let mib_max = COPY_BYTES_MAX >> 20;
+        if length > REQUEST_BYTES_MAX {
             return Err(invalid_request(format!(
-                "One request can copy at most {mib_max} MiB. Copy larger objects in parts."
+                "The specified copy source is larger than the maximum allowable size for a copy source: {REQUEST_BYTES_MAX}"
             )));
         }
-        let permit = self.copies.clone().acquire_many_owned((length >> 10) as u32 + 1);
-        let permit = tokio::time::timeout_at(call.deadline, permit).await.map_err(|_| errors::conflict())?;
-        let permit = permit.map_err(AwsError::internal)?;
-        Ok((self.buffered(source, range).await?, permit))
+        let mut reader = Reader::new(self, source, range);
+        if let Some(content) = call.content.as_ref().filter(|_| length > SPLIT_BYTES) {
+            reader.open().await?;
+            content.start_transfer();
+            content.set_early_output(early_output);
+            reader._copy_permit = Some(self.transfers.copy().await?);
+        }
+        Ok(RequestBody { length: Some(length), trailer: None, source: Box::new(reader) })
     }
 
     pub(crate) async fn response_body(
@@ -205,14 +249,31 @@ impl Context {
         range: Range<u64>,
         status: Option<StatusCode>,
     ) -> Result<ContentResponse, AwsError> {
-        let body = if range.end - range.start <= BUFFERED_BYTES_MAX {
-            Body::Whole(self.buffered(source, range).await?)
-        } else {
-            let mut rest = self.chunks(source, range);
-            let first = rest.recv().await.ok_or_else(|| AwsError::internal("the object has no contents"))?;
-            Body::Pieces { first: first.map_err(error_of)?, rest }
-        };
-        Ok(ContentResponse { status, content_type: None, body })
+        let length = range.end - range.start;
+        let mut reader = Reader::new(self, source, range);
+        if length <= BUFFERED_BYTES_MAX {
+            let mut all = Bytes::new();
+            while let Some(data) = reader.read().await? {
+                all = if all.is_empty() { data } else { [all, data].concat().into() };
+            }
+            if all.len() as u64 != length {
+                return Err(AwsError::internal("an object's contents ended early"));
+            }
+            return Ok(ContentResponse { status, content_type: None, body: Body::Whole(all) });
+        }
+        let permit = tokio::time::timeout(READ_TIMEOUT / 2, self.transfers.download_buffer(CHUNK_BYTES)).await;
+        let permit = permit.map_err(|_| errors::conflict())??;
+        let first = reader.read().await?.ok_or_else(|| AwsError::internal("the object has no contents"))?;
+        let (sender, rest) = mpsc::channel(1);
+        tokio::spawn(async move {
+            if let Err(e) = reader.send_all(&sender).await {
+                let cause = e.cause.as_deref().unwrap_or_default();
+                tracing::warn!(error = %e, cause, "failed to read object, aborting the response");
+                // Sending fails if the client has disconnected.
+                let _ = sender.send(Err(Box::new(e))).await;
+            }
+        });
+        Ok(ContentResponse { status, content_type: None, body: Body::Pieces { first: counted(first, permit), rest } })
     }
 }
 
@@ -251,9 +312,10 @@ mod tests {
     fn a_range_maps_to_the_pieces_that_it_overlaps() {
         let account = "111122223333".parse().unwrap();
         let mut object = Object::new(Attributes::default());
-        object.pieces = [(1, 5), (2, 5), (3, 1)].map(|(id, bytes)| Piece { id: [id; 16], bytes }).into();
+        object.pieces =
+            [(1, 5), (2, 5), (3, 1)].map(|(id, bytes)| Piece { id: [id; 16], bytes, is_split: false }).into();
         let blob_ranges = |object: &Object, range| {
-            let all = blob_ranges(&account, object, range).into_iter();
+            let all = blob_ranges(&account, object, range);
             all.map(|(name, range)| (name[name.len() - 2..].to_owned(), range)).collect::<Vec<_>>()
         };
         let is = |id: &str, range| (id.to_owned(), range);

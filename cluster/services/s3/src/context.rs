@@ -1,6 +1,7 @@
 //! The state that operations and tasks share.
 
 use crate::errors::{conflict, from_store, no_bucket};
+use crate::memory::Transfers;
 use crate::prelude::*;
 use crate::record::bucket_key;
 use breakwater_blobs::Blobs;
@@ -9,7 +10,6 @@ use breakwater_meta::{MetaClient, Txn};
 use breakwater_resources::Store;
 use breakwater_service_keys::{DataKeyCache, ServiceKeys};
 use breakwater_types::{Formats, Region, SharedClock, formats};
-use tokio::sync::Semaphore;
 
 pub struct Context {
     pub meta: MetaClient,
@@ -17,14 +17,10 @@ pub struct Context {
     pub clock: SharedClock,
     pub region: Region,
     pub formats: Arc<Formats>,
-    /// Limits the memory that copies in progress use. A permit is 1 KiB.
-    pub copies: Arc<Semaphore>,
+    pub(crate) transfers: Transfers,
     pub keys: ServiceKeys,
     pub bucket_keys: DataKeyCache,
 }
-
-/// The permits of [`Context::copies`], which suffice for a few copies of the maximum size.
-pub const COPIES_KIB_MAX: usize = 256 << 10;
 
 impl Context {
     pub fn store(&self) -> Store<'_> {

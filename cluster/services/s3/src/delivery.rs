@@ -5,6 +5,7 @@ use crate::encryption::EncryptionMembers;
 use crate::policies;
 use crate::prelude::*;
 use crate::record::Attributes;
+use crate::staging::Staged;
 use crate::versions::{Condition, Plan};
 use breakwater_aws::{Identity, Principal, RequestId};
 use breakwater_types::{AccountId, Scope};
@@ -151,7 +152,8 @@ impl Context {
             let object_key = self.new_delivery_key(&call, (sender, &source_arn), (&found, key), &members).await?;
             let mut object = Object::new(attributes_from(headers));
             (object.bytes, object.etag) = (contents.len() as u64, hex::encode(md5(&contents)));
-            self.write_object(&call, &found, (key, &Condition::default()), object, contents, object_key.as_ref())
+            let staged = Staged::in_memory(&found.account, contents, object_key.as_ref()).await?;
+            self.write_object(&call, &found, (key, &Condition::default()), object, staged, object_key.as_ref())
                 .await
                 .map(|_| ())
         })

@@ -12,6 +12,7 @@
 //!
 //! `BUCKET` is the bucket's id, so that a new bucket inherits nothing from a deleted one of the same name.
 
+pub use crate::piece::Piece;
 use breakwater_resources::resource_policies::PrincipalIds;
 use breakwater_types::AccountId;
 use serde::{Deserialize, Serialize};
@@ -110,20 +111,6 @@ pub fn pending_key(account: &AccountId, id: &str) -> Vec<u8> {
 
 pub fn random_id() -> String {
     format!("{:032x}", rand::random::<u128>())
-}
-
-/// One blob of an object's contents.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Piece {
-    pub id: [u8; 16],
-    /// The size of the plaintext. An encrypted blob is slightly longer.
-    pub bytes: u64,
-}
-
-impl Piece {
-    pub fn blob(&self, account: &AccountId) -> String {
-        format!("objects/{account}/{}", hex::encode(self.id))
-    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -320,6 +307,8 @@ pub enum Garbage {
     Parts { upload: String, used: Vec<u16>, response: String },
     /// The uploads to a deleted bucket.
     Uploads { bucket: String },
+    /// The blobs of an upload in progress, which postpones their deletion. From the format `RECOVERY`.
+    Staged(Piece),
 }
 
 /// Work for garbage collection.

@@ -2,12 +2,13 @@
 
 use crate::acl::{self, AclHeaders};
 use crate::attributes::{ObjectHeaders, tags_of_header};
-use crate::checksums::{algorithm_of, member_of};
+use crate::checksums::{Expected, algorithm_of, member_of};
 use crate::conditions::{self, set_keys};
 use crate::encryption::{CopySourceKey, EncryptionMembers};
 use crate::errors::{invalid_request, invalid_value, precondition};
 use crate::object_lock::{self, LockHeaders};
 use crate::prelude::*;
+use breakwater_aws::content::RequestBody;
 use serde::Serialize;
 
 /// Seconds since 1970. An `f64` can't be read from a flattened struct, because serde_json has arbitrary precision.
@@ -100,10 +101,9 @@ pub struct SentChecksums {
 }
 
 impl SentChecksums {
-    pub fn to_members(&self) -> Result<Map<String, Value>, AwsError> {
-        let named = [("ChecksumAlgorithm", &self.algorithm), ("ContentMD5", &self.content_md5)];
-        let named = named.into_iter().filter_map(|(name, value)| Some((name, value.as_deref()?)));
-        Ok(named.chain(self.values.single()?).map(|(name, value)| (name.to_owned(), json!(value))).collect())
+    pub fn expected(&self, body: &RequestBody) -> Result<Expected, AwsError> {
+        let (md5, algorithm) = (self.content_md5.as_deref(), self.algorithm.as_deref());
+        Expected::new(self.values.single()?, md5, algorithm, body.trailer.as_deref())
     }
 }
 

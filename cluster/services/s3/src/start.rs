@@ -1,11 +1,10 @@
 //! Starts S3 on a control node.
 
 use crate::tasks::{ApplyLifecycleRules, CollectGarbage};
-use crate::{COPIES_KIB_MAX, Context, SERVICE};
+use crate::{Context, SERVICE};
 use breakwater_resources::Platform;
 use breakwater_service_keys::{DataKeyCache, Keys, ServiceKeys};
 use std::sync::Arc;
-use tokio::sync::Semaphore;
 
 pub fn start(platform: &Platform, keys: Arc<Keys>) -> Arc<Context> {
     let keys = ServiceKeys::new(platform, keys, "s3.amazonaws.com");
@@ -15,7 +14,7 @@ pub fn start(platform: &Platform, keys: Arc<Keys>) -> Arc<Context> {
         clock: platform.clock.clone(),
         region: platform.region.clone(),
         formats: platform.formats.clone(),
-        copies: Arc::new(Semaphore::new(COPIES_KIB_MAX)),
+        transfers: Default::default(),
         bucket_keys: DataKeyCache::new(keys.clone()),
         keys,
     });

@@ -4,14 +4,14 @@
 //! longer referenced.
 
 use crate::encryption::ObjectKey;
-use crate::errors::{conflict, from_blobs, no_bucket, no_key, no_version, precondition};
+use crate::errors::{conflict, no_bucket, no_key, no_version, precondition};
 use crate::prelude::*;
 use crate::record::{Garbage, NULL, PendingDeletion, Piece, Versioning, bucket_key, pending_key, random_id};
 use crate::requests::WriteConditions;
-use breakwater_blobs::{Also, BlobError, deletion};
+use crate::staging::{Staged, renewed};
+use breakwater_blobs::deletion;
 use breakwater_build::boxed;
 use breakwater_meta::{Entry, RangeRequest};
-use bytes::Bytes;
 
 /// How long released blobs remain, so that a request that has just read the object's record can open them.
 const DELETION_DELAY_MS: i64 = 5_000;
@@ -24,6 +24,8 @@ pub struct Condition {
     pub is_new: bool,
     /// Whether a deletion may remove a version whose retention is in governance mode.
     pub bypasses_governance: bool,
+    /// The version id that the client has been sent already. The write fails if a newer version exists.
+    pub announced_version: Option<String>,
 }
 
 impl Condition {
@@ -78,8 +80,12 @@ impl Context {
     /// Returns the writes that delete unreferenced blobs. Several are left to garbage collection, because they may not
     /// fit into one transaction.
     pub fn release_pieces(&self, bucket: &Bucket, pieces: &[Piece]) -> Result<Vec<Op>, AwsError> {
-        if let [] | [_] = pieces {
-            return Ok(pieces.iter().map(|piece| deletion(&piece.blob(&bucket.account))).collect());
+        if let [] | [Piece { is_split: false, .. }] = pieces {
+            return Ok(pieces
+                .iter()
+                .flat_map(|piece| piece.blobs(&bucket.account))
+                .map(|name| deletion(&name))
+                .collect());
         }
         let garbage = Garbage::Blobs(pieces.to_vec());
         let pending = PendingDeletion { not_before_unix_ms: self.clock.unix_ms() + DELETION_DELAY_MS, garbage };
@@ -181,6 +187,12 @@ impl Context {
         let earliest = previous.map_or(0, |previous| previous.written_unix_ms + 1);
         new.set_write_time(self.clock.unix_ms().max(earliest));
         new.is_null = bucket.versioning != Versioning::Enabled;
+        if let Some(order) = &condition.announced_version {
+            if previous.is_some_and(|previous| previous.order <= *order) {
+                return Err(conflict());
+            }
+            new.order.clone_from(order);
+        }
         bucket.apply_default_retention(new)?;
         // ACLs may have been disabled since the request or its upload began.
         new.acl = new.acl.take().filter(|_| bucket.has_acls());
@@ -228,7 +240,7 @@ impl Context {
         Ok(found.record)
     }
 
-    /// Stores an object with `content`, encrypted if there is a key. The result has its checksum in plaintext.
+    /// Commits an object with its staged contents, which were encrypted if there is a key. The result has its checksum in plaintext.
     #[boxed]
     pub(crate) async fn write_object(
         &self,
@@ -236,49 +248,24 @@ impl Context {
         bucket: &Bucket,
         (key, condition): (&str, &Condition),
         mut new: Object,
-        mut content: Bytes,
+        mut staged: Staged,
         object_key: Option<&ObjectKey>,
     ) -> Result<Object, AwsError> {
-        let mut bucket = bucket.clone();
-        if !content.is_empty() {
-            new.pieces = vec![Piece { id: rand::random(), bytes: content.len() as u64 }];
-        }
+        let (call, mut bucket) = (&renewed(call), bucket.clone());
+        new.bytes = staged.piece.bytes;
+        new.pieces = Vec::from_iter((new.bytes > 0).then_some(staged.piece));
         let checksum = new.checksum.clone();
         if let Some(object_key) = object_key {
             object_key.seal_record(&mut new)?;
-            if let Some(piece) = new.pieces.first() {
-                content = object_key.seal_contents(&piece.blob(&bucket.account), content).await?;
-            }
         }
         for attempt in 0..ATTEMPTS_MAX {
             let plan = self.plan_write(call, &bucket, (key, condition), &mut new).await?;
-            if self.commit_with_contents(call, &bucket, plan, &new.pieces, &content).await? {
+            if self.commit_staged(call, &bucket.account, plan, &mut staged).await? {
                 return Ok(Object { checksum, ..new });
             }
             bucket = self.reload_bucket(call, &bucket, attempt).await?;
         }
         Err(conflict())
-    }
-
-    /// Commits a plan together with the blob of `content`. Returns false if a comparison failed.
-    #[boxed]
-    pub async fn commit_with_contents(
-        &self,
-        call: &Call,
-        bucket: &Bucket,
-        Plan { compares, ops }: Plan,
-        pieces: &[Piece],
-        content: &Bytes,
-    ) -> Result<bool, AwsError> {
-        let Some(piece) = pieces.first().filter(|_| !content.is_empty()) else {
-            return self.write(call, compares, ops).await;
-        };
-        let (name, also) = (piece.blob(&bucket.account), Also { compares, ops });
-        match self.blobs.put(&name, content.clone(), BTreeMap::new(), also, call.deadline).await {
-            Ok(_) => Ok(true),
-            Err(BlobError::CompareFailed) => Ok(false),
-            Err(e) => Err(from_blobs(&e)),
-        }
     }
 
     /// Changes the tags, ACL or lock of the version that a request was authorized for, and returns it.

@@ -73,7 +73,7 @@ impl ObjectKey {
         self.seal_checksum(&mut object.checksum)
     }
 
-    pub fn blob_cipher(&self, blob: &str) -> Result<BlobCipher, AwsError> {
+    fn blob_cipher(&self, blob: &str) -> Result<BlobCipher, AwsError> {
         let key = UnboundKey::new(&AES_256_GCM, derive(&self.key, "blob", blob.as_bytes()).as_ref());
         key.map(|key| BlobCipher(LessSafeKey::new(key))).map_err(AwsError::internal)
     }
@@ -85,6 +85,13 @@ impl ObjectKey {
             return cipher.seal(&contents);
         }
         tokio::task::spawn_blocking(move || cipher.seal(&contents)).await.map_err(AwsError::internal)?
+    }
+
+    /// Decrypts the segment of a blob in which a range of the plaintext starts, and returns the part of the range in it.
+    pub async fn open_segment(&self, blob: &str, sealed: Bytes, range: Range<u64>) -> Result<Bytes, AwsError> {
+        let (cipher, is_inline) = (self.blob_cipher(blob)?, sealed.len() <= INLINE_BYTES_MAX);
+        let open = move || cipher.open(sealed.into(), &range);
+        if is_inline { open() } else { tokio::task::spawn_blocking(open).await.map_err(AwsError::internal)? }
     }
 }
 
@@ -102,6 +109,11 @@ impl Segment {
         self.0 * SEALED_SEGMENT_BYTES as u64..(self.0 + 1) * SEALED_SEGMENT_BYTES as u64
     }
 
+    /// Where it ends in the plaintext, unless it is the last.
+    pub fn plain_end(self) -> u64 {
+        (self.0 + 1) * SEGMENT_BYTES as u64
+    }
+
     fn nonce(self) -> Nonce {
         let mut nonce = [0; NONCE_LEN];
         nonce[NONCE_LEN - 8..].copy_from_slice(&self.0.to_be_bytes());
@@ -109,7 +121,7 @@ impl Segment {
     }
 }
 
-pub struct BlobCipher(LessSafeKey);
+struct BlobCipher(LessSafeKey);
 
 impl BlobCipher {
     fn seal(&self, plain: &[u8]) -> Result<Bytes, AwsError> {
@@ -123,8 +135,7 @@ impl BlobCipher {
         Ok(sealed.into())
     }
 
-    /// Decrypts the segment in which a range of the plaintext starts, and returns the part of the range that it holds.
-    pub fn open(&self, mut sealed: Vec<u8>, range: &Range<u64>) -> Result<Bytes, AwsError> {
+    fn open(&self, mut sealed: Vec<u8>, range: &Range<u64>) -> Result<Bytes, AwsError> {
         let segment = Segment::at(range.start);
         let opened = self.0.open_in_place(segment.nonce(), Aad::empty(), &mut sealed);
         let length = opened.map_err(|_| AwsError::internal("a segment of an encrypted object is damaged"))?.len();
@@ -189,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_request_fits_into_a_blob() {
+    fn the_largest_delivery_fits_into_a_blob() {
         let bytes: usize = 64 << 20;
         assert!(bytes + bytes.div_ceil(SEGMENT_BYTES) * TAG_BYTES <= BLOB_BYTES_MAX);
     }

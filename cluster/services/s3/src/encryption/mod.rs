@@ -8,7 +8,7 @@ mod configuration;
 mod customer_key;
 mod request;
 
-pub use cipher::{BlobCipher, ObjectKey, Segment};
+pub use cipher::{ObjectKey, Segment};
 pub use configuration::{CONFIGURATION, Rule};
 pub use customer_key::{CopySourceKey, CustomerKey, CustomerKeyMembers};
 pub use request::{EncryptionMembers, POLICY_MEMBERS};

@@ -384,7 +384,7 @@ mod tests {
     use crate::record::Piece;
 
     fn part(number: u16, bytes: u64) -> UploadedPart {
-        let piece = Piece { id: [0; 16], bytes };
+        let piece = Piece::new(bytes);
         UploadedPart { number, piece, etag: format!("e{number}"), written_unix_ms: 0, checksum: None }
     }
 

@@ -2,17 +2,17 @@
 
 use super::{ATTEMPTS_MAX, DEFAULT_CHECKSUM, find, part_number};
 use crate::attributes::quoted;
-use crate::checksums::{algorithm_of, check, value_of};
+use crate::checksums::{Digests, Expected, algorithm_of};
 use crate::conditions::OBJECT_CREATION;
 use crate::contents::{Readable, copy_range};
-use crate::encryption::{CustomerKeyMembers, Encrypted, EncryptionMembers, add_encryption};
+use crate::encryption::{CustomerKeyMembers, Encrypted, EncryptionMembers, ObjectKey, add_encryption};
 use crate::errors::invalid_request;
-use crate::objects::sent;
 use crate::prelude::*;
-use crate::record::{Checksum, Piece, UploadedPart, part_key};
+use crate::record::{Checksum, Upload, UploadedPart, part_key};
 use crate::requests::{CopySource, SentChecksums};
+use crate::staging::{renewed, request_body};
 use crate::versions::Plan;
-use bytes::Bytes;
+use breakwater_aws::content::RequestBody;
 
 /// The members that both operations have.
 #[derive(Deserialize)]
@@ -31,70 +31,85 @@ impl NewPart {
     }
 }
 
-/// Returns the part with its checksum in plaintext, and the members of the response that describe its encryption.
-async fn store_part(
-    ctx: &Arc<Context>,
-    call: &Call,
-    (bucket, object_key): (&Bucket, &str),
-    request: &NewPart,
-    checksums: &SentChecksums,
-    mut content: Bytes,
-) -> Result<(UploadedPart, Value), AwsError> {
-    let number = part_number(request.part_number)?;
-    let upload = find(ctx, call, bucket, object_key, &request.upload_id).await?;
-    let encryption = upload.record.encryption.as_ref();
-    let key = ctx.existing_key(call, Encrypted::Upload, encryption, request.customer_key.key(call)?).await?;
-    let expected = Some(upload.record.checksum.as_str()).filter(|member| !member.is_empty());
-    if let (Some(expected), Some((sent, _))) = (expected, checksums.values.single()?)
-        && expected != sent
-    {
-        let [expected, sent] = [expected, sent].map(|member| algorithm_of(member).to_lowercase());
-        return Err(invalid_request(format!(
-            "Checksum Type mismatch occurred, expected checksum Type: {expected}, actual checksum Type: {sent}"
-        )));
+/// The upload that a part is added to.
+struct Target<'a> {
+    bucket: &'a Bucket,
+    object_key: &'a str,
+    request: &'a NewPart,
+    number: u16,
+    upload: Versioned<Upload>,
+    key: Option<ObjectKey>,
+}
+
+impl<'a> Target<'a> {
+    async fn find(
+        ctx: &Context,
+        call: &Call,
+        (bucket, object_key): (&'a Bucket, &'a str),
+        request: &'a NewPart,
+    ) -> Result<Target<'a>, AwsError> {
+        let number = part_number(request.part_number)?;
+        let upload = find(ctx, call, bucket, object_key, &request.upload_id).await?;
+        let encryption = upload.record.encryption.as_ref();
+        let key = ctx.existing_key(call, Encrypted::Upload, encryption, request.customer_key.key(call)?).await?;
+        Ok(Target { bucket, object_key, request, number, upload, key })
     }
-    let computed = check(&checksums.to_members()?, expected.or(Some(DEFAULT_CHECKSUM)), &content).await?;
-    let mut checksum = computed.checksum;
-    if expected.is_none() && checksum.member != DEFAULT_CHECKSUM {
-        checksum = Checksum {
-            member: DEFAULT_CHECKSUM.to_owned(),
-            value: value_of(DEFAULT_CHECKSUM, &content),
-            is_full_object: true,
+
+    /// Returns the members of the response that describe the part's encryption.
+    fn response(&self) -> Value {
+        let mut response = json!({});
+        add_encryption(&mut response, self.upload.record.encryption.as_ref());
+        self.request.customer_key.add_digest(&mut response);
+        response
+    }
+
+    /// Returns the part's record, and its checksums in plaintext.
+    async fn store(
+        &self,
+        ctx: &Arc<Context>,
+        call: &Call,
+        expected: Expected,
+        body: RequestBody,
+    ) -> Result<(UploadedPart, Digests), AwsError> {
+        let Target { bucket, upload, number, .. } = self;
+        let member = Some(upload.record.checksum.as_str()).filter(|member| !member.is_empty());
+        if let Some((member, sent)) = member.zip(expected.member).filter(|(member, sent)| member != sent) {
+            let [member, sent] = [member, sent].map(|member| algorithm_of(member).to_lowercase());
+            return Err(invalid_request(format!(
+                "Checksum Type mismatch occurred, expected checksum Type: {member}, actual checksum Type: {sent}"
+            )));
+        }
+        let verifier = expected.verifier(member.or(Some(DEFAULT_CHECKSUM)))?;
+        let (mut staged, digests) = ctx.stage(call, &bucket.account, body, verifier, self.key.as_ref()).await?;
+        let mut part = UploadedPart {
+            number: *number,
+            piece: staged.piece,
+            etag: digests.etag.clone(),
+            written_unix_ms: ctx.clock.unix_ms(),
+            checksum: Some(digests.checksum.clone()),
         };
-    }
-    let piece = Piece { id: rand::random(), bytes: content.len() as u64 };
-    let mut part = UploadedPart {
-        number,
-        piece,
-        etag: computed.etag,
-        written_unix_ms: ctx.clock.unix_ms(),
-        checksum: Some(checksum.clone()),
-    };
-    if let Some(key) = key {
-        part.etag = key.etag(&part.etag);
-        key.seal_checksum(&mut part.checksum)?;
-        content = key.seal_contents(&piece.blob(&bucket.account), content).await?;
-    }
-    let record_key = part_key(&bucket.account, &upload.record.id, number);
-    for _ in 0..ATTEMPTS_MAX {
-        let previous = ctx.store().find::<UploadedPart>(call, record_key.clone()).await?;
-        // The upload is rewritten unchanged, so that a concurrent completion that read the previous part fails.
-        let mut ops = vec![put(record_key.clone(), &part)?, upload.put()?];
-        if let Some(previous) = &previous {
-            ops.extend(ctx.release_pieces(bucket, &[previous.record.piece])?);
+        if let Some(key) = &self.key {
+            part.etag = key.etag(&part.etag);
+            key.seal_checksum(&mut part.checksum)?;
         }
-        let unchanged = previous.map_or_else(|| Compare::Absent(record_key.clone()), |previous| previous.unchanged());
-        let plan = Plan { compares: vec![Compare::Exists(upload.key.clone()), unchanged], ops };
-        let written = ctx.commit_with_contents(call, bucket, plan, &[piece], &content).await?;
-        if written {
-            let mut response = json!({});
-            add_encryption(&mut response, encryption);
-            request.customer_key.add_digest(&mut response);
-            return Ok((UploadedPart { checksum: Some(checksum), ..part }, response));
+        let (call, record_key) = (&renewed(call), part_key(&bucket.account, &upload.record.id, *number));
+        for _ in 0..ATTEMPTS_MAX {
+            let previous = ctx.store().find::<UploadedPart>(call, record_key.clone()).await?;
+            // The upload is rewritten unchanged, so that a concurrent completion that read the previous part fails.
+            let mut ops = vec![put(record_key.clone(), &part)?, upload.put()?];
+            if let Some(previous) = &previous {
+                ops.extend(ctx.release_pieces(bucket, &[previous.record.piece])?);
+            }
+            let unchanged =
+                previous.map_or_else(|| Compare::Absent(record_key.clone()), |previous| previous.unchanged());
+            let plan = Plan { compares: vec![Compare::Exists(upload.key.clone()), unchanged], ops };
+            if ctx.commit_staged(call, &bucket.account, plan, &mut staged).await? {
+                return Ok((part, digests));
+            }
+            find(ctx, call, bucket, self.object_key, &self.request.upload_id).await?;
         }
-        find(ctx, call, bucket, object_key, &request.upload_id).await?;
+        Err(errors::conflict())
     }
-    Err(errors::conflict())
 }
 
 #[derive(Deserialize)]
@@ -129,9 +144,11 @@ impl OnBucket for UploadPart {
         input: Input<UploadPartRequest>,
     ) -> Result<Value, AwsError> {
         let UploadPartRequest { part, checksums } = &input.request;
-        let (part, mut response) = store_part(ctx, call, (&bucket, &input.key), part, checksums, sent(call)).await?;
+        let (target, body) = (Target::find(ctx, call, (&bucket, &input.key), part).await?, request_body(call));
+        let (part, digests) = target.store(ctx, call, checksums.expected(&body)?, body).await?;
+        let mut response = target.response();
         response["ETag"] = json!(quoted(&part.etag));
-        if let Some((member, value)) = checksums.values.single()? {
+        if let Some((member, value)) = digests.sent {
             response[member] = json!(value);
         }
         Ok(response)
@@ -178,7 +195,7 @@ impl OnBucket for UploadPartCopy {
         input: Input<CopyPartRequest>,
     ) -> Result<Value, AwsError> {
         let request = &input.request;
-        find(ctx, call, &bucket, &input.key, &request.part.upload_id).await?;
+        let target = Target::find(ctx, call, (&bucket, &input.key), &request.part).await?;
         let (_, from, mut object) = input.source_object()?;
         request.source.check(&object)?;
         let key = ctx.unlock(call, &mut object, request.source.customer_key.key(call)?).await?;
@@ -187,17 +204,15 @@ impl OnBucket for UploadPartCopy {
             Some(header) => copy_range(header, object.bytes)?,
         };
         let source = Readable { account: &from.account, object: &object, key: key.as_ref() };
-        let (content, _permit) = ctx.read_for_copy(call, source, range).await?;
-        let (target, checksums) = ((&bucket, &*input.key), SentChecksums::default());
-        let (part, mut response) = store_part(ctx, call, target, &request.part, &checksums, content).await?;
-        let mut result = json!({"ETag": quoted(&part.etag), "LastModified": seconds(part.written_unix_ms)});
-        if let Some(Checksum { member, value, .. }) = &part.checksum {
-            result[member] = json!(value);
-        }
-        response["CopyPartResult"] = result;
+        let mut response = target.response();
         if from.versioning != Versioning::Never {
             response["CopySourceVersionId"] = json!(object.id());
         }
+        let body = ctx.copy_body(call, source, range, response.clone()).await?;
+        let (part, digests) = target.store(ctx, call, Expected::default(), body).await?;
+        let Checksum { member, value, .. } = digests.checksum;
+        response["CopyPartResult"] =
+            json!({"ETag": quoted(&part.etag), "LastModified": seconds(part.written_unix_ms), member: value});
         Ok(response)
     }
 }

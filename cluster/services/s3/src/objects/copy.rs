@@ -1,13 +1,14 @@
 //! CopyObject.
 
 use crate::acl::AclHeaders;
-use crate::attributes::{REDIRECT, add_checksum, write_response};
-use crate::checksums::{check, member_of};
+use crate::attributes::{REDIRECT, add_checksum, quoted, write_response};
+use crate::checksums::{Expected, member_of};
 use crate::conditions::{OBJECT_CREATION, set_keys};
 use crate::contents::Readable;
 use crate::encryption::{EncryptionMembers, add_context};
 use crate::errors::{invalid_request, invalid_value};
 use crate::object_lock::LockHeaders;
+use crate::piece::SPLIT_BYTES;
 use crate::prelude::*;
 use crate::record::Attributes;
 use crate::requests::{CopySource, NewObject, WriteConditions};
@@ -99,7 +100,7 @@ impl OnBucket for CopyObject {
         input: Input<CopyRequest>,
     ) -> Result<Value, AwsError> {
         let request = &input.request;
-        let condition = Condition::of(&request.conditions)?;
+        let mut condition = Condition::of(&request.conditions)?;
         let replaces_metadata = is_replace("metadata", request.metadata_directive.as_deref())?;
         let replaces_tags = is_replace("tagging", request.tagging_directive.as_deref())?;
         let algorithm = request.checksum_algorithm.as_deref().map(member_of).transpose()?;
@@ -128,23 +129,37 @@ impl OnBucket for CopyObject {
             object.attributes.tags = original.attributes.tags.clone();
         }
         let source = Readable { account: &source_bucket.account, object: &original, key: source_key.as_ref() };
-        let (content, _permit) = ctx.read_for_copy(call, source, 0..original.bytes).await?;
+        let output = |object: &Object| {
+            let mut response = write_response(&bucket, &input.key, object);
+            add_context(&mut response, object.encryption.as_ref());
+            request.new.encryption.customer_key.add_digest(&mut response);
+            if let Value::Object(members) = &mut response {
+                members.retain(|name, _| name != "ETag" && !name.starts_with("Checksum"));
+            }
+            if source_bucket.versioning != Versioning::Never {
+                response["CopySourceVersionId"] = json!(original.id());
+            }
+            response
+        };
+        // The headers of a long copy are sent before it ends, so they come from a preview of the new version.
+        let (mut preview, is_long) = (object.clone(), original.bytes > SPLIT_BYTES);
+        if is_long {
+            (preview.bytes, preview.encryption) = (original.bytes, key.as_ref().map(|key| key.encryption.clone()));
+            ctx.plan_write(call, &bucket, (&input.key, &condition), &mut preview).await?;
+        }
         let member = algorithm.or(original.checksum.as_ref().map(|checksum| checksum.member.as_str()));
-        let computed = check(&Map::new(), member, &content).await?;
-        (object.bytes, object.etag, object.checksum) = (original.bytes, computed.etag, Some(computed.checksum));
-        let object = ctx.write_object(call, &bucket, (&input.key, &condition), object, content, key.as_ref()).await?;
-        let mut response = write_response(&bucket, &input.key, &object);
-        add_context(&mut response, object.encryption.as_ref());
-        request.new.encryption.customer_key.add_digest(&mut response);
-        let mut result = json!({"ETag": response["ETag"].take(), "LastModified": seconds(object.written_unix_ms)});
+        let verifier = Expected::default().verifier(member)?;
+        let body = ctx.copy_body(call, source, 0..original.bytes, output(&preview)).await?;
+        let (staged, digests) = ctx.stage(call, &bucket.account, body, verifier, key.as_ref()).await?;
+        let was_announced =
+            is_long && call.content.as_ref().is_some_and(|content| content.take_early_output().is_none());
+        condition.announced_version = (was_announced && !preview.is_null).then_some(preview.order);
+        (object.etag, object.checksum) = (digests.etag, Some(digests.checksum));
+        let object = ctx.write_object(call, &bucket, (&input.key, &condition), object, staged, key.as_ref()).await?;
+        let mut result = json!({"ETag": quoted(&object.etag), "LastModified": seconds(object.written_unix_ms)});
         add_checksum(&mut result, object.checksum.as_ref());
-        if let Value::Object(members) = &mut response {
-            members.retain(|name, _| name != "ETag" && !name.starts_with("Checksum"));
-        }
+        let mut response = output(&object);
         response["CopyObjectResult"] = result;
-        if source_bucket.versioning != Versioning::Never {
-            response["CopySourceVersionId"] = json!(original.id());
-        }
         Ok(response)
     }
 }

@@ -1,16 +1,16 @@
 //! PutObject.
 
-use super::sent;
 use crate::acl::AclHeaders;
 use crate::attributes::write_response;
-use crate::checksums::check;
 use crate::conditions::OBJECT_CREATION;
 use crate::encryption::{EncryptionMembers, add_context};
 use crate::object_lock::LockHeaders;
+use crate::piece::SPLIT_BYTES;
 use crate::prelude::*;
 use crate::requests::{NewObject, SentChecksums, WriteConditions};
+use crate::staging::request_body;
 use crate::versions::Condition;
-use bytes::Bytes;
+use breakwater_aws::content::RequestBody;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -28,22 +28,28 @@ pub struct PutRequest {
 impl Context {
     /// Validates a request and stores its object. The result has its checksum in plaintext.
     pub(crate) async fn store_object(
-        &self,
+        self: &Arc<Self>,
         call: &Call,
         bucket: &Bucket,
         key: &str,
         request: &PutRequest,
-        content: Bytes,
+        body: RequestBody,
     ) -> Result<Object, AwsError> {
         if request.write_offset_bytes.is_some() {
             return Err(errors::unimplemented_header("x-amz-write-offset-bytes"));
         }
         let condition = Condition::of(&request.conditions)?;
         let mut object = request.new.object(call, bucket)?;
-        let computed = check(&request.checksums.to_members()?, None, &content).await?;
-        (object.bytes, object.etag, object.checksum) = (content.len() as u64, computed.etag, Some(computed.checksum));
+        let verifier = request.checksums.expected(&body)?.verifier(None)?;
+        let is_conditional = condition.is_new || condition.matches.is_some();
+        if is_conditional && body.length.is_some_and(|length| length > SPLIT_BYTES) {
+            // A precondition that fails already spares the client a long upload.
+            self.plan_write(call, bucket, (key, &condition), &mut object.clone()).await?;
+        }
         let object_key = self.new_key(call, bucket, key, &request.new.encryption).await?;
-        self.write_object(call, bucket, (key, &condition), object, content, object_key.as_ref()).await
+        let (staged, digests) = self.stage(call, &bucket.account, body, verifier, object_key.as_ref()).await?;
+        (object.etag, object.checksum) = (digests.etag, Some(digests.checksum));
+        self.write_object(call, bucket, (key, &condition), object, staged, object_key.as_ref()).await
     }
 }
 
@@ -76,7 +82,7 @@ impl OnBucket for PutObject {
         bucket: Bucket,
         input: Input<PutRequest>,
     ) -> Result<Value, AwsError> {
-        let object = ctx.store_object(call, &bucket, &input.key, &input.request, sent(call)).await?;
+        let object = ctx.store_object(call, &bucket, &input.key, &input.request, request_body(call)).await?;
         let mut response = write_response(&bucket, &input.key, &object);
         add_context(&mut response, object.encryption.as_ref());
         input.request.new.encryption.customer_key.add_digest(&mut response);

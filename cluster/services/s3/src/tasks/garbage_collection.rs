@@ -1,8 +1,10 @@
-//! Deletes what nothing refers to any more: the parts of finished uploads, and the blobs of multipart objects.
+//! Deletes what nothing refers to any more: the parts of finished uploads, and the blobs of large objects and of uploads
+//! that failed.
 
 use super::{STORE_TIMEOUT, next_page};
+use crate::piece::Piece;
 use crate::prelude::*;
-use crate::record::{Garbage, PENDING, PendingDeletion, Upload, UploadedPart, parts, pending_key};
+use crate::record::{Garbage, PENDING, PendingDeletion, Upload, UploadedPart, parts, pending_key, random_id};
 use breakwater_blobs::deletion;
 use breakwater_meta::{RangeRequest, Txn};
 use breakwater_resources::{Pass, Task, TaskError};
@@ -50,15 +52,42 @@ impl CollectGarbage {
         let account: AccountId = account.ok_or_else(|| TaskError::other("the record's key has no account"))?;
         let is_complete = match &pending.record.garbage {
             Garbage::Blobs(pieces) => {
-                for batch in pieces.chunks(BATCH_MAX) {
-                    self.write(batch.iter().map(|piece| deletion(&piece.blob(&account))).collect()).await?;
-                }
+                self.delete_blobs(&account, pieces).await?;
                 true
             }
+            Garbage::Staged(piece) => return self.revoke_lease(pending, &account, *piece).await,
             Garbage::Parts { upload, used, .. } => self.delete_parts(pass, &account, upload, used).await?,
             Garbage::Uploads { bucket } => self.abort_uploads(pass, &account, bucket).await?,
         };
         if is_complete { self.write(vec![pending.delete()]).await } else { Ok(()) }
+    }
+
+    async fn delete_blobs(&self, account: &AccountId, pieces: &[Piece]) -> Result<(), TaskError> {
+        let mut ops = Vec::new();
+        for piece in pieces {
+            for name in piece.blobs(account) {
+                ops.push(deletion(&name));
+                if ops.len() == BATCH_MAX {
+                    self.write(std::mem::take(&mut ops)).await?;
+                }
+            }
+        }
+        self.write(ops).await
+    }
+
+    /// Moves the blobs of an upload to an ordinary deletion, which the next pass carries out. An upload that is still
+    /// running can then neither add blobs nor commit. Nothing happens if it has renewed its lease or committed.
+    async fn revoke_lease(
+        &self,
+        lease: &Versioned<PendingDeletion>,
+        account: &AccountId,
+        piece: Piece,
+    ) -> Result<(), TaskError> {
+        let pending = PendingDeletion { not_before_unix_ms: 0, garbage: Garbage::Blobs(vec![piece]) };
+        let success = vec![lease.delete(), put(pending_key(account, &random_id()), &pending)?];
+        let txn = Txn { compares: vec![lease.unchanged()], success, failure: vec![] };
+        self.0.meta.txn(txn, Instant::now() + STORE_TIMEOUT).await?;
+        Ok(())
     }
 
     /// Deletes the records of an upload's parts, and the blobs of the parts that aren't in `used`.
@@ -71,17 +100,18 @@ impl CollectGarbage {
     ) -> Result<bool, TaskError> {
         let (mut range, mut is_complete) = (RangeRequest::prefix(&parts(account, upload), BATCH_MAX), true);
         while let Some(entries) = next_page(&self.0.meta, &mut range).await? {
-            let mut ops = Vec::with_capacity(2 * entries.len());
+            let (mut unused, mut ops) = (Vec::new(), Vec::new());
             for entry in &entries {
                 let Some(part) = pass.decode::<UploadedPart>(entry) else {
                     is_complete = false;
                     continue;
                 };
                 if used.binary_search(&part.record.number).is_err() {
-                    ops.push(deletion(&part.record.piece.blob(account)));
+                    unused.push(part.record.piece);
                 }
                 ops.push(part.delete());
             }
+            self.delete_blobs(account, &unused).await?;
             self.write(ops).await?;
         }
         Ok(is_complete)

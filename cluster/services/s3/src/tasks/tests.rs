@@ -1,11 +1,18 @@
 //! Runs both tasks on a real control store that has unreadable records.
 
 use super::{ApplyLifecycleRules, CollectGarbage};
+use crate::checksums::Expected;
+use crate::piece::SPLIT_BYTES;
 use crate::prelude::*;
 use crate::record::{PendingDeletion, UploadedPart, bucket_key, part_key, pending_key};
+use crate::staging::{Staged, renewed};
+use crate::versions::Plan;
 use breakwater_kms_contract::{Keys, KmsNodes, record};
 use breakwater_service_testkit::TestNode;
+use bytes::Bytes;
 use std::collections::HashMap;
+use std::time::Duration;
+use tokio::time::Instant;
 
 const UNREADABLE: [u8; 1] = [0xff];
 
@@ -53,4 +60,45 @@ async fn garbage_is_collected_past_unreadable_deletions_and_parts() {
     assert_eq!(node.run_once(&CollectGarbage(ctx)).await.unwrap().unreadable_records.len(), 2);
     assert_eq!(node.get::<UploadedPart>(&part_key(&account, id, 2)).await.unwrap(), None);
     assert!(node.get::<PendingDeletion>(&pending_key(&account, id)).await.unwrap().is_some());
+}
+
+async fn stage_two_blobs(ctx: &Arc<Context>, call: &Call) -> Staged {
+    let body = Bytes::from(vec![1; SPLIT_BYTES as usize + 1]).into();
+    let verifier = Expected::default().verifier(None).unwrap();
+    ctx.stage(call, &call.scope.account, body, verifier, None).await.unwrap().0
+}
+
+async fn count_blobs(ctx: &Context, names: &[String]) -> usize {
+    let mut count = 0;
+    for name in names {
+        count += usize::from(ctx.blobs.open(name, Instant::now() + Duration::from_secs(60)).await.unwrap().is_some());
+    }
+    count
+}
+
+#[tokio::test]
+async fn staged_blobs_are_collected_unless_they_are_leased_or_committed() {
+    let (node, ctx, Bucket { account, .. }) = start_with_bucket().await;
+    let (call, task) = (ctx.internal_call(&account), CollectGarbage(ctx.clone()));
+    let (mut committed, mut expired) = (stage_two_blobs(&ctx, &call).await, stage_two_blobs(&ctx, &call).await);
+    let abandoned = stage_two_blobs(&ctx, &call).await;
+    let names = [&committed, &expired, &abandoned].map(|staged| staged.piece.blobs(&account).collect::<Vec<_>>());
+
+    drop(abandoned);
+    let deadline = Instant::now() + Duration::from_secs(50);
+    while count_blobs(&ctx, &names[2]).await > 0 {
+        assert!(Instant::now() < deadline);
+        node.run_once(&task).await.unwrap();
+    }
+    assert_eq!(count_blobs(&ctx, &names[1]).await, 2);
+    assert!(ctx.commit_staged(&renewed(&call), &account, Plan::default(), &mut committed).await.unwrap());
+
+    // The lease may be renewed after the clock has moved.
+    while count_blobs(&ctx, &names[1]).await > 0 {
+        assert!(Instant::now() < deadline);
+        node.clock.advance_ms(120_000);
+        node.run_once(&task).await.unwrap();
+    }
+    assert!(!ctx.commit_staged(&renewed(&call), &account, Plan::default(), &mut expired).await.unwrap());
+    assert_eq!(count_blobs(&ctx, &names[0]).await, 2);
 }
