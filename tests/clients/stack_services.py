@@ -219,6 +219,25 @@ SERVICES: dict[str, tuple[Json, Json]] = {
         ),
         {"Tags": {}},
     ),
+    "Experiment": (
+        resource(
+            "FIS::ExperimentTemplate",
+            Description="first",
+            RoleArn={"Fn::GetAtt": ["Worker", "Arn"]},
+            StopConditions=[{"Source": "none"}],
+            Targets={
+                "Web": {
+                    "ResourceType": "aws:ec2:instance",
+                    "ResourceTags": {"Tier": "web"},
+                    "Filters": [{"Path": "State.Name", "Values": ["running"]}],
+                    "SelectionMode": "ALL",
+                }
+            },
+            Actions={"Reboot": {"ActionId": "aws:ec2:reboot-instances", "Targets": {"Instances": "Web"}}},
+            Tags={"Name": "reboot"},
+        ),
+        {"ExperimentOptions": {"AccountTargeting": "single-account", "EmptyTargetResolutionMode": "fail"}},
+    ),
 }
 
 # The one call that changes each description.
@@ -236,4 +255,5 @@ SERVICE_DESCRIPTION_CALLS = {
     "Slow": "PutMetricAlarm",
     "Composite": "PutCompositeAlarm",
     "Filter": "UpdateFilter",
+    "Experiment": "UpdateExperimentTemplate",
 }

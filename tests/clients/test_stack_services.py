@@ -77,6 +77,7 @@ CHANGES = {
     "DaxParameters": {"ParameterNameValues": {}},
     "Composite": {"ActionsEnabled": False},
     "Filter": {"FilterAction": "SUPPRESS"},
+    "Experiment": {"ExperimentOptions": {"EmptyTargetResolutionMode": "skip"}},
 }
 
 
@@ -88,6 +89,7 @@ def observed(client, ids):
     oidc = iam.get_open_id_connect_provider(OpenIDConnectProviderArn=ids["Oidc"])
     [events] = client("rds").describe_event_subscriptions()["EventSubscriptionsList"]
     recovery = client("dynamodb").describe_continuous_backups(TableName=ids["GlobalTable"])["ContinuousBackupsDescription"]
+    experiment = client("fis").get_experiment_template(id=ids["Experiment"])["experimentTemplate"]
     inline = [("Role", "Worker"), ("User", "User"), ("Group", "Group")]
     return {
         "Group": (
@@ -147,6 +149,10 @@ def observed(client, ids):
         ],
         "Composite": client("cloudwatch").describe_alarms(AlarmTypes=["CompositeAlarm"])["CompositeAlarms"][0]["ActionsEnabled"],
         "Filter": client("inspector2").list_filters()["filters"][0]["action"],
+        "Experiment": (
+            experiment["experimentOptions"]["emptyTargetResolutionMode"],
+            experiment["targets"]["Web"]["resourceTags"],
+        ),
     }
 
 
@@ -181,6 +187,7 @@ UPDATED = {
     "DaxParameters": ["300000", "300000"],
     "Composite": False,
     "Filter": "SUPPRESS",
+    "Experiment": ("skip", {"Tier": "web"}),
 }
 
 

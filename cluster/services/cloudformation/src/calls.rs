@@ -113,6 +113,10 @@ fn convert_and_validate(kind: &Kind, operation: &str, request: &mut Value) -> Re
         && let Some(input) = modeled.input()
     {
         convert_to_model(model, &input.kind, request);
+        // SDKs generate this member. The call's receipt, not the token, keeps it from being repeated.
+        if input.structure().and_then(|input| input.member("clientToken")).is_some_and(|token| token.required) {
+            request["clientToken"] = uuid::Uuid::new_v4().to_string().into();
+        }
         // The front door validates only the requests of clients.
         modeled.check(request).map_err(|violations| AwsError::client("ValidationException", violations.to_string()))?;
     }

@@ -16,6 +16,7 @@ mod dynamodb;
 mod dynamodb_global;
 mod ec2;
 mod ec2_autoscaling;
+mod fis;
 mod iam;
 mod iam_policies;
 mod iam_providers;

@@ -60,6 +60,7 @@ pub static KINDS: &[&Kind] = &[
     &iam_users::GROUP,
     &iam_users::GROUP_ADDITION,
     &iam_users::USER,
+    &fis::TEMPLATE,
     &inspector::FILTER,
     &rds::SUBSCRIPTION,
     &secrets::ATTACHMENT,
