@@ -34,7 +34,11 @@ pub async fn inject(run: &ActionRun<'_>, kind: HostFaultKind) -> Result<bool, Aw
     // The receipt shows that the order was authorized and audited, and may have been sent.
     if run.receipt(BEGIN).await?.is_null() {
         authorize(run, is_zone, &targets).await?;
-        run.ctx.write(Vec::new(), vec![Op::put(run.receipt_key(BEGIN), b"true".to_vec())]).await?;
+        let key = run.receipt_key(BEGIN);
+        run.ctx.write(vec![Compare::Absent(key.clone())], vec![Op::put(key, b"true".to_vec())]).await?;
+        if run.receipt(BEGIN).await?.is_null() {
+            return Ok(false);
+        }
     }
     let kind = match (kind, run.parameters.number("delayMilliseconds")) {
         (HostFaultKind::Slow { .. }, Some(ms)) => HostFaultKind::Slow { ms: ms.into() },
@@ -74,6 +78,9 @@ pub async fn end(run: &ActionRun<'_>) -> Result<bool, AwsError> {
         Some(FaultState::Ending) => return Ok(false),
         Some(FaultState::Ended | FaultState::Failed(_)) => return Ok(true),
         Some(FaultState::Starting | FaultState::Active) | None => {}
+    }
+    if run.close_receipt(BEGIN).await?.is_null() {
+        return Ok(true);
     }
     send(run, Order::End { id: run.id(), source: run.experiment.id.clone() }).await?;
     Ok(state(run).is_none_or(is_over))
