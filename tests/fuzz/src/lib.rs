@@ -49,6 +49,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "math", run: monitoring::math },
     Target { name: "number", run: values::number },
     Target { name: "pattern", run: patterns::allowed_pattern },
+    Target { name: "payload", run: signatures::payload },
     Target { name: "policy", run: access::policy },
     Target { name: "proxy", run: proxy::run },
     Target { name: "record", run: records::run },

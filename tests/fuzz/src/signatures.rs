@@ -1,9 +1,10 @@
 //! Signed requests, in the header form and the query form.
 
 use breakwater_aws::Principal;
-use breakwater_signatures::{SecretKey, SecretKeys, SignedRequest, Verifier};
+use breakwater_signatures::{Payload, SecretKey, SecretKeys, SignedRequest, Verifier};
 use breakwater_types::{AccountId, ManualClock};
 use http::{HeaderMap, HeaderName, HeaderValue};
+use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 use zeroize::Zeroizing;
 
@@ -53,4 +54,16 @@ pub(crate) fn run(data: &[u8]) {
         assert_eq!(principal.access_key_id, ACCESS_KEY_ID);
         assert!(rest == b"{}" || query.is_some(), "a body that nobody signed");
     }
+}
+
+/// The `aws-chunked` body of an upload to S3. The result must not depend on how it arrives.
+pub(crate) fn payload(data: &[u8]) {
+    let form = HeaderValue::from_static("STREAMING-UNSIGNED-PAYLOAD-TRAILER");
+    let headers = HeaderMap::from_iter([(HeaderName::from_static("x-amz-content-sha256"), form)]);
+    let decode = |step: usize| {
+        let (mut payload, mut contents) = (Payload::without_signature(&headers).ok()?, VecDeque::new());
+        data.chunks(step).try_for_each(|chunk| payload.push(chunk.to_vec().into(), &mut contents)).ok()?;
+        Some((contents.into_iter().flatten().collect::<Vec<u8>>(), payload.finish().ok()?))
+    };
+    assert_eq!(decode(3), decode(usize::MAX));
 }

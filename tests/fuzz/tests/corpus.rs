@@ -76,6 +76,7 @@ fn every_target_has_a_test() {
         "math",
         "number",
         "pattern",
+        "payload",
         "policy",
         "proxy",
         "record",
