@@ -39,6 +39,7 @@ pub static SERVICES: &[&dyn Covered] = &[
     &breakwater_elasticloadbalancing::SERVICE,
     &breakwater_sns::SERVICE,
     &breakwater_s3::SERVICE,
+    &breakwater_s3::CONTROL_SERVICE,
     &breakwater_config::SERVICE,
     &breakwater_cloudwatch::SERVICE,
     &breakwater_autoscaling::SERVICE,

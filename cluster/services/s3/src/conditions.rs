@@ -3,7 +3,7 @@
 use crate::encryption::{EncryptionMembers, POLICY_MEMBERS};
 use crate::prelude::*;
 use crate::settings::ABAC;
-use breakwater_aws::content::Content;
+use breakwater_aws::content::{Channel, Content};
 use breakwater_resources::{Names, Tags, resource_tags};
 use breakwater_types::AccountId;
 
@@ -74,13 +74,20 @@ pub fn set_request_keys(
 ) {
     keys.set("s3:ResourceAccount", resource_account.as_str());
     let client = content.and_then(|content| content.authentication.as_ref());
-    let is_presigned = client.is_some_and(|client| client.is_presigned);
-    keys.set("s3:authType", if is_presigned { "REST-QUERY-STRING" } else { "REST-HEADER" });
-    let is_version_2 = client.is_some_and(|client| client.is_version_2);
-    keys.set("s3:signatureversion", if is_version_2 { "AWS" } else { "AWS4-HMAC-SHA256" });
     if let Some(version) = client.map_or(Some("1.3"), |client| client.tls_version.as_deref()) {
         keys.set("s3:TlsVersion", version);
     }
+    if client.is_some_and(|client| client.is_anonymous) {
+        return;
+    }
+    let method = match client {
+        Some(client) if client.channel == Channel::Form => "POST",
+        Some(client) if client.is_presigned => "REST-QUERY-STRING",
+        _ => "REST-HEADER",
+    };
+    keys.set("s3:authType", method);
+    let is_version_2 = client.is_some_and(|client| client.is_version_2);
+    keys.set("s3:signatureversion", if is_version_2 { "AWS" } else { "AWS4-HMAC-SHA256" });
     let Some(client) = client else { return };
     keys.set("s3:x-amz-content-sha256", client.payload_hash.as_str());
     if let Some(signed_unix_s) = client.presigned_unix_s {

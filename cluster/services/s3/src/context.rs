@@ -40,6 +40,7 @@ impl Context {
         let mut found = self.store().find::<Bucket>(call, bucket_key(name)).await?;
         if let Some(found) = &mut found {
             found.record.revision = found.revision;
+            self.load_account_blocks(call, &mut found.record).await?;
         }
         Ok(found)
     }

@@ -4,6 +4,7 @@
 //! Start reading at [`record`], then `versions` and `on_bucket`. `encryption` adds SSE-KMS and SSE-C, `acl`
 //! access control lists, and `object_lock` retention and legal holds.
 
+mod account;
 mod acl;
 mod attributes;
 mod buckets;
@@ -11,6 +12,7 @@ mod checksums;
 mod conditions;
 mod contents;
 mod context;
+mod cors;
 mod deletions;
 mod delivery;
 mod encryption;
@@ -24,6 +26,7 @@ mod objects;
 mod on_bucket;
 mod piece;
 mod policies;
+mod post;
 mod prelude;
 pub mod record;
 mod requests;
@@ -32,9 +35,13 @@ mod staging;
 mod start;
 mod tasks;
 mod versions;
+mod web;
+mod website;
 
+pub use account::CONTROL_SERVICE;
 pub use context::Context;
 pub use delivery::{File, PlannedDelivery, Sender};
+pub use post::fuzz;
 pub use start::start;
 pub use versions::Plan;
 
@@ -60,11 +67,13 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     entry::<buckets::create::CreateBucket>(),
     bucket_entry::<multipart::create::CreateMultipartUpload>(),
     bucket_entry::<buckets::DeleteBucket>(),
+    bucket_entry::<cors::DeleteBucketCors>(),
     bucket_entry::<settings::DeleteBucketEncryption>(),
     bucket_entry::<settings::DeleteBucketLifecycle>(),
     bucket_entry::<acl::operations::DeleteBucketOwnershipControls>(),
     bucket_entry::<settings::DeleteBucketPolicy>(),
     bucket_entry::<settings::DeleteBucketTagging>(),
+    bucket_entry::<website::DeleteBucketWebsite>(),
     bucket_entry::<deletions::DeleteObject>(),
     bucket_entry::<objects::tags::DeleteObjectTagging>(),
     bucket_entry::<deletions::DeleteObjects>(),
@@ -72,7 +81,7 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     bucket_entry::<settings::GetBucketAbac>(),
     bucket_entry::<settings::GetBucketAccelerateConfiguration>(),
     bucket_entry::<acl::operations::GetBucketAcl>(),
-    bucket_entry::<settings::GetBucketCors>(),
+    bucket_entry::<cors::GetBucketCors>(),
     bucket_entry::<settings::GetBucketEncryption>(),
     bucket_entry::<settings::GetBucketLifecycleConfiguration>(),
     bucket_entry::<buckets::GetBucketLocation>(),
@@ -85,7 +94,7 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     bucket_entry::<settings::GetBucketRequestPayment>(),
     bucket_entry::<settings::GetBucketTagging>(),
     bucket_entry::<settings::GetBucketVersioning>(),
-    bucket_entry::<settings::GetBucketWebsite>(),
+    bucket_entry::<website::GetBucketWebsite>(),
     bucket_entry::<objects::get::GetObject>(),
     bucket_entry::<acl::operations::GetObjectAcl>(),
     bucket_entry::<objects::describe::GetObjectAttributes>(),
@@ -104,12 +113,14 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     bucket_entry::<multipart::listing::ListParts>(),
     bucket_entry::<settings::PutBucketAbac>(),
     bucket_entry::<acl::operations::PutBucketAcl>(),
+    bucket_entry::<cors::PutBucketCors>(),
     bucket_entry::<settings::PutBucketEncryption>(),
     bucket_entry::<settings::PutBucketLifecycleConfiguration>(),
     bucket_entry::<acl::operations::PutBucketOwnershipControls>(),
     bucket_entry::<settings::PutBucketPolicy>(),
     bucket_entry::<settings::PutBucketTagging>(),
     bucket_entry::<settings::PutBucketVersioning>(),
+    bucket_entry::<website::PutBucketWebsite>(),
     bucket_entry::<objects::put::PutObject>(),
     bucket_entry::<acl::operations::PutObjectAcl>(),
     bucket_entry::<object_lock::operations::PutObjectLegalHold>(),

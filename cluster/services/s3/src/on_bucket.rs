@@ -7,6 +7,7 @@ use crate::prelude::*;
 use crate::record::NULL;
 use crate::requests::{CopySource, Source};
 use crate::{checksums, conditions, policies};
+use breakwater_aws::content::Channel;
 use breakwater_aws::members::OtherMembers;
 use breakwater_aws::{Decisions, OperationEntry, Part, ResourcePolicy};
 use breakwater_resources::Names;
@@ -398,7 +399,10 @@ impl<T: OnBucket> Operation for Adapter<T> {
     async fn handle(ctx: &Arc<Context>, call: &Call, input: Self::Request) -> Result<Value, AwsError> {
         let target = input.target()?;
         let is_missing = matches!(&target.object, Some(Err(e)) if e.status == 404);
-        if T::HIDES_MISSING_OBJECT && is_missing && !input.may(LIST_BUCKET) {
+        let client = call.content.as_ref().and_then(|content| content.authentication.as_ref());
+        // As at AWS, a website reports a missing page to whoever could have read it.
+        let is_website = client.is_some_and(|client| client.channel == Channel::Website);
+        if T::HIDES_MISSING_OBJECT && is_missing && !is_website && !input.may(LIST_BUCKET) {
             return Err(errors::denied());
         }
         let bucket = target.bucket.clone();

@@ -31,9 +31,11 @@ pub enum PublicAccess {
     RestrictPublicBuckets,
 }
 
+/// Whether the bucket or its account has the setting.
 pub fn blocks(bucket: &Bucket, setting: PublicAccess) -> bool {
     let settings = bucket.settings.get(PUBLIC_ACCESS).and_then(|text| serde_json::from_str::<Value>(text).ok());
-    settings.is_some_and(|settings| settings[format!("{setting:?}")] == true)
+    let name = format!("{setting:?}");
+    bucket.account_blocks.contains(&name) || settings.is_some_and(|settings| settings[&name] == true)
 }
 
 /// Validates a new policy for a bucket.
@@ -161,6 +163,7 @@ mod tests {
             settings: BTreeMap::from([(PUBLIC_ACCESS.to_owned(), settings.to_string())]),
             principal_ids: BTreeMap::new(),
             revision: 0,
+            account_blocks: Vec::new(),
         }
     }
 

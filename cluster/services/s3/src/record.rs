@@ -8,6 +8,7 @@
 //! | `s3/ACCOUNT/version/BUCKET/KEY\0ORDER` | [`Object`]: noncurrent versions, newest first |
 //! | `s3/ACCOUNT/upload/BUCKET/KEY\0ID` | [`Upload`] |
 //! | `s3/ACCOUNT/part/ID/NUMBER` | [`UploadedPart`] |
+//! | `s3/ACCOUNT/public-access-block` | the account's Block Public Access settings |
 //! | `s3/pending/ACCOUNT/ID` | [`PendingDeletion`] |
 //!
 //! `BUCKET` is the bucket's id, so that a new bucket inherits nothing from a deleted one of the same name.
@@ -46,6 +47,9 @@ pub struct Bucket {
     /// The revision of the record when it was read.
     #[serde(skip)]
     pub revision: u64,
+    /// The Block Public Access settings that its account had enabled when it was read.
+    #[serde(skip)]
+    pub account_blocks: Vec<String>,
 }
 
 pub fn bucket_key(name: &str) -> Vec<u8> {

@@ -361,13 +361,6 @@ setting!(GetBucketNotificationConfiguration, Access::Read, "GetBucketNotificatio
 setting!(GetBucketRequestPayment, Access::Read, "GetBucketRequestPayment", |_it| {
     Ok(json!({"Payer": "BucketOwner"}))
 });
-setting!(GetBucketCors, Access::Read, "GetBucketCORS", |it| {
-    Err(not_set("NoSuchCORSConfiguration", "The CORS configuration does not exist", it.bucket))
-});
-setting!(GetBucketWebsite, Access::Read, "GetBucketWebsite", |it| {
-    let message = "The specified bucket does not have a website configuration";
-    Err(not_set("NoSuchWebsiteConfiguration", message, it.bucket))
-});
 setting!(GetBucketReplication, Access::Read, "GetReplicationConfiguration", |it| {
     let message = "The replication configuration was not found";
     Err(not_set("ReplicationConfigurationNotFoundError", message, it.bucket))

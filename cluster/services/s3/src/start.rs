@@ -1,9 +1,11 @@
 //! Starts S3 on a control node.
 
 use crate::tasks::{ApplyLifecycleRules, CollectGarbage};
-use crate::{Context, SERVICE};
+use crate::web::Web;
+use crate::{CONTROL_SERVICE, Context, SERVICE};
 use breakwater_resources::Platform;
 use breakwater_service_keys::{DataKeyCache, Keys, ServiceKeys};
+use breakwater_signatures::Verifier;
 use std::sync::Arc;
 
 pub fn start(platform: &Platform, keys: Arc<Keys>) -> Arc<Context> {
@@ -21,5 +23,8 @@ pub fn start(platform: &Platform, keys: Arc<Keys>) -> Arc<Context> {
     platform.tasks.spawn(CollectGarbage(context.clone()));
     platform.tasks.spawn(ApplyLifecycleRules(context.clone()));
     platform.mount(&SERVICE, &context);
+    platform.mount(&CONTROL_SERVICE, &context);
+    let verifier = Verifier::new(platform.region.as_str(), platform.secret_keys.clone(), platform.clock.clone());
+    platform.handle_web(Arc::new(Web::new(context.clone(), verifier)));
     context
 }

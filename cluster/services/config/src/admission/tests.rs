@@ -68,6 +68,7 @@ const EXEMPT: &[(&str, &str, &str)] = &[
     ),
     ("s3", DELETES, "DeleteBucket"),
     ("s3", NOT_RECORDED, "DeleteBucketOwnershipControls PutBucketAbac PutBucketOwnershipControls"),
+    ("s3", NOT_RECORDED, "DeleteBucketCors DeleteBucketWebsite PutBucketCors PutBucketWebsite"),
     ("sns", DELETES, "DeleteTopic"),
     ("sns", OTHER_TYPE, "ConfirmSubscription SetSubscriptionAttributes Subscribe Unsubscribe"),
 ];

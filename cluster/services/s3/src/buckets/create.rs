@@ -102,6 +102,7 @@ impl CreateRequest {
             settings: settings.map(|(member, value)| (member.to_owned(), value)).into(),
             principal_ids: BTreeMap::new(),
             revision: 0,
+            account_blocks: Vec::new(),
         };
         let owner = bucket.owner_id();
         if let Some(acl) = self.acl.acl(&owner, &owner)?.filter(|acl| !acl.is_private()) {

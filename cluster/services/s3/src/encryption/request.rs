@@ -141,6 +141,7 @@ mod tests {
             settings: BTreeMap::new(),
             principal_ids: BTreeMap::new(),
             revision: 0,
+            account_blocks: Vec::new(),
         };
         if let Some(rule) = rule {
             Rule::parse(&json!({"Rules": [rule]})).unwrap().store(&mut bucket).unwrap();
