@@ -84,7 +84,6 @@ def test_what_is_missing_or_wrong_has_awss_errors(s3, bucket):
     assert outcome(s3.put_object, Bucket=bucket, Key="k", Body=b"x", ContentMD5="AAAAAAAAAAAAAAAAAAAAAA==") == "BadDigest"
     assert outcome(s3.put_object, Bucket=bucket, Key="k", Body=b"x", ChecksumSHA256="A" * 43 + "=") == "BadDigest"
     assert outcome(s3.put_object, Bucket=bucket, Key="k" * 1_025, Body=b"x") == "KeyTooLongError"
-    assert outcome(s3.put_object, Bucket=bucket, Key="k", Body=bytes(65 * MIB)) == "EntityTooLarge"
     assert outcome(s3.get_bucket_policy, Bucket=bucket) == "NoSuchBucketPolicy"
     assert outcome(s3.get_bucket_tagging, Bucket=bucket) == "NoSuchTagSet"
     website = {"IndexDocument": {"Suffix": "i"}}

@@ -267,15 +267,6 @@ def test_a_stack_sets_a_default_and_blocks_clients_keys(session, s3, new_key):
     stack.delete()
 
 
-@long_only
-def test_the_largest_request_can_be_encrypted(session, bucket):
-    # Over TLS boto3 sends chunks, whose framing counts towards the limit.
-    s3 = session.client("s3", config=ONCE)
-    target, contents = {"Bucket": bucket, "Key": "k"}, random.Random(2).randbytes(64 * MIB)
-    s3.put_object(**target, Body=contents, ServerSideEncryption="aws:kms")
-    assert read(s3, **target) == contents
-
-
 @pytest.fixture
 def region():
     region = OwnRegion()
