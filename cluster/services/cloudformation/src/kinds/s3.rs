@@ -92,6 +92,29 @@ fn lifecycle(id: &str, properties: &Properties) -> Option<Step> {
     Some(("PutBucketLifecycleConfiguration", request))
 }
 
+fn cors(id: &str, properties: &Properties) -> Option<Step> {
+    let rule = |rule: &Value| {
+        json!({"ID": rule["Id"], "AllowedHeaders": rule["AllowedHeaders"], "AllowedMethods": rule["AllowedMethods"],
+               "AllowedOrigins": rule["AllowedOrigins"], "ExposeHeaders": rule["ExposedHeaders"],
+               "MaxAgeSeconds": rule["MaxAge"]})
+    };
+    let rules: Vec<Value> = properties.get("CorsConfiguration")?["CorsRules"].as_array()?.iter().map(rule).collect();
+    Some(("PutBucketCors", json!({"Bucket": id, "CORSConfiguration": {"CORSRules": rules}})))
+}
+
+fn website(id: &str, properties: &Properties) -> Option<Step> {
+    let website = properties.get("WebsiteConfiguration")?;
+    let rule = |rule: &Value| json!({"Condition": rule["RoutingRuleCondition"], "Redirect": rule["RedirectRule"]});
+    let rules = website["RoutingRules"].as_array().filter(|rules| !rules.is_empty());
+    let request = json!({
+        "ErrorDocument": website.get("ErrorDocument").map(|key| json!({"Key": key})),
+        "IndexDocument": website.get("IndexDocument").map(|suffix| json!({"Suffix": suffix})),
+        "RedirectAllRequestsTo": website["RedirectAllRequestsTo"],
+        "RoutingRules": rules.map(|rules| rules.iter().map(rule).collect::<Value>()),
+    });
+    Some(("PutBucketWebsite", json!({"Bucket": id, "WebsiteConfiguration": request})))
+}
+
 fn tagging(id: &str, properties: &Properties) -> Option<Step> {
     let tags = list(properties, "Tags");
     (!tags.is_empty()).then(|| ("PutBucketTagging", json!({"Bucket": id, "Tagging": {"TagSet": tags}})))
@@ -101,11 +124,13 @@ fn tagging(id: &str, properties: &Properties) -> Option<Step> {
 /// it.
 type Setting = (&'static str, fn(&str, &Properties) -> Option<Step>, Option<&'static str>);
 
-const SETTINGS: [Setting; 4] = [
+const SETTINGS: [Setting; 6] = [
     ("VersioningConfiguration", versioning, None),
     ("PublicAccessBlockConfiguration", public_access, None),
     ("BucketEncryption", encryption, None),
     ("LifecycleConfiguration", lifecycle, Some("DeleteBucketLifecycle")),
+    ("CorsConfiguration", cors, Some("DeleteBucketCors")),
+    ("WebsiteConfiguration", website, Some("DeleteBucketWebsite")),
 ];
 
 fn defaults(properties: &Properties) -> Value {
@@ -148,14 +173,12 @@ pub const BUCKET: Kind = Kind {
         "AbacStatus",
         "AccelerateConfiguration",
         "AccessControl",
-        "CorsConfiguration",
         "LoggingConfiguration",
         "NotificationConfiguration",
         "ObjectLockConfiguration",
         "ObjectLockEnabled",
         "OwnershipControls",
         "ReplicationConfiguration",
-        "WebsiteConfiguration",
     ],
     ignored: &[
         "AnalyticsConfigurations",

@@ -51,6 +51,10 @@ async fn create(request: &Request<'_>) -> Proposal {
 }
 
 async fn change(request: &Request<'_>) -> Proposal {
+    // The operations on an account's public access block have the same names as those on a bucket's.
+    if request.input.get("AccountId").is_some() {
+        return Ok(Vec::new());
+    }
     let member = |name: &str| request.operation.starts_with("Put").then(|| request.input[name].clone());
     let wrapped = |name: &str| member(name).map(|value| json!({name: value}));
     let (read, response) = match request.operation {

@@ -33,6 +33,25 @@ fn lifecycle(_: &Target<'_>, response: &Value) -> Value {
     json!({"LifecycleConfiguration": (!response.is_null()).then(|| json!({"Rules": Value::from_iter(rules)}))})
 }
 
+fn cors(_: &Target<'_>, response: &Value) -> Value {
+    let rules = elements(&response["CORSRules"]).map(|rule| {
+        json!({"Id": rule["ID"], "AllowedHeaders": rule["AllowedHeaders"], "AllowedMethods": rule["AllowedMethods"],
+               "AllowedOrigins": rule["AllowedOrigins"], "ExposedHeaders": rule["ExposeHeaders"],
+               "MaxAge": rule["MaxAgeSeconds"]})
+    });
+    json!({"CorsConfiguration": (!response.is_null()).then(|| json!({"CorsRules": Value::from_iter(rules)}))})
+}
+
+fn website(_: &Target<'_>, response: &Value) -> Value {
+    let rules = elements(&response["RoutingRules"])
+        .map(|rule| json!({"RoutingRuleCondition": rule["Condition"], "RedirectRule": rule["Redirect"]}));
+    let website = json!({
+        "ErrorDocument": response["ErrorDocument"]["Key"], "IndexDocument": response["IndexDocument"]["Suffix"],
+        "RedirectAllRequestsTo": response["RedirectAllRequestsTo"], "RoutingRules": Value::from_iter(rules),
+    });
+    json!({"WebsiteConfiguration": (!response.is_null()).then_some(website)})
+}
+
 /// A bucket without the configuration blocks nothing.
 fn public_access(_: &Target<'_>, response: &Value) -> Value {
     let settings = ["BlockPublicAcls", "BlockPublicPolicy", "IgnorePublicAcls", "RestrictPublicBuckets"]
@@ -51,6 +70,8 @@ pub const READERS: &[Reader] = &[
                 |_, response| json!({"VersioningConfiguration": {"Status": response["Status"].as_str().unwrap_or("Suspended")}}),
             ),
             Read::new(&["BucketEncryption"], |target| bucket("GetBucketEncryption", target), encryption),
+            Read::new(&["CorsConfiguration"], |target| bucket("GetBucketCors", target), cors),
+            Read::new(&["WebsiteConfiguration"], |target| bucket("GetBucketWebsite", target), website),
             Read::new(
                 &["LifecycleConfiguration"],
                 |target| bucket("GetBucketLifecycleConfiguration", target),
