@@ -43,12 +43,14 @@ def read() -> dict[str, list[Row]]:
     for section in TABLE.read_text().split("\n## ")[1:]:
         heading = section.split(":")[0]
         clients = CLIENTS.get(heading, [heading])
+        # S3 Control has S3's heading, and operations with the same names.
+        candidates = ["s3control"] if heading == "s3" and "AccountPublicAccessBlock" in section else clients
         header, _, *lines = ([cell.strip() for cell in line.split("|")] for line in section.splitlines() if line.startswith("|"))
         for line in lines:
             cells = dict(zip(header, line, strict=True))
             services.setdefault(clients[0], []).append(Row(
                 service=clients[0],
-                client=next(client for client in clients if cells["operation"] in model(client).operation_names),
+                client=next(client for client in candidates if cells["operation"] in model(client).operation_names),
                 operation=cells["operation"],
                 action=cells["action"].strip("`"),
                 access_level=cells["access level"],
