@@ -158,7 +158,7 @@ pub async fn serve(exchange: &Exchange<'_>, bucket: &Bucket, mut body: RouteBody
     let sizes = check_policy(&fields, exchange.web.ctx.clock.unix_ms())?;
     let (caller, _transfer) = match signer {
         Some(signer) => (signer, None),
-        None => (exchange.anonymous(bucket, Channel::Form)?, Some(exchange.start_transfer()?)),
+        None => (exchange.anonymous(bucket, Channel::Form)?, Some(exchange.start_upload()?)),
     };
     let mut put = exchange.object_request(Method::PUT, &key, caller)?;
     add_headers(&fields, &mut put.headers)?;

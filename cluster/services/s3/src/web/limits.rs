@@ -23,8 +23,12 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Uploads and large downloads, which hold buffers for as long as their clients take.
 const TRANSFERS_MAX: usize = 48;
 const TRANSFERS_PER_ADDRESS_MAX: usize = 24;
+/// A large upload counts as this many transfers, because a node has buffers for only 10 to 20 of them.
+const LARGE_UPLOAD_WEIGHT: usize = 8;
+const SMALL_UPLOAD_BYTES_MAX: u64 = 1 << 20;
 
-type Transfers = Arc<Mutex<Vec<IpAddr>>>;
+/// The address and weight of each.
+type Transfers = Arc<Mutex<Vec<(IpAddr, usize)>>>;
 
 pub struct Limits {
     requests: Addresses,
@@ -35,12 +39,12 @@ pub struct Limits {
 }
 
 /// Counts as a transfer in progress until it is dropped.
-pub struct Transfer(Transfers, IpAddr);
+pub struct Transfer(Transfers, (IpAddr, usize));
 
 impl Drop for Transfer {
     fn drop(&mut self) {
         let mut transfers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(index) = transfers.iter().position(|address| *address == self.1) {
+        if let Some(index) = transfers.iter().position(|transfer| *transfer == self.1) {
             transfers.swap_remove(index);
         }
     }
@@ -75,14 +79,24 @@ impl Limits {
         timeout(QUEUE_TIMEOUT, self.turns.acquire()).await.ok().and_then(Result::ok).ok_or_else(slow_down)
     }
 
-    pub fn start_transfer(&self, address: IpAddr) -> Result<Transfer, AwsError> {
+    pub fn start_download(&self, address: IpAddr) -> Result<Transfer, AwsError> {
+        self.start_transfer(address, 1)
+    }
+
+    pub fn start_upload(&self, address: IpAddr, declared_bytes: Option<u64>) -> Result<Transfer, AwsError> {
+        let is_small = declared_bytes.is_some_and(|bytes| bytes <= SMALL_UPLOAD_BYTES_MAX);
+        self.start_transfer(address, if is_small { 1 } else { LARGE_UPLOAD_WEIGHT })
+    }
+
+    fn start_transfer(&self, address: IpAddr, weight: usize) -> Result<Transfer, AwsError> {
         let mut transfers = self.transfers.lock().unwrap_or_else(PoisonError::into_inner);
-        let own = transfers.iter().filter(|other| **other == address).count();
-        if transfers.len() >= TRANSFERS_MAX || own >= TRANSFERS_PER_ADDRESS_MAX {
+        let all: usize = transfers.iter().map(|(_, weight)| weight).sum();
+        let own: usize = transfers.iter().filter(|(other, _)| *other == address).map(|(_, weight)| weight).sum();
+        if all + weight > TRANSFERS_MAX || own + weight > TRANSFERS_PER_ADDRESS_MAX {
             return Err(slow_down());
         }
-        transfers.push(address);
-        Ok(Transfer(self.transfers.clone(), address))
+        transfers.push((address, weight));
+        Ok(Transfer(self.transfers.clone(), (address, weight)))
     }
 }
 
@@ -94,11 +108,13 @@ mod tests {
     fn one_address_cannot_take_all_transfers() {
         let limits = Limits::default();
         let start_all = |host: u8| {
-            std::iter::from_fn(|| limits.start_transfer([192, 0, 2, host].into()).ok()).collect::<Vec<Transfer>>()
+            std::iter::from_fn(|| limits.start_download([192, 0, 2, host].into()).ok()).collect::<Vec<Transfer>>()
         };
         let (first, second) = (start_all(1), start_all(2));
         assert_eq!((first.len(), second.len(), start_all(3).len()), (24, 24, 0));
         drop(first);
         assert_eq!(start_all(3).len(), 24);
+        let _upload = limits.start_upload([192, 0, 2, 3].into(), None).unwrap();
+        assert_eq!(start_all(3).len(), 16);
     }
 }

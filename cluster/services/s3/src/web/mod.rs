@@ -25,7 +25,7 @@ use breakwater_signatures::{Verifier, is_legacy, is_unsigned, service_of};
 use futures::future::BoxFuture;
 use http::header::{CONTENT_LENGTH, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST, ORIGIN, REFERER, USER_AGENT};
 use http::request::Parts;
-use http::{HeaderValue, Method};
+use http::{HeaderMap, HeaderValue, Method};
 use http_body_util::BodyExt;
 use hyper::body::Body;
 use limits::{Limits, Transfer};
@@ -54,6 +54,10 @@ impl Web {
     pub fn new(ctx: Arc<Context>, verifier: Verifier) -> Web {
         Web { ctx, verifier, limits: Limits::default() }
     }
+}
+
+fn content_length(headers: &HeaderMap) -> Option<u64> {
+    headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
 }
 
 /// Whether an unsigned request for `/` is a call of another service, as those of STS are.
@@ -171,7 +175,7 @@ impl Exchange<'_> {
         if body.is_end_stream() {
             return self.send_without_body(&parts).await;
         }
-        let _transfer = self.start_transfer()?;
+        let _transfer = self.start_upload()?;
         self.send(&parts, body).await
     }
 
@@ -226,8 +230,8 @@ impl Exchange<'_> {
         Ok(Authenticated { principal: Arc::new(Principal::anonymous(bucket.account.clone())), authentication })
     }
 
-    pub fn start_transfer(&self) -> Result<Transfer, AwsError> {
-        self.web.limits.start_transfer(self.next.source.ip())
+    pub fn start_upload(&self) -> Result<Transfer, AwsError> {
+        self.web.limits.start_upload(self.next.source.ip(), content_length(&self.parts.headers))
     }
 
     /// Builds a request for an object of this request's bucket. Of the client's headers it has those that policies see.
@@ -254,12 +258,11 @@ impl Exchange<'_> {
     pub async fn send_without_body(&self, parts: &Parts) -> Result<HttpResponse, AwsError> {
         let _turn = self.web.limits.turn().await?;
         let response = self.send(parts, whole_body("")).await?;
-        let declared = response.headers().get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
-        let bytes = response.body().size_hint().exact().or(declared);
+        let bytes = response.body().size_hint().exact().or(content_length(response.headers()));
         if parts.method == Method::HEAD || bytes.is_some_and(|bytes| bytes <= SMALL_RESPONSE_BYTES_MAX) {
             return Ok(response);
         }
-        let transfer = self.start_transfer()?;
+        let transfer = self.web.limits.start_download(self.next.source.ip())?;
         let hold_transfer = move |error| {
             let _ = &transfer;
             error
