@@ -47,6 +47,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "key", run: values::key },
     Target { name: "log", run: log::run },
     Target { name: "math", run: monitoring::math },
+    Target { name: "multipart", run: breakwater_s3::fuzz::form },
     Target { name: "number", run: values::number },
     Target { name: "pattern", run: patterns::allowed_pattern },
     Target { name: "payload", run: signatures::payload },
@@ -66,6 +67,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "stored", run: values::stored },
     Target { name: "template", run: templates::run },
     Target { name: "token", run: access::token },
+    Target { name: "upload", run: breakwater_s3::fuzz::policy },
     Target { name: "value", run: values::json },
     Target { name: "widget", run: monitoring::widget },
 ];

@@ -74,6 +74,7 @@ fn every_target_has_a_test() {
         "key",
         "log",
         "math",
+        "multipart",
         "number",
         "pattern",
         "payload",
@@ -93,6 +94,7 @@ fn every_target_has_a_test() {
         "stored",
         "template",
         "token",
+        "upload",
         "value",
         "widget",
     ];
@@ -113,5 +115,5 @@ targets! {
     proxy 1_000_000, record 1_000_000, saml 20_000, signature 200_000, statement 200_000, stored 1_000_000, token 300_000,
     value 500_000, filter 50_000, math 20_000, pattern 3_000, rule 100_000, schedule 100_000, search 50_000, widget 2_000,
     template 10_000, regex 20_000, document 10_000, advisory 20_000, runbook 10_000, import 20_000, guard 50_000,
-    select 50_000, bundle 10_000, formula 100_000, recurrence 10_000,
+    select 50_000, bundle 10_000, formula 100_000, recurrence 10_000, multipart 20_000, upload 50_000,
 }
