@@ -69,7 +69,9 @@ def test_a_person_signs_in_enrols_mfa_and_makes_and_revokes_a_key(at, iam, perso
     at.open("users")
     assert at.title == "Sign in", "nobody sees a page without signing in"
     at.sign_in(account, person)
-    assert at.title == "Who am I" and at.text("#arn") == f"arn:aws:iam::{account}:user/{person}"
+    assert at.title == "Map"
+    at.follow("Who am I")
+    assert at.text("#arn") == f"arn:aws:iam::{account}:user/{person}"
     assert at.text("#factor") == "none" and "Enrol an MFA device" in at.notice
     cookie = at.session_cookie()
     assert cookie["httpOnly"] and cookie["sameSite"] == "Lax" and cookie["path"] == "/_console"
@@ -210,7 +212,7 @@ def test_one_goes_on_with_the_page_that_was_asked_for(at, person, account):
     assert at.title == "Sign in" and at.notice == "Sign in to go on."
     for elsewhere in ("//evil.example", "https://evil.example/", "%5C%5Cevil.example", "../../", "sign-out", "users/../x"):
         at.sign_in(account, person, page=f"sign-in?next={elsewhere}")
-        assert at.title == "Who am I" and at.driver.current_url == f"{at.console}/", elsewhere
+        assert at.title == "Map" and at.driver.current_url == f"{at.console}/", elsewhere
         at.sign_out()
 
 
@@ -239,7 +241,7 @@ def test_a_form_that_isnt_of_the_session_does_nothing(at, iam, person, account):
         assert at.title == "Not done", "it would sign her in as somebody else"
     assert iam.list_access_keys(UserName=person)["AccessKeyMetadata"] == []
     at.open()
-    assert at.title == "Who am I"
+    assert at.title == "Map"
 
 
 @contextlib.contextmanager
@@ -272,7 +274,7 @@ def test_a_session_ends_with_its_password_and_by_signing_out_everywhere(at, iam,
     at.open("users")
     assert at.title == "Sign in" and at.notice.startswith("Your session has ended")
     at.sign_in(account, person)
-    assert at.title == "Who am I"
+    assert at.title == "Map"
     iam.update_login_profile(UserName=person, Password="Another-horse-2")
     at.follow("Users")
     assert at.title == "Sign in" and at.notice.startswith("Your session has ended")
@@ -320,7 +322,7 @@ def test_a_password_that_has_to_be_changed_is_changed_first(at, iam, person, acc
     at.sign_in(account, person)
     assert at.notice.startswith("Your authentication information is incorrect")
     at.sign_in(account, person, "New-horse-2")
-    assert at.title == "Who am I"
+    assert at.title == "Map"
     changed = json.dumps(until(lambda: told(person, "ChangePassword"), lambda all: len(all) >= 4))
     assert "horse" not in changed
 
@@ -385,6 +387,8 @@ def test_the_root_user_signs_in_for_emergencies(at, account, operator, told):
     at.driver.find_element(By.CSS_SELECTOR, "input[value=root]").click()
     at.fill(Account_ID=f"{account[:4]}-{account[4:8]}-{account[8:]}", Password=kept.read_text().strip())
     at.press("Sign in")
+    assert at.title == "Map" and "Enrol an MFA device" in at.notice
+    at.follow("Who am I")
     assert at.text("#arn") == f"arn:aws:iam::{account}:root" and "root user" in at.notice
     at.follow("Users")
     assert "administrator" in [row[0] for row in at.rows("main table")]
@@ -403,7 +407,7 @@ def test_an_alias_names_the_account_and_everything_is_done_by_keyboard(at, iam, 
         keys.send_keys(alias, Keys.TAB)
         at.driver.switch_to.active_element.send_keys(person, Keys.TAB)
         at._leave(lambda: at.driver.switch_to.active_element.send_keys(PASSWORD, Keys.ENTER))
-        assert at.title == "Who am I"
+        assert at.title == "Map"
         at.driver.find_element(By.TAG_NAME, "body").send_keys(Keys.TAB)
         assert at.driver.switch_to.active_element.text == "Skip to the content"
         at._leave(lambda: at.driver.find_element(By.LINK_TEXT, "Events").send_keys(Keys.ENTER))

@@ -50,6 +50,7 @@ def test_root_enrols_a_device_and_the_rule_turns_compliant(at, recorded, endpoin
     assert "was used already" in at.notice
     at.fill(MFA_code=totp(seed, max(now + 1, step())))
     at.press("Submit")
+    at.follow("Who am I")
     assert at.text("#arn") == recorded.root and at.text("#factor").startswith("MFA ")
 
     wait_for("COMPLIANT")

@@ -9,6 +9,8 @@ mod asked;
 mod assets;
 mod events;
 mod layout;
+mod links;
+mod map;
 mod navigation;
 mod next;
 mod pages;
@@ -17,12 +19,14 @@ mod sealing;
 mod session;
 mod visitor;
 
+pub use map::Map;
 pub use sealing::keys;
 
 use asked::Asked;
 use breakwater_aws::Recorder;
 use breakwater_front::{Addresses, Front, Route, RouteBody};
 use breakwater_iam as iam;
+use breakwater_meta::Mirror;
 use breakwater_types::Region;
 use http::{Request, Response};
 use hyper::body::Incoming;
@@ -55,6 +59,9 @@ pub struct Console {
     sealer: Sealer,
     addresses: Addresses,
     partitions: DescribePartitions,
+    map: Map,
+    /// A mirror of [`links::LOGINS`], for checking sessions without a quorum.
+    logins: Arc<Mirror>,
     /// Set when it is built: it has the console itself as a part.
     front: OnceLock<Weak<Front>>,
 }
@@ -66,9 +73,11 @@ impl Console {
         region: Region,
         keys: Vec<(u32, Zeroizing<Vec<u8>>)>,
         partitions: DescribePartitions,
+        map: Map,
     ) -> Arc<Console> {
         let (sealer, addresses) = (Sealer::new(keys), Addresses::new(FAILURES_AT_ONCE, FAILURES_FORGOTTEN_PER_S));
-        Arc::new(Console { iam, recorder, region, sealer, addresses, partitions, front: OnceLock::new() })
+        let logins = Mirror::start(iam.meta.clone(), links::LOGINS.to_vec());
+        Arc::new(Console { iam, recorder, region, sealer, addresses, partitions, map, logins, front: OnceLock::new() })
     }
 
     pub fn route(self: &Arc<Self>) -> Arc<dyn Route> {
@@ -99,12 +108,16 @@ impl Console {
             (true, _) if asked.from_elsewhere => return pages::refused::elsewhere(),
             (false, "sign-in") => return pages::sign_in::show(self, &asked),
             (true, "sign-in") => return pages::sign_in::check(self, &asked).await,
+            (false, "link") => return links::show(),
+            (true, "link") => return links::sign_in(self, &asked).await,
             (false, "second-factor") => return pages::second_factor::show(self, &asked).await,
             (true, "second-factor") => return pages::second_factor::check(self, &asked).await,
             _ => {}
         }
         let visitor = match visitor::of(self, &asked).await {
             Ok(Some(visitor)) => visitor,
+            // A redirect would delete the cookie, which another tab may have renewed meanwhile.
+            Ok(None) if page.1 == map::DATA => return pages::refused::malformed(http::StatusCode::UNAUTHORIZED),
             Ok(None) => return pages::sign_in::sent_here(self, &asked),
             Err(e) => return pages::refused::unavailable(&e),
         };
@@ -119,7 +132,11 @@ impl Console {
         }
         match page {
             (true, "sign-out") => pages::sign_out::done(&visitor).await,
-            (false, "") => pages::home::show(&visitor).await,
+            (false, "") => map::show(&visitor),
+            (false, map::DATA) => map::data(&visitor),
+            (true, map::BUTTON) => map::buttons::press(&visitor).await,
+            (false, "faults") => map::faults(&visitor),
+            (false, "identity") => pages::identity::show(&visitor).await,
             (false, "password") => pages::password::show(&visitor),
             (true, "password") => pages::password::change(&visitor).await,
             (false, "credentials") => pages::credentials::show(&visitor).await,

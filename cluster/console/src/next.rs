@@ -2,7 +2,8 @@
 //! anybody's link may have put it: only a page of this console's that is read is gone on to.
 
 /// Those that are worth it: not signing in and out, nor what is posted.
-const PAGES: [&str; 48] = [
+const PAGES: [&str; 49] = [
+    "identity",
     "users",
     "user",
     "roles",

@@ -1,9 +1,9 @@
 //! Somebody who is signed in and asks for a page.
 
-use super::Console;
 use super::asked::Asked;
 use super::sealing::Purpose;
 use super::session::{Person, Session};
+use super::{Console, links, map};
 use breakwater_aws::authorize::About;
 use breakwater_aws::{Arn, AwsError, Principal, query};
 use breakwater_front::{Front, RouteBody};
@@ -11,6 +11,7 @@ use breakwater_guard::records::{self, Kind, User};
 use breakwater_iam::errors;
 use breakwater_iam::passwords::login::{self, Due, Login};
 use breakwater_iam::passwords::policy;
+use breakwater_meta::{Entry, Mirror};
 use data_encoding::HEXLOWER;
 use serde_json::Value;
 use std::sync::Arc;
@@ -28,32 +29,35 @@ pub struct Visitor<'a> {
     due: Due,
 }
 
+/// Where the records of a session are read.
+#[derive(Clone, Copy)]
+enum Reads {
+    /// A password that was changed, and a session that was ended, is so on every node at once.
+    Linearizable,
+    /// From this node's mirrors, as policies are.
+    Mirrored,
+}
+
 /// None where nobody is signed in, or not any more.
 pub async fn of<'a>(console: &'a Console, asked: &'a Asked) -> Result<Option<Visitor<'a>>, AwsError> {
     let cookie = asked.cookie(&console.session_cookie());
     let Some(session) = cookie.and_then(|cookie| console.sealer.open::<Session>(Purpose::Session, cookie)) else {
         return Ok(None);
     };
-    let (now, person) = (console.now(), &session.person);
     // A clock that was set back doesn't make it last longer.
-    if !(session.issued_unix_s - 60..session.expires_unix_s).contains(&now) {
+    if !(session.issued_unix_s - 60..session.expires_unix_s).contains(&console.now()) {
         return Ok(None);
     }
-    // Linearizable: a password that was changed, and a session that was ended, is so on every node at once.
-    let key = login::key(&person.account, person.login_id());
-    let (login, is_same) = futures::join!(console.login(&key), console.is_still(person));
-    let (Some(login), true) = (login?, is_same?) else { return Ok(None) };
-    if login.generation != session.generation || login.has_signed_out(&session.id) {
-        return Ok(None);
-    }
-    let policy = policy::known(&console.iam, &person.account).filter(|_| person.user.is_some());
-    let due = match login.due(policy.as_ref(), now) {
-        // She got in before it expired.
-        Due::Administrator => Due::Nothing,
-        due => due,
+    let mirrored = match map::needs_no_quorum(asked) {
+        true => console.check(&session, Reads::Mirrored).await?,
+        false => None,
     };
-    let principal = session.principal();
-    Ok(Some(Visitor { console, asked, session, principal, due }))
+    // The map polls twice a second. A session that the mirrors lack may just be newer than they are.
+    let due = match mirrored {
+        Some(due) if asked.path == map::DATA || !console.map.observer.has_quorum() => Some(due),
+        _ => console.check(&session, Reads::Linearizable).await.or_else(|e| mirrored.map(Some).ok_or(e))?,
+    };
+    Ok(due.map(|due| Visitor { console, asked, principal: session.principal(), session, due }))
 }
 
 impl Visitor<'_> {
@@ -120,13 +124,44 @@ impl Console {
         HEXLOWER.encode(&self.sealer.digest([&session.token(), done])[..MARK_BYTES])
     }
 
+    /// None if the session has ended.
+    async fn check(&self, session: &Session, reads: Reads) -> Result<Option<Due>, AwsError> {
+        let (person, is_from_link) = (&session.person, session.generation == links::GENERATION);
+        let key =
+            if is_from_link { links::session_key(session) } else { login::key(&person.account, person.login_id()) };
+        let (record, is_same) = futures::join!(self.read(&self.logins, &key, reads), self.is_still(person, reads));
+        let (Some(record), true) = (record?, is_same?) else { return Ok(None) };
+        if is_from_link {
+            return Ok(Some(Due::Nothing));
+        }
+        let login: Login = records::read(&record.value).map_err(AwsError::internal)?;
+        if login.generation != session.generation || login.has_signed_out(&session.id) {
+            return Ok(None);
+        }
+        let policy = policy::known(&self.iam, &person.account).filter(|_| person.user.is_some());
+        Ok(Some(match login.due(policy.as_ref(), self.now()) {
+            // She got in before it expired.
+            Due::Administrator => Due::Nothing,
+            due => due,
+        }))
+    }
+
+    async fn read(&self, mirror: &Mirror, key: &[u8], reads: Reads) -> Result<Option<Arc<Entry>>, AwsError> {
+        match reads {
+            Reads::Mirrored => Ok(mirror.get(key)),
+            Reads::Linearizable => match self.iam.meta.get(key, self.deadline()).await {
+                Ok(entry) => Ok(entry.map(Arc::new)),
+                Err(e) => Err(errors::unavailable(&e.to_string())),
+            },
+        }
+    }
+
     /// Whether somebody is called what she was called when she signed in: sessions of a user who was renamed, moved to
     /// another path or made anew end.
-    async fn is_still(&self, person: &Person) -> Result<bool, AwsError> {
+    async fn is_still(&self, person: &Person, reads: Reads) -> Result<bool, AwsError> {
         let Some(name) = &person.user else { return Ok(true) };
         let key = records::key(&person.account, Kind::User, name);
-        let entry = self.iam.meta.get(&key, self.deadline()).await;
-        let Some(entry) = entry.map_err(|e| errors::unavailable(&e.to_string()))? else { return Ok(false) };
+        let Some(entry) = self.read(&self.iam.mirror, &key, reads).await? else { return Ok(false) };
         let user: User = records::read(&entry.value).map_err(AwsError::internal)?;
         let arn = records::arn(&person.account, Kind::User, &user.path, &user.name);
         Ok(user.id == person.id && arn == person.arn)

@@ -3,6 +3,7 @@
 mod account;
 mod api_faults;
 mod chaos;
+mod console;
 mod down;
 mod env;
 mod generate;
@@ -62,6 +63,8 @@ enum Command {
     Down(down::Down),
     /// Shows hosts, zones, roles and leaders. Exits with 1 if the region is unhealthy.
     Status(status::ShowStatus),
+    /// Prints a link that signs in to the web console once.
+    Console(console::Console),
     /// Prints the shell variables with which the CDK, the SDKs and Terraform use the region over HTTPS.
     Env(env::Env),
     /// Shows the logs of hosts.
@@ -143,6 +146,7 @@ fn run(Cli { args, command }: Cli) -> Result<ExitCode> {
         Command::Upgrade(command) => command.run(&args)?,
         Command::Down(command) => command.run(&args)?,
         Command::Status(command) => return command.run(&args),
+        Command::Console(command) => command.run(&args)?,
         Command::Env(command) => command.run(&args)?,
         Command::Logs(command) => command.run(&args)?,
         Command::Chaos(command) => command.run(&args)?,

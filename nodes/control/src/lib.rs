@@ -24,6 +24,7 @@ mod services;
 mod session_keys;
 mod settings;
 mod signing_keys;
+mod topology;
 
 pub use services::SERVICES;
 

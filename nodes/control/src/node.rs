@@ -79,10 +79,13 @@ impl Node {
             audit: stores.audit.clone(),
             series: stores.series.clone(),
         };
-        health.watch(&base.platform, services::start(&base.platform, settings, parts, pages)?);
+        let endpoints = services::start(&base.platform, settings, parts, pages)?;
+        let observer = crate::topology::start(&base.platform, &stores.groups, &base.tables, &endpoints);
+        health.watch(&base.platform, endpoints);
         breakwater_dynamodb::throughput::serve(&base.tables, pages);
         serving::register_metrics(&base, &stores, &identities, pages);
-        let (server, front) = serving::open_front(settings, &network, &base, &identities, pages).await?;
+        let (server, front) = serving::open_front(settings, &network, &base, &identities, observer, pages).await?;
+        breakwater_topology::samples::serve(&network.transport, &front, &stores.groups);
         Ok(Node { network, stores, server, front })
     }
 

@@ -49,7 +49,7 @@ pub async fn render(visitor: &Visitor<'_>, status: StatusCode, notice: Option<No
             (access_keys(visitor, root_user::NAME, &response))
         })))
     };
-    Reply::page(status, layout::page(visitor, "Security credentials", "", notice.as_ref(), &content))
+    Reply::page(status, layout::page(visitor, "Security credentials", "identity", notice.as_ref(), &content))
 }
 
 fn password(user: &Value) -> Markup {

@@ -10,7 +10,7 @@ pub mod databases;
 pub mod event;
 pub mod events;
 pub mod fleet;
-pub mod home;
+pub mod identity;
 pub mod instances;
 pub mod keys;
 pub mod kms_keys;

@@ -71,7 +71,7 @@ async fn renewed(visitor: &Visitor<'_>) -> Result<Reply, AwsError> {
     session.expires_unix_s = before.expires_unix_s;
     let sealed = console.sealed(&session).ok_or_else(|| AwsError::internal("no key to seal with"))?;
     let reply = match session.person.user {
-        Some(_) => Reply::go(&format!("?done=changed&mark={}", console.mark(&session, "changed"))),
+        Some(_) => Reply::go(&format!("identity?done=changed&mark={}", console.mark(&session, "changed"))),
         None => super::credentials::back(visitor, &session, root_user::NAME, "changed"),
     };
     Ok(reply.with_cookie(sealed.0, sealed.1, sealed.2))

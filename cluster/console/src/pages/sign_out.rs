@@ -28,6 +28,9 @@ pub async fn done(visitor: &Visitor<'_>) -> Reply {
 
 async fn end(visitor: &Visitor<'_>) -> Result<(), AwsError> {
     let (console, session) = (visitor.console, &visitor.session);
+    if session.generation == crate::links::GENERATION {
+        return crate::links::sign_out(console, session).await;
+    }
     let meta = &console.iam.meta;
     let key = login::key(&session.person.account, session.person.login_id());
     for _ in 0..ATTEMPTS {

@@ -153,6 +153,7 @@ fn welcome(region: &Region, took: Duration) -> String {
          AWS endpoint   {}\n  DynamoDB       {}  (available even if all control nodes are down)\n  \
          AWS profile    {name}\n  \
          Console        {}{note}\n\nTry:\n  AWS_PROFILE={name} aws dynamodb list-tables{aws}\n  \
+         {}  (prints a link that signs in to the live map)\n  \
          {}\n  {}",
         region.settings.region,
         took.as_secs_f64(),
@@ -160,6 +161,7 @@ fn welcome(region: &Region, took: Duration) -> String {
         region.endpoint(),
         region.dynamodb_endpoint(),
         console.url,
+        region.hints.line("console"),
         region.hints.line("status"),
         region.hints.line("chaos kill az-b"),
     )

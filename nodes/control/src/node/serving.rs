@@ -20,6 +20,7 @@ use breakwater_metrics_store::SeriesMetrics;
 use breakwater_net::Listener;
 use breakwater_node::Pages;
 use breakwater_resources::{Platform, TaskMetrics};
+use breakwater_topology::Observer;
 use breakwater_transport::Kind;
 use breakwater_types::{NodeKind, Scope};
 use std::sync::Arc;
@@ -70,14 +71,23 @@ pub async fn open_front(
     network: &Network,
     base: &Base,
     identities: &Identities,
+    observer: Arc<Observer>,
     pages: &Pages,
 ) -> Result<(Server, Arc<Front>)> {
     let (common, platform) = (&settings.common, &base.platform);
     let console_keys = console::keys(&platform.meta, Instant::now() + START_TIMEOUT).await?;
     let tables = base.tables.clone();
     let partitions = Box::new(move |arn: &str| breakwater_dynamodb::splitting::describe_table(&tables, arn));
+    let map = console::Map { observer, first_account: common.account.clone() };
     let console =
-        Console::new(identities.iam.clone(), base.spool.clone(), common.region.clone(), console_keys, partitions);
+        Console::new(identities.iam.clone(), base.spool.clone(), common.region.clone(), console_keys, partitions, map);
+    pages.action("/console/link", {
+        let console = console.clone();
+        move |request| {
+            let console = console.clone();
+            async move { console.create_link(&request).await }
+        }
+    });
     let listener = Listener::bind(common.at(settings.front_port)).await.context("front port")?;
     let (scope, ready) = (Scope::new(common.account.clone(), common.region.clone()), pages.clone());
     base.controller.serve(pages);

@@ -6,7 +6,7 @@ use layout::moment;
 pub async fn show(visitor: &Visitor<'_>) -> Reply {
     let who = match visitor.call("sts", "GetCallerIdentity", json!({})).await {
         Ok(who) => who,
-        Err(e) => return failed(visitor, "Who am I", "", &e),
+        Err(e) => return failed(visitor, "Who am I", "identity", &e),
     };
     let session = &visitor.session;
     let hint = match (&session.person.user, session.mfa_unix_s) {
@@ -58,5 +58,5 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
     let notice = hint.map(Notice::Hint).or_else(|| {
         visitor.done().filter(|done| *done == "changed").map(|_| Notice::Done("Your password was changed.".to_owned()))
     });
-    Reply::page(StatusCode::OK, layout::page(visitor, "Who am I", "", notice.as_ref(), &content))
+    Reply::page(StatusCode::OK, layout::page(visitor, "Who am I", "identity", notice.as_ref(), &content))
 }
