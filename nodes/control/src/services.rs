@@ -108,7 +108,7 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
     breakwater_rds::serve_admin(&rds, pages);
     let dax = breakwater_dax::start(platform, settings.dax);
     let (caches, cache_handler) = breakwater_elasticache::start(platform, settings.caches, keys.clone());
-    let s3 = breakwater_s3::start(platform, keys.clone());
+    let s3 = breakwater_s3::start(platform, keys.clone(), sns.clone());
     let readers = breakwater_config::Readers::default()
         .with(&dynamodb::SERVICE, &node.tables)
         .with(&breakwater_ec2::SERVICE, &ec2)

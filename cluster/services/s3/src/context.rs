@@ -2,6 +2,7 @@
 
 use crate::errors::{conflict, from_store, no_bucket};
 use crate::memory::Transfers;
+use crate::notifications::Notifier;
 use crate::prelude::*;
 use crate::record::bucket_key;
 use breakwater_blobs::Blobs;
@@ -20,6 +21,7 @@ pub struct Context {
     pub(crate) transfers: Transfers,
     pub keys: ServiceKeys,
     pub bucket_keys: DataKeyCache,
+    pub(crate) notifier: Notifier,
 }
 
 impl Context {

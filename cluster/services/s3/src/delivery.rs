@@ -2,6 +2,7 @@
 
 use crate::checksums::md5;
 use crate::encryption::EncryptionMembers;
+use crate::notifications::EventType;
 use crate::policies;
 use crate::prelude::*;
 use crate::record::Attributes;
@@ -104,7 +105,8 @@ impl Context {
                 key.seal_record(&mut object)?;
                 encrypted = Some(key.seal_contents(file.blob, Bytes::copy_from_slice(file.contents)).await?);
             }
-            let plan = self.plan_write(&call, &bucket, (file.key, &Condition::default()), &mut object).await?;
+            let mut plan = self.plan_write(&call, &bucket, (file.key, &Condition::default()), &mut object).await?;
+            plan.ops.extend(self.notifier.notify(&call, &bucket, (file.key, &object), EventType::Put)?);
             Ok(PlannedDelivery { plan, encrypted })
         })
     }
@@ -153,9 +155,16 @@ impl Context {
             let mut object = Object::new(attributes_from(headers));
             (object.bytes, object.etag) = (contents.len() as u64, hex::encode(md5(&contents)));
             let staged = Staged::in_memory(&found.account, contents, object_key.as_ref()).await?;
-            self.write_object(&call, &found, (key, &Condition::default()), object, staged, object_key.as_ref())
-                .await
-                .map(|_| ())
+            self.write_object(
+                &call,
+                &found,
+                (key, &Condition::default(), EventType::Put),
+                object,
+                staged,
+                object_key.as_ref(),
+            )
+            .await
+            .map(|_| ())
         })
     }
 }

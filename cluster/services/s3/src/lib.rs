@@ -21,6 +21,7 @@ mod lifecycle;
 mod listing;
 mod memory;
 mod multipart;
+mod notifications;
 mod object_lock;
 mod objects;
 mod on_bucket;
@@ -86,7 +87,7 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     bucket_entry::<settings::GetBucketLifecycleConfiguration>(),
     bucket_entry::<buckets::GetBucketLocation>(),
     bucket_entry::<settings::GetBucketLogging>(),
-    bucket_entry::<settings::GetBucketNotificationConfiguration>(),
+    bucket_entry::<notifications::GetBucketNotificationConfiguration>(),
     bucket_entry::<acl::operations::GetBucketOwnershipControls>(),
     bucket_entry::<settings::GetBucketPolicy>(),
     bucket_entry::<settings::GetBucketPolicyStatus>(),
@@ -116,6 +117,7 @@ static OPERATIONS: &[OperationEntry<Context>] = &[
     bucket_entry::<cors::PutBucketCors>(),
     bucket_entry::<settings::PutBucketEncryption>(),
     bucket_entry::<settings::PutBucketLifecycleConfiguration>(),
+    bucket_entry::<notifications::PutBucketNotificationConfiguration>(),
     bucket_entry::<acl::operations::PutBucketOwnershipControls>(),
     bucket_entry::<settings::PutBucketPolicy>(),
     bucket_entry::<settings::PutBucketTagging>(),

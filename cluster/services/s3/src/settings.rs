@@ -357,7 +357,6 @@ setting!(
     |_it| Ok(json!({}))
 );
 setting!(GetBucketLogging, Access::Read, "GetBucketLogging", |_it| Ok(json!({})));
-setting!(GetBucketNotificationConfiguration, Access::Read, "GetBucketNotification", |_it| Ok(json!({})));
 setting!(GetBucketRequestPayment, Access::Read, "GetBucketRequestPayment", |_it| {
     Ok(json!({"Payer": "BucketOwner"}))
 });

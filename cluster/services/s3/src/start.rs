@@ -1,5 +1,6 @@
 //! Starts S3 on a control node.
 
+use crate::notifications::{Notifier, PublishEvents};
 use crate::tasks::{ApplyLifecycleRules, CollectGarbage};
 use crate::web::Web;
 use crate::{CONTROL_SERVICE, Context, SERVICE};
@@ -8,7 +9,7 @@ use breakwater_service_keys::{DataKeyCache, Keys, ServiceKeys};
 use breakwater_signatures::Verifier;
 use std::sync::Arc;
 
-pub fn start(platform: &Platform, keys: Arc<Keys>) -> Arc<Context> {
+pub fn start(platform: &Platform, keys: Arc<Keys>, sns: Arc<breakwater_sns::Context>) -> Arc<Context> {
     let keys = ServiceKeys::new(platform, keys, "s3.amazonaws.com");
     let context = Arc::new(Context {
         meta: platform.meta.clone(),
@@ -19,9 +20,11 @@ pub fn start(platform: &Platform, keys: Arc<Keys>) -> Arc<Context> {
         transfers: Default::default(),
         bucket_keys: DataKeyCache::new(keys.clone()),
         keys,
+        notifier: Notifier::new(platform, sns),
     });
     platform.tasks.spawn(CollectGarbage(context.clone()));
     platform.tasks.spawn(ApplyLifecycleRules(context.clone()));
+    platform.tasks.spawn(PublishEvents(context.clone()));
     platform.mount(&SERVICE, &context);
     platform.mount(&CONTROL_SERVICE, &context);
     let verifier = Verifier::new(platform.region.as_str(), platform.secret_keys.clone(), platform.clock.clone());

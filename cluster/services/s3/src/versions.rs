@@ -5,6 +5,7 @@
 
 use crate::encryption::ObjectKey;
 use crate::errors::{conflict, no_bucket, no_key, no_version, precondition};
+use crate::notifications::EventType;
 use crate::prelude::*;
 use crate::record::{Garbage, NULL, PendingDeletion, Piece, Versioning, bucket_key, pending_key, random_id};
 use crate::requests::WriteConditions;
@@ -15,6 +16,7 @@ use breakwater_meta::{Entry, RangeRequest};
 
 /// How long released blobs remain, so that a request that has just read the object's record can open them.
 const DELETION_DELAY_MS: i64 = 5_000;
+const VERSIONS_PAGE: usize = 500;
 const ATTEMPTS_MAX: usize = 20;
 
 /// The preconditions of a write.
@@ -154,9 +156,18 @@ impl Context {
             let found = self.store().find::<Object>(call, bucket.version(key, version)).await?;
             return Ok(found.filter(|found| found.record.id() == version));
         }
-        let all: Vec<(String, Object)> = self.store().all_with_names(call, &bucket.versions(key)).await?;
-        let Some((order, _)) = all.into_iter().find(|(_, object)| object.is_null) else { return Ok(None) };
-        self.store().find(call, bucket.version(key, &order)).await
+        let mut range = RangeRequest::prefix(&bucket.versions(key), VERSIONS_PAGE);
+        loop {
+            let page = self.meta.range(range.clone(), call.deadline).await.map_err(|e| errors::from_store(&e))?;
+            for Entry { key, value, mod_revision, .. } in &page.entries {
+                let record: Object = breakwater_meta::records::from_stored(value).map_err(AwsError::internal)?;
+                if record.is_null {
+                    return Ok(Some(Versioned { key: key.to_vec(), revision: *mod_revision, record }));
+                }
+            }
+            let (true, Some(last)) = (page.more, page.entries.last()) else { return Ok(None) };
+            range.start = [&last.key[..], &[0]].concat();
+        }
     }
 
     async fn newest_noncurrent(
@@ -246,7 +257,7 @@ impl Context {
         &self,
         call: &Call,
         bucket: &Bucket,
-        (key, condition): (&str, &Condition),
+        (key, condition, event): (&str, &Condition, EventType),
         mut new: Object,
         mut staged: Staged,
         object_key: Option<&ObjectKey>,
@@ -259,7 +270,8 @@ impl Context {
             object_key.seal_record(&mut new)?;
         }
         for attempt in 0..ATTEMPTS_MAX {
-            let plan = self.plan_write(call, &bucket, (key, condition), &mut new).await?;
+            let mut plan = self.plan_write(call, &bucket, (key, condition), &mut new).await?;
+            plan.ops.extend(self.notifier.notify(call, &bucket, (key, &new), event)?);
             if self.commit_staged(call, &bucket.account, plan, &mut staged).await? {
                 return Ok(Object { checksum, ..new });
             }
@@ -276,6 +288,7 @@ impl Context {
         bucket: &Bucket,
         (key, version): (&str, Option<&str>),
         authorized: Object,
+        event: Option<EventType>,
         edit: &(dyn Fn(&mut Object) -> Result<(), AwsError> + Sync),
     ) -> Result<Object, AwsError> {
         let mut order = authorized.order.clone();
@@ -284,8 +297,15 @@ impl Context {
             for record_key in [bucket.object(key), bucket.version(key, &order)] {
                 let found = self.store().find::<Object>(call, record_key).await?;
                 let Some(mut found) = found.filter(|found| found.record.order == order) else { continue };
+                let previous_acl = found.record.acl.clone();
                 edit(&mut found.record)?;
-                if self.write(call, vec![found.unchanged()], vec![found.put()?]).await? {
+                let mut ops = vec![found.put()?];
+                if let Some(event) =
+                    event.filter(|event| *event != EventType::AclPut || found.record.acl != previous_acl)
+                {
+                    ops.extend(self.notifier.notify(call, bucket, (key, &found.record), event)?);
+                }
+                if self.write(call, vec![found.unchanged()], ops).await? {
                     return Ok(found.record);
                 }
             }
@@ -320,13 +340,20 @@ impl Context {
                     let Some(found) = found else { return Ok(Deleted::default()) };
                     let mut ops = vec![found.delete()];
                     ops.extend(self.release_pieces(&bucket, &found.record.pieces)?);
+                    ops.extend(self.notifier.notify(call, &bucket, (key, &found.record), EventType::Delete)?);
                     let mut compares = bucket.unchanged().to_vec();
                     compares.push(found.unchanged());
                     (Plan { compares, ops }, Deleted::default())
                 }
                 None => {
                     let mut marker = Object::marker();
-                    let plan = self.plan_write(call, &bucket, (key, condition), &mut marker).await?;
+                    let mut plan = self.plan_write(call, &bucket, (key, condition), &mut marker).await?;
+                    plan.ops.extend(self.notifier.notify(
+                        call,
+                        &bucket,
+                        (key, &marker),
+                        EventType::DeleteMarkerCreated,
+                    )?);
                     (plan, Deleted { version: Some(marker.id().to_owned()), is_marker: true })
                 }
             };
@@ -369,6 +396,7 @@ impl Context {
         let removed = removed.record;
         deleted.is_marker = removed.is_marker;
         plan.ops.extend(self.release_pieces(bucket, &removed.pieces)?);
+        plan.ops.extend(self.notifier.notify(call, bucket, (key, &removed), EventType::Delete)?);
         Ok((plan, deleted))
     }
 }

@@ -2,6 +2,7 @@
 
 use super::request::PutAclRequest;
 use super::{ACL, AclHeaders, BucketAclHeaders, OWNERSHIP, Ownership, conflicts_with_ownership};
+use crate::notifications::EventType;
 use crate::prelude::*;
 use crate::record::Acl;
 use crate::settings::{not_set, setting, stored_setting};
@@ -82,7 +83,15 @@ impl OnBucket for PutObjectAcl {
             object.acl = (acl != Acl::private(bucket.owner_id())).then_some(acl);
             Ok(())
         };
-        ctx.update_version(call, &bucket, (&input.key, input.version.as_deref()), object, &edit).await?;
+        ctx.update_version(
+            call,
+            &bucket,
+            (&input.key, input.version.as_deref()),
+            object,
+            Some(EventType::AclPut),
+            &edit,
+        )
+        .await?;
         Ok(json!({}))
     }
 }

@@ -7,6 +7,7 @@ use crate::conditions::OBJECT_CREATION;
 use crate::encryption::{CustomerKeyMembers, EncryptionMembers};
 use crate::errors::{invalid_request, no_upload};
 use crate::listing::percent_encoded;
+use crate::notifications::EventType;
 use crate::prelude::*;
 use crate::record::{Checksum, Garbage, PendingDeletion, Upload, UploadedPart, pending_key};
 use crate::requests::{ChecksumValues, Timestamp, WriteConditions};
@@ -264,6 +265,7 @@ async fn complete(
         key.seal_checksum(&mut object.part_checksums)?;
     }
     let mut plan = ctx.plan_write(call, bucket, (&input.key, &condition), &mut object).await?;
+    plan.ops.extend(ctx.notifier.notify(call, bucket, (&input.key, &object), EventType::CompleteMultipartUpload)?);
     // The stored response isn't encrypted, so it must not have the checksum of an encrypted object.
     object.checksum = checksum.clone().filter(|_| key.is_none());
     let mut response = completion_response(call, bucket, &input.key, &object);

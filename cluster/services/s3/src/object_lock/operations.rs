@@ -180,7 +180,7 @@ impl OnBucket for PutObjectRetention {
         };
         let bypasses = input.request.bypass.is_granted(&bucket)?;
         let edit = |object: &mut Object| object.lock.set_retention(retention, ctx.clock.unix_ms(), bypasses);
-        ctx.update_version(call, &bucket, (&input.key, input.version.as_deref()), object, &edit).await?;
+        ctx.update_version(call, &bucket, (&input.key, input.version.as_deref()), object, None, &edit).await?;
         Ok(json!({}))
     }
 }
@@ -245,7 +245,7 @@ impl OnBucket for PutObjectLegalHold {
             object.lock.legal_hold = Some(is_on);
             Ok(())
         };
-        ctx.update_version(call, &bucket, (&input.key, input.version.as_deref()), object, &edit).await?;
+        ctx.update_version(call, &bucket, (&input.key, input.version.as_deref()), object, None, &edit).await?;
         Ok(json!({}))
     }
 }

@@ -7,6 +7,7 @@ use crate::conditions::{OBJECT_CREATION, set_keys};
 use crate::contents::Readable;
 use crate::encryption::{EncryptionMembers, add_context};
 use crate::errors::{invalid_request, invalid_value};
+use crate::notifications::EventType;
 use crate::object_lock::LockHeaders;
 use crate::piece::SPLIT_BYTES;
 use crate::prelude::*;
@@ -155,7 +156,9 @@ impl OnBucket for CopyObject {
             is_long && call.content.as_ref().is_some_and(|content| content.take_early_output().is_none());
         condition.announced_version = (was_announced && !preview.is_null).then_some(preview.order);
         (object.etag, object.checksum) = (digests.etag, Some(digests.checksum));
-        let object = ctx.write_object(call, &bucket, (&input.key, &condition), object, staged, key.as_ref()).await?;
+        let object = ctx
+            .write_object(call, &bucket, (&input.key, &condition, EventType::Copy), object, staged, key.as_ref())
+            .await?;
         let mut result = json!({"ETag": quoted(&object.etag), "LastModified": seconds(object.written_unix_ms)});
         add_checksum(&mut result, object.checksum.as_ref());
         let mut response = output(&object);

@@ -4,12 +4,14 @@ use crate::acl::AclHeaders;
 use crate::attributes::write_response;
 use crate::conditions::OBJECT_CREATION;
 use crate::encryption::{EncryptionMembers, add_context};
+use crate::notifications::EventType;
 use crate::object_lock::LockHeaders;
 use crate::piece::SPLIT_BYTES;
 use crate::prelude::*;
 use crate::requests::{NewObject, SentChecksums, WriteConditions};
 use crate::staging::request_body;
 use crate::versions::Condition;
+use breakwater_aws::content::Channel;
 use breakwater_aws::content::RequestBody;
 
 #[derive(Deserialize)]
@@ -49,7 +51,10 @@ impl Context {
         let object_key = self.new_key(call, bucket, key, &request.new.encryption).await?;
         let (staged, digests) = self.stage(call, &bucket.account, body, verifier, object_key.as_ref()).await?;
         (object.etag, object.checksum) = (digests.etag, Some(digests.checksum));
-        self.write_object(call, bucket, (key, &condition), object, staged, object_key.as_ref()).await
+        let authentication = call.content.as_ref().and_then(|content| content.authentication.as_ref());
+        let is_form = authentication.is_some_and(|authentication| authentication.channel == Channel::Form);
+        let event = if is_form { EventType::Post } else { EventType::Put };
+        self.write_object(call, bucket, (key, &condition, event), object, staged, object_key.as_ref()).await
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::attributes::{OBJECT_TAGS_MAX, TaggingRequest, add_version, describe_tags};
 use crate::conditions::{REQUEST_TAG, REQUEST_TAG_KEYS, set_request_tags};
+use crate::notifications::EventType;
 use crate::prelude::*;
 use breakwater_resources::Tags;
 
@@ -11,13 +12,15 @@ async fn replace_tags<R>(
     bucket: &Bucket,
     input: &Input<R>,
     tags: Tags,
+    event: EventType,
 ) -> Result<Value, AwsError> {
     let edit = |object: &mut Object| {
         object.attributes.tags = tags.clone();
         Ok(())
     };
     let name = (&*input.key, input.version.as_deref());
-    let object = ctx.update_version(call, bucket, name, input.object().map_err(errors::for_update)?, &edit).await?;
+    let object =
+        ctx.update_version(call, bucket, name, input.object().map_err(errors::for_update)?, Some(event), &edit).await?;
     let mut response = json!({});
     add_version(&mut response, bucket, &object);
     Ok(response)
@@ -68,7 +71,7 @@ impl OnBucket for PutObjectTagging {
         bucket: Bucket,
         input: Input<TaggingRequest>,
     ) -> Result<Value, AwsError> {
-        replace_tags(ctx, call, &bucket, &input, input.request.tags(OBJECT_TAGS_MAX)?).await
+        replace_tags(ctx, call, &bucket, &input, input.request.tags(OBJECT_TAGS_MAX)?, EventType::TaggingPut).await
     }
 }
 
@@ -87,6 +90,6 @@ impl OnBucket for DeleteObjectTagging {
         bucket: Bucket,
         input: Input<NoFields>,
     ) -> Result<Value, AwsError> {
-        replace_tags(ctx, call, &bucket, &input, BTreeMap::new()).await
+        replace_tags(ctx, call, &bucket, &input, BTreeMap::new(), EventType::TaggingDelete).await
     }
 }

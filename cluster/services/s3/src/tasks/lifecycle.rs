@@ -3,6 +3,7 @@
 use super::{STORE_TIMEOUT, next_page};
 use crate::lifecycle::{LIFECYCLE, LifecycleAction, NoncurrentVersion, Rules};
 use crate::multipart::abort;
+use crate::notifications::EventType;
 use crate::prelude::*;
 use crate::record::{BUCKETS, Upload, bucket_key};
 use crate::versions::{Condition, Plan};
@@ -160,18 +161,25 @@ impl BucketScan<'_> {
     }
 
     /// A locked version is left to a later scan. So is one that is locked concurrently, because its record changes.
-    async fn delete(&self, stored: &Versioned<Object>) -> Result<(), Interruption> {
+    async fn delete(&self, key: &str, stored: &Versioned<Object>) -> Result<(), Interruption> {
         if stored.record.lock.check_deletion(self.now_unix_ms, false).is_err() {
             return Ok(());
         }
         let mut ops = vec![stored.delete()];
         ops.extend(self.ctx.release_pieces(self.bucket, &stored.record.pieces)?);
+        ops.extend(self.notify(key, &stored.record, EventType::ExpirationDelete)?);
         self.commit(stored, Plan { compares: vec![], ops }).await
     }
 
-    async fn transition(&self, mut stored: Versioned<Object>, class: String) -> Result<(), Interruption> {
+    async fn transition(&self, key: &str, mut stored: Versioned<Object>, class: String) -> Result<(), Interruption> {
         stored.record.attributes.storage_class = class;
-        self.commit(&stored, Plan { compares: vec![], ops: vec![stored.put()?] }).await
+        let mut ops = vec![stored.put()?];
+        ops.extend(self.notify(key, &stored.record, EventType::Transition)?);
+        self.commit(&stored, Plan { compares: vec![], ops }).await
+    }
+
+    fn notify(&self, key: &str, object: &Object, event: EventType) -> Result<Option<Op>, AwsError> {
+        self.ctx.notifier.notify(&self.ctx.internal_call(&self.bucket.account), self.bucket, (key, object), event)
     }
 
     async fn current_versions(&mut self) -> Result<(), Interruption> {
@@ -183,22 +191,23 @@ impl BucketScan<'_> {
                 let (key, object) = (object_key(&entry, &prefix), &stored.record);
                 if object.is_marker {
                     if self.rules.expires_marker(&key, object, self.now_unix_ms) && self.is_only_version(&key).await? {
-                        self.delete(&stored).await?;
+                        self.delete(&key, &stored).await?;
                     }
                     continue;
                 }
                 match self.rules.current(&key, object, self.now_unix_ms) {
                     LifecycleAction::None => {}
                     LifecycleAction::Expire if self.bucket.versioning == Versioning::Never => {
-                        self.delete(&stored).await?
+                        self.delete(&key, &stored).await?
                     }
                     LifecycleAction::Expire => {
                         let call = self.ctx.internal_call(&self.bucket.account);
                         let (any, mut marker) = (Condition::default(), Object::marker());
-                        let plan = self.ctx.plan_write(&call, self.bucket, (&key, &any), &mut marker).await?;
+                        let mut plan = self.ctx.plan_write(&call, self.bucket, (&key, &any), &mut marker).await?;
+                        plan.ops.extend(self.notify(&key, &marker, EventType::ExpirationDeleteMarkerCreated)?);
                         self.commit(&stored, plan).await?;
                     }
-                    LifecycleAction::Transition(class) => self.transition(stored, class).await?,
+                    LifecycleAction::Transition(class) => self.transition(&key, stored, class).await?,
                 }
             }
         }
@@ -233,8 +242,10 @@ impl BucketScan<'_> {
                 previous = Some((key.clone(), object.written_unix_ms, newer + 1));
                 match self.rules.noncurrent(&key, &NoncurrentVersion { object, since_unix_ms, newer }, self.now_unix_ms)
                 {
-                    LifecycleAction::Expire => self.delete(&stored).await?,
-                    LifecycleAction::Transition(class) if !object.is_marker => self.transition(stored, class).await?,
+                    LifecycleAction::Expire => self.delete(&key, &stored).await?,
+                    LifecycleAction::Transition(class) if !object.is_marker => {
+                        self.transition(&key, stored, class).await?
+                    }
                     LifecycleAction::Transition(_) | LifecycleAction::None => {}
                 }
             }

@@ -1,0 +1,97 @@
+//! Event notifications to SNS topics.
+//!
+//! The transaction that changes an object also queues its event, under `s3/events/BUCKET/TOPIC/ID`. The leader of the
+//! control store moves each event to SNS, again in one transaction, and SNS delivers it at least once.
+
+mod configuration;
+mod event;
+mod operations;
+mod task;
+
+pub use event::EventType;
+pub use operations::{GetBucketNotificationConfiguration, PutBucketNotificationConfiguration};
+pub use task::PublishEvents;
+
+use crate::prelude::*;
+use crate::record::random_id;
+use breakwater_aws::{Authorizer, Identity};
+use breakwater_meta::Mirror;
+use breakwater_resources::Platform;
+use configuration::Configuration;
+use event::{ObjectEvent, QueuedEvent};
+
+const QUEUES: &str = "s3/events/";
+const SERVICE_PRINCIPAL: &str = "s3.amazonaws.com";
+/// Past these numbers of queued events, changes that would add one are refused.
+const BUCKET_EVENTS_MAX: usize = 10_000;
+const REGION_EVENTS_MAX: usize = 50_000;
+
+pub struct Notifier {
+    sns: Arc<breakwater_sns::Context>,
+    authorizer: Arc<dyn Authorizer>,
+    queued: Arc<Mirror>,
+}
+
+impl Notifier {
+    pub fn new(platform: &Platform, sns: Arc<breakwater_sns::Context>) -> Self {
+        Notifier { sns, authorizer: platform.authorizer.clone(), queued: platform.mirror(QUEUES.as_bytes()) }
+    }
+
+    /// Returns the write that queues an event, for the transaction of the change. `object` is the version that is
+    /// created, changed or removed.
+    pub fn notify(
+        &self,
+        call: &Call,
+        bucket: &Bucket,
+        (key, object): (&str, &Object),
+        kind: EventType,
+    ) -> Result<Option<Op>, AwsError> {
+        let configuration = Configuration::of(bucket)?;
+        let Some(rule) = configuration.matching(kind, key) else { return Ok(None) };
+        let is_internal = call.principal.arn == SERVICE_PRINCIPAL;
+        let principal_id = match call.principal.identity {
+            _ if is_internal => SERVICE_PRINCIPAL.to_owned(),
+            Identity::Anonymous => "Anonymous".to_owned(),
+            Identity::Root => format!("AWS:{}", call.principal.account),
+            _ => format!("AWS:{}", self.authorizer.unique_id(&call.principal)),
+        };
+        let event = ObjectEvent {
+            kind,
+            rule_id: rule.id.clone(),
+            principal_id,
+            source: if is_internal { SERVICE_PRINCIPAL.to_owned() } else { call.source.ip().to_string() },
+            key: key.to_owned(),
+            bytes: object.bytes,
+            etag: object.etag.clone(),
+            version_id: (bucket.versioning != Versioning::Never).then(|| object.id().to_owned()),
+            storage_class: object.attributes.storage_class.clone(),
+        };
+        self.queue(call, bucket, &rule.topic_arn, Some(event)).map(Some)
+    }
+
+    /// Without `object`, it is a test event.
+    fn queue(
+        &self,
+        call: &Call,
+        bucket: &Bucket,
+        topic_arn: &str,
+        object: Option<ObjectEvent>,
+    ) -> Result<Op, AwsError> {
+        let prefix = format!("{QUEUES}{}/", bucket.id);
+        if self.queued.count_prefix(prefix.as_bytes()) >= BUCKET_EVENTS_MAX
+            || self.queued.count_prefix(QUEUES.as_bytes()) >= REGION_EVENTS_MAX
+        {
+            let message = "Too many event notifications are waiting for their topic. Please reduce your request rate.";
+            return Err(AwsError::new("SlowDown", 503, message));
+        }
+        let event = QueuedEvent {
+            account: bucket.account.clone(),
+            bucket: bucket.name.clone(),
+            topic_arn: topic_arn.to_owned(),
+            unix_ms: call.clock.unix_ms(),
+            request_id: call.request_id.as_str().to_owned(),
+            object,
+        };
+        put(format!("{prefix}{topic_arn}/{:016x}{}", event.unix_ms, random_id()).into_bytes(), &event)
+    }
+}
