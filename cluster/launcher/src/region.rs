@@ -425,7 +425,12 @@ impl Region {
         let by_profile = |account: &String| self.profile_of(account).is_some_and(|profile| profile == named);
         let account = self.accounts()?.into_iter().find(by_profile).unwrap_or_else(|| named.to_owned());
         let profile = self.profile_of(&account);
-        self.ask_control("/accounts/delete", &serde_json::json!({ "account": account }).to_string())?;
+        // An account with many objects takes several requests.
+        let mut start = serde_json::json!([]);
+        while !start.is_null() {
+            let request = serde_json::json!({ "account": account, "start": start });
+            start = self.ask_control("/accounts/delete", &request.to_string())?["next"].take();
+        }
         if let Some(profile) = profile {
             profile::remove(&profile)?;
         }
