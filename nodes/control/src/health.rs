@@ -14,6 +14,8 @@ use std::time::Duration;
 #[derive(Default)]
 pub struct Health {
     pub member: OnceLock<Member>,
+    /// The failed read that stopped this node's replica of the control store.
+    pub replica_failure: OnceLock<StorageError>,
     services: OnceLock<(Arc<Platform>, Endpoints)>,
     degraded: Arc<Mutex<Vec<String>>>,
 }
@@ -21,7 +23,8 @@ pub struct Health {
 impl Health {
     /// The error after which the node has to restart.
     pub fn storage_failure(&self) -> Option<StorageError> {
-        self.member.get()?.failure().or_else(|| self.services.get()?.0.blobs.failure())
+        let failure = self.member.get()?.failure().or_else(|| self.replica_failure.get().cloned());
+        failure.or_else(|| self.services.get()?.0.blobs.failure())
     }
 
     pub fn watch(&self, platform: &Arc<Platform>, endpoints: Endpoints) {

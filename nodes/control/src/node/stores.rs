@@ -22,6 +22,7 @@ use breakwater_types::formats::{EVENTS, Formats, METRICS};
 use breakwater_types::{GroupId, NodeKind, NodeName, SharedClock};
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -74,6 +75,17 @@ async fn open_member(settings: &Settings, network: &Network, pages: &Pages) -> R
     Ok((member, store_keys))
 }
 
+/// Ends the node when its replica can't read an entry. If the entry is corrupt, the next start rebuilds the store.
+async fn report_failure(machine: Arc<MetaMachine>, data_dir: PathBuf, health: Arc<Health>) {
+    let failure = machine.failed().await;
+    if failure.is_corrupt()
+        && let Err(error) = note_damage(&data_dir, &failure.to_string())
+    {
+        tracing::error!(%error, "failed to mark the store as damaged");
+    }
+    health.replica_failure.get_or_init(|| failure);
+}
+
 impl Stores {
     /// Starts the replica of the control store, and serves other nodes.
     pub async fn open(
@@ -109,6 +121,7 @@ impl Stores {
             note_damage(&common.data_dir, &e.to_string())?;
         }
         let meta_group = started?;
+        tokio::spawn(report_failure(machine.clone(), common.data_dir.clone(), health.clone()));
         pages.set_status({
             let health = health.clone();
             let (groups, raft_id, data_dir) = (groups.clone(), member.raft_id, common.data_dir.clone());
