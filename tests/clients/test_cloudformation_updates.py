@@ -275,9 +275,9 @@ def test_indexes_follow_the_billing_mode_of_their_table(stack, dynamodb):
     (table(DeletionProtectionEnable=True), "#: extraneous key [DeletionProtectionEnable] is not permitted"),
     (table(SSESpecification={"SSEEnabled": True, "KmsKeyId": "k"}), "#/SSESpecification: extraneous key [KmsKeyId]"),
     (table(ResourcePolicy={"PolicyDocument": {"Version": "2012-10-17"}}), "not supported in this region"),
-    (resource("S3::Bucket", ObjectLockEnabled=True), "#/ObjectLockEnabled: not supported in this region"),
+    (resource("S3::Bucket", AbacStatus="Enabled"), "#/AbacStatus: not supported in this region"),
     (resource("KMS::Key", Enabled="maybe"), "#/Enabled: expected type: Boolean"),
-], ids=["misspelt", "nested", "policy", "lock", "type"])
+], ids=["misspelt", "nested", "policy", "abac", "type"])
 def test_unknown_properties_and_missing_protections_are_refused(stack, wrong, reason):
     assert stack.create(of(A=wrong)) == "ROLLBACK_COMPLETE"
     assert reason in stack.reasons() and stack.ids() == {"A": None}

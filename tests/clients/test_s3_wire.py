@@ -180,8 +180,7 @@ def test_members_that_guard_an_upload_are_not_ignored(s3, bucket):
 
 
 def test_settings_of_a_bucket_that_we_lack_are_refused(s3, bucket):
-    assert outcome(s3.create_bucket, Bucket=name("b"), GrantRead="id=1") == "InvalidBucketAclWithObjectOwnership"
-    assert outcome(s3.create_bucket, Bucket=name("b"), ObjectOwnership="ObjectWriter") == "NotImplemented"
+    assert outcome(s3.create_bucket, Bucket=name("b"), BucketNamespace="account-regional") == "NotImplemented"
     rules = {"Rules": [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256", "KMSMasterKeyID": "alias/a"}}]}
     assert outcome(s3.put_bucket_encryption, Bucket=bucket, ServerSideEncryptionConfiguration=rules) == "InvalidArgument"
 

@@ -6,6 +6,7 @@ use crate::errors::not_implemented;
 use crate::lifecycle::{self, LIFECYCLE, SIZE};
 use crate::policies;
 use crate::prelude::*;
+use breakwater_aws::content::{Body, ContentResponse};
 use breakwater_resources::resource_policies;
 use serde::Serialize;
 
@@ -53,6 +54,12 @@ pub async fn remove_setting(
         Ok(())
     })
     .await
+}
+
+/// AWS's status for some operations is 204, although its model has 200.
+fn respond_no_content(call: &Call) {
+    let (status, body) = (Some(http::StatusCode::NO_CONTENT), Body::Whole(Default::default()));
+    crate::objects::respond(call, ContentResponse { status, content_type: None, body });
 }
 
 /// The arguments of an operation on a setting.
@@ -227,6 +234,7 @@ setting!(PutBucketTagging, Access::Tagging, "PutBucketTagging", request = Taggin
             Ok(())
         })
         .await
+        .inspect(|_| respond_no_content(it.call))
 });
 
 setting!(DeleteBucketTagging, Access::Tagging, "PutBucketTagging", |it| {
@@ -274,6 +282,7 @@ setting!(
                 Ok(())
             })
             .await
+            .inspect(|_| respond_no_content(it.call))
     }
 );
 

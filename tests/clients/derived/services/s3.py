@@ -6,6 +6,7 @@ from derived.account import Account, Transport
 from derived.fixtures import RESOURCE_TAG, TAG_KEY, TAG_VALUE, TAGS, Fixtures, Members, Resource
 
 KEY = "tagged"
+LATER = "2099-01-01T00:00:00Z"
 
 
 def create(account: Account) -> Fixtures:
@@ -30,6 +31,7 @@ def create(account: Account) -> Fixtures:
     encryption: dict[Any, Members] = {
         (operation, f"s3:x-amz-server-side-encryption{suffix}"): {"Key": "encrypted", "UploadId": encrypted}
         for operation in ("CompleteMultipartUpload", "UploadPart", "UploadPartCopy") for suffix in ("", "-aws-kms-key-id")}
+    until = {"ObjectLockRetainUntilDate": LATER, "Retention": {"RetainUntilDate": LATER}}
     return Fixtures(
         [
             Resource("bucket", arn, {"Bucket": bucket}, tag_keys=(RESOURCE_TAG, "s3:BucketTag/${TagKey}")),
@@ -45,6 +47,10 @@ def create(account: Account) -> Fixtures:
         key_members={
             **encryption,
             **tagging,
+            "s3:object-lock-legal-hold": {"ObjectLockLegalHoldStatus": "ON", "LegalHold": {"Status": "ON"}},
+            "s3:object-lock-mode": {"ObjectLockMode": "GOVERNANCE", "Retention": {"Mode": "GOVERNANCE"}},
+            "s3:object-lock-remaining-retention-days": until,
+            "s3:object-lock-retain-until-date": until,
             "s3:locationconstraint": {"CreateBucketConfiguration": {"LocationConstraint": "eu-west-1"}},
             "s3:VersionId": {
                 "VersionId": version, "CopySource": f"{source}?versionId={version}",

@@ -3,6 +3,9 @@
 use super::*;
 
 const PUBLIC_ACCESS: &str = "PublicAccessBlockConfiguration";
+const ENFORCED: &str = "BucketOwnerEnforced";
+const NOTIFICATIONS: &str = "NotificationConfiguration";
+const OBJECT_LOCK: &str = "ObjectLockConfiguration";
 
 fn versioning(id: &str, properties: &Properties) -> Option<Step> {
     let request = properties.get("VersioningConfiguration")?;
@@ -115,6 +118,79 @@ fn website(id: &str, properties: &Properties) -> Option<Step> {
     Some(("PutBucketWebsite", json!({"Bucket": id, "WebsiteConfiguration": request})))
 }
 
+fn ownership(id: &str, properties: &Properties) -> Option<Step> {
+    let request = properties.get("OwnershipControls")?;
+    Some(("PutBucketOwnershipControls", json!({"Bucket": id, "OwnershipControls": request})))
+}
+
+/// Returns None for the ACLs that grant only to the owner, which need no call on a new bucket.
+fn shared_acl(id: &str, properties: &Properties) -> Option<Step> {
+    let acl = match properties.get("AccessControl")?.as_str()? {
+        "Private" | "BucketOwnerFullControl" | "BucketOwnerRead" => return None,
+        "AuthenticatedRead" => "authenticated-read",
+        "AwsExecRead" => "aws-exec-read",
+        "LogDeliveryWrite" => "log-delivery-write",
+        "PublicRead" => "public-read",
+        "PublicReadWrite" => "public-read-write",
+        unknown => unknown,
+    };
+    Some(("PutBucketAcl", json!({"Bucket": id, "ACL": acl})))
+}
+
+/// A configuration that is removed leaves Object Lock enabled, without a default retention.
+fn object_lock(id: &str, properties: &Properties) -> Step {
+    let rule = properties.get(OBJECT_LOCK).map(|configuration| &configuration["Rule"]);
+    ("PutObjectLockConfiguration", json!({"Bucket": id, OBJECT_LOCK: {"ObjectLockEnabled": "Enabled", "Rule": rule}}))
+}
+
+fn has_object_lock(properties: &Properties) -> bool {
+    properties.contains_key(OBJECT_LOCK) || properties.get("ObjectLockEnabled").is_some_and(|enabled| enabled == true)
+}
+
+fn notifications(id: &str, properties: &Properties) -> Step {
+    let topic = |topic: &Value| {
+        let filter = topic.get("Filter").map(|filter| json!({"Key": {"FilterRules": filter["S3Key"]["Rules"]}}));
+        json!({"TopicArn": topic["Topic"], "Events": [topic["Event"]], "Filter": filter})
+    };
+    let topics =
+        properties.get(NOTIFICATIONS).and_then(|configuration| configuration["TopicConfigurations"].as_array());
+    let topics: Value = topics.into_iter().flatten().map(topic).collect();
+    ("PutBucketNotificationConfiguration", json!({"Bucket": id, NOTIFICATIONS: {"TopicConfigurations": topics}}))
+}
+
+/// The calls that depend on the settings: an ACL on ownership and Block Public Access, and Object Lock on versioning.
+fn complete(id: &str, properties: &Properties) -> Vec<Step> {
+    let settings = SETTINGS.iter().filter_map(|(_, step, _)| step(id, properties));
+    let mut steps: Vec<Step> = tagging(id, properties).into_iter().chain(settings).collect();
+    let enables_acls = |(_, request): &Step| request["OwnershipControls"]["Rules"][0]["ObjectOwnership"] != ENFORCED;
+    steps.extend(ownership(id, properties).filter(enables_acls));
+    steps.extend(shared_acl(id, properties));
+    steps.extend(properties.contains_key(OBJECT_LOCK).then(|| object_lock(id, properties)));
+    steps.extend(properties.contains_key(NOTIFICATIONS).then(|| notifications(id, properties)));
+    steps
+}
+
+/// Like [`complete`], for an update.
+fn update_dependent_settings(update: &Update<'_>) -> Vec<Step> {
+    let (id, old, new) = (update.id, &update.old.effective, &update.new.effective);
+    let mut steps = Vec::new();
+    // ACLs can be disabled only after the bucket's is private again.
+    if shared_acl(id, old).is_some() && shared_acl(id, new).is_none() {
+        // The ownership is set first, so that the steps can be repeated after they have disabled ACLs.
+        steps.extend(ownership(id, old));
+        steps.push(("PutBucketAcl", json!({"Bucket": id, "ACL": "private"})));
+        steps.extend(ownership(id, new));
+    } else {
+        steps.extend(ownership(id, &update.changes(&["OwnershipControls"])));
+        steps.extend(shared_acl(id, &update.changes(&["AccessControl"])));
+    }
+    if update.differs(OBJECT_LOCK) || (has_object_lock(new) && !has_object_lock(old)) {
+        steps.push(object_lock(id, new));
+    }
+    steps.extend(update.differs(NOTIFICATIONS).then(|| notifications(id, new)));
+    steps
+}
+
 fn tagging(id: &str, properties: &Properties) -> Option<Step> {
     let tags = list(properties, "Tags");
     (!tags.is_empty()).then(|| ("PutBucketTagging", json!({"Bucket": id, "Tagging": {"TagSet": tags}})))
@@ -142,10 +218,10 @@ fn defaults(properties: &Properties) -> Value {
         "BucketEncryption": {"ServerSideEncryptionConfiguration": [{"ServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}]},
         "BucketEncryption/ServerSideEncryptionConfiguration/BucketKeyEnabled": false,
         "LifecycleConfiguration/TransitionDefaultMinimumObjectSize": "all_storage_classes_128K",
-        "OwnershipControls": {"Rules": [{"ObjectOwnership": "BucketOwnerEnforced"}]},
+        "OwnershipControls": {"Rules": [{"ObjectOwnership": ENFORCED}]},
         "PublicAccessBlockConfiguration":
             {"BlockPublicAcls": true, "BlockPublicPolicy": true, "IgnorePublicAcls": true, "RestrictPublicBuckets": true},
-        "VersioningConfiguration": {"Status": "Suspended"},
+        "VersioningConfiguration": {"Status": if has_object_lock(properties) { "Enabled" } else { "Suspended" }},
     })
 }
 
@@ -154,11 +230,11 @@ pub const BUCKET: Kind = Kind {
     service: "s3",
     model: "s3",
     naming: Some(Naming { property: "BucketName", chars_max: 63, is_lowercase: true }),
-    create: |properties| Some(("CreateBucket", json!({"Bucket": properties.get("BucketName")}))),
-    complete: |id, properties| {
-        let settings = SETTINGS.iter().filter_map(|(_, step, _)| step(id, properties));
-        tagging(id, properties).into_iter().chain(settings).collect()
+    create: |properties| {
+        let is_locked = has_object_lock(properties).then_some(true);
+        Some(("CreateBucket", json!({"Bucket": properties.get("BucketName"), "ObjectLockEnabledForBucket": is_locked})))
     },
+    complete,
     find: |id| Some(("HeadBucket", json!({"Bucket": id}))),
     attributes: |id, _| json!({"Arn": format!("arn:aws:s3:::{id}"), "DomainName": format!("{id}.s3.amazonaws.com")}),
     derived_attributes: |id, Scope { region, .. }| {
@@ -172,12 +248,11 @@ pub const BUCKET: Kind = Kind {
     refused: &[
         "AbacStatus",
         "AccelerateConfiguration",
-        "AccessControl",
         "LoggingConfiguration",
-        "NotificationConfiguration",
-        "ObjectLockConfiguration",
-        "ObjectLockEnabled",
-        "OwnershipControls",
+        "NotificationConfiguration/EventBridgeConfiguration",
+        "NotificationConfiguration/LambdaConfigurations",
+        "NotificationConfiguration/QueueConfigurations",
+        "ObjectLockConfiguration/Rule/DefaultRetention/DefaultEventHold",
         "ReplicationConfiguration",
     ],
     ignored: &[
@@ -207,7 +282,13 @@ pub const BUCKET: Kind = Kind {
         if update.is_uncertain(PUBLIC_ACCESS) && !update.differs(PUBLIC_ACCESS) && update.response.is_null() {
             steps.extend(public_access(update.id, &update.new.effective));
         }
+        steps.extend(update_dependent_settings(update));
         steps
+    },
+    // Object Lock can't be disabled, and replacing the bucket would delete it.
+    effect: |name, old, new| {
+        let is_disabled = name.starts_with("ObjectLock") && has_object_lock(old) && !has_object_lock(new);
+        is_disabled.then_some(Effect::Refused)
     },
     delete: |id, _, _| vec![("DeleteBucket", json!({"Bucket": id}))],
     tagging: Some(Tagging {

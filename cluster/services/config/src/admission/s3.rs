@@ -2,7 +2,7 @@
 
 use super::request::*;
 use crate::prelude::*;
-use crate::proactive::new_resources::{self, default_bucket_encryption};
+use crate::proactive::new_resources::{self, canned_bucket_acl, default_bucket_encryption};
 use crate::proactive::resource::{Resource, tags_in};
 
 pub const OPERATIONS: &[(&str, Propose)] = &[
@@ -12,20 +12,26 @@ pub const OPERATIONS: &[(&str, Propose)] = &[
     ("DeleteBucketPolicy", |request| Box::pin(change(request))),
     ("DeleteBucketTagging", |request| Box::pin(retag(request))),
     ("DeletePublicAccessBlock", |request| Box::pin(change(request))),
+    ("PutBucketAcl", |request| Box::pin(change(request))),
     ("PutBucketEncryption", |request| Box::pin(change(request))),
     ("PutBucketLifecycleConfiguration", |request| Box::pin(change(request))),
+    ("PutBucketNotificationConfiguration", |request| Box::pin(change(request))),
     ("PutBucketPolicy", |request| Box::pin(change(request))),
     ("PutBucketTagging", |request| Box::pin(retag(request))),
     ("PutBucketVersioning", |request| Box::pin(change(request))),
+    ("PutObjectLockConfiguration", |request| Box::pin(change(request))),
     ("PutPublicAccessBlock", |request| Box::pin(change(request))),
 ];
 
 /// The operations with which the recorder reads a bucket's settings.
-const READS: [&str; 5] = [
+const READS: [&str; 8] = [
+    "GetBucketAcl",
     "GetBucketEncryption",
     "GetBucketLifecycleConfiguration",
+    "GetBucketNotificationConfiguration",
     "GetBucketPolicy",
     "GetBucketVersioning",
+    "GetObjectLockConfiguration",
     "GetPublicAccessBlock",
 ];
 
@@ -50,6 +56,27 @@ async fn create(request: &Request<'_>) -> Proposal {
     Ok(vec![Transition::creation(bucket).deferring(&[SETTINGS, TAGS])])
 }
 
+/// Returns GetBucketAcl's response after a request with a canned ACL, a document or headers such as `id="…", uri="…"`.
+fn requested_acl(input: &Value) -> Value {
+    if let Some(name) = input["ACL"].as_str() {
+        return canned_bucket_acl(name);
+    }
+    let headers = [
+        ("GrantFullControl", "FULL_CONTROL"),
+        ("GrantRead", "READ"),
+        ("GrantReadACP", "READ_ACP"),
+        ("GrantWrite", "WRITE"),
+        ("GrantWriteACP", "WRITE_ACP"),
+    ];
+    let grants = headers.into_iter().flat_map(|(member, permission)| {
+        let entries = input[member].as_str().unwrap_or_default().split(',').filter_map(|entry| entry.split_once('='));
+        entries.map(move |(kind, value)| {
+            json!({"Grantee": {kind.trim().to_uppercase(): value.trim().trim_matches('"')}, "Permission": permission})
+        })
+    });
+    input.get("AccessControlPolicy").cloned().unwrap_or_else(|| json!({"Grants": grants.collect::<Value>()}))
+}
+
 async fn change(request: &Request<'_>) -> Proposal {
     // The operations on an account's public access block have the same names as those on a bucket's.
     if request.input.get("AccountId").is_some() {
@@ -64,6 +91,11 @@ async fn change(request: &Request<'_>) -> Proposal {
             ("GetBucketLifecycleConfiguration", member("LifecycleConfiguration"))
         }
         "PutBucketPolicy" | "DeleteBucketPolicy" => ("GetBucketPolicy", wrapped("Policy")),
+        "PutBucketAcl" => ("GetBucketAcl", Some(requested_acl(request.input))),
+        "PutBucketNotificationConfiguration" => {
+            ("GetBucketNotificationConfiguration", member("NotificationConfiguration"))
+        }
+        "PutObjectLockConfiguration" => ("GetObjectLockConfiguration", wrapped("ObjectLockConfiguration")),
         "PutBucketVersioning" => ("GetBucketVersioning", member("VersioningConfiguration")),
         "PutPublicAccessBlock" | "DeletePublicAccessBlock" => {
             ("GetPublicAccessBlock", wrapped("PublicAccessBlockConfiguration"))

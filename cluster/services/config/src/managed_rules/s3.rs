@@ -24,7 +24,29 @@ fn grants(subject: &Subject<'_>) -> impl Iterator<Item = Statement> {
     policy(subject).into_iter().filter(Statement::is_allow)
 }
 
-/// Buckets have no ACLs here, so only a policy can make one public.
+/// Whether the ACL gives a permission to everyone, or to every account.
+fn has_public_grant(subject: &Subject<'_>, permission: &str) -> bool {
+    let is_public = |grant: &Value| {
+        ["AllUsers", "AuthenticatedUsers"].iter().any(|group| grant["grantee"] == *group)
+            && (grant["permission"] == permission || grant["permission"] == "FullControl")
+    };
+    !subject.passes(Is("PublicAccessBlockConfiguration/ignorePublicAcls", "true"))
+        && subject.values("AccessControlList/grantList/*").iter().any(is_public)
+}
+
+fn grants_only_to_owner(subject: &Subject<'_>) -> bool {
+    let owner = subject.value("AccessControlList/owner");
+    subject.values("AccessControlList/grantList/*/grantee").iter().all(|grantee| *grantee == owner)
+}
+
+fn sends_notifications(subject: &Subject<'_>) -> bool {
+    let configurations = subject.value("BucketNotificationConfiguration/configurations");
+    configurations.as_object().into_iter().flatten().any(|(_, one)| {
+        subject.allows("destinationArn", |arn| one["topicARN"] == arn)
+            && subject.allows("eventTypes", |event| texts(one, "/events/*").contains(&event))
+    })
+}
+
 fn is_private(subject: &Subject<'_>, actions: &[&str]) -> bool {
     let is_open = |grant: Statement| grant.is_public() && actions.iter().any(|action| grant.has_any_action(action));
     subject.passes(Is("PublicAccessBlockConfiguration/restrictPublicBuckets", "true")) || !grants(subject).any(is_open)
@@ -144,9 +166,10 @@ pub(super) static RULES: &[ManagedRule] = &[
     rule(
         "S3_BUCKET_ACL_PROHIBITED",
         BUCKET,
-        Function(|s| s.values("AccessControlList/grantList/*").len() <= 1),
+        Function(grants_only_to_owner),
         "The bucket's ACL grants access to others than its owner.",
-    ),
+    )
+    .needs(&["GetBucketAcl"]),
     rule(
         "S3_BUCKET_BLACKLISTED_ACTIONS_PROHIBITED",
         BUCKET,
@@ -158,9 +181,14 @@ pub(super) static RULES: &[ManagedRule] = &[
     rule(
         "S3_BUCKET_DEFAULT_LOCK_ENABLED",
         BUCKET,
-        Unavailable,
-        "The bucket has no default retention. This region has no Object Lock.",
+        Is("ObjectLockConfiguration/objectLockEnabled", "Enabled"),
+        "Object Lock isn't enabled for the bucket.",
     )
+    .and(
+        Listed("ObjectLockConfiguration/rule/defaultRetention/mode", "mode"),
+        "The bucket has no default retention in the required mode.",
+    )
+    .needs(&["GetObjectLockConfiguration"])
     .takes(&[text("mode")]),
     rule(
         "S3_BUCKET_LEVEL_PUBLIC_ACCESS_PROHIBITED",
@@ -220,6 +248,8 @@ pub(super) static RULES: &[ManagedRule] = &[
         Function(|s| is_private(s, READ_ACTIONS)),
         "The bucket's policy allows everyone to read.",
     )
+    .and(Function(|s| !has_public_grant(s, "Read")), "The bucket's ACL allows everyone to read.")
+    .needs(&["GetBucketAcl"])
     .periodic(),
     rule(
         "S3_BUCKET_PUBLIC_WRITE_PROHIBITED",
@@ -227,6 +257,8 @@ pub(super) static RULES: &[ManagedRule] = &[
         Function(|s| is_private(s, WRITE_ACTIONS)),
         "The bucket's policy allows everyone to write.",
     )
+    .and(Function(|s| !has_public_grant(s, "Write")), "The bucket's ACL allows everyone to write.")
+    .needs(&["GetBucketAcl"])
     .periodic(),
     rule("S3_BUCKET_REPLICATION_ENABLED", BUCKET, Unavailable, NO_REPLICATION).takes(&[text("ReplicationType")]),
     rule(
@@ -264,9 +296,10 @@ pub(super) static RULES: &[ManagedRule] = &[
     rule(
         "S3_EVENT_NOTIFICATIONS_ENABLED",
         BUCKET,
-        Unavailable,
-        "The bucket sends no event notifications. This region has none.",
+        Function(sends_notifications),
+        "The bucket doesn't send the required event notifications.",
     )
+    .needs(&["GetBucketNotificationConfiguration"])
     .takes(&[text("destinationArn"), text("eventTypes")]),
     rule(
         "S3_LIFECYCLE_POLICY_CHECK",

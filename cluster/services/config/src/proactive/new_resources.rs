@@ -190,6 +190,20 @@ pub fn default_bucket_encryption() -> Value {
     json!({"ServerSideEncryptionConfiguration": {"Rules": [rule]}})
 }
 
+/// Returns GetBucketAcl's response after a canned ACL, in the spelling of the API or of a template. It omits the grant to
+/// the owner.
+pub fn canned_bucket_acl(name: &str) -> Value {
+    let grants: &[(&str, &str)] = match &*name.replace('-', "").to_lowercase() {
+        "publicread" => &[("global/AllUsers", "READ")],
+        "publicreadwrite" => &[("global/AllUsers", "READ"), ("global/AllUsers", "WRITE")],
+        "authenticatedread" => &[("global/AuthenticatedUsers", "READ")],
+        "logdeliverywrite" => &[("s3/LogDelivery", "WRITE"), ("s3/LogDelivery", "READ_ACP")],
+        _ => &[],
+    };
+    let grant = |(group, permission): &(&str, &str)| json!({"Grantee": {"URI": format!("http://acs.amazonaws.com/groups/{group}")}, "Permission": permission});
+    json!({"Grants": grants.iter().map(grant).collect::<Value>()})
+}
+
 pub fn bucket(name: &str) -> Resource {
     let mut bucket = Resource::new(BUCKET, json!({"Name": name, "BucketArn": format!("arn:aws:s3:::{name}")}));
     let block = json!({"BlockPublicAcls": true, "IgnorePublicAcls": true, "BlockPublicPolicy": true,

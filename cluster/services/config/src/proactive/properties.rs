@@ -171,6 +171,9 @@ fn bucket(_: &Scope, properties: &Value) -> Resource {
     if let Some(versioning) = properties.get("VersioningConfiguration") {
         bucket.settings.insert("GetBucketVersioning", json!({"Status": versioning["Status"]}));
     }
+    if let Some(acl) = properties["AccessControl"].as_str() {
+        bucket.settings.insert("GetBucketAcl", new_resources::canned_bucket_acl(acl));
+    }
     if let Some(block) = properties.get("PublicAccessBlockConfiguration") {
         let names = ["BlockPublicAcls", "BlockPublicPolicy", "IgnorePublicAcls", "RestrictPublicBuckets"];
         let block: Value = names.into_iter().map(|name| (name, is_true(&block[name]))).collect();

@@ -119,9 +119,10 @@ impl Acl {
         Ok(())
     }
 
-    /// As at AWS, the response has only the grants that are in effect.
-    fn describe(&self, bucket: &Bucket) -> Value {
-        let ignores_public = blocks(bucket, PublicAccess::IgnorePublicAcls);
+    /// As at AWS, the response has only the grants that are in effect. Other services get all of them, because
+    /// Config must know what removing Block Public Access would expose.
+    fn describe(&self, call: &Call, bucket: &Bucket) -> Value {
+        let ignores_public = call.content.is_some() && blocks(bucket, PublicAccess::IgnorePublicAcls);
         let grants = self.grants.iter().filter(|grant| !(ignores_public && grant.grantee.is_public())).map(|grant| {
             let permission = PERMISSIONS.iter().find(|(permission, _)| *permission == grant.permission);
             json!({"Grantee": grant.grantee.describe(), "Permission": permission.map(|(_, name)| name)})

@@ -7,7 +7,7 @@ use crate::prelude::*;
 use crate::record::Acl;
 use crate::settings::{not_set, setting, stored_setting};
 
-setting!(GetBucketAcl, Access::Read, "GetBucketAcl", |it| Ok(it.bucket.acl()?.describe(it.bucket)));
+setting!(GetBucketAcl, Access::Read, "GetBucketAcl", |it| Ok(it.bucket.acl()?.describe(it.call, it.bucket)));
 
 pub struct PutBucketAcl;
 
@@ -48,11 +48,11 @@ impl OnBucket for GetObjectAcl {
 
     async fn handle(
         _ctx: &Arc<Context>,
-        _call: &Call,
+        call: &Call,
         bucket: Bucket,
         input: Input<NoFields>,
     ) -> Result<Value, AwsError> {
-        Ok(bucket.object_acl(input.object()?.acl.as_ref()).describe(&bucket))
+        Ok(bucket.object_acl(input.object()?.acl.as_ref()).describe(call, &bucket))
     }
 }
 

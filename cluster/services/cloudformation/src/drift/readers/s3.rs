@@ -52,6 +52,24 @@ fn website(_: &Target<'_>, response: &Value) -> Value {
     json!({"WebsiteConfiguration": (!response.is_null()).then_some(website)})
 }
 
+fn object_lock(_: &Target<'_>, response: &Value) -> Value {
+    json!({"ObjectLockEnabled": !response.is_null(), "ObjectLockConfiguration": response["ObjectLockConfiguration"]})
+}
+
+/// A template has one configuration for each event.
+fn notifications(_: &Target<'_>, response: &Value) -> Value {
+    let topics = elements(&response["TopicConfigurations"]).flat_map(|topic| {
+        // S3 capitalizes the names of the rules.
+        let rules = elements(&topic["Filter"]["Key"]["FilterRules"])
+            .map(|rule| json!({"Name": rule["Name"].as_str().map(str::to_lowercase), "Value": rule["Value"]}));
+        let rules = Value::from_iter(rules);
+        let filter = topic.get("Filter").map(|_| json!({"S3Key": {"Rules": rules}}));
+        elements(&topic["Events"])
+            .map(move |event| json!({"Topic": topic["TopicArn"], "Event": event, "Filter": filter}))
+    });
+    json!({"NotificationConfiguration": {"TopicConfigurations": Value::from_iter(topics)}})
+}
+
 /// A bucket without the configuration blocks nothing.
 fn public_access(_: &Target<'_>, response: &Value) -> Value {
     let settings = ["BlockPublicAcls", "BlockPublicPolicy", "IgnorePublicAcls", "RestrictPublicBuckets"]
@@ -70,6 +88,21 @@ pub const READERS: &[Reader] = &[
                 |_, response| json!({"VersioningConfiguration": {"Status": response["Status"].as_str().unwrap_or("Suspended")}}),
             ),
             Read::new(&["BucketEncryption"], |target| bucket("GetBucketEncryption", target), encryption),
+            Read::new(
+                &["NotificationConfiguration"],
+                |target| bucket("GetBucketNotificationConfiguration", target),
+                notifications,
+            ),
+            Read::new(
+                &["ObjectLockConfiguration", "ObjectLockEnabled"],
+                |target| bucket("GetObjectLockConfiguration", target),
+                object_lock,
+            ),
+            Read::new(
+                &["OwnershipControls"],
+                |target| bucket("GetBucketOwnershipControls", target),
+                |_, response| json!({"OwnershipControls": response["OwnershipControls"]}),
+            ),
             Read::new(&["CorsConfiguration"], |target| bucket("GetBucketCors", target), cors),
             Read::new(&["WebsiteConfiguration"], |target| bucket("GetBucketWebsite", target), website),
             Read::new(
