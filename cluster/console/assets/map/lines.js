@@ -4,12 +4,12 @@
 const MapLines = (() => {
   const {svg, classes, count, show} = MapDom;
   const CORNER_PX = 7;
-  const STUB_PX = 9;
+  const STUB_PX = 12;
   const CHARACTER_PX = 5.9;
 
   function formatLag(lag) {
     if (lag.entries != null) return `lag ${lag.entries}`;
-    if (lag.bytes != null) return Charts.format(Number(lag.bytes.toPrecision(2)), "Bytes");
+    if (lag.bytes != null) return Charts.format(lag.bytes, "Bytes").replace(/\.\d+/, "");
     const ms = lag.micros / 1000;
     return ms >= 1000 ? `${(ms / 1000).toFixed(1)} s` : `${ms && ms < 10 ? ms.toFixed(1) : Math.round(ms)} ms`;
   }
@@ -30,10 +30,10 @@ const MapLines = (() => {
   }
 
   // Returns the corners of a line, and the middle and the width of the stretch that its label may cover.
-  function route(from, to, others) {
+  function route(from, to, others, isDirected) {
     if (Math.abs(from.x - to.x) < 2) {
-      const x = Math.max(from.right, to.right) + STUB_PX + 3;
-      return {points: [[from.right, from.y], [x, from.y], [x, to.y], [to.right, to.y]], label: [x + 22, to.y], room: to.spare * 2};
+      const x = Math.max(from.right, to.right) + STUB_PX;
+      return {points: [[from.right, from.y], [x, from.y], [x, to.y], [to.right, to.y]], label: [x + 25, to.y], room: to.spare};
     }
     const sign = Math.sign(to.x - from.x);
     const [start, end] = sign > 0 ? [from.right, to.left] : [from.left, to.right];
@@ -45,24 +45,33 @@ const MapLines = (() => {
       const corners = from.y === to.y ? [] : [[turn, from.y], [turn, to.y]];
       return {points: [[start, from.y], ...corners, [end, to.y]], label: [x, to.y], room};
     }
-    // The line passes below the chips that are in its way.
+    // The line passes below the chips that are in its way. One from a primary leaves the line to that chip at once.
+    const obstacle = sign > 0 ? Math.min(...between.map(other => other.left)) : Math.max(...between.map(other => other.right));
+    const dip = isDirected ? turn : obstacle - sign * STUB_PX;
     const [below, back] = [to.bottom + 5, near + sign * STUB_PX];
-    const points = [[start, from.y], [turn, from.y], [turn, below], [back, below], [back, to.y], [end, to.y]];
+    const points = [[start, from.y], [dip, from.y], [dip, below], [back, below], [back, to.y], [end, to.y]];
     return {points, label: [x + (sign * STUB_PX) / 2, to.y], room: room - STUB_PX};
   }
 
   function line(link, boxes) {
-    const {points, label: [x, y], room} = route(boxes.get(link.from), boxes.get(link.to), [...boxes.values()]);
+    const {points, label: [x, y], room} = route(boxes.get(link.from), boxes.get(link.to), [...boxes.values()], link.isDirected);
     const [[beforeX], [tipX, tipY]] = points.slice(-2);
     const tail = tipX - Math.sign(tipX - beforeX) * 6;
     const text = link.lag && !link.isBroken ? formatLag(link.lag) : "";
     const width = text.length * CHARACTER_PX + 10;
-    const attributes = {class: classes("link", link.kind, link.isBroken && "broken", link.isQuiet && "quiet"), "data-from": link.from, "data-to": link.to};
+    const label = () => {
+      const pill = svg("rect", {x: x - width / 2, y: y - 8, width, height: 16, rx: 8});
+      if (width + 8 <= room) return svg("g", {class: "lag"}, pill, svg("text", {x, y: y + 3.5}, text));
+      const replica = boxes.get(link.to);
+      return link.isDirected && svg("g", {class: "lag below"}, svg("text", {x: replica.x, y: replica.bottom + 8}, text));
+    };
+    const attributes = {
+      class: classes("link", link.isBroken && "broken", link.isQuiet && "quiet"), "data-lane": link.kind, "data-from": link.from, "data-to": link.to,
+    };
     return svg("g", attributes,
       svg("path", {d: rounded(points)}),
       link.isDirected && !link.isBroken && svg("path", {class: "arrow", d: `M${tipX} ${tipY}L${tail} ${tipY - 3.5}v7z`}),
-      text !== "" && width + 12 <= room && svg("g", {class: "lag"},
-        svg("rect", {x: x - width / 2, y: y - 8, width, height: 16, rx: 8}), svg("text", {x, y: y + 3.5}, text)));
+      text !== "" && label());
   }
 
   // A link names two chips by their `data-chip`.

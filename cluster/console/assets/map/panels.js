@@ -60,16 +60,18 @@ const MapPanels = (() => {
 
   function timeline(rows) {
     const today = new Date().toISOString().slice(0, 10);
+    // A zone's name must not break at its hyphen.
+    const unbroken = text => text.split(/(\baz-[a-z]\b)/).map((part, at) => (at % 2 ? html("span", {class: "unbroken"}, part) : part));
     const row = ({at, kind, text, source, details, count: total}) => {
       const [[tone, label], time, key] = [KINDS[kind] ?? ["info", kind], new Date(at).toISOString(), `${at} ${kind}`];
       const more = total > details.length && html("li", {}, `and ${total - details.length} more`);
       return html("li", {class: tone, "data-kind": kind},
         html("time", {datetime: time, title: time}, time.startsWith(today) ? time.slice(11, 21) : time.slice(5, 16).replace("T", " ")),
         html("i", {role: "img", "aria-label": label, title: label}),
-        html("div", {}, details.length === 0 ? html("span", {class: "what"}, text)
-          : html("details", {"data-key": key, open: openRows.has(key) && ""}, html("summary", {class: "what"}, text),
+        html("div", {}, details.length === 0 ? html("span", {class: "what"}, unbroken(text))
+          : html("details", {"data-key": key, open: openRows.has(key) && ""}, html("summary", {class: "what"}, unbroken(text)),
             html("ul", {}, details.map(detail => html("li", {}, detail)), more)),
-        source !== "" && html("small", {title: source}, `by ${source.replace(/^arn:.*[:/]/, "")}`)));
+        source !== "" && html("small", {title: source}, ` by ${source.replace(/^arn:.*[:/]/, "")}`)));
     };
     show(byId("map-timeline"), rows.length ? rows.map(row) : html("li", {class: "nothing"}, "Faults, elections, failovers, splits and alarms appear here."));
   }
@@ -86,9 +88,10 @@ const MapPanels = (() => {
   function sparkline(service) {
     const [requests, errors] = ["requests_per_s", "errors_per_s"].map(field => values(service, field, 0).slice(-SPARK_POINTS));
     const top = Math.max(...requests, 1);
-    const points = list => list.map((value, at) => `${SPARK_POINTS - list.length + at},${(17 - (15 * value) / top).toFixed(1)}`).join(" ");
-    const area = (list, name) => svg("polygon", {class: name, points: `${SPARK_POINTS - list.length},18 ${points(list)} ${SPARK_POINTS - 1},18`});
-    return svg("svg", {viewBox: `0 0 ${SPARK_POINTS - 1} 18`, preserveAspectRatio: "none", "aria-hidden": "true"},
+    const right = Math.max(requests.length - 1, 1);
+    const points = list => list.map((value, at) => `${at},${(18 - (16 * value) / top).toFixed(1)}`).join(" ");
+    const area = (list, name) => svg("polygon", {class: name, points: `0,18 ${points(list)} ${right},18`});
+    return svg("svg", {viewBox: `0 0 ${right} 19`, preserveAspectRatio: "none", "aria-hidden": "true"},
       area(requests, "area"), errors.some(Boolean) && area(errors, "errors"), svg("polyline", {points: points(requests)}));
   }
 
@@ -129,10 +132,12 @@ const MapPanels = (() => {
     const busiest = [...totals.keys()].sort((a, b) => totals.get(b) - totals.get(a));
     charts ??= createCharts();
     showTable(busiest.slice(0, SERVICES_MAX));
+    const isCharted = service => busiest.indexOf(service) < SERVICES_MAX || values(service, "errors_per_s", 0).some(Boolean);
+    const charted = [...totals.keys()].filter(isCharted);
     const axis = {from: Math.min(samples[0].at, at - CHART_MIN_S), to: at, times: samples.map(one => one.at), faults};
     for (const {chart, field, otherwise} of charts) {
       const series = service => ({label: serviceName(service), values: values(service, field, otherwise).map(value => value && significant(value, 3))});
-      chart.update({...axis, series: [...totals.keys()].map(series)});
+      chart.update({...axis, series: charted.map(series)});
     }
   }
 

@@ -74,7 +74,7 @@ const MapRegion = (() => {
     return html("span", {
       class: classes("chip", role, (member.down || sample === "stopped") && "off"), role: "img", title, "aria-label": title,
       "data-chip": `${resource.id}/${at}`, "data-name": resource.name, "data-role": role, "data-leads": leaders(member.marks),
-    }, content);
+    }, member.down && !["partitions", "primary"].includes(role) ? "down" : content);
   }
 
   function links(resource, live) {
@@ -86,12 +86,16 @@ const MapRegion = (() => {
       // Each host may lead some partitions and follow others, so these lines have no direction.
       const place = at => `${resource.members[at].zone} ${resource.members[at].host}`;
       order.sort((a, b) => place(a).localeCompare(place(b)));
-      return order.slice(1).map((to, at) => {
-        const lags = [order[at], to].map(end => sample(end)?.entries).filter(entries => entries != null);
+      const chain = ends => ends.slice(1).map((to, at) => {
+        const lags = [ends[at], to].map(end => sample(end)?.entries).filter(entries => entries != null);
         const entries = Math.max(...lags);
         const lag = entries > 0 || (lags.length > 0 && resource.kind === "table") ? {entries} : null;
-        return {...link(order[at], to), lag, isQuiet: !(resource.id in live)};
+        return {...link(ends[at], to), lag, isQuiet: !(resource.id in live)};
       });
+      // The line goes around an unreachable host between two others.
+      const up = order.filter(at => !isOff(at));
+      const isBetween = place => order.indexOf(up[0]) < place && place < order.indexOf(up.at(-1));
+      return chain(order.filter((at, place) => !(isOff(at) && isBetween(place))));
     }
     if (!["primary", "promoting", "replica"].includes(resource.members[0]?.role)) return [];
     const directed = at => ({isDirected: true, lag: isOff(at) ? null : sample(at)});
@@ -189,7 +193,7 @@ const MapRegion = (() => {
     const toggle = html("div", {class: "label"},
       html("button", {type: "button", class: "expand", "data-expand": lane.kind}, isExpanded ? "Show fewer" : `${rest.length} more`),
       (unwell > 0 || (isExpanded && rest.length > 0)) && html("small", {class: unwell ? "bad" : null}, unwell ? `${unwell} unavailable` : `${rest.length} not listed`));
-    return html("div", {class: classes("lane", lane.kind, rows.length > 0 && "filled"), "data-lane": lane.kind},
+    return html("div", {class: classes("lane", rows.length > 0 && "filled"), "data-lane": lane.kind},
       html("div", {class: "labels"}, html("h3", {}, lane.title, lane.noun && resources.length > 0 && html("span", {}, resources.length)),
         rows.map(resource => rowLabel(resource, lane, view)), hasToggle && toggle),
       region.zones.map(cell));
