@@ -164,6 +164,8 @@ impl Console {
             (false, "node") => pages::fleet::nodes::show(&visitor).await,
             (false, "commands") => pages::fleet::commands::show_all(&visitor).await,
             (false, "command") => pages::fleet::commands::show(&visitor).await,
+            (false, "experiments") => pages::experiments::show_all(&visitor).await,
+            (false, "experiment") => pages::experiments::show(&visitor).await,
             (false, "executions") => pages::fleet::executions::show_all(&visitor).await,
             (false, "execution") => pages::fleet::executions::show(&visitor).await,
             (false, "applications") => pages::beanstalk::applications::show_all(&visitor).await,

@@ -7,7 +7,7 @@ use maud::{Markup, html};
 type Section = (&'static str, &'static str, &'static str);
 
 const GROUPS: &[(&str, &[Section])] = &[
-    ("Region", &[("", "Map", "")]),
+    ("Region", &[("", "Map", ""), ("experiments", "Experiments", "FIS")]),
     (
         "Compute",
         &[("instances", "Instances", "EC2"), ("fleet", "Fleet", "SSM"), ("applications", "Applications", "Beanstalk")],

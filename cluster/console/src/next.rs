@@ -2,7 +2,7 @@
 //! anybody's link may have put it: only a page of this console's that is read is gone on to.
 
 /// Those that are worth it: not signing in and out, nor what is posted.
-const PAGES: [&str; 49] = [
+const PAGES: [&str; 51] = [
     "identity",
     "users",
     "user",
@@ -18,6 +18,8 @@ const PAGES: [&str; 49] = [
     "command",
     "executions",
     "execution",
+    "experiments",
+    "experiment",
     "applications",
     "environment",
     "tables",

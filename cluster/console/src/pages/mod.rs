@@ -9,6 +9,7 @@ pub mod credentials;
 pub mod databases;
 pub mod event;
 pub mod events;
+pub mod experiments;
 pub mod fleet;
 pub mod identity;
 pub mod instances;
