@@ -12,29 +12,6 @@ const RULES_MAX: usize = 100;
 const ID_BYTES_MAX: usize = 255;
 const FILTER_BYTES_MAX: usize = 1_024;
 
-/// AWS's event types, by family. Those of features that the region lacks are accepted, and never occur.
-const EVENTS: &[(&str, &[&str])] = &[
-    ("ObjectCreated", &["*", "Put", "Post", "Copy", "CompleteMultipartUpload"]),
-    ("ObjectRemoved", &["*", "Delete", "DeleteMarkerCreated"]),
-    ("LifecycleExpiration", &["*", "Delete", "DeleteMarkerCreated"]),
-    ("LifecycleTransition", &[]),
-    ("ObjectTagging", &["*", "Put", "Delete"]),
-    ("ObjectAcl", &["Put"]),
-    ("ObjectRestore", &["*", "Post", "Completed", "Delete"]),
-    (
-        "Replication",
-        &[
-            "*",
-            "OperationFailedReplication",
-            "OperationMissedThreshold",
-            "OperationNotTracked",
-            "OperationReplicatedAfterThreshold",
-        ],
-    ),
-    ("IntelligentTiering", &[]),
-    ("ReducedRedundancyLostObject", &[]),
-];
-
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct TopicConfiguration {
@@ -87,14 +64,6 @@ fn invalid(name: &'static str, value: &str, message: &str) -> AwsError {
     invalid_argument(message).with_extra("ArgumentName", json!(name)).with_extra("ArgumentValue", json!(value))
 }
 
-fn is_event(event: &str) -> bool {
-    let Some(event) = event.strip_prefix("s3:") else { return false };
-    match event.split_once(':') {
-        Some((family, kind)) => EVENTS.iter().any(|(name, kinds)| *name == family && kinds.contains(&kind)),
-        None => EVENTS.iter().any(|(name, kinds)| *name == event && kinds.is_empty()),
-    }
-}
-
 fn includes(pattern: &str, event: &str) -> bool {
     pattern.strip_suffix('*').map_or(pattern == event, |family| event.starts_with(family))
 }
@@ -141,11 +110,9 @@ impl Rule {
     fn parse(sent: &TopicConfiguration, region: &Region) -> Result<Rule, AwsError> {
         let topic_arn = sent.topic_arn.clone().filter(|_| !sent.events.is_empty()).ok_or_else(malformed_xml)?;
         check_topic_arn(&topic_arn, region)?;
+        // The model has checked the types. Those of features that the region lacks never occur.
         let mut events: Vec<String> = Vec::new();
         for event in &sent.events {
-            if !is_event(event) {
-                return Err(invalid("Event", event, "The event is not supported for notifications"));
-            }
             if !events.contains(event) {
                 events.push(event.clone());
             }
