@@ -166,7 +166,7 @@ def test_a_quorum_waits_for_slow_zones_even_after_a_restart(region):
     region.up()
     assert faults(region) == ["slow az-a by 60 ms", "slow az-b by 60 ms"]
     # Every pair of zones now has a slow link, in both directions.
-    assert min(duration(retried, call=lambda: dynamodb.put_item(TableName="orders", Item=ITEM)) for _ in range(10)) >= 0.12
+    assert min(retried(lambda: duration(dynamodb.put_item, TableName="orders", Item=ITEM)) for _ in range(10)) >= 0.12
 
 
 @pytest.mark.no_retry
