@@ -4,6 +4,7 @@ import pytest
 from conftest import ONCE
 from databases import create, delete, has_standby
 from own_region import wait_for
+from selenium.webdriver.common.by import By
 
 
 @pytest.fixture
@@ -20,6 +21,8 @@ def test_a_failover_is_seen_and_can_be_asked_for(at, session, person, account, i
     assert at.title == "Databases"
     at.follow(instance)
     assert (at.text("#state"), at.text("#primary"), at.text("#standby")) == ("available", *before)
+    colour = lambda selector, name: at.driver.find_element(By.CSS_SELECTOR, selector).value_of_css_property(name)
+    assert colour("main form button", "color") != colour("main .card", "background-color"), "the button is invisible"
     at.press("Fail over to the standby")
 
     def completed():

@@ -24,7 +24,7 @@ const Charts = (() => {
     ...["Bytes", "Kilobytes", "Megabytes", "Gigabytes", "Terabytes"].map((name, n) => [name, [1024 ** n, BYTES]]),
     ...["Bits", "Kilobits", "Megabits", "Gigabits", "Terabits"].map((name, n) => [name, [1000 ** n, BITS]]),
   ]);
-  const POWERS_OF_TWO = Array.from({length: 60}, (_, n) => 2 ** (n - 4));
+  const POWERS_OF_TWO = Array.from({length: 60}, (_, n) => 2 ** n);
   const NUMBER = new Intl.NumberFormat("en", {maximumSignificantDigits: 4, useGrouping: false});
 
   function format(value, unit) {

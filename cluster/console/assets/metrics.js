@@ -79,7 +79,7 @@
     const periods = [...new Set(series.map(one => one.period))];
     if (periods.length !== 1) return "";
     const [size, name] = [[3600, "h"], [60, "min"], [1, "s"]].find(([size]) => periods[0] % size === 0);
-    return `${(statistics.length === 1 && statistics[0]) || "One point"} per ${periods[0] / size} ${name}`;
+    return `${(statistics.length === 1 && statistics[0]) || "Value"} per ${periods[0] / size} ${name}`;
   }
 
   async function load(panel) {

@@ -103,7 +103,7 @@ pub async fn show(visitor: &Visitor<'_>) -> Reply {
     let response = match visitor.call("s3", "ListObjectsV2", request).await {
         Ok(response) => response,
         // A visitor who may not list the bucket may still be allowed to write to it.
-        Err(e) if e.status == 403 => {
+        Err(e) if e.code.starts_with("AccessDenied") => {
             let form = html! { section.card { (upload_form(visitor, name, prefix)) } };
             return noticed(visitor, name, SECTION, Some(&e), &form);
         }

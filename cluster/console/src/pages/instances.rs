@@ -41,8 +41,13 @@ async fn show_list(
         html! { (render(&response)) (more(path, &json!({"Marker": response["NextToken"]}))) }
     });
     let lists = [("instances", "Instances"), ("volumes", "Volumes"), ("security-groups", "Security groups")];
-    let others = lists.iter().filter(|(other, _)| *other != path);
-    let links = html! { p { @for (other, name) in others { a href={(PATH) "/" (other)} { (name) } " " } } };
+    let links = html! {
+        p.links {
+            @for (list, name) in lists {
+                a href={(PATH) "/" (list)} aria-current=[(list == path).then_some("page")] { (name) } " "
+            }
+        }
+    };
     page(visitor, title, SECTION, &html! { (links) (part(title, content)) })
 }
 

@@ -72,13 +72,13 @@ pub async fn show_all(visitor: &Visitor<'_>) -> Reply {
         let all = list(&response, "DashboardEntries");
         html! {
             @if all.is_empty() { p.faint { "There are no dashboards." } }
-            ul { @for one in all { li { (layout::link("dashboard", "name", text(one, "DashboardName"))) } } }
+            ul.names { @for one in all { li { (layout::link("dashboard", "name", text(one, "DashboardName"))) } } }
         }
     });
     let services = namespaces.map(|all| {
         html! {
             @if all.is_empty() { p.faint { "There are no metrics yet: nodes report at the end of each minute." } }
-            ul { @for one in &all { li { (layout::link("metrics", "name", one)) } } }
+            ul.names { @for one in &all { li { (layout::link("metrics", "name", one)) } } }
         }
     });
     let content = html! {
@@ -227,7 +227,7 @@ async fn widget(visitor: &Visitor<'_>, widget: &Value) -> Result<Markup, AwsErro
             let all = list(&found, "MetricAlarms").iter().chain(list(&found, "CompositeAlarms"));
             Ok(html! {
                 h2 { (title) }
-                ul { @for one in all { li { (layout::link("alarm", "name", text(one, "AlarmName"))) " " (tag(text(one, "StateValue"))) } } }
+                ul.names { @for one in all { li { (layout::link("alarm", "name", text(one, "AlarmName"))) " " (tag(text(one, "StateValue"))) } } }
             })
         }
         other => Ok(html! { p.faint { "Widgets of the type " (other) " aren't supported by this console." } }),
