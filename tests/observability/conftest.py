@@ -7,6 +7,7 @@ import re
 import shutil
 import socket
 import subprocess
+import sys
 import time
 import tomllib
 import urllib.error
@@ -16,6 +17,8 @@ import urllib.request
 import boto3
 import pytest
 from botocore.config import Config
+
+sys.path.append(str(pathlib.Path(__file__).parents[1] / "clients"))
 
 SHIPPED = pathlib.Path(__file__).parents[2] / "scripts/observability"
 REGION = pathlib.Path(os.environ["BREAKWATER_ROOT"]) / os.environ.get("BREAKWATER_NAME", "breakwater")
@@ -115,6 +118,10 @@ def prometheus(tmp_path_factory):
 
 
 @pytest.fixture(scope="session")
-def dynamodb():
-    session = boto3.Session(profile_name=os.environ.get("AWS_PROFILE", "breakwater"))
+def session():
+    return boto3.Session(profile_name=os.environ.get("AWS_PROFILE", "breakwater"))
+
+
+@pytest.fixture(scope="session")
+def dynamodb(session):
     return session.client("dynamodb", config=Config(retries={"total_max_attempts": 1}, read_timeout=20))

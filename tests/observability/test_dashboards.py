@@ -1,16 +1,18 @@
 """Every query of every dashboard is put to a Prometheus that scrapes a live region."""
 
+import contextlib
 import json
 import math
 import re
 import uuid
 
 import pytest
+import workloads
 from botocore.exceptions import ClientError
 from conftest import SHIPPED, addresses, until
 
 DASHBOARDS = sorted((SHIPPED / "grafana/dashboards").glob("*.json"))
-EXPECTED = {"dynamodb", "region", "raft", "hosts", "certificates", "meta"}
+EXPECTED = {"dynamodb", "region", "raft", "hosts", "certificates", "meta", "databases", "caches", "dax", "keys", "instances"}
 
 # Panels whose series exist only after something went wrong, with the reason.
 AFTER_A_FAULT = {
@@ -18,7 +20,9 @@ AFTER_A_FAULT = {
 }
 
 # What stands in PromQL beside names of metrics and labels.
-METRIC = re.compile(r"\b((?:aws|dynamodb|edge|raft|host|process|breakwater|certificate|meta)_[a-z0-9_]+|up)\b")
+METRIC = re.compile(
+    r"\b((?:aws|dynamodb|edge|raft|host|process|breakwater|certificate|meta|kms|instance)_[a-z0-9_]+|up|[A-Z]\w+)\b")
+LABELS = re.compile(r"by \([^)]*\)|\{[^}]*\}")
 
 
 def queries():
@@ -29,8 +33,16 @@ def queries():
 
 
 @pytest.fixture(scope="module")
-def traffic(dynamodb):
-    """A function that makes some: answers of all kinds, on a table of its own."""
+def resources(session):
+    """A database, a cache, a DAX cluster, a key and an instance. Each function uses one of them."""
+    kinds = (workloads.instance, workloads.database, workloads.cache, workloads.dax_cluster, workloads.key)
+    with contextlib.ExitStack() as stack:
+        yield [stack.enter_context(kind(session)) for kind in kinds]
+
+
+@pytest.fixture(scope="module")
+def traffic(dynamodb, resources):
+    """A function that makes some: answers of all kinds, on a table of its own and on the other resources."""
     table = "t-" + uuid.uuid4().hex[:12]
     dynamodb.create_table(
         TableName=table, BillingMode="PAY_PER_REQUEST",
@@ -42,6 +54,8 @@ def traffic(dynamodb):
     dynamodb.get_waiter("table_exists").wait(TableName=table, WaiterConfig={"Delay": 0.1, "MaxAttempts": 300})
 
     def some():
+        for use in resources:
+            use()
         for n in range(10):
             key = {"pk": {"S": str(n)}}
             dynamodb.put_item(TableName=table, Item=key)
@@ -93,7 +107,7 @@ def test_panels_use_the_provisioned_datasource():
 
 @pytest.mark.parametrize(("dashboard", "panel", "expression"), list(queries()))
 def test_a_query_finds_something(scraped, traffic, dashboard, panel, expression):
-    used = set(METRIC.findall(expression))
+    used = set(METRIC.findall(LABELS.sub("", expression)))
     assert used, "no metric that this test knows"
 
     if (dashboard, panel) in AFTER_A_FAULT:
@@ -109,3 +123,28 @@ def test_a_query_finds_something(scraped, traffic, dashboard, panel, expression)
 
     until(f"{dashboard}, {panel}", found)
     assert used <= scraped.names()
+
+
+def test_legends_name_labels_that_the_series_have(scraped, traffic):
+    for file in DASHBOARDS:
+        for panel in json.loads(file.read_text())["panels"]:
+            for target in panel["targets"]:
+                named = set(re.findall(r"\{\{(\w+)\}\}", target.get("legendFormat", "")))
+                if named and (file.stem, panel["title"]) not in AFTER_A_FAULT:
+                    def has_labels(expression=target["expr"], named=named):
+                        series = scraped.get("/api/v1/query", query=expression)["result"]
+                        return any(named <= set(one["metric"]) for one in series) or traffic(), series
+
+                    until(f"{file.stem}, {panel['title']}: {named}", has_labels)
+
+
+@pytest.mark.parametrize("expression", [
+    "rate(CommitThroughput[1m])", "IsPrimary == bool 0", "IsPrimary", "CacheHits", "CacheMisses", "EngineCPUSeconds",
+    "ItemCacheHits", "QueryCacheHits", "kms_open_keys", 'kms_operations_total{operation="decrypt",outcome="invalid"}',
+    "instance_cpu_seconds_total", "instance_volume_read_bytes_total"])
+def test_the_use_of_a_resource_is_measured(scraped, traffic, expression):
+    def is_positive():
+        values = scraped.query(expression)
+        return any(value > 0 for value in values) or traffic(), values
+
+    until(expression, is_positive)
