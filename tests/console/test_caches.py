@@ -8,6 +8,7 @@ import redis
 from conftest import ONCE
 from identities import allow, name, policy
 from own_region import wait_for
+from plots import Plot
 
 
 @pytest.fixture(params=[{"NumCacheClusters": 2}])
@@ -42,14 +43,14 @@ def test_a_cache_shows_its_hit_rate_and_fails_over(at, session, person, account,
     fail_over(at, shown, "Fail over to a replica")
     wait_for("the failover's end", lambda: (at.open(shown), "Failover from primary node" in at.text("main"))[1])
 
-    assert "in percent" in at.text("#hits")
+    assert at.text("#metrics figcaption") == "Hit rate"
 
     def rate():
         """Each minute's end brings a point."""
         for key in ("here", "here", "here", "elsewhere"):
             cache.get(key)
         at.open(shown)
-        return "75" in at.text("#hits .legend")
+        return any(entry.endswith(" 75 %") for entry in Plot(at, "Hit rate").legend())
 
     if "BREAKWATER_LONG" in os.environ:
         wait_for("a line", rate)

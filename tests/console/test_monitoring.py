@@ -7,6 +7,7 @@ import pytest
 from conftest import ONCE
 from identities import name
 from own_region import wait_for
+from plots import Plot
 from selenium.webdriver.common.by import By
 
 
@@ -41,16 +42,15 @@ def test_alarms_dashboards_and_metrics_are_drawn(at, cloudwatch, person, account
         wait_for("the alarm's state", lambda: (at.open("monitoring"), [r for r in at.rows("#alarms") if r[0] == namespace])[1])
         at.follow(namespace)
         assert at.text("#state") in ("OK", "INSUFFICIENT_DATA") and "Alarm \"" in at.rows("#history")[-1][1]
+        assert Plot(at, "Orders").legend() == ["Orders 20", "Threshold 25"]
         at.open(f"dashboard?name={namespace}")
         assert at.text(".prose") == "<b>Orders</b>"
-        assert at.text(".chart figcaption") == "Orders of Köln"
-        assert at.text(".legend").split("\n") == ["<Köln> 20", "twice 40"]
-        lines, legend = css(at, ".chart path", "stroke"), css(at, ".legend li", "color")
-        assert lines == legend and len(set(lines)) == 2
+        assert Plot(at, "Orders of Köln").legend() == ["<Köln> 20", "twice 40"]
+        assert len(set(css(at, ".legend .swatch", "color")[:2])) == 2
         # The text is 24 columns wide, and the chart has the default of 6.
         assert css(at, ".widgets .card", "grid-column-start") == ["span 6", "span 2"]
         at.open(f"metrics?name={namespace}")
-        assert (at.text(".chart figcaption"), at.text(".legend")) == ("Orders", "<Köln> 20")
+        assert Plot(at, "Orders").legend() == ["<Köln> 20"]
     finally:
         cloudwatch.delete_alarms(AlarmNames=[namespace])
         cloudwatch.delete_dashboards(DashboardNames=[namespace])
