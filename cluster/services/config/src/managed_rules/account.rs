@@ -250,7 +250,7 @@ pub(super) static RULES: &[ManagedRule] = &[
     account_rule(
         "S3_ACCOUNT_LEVEL_PUBLIC_ACCESS_BLOCKS_PERIODIC",
         Function(|s| PUBLIC_ACCESS_SETTINGS.iter().all(|setting| s.flag(setting.name) == Some(false))),
-        "The account doesn't block public access. This region has that setting only for buckets.",
+        "This region doesn't record an account's Block Public Access settings, and treats them as disabled.",
     )
     .takes(PUBLIC_ACCESS_SETTINGS),
 ];
