@@ -176,14 +176,12 @@ fn update_dependent_settings(update: &Update<'_>) -> Vec<Step> {
     let mut steps = Vec::new();
     // ACLs can be disabled only after the bucket's is private again.
     if shared_acl(id, old).is_some() && shared_acl(id, new).is_none() {
-        // The ownership is set first, so that the steps can be repeated after they have disabled ACLs.
+        // The old ownership is set first, so that the steps can be repeated after they have disabled ACLs.
         steps.extend(ownership(id, old));
         steps.push(("PutBucketAcl", json!({"Bucket": id, "ACL": "private"})));
-        steps.extend(ownership(id, new));
-    } else {
-        steps.extend(ownership(id, &update.changes(&["OwnershipControls"])));
-        steps.extend(shared_acl(id, &update.changes(&["AccessControl"])));
     }
+    steps.extend(ownership(id, &update.changes(&["OwnershipControls"])));
+    steps.extend(shared_acl(id, &update.changes(&["AccessControl"])));
     if update.differs(OBJECT_LOCK) || (has_object_lock(new) && !has_object_lock(old)) {
         steps.push(object_lock(id, new));
     }
