@@ -12,6 +12,8 @@ RESOURCE_TYPES = {
     ("autoscaling", "launchConfiguration"): "Launch configurations have no tags.",
     ("config", "remediation-configuration"): "Remediation configurations have no tags.",
     ("ec2", "import-image-task"): "No operation is authorized on an existing task.",
+    ("fis", "action"): "Actions have no tags.",
+    ("fis", "safety-lever"): "The safety lever has no tags.",
     ("iam", "group"): "Groups have no tags.",
     ("kms", "alias"): "Aliases have no tags.",
     ("ssm", "session"): "Sessions have no tags.",
@@ -31,6 +33,7 @@ WITHOUT_RESOURCE = {
     "elbv2": "DescribeCapacityReservation DescribeListenerAttributes DescribeListenerCertificates DescribeListeners "
              "DescribeLoadBalancerAttributes DescribeRules DescribeTargetGroupAttributes DescribeTargetGroups "
              "DescribeTargetHealth",
+    "fis": "ListExperiments",
     "kms": "ListAliases",
     "ssm": "CreateMaintenanceWindow CreatePatchBaseline DescribeMaintenanceWindowSchedule",
 }
@@ -73,6 +76,7 @@ OPERATIONS = [
     Operations("s3", "AbortMultipartUpload CompleteMultipartUpload CreateMultipartUpload DeleteObject DeleteObjects ListParts "
                "PutObject UploadPart", "AWS doesn't set s3:ExistingObjectTag for writes, deletions and uploads.",
                resource_type="object"),
+    Operations("fis", "CreateExperimentTemplate", CREATES),
     Operations("inspector2", "CreateFilter", CREATES),
     Operations("s3", "CreateBucket", CREATES),
     Operations("ssm", "CreateAssociation", CREATES, resource_type="association"),
