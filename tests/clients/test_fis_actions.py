@@ -24,6 +24,11 @@ def server(fleet):
     return fleet.launch()
 
 
+def document_parameters(**values):
+    """The model's pattern for parameters allows no spaces."""
+    return json.dumps(values, separators=(",", ":")).replace(" ", "\\u0020")
+
+
 def instances(experiments, *all_instances):
     return target("aws:ec2:instance", *(experiments.arn("ec2", f"instance/{one.id}") for one in all_instances))
 
@@ -34,7 +39,7 @@ def test_a_command_runs_fails_its_action_and_is_cancelled_by_a_stop(experiments,
     def send(script, duration=LONG_DURATION):
         document = {
             "documentArn": "arn:aws:ssm:us-east-1::document/AWS-RunShellScript",
-            "documentParameters": json.dumps({"commands": script}),
+            "documentParameters": document_parameters(commands=script),
         }
         return experiments.run(role, "aws:ssm:send-command", instances(experiments, server), duration=duration, **document)
 
@@ -91,7 +96,7 @@ def test_a_runbook_runs_and_is_stopped_when_it_takes_too_long(experiments, ssm):
     def run(time, limit):
         parameters = {
             "documentArn": experiments.arn("ssm", f"document/{document}"),
-            "documentParameters": json.dumps({"Time": time}),
+            "documentParameters": document_parameters(Time=time),
         }
         return experiments.run(role, "aws:ssm:start-automation-execution", maxDuration=limit, **parameters)
 
