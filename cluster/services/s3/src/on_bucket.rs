@@ -405,6 +405,7 @@ impl<T: OnBucket> Operation for Adapter<T> {
         if T::HIDES_MISSING_OBJECT && is_missing && !is_website && !input.may(LIST_BUCKET) {
             return Err(errors::denied());
         }
+        policies::check_manager(&call.principal, &target.bucket, T::NAME)?;
         let bucket = target.bucket.clone();
         checksums::check_document(call, T::NAME == "CompleteMultipartUpload").await?;
         T::handle(ctx, call, bucket, input).await

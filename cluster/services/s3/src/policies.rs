@@ -7,9 +7,9 @@ use crate::encryption::EncryptionMembers;
 use crate::errors::denied;
 use crate::prelude::*;
 use crate::settings::PUBLIC_ACCESS;
-use breakwater_aws::{Identity, ResourcePolicy};
+use breakwater_aws::{Identity, Principal, ResourcePolicy};
 use breakwater_policy::{Caller, CallerKind, Named, Policy, Question, Sources, Use, decide};
-use breakwater_resources::resource_policies::{for_authorization, is_public};
+use breakwater_resources::resource_policies::{self, for_authorization};
 
 const POLICY_BYTES_MAX: usize = 20 << 10;
 
@@ -36,6 +36,41 @@ pub fn blocks(bucket: &Bucket, setting: PublicAccess) -> bool {
     let settings = bucket.settings.get(PUBLIC_ACCESS).and_then(|text| serde_json::from_str::<Value>(text).ok());
     let name = format!("{setting:?}");
     bucket.account_blocks.contains(&name) || settings.is_some_and(|settings| settings[&name] == true)
+}
+
+/// Whether a valid policy allows something to everyone. A condition that names `anonymous` restricts nothing, because
+/// that is the account and the user id of every unsigned request.
+pub fn is_public(document: &str) -> bool {
+    fn widen(value: &mut Value) {
+        match value {
+            Value::String(text) if text.to_uppercase() == "ANONYMOUS" => text.push('*'),
+            Value::Array(items) => items.iter_mut().for_each(widen),
+            Value::Object(members) => members.values_mut().for_each(widen),
+            _ => {}
+        }
+    }
+    let mut policy: Value = serde_json::from_str(document).unwrap_or_default();
+    widen(&mut policy);
+    resource_policies::is_public(&policy.to_string())
+}
+
+fn manages_policy(operation: &str) -> bool {
+    ["DeleteBucketPolicy", "GetBucketPolicy", "PutBucketPolicy"].contains(&operation)
+}
+
+/// The principal of an unsigned request has the bucket's account.
+fn is_owner(principal: &Principal, bucket: &Bucket) -> bool {
+    principal.account == bucket.account && principal.identity != Identity::Anonymous
+}
+
+/// As at AWS, only the owner's account can read or change the policy, whatever the policy allows.
+pub fn check_manager(principal: &Principal, bucket: &Bucket, operation: &str) -> Result<(), AwsError> {
+    if manages_policy(operation) && !is_owner(principal, bucket) {
+        let error =
+            AwsError::new("MethodNotAllowed", 405, "The specified method is not allowed against this resource.");
+        return Err(error.with_extra("ResourceType", json!("BUCKETPOLICY")));
+    }
+    Ok(())
 }
 
 /// Validates a new policy for a bucket.
@@ -106,11 +141,9 @@ pub fn allows_delivery(sender: Sender<'_>, bucket: &Bucket, key: &str, members: 
 
 /// Returns the policy that decides one action of a caller: the bucket's, with an ACL's grant as another statement.
 pub fn for_caller(call: &Call, bucket: &Bucket, operation: &str, acl: AclAccess) -> Option<ResourcePolicy> {
-    // The principal of an unsigned request has the bucket's account.
-    let is_owner = call.principal.account == bucket.account && call.principal.identity != Identity::Anonymous;
+    let is_owner = is_owner(&call.principal, bucket);
     // The root user can always replace a policy that denies everyone.
-    let manages_policy = ["DeleteBucketPolicy", "GetBucketPolicy", "PutBucketPolicy"].contains(&operation);
-    if manages_policy && is_owner && call.principal.identity == Identity::Root {
+    if manages_policy(operation) && is_owner && call.principal.identity == Identity::Root {
         return None;
     }
     let document = bucket.policy.as_deref();
@@ -193,9 +226,25 @@ mod tests {
     }
 
     #[test]
+    fn only_the_owners_account_manages_the_policy() {
+        let bucket = bucket(json!({}));
+        let anonymous = || Principal::anonymous(bucket.account.clone());
+        let root =
+            |account: &str| Principal { account: account.parse().unwrap(), identity: Identity::Root, ..anonymous() };
+        for (principal, status) in [(root("111122223333"), 200), (root("444455556666"), 405), (anonymous(), 405)] {
+            assert_eq!(check_manager(&principal, &bucket, "PutBucketPolicy").err().map_or(200, |e| e.status), status);
+            assert!(check_manager(&principal, &bucket, "GetObject").is_ok());
+        }
+    }
+
+    #[test]
     fn public_policies_are_blocked_until_the_bucket_allows_them() {
         let narrow = json!({"IpAddress": {"aws:SourceIp": "10.0.0.0/8"}});
+        let unsigned =
+            |operator: &str, key: &str, value: Value| json!({"Principal": "*", "Condition": {operator: {key: value}}});
         for (overrides, is_blocked) in [
+            (unsigned("StringEquals", "aws:userid", json!("anonymous")), true),
+            (unsigned("StringEqualsIgnoreCase", "aws:PrincipalAccount", json!(["444455556666", "Anonymous"])), true),
             (json!({"Principal": "*"}), true),
             (json!({"Principal": {"AWS": ["444455556666", "*"]}}), true),
             (json!({"Principal": "*", "Effect": "Deny"}), false),

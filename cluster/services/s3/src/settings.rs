@@ -256,7 +256,7 @@ setting!(GetBucketPolicy, Access::Read, "GetBucketPolicy", |it| match &it.bucket
 });
 
 setting!(GetBucketPolicyStatus, Access::Read, "GetBucketPolicyStatus", |it| match &it.bucket.policy {
-    Some(policy) => Ok(json!({"PolicyStatus": {"IsPublic": resource_policies::is_public(policy)}})),
+    Some(policy) => Ok(json!({"PolicyStatus": {"IsPublic": policies::is_public(policy)}})),
     None => Err(not_set("NoSuchBucketPolicy", "The bucket policy does not exist", it.bucket)),
 });
 
