@@ -47,6 +47,11 @@ pub fn member_of(algorithm: &str) -> Result<&'static str, AwsError> {
     find(algorithm).map(|(member, _)| member)
 }
 
+/// Whether nodes before the format `RECOVERY` lack the algorithm. They would store a CRC under its name.
+pub fn needs_upgrade(member: &str) -> bool {
+    !["CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"].contains(&algorithm_of(member))
+}
+
 fn decoded(parts: &[(String, u64)]) -> Option<Vec<(Vec<u8>, u64)>> {
     parts.iter().map(|(value, bytes)| Some((BASE64_STANDARD.decode(value).ok()?, *bytes))).collect()
 }
@@ -156,6 +161,10 @@ pub struct Verifier {
 }
 
 impl Verifier {
+    pub fn stored_member(&self) -> &'static str {
+        self.stored.0
+    }
+
     pub async fn update(mut self, data: Bytes) -> Result<Verifier, AwsError> {
         let is_inline = data.len() <= INLINE_HASH_BYTES_MAX;
         let update = move || {
@@ -248,6 +257,12 @@ mod tests {
         ] {
             assert_eq!(outcome(expected, stored, None).await, result);
         }
+    }
+
+    #[test]
+    fn only_the_algorithms_of_earlier_releases_need_no_upgrade() {
+        let new = ALGORITHMS.iter().filter(|(member, _)| needs_upgrade(member)).map(|(member, _)| algorithm_of(member));
+        assert_eq!(new.collect::<Vec<_>>(), ["MD5", "SHA512", "XXHASH128", "XXHASH3", "XXHASH64"]);
     }
 
     #[tokio::test]

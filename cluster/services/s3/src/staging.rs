@@ -4,7 +4,7 @@
 //! ones are split. Their blobs belong to a lease, a [`PendingDeletion`] that the upload keeps postponing, until the
 //! transaction that writes the record deletes it. So an upload that fails, or whose node dies, leaves nothing behind.
 
-use crate::checksums::{Digests, Verifier};
+use crate::checksums::{Digests, Verifier, needs_upgrade};
 use crate::encryption::ObjectKey;
 use crate::errors::{from_blobs, from_store};
 use crate::memory::{Permit, Transfers, counted};
@@ -169,6 +169,9 @@ impl Context {
         mut verifier: Verifier,
         key: Option<&ObjectKey>,
     ) -> Result<(Staged, Digests), AwsError> {
+        if needs_upgrade(verifier.stored_member()) {
+            self.check_upgraded()?;
+        }
         let (blob_bytes, bytes_max) = match self.is_upgraded() {
             true => (SPLIT_BYTES, REQUEST_BYTES_MAX),
             false => (UNSPLIT_BYTES_MAX, UNSPLIT_BYTES_MAX),

@@ -2,7 +2,7 @@
 
 use super::ATTEMPTS_MAX;
 use crate::acl::AclHeaders;
-use crate::checksums::member_of;
+use crate::checksums::{member_of, needs_upgrade};
 use crate::conditions::OBJECT_CREATION;
 use crate::encryption::{EncryptionMembers, add_context, add_encryption};
 use crate::errors::invalid_request;
@@ -74,6 +74,9 @@ impl OnBucket for CreateMultipartUpload {
     ) -> Result<Value, AwsError> {
         let (request, now_unix_ms) = (&input.request, ctx.clock.unix_ms());
         let member = request.checksum_algorithm.as_deref().map(member_of).transpose()?;
+        if member.is_some_and(needs_upgrade) {
+            ctx.check_upgraded()?;
+        }
         let Object { attributes, acl, lock, .. } = request.new.object(call, &bucket)?;
         let encryption = &request.new.encryption;
         let upload = Upload {
