@@ -25,6 +25,8 @@ const SERVICE_PRINCIPAL: &str = "s3.amazonaws.com";
 /// Past these numbers of queued events, changes that would add one are refused.
 const BUCKET_EVENTS_MAX: usize = 10_000;
 const REGION_EVENTS_MAX: usize = 50_000;
+/// Every bucket may queue this many, so that the failing topics of others don't stop its writes.
+const BUCKET_EVENTS_RESERVED: usize = 100;
 
 pub struct Notifier {
     sns: Arc<breakwater_sns::Context>,
@@ -78,8 +80,9 @@ impl Notifier {
         object: Option<ObjectEvent>,
     ) -> Result<Op, AwsError> {
         let prefix = format!("{QUEUES}{}/", bucket.id);
-        if self.queued.count_prefix(prefix.as_bytes()) >= BUCKET_EVENTS_MAX
-            || self.queued.count_prefix(QUEUES.as_bytes()) >= REGION_EVENTS_MAX
+        let waiting = self.queued.count_prefix(prefix.as_bytes());
+        if waiting >= BUCKET_EVENTS_MAX
+            || waiting >= BUCKET_EVENTS_RESERVED && self.queued.count_prefix(QUEUES.as_bytes()) >= REGION_EVENTS_MAX
         {
             let message = "Too many event notifications are waiting for their topic. Please reduce your request rate.";
             return Err(AwsError::new("SlowDown", 503, message));
