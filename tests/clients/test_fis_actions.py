@@ -83,6 +83,7 @@ def test_instances_are_restarted_rebooted_and_terminated_by_tag(experiments, fle
     assert (victim.state, server.state) == ("terminated", "running")
 
 
+@long_only
 def test_a_runbook_runs_and_is_stopped_when_it_takes_too_long(experiments, ssm):
     role, document = experiments.role(managed="SSM"), name("runbook")
     content = {
@@ -122,12 +123,13 @@ def site(lab):
     return subnets[1], *servers
 
 
+@long_only
 @pytest.mark.parametrize(
     ("scope", "passes"),
     [
         ("all", {"near": False, "far": False, "public": False}),
-        pytest.param("availability-zone", {"near": True, "far": False, "public": True}, marks=long_only),
-        pytest.param("vpc", {"near": True, "far": True, "public": False}, marks=long_only),
+        ("availability-zone", {"near": True, "far": False, "public": True}),
+        ("vpc", {"near": True, "far": True, "public": False}),
     ],
 )
 def test_a_disrupted_subnet_loses_the_traffic_of_its_scope(experiments, site, scope, passes):
