@@ -34,6 +34,14 @@ pub fn running(file: &Path) -> Option<u32> {
     (started(pid)? == at).then_some(pid)
 }
 
+/// Returns None if the process is running. Otherwise other callers wait until the returned lock is dropped.
+pub fn lock_unless_running(file: &Path) -> Result<Option<fs::File>> {
+    let path = file.with_extension("start-lock");
+    let lock = fs::File::create(&path).and_then(|lock| lock.lock().map(|()| lock));
+    let lock = lock.with_context(|| format!("failed to lock {}", path.display()))?;
+    Ok(running(file).is_none().then_some(lock))
+}
+
 /// Builds a command to pass to [`start`].
 pub fn command(program: &OsStr) -> Command {
     let mut command = Command::new("/bin/sh");
@@ -65,6 +73,22 @@ mod tests {
             assert!(Instant::now() < deadline);
             std::thread::sleep(Duration::from_millis(5));
         }
+    }
+
+    #[test]
+    fn only_one_of_several_callers_starts_the_process() {
+        let folder = std::env::temp_dir().join(format!("breakwater-pid-lock-{}", std::process::id()));
+        fs::create_dir_all(&folder).unwrap();
+        let (file, pid) = (folder.join("agent.pid"), std::process::id());
+        let try_start = || {
+            let Some(_lock) = lock_unless_running(&file).unwrap() else { return false };
+            std::thread::sleep(Duration::from_millis(20));
+            fs::write(&file, format!("{pid} {}\n", started(pid).unwrap())).unwrap();
+            true
+        };
+        let results = std::thread::scope(|scope| [(); 4].map(|()| scope.spawn(try_start)).map(|t| t.join().unwrap()));
+        assert_eq!(results.into_iter().filter(|has_started| *has_started).count(), 1);
+        fs::remove_dir_all(&folder).unwrap();
     }
 
     #[test]

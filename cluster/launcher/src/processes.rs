@@ -314,6 +314,9 @@ impl Driver for Processes {
             return Ok(());
         }
         programs::must_be_there(&self.binaries)?;
+        create_folder(&self.run_dir(host))?;
+        // The fault controller may be starting the host too, and the pid file can track only one agent.
+        let Some(_lock) = pid_file::lock_unless_running(&self.run_dir(host).join(AGENT_PID))? else { return Ok(()) };
         self.write_settings(host)?;
         let dir = host.dir(&self.root);
         let log = fs::OpenOptions::new().create(true).append(true).open(dir.join("log/agent.log"))?;
