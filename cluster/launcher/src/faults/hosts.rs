@@ -164,10 +164,7 @@ pub fn restore(region: &Region, target: &str, hosts: &[&Host], source: &str) -> 
     let healed = act(region, Action::Heal, target, &cut, source);
     lines.extend(act(region, Action::Start, target, hosts, source)?);
     lines.extend(healed?);
-    Ledger::record(region, |ledger| {
-        ledger.hosts.retain(|name, _| !all.contains(name));
-        ledger.end_orders(|fault| fault.hosts.iter().all(|name| all.contains(name)));
-    });
+    Ledger::record(region, |current| current.record_restore(&ledger, &all));
     Ok(lines)
 }
 

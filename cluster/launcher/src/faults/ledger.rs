@@ -153,6 +153,21 @@ impl Ledger {
         }
     }
 
+    /// Records that hosts were restored from the state `before`. The controller may have injected faults meanwhile.
+    pub fn record_restore(&mut self, before: &Ledger, names: &[String]) {
+        let earlier_state = |id: &str| before.orders.iter().find(|fault| fault.id == id).map(|fault| &fault.state);
+        let mut faulted_since = Vec::new();
+        for fault in self.orders.iter_mut().filter(|fault| !has_ended(fault)) {
+            match earlier_state(&fault.id) {
+                None => faulted_since.extend(fault.hosts.clone()),
+                Some(_) if !fault.hosts.iter().all(|name| names.contains(name)) => {}
+                Some(FaultState::Starting) => fault.state = FaultState::Ending,
+                Some(_) => fault.state = FaultState::Ended,
+            }
+        }
+        self.hosts.retain(|name, _| !names.contains(name) || faulted_since.contains(name));
+    }
+
     pub fn add_event(&mut self, action: &str, target: &str, hosts: &[String], source: &str, is_undo: bool) {
         let (action, target, source) = (action.to_owned(), target.to_owned(), source.to_owned());
         self.events.push(FaultEvent {
@@ -188,5 +203,37 @@ impl Ledger {
             }
         }
         report
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pause(host: &str, state: FaultState) -> HostFault {
+        HostFault {
+            id: host.to_owned(),
+            kind: HostFaultKind::Pause,
+            target: host.to_owned(),
+            hosts: vec![host.to_owned()],
+            source: String::new(),
+            started_unix_ms: 0,
+            ends_unix_ms: Some(i64::MAX),
+            state,
+        }
+    }
+
+    #[test]
+    fn a_fault_that_is_injected_during_a_restore_is_still_undone() {
+        let orders = vec![pause("a", FaultState::Active), pause("b", FaultState::Starting)];
+        let before = Ledger { orders, ..Ledger::default() };
+        let names = ["a", "b", "c"].map(str::to_owned);
+        let orders = names.iter().map(|name| pause(name, FaultState::Active)).collect();
+        let mut ledger = Ledger { orders, ..Ledger::default() };
+        ledger.set_host_fault(&names, HostFaultKind::Pause, true);
+        ledger.record_restore(&before, &names);
+        assert_eq!(ledger.hosts_with(HostFaultKind::Pause), ["c"]);
+        let states: Vec<FaultState> = ledger.orders.into_iter().map(|fault| fault.state).collect();
+        assert_eq!(states, [FaultState::Ended, FaultState::Ending, FaultState::Active]);
     }
 }
