@@ -24,12 +24,24 @@ pub fn is_current_process(region: &Region) -> bool {
     recorded.split(' ').next() == Some(&std::process::id().to_string())
 }
 
-/// Starts the controller unless it is running with this program. One of an earlier build would start hosts with its own settings.
+/// Returns the temporary settings of nodes in the contents of `/proc/PID/environ`.
+fn node_settings(environment: &[u8]) -> &[u8] {
+    let mut variables = environment.split(|byte| *byte == 0);
+    variables.find_map(|variable| variable.strip_prefix(b"BREAKWATER_NODE_SETTINGS=")).unwrap_or_default()
+}
+
+/// Starts the controller unless it is running with this program and these temporary settings. Another one would start
+/// hosts with its own settings.
 pub fn start(region: &Region) -> Result<()> {
     let program = std::env::current_exe()?;
     let identify = |path: &std::path::Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
     let running = pid_file::running(&pid_path(region));
-    if running.is_some_and(|pid| identify(format!("/proc/{pid}/exe").as_ref()) == identify(&program)) {
+    let environment = |pid: u32| fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
+    let is_current = |pid: u32| {
+        identify(format!("/proc/{pid}/exe").as_ref()) == identify(&program)
+            && node_settings(&environment(pid)) == node_settings(&environment(std::process::id()))
+    };
+    if running.is_some_and(is_current) {
         return Ok(());
     }
     stop(region);
@@ -56,5 +68,16 @@ pub fn stop(region: &Region) {
     let deadline = Instant::now() + EXIT_TIMEOUT;
     while pid_file::running(&pid_path(region)).is_some() && Instant::now() < deadline {
         std::thread::sleep(Duration::from_millis(5));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_settings_of_nodes_distinguish_two_environments() {
+        assert_eq!(node_settings(b"HOME=/a\0BREAKWATER_NODE_SETTINGS=log = 1\0A=b\0"), b"log = 1");
+        assert_eq!(node_settings(b"BREAKWATER_NODE_SETTINGS=\0"), node_settings(b"A=BREAKWATER_NODE_SETTINGS=1\0"));
     }
 }
