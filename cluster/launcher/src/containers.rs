@@ -167,6 +167,10 @@ impl Driver for Containers {
         self.kill(host)
     }
     fn pause(&self, host: &Host) -> Result<()> {
+        // Docker refuses to pause a container twice.
+        if self.inspect(host, "{{.State.Paused}}").as_deref() == Some("true") {
+            return Ok(());
+        }
         docker(&["pause", &self.container(host)]).map(|_| ())
     }
     fn resume(&self, host: &Host) -> Result<()> {

@@ -26,12 +26,13 @@ impl Upgrade {
              at a time, the edge first"
         );
         let region = args.existing()?;
-        let timeout = Duration::from_secs(self.timeout.into());
-        let replaced =
-            upgrade::run(&region, timeout, self.ignore_current_problems, &mut |line| say(&format!("  {line}")))?;
+        // First, because the previous controller would start hosts with the previous programs.
         if let Err(error) = faults::controller_process::start(&region) {
             say(&format!("  the console's buttons and FIS can't act on hosts: {error:#}"));
         }
+        let timeout = Duration::from_secs(self.timeout.into());
+        let replaced =
+            upgrade::run(&region, timeout, self.ignore_current_problems, &mut |line| say(&format!("  {line}")))?;
         say(&format!(
             "All {} hosts are up to date ({replaced} replaced). Format {NEWEST} is active.",
             region.hosts.len()

@@ -54,7 +54,11 @@ pub fn record_start_of_all(region: &Region) {
 
 /// Does an action on those of the hosts that it changes, and returns a line for each.
 pub fn act(region: &Region, action: Action, target: &str, hosts: &[&Host], source: &str) -> Result<Vec<String>> {
-    let (hosts, _) = chaos::split_down(region, action, hosts);
+    let (mut hosts, _) = chaos::split_down(region, action, hosts);
+    // A process cuts and heals itself, which it can't while it is paused.
+    if matches!(action, Action::Cut | Action::Heal) && !region.driver.bears_down(action) {
+        hosts.retain(|host| chaos::nothing_to_undo(region, Action::Resume, host).is_some());
+    }
     let is_changed = |host: &&Host| chaos::nothing_to_undo(region, action, host).is_none();
     let changed: Vec<&Host> = hosts.iter().copied().filter(is_changed).collect();
     record(region, action, target, &changed, source);
@@ -129,10 +133,22 @@ pub fn undo(region: &Region, kind: HostFaultKind, target: &str, hosts: &[&Host],
     match kind {
         HostFaultKind::Kill => act(region, Action::Start, target, hosts, source).map(drop),
         HostFaultKind::Pause => act(region, Action::Resume, target, hosts, source).map(drop),
-        HostFaultKind::Cut => act(region, Action::Heal, target, hosts, source).map(drop),
+        HostFaultKind::Cut => heal(region, target, hosts, source),
         HostFaultKind::Slow { .. } => set_slow(region, target, hosts, 0, source),
         HostFaultKind::FillDisk => set_disk_full(region, target, hosts, false, source),
     }
+}
+
+/// Fails while a host that is cut off is also paused. A retry touches only those hosts.
+fn heal(region: &Region, target: &str, hosts: &[&Host], source: &str) -> Result<()> {
+    let cut = Ledger::load(region).hosts_with(HostFaultKind::Cut);
+    let hosts: Vec<&Host> = hosts.iter().copied().filter(|host| cut.contains(&host.name.to_string())).collect();
+    let is_paused = |host: &&Host| chaos::nothing_to_undo(region, Action::Resume, host).is_none();
+    let paused: Vec<&Host> = hosts.iter().copied().filter(is_paused).collect();
+    act(region, Action::Heal, target, &hosts, source)?;
+    ensure!(paused.is_empty(), "{} can't be healed until it is resumed", names(&paused).join(", "));
+    // This includes nodes that have restarted, and so were no longer cut off.
+    Ledger::update(region, |ledger| ledger.set_host_fault(&names(&hosts), HostFaultKind::Cut, false))
 }
 
 /// Undoes every fault of the hosts, and returns a line for each change.

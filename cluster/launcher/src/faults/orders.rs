@@ -67,6 +67,15 @@ fn add(ledger: &mut Ledger, fault: HostFault) -> Result<Vec<String>> {
     }
     // A fault without an end is repeated by each press of a button.
     ledger.end_orders(|other| other.ends_unix_ms.is_none() && (other.kind, &other.hosts) == (fault.kind, &fault.hosts));
+    // Nor does such a fault learn that `up` or `chaos` has undone it.
+    let (hosts, has_slow_links) = (ledger.hosts.clone(), !ledger.slow.is_empty());
+    ledger.end_orders(|other| {
+        let lasts = |name| match other.kind {
+            HostFaultKind::Slow { .. } => has_slow_links,
+            kind => hosts.get(name).is_some_and(|faults| faults.contains(&kind)),
+        };
+        other.ends_unix_ms.is_none() && other.state == FaultState::Active && !other.hosts.iter().any(lasts)
+    });
     let active = ledger.orders.iter().filter(|fault| !has_ended(fault)).count();
     ensure!(active < ACTIVE_ORDERS_MAX, "the region already has {ACTIVE_ORDERS_MAX} faults of hosts");
     ledger.orders.push(fault.clone());
@@ -174,6 +183,16 @@ mod tests {
         add(&mut ledger, kill("b", &["x"], i64::MAX)).unwrap();
         add(&mut ledger, kill("b", &["y"], i64::MAX)).unwrap();
         assert!(has_work(&ledger) && ledger.orders.len() == 2);
+    }
+
+    #[test]
+    fn faults_that_were_undone_otherwise_do_not_count_toward_the_limit() {
+        let mut ledger = Ledger::default();
+        for n in 0..2 * ACTIVE_ORDERS_MAX {
+            let fault = kill(&n.to_string(), &[&format!("host-{n}")], 0);
+            add(&mut ledger, HostFault { ends_unix_ms: None, state: FaultState::Active, ..fault }).unwrap();
+        }
+        assert_eq!(ledger.orders.iter().filter(|fault| !has_ended(fault)).count(), 1);
     }
 
     #[test]
