@@ -25,8 +25,7 @@ def server(fleet):
 
 
 def document_parameters(**values):
-    """The model's pattern for parameters allows no spaces."""
-    return json.dumps(values, separators=(",", ":")).replace(" ", "\\u0020")
+    return json.dumps(values)
 
 
 def instances(experiments, *all_instances):
