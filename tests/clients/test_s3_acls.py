@@ -75,8 +75,8 @@ def test_a_new_bucket_has_no_acls(s3):
         outcome(s3.put_object_acl, Bucket=bucket, Key="k", ACL="private"),
     } == {"AccessControlListNotSupported"}
     s3.delete_bucket_ownership_controls(Bucket=bucket)
-    s3.put_bucket_acl(Bucket=bucket, GrantWrite="uri=http://acs.amazonaws.com/groups/s3/LogDelivery")
-    assert [grant["Permission"] for grant in s3.get_bucket_acl(Bucket=bucket)["Grants"]] == ["WRITE"]
+    s3.put_bucket_acl(Bucket=bucket, ACL="log-delivery-write")
+    assert [grant["Permission"] for grant in s3.get_bucket_acl(Bucket=bucket)["Grants"]] == ["FULL_CONTROL", "WRITE", "READ_ACP"]
     assert set_ownership(s3, bucket, "BucketOwnerEnforced") == "InvalidBucketAclWithObjectOwnership"
 
 

@@ -1,9 +1,10 @@
 """What clients read from S3's responses: the details of errors, statuses, parts, locations and lists of uploads."""
 
 import pytest
+import requests
 from botocore.config import Config
 from botocore.exceptions import ClientError
-from calls import outcome
+from calls import outcome, until
 from identities import ONCE, allow, name, policy
 
 PART = b"a" * (5 << 20)
@@ -47,12 +48,21 @@ def start(s3, bucket, key, **members):
             {"Key": "k", "VersionId": "x"},
             {"Code": "InvalidArgument", "ArgumentName": "versionId", "ArgumentValue": "x"},
         ),
+        ("put_object", {"Key": "k", "StorageClass": "COLD"}, {"Code": "InvalidStorageClass", "StorageClassRequested": "COLD"}),
+        (
+            "put_object",
+            {"Key": "k", "ACL": "open"},
+            {"Code": "InvalidArgument", "ArgumentName": "x-amz-acl", "ArgumentValue": "open"},
+        ),
         (
             "put_object",
             {"Key": "k", "IfMatch": "a", "IfNoneMatch": "*"},
             {"Code": "NotImplemented", "Header": "If-Match,If-None-Match"},
         ),
         ("put_object", {"Key": "k" * 1025}, {"Code": "KeyTooLongError", "Size": "1025", "MaxSizeAllowed": "1024"}),
+        ("copy_object", {"Key": "c", "CopySource": "nothing"}, {"Code": "InvalidArgument", "ArgumentName": "x-amz-copy-source"}),
+        ("list_objects_v2", {"EncodingType": "hex"}, {"Code": "InvalidArgument", "ArgumentName": "encoding-type"}),
+        ("put_bucket_versioning", {"VersioningConfiguration": {"Status": "On"}}, {"Code": "MalformedXML"}),
         ("put_bucket_tagging", {"Tagging": {"TagSet": [{"Key": "a", "Value": "1"}] * 2}}, {"Code": "InvalidTag", "TagKey": "a"}),
     ],
 )
@@ -105,3 +115,10 @@ def test_uploads_are_listed_by_delimiter_and_oldest_first(s3, bucket):
         assert [one["UploadId"] for one in listed["Uploads"]] == [one["UploadId"] for one in (*uploads[:3], uploads[-1])]
         assert listed["CommonPrefixes"] == [{"Prefix": "b/"}, {"Prefix": "c/"}]
     assert s3.list_multipart_uploads(Bucket=bucket, Prefix="c/", Delimiter="/")["CommonPrefixes"] == [{"Prefix": "c/d/"}]
+
+
+def test_an_expired_url_says_when_it_expired(session, bucket):
+    client = session.client("s3", config=Config(signature_version="s3v4"))
+    url = client.generate_presigned_url("get_object", {"Bucket": bucket, "Key": "k"}, ExpiresIn=1)
+    response = until(lambda: requests.get(url, timeout=60), lambda response: response.status_code == 403, 60)
+    assert all(f"<{element}>" in response.text for element in ("X-Amz-Expires", "Expires", "ServerTime"))

@@ -24,6 +24,21 @@ pub struct Violation {
     /// The value with a leading space, or empty if it is not echoed.
     value: String,
     constraint: String,
+    /// S3's error code, if the member is in the XML of an S3 request.
+    xml_code: Option<&'static str>,
+}
+
+impl Violation {
+    /// S3 doesn't use AWS's framework. It has one error for invalid XML, and its own for each invalid header, parameter,
+    /// tag and Region. Returns false for those, which are left to the operation.
+    fn adapt_to_s3(&mut self, input: &Structure) -> bool {
+        let top = self.parameter.split('.').next().unwrap_or_default();
+        if input.member(top).is_some_and(|member| member.location().is_some()) {
+            return self.is_missing;
+        }
+        self.xml_code = Some(if top == "AccessControlPolicy" { "MalformedACLError" } else { "MalformedXML" });
+        self.is_missing || !["CreateBucketConfiguration", "Tagging"].contains(&top)
+    }
 }
 
 impl fmt::Display for Violation {
@@ -49,7 +64,10 @@ impl fmt::Display for Violations {
 
 impl From<Violations> for WireError {
     fn from(violations: Violations) -> WireError {
-        WireError::validation(violations.to_string())
+        match violations.0.iter().find_map(|violation| violation.xml_code) {
+            Some(code) => WireError::new(code, 400, crate::xml::MALFORMED),
+            None => WireError::validation(violations.to_string()),
+        }
     }
 }
 
@@ -60,6 +78,9 @@ impl Operation<'_> {
         let mut checker = Checker { model: self.model(), path: Vec::new(), violations: Vec::new() };
         if let (Some(structure), Value::Object(members)) = (self.input().and_then(Shape::structure), input) {
             checker.members(structure, members);
+            if self.model().metadata().is_s3() {
+                checker.violations.retain_mut(|violation| violation.adapt_to_s3(structure));
+            }
         }
         if checker.violations.is_empty() { Ok(()) } else { Err(Violations(checker.violations)) }
     }
@@ -185,6 +206,7 @@ impl<'v> Checker<'v> {
             }),
             value: value.to_owned(),
             constraint: constraint.to_owned(),
+            xml_code: None,
         });
     }
 }

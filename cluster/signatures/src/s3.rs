@@ -9,6 +9,8 @@ use breakwater_aws::call::Principal;
 use breakwater_aws::error::AwsError;
 use http::HeaderMap;
 use std::sync::Arc;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 /// The service's name in credential scopes.
 pub const S3: &str = "s3";
@@ -24,15 +26,25 @@ pub fn is_unsigned(headers: &HeaderMap, query: Option<&str>) -> bool {
     !headers.contains_key(http::header::AUTHORIZATION) && !in_query
 }
 
+fn rfc3339(unix_s: i64) -> Option<String> {
+    OffsetDateTime::from_unix_timestamp(unix_s).ok()?.format(&Rfc3339).ok()
+}
+
 pub(crate) fn check_time(claim: &Claim<'_>, now: i64) -> Result<(), AwsError> {
     let valid_for_s = claim.expires_s.map_or(SKEW_S_MAX, |expires_s| expires_s.clamp(0, WEEK_S));
     let is_late = claim.unix_s < now.saturating_sub(valid_for_s);
     if claim.presigned && is_late {
-        return Err(refused("AccessDenied", 403, "Request has expired"));
+        return Err(refused("AccessDenied", 403, "Request has expired")
+            .with_extra("X-Amz-Expires", valid_for_s.into())
+            .with_extra("Expires", rfc3339(claim.unix_s.saturating_add(valid_for_s)).into())
+            .with_extra("ServerTime", rfc3339(now).into()));
     }
     if is_late || claim.unix_s > now.saturating_add(SKEW_S_MAX) {
         let message = "The difference between the request time and the current time is too large.";
-        return Err(refused("RequestTimeTooSkewed", 403, message));
+        return Err(refused("RequestTimeTooSkewed", 403, message)
+            .with_extra("RequestTime", claim.timestamp.to_string().into())
+            .with_extra("ServerTime", rfc3339(now).into())
+            .with_extra("MaxAllowedSkewMilliseconds", (SKEW_S_MAX * 1_000).into()));
     }
     Ok(())
 }

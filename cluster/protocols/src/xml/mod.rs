@@ -4,5 +4,5 @@ mod document;
 mod read;
 mod write;
 
-pub(crate) use read::read_document;
+pub(crate) use read::{MALFORMED, read_document};
 pub(crate) use write::{Writer, element};

@@ -7,10 +7,11 @@ use crate::query::not_valid;
 use crate::scalar;
 use serde_json::{Map, Value};
 
+pub(crate) const MALFORMED: &str =
+    "The XML you provided was not well-formed or did not validate against our published schema";
+
 fn malformed() -> WireError {
-    WireError::serialization(
-        "The XML you provided was not well-formed or did not validate against our published schema",
-    )
+    WireError::serialization(MALFORMED)
 }
 
 /// Decodes a body. AWS ignores the name of the root element.
