@@ -1,0 +1,1 @@
+"""The story of a shop that grows on a region of its own. scripts/story starts it; `chapters` has the steps."""
