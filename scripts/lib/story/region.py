@@ -108,7 +108,10 @@ class Region:
     def wait_until_healthy(self) -> None:
         def problems() -> str:
             status = self.execute("status")
-            return status.stdout + status.stderr if status.returncode else ""
+            if status.returncode == 0:
+                return ""
+            # A host that isn't ready is only in the table.
+            return status.stdout.partition("PROBLEMS")[2] or "\n" + status.stdout + status.stderr
 
         wait_for("every host and copy to be healthy", problems, lambda text: not text)
 

@@ -20,7 +20,7 @@ def run(story: Story) -> None:
 
     started = time.monotonic()
     region.run("chaos", "kill", f"az-{zone[-1]}")
-    down = [host["name"] for host in region.hosts() if not host["pid"]]
+    down = [host["name"] for host in region.hosts() if not host["up"]]
     require(down, f"No host of {zone} is down.")
     note(f"Killed {zone}: {', '.join(down)}.")
     wait_for("the standby's promotion", lambda: story.describe_database()["AvailabilityZone"], standby.__eq__)
