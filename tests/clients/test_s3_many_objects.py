@@ -3,6 +3,7 @@
 import configparser
 import pathlib
 import re
+import shutil
 import statistics
 import time
 import urllib.request
@@ -26,6 +27,10 @@ def region():
     region.up()
     region.client("s3").create_bucket(Bucket="many")
     yield region
+    # Deleting so many files can take longer than a command of the launcher may.
+    region.run("down", check=False)
+    for blobs in region.root.glob("*/hosts/*/data/blobs"):
+        shutil.rmtree(blobs, ignore_errors=True)
     region.remove()
 
 
