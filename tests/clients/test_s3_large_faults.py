@@ -22,12 +22,12 @@ TIMEOUT_S = 900
 
 
 @pytest.fixture
-def region():
+def region(request):
     region = OwnRegion()
+    request.addfinalizer(region.remove)
     region.up()
     region.client("s3").create_bucket(Bucket="large")
-    yield region
-    region.remove()
+    return region
 
 
 def chunk_bytes(region):
