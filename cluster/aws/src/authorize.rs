@@ -27,6 +27,9 @@ pub struct About<'a> {
     pub owner: Option<&'a AccountId>,
 }
 
+/// Waits for an injected delay, and ends with an injected error.
+pub type InjectedFault<'a> = Pin<Box<dyn Future<Output = Result<(), AwsError>> + Send + 'a>>;
+
 /// Answers from memory: a call to another node has no place on a request's way.
 pub trait Authorizer: Send + Sync + 'static {
     fn authorize(&self, call: &Call, action: &'static str, resource: &Arn, about: &About<'_>) -> Result<(), AwsError>;
@@ -42,7 +45,7 @@ pub trait Authorizer: Send + Sync + 'static {
     }
 
     /// A fault that was injected for the resources that have been authorized. The operation runs if it ends without an error.
-    fn injected_fault(&self) -> Option<Pin<Box<dyn Future<Output = Result<(), AwsError>> + Send + '_>>> {
+    fn injected_fault(&self) -> Option<InjectedFault<'_>> {
         None
     }
 }

@@ -1,12 +1,11 @@
 //! Applies injected errors and delays to the calls of clients.
 
 use breakwater_aws::arn::Arn;
-use breakwater_aws::authorize::{About, Admission, Authorizer};
+use breakwater_aws::authorize::{About, Admission, Authorizer, InjectedFault};
 use breakwater_aws::call::{Call, Principal};
 use breakwater_aws::error::AwsError;
 use breakwater_faults_contract::api::{ApiFault, ApiFaults, DELAY_MS_MAX, Effect, ErrorKind};
 use parking_lot::Mutex;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -115,7 +114,7 @@ impl Authorizer for DrawnFaults {
         self.authorizer.admission()
     }
 
-    fn injected_fault(&self) -> Option<Pin<Box<dyn Future<Output = Result<(), AwsError>> + Send + '_>>> {
+    fn injected_fault(&self) -> Option<InjectedFault<'_>> {
         let effects: Vec<Effect> = self.matched.lock().iter().map(|index| self.by_resource[*index].effect).collect();
         Some(Box::pin(async move { apply(self.service, &effects).await }))
     }
