@@ -166,6 +166,7 @@ def test_policies_ask_for_the_second_factor_of_who_is_signed_in(at, iam, person,
 def test_who_may_not_enrol_is_told_what_to_ask_for(at, iam, person, account):
     iam.detach_user_policy(UserName=person, PolicyArn=ADMINISTRATOR)
     at.sign_in(account, person)
+    at.follow("Who am I")
     at.follow("Enrol an MFA device")
     assert at.title == person and not at.driver.find_elements(By.CSS_SELECTOR, ".notice")
     words = at.text("main")
