@@ -24,4 +24,4 @@ def test_a_list_of_uploads_encodes_keys_on_request(s3):
         s3.create_multipart_upload(Bucket=bucket, Key="a b")
         assert s3.list_multipart_uploads(Bucket=bucket)["Uploads"][0]["Key"] == "a b"
         assert s3.list_multipart_uploads(Bucket=bucket, EncodingType="url")["Uploads"][0]["Key"] == "a%20b"
-        assert outcome(s3.list_multipart_uploads, Bucket=bucket, Delimiter="/") == "NotImplemented"
+        assert s3.list_multipart_uploads(Bucket=bucket, Delimiter=" ")["CommonPrefixes"] == [{"Prefix": "a "}]

@@ -213,7 +213,9 @@ def test_invalid_configurations_change_nothing(lab):
     assert "Configurations overlap" in lab.refusal(rule, lab.rule("s3:ObjectCreated:Put"))
     assert "ambiguously defined" in lab.refusal(lab.rule(CREATED, suffix="jpg"), lab.rule(CREATED, prefix="a", suffix="pg"))
     assert "IDs must be unique" in lab.refusal(rule | {"Id": "a"}, lab.rule(REMOVED) | {"Id": "a"})
-    assert "s3:ObjectCreated]" in lab.refusal(lab.rule("s3:ObjectCreated"))
+    with pytest.raises(ClientError, match="MalformedXML"):
+        lab.s3.put_bucket_notification_configuration(
+            Bucket=lab.bucket, NotificationConfiguration={"TopicConfigurations": [lab.rule("s3:ObjectCreated")]})
     assert "either prefix or suffix" in lab.refusal(lab.rule(CREATED, infix="a"))
     assert "more than one prefix" in lab.refusal(lab.rule(CREATED, prefix="a", Prefix="b"))
     assert "1024 bytes" in lab.refusal(lab.rule(CREATED, prefix="a" * 1_025))
