@@ -108,9 +108,10 @@ def create_shop(dynamodb: Any, rds: Any, chaos: Callable[..., object]) -> tuple[
     """Returns the names of a table with two partitions, and of a Multi-AZ database."""
     table = f"orders-{uuid.uuid4().hex[:6]}"
     create(dynamodb, table)
-    chaos("split", table)
     database = databases.create(rds, MultiAZ=True)
     databases.has_standby(rds, database)
+    # The timeline shows a split only of a table that it has observed before.
+    chaos("split", table)
     return table, database
 
 

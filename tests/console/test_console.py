@@ -276,6 +276,8 @@ def test_a_session_ends_with_its_password_and_by_signing_out_everywhere(at, iam,
     assert at.title == "Sign in" and at.notice.startswith("Your session has ended")
     at.sign_in(account, person)
     assert at.title == "Map"
+    # The map would leave for the sign-in page by itself.
+    at.open("identity")
     iam.update_login_profile(UserName=person, Password="Another-horse-2")
     at.follow("Users")
     assert at.title == "Sign in" and at.notice.startswith("Your session has ended")
@@ -291,6 +293,7 @@ def test_a_session_ends_with_its_password_and_by_signing_out_everywhere(at, iam,
         at.open("users")
         assert at.title == "Sign in", changed
     at.sign_in(account, person, "Another-horse-2")
+    at.open("identity")
     iam.delete_login_profile(UserName=person)
     at.follow("Users")
     assert at.title == "Sign in"

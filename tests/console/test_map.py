@@ -170,6 +170,8 @@ def test_a_host_that_hangs_is_shown_and_restored(open_map, button, undo):
 def test_the_timeline_is_recorded_without_an_open_map_and_markup_stays_text(own, open_map):
     cloudwatch, table = own.client("cloudwatch"), name("table")
     create(own.dynamodb(), table)
+    # The timeline shows a split only of a table that it has observed before, and nothing shows that without a map.
+    time.sleep(3)
     own.chaos("split", table)
     cloudwatch.put_metric_alarm(
         AlarmName=MARKUP, Namespace="Shop", MetricName="Errors", Statistic="Sum", Period=3600, EvaluationPeriods=1, Threshold=1,
