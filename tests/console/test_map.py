@@ -136,6 +136,7 @@ def test_the_page_survives_kill_9_of_the_node_that_serves_it(own, open_map):
     wait_for("both steps", lambda: has_rows(same_timeline(own, page), f"{node} stopped responding", f"{node} responds again"))
 
 
+@long_only
 def test_the_map_and_restore_need_no_quorum(own, open_map):
     page = open_map()
     before = page.until_healthy()
@@ -156,6 +157,7 @@ def test_the_map_and_restore_need_no_quorum(own, open_map):
 
 
 @pytest.mark.parametrize(("button", "undo"), [("Pause", "resume"), ("Cut", "heal")])
+@long_only
 def test_a_host_that_hangs_is_shown_and_restored(open_map, button, undo):
     page, host = open_map(), "kms-node-c1"
     before = page.until_healthy()
@@ -256,6 +258,7 @@ def test_a_link_signs_in_once(own, open_map):
     assert not any(token.encode() in log.read_bytes() for log in own.root.rglob("*.log"))
 
 
+@long_only
 def test_without_a_controller_the_page_says_so(own, open_map):
     page = open_map()
     page.until("buttons", lambda state: state["buttons"])
