@@ -213,11 +213,13 @@ def test_invalid_configurations_change_nothing(lab):
     assert "Configurations overlap" in lab.refusal(rule, lab.rule("s3:ObjectCreated:Put"))
     assert "ambiguously defined" in lab.refusal(lab.rule(CREATED, suffix="jpg"), lab.rule(CREATED, prefix="a", suffix="pg"))
     assert "IDs must be unique" in lab.refusal(rule | {"Id": "a"}, lab.rule(REMOVED) | {"Id": "a"})
-    with pytest.raises(ClientError, match="MalformedXML"):
-        lab.s3.put_bucket_notification_configuration(
-            Bucket=lab.bucket, NotificationConfiguration={"TopicConfigurations": [lab.rule("s3:ObjectCreated")]})
-    assert "either prefix or suffix" in lab.refusal(lab.rule(CREATED, infix="a"))
-    assert "more than one prefix" in lab.refusal(lab.rule(CREATED, prefix="a", Prefix="b"))
+    for unknown in (lab.rule("s3:ObjectCreated"), lab.rule(CREATED, infix="a")):
+        with pytest.raises(ClientError, match="MalformedXML"):
+            lab.s3.put_bucket_notification_configuration(
+                Bucket=lab.bucket, NotificationConfiguration={"TopicConfigurations": [unknown]})
+    twice = lab.rule(CREATED, prefix="a")
+    twice["Filter"]["Key"]["FilterRules"] *= 2
+    assert "more than one prefix" in lab.refusal(twice)
     assert "1024 bytes" in lab.refusal(lab.rule(CREATED, prefix="a" * 1_025))
     assert "at most 100" in lab.refusal(*(lab.rule(CREATED, prefix=f"{n}/") for n in range(101)))
     assert "could not be parsed" in lab.refusal(rule | {"TopicArn": f"{lab.topic}/a"})
