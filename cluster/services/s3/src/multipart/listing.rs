@@ -144,7 +144,7 @@ impl OnBucket for ListMultipartUploads {
         }
         let mut response = json!({
             "Bucket": bucket.name, "KeyMarker": filter.encoded(key_marker), "UploadIdMarker": id_marker,
-            "MaxUploads": limit, "IsTruncated": is_truncated, "Uploads": uploads,
+            "Prefix": "", "MaxUploads": limit, "IsTruncated": is_truncated, "Uploads": uploads,
             "NextKeyMarker": filter.encoded(&last.0), "NextUploadIdMarker": last.1,
         });
         filter.add_to(&mut response, &prefixes);
