@@ -8,7 +8,9 @@ use crate::record::{PendingDeletion, UploadedPart, bucket_key, part_key, pending
 use crate::staging::{Staged, renewed};
 use crate::versions::Plan;
 use breakwater_kms_contract::{Keys, KmsNodes, record};
+use breakwater_meta::records::{NodeRecord, node_key, to_stored};
 use breakwater_service_testkit::TestNode;
+use breakwater_types::NodeKind;
 use bytes::Bytes;
 use std::collections::HashMap;
 use std::time::Duration;
@@ -64,6 +66,16 @@ async fn garbage_is_collected_past_unreadable_deletions_and_parts() {
     assert!(node.get::<PendingDeletion>(&pending_key(&account, id)).await.unwrap().is_some());
 }
 
+/// Chunks are placed only on nodes that have a record.
+async fn register_holder(node: &TestNode) {
+    let (name, rpc) = ("control-node-a1".parse().unwrap(), ([127, 0, 0, 1], 0).into());
+    let holder = NodeRecord { name, kind: NodeKind::Control, zone: None, rpc, raft_id: 1 };
+    let key = node_key(&holder.name);
+    node.put(key.clone(), to_stored(&holder).unwrap()).await.unwrap();
+    let (nodes, deadline) = (&node.platform.nodes, Instant::now() + Duration::from_secs(60));
+    nodes.until(deadline, || nodes.get(&key)).await.unwrap();
+}
+
 async fn stage_two_blobs(ctx: &Arc<Context>, call: &Call) -> Staged {
     let body = Bytes::from(vec![1; SPLIT_BYTES as usize + 1]).into();
     let verifier = Expected::default().verifier(None).unwrap();
@@ -81,6 +93,7 @@ async fn count_blobs(ctx: &Context, names: &[String]) -> usize {
 #[tokio::test]
 async fn staged_blobs_are_collected_unless_they_are_leased_or_committed() {
     let (node, ctx, Bucket { account, .. }) = start_with_bucket().await;
+    register_holder(&node).await;
     let (call, task) = (ctx.internal_call(&account), CollectGarbage(ctx.clone()));
     let (mut committed, mut expired) = (stage_two_blobs(&ctx, &call).await, stage_two_blobs(&ctx, &call).await);
     let abandoned = stage_two_blobs(&ctx, &call).await;
