@@ -208,18 +208,25 @@ def test_the_deprecated_operations_share_the_configuration(lab):
     assert lab.s3.get_bucket_notification(Bucket=lab.bucket)["TopicConfiguration"]["Topic"] == lab.topic
 
 
+def test_a_configuration_can_be_put_as_it_was_returned(lab):
+    lab.configure(lab.rule(CREATED, prefix="a/", SUFFIX=".jpg"))
+    [rule] = lab.rules()
+    assert rule["Filter"]["Key"]["FilterRules"] == [{"Name": "Prefix", "Value": "a/"}, {"Name": "Suffix", "Value": ".jpg"}]
+    lab.configure(rule)
+    assert lab.rules() == [rule]
+
+
 def test_invalid_configurations_change_nothing(lab):
     rule = lab.rule(CREATED)
     assert "Configurations overlap" in lab.refusal(rule, lab.rule("s3:ObjectCreated:Put"))
     assert "ambiguously defined" in lab.refusal(lab.rule(CREATED, suffix="jpg"), lab.rule(CREATED, prefix="a", suffix="pg"))
     assert "IDs must be unique" in lab.refusal(rule | {"Id": "a"}, lab.rule(REMOVED) | {"Id": "a"})
-    for unknown in (lab.rule("s3:ObjectCreated"), lab.rule(CREATED, infix="a")):
+    assert "event is not supported" in lab.refusal(lab.rule("s3:ObjectCreated"))
+    assert "either prefix or suffix" in lab.refusal(lab.rule(CREATED, infix="a"))
+    assert "more than one prefix" in lab.refusal(lab.rule(CREATED, prefix="a", Prefix="b"))
+    for incomplete in ({"Name": "prefix"}, {"Value": "a"}):
         with pytest.raises(ClientError, match="MalformedXML"):
-            lab.s3.put_bucket_notification_configuration(
-                Bucket=lab.bucket, NotificationConfiguration={"TopicConfigurations": [unknown]})
-    twice = lab.rule(CREATED, prefix="a")
-    twice["Filter"]["Key"]["FilterRules"] *= 2
-    assert "more than one prefix" in lab.refusal(twice)
+            lab.configure(rule | {"Filter": {"Key": {"FilterRules": [incomplete]}}})
     assert "1024 bytes" in lab.refusal(lab.rule(CREATED, prefix="a" * 1_025))
     assert "at most 100" in lab.refusal(*(lab.rule(CREATED, prefix=f"{n}/") for n in range(101)))
     assert "could not be parsed" in lab.refusal(rule | {"TopicArn": f"{lab.topic}/a"})

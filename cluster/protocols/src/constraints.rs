@@ -30,14 +30,14 @@ pub struct Violation {
 
 impl Violation {
     /// S3 doesn't use AWS's framework. It has one error for invalid XML, and its own for each invalid header, parameter,
-    /// tag and Region. Returns false for those, which are left to the operation.
+    /// tag, Region, event and filter rule. Returns false for those, which are left to the operation.
     fn adapt_to_s3(&mut self, input: &Structure) -> bool {
         let top = self.parameter.split('.').next().unwrap_or_default();
         if input.member(top).is_some_and(|member| member.location().is_some()) {
             return self.is_missing;
         }
         self.xml_code = Some(if top == "AccessControlPolicy" { "MalformedACLError" } else { "MalformedXML" });
-        self.is_missing || !["CreateBucketConfiguration", "Tagging"].contains(&top)
+        self.is_missing || !["CreateBucketConfiguration", "NotificationConfiguration", "Tagging"].contains(&top)
     }
 }
 

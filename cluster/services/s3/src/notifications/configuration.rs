@@ -38,10 +38,8 @@ struct KeyFilter {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct FilterRule {
-    #[serde(default)]
-    name: String,
-    #[serde(default)]
-    value: String,
+    name: Option<String>,
+    value: Option<String>,
 }
 
 /// Stored as JSON in the bucket's settings.
@@ -62,6 +60,11 @@ pub struct Rule {
 
 fn invalid(name: &'static str, value: &str, message: &str) -> AwsError {
     invalid_argument(message).with_extra("ArgumentName", json!(name)).with_extra("ArgumentValue", json!(value))
+}
+
+/// The events of features that the region lacks are valid, and never occur.
+fn is_event(name: &str) -> bool {
+    crate::web::model().shape_named("Event").is_some_and(|shape| shape.values.iter().any(|value| **value == *name))
 }
 
 fn includes(pattern: &str, event: &str) -> bool {
@@ -110,9 +113,11 @@ impl Rule {
     fn parse(sent: &TopicConfiguration, region: &Region) -> Result<Rule, AwsError> {
         let topic_arn = sent.topic_arn.clone().filter(|_| !sent.events.is_empty()).ok_or_else(malformed_xml)?;
         check_topic_arn(&topic_arn, region)?;
-        // The model has checked the types. Those of features that the region lacks never occur.
         let mut events: Vec<String> = Vec::new();
         for event in &sent.events {
+            if !is_event(event) {
+                return Err(invalid("Event", event, "The event is not supported for notifications"));
+            }
             if !events.contains(event) {
                 events.push(event.clone());
             }
@@ -125,6 +130,7 @@ impl Rule {
         for FilterRule { name, value } in
             sent.filter.iter().flat_map(|filter| &filter.key).flat_map(|key| &key.filter_rules)
         {
+            let (name, value) = name.as_ref().zip(value.as_ref()).ok_or_else(malformed_xml)?;
             let kind = name.to_ascii_lowercase();
             let field = match &*kind {
                 "prefix" => &mut rule.prefix,
