@@ -3,6 +3,8 @@
 import base64
 import hashlib
 import os
+import socket
+from contextlib import ExitStack
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
@@ -91,6 +93,29 @@ def test_malformed_and_cut_forms_store_nothing(s3, bucket):
     assert code_of(post(form, changed={"x-ignore-a": "a" * 21_000})) == (400, "MaxPostPreDataLengthExceededError")
     assert code_of(post(sign(s3, bucket, fields={"x-amz-meta-a": "b\r\nc: d"}))) == (400, "InvalidArgument")
     assert keys(s3, bucket) == []
+
+
+def test_stalled_forms_hold_up_neither_large_uploads_nor_small_forms(s3, bucket):
+    form = sign(s3, bucket, "stalled")
+    whole = requests.Request("POST", form["url"], data=form["fields"], files={"file": bytes(2 << 20)}).prepare()
+    url = urlsplit(whole.url)
+    headers = "".join(f"{name}: {value}\r\n" for name, value in {"Host": url.netloc, **whole.headers}.items())
+    with ExitStack() as stalled:
+        # Each of the three control nodes has 20 buffers for large uploads.
+        for _ in range(75):
+            connection = stalled.enter_context(socket.create_connection((url.hostname, url.port), timeout=120))
+            connection.sendall(f"POST {url.path} HTTP/1.1\r\n{headers}\r\n".encode() + whole.body[:80_000])
+        for _ in range(3):
+            assert post(sign(s3, bucket, "small")).status_code == 204
+            s3.put_object(Bucket=bucket, Key="large", Body=bytes(5 << 20))
+    assert keys(s3, bucket) == ["large", "small"]
+
+
+@pytest.mark.parametrize("size", [0, (64 << 10) - 1, 64 << 10, 4 << 20])
+def test_files_at_the_ends_of_buffers(s3, bucket, size):
+    contents = os.urandom(size)
+    assert post(sign(s3, bucket), contents).status_code == 204
+    assert s3.get_object(Bucket=bucket, Key="k")["Body"].read() == contents
 
 
 def test_fields_become_the_objects_attributes(s3, bucket, new_key):

@@ -7,12 +7,12 @@
 use crate::checksums::{Digests, Verifier, needs_upgrade};
 use crate::encryption::ObjectKey;
 use crate::errors::{from_blobs, from_store};
-use crate::memory::{Permit, Transfers, counted};
+use crate::memory::{Permit, Transfers, Uploader, counted};
 use crate::piece::{Piece, SPLIT_BYTES};
 use crate::prelude::*;
 use crate::record::{Garbage, PendingDeletion, pending_key};
 use crate::versions::Plan;
-use breakwater_aws::content::RequestBody;
+use breakwater_aws::content::{Channel, RequestBody};
 use breakwater_blobs::{Also, BlobError};
 use breakwater_build::boxed;
 use breakwater_meta::{MetaError, Txn};
@@ -26,6 +26,8 @@ use tokio::time::{Instant, sleep, timeout};
 pub const REQUEST_BYTES_MAX: u64 = 5 << 30;
 /// The same while the region has nodes that can't read split pieces.
 const UNSPLIT_BYTES_MAX: u64 = 64 << 20;
+/// How much of a body of unknown length is read before memory is reserved for it.
+const PREFETCH_BYTES: usize = 64 << 10;
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a blob is retried, so that a long upload outlasts a failover.
 const STORE_TIMEOUT: Duration = Duration::from_secs(45);
@@ -36,6 +38,15 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
 /// Returns the contents that the client is sending.
 pub fn request_body(call: &Call) -> RequestBody {
     call.content.as_ref().and_then(|content| content.take_body()).unwrap_or_else(|| Bytes::new().into())
+}
+
+fn uploader(call: &Call) -> Uploader {
+    match call.content.as_ref().and_then(|content| content.authentication.as_ref()) {
+        Some(client) if client.is_presigned || client.is_anonymous || client.channel == Channel::Form => {
+            Uploader::Delegated
+        }
+        _ => Uploader::Direct,
+    }
 }
 
 fn too_large(bytes: u64, bytes_max: u64) -> AwsError {
@@ -93,37 +104,54 @@ struct Buffers<'a> {
     blob_bytes: u64,
     bytes_max: u64,
     is_encrypted: bool,
+    uploader: Uploader,
     /// Received, but not yet in a buffer.
     pending: Bytes,
     /// The sum of the buffers so far.
     bytes: u64,
     /// Whether the body has ended and passed its checks.
-    is_finished: bool,
+    has_ended: bool,
 }
 
 /// Plaintext, and the memory that is reserved for it and its ciphertext.
 struct Buffer(Bytes, Permit);
 
 impl Buffers<'_> {
-    async fn next(&mut self) -> Result<Option<Buffer>, AwsError> {
-        if self.is_finished {
-            return Ok(None);
+    /// Reads the start of a body of unknown length, as a form's file is, so that a short one needs only a small buffer.
+    async fn prefetch(&mut self) -> Result<(), AwsError> {
+        let mut start = Vec::new();
+        while self.body.length.is_none() && start.len() < PREFETCH_BYTES {
+            match self.body.source.next().await? {
+                Some(data) => start.extend_from_slice(&data),
+                None => (self.body.length, self.has_ended) = (Some(start.len() as u64), true),
+            }
         }
+        self.pending = start.into();
+        Ok(())
+    }
+
+    /// Whether all of the body is in buffers.
+    fn is_finished(&self) -> bool {
+        self.has_ended && self.pending.is_empty()
+    }
+
+    async fn next(&mut self) -> Result<Option<Buffer>, AwsError> {
+        if self.is_finished() { Ok(None) } else { self.fill().await.map(Some) }
+    }
+
+    async fn fill(&mut self) -> Result<Buffer, AwsError> {
         let remaining = self.body.length.map_or(u64::MAX, |length| length.saturating_sub(self.bytes));
         let capacity = remaining.min(self.blob_bytes) as usize;
-        let permit = self.transfers.upload_buffer(capacity as u64, self.is_encrypted).await?;
+        let permit = self.transfers.upload_buffer(capacity as u64, self.is_encrypted, self.uploader).await?;
         let mut buffer = Vec::with_capacity(capacity);
         loop {
             buffer.extend_from_slice(&self.pending.split_to(self.pending.len().min(capacity - buffer.len())));
-            if !self.pending.is_empty() {
+            if !self.pending.is_empty() || self.has_ended {
                 break;
             }
             match self.body.source.next().await? {
                 Some(data) => self.pending = data,
-                None => {
-                    self.is_finished = true;
-                    break;
-                }
+                None => self.has_ended = true,
             }
         }
         self.bytes += buffer.len() as u64;
@@ -131,7 +159,7 @@ impl Buffers<'_> {
         if received > self.bytes_max {
             return Err(too_large(received, self.bytes_max));
         }
-        Ok(Some(Buffer(counted(buffer.into(), permit.clone()), permit)))
+        Ok(Buffer(counted(buffer.into(), permit.clone()), permit))
     }
 }
 
@@ -189,12 +217,14 @@ impl Context {
             blob_bytes,
             bytes_max,
             is_encrypted: key.is_some(),
+            uploader: uploader(call),
             pending: Bytes::new(),
             bytes: 0,
-            is_finished: false,
+            has_ended: false,
         };
-        let mut next = buffers.next().await?;
-        if let Some(only) = next.take_if(|_| buffers.is_finished) {
+        buffers.prefetch().await?;
+        let mut next = Some(buffers.fill().await?);
+        if let Some(only) = next.take_if(|_| buffers.is_finished()) {
             let digests = verifier.update(only.0.clone()).await?.finish(buffers.body.source.trailers())?;
             let piece = Piece::new(buffers.bytes);
             let blob = only.seal(&piece.blob(account, 0), key).await?;
