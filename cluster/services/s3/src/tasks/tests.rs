@@ -51,6 +51,39 @@ async fn lifecycle_rules_are_applied_past_unreadable_buckets_and_objects() {
 }
 
 #[tokio::test]
+async fn a_locked_noncurrent_version_expires_only_after_its_lock() {
+    const DAY_MS: i64 = 86_400_000;
+    let (node, ctx, _) = start_with_bucket().await;
+    let invoke = async |operation, mut request: Value| {
+        request["Bucket"] = json!("vault");
+        node.invoke("s3", operation, request).await.unwrap()
+    };
+    invoke("CreateBucket", json!({"ObjectLockEnabledForBucket": true})).await;
+    let until_s = (ctx.clock.unix_ms() + 5 * DAY_MS) / 1_000;
+    for request in [
+        json!({"Key": "compliance", "ObjectLockMode": "COMPLIANCE", "ObjectLockRetainUntilDate": until_s}),
+        json!({"Key": "governance", "ObjectLockMode": "GOVERNANCE", "ObjectLockRetainUntilDate": until_s}),
+        json!({"Key": "held", "ObjectLockLegalHoldStatus": "ON"}),
+        json!({"Key": "unlocked"}),
+    ] {
+        invoke("PutObject", request.clone()).await;
+        invoke("DeleteObject", json!({"Key": request["Key"]})).await;
+    }
+    let rule = json!({"Status": "Enabled", "Filter": {}, "NoncurrentVersionExpiration": {"NoncurrentDays": 1}});
+    invoke("PutBucketLifecycleConfiguration", json!({"LifecycleConfiguration": {"Rules": [rule]}})).await;
+
+    let task = ApplyLifecycleRules(ctx);
+    for expected in [&["compliance", "governance", "held"][..], &["held"]] {
+        node.clock.advance_ms(3 * DAY_MS);
+        node.run_once(&task).await.unwrap();
+        let listed = invoke("ListObjectVersions", json!({})).await;
+        let keys: Vec<_> =
+            listed["Versions"].as_array().unwrap().iter().filter_map(|one| one["Key"].as_str()).collect();
+        assert_eq!(keys, expected);
+    }
+}
+
+#[tokio::test]
 async fn garbage_is_collected_past_unreadable_deletions_and_parts() {
     let (node, ctx, Bucket { account, .. }) = start_with_bucket().await;
     let created = node.invoke("s3", "CreateMultipartUpload", json!({"Bucket": "photos", "Key": "a"})).await.unwrap();
