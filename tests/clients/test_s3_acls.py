@@ -6,6 +6,8 @@ from botocore.config import Config
 from calls import outcome
 from derived.account import Account
 from identities import ONCE, allow, name, policy
+from large_objects import outcome_of, start_put
+from sessions import new_session
 
 pytestmark = pytest.mark.no_retry
 
@@ -135,6 +137,19 @@ def test_a_grant_on_a_bucket_lists_and_adds_but_reaches_no_existing_object(s3, o
     other.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]})
     deleted = other.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": key} for key in ("k", "theirs", "parts")]})
     assert [error["Key"] for error in deleted["Errors"]] == ["k"]
+
+
+def test_a_grant_replaces_no_object_that_its_owner_wrote_during_the_upload(s3, other, bucket):
+    s3.put_bucket_acl(Bucket=bucket, GrantWrite=f'id="{id_of(other)}"')
+    key = other._get_credentials()
+    connection = start_put(new_session(key.access_key, key.secret_key), other, f"{bucket}/new", 1, {"Expect": "100-continue"})
+    # The body is requested only after authorization.
+    assert connection.recv(100).startswith(b"HTTP/1.1 100")
+    s3.put_object(Bucket=bucket, Key="new", Body=b"owner")
+    connection.sendall(b"x")
+    assert outcome_of(connection) == "SlowDown"
+    assert outcome(other.put_object, Bucket=bucket, Key="new", Body=b"x") == DENIED
+    assert s3.get_object(Bucket=bucket, Key="new")["Body"].read() == b"owner"
 
 
 def test_ownership_decides_who_owns_what_another_account_writes(accounts, s3, other, anonymous, bucket):

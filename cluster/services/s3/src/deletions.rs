@@ -59,7 +59,10 @@ impl OnBucket for DeleteObject {
             return Err(unimplemented_header("x-amz-if-match-size"));
         }
         let bypasses_governance = request.bypass.is_granted(&bucket)?;
-        let condition = Condition { bypasses_governance, ..Condition::matching(request.if_match.as_deref()) };
+        // An ACL never allows the deletion of a version.
+        let acl_writer = input.acl_writer(&input.key).filter(|_| input.version.is_none());
+        let condition =
+            Condition { bypasses_governance, acl_writer, ..Condition::matching(request.if_match.as_deref()) };
         let deleted = ctx.delete_object(call, &bucket, &input.key, input.version.as_deref(), &condition).await?;
         let mut response = json!({});
         if let Some(version) = deleted.version.filter(|_| bucket.versioning != Versioning::Never) {
@@ -133,8 +136,11 @@ impl OnBucket for DeleteObjects {
             return Err(errors::malformed_xml());
         }
         let bypasses_governance = input.request.bypass.is_granted(&bucket)?;
-        let condition =
-            |one: &ObjectIdentifier| Condition { bypasses_governance, ..Condition::matching(one.etag.as_deref()) };
+        let condition = |one: &ObjectIdentifier| Condition {
+            bypasses_governance,
+            acl_writer: input.acl_writer(&one.key).filter(|_| one.version_id.is_none()),
+            ..Condition::matching(one.etag.as_deref())
+        };
         let conditions: Vec<Condition> = objects.iter().map(condition).collect();
         let mut deletions: Vec<BoxFuture<'_, Result<Deleted, AwsError>>> = Vec::with_capacity(objects.len());
         for ((one, condition), decision) in objects.iter().zip(&conditions).zip(&input.decisions) {

@@ -1,7 +1,7 @@
 //! The adapter for operations on a bucket or an object. It loads the bucket, and the object if there is one, before
 //! authorization, because their owner, policy, ACL and tags decide the result.
 
-use crate::acl::{self, AclAccess, Acls};
+use crate::acl::{self, AclAccess, Acls, Writer};
 use crate::errors::{invalid_request, invalid_value, no_bucket};
 use crate::prelude::*;
 use crate::record::NULL;
@@ -232,6 +232,11 @@ impl<R> Input<R> {
     /// Whether one of [`OnBucket::optional_actions`] is allowed.
     pub fn may(&self, action: &str) -> bool {
         self.loaded.optional_actions.contains(&action)
+    }
+
+    /// See [`Acls::writer`].
+    pub fn acl_writer(&self, key: &str) -> Option<Writer> {
+        self.loaded.target.as_ref()?.acls.as_ref()?.writer(key)
     }
 
     fn target(&self) -> Result<&Target, AwsError> {

@@ -3,6 +3,7 @@
 //! Each change is one transaction. It fails if the key was changed concurrently, and also deletes contents that are no
 //! longer referenced.
 
+use crate::acl::Writer;
 use crate::encryption::ObjectKey;
 use crate::errors::{conflict, no_bucket, no_key, no_version, precondition};
 use crate::notifications::EventType;
@@ -28,6 +29,8 @@ pub struct Condition {
     pub bypasses_governance: bool,
     /// The version id that the client has been sent already. The write fails if a newer version exists.
     pub announced_version: Option<String>,
+    /// The caller, if an ACL's grant may have authorized it.
+    pub acl_writer: Option<Writer>,
 }
 
 impl Condition {
@@ -45,6 +48,10 @@ impl Condition {
     }
 
     fn check(&self, key: &str, current: Option<&Object>) -> Result<(), AwsError> {
+        // Another account has written the key since the request was authorized. The client's retry is authorized again.
+        if self.acl_writer.as_ref().is_some_and(|writer| !writer.may_replace(current)) {
+            return Err(conflict());
+        }
         let current = current.filter(|object| !object.is_marker);
         if self.is_new && current.is_some() {
             return Err(precondition("If-None-Match"));

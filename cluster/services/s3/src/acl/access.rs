@@ -34,6 +34,18 @@ impl AclAccess {
     }
 }
 
+/// A caller with a grant of WRITE on another account's bucket, by its canonical id. None if the request is unsigned.
+#[derive(Clone, Debug)]
+pub struct Writer(Option<String>);
+
+impl Writer {
+    /// The grant covers a key that is free or holds an object of the caller.
+    pub fn may_replace(&self, current: Option<&Object>) -> bool {
+        let is_own = |object: &Object| object.acl.as_ref().is_some_and(|acl| self.0.as_ref() == Some(&acl.owner));
+        current.filter(|object| !object.is_marker).is_none_or(is_own)
+    }
+}
+
 /// A bucket's ACL, for one caller.
 pub struct Acls {
     bucket: Acl,
@@ -87,14 +99,19 @@ impl Acls {
         if ![PUT_OBJECT, DELETE_OBJECT].contains(&action) {
             return Ok(());
         }
+        let writer = Writer(self.caller.clone());
         for key in keys.iter().take(KEYS_MAX) {
             let current = ctx.current(call, bucket, key).await?.map(|found| found.record);
-            let is_own = |object: Object| object.acl.is_some_and(|acl| self.is_caller(&acl.owner));
-            if is_bucket_owner || current.filter(|object| !object.is_marker).is_none_or(is_own) {
+            if is_bucket_owner || writer.may_replace(current.as_ref()) {
                 self.writable_keys.insert((*key).to_owned());
             }
         }
         Ok(())
+    }
+
+    /// Returns the caller if its access to a key may depend on who owns the key's object.
+    pub fn writer(&self, key: &str) -> Option<Writer> {
+        (self.writable_keys.contains(key) && !self.is_caller(&self.bucket.owner)).then(|| Writer(self.caller.clone()))
     }
 
     fn is_caller(&self, id: &str) -> bool {

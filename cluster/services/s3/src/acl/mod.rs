@@ -7,7 +7,7 @@ mod access;
 pub mod operations;
 mod request;
 
-pub use access::{AclAccess, Acls, Reach};
+pub use access::{AclAccess, Acls, Reach, Writer};
 pub use request::{AclHeaders, BucketAclHeaders};
 
 use crate::policies::{PublicAccess, blocks};

@@ -101,7 +101,8 @@ impl OnBucket for CopyObject {
         input: Input<CopyRequest>,
     ) -> Result<Value, AwsError> {
         let request = &input.request;
-        let mut condition = Condition::of(&request.conditions)?;
+        let mut condition =
+            Condition { acl_writer: input.acl_writer(&input.key), ..Condition::of(&request.conditions)? };
         let replaces_metadata = is_replace("metadata", request.metadata_directive.as_deref())?;
         let replaces_tags = is_replace("tagging", request.tagging_directive.as_deref())?;
         let algorithm = request.checksum_algorithm.as_deref().map(member_of).transpose()?;

@@ -33,14 +33,14 @@ impl Context {
         self: &Arc<Self>,
         call: &Call,
         bucket: &Bucket,
-        key: &str,
-        request: &PutRequest,
+        input: &Input<PutRequest>,
         body: RequestBody,
     ) -> Result<Object, AwsError> {
+        let (key, request) = (&*input.key, &input.request);
         if request.write_offset_bytes.is_some() {
             return Err(errors::unimplemented_header("x-amz-write-offset-bytes"));
         }
-        let condition = Condition::of(&request.conditions)?;
+        let condition = Condition { acl_writer: input.acl_writer(key), ..Condition::of(&request.conditions)? };
         let mut object = request.new.object(call, bucket)?;
         let verifier = request.checksums.expected(&body)?.verifier(None)?;
         let is_conditional = condition.is_new || condition.matches.is_some();
@@ -87,7 +87,7 @@ impl OnBucket for PutObject {
         bucket: Bucket,
         input: Input<PutRequest>,
     ) -> Result<Value, AwsError> {
-        let object = ctx.store_object(call, &bucket, &input.key, &input.request, request_body(call)).await?;
+        let object = ctx.store_object(call, &bucket, &input, request_body(call)).await?;
         let mut response = write_response(&bucket, &input.key, &object);
         add_context(&mut response, object.encryption.as_ref());
         input.request.new.encryption.customer_key.add_digest(&mut response);
