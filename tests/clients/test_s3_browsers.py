@@ -93,13 +93,18 @@ def test_a_public_acl_allows_reading_until_it_is_ignored(s3, bucket):
     assert code_of(send(s3, "GET", "/open/a", bucket)) == DENIED
 
 
-def test_the_accounts_block_overrides_its_buckets(own_account, account, monkeypatch):
-    s3, resolve = own_account.client("s3"), socket.getaddrinfo
+def control_client(s3, monkeypatch):
+    resolve = socket.getaddrinfo
     # The client prefixes the host name with the account's id.
     monkeypatch.setattr(socket, "getaddrinfo", lambda _host, *rest: resolve(urlsplit(s3.meta.endpoint_url).hostname, *rest))
     key = s3._get_credentials()
-    control = new_session(key.access_key, key.secret_key).client(
+    return new_session(key.access_key, key.secret_key).client(
         "s3control", endpoint_url=f"http://localhost:{urlsplit(s3.meta.endpoint_url).port}", config=ONCE)
+
+
+def test_the_accounts_block_overrides_its_buckets(own_account, account, monkeypatch):
+    s3 = own_account.client("s3")
+    control = control_client(s3, monkeypatch)
     block = {"BlockPublicAcls": False, "IgnorePublicAcls": False, "BlockPublicPolicy": True, "RestrictPublicBuckets": True}
     assert outcome(control.get_public_access_block, AccountId=own_account.id) == "NoSuchPublicAccessBlockConfiguration"
     assert outcome(control.put_public_access_block, AccountId=account, PublicAccessBlockConfiguration=block) == "AccessDenied"

@@ -11,6 +11,7 @@ from stack_drift import assert_in_sync
 from stack_templates import TIMEOUT_S, Stack, resource
 from subscribers import Subscriber
 from test_config_enforcement import enforced
+from test_s3_browsers import control_client
 
 BUCKET = "AWS::S3::Bucket"
 UNBLOCKED = dict.fromkeys(["BlockPublicAcls", "BlockPublicPolicy", "IgnorePublicAcls", "RestrictPublicBuckets"], False)
@@ -98,6 +99,21 @@ def test_config_records_and_evaluates_public_acls_and_locks(own_account):
         ] == [expected], rule
     acl = json.loads(recording.history(BUCKET, bucket)[0]["supplementaryConfiguration"]["AccessControlList"])
     assert acl["grantList"][1] == {"grantee": "AllUsers", "permission": "Read"}
+
+
+def test_config_evaluates_the_accounts_block_public_access(own_account, monkeypatch):
+    recording = Recording(own_account.client, Subscriber(), BUCKET)
+    recording.put_rule("blocks", "S3_ACCOUNT_LEVEL_PUBLIC_ACCESS_BLOCKS_PERIODIC")
+    recording.start()
+
+    def compliance():
+        results = recording.config.get_compliance_details_by_config_rule(ConfigRuleName="blocks")["EvaluationResults"]
+        return [result["ComplianceType"] for result in results]
+
+    until(compliance, ["NON_COMPLIANT"].__eq__, TIMEOUT_S)
+    control_client(recording.s3, monkeypatch).put_public_access_block(
+        AccountId=own_account.id, PublicAccessBlockConfiguration=dict.fromkeys(UNBLOCKED, True))
+    until(compliance, ["COMPLIANT"].__eq__, TIMEOUT_S)
 
 
 @pytest.mark.no_retry

@@ -122,8 +122,10 @@ impl Mounts {
         self.queries
     }
 
+    /// `service` is a signing name, or `s3control`, whose signing name and some operations' names are S3's.
     pub fn named(&self, service: &str, operation: &str) -> Option<Target<'_>> {
-        let by_signature = self.by_signature.get(service).map(|(mount, _)| mount);
+        let modelled = if service == "s3control" { self.s3_control.as_ref() } else { self.by_signature.get(service) };
+        let by_signature = modelled.map(|(mount, _)| mount);
         // DynamoDB and DynamoDB Streams have the same signing name.
         let without_model = self.by_prefix.values().filter(|mount| mount.names().service == service);
         let mut named = by_signature.into_iter().chain(without_model);

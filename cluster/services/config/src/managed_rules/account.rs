@@ -132,6 +132,14 @@ fn requires_characters(subject: &Subject<'_>) -> bool {
     })
 }
 
+fn has_public_access_settings(subject: &Subject<'_>) -> bool {
+    PUBLIC_ACCESS_SETTINGS.iter().all(|setting| {
+        let (first, rest) = setting.name.split_at(1);
+        let is_enabled = subject.value(&format!("/publicAccessBlock/{}{rest}", first.to_lowercase())) == true;
+        subject.flag(setting.name).is_none_or(|required| required == is_enabled)
+    })
+}
+
 fn is_policy_in_use(subject: &Subject<'_>) -> bool {
     let arn = subject.parameter("policyARN").unwrap_or_default();
     [("IAM_USER", "users"), ("IAM_GROUP", "groups"), ("IAM_ROLE", "roles")].iter().any(|(usage, identities)| {
@@ -249,8 +257,9 @@ pub(super) static RULES: &[ManagedRule] = &[
     account_rule("ROOT_ACCOUNT_MFA_ENABLED", HAS_ROOT_MFA, NO_ROOT_MFA).needs(SUMMARY),
     account_rule(
         "S3_ACCOUNT_LEVEL_PUBLIC_ACCESS_BLOCKS_PERIODIC",
-        Function(|s| PUBLIC_ACCESS_SETTINGS.iter().all(|setting| s.flag(setting.name) == Some(false))),
-        "This region doesn't record an account's Block Public Access settings, and treats them as disabled.",
+        Function(has_public_access_settings),
+        "The account's Block Public Access settings differ from the required ones.",
     )
+    .needs(&["GetPublicAccessBlock"])
     .takes(PUBLIC_ACCESS_SETTINGS),
 ];

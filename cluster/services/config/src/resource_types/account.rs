@@ -33,6 +33,9 @@ const TRAIL_DETAILS: &[(&str, Query)] = &[
 const PUBLIC_SNAPSHOTS: Query = query("ec2", "DescribeSnapshots", "/Snapshots/*/SnapshotId")
     .with(|_| json!({"OwnerIds": ["self"], "RestorableByUserIds": ["all"]}));
 
+const PUBLIC_ACCESS_BLOCK: Query = query("s3control", "GetPublicAccessBlock", "/PublicAccessBlockConfiguration")
+    .with(|account| json!({"AccountId": account.id}));
+
 const TABLES: Source = Source::Nested(
     TABLE_NAMES.map(|name| json!({"TableName": name})),
     &[("Table", query("dynamodb", "DescribeTable", "/Table").with(|table| only(table.description, &["TableName"])))],
@@ -86,6 +89,7 @@ pub static TYPES: &[ResourceType] = &[ResourceType {
             Source::Call(query("ec2", "GetEbsEncryptionByDefault", "/EbsEncryptionByDefault")),
         ),
         (Target::Member("PublicSnapshots"), Source::Call(PUBLIC_SNAPSHOTS)),
+        (Target::Member("PublicAccessBlock"), Source::Call(PUBLIC_ACCESS_BLOCK)),
         (Target::Member("Inspector"), Source::Call(INSPECTOR_ACCOUNTS)),
         (Target::Member("DynamoDbLimits"), Source::Call(query("dynamodb", "DescribeLimits", ""))),
         (Target::Member("Tables"), TABLES),

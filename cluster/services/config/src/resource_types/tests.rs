@@ -117,8 +117,10 @@ fn paths_exist_in_the_responses() {
 
 /// Returns the IAM action and the access level of an operation that the region implements.
 fn action(coverage: &str, query: &Query) -> Option<(String, String)> {
-    let heading = format!("{}: ", query.service);
-    let sections = coverage.split("\n## ").filter(|section| section.starts_with(&heading));
+    // S3 Control is the second section with S3's signing name.
+    let (service, skipped) = if query.service == "s3control" { ("s3", 1) } else { (query.service, 0) };
+    let heading = format!("{service}: ");
+    let sections = coverage.split("\n## ").filter(|section| section.starts_with(&heading)).skip(skipped);
     let row = sections.flat_map(str::lines).find(|row| row.starts_with(&format!("| {} |", query.operation)))?;
     let mut cells = row.split('|').skip(2).map(|cell| cell.trim_matches([' ', '`']).to_owned());
     cells.next().zip(cells.next())
