@@ -120,6 +120,11 @@ mod tests {
                 json!({"KeyPolicy": r#"{"b": "1", "a": "true"}"#, "Tags": []}),
             ),
             (
+                "AWS::FIS::ExperimentTemplate",
+                json!({}),
+                json!({"ExperimentOptions": {"AccountTargeting": "single-account", "EmptyTargetResolutionMode": "fail"}}),
+            ),
+            (
                 "AWS::CloudWatch::Alarm",
                 json!({"Threshold": 5, "Period": "60"}),
                 json!({"Threshold": "5.0", "Period": 60}),

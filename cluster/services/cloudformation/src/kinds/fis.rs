@@ -43,6 +43,7 @@ pub const TEMPLATE: Kind = Kind {
     }),
     defaults: |_| {
         json!({
+            "ExperimentOptions": {},
             "ExperimentOptions/AccountTargeting": "single-account",
             "ExperimentOptions/EmptyTargetResolutionMode": "fail",
         })
