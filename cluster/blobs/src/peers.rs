@@ -1,10 +1,9 @@
 //! Asking holders, this node itself among them.
 
 use crate::chunks::sha256;
-use crate::error::BlobError;
 use crate::model::{ChunkId, ChunkRef};
 use crate::wire::{IN_USE_IDS_MAX, Reply, Request, decode, encode};
-use breakwater_transport::{Kind, Transport};
+use breakwater_transport::{CallError, Kind, Transport};
 use breakwater_types::NodeName;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -26,6 +25,14 @@ pub(crate) enum Fetched {
     Unreachable(String),
 }
 
+/// Why a holder didn't confirm a chunk.
+pub(crate) enum CopyError {
+    /// The connection was lost or couldn't be opened. The holder may have stored the chunk.
+    Unreachable(String),
+    Failed(String),
+    NoSpace,
+}
+
 impl Peers {
     async fn ask(&self, node: &NodeName, request: &Request, deadline: Instant) -> Result<Reply, String> {
         let payload = encode(request)?;
@@ -41,17 +48,22 @@ impl Peers {
         data: Bytes,
         blob: Option<Bytes>,
         deadline: Instant,
-    ) -> Result<(), BlobError> {
+    ) -> Result<(), CopyError> {
         let request = match blob {
             Some(blob) => Request::StoreFor { id: chunk.id, sha256: chunk.sha256, data, blob },
             None => Request::Store { id: chunk.id, sha256: chunk.sha256, data },
         };
-        match self.ask(node, &request, deadline).await {
-            Ok(Reply::Stored) => Ok(()),
-            Ok(Reply::Busy(why)) | Err(why) => Err(BlobError::NotApplied(format!("{node}: {why}"))),
-            Ok(Reply::NoSpace) => Err(BlobError::NoSpace(node.to_string())),
-            Ok(Reply::Chunk(_) | Reply::Missing | Reply::Damaged | Reply::InUse(_)) => {
-                Err(BlobError::NotApplied(format!("{node}: an answer to another question")))
+        let payload = encode(&request).map_err(CopyError::Failed)?;
+        let response = self.0.call(node, Kind::Blobs, 1, payload, deadline).await.map_err(|e| match e {
+            CallError::NotSent(_) | CallError::Unknown(_) => CopyError::Unreachable(e.to_string()),
+            CallError::Refused(..) => CopyError::Failed(e.to_string()),
+        })?;
+        match decode(&response).map_err(CopyError::Failed)? {
+            Reply::Stored => Ok(()),
+            Reply::Busy(reason) => Err(CopyError::Failed(reason)),
+            Reply::NoSpace => Err(CopyError::NoSpace),
+            Reply::Chunk(_) | Reply::Missing | Reply::Damaged | Reply::InUse(_) => {
+                Err(CopyError::Failed("unexpected response".to_owned()))
             }
         }
     }

@@ -5,11 +5,12 @@ use crate::chunks::sha256;
 use crate::error::BlobError;
 use crate::in_use::Pin;
 use crate::model::{Also, Blob, BlobInfo, CHUNK_BYTES_MAX, ChunkId, ChunkRef, catalogue_key, check_key, check_put};
-use crate::placement::Layout;
+use crate::peers::{CopyError, Peers};
+use crate::placement::{Holder, Layout};
 use breakwater_build::boxed;
 use breakwater_meta::{Compare, Op, OpResponse, Txn};
-use breakwater_types::Zone;
 use breakwater_types::formats::{RECOVERY, TRAILS};
+use breakwater_types::{NodeName, Zone};
 use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt};
@@ -17,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 /// How long a put may take, whatever its caller's deadline is: chunks that it has stored are safe from being collected for
@@ -28,6 +30,8 @@ pub(crate) const PUT_ROOM: u32 = 256 << 10;
 const TOGETHER: usize = 4;
 /// Hashing so much takes less time than changing threads.
 const INLINE_BYTES_MAX: usize = 32 << 10;
+/// The waits before a chunk is sent again to an unreachable holder. They outlast a reconnection on an overloaded host.
+const RETRY_DELAYS_MS: [u64; 6] = [50, 100, 200, 400, 800, 1_600];
 
 /// A chunk with its contents. A slice of the blob's, not a copy.
 type Piece = (ChunkRef, Bytes);
@@ -47,6 +51,48 @@ impl Drop for PutPin {
                 tokio::time::sleep(PUT_MAX).await;
                 drop(pin);
             });
+        }
+    }
+}
+
+/// The transfer of one chunk to one holder.
+#[derive(Clone)]
+struct Transfer {
+    peers: Peers,
+    node: NodeName,
+    piece: Piece,
+    /// The catalogue key that is to name the chunk.
+    blob: Option<Bytes>,
+    room: Arc<OwnedSemaphorePermit>,
+    deadline: Instant,
+}
+
+impl Transfer {
+    fn spawn_attempt(&self) -> JoinHandle<Result<(), CopyError>> {
+        let Transfer { peers, node, piece: (chunk, data), blob, room, deadline } = self.clone();
+        tokio::spawn(async move {
+            let _room = room;
+            peers.store(&node, chunk, data, blob, deadline).await
+        })
+    }
+
+    /// Starts at once. Storing a chunk is idempotent, so it is retried while the holder is unreachable. If the future
+    /// is dropped, the current attempt continues but none follows, so that a dead holder doesn't tie up memory.
+    fn start(self) -> impl Future<Output = Result<(), CopyError>> + Send {
+        let mut attempt = self.spawn_attempt();
+        async move {
+            let mut delays_ms = RETRY_DELAYS_MS.into_iter();
+            loop {
+                let result = attempt.await.unwrap_or_else(|e| Err(CopyError::Failed(e.to_string())));
+                let retry_at = delays_ms.next().map(|ms| Instant::now() + Duration::from_millis(ms));
+                match (result, retry_at) {
+                    (Err(CopyError::Unreachable(_)), Some(at)) if at < self.deadline => {
+                        tokio::time::sleep_until(at).await
+                    }
+                    (result, _) => return result,
+                }
+                attempt = self.spawn_attempt();
+            }
         }
     }
 }
@@ -138,33 +184,25 @@ impl Blobs {
     async fn store(
         &self,
         layout: &Layout,
-        (chunk, data): Piece,
+        piece: Piece,
         entry_key: &Bytes,
         room: &Arc<OwnedSemaphorePermit>,
         deadline: Instant,
     ) -> Result<(), BlobError> {
-        let mut copies: FuturesUnordered<_> = layout
-            .of(chunk.id)
-            .into_iter()
-            .map(|holder| {
-                let (peers, holder, data, room) = (self.peers.clone(), holder.clone(), data.clone(), room.clone());
-                let blob = (self.formats.active() >= RECOVERY).then(|| entry_key.clone());
-                let copy = tokio::spawn(async move {
-                    let _room = room;
-                    let stored = peers.store(&holder.name, chunk, data, blob, deadline).await;
-                    stored.map(|()| holder.zone)
-                });
-                async { copy.await.unwrap_or_else(|e| Err(BlobError::NotApplied(e.to_string()))) }
-            })
-            .collect();
+        let blob = (self.formats.active() >= RECOVERY).then(|| entry_key.clone());
+        let mut copies = FuturesUnordered::new();
+        for Holder { name, zone } in layout.of(piece.0.id).into_iter().cloned() {
+            let (peers, node, piece) = (self.peers.clone(), name.clone(), piece.clone());
+            let transfer = Transfer { peers, node, piece, blob: blob.clone(), room: room.clone(), deadline }.start();
+            copies.push(async move { (name, transfer.await.map(|()| zone)) });
+        }
         let mut zones: BTreeSet<Option<Zone>> = BTreeSet::new();
         let (mut why, mut full) = (Vec::new(), Vec::new());
         while zones.len() < layout.zones_needed() {
             match copies.next().await {
-                Some(Ok(zone)) => drop(zones.insert(zone)),
-                Some(Err(BlobError::NoSpace(node))) => full.push(node),
-                Some(Err(BlobError::NotApplied(e))) => why.push(e),
-                Some(Err(e)) => why.push(e.to_string()),
+                Some((_, Ok(zone))) => drop(zones.insert(zone)),
+                Some((node, Err(CopyError::NoSpace))) => full.push(node.to_string()),
+                Some((node, Err(CopyError::Unreachable(e) | CopyError::Failed(e)))) => why.push(format!("{node}: {e}")),
                 None if !full.is_empty() => {
                     full.sort();
                     return Err(BlobError::NoSpace(format!("the disk is full on {}", full.join(", "))));

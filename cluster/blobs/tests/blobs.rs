@@ -5,12 +5,14 @@ mod region;
 use anyhow::Result;
 use breakwater_blobs::{Also, BLOB_BYTES_MAX, BlobError};
 use breakwater_meta::{Compare, Op};
-use breakwater_transport::{CallError, Kind, Refusal};
+use breakwater_transport::{CallError, Handler, Inbound, Kind, Refusal};
 use breakwater_types::{Formats, NodeKind};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use region::{Node, Region, content, patience, peer, quick, until};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tokio::sync::Notify;
 
 const ZONES: &[&str] = &["az-a", "az-b", "az-c"];
 
@@ -177,6 +179,42 @@ async fn one_zone_is_not_enough_where_there_are_three() -> Result<()> {
     assert_eq!(get(a, "k").await?, None);
     b.start_blobs(&quick()).await;
     put(a, "k", content(1, 100)).await?;
+    assert_eq!(get(b, "k").await?, Some(content(1, 100)));
+    region.stop().await;
+    Ok(())
+}
+
+/// A holder that reports each request and never responds.
+#[derive(Default)]
+struct Stalled(Notify);
+
+impl Handler for Stalled {
+    fn handle(self: Arc<Self>, _call: Inbound) -> BoxFuture<'static, Result<Bytes, (Refusal, String)>> {
+        self.0.notify_one();
+        Box::pin(std::future::pending())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_chunk_is_sent_again_after_its_connection_is_lost() -> Result<()> {
+    let region = Region::start(ZONES, &quick()).await?;
+    let [a, b, c] = &region.nodes[..] else { unreachable!() };
+    b.stop_blobs();
+    c.stop_blobs();
+    let stalled = Arc::new(Stalled::default());
+    b.transport.register(Kind::Blobs, &NodeKind::ALL, stalled.clone());
+    let interrupt = async {
+        stalled.0.notified().await;
+        b.start_blobs(&quick()).await;
+        // A change of the peer's address closes the connection.
+        a.transport.set_address(&b.name, c.address);
+        a.transport.set_address(&b.name, b.address);
+    };
+    let (stored, interrupted) =
+        tokio::join!(put(a, "k", content(1, 100)), tokio::time::timeout_at(patience(), interrupt));
+    stored?;
+    interrupted?;
+    assert_eq!(b.chunk_files().len(), 1);
     assert_eq!(get(b, "k").await?, Some(content(1, 100)));
     region.stop().await;
     Ok(())
