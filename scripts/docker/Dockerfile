@@ -3,13 +3,14 @@
 ARG BINARIES=built
 
 FROM rust:1.95-bookworm AS built
+# The Cargo profile: dist has link-time optimization, and release builds faster.
+ARG PROFILE=dist
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked --package=breakwater \
+RUN CARGO_INCREMENTAL=0 cargo build --profile "$PROFILE" --locked --package=breakwater \
  && mkdir /out \
- && cp target/release/breakwater target/release/host-agent target/release/edge-node \
-       target/release/control-node target/release/dynamo-node target/release/kms-node target/release/sql-node target/release/dax-node \
-       target/release/cache-node target/release/compute-node /out/
+ && cd "target/$PROFILE" \
+ && cp breakwater host-agent edge-node control-node dynamo-node kms-node sql-node dax-node cache-node compute-node /out/
 
 FROM debian:bookworm-slim AS host
 COPY scripts/docker/bin /out
