@@ -5,7 +5,9 @@
 
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256};
+use std::io::Write as _;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::time::Duration;
 use time::OffsetDateTime;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -24,15 +26,48 @@ impl std::fmt::Debug for AccessKey {
     }
 }
 
-fn hmac(key: &[u8], data: &[u8]) -> [u8; 32] {
+const DYNAMODB_TARGET_PREFIX: &str = "DynamoDB_20120810.";
+
+fn keyed(key: &[u8]) -> Hmac<Sha256> {
     // HMAC takes keys of any length.
-    let Ok(mut mac) = Hmac::<Sha256>::new_from_slice(key) else { unreachable!("HMAC takes any key") };
+    let Ok(mac) = Hmac::<Sha256>::new_from_slice(key) else { unreachable!("HMAC takes any key") };
+    mac
+}
+
+fn hmac(key: &[u8], data: &[u8]) -> [u8; 32] {
+    let mut mac = keyed(key);
     mac.update(data);
     mac.finalize().into_bytes().into()
 }
 
+fn to_hex(digest: [u8; 32]) -> [u8; 64] {
+    let mut digits = [0; 64];
+    let Ok(()) = hex::encode_to_slice(digest, &mut digits) else { unreachable!("a byte has two digits") };
+    digits
+}
+
+/// The part of a signature that all requests of one second and one target share.
+struct SignaturePrefix {
+    date: String,
+    /// The `Authorization` header up to the signature.
+    authorization: String,
+    /// Has hashed the canonical request up to the body's hash.
+    canonical: Sha256,
+    /// Has hashed the string to sign up to the canonical request's hash.
+    to_sign: Hmac<Sha256>,
+}
+
+impl SignaturePrefix {
+    fn signature(&self, body: &[u8]) -> [u8; 64] {
+        let canonical = self.canonical.clone().chain_update(to_hex(Sha256::digest(body).into())).finalize();
+        let mut mac = self.to_sign.clone();
+        mac.update(&to_hex(canonical.into()));
+        to_hex(mac.finalize().into_bytes().into())
+    }
+}
+
 /// Signs requests of one service, keeping the day's key.
-pub struct Signer {
+struct Signer {
     key: AccessKey,
     service: &'static str,
     day: String,
@@ -40,12 +75,12 @@ pub struct Signer {
 }
 
 impl Signer {
-    pub fn new(key: AccessKey, service: &'static str) -> Self {
+    fn new(key: AccessKey, service: &'static str) -> Self {
         Signer { key, service, day: String::new(), derived: [0; 32] }
     }
 
-    /// The `X-Amz-Date` and `Authorization` headers of a POST to `/`. `target` is empty for forms.
-    pub fn sign(&mut self, now: OffsetDateTime, host: &str, target: &str, body: &[u8]) -> (String, String) {
+    /// Prepares the signatures of POSTs to `/`. `target` is empty for forms.
+    fn prefix(&mut self, now: OffsetDateTime, host: &str, target: &str) -> SignaturePrefix {
         let day = format!("{:04}{:02}{:02}", now.year(), u8::from(now.month()), now.day());
         let date = format!("{day}T{:02}{:02}{:02}Z", now.hour(), now.minute(), now.second());
         if self.day != day {
@@ -59,18 +94,14 @@ impl Signer {
             "" => (String::new(), "host;x-amz-date"),
             _ => (format!("x-amz-target:{target}\n"), "host;x-amz-date;x-amz-target"),
         };
-        let canonical = format!(
-            "POST\n/\n\nhost:{host}\nx-amz-date:{date}\n{line}\n{names}\n{}",
-            hex::encode(Sha256::digest(body))
-        );
+        let canonical =
+            Sha256::new_with_prefix(format!("POST\n/\n\nhost:{host}\nx-amz-date:{date}\n{line}\n{names}\n"));
         let scope = format!("{day}/{}/{}/aws4_request", self.key.region, self.service);
-        let to_sign = format!("AWS4-HMAC-SHA256\n{date}\n{scope}\n{}", hex::encode(Sha256::digest(canonical)));
-        let signature = hex::encode(hmac(&self.derived, to_sign.as_bytes()));
-        let authorization = format!(
-            "AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={names}, Signature={signature}",
-            self.key.id
-        );
-        (date, authorization)
+        let mut to_sign = keyed(&self.derived);
+        to_sign.update(format!("AWS4-HMAC-SHA256\n{date}\n{scope}\n").as_bytes());
+        let authorization =
+            format!("AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={names}, Signature=", self.key.id);
+        SignaturePrefix { date, authorization, canonical, to_sign }
     }
 }
 
@@ -96,16 +127,33 @@ pub struct Client {
     stream: Option<TcpStream>,
     timeout: Duration,
     buffer: Vec<u8>,
-    last: Sent,
+    last: Option<Request>,
 }
 
-/// The last request. An identical one within the same second reuses its signature: signing costs as much CPU time as sending.
-#[derive(Default)]
-struct Sent {
+/// A request, which is rewritten in place while the second and the target stay the same. Load generators share the
+/// cores with the servers, so this path allocates nothing.
+struct Request {
     unix_s: i64,
     target: String,
-    body: Vec<u8>,
-    request: Vec<u8>,
+    prefix: SignaturePrefix,
+    bytes: Vec<u8>,
+    signature_at: usize,
+    /// `None` until a body is set.
+    body_at: Option<usize>,
+}
+
+impl Request {
+    fn set_body(&mut self, body: &[u8]) {
+        if self.body_at.is_some_and(|at| self.bytes[at..] == *body) {
+            return;
+        }
+        self.bytes.truncate(self.signature_at);
+        self.bytes.extend_from_slice(&self.prefix.signature(body));
+        // Writing to a vector can't fail.
+        let _ = write!(self.bytes, "\r\nContent-Length: {}\r\n\r\n", body.len());
+        self.body_at = Some(self.bytes.len());
+        self.bytes.extend_from_slice(body);
+    }
 }
 
 impl Client {
@@ -122,54 +170,64 @@ impl Client {
             stream: None,
             timeout,
             buffer: Vec::with_capacity(64 << 10),
-            last: Sent::default(),
+            last: None,
         }
     }
 
     /// Calls an operation, as `PutItem`.
     pub async fn call(&mut self, operation: &str, body: &[u8]) -> Result<Answer, RequestError> {
-        let target = format!("DynamoDB_20120810.{operation}");
-        self.send(&target, &format!("application/x-amz-json-1.0\r\nX-Amz-Target: {target}"), body).await
+        self.call_borrowed(operation, body).await.map(to_answer)
+    }
+
+    /// As [`Client::call`], but returns the status and the body without copying it.
+    pub async fn call_borrowed(&mut self, operation: &str, body: &[u8]) -> Result<(u16, &[u8]), RequestError> {
+        self.send((DYNAMODB_TARGET_PREFIX, operation), "application/x-amz-json-1.0", body).await
     }
 
     /// Calls an operation of a service that speaks awsJson 1.1, as `TrentService.Encrypt`.
     pub async fn json(&mut self, target: &str, body: &[u8]) -> Result<Answer, RequestError> {
-        self.send(target, &format!("application/x-amz-json-1.1\r\nX-Amz-Target: {target}"), body).await
+        self.send(("", target), "application/x-amz-json-1.1", body).await.map(to_answer)
     }
 
     /// Calls an operation of a service that takes forms, as `Action=CreateUser&Version=2010-05-08&UserName=ann`.
     pub async fn form(&mut self, form: &str) -> Result<Answer, RequestError> {
-        self.send("", "application/x-www-form-urlencoded", form.as_bytes()).await
+        self.send(("", ""), "application/x-www-form-urlencoded", form.as_bytes()).await.map(to_answer)
     }
 
-    fn request(&mut self, target: &str, content_type: &str, body: &[u8]) -> Vec<u8> {
-        let (date, authorization) = self.signer.sign(OffsetDateTime::now_utc(), &self.host, target, body);
-        let mut request = format!(
-            "POST / HTTP/1.1\r\nHost: {}\r\nContent-Type: {content_type}\r\nX-Amz-Date: {date}\r\n\
-             Authorization: {authorization}\r\nContent-Length: {}\r\n\r\n",
-            self.host,
-            body.len()
-        )
-        .into_bytes();
-        request.extend_from_slice(body);
-        request
+    fn request(&mut self, now: OffsetDateTime, target: String, content_type: &str) -> Request {
+        let prefix = self.signer.prefix(now, &self.host, &target);
+        let target_header = if target.is_empty() { String::new() } else { format!("X-Amz-Target: {target}\r\n") };
+        let head = format!(
+            "POST / HTTP/1.1\r\nHost: {}\r\nContent-Type: {content_type}\r\n{target_header}X-Amz-Date: {}\r\n\
+             Authorization: {}",
+            self.host, prefix.date, prefix.authorization
+        );
+        let (unix_s, signature_at) = (now.unix_timestamp(), head.len());
+        Request { unix_s, target, prefix, bytes: head.into_bytes(), signature_at, body_at: None }
     }
 
-    async fn send(&mut self, target: &str, content_type: &str, body: &[u8]) -> Result<Answer, RequestError> {
-        let unix_s = OffsetDateTime::now_utc().unix_timestamp();
-        let last = std::mem::take(&mut self.last);
-        let sent = match last.unix_s == unix_s && last.target == target && last.body == body {
-            true => last,
-            false => {
-                let request = self.request(target, content_type, body);
-                Sent { unix_s, target: target.to_owned(), body: body.to_vec(), request }
+    /// The target is passed in two parts, so that they needn't be joined for each request.
+    async fn send(
+        &mut self,
+        (service, operation): (&str, &str),
+        content_type: &str,
+        body: &[u8],
+    ) -> Result<(u16, &[u8]), RequestError> {
+        let now = OffsetDateTime::now_utc();
+        let mut request = match self.last.take() {
+            Some(last)
+                if last.unix_s == now.unix_timestamp() && last.target.strip_prefix(service) == Some(operation) =>
+            {
+                last
             }
+            _ => self.request(now, format!("{service}{operation}"), content_type),
         };
+        request.set_body(body);
         let timeout = self.timeout;
-        let answered = tokio::time::timeout(timeout, self.exchange(&sent.request)).await;
-        self.last = sent;
+        let answered = tokio::time::timeout(timeout, self.exchange(&request.bytes)).await;
+        self.last = Some(request);
         match answered {
-            Ok(Ok(answer)) => Ok(answer),
+            Ok(Ok((status, body))) => Ok((status, &self.buffer[body])),
             Ok(Err(e)) => {
                 self.stream = None;
                 Err(e)
@@ -181,7 +239,8 @@ impl Client {
         }
     }
 
-    async fn exchange(&mut self, request: &[u8]) -> Result<Answer, RequestError> {
+    /// Returns the status, and the body's range in the buffer.
+    async fn exchange(&mut self, request: &[u8]) -> Result<(u16, Range<usize>), RequestError> {
         let no_answer = |e: std::io::Error| RequestError::NoAnswer(e.to_string());
         if self.stream.is_none() {
             let stream = TcpStream::connect(self.address).await.map_err(RequestError::NotSent)?;
@@ -199,8 +258,8 @@ impl Client {
                 return Err(RequestError::NoAnswer("the connection was closed".to_owned()));
             }
         };
-        let head = String::from_utf8_lossy(&self.buffer[..head_end]).into_owned();
-        let mut lines = head.split("\r\n");
+        let head = String::from_utf8_lossy(&self.buffer[..head_end]);
+        let mut lines = head.lines();
         let status = lines
             .next()
             .and_then(|l| l.split(' ').nth(1)?.parse().ok())
@@ -221,12 +280,15 @@ impl Client {
                 return Err(RequestError::NoAnswer("the connection was closed".to_owned()));
             }
         }
-        let body = self.buffer[body_at..body_at + length].to_vec();
         if close {
             self.stream = None;
         }
-        Ok(Answer { status, body })
+        Ok((status, body_at..body_at + length))
     }
+}
+
+fn to_answer((status, body): (u16, &[u8])) -> Answer {
+    Answer { status, body: body.to_vec() }
 }
 
 fn find(haystack: &[u8], needle: &[u8]) -> Option<usize> {

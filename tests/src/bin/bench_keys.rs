@@ -1,4 +1,4 @@
-//! `scripts/bench keys`: benchmarks KMS calls, alternating with a single-process emulator.
+//! `scripts/bench keys`: benchmarks calls of KMS and Secrets Manager, alternating with single-process emulators.
 
 use anyhow::{Context, Result, ensure};
 use breakwater_testkit::client::{AccessKey, Client};
@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 #[derive(Parser)]
-#[command(about = "GenerateDataKey, Encrypt and Decrypt, in turns with moto")]
+#[command(about = "GenerateDataKey, Encrypt, Decrypt and GetSecretValue, in turns with moto and MiniStack")]
 struct Args {
     /// The region's AWS endpoint.
     #[arg(long)]
@@ -19,6 +19,8 @@ struct Args {
     credentials: PathBuf,
     #[arg(long)]
     moto: Option<SocketAddr>,
+    #[arg(long)]
+    ministack: Option<SocketAddr>,
     #[arg(long, default_value = "us-east-1")]
     region: String,
     #[arg(long, default_value_t = 2)]
@@ -29,39 +31,55 @@ struct Args {
     connections: usize,
 }
 
-const WORK: [&str; 3] = ["GenerateDataKey", "Encrypt", "Decrypt"];
+/// The service's signing name, and the target.
+const WORK: [(&str, &str); 4] = [
+    ("kms", "TrentService.GenerateDataKey"),
+    ("kms", "TrentService.Encrypt"),
+    ("kms", "TrentService.Decrypt"),
+    ("secretsmanager", "secretsmanager.GetSecretValue"),
+];
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-async fn call(client: &mut Client, operation: &str, body: &Value) -> Result<Value> {
-    let response = client.json(&format!("TrentService.{operation}"), body.to_string().as_bytes()).await?;
-    ensure!(response.status == 200, "{operation}: {}", String::from_utf8_lossy(&response.body));
+async fn call(client: &mut Client, target: &str, body: &Value) -> Result<Value> {
+    let response = client.json(target, body.to_string().as_bytes()).await?;
+    ensure!(response.status == 200, "{target}: {}", String::from_utf8_lossy(&response.body));
     serde_json::from_slice(&response.body).context("the response is not JSON")
 }
 
 /// Returns the request body for each operation of [`WORK`].
-async fn prepare(address: SocketAddr, key: &AccessKey) -> Result<[String; 3]> {
+async fn prepare(address: SocketAddr, key: &AccessKey) -> Result<[String; 4]> {
     let mut client = Client::of(address, key.clone(), "kms", TIMEOUT);
-    let made = call(&mut client, "CreateKey", &json!({})).await?;
+    let made = call(&mut client, "TrentService.CreateKey", &json!({})).await?;
     let id = &made["KeyMetadata"]["KeyId"];
     // Most data that is encrypted directly is a 32-byte key.
     let encrypt = json!({"KeyId": id, "Plaintext": "MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE="});
-    let sealed = call(&mut client, "Encrypt", &encrypt).await?;
+    let sealed = call(&mut client, "TrentService.Encrypt", &encrypt).await?;
     let data_key = json!({"KeyId": id, "KeySpec": "AES_256"});
-    Ok([data_key, encrypt, json!({"CiphertextBlob": sealed["CiphertextBlob"]})].map(|body| body.to_string()))
+    let decrypt = json!({"CiphertextBlob": sealed["CiphertextBlob"]});
+
+    let mut client = Client::of(address, key.clone(), "secretsmanager", TIMEOUT);
+    let token = format!("{:032x}", rand::random::<u128>());
+    let (name, text) = (format!("bench-{token}"), "s".repeat(100));
+    let secret = json!({"Name": name, "SecretString": text, "ClientRequestToken": token});
+    call(&mut client, "secretsmanager.CreateSecret", &secret).await?;
+    let get_secret = json!({"SecretId": name});
+    let read = call(&mut client, "secretsmanager.GetSecretValue", &get_secret).await?;
+    ensure!(read["SecretString"] == text, "GetSecretValue returned another value");
+    Ok([data_key, encrypt, decrypt, get_secret].map(|body| body.to_string()))
 }
 
 /// Returns the calls per second, and the median and 99th percentile of latency in milliseconds.
 async fn load(address: SocketAddr, key: &AccessKey, work: usize, body: &str, args: &Args) -> Result<[f64; 3]> {
     let (started, duration) = (Instant::now(), Duration::from_secs(args.seconds));
-    let target = format!("TrentService.{}", WORK[work]);
+    let (service, target) = WORK[work];
     let connection = |_| {
-        let mut client = Client::of(address, key.clone(), "kms", TIMEOUT);
-        let (target, body) = (target.clone(), body.to_owned());
+        let mut client = Client::of(address, key.clone(), service, TIMEOUT);
+        let body = body.to_owned();
         tokio::spawn(async move {
             let mut took = Vec::new();
             while started.elapsed() < duration {
                 let at = Instant::now();
-                if client.json(&target, body.as_bytes()).await.is_ok_and(|response| response.status == 200) {
+                if client.json(target, body.as_bytes()).await.is_ok_and(|response| response.status == 200) {
                     took.push(at.elapsed().as_secs_f64() * 1_000.0);
                 }
             }
@@ -90,12 +108,14 @@ async fn main() -> Result<()> {
     let args = Args::parse();
     let key = access_key(&args.credentials, &args.region)?;
     let mut servers = vec![("breakwater", args.breakwater, prepare(args.breakwater, &key).await?)];
-    if let Some(moto) = args.moto {
-        servers.push(("moto", moto, prepare(moto, &key).await.context("preparing moto")?));
+    for (name, address) in [("moto", args.moto), ("ministack", args.ministack)] {
+        let Some(address) = address else { continue };
+        servers.push((name, address, prepare(address, &key).await.with_context(|| format!("preparing {name}"))?));
     }
     println!("| work | connections | server | per second | p50 ms | p99 ms | ours / theirs |");
     println!("| --- | --- | --- | --- | --- | --- | --- |");
-    for (work, name) in WORK.iter().enumerate() {
+    for (work, (_, target)) in WORK.iter().enumerate() {
+        let name = target.rsplit('.').next().unwrap_or(target);
         let mut rounds = vec![Vec::new(); servers.len()];
         for _ in 0..args.rounds {
             for ((_, address, bodies), rounds) in servers.iter().zip(&mut rounds) {
