@@ -95,6 +95,11 @@ impl Groups {
     }
 
     fn ping(&self, peer: NodeName) {
+        // The heartbeats of a group that is awake do the same.
+        let recent = Duration::from_millis(self.settings.sign_of_life_ms / 2);
+        if self.transport.heard(&peer).borrow().is_some_and(|at| at.elapsed() < recent) {
+            return;
+        }
         let (transport, deadline) = (self.transport.clone(), Instant::now() + self.silence_max());
         tokio::spawn(async move {
             // What counts is that it was heard, which the link notes.

@@ -7,6 +7,7 @@
 //! This crate must not: know TLS, HTTP or who a peer is.
 
 mod delay;
+pub mod idle;
 pub mod proxy;
 
 pub use delay::set_delays;

@@ -4,6 +4,7 @@ use crate::batch::{Batches, FRAME_BYTES_MAX};
 use crate::transport::Settings;
 use crate::{CallError, Kind, Refusal};
 use breakwater_identity::Credentials;
+use breakwater_net::idle;
 use breakwater_proto::transport::{Message, peer_client::PeerClient};
 use breakwater_types::NodeName;
 use bytes::Bytes;
@@ -11,19 +12,26 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
 type Answer = oneshot::Sender<Message>;
+
+/// After attempts to connect have timed out, the timeout doubles up to this many times.
+const CONNECT_DOUBLINGS_MAX: u32 = 3;
+/// A node that has nothing to run pings after this many times the silence limit while it only waits for changes.
+const STANDBY_PING_FACTOR: u32 = 5;
 
 /// An open stream.
 pub(crate) struct Connection {
     queue: mpsc::Sender<Message>,
     pending: Mutex<Pending>,
     heard: Mutex<Instant>,
+    /// Wakes [`watch_silence`] for a call that must not wait for its next check.
+    called: Notify,
     closed: watch::Sender<bool>,
     pub(crate) channel: Channel,
 }
@@ -32,6 +40,10 @@ pub(crate) struct Connection {
 struct Pending {
     calls: HashMap<u64, Answer>,
     closed: bool,
+    /// Whether a call was made since the last ping.
+    has_new_call: bool,
+    /// Whether [`watch_silence`] sleeps for longer than a new call allows.
+    is_watcher_asleep: bool,
 }
 
 impl Connection {
@@ -47,6 +59,36 @@ impl Connection {
     }
     fn is_closed(&self) -> bool {
         *self.closed.borrow()
+    }
+
+    /// Returns when calls are pending and the peer has been silent for part of `limit`.
+    async fn wait_until_ping_is_due(&self, limit: Duration) {
+        // A timer has a resolution of a millisecond, and the response to a ping takes a moment.
+        let tolerance = limit / 20;
+        loop {
+            let due = {
+                let mut pending = self.pending.lock();
+                let delay = match (pending.has_new_call, idle::is_standby()) {
+                    (true, _) => limit / 2,
+                    (false, false) => limit * 2 / 3,
+                    (false, true) => limit * STANDBY_PING_FACTOR,
+                };
+                let due = *self.heard.lock() + delay;
+                let is_due = due <= Instant::now() + tolerance;
+                if is_due && !pending.calls.is_empty() {
+                    (pending.has_new_call, pending.is_watcher_asleep) = (false, false);
+                    return;
+                }
+                // The timer also runs between calls, so that a busy connection doesn't wake this task for each one.
+                let due = (!is_due).then_some(due);
+                pending.is_watcher_asleep = due.is_none() || !pending.has_new_call;
+                due
+            };
+            match due {
+                Some(due) => drop(tokio::time::timeout_at(due, self.called.notified()).await),
+                None => self.called.notified().await,
+            }
+        }
     }
 }
 
@@ -73,6 +115,8 @@ pub(crate) struct Link {
     address: Mutex<Option<SocketAddr>>,
     state: Mutex<State>,
     next_id: AtomicU64,
+    /// How many attempts to connect have timed out in a row.
+    connect_timeouts: AtomicU32,
     /// When the peer was last heard, for those who watch it.
     heard: watch::Sender<Option<Instant>>,
 }
@@ -86,6 +130,7 @@ impl Link {
             address: Mutex::new(None),
             state: Mutex::new(State::Idle),
             next_id: AtomicU64::new(1),
+            connect_timeouts: AtomicU32::new(0),
             heard: watch::Sender::new(None),
         })
     }
@@ -136,6 +181,10 @@ impl Link {
                 *connection.heard.lock() = Instant::now();
             }
             pending.calls.insert(id, answer);
+            pending.has_new_call = true;
+            if std::mem::take(&mut pending.is_watcher_asleep) {
+                connection.called.notify_one();
+            }
         }
         let message = Message {
             id,
@@ -191,6 +240,8 @@ impl Link {
                     }
                 }
             };
+            // The attempt may go on for longer, but the caller should try another peer.
+            let deadline = deadline.min(Instant::now() + Duration::from_millis(self.settings.connect_ms_max));
             match tokio::time::timeout_at(deadline, done.wait_for(|d| *d)).await {
                 Ok(Ok(_)) => {}
                 Ok(Err(_)) => return Err(CallError::NotSent("shutting down".to_owned())),
@@ -207,14 +258,18 @@ impl Link {
         let outcome = match address {
             None => Err("its address is not known".to_owned()),
             Some(address) => {
-                let made = self.open(address);
-                match tokio::time::timeout(Duration::from_millis(self.settings.connect_ms_max), made).await {
-                    Ok(made) => made,
-                    Err(_) => Err("connecting took too long".to_owned()),
-                }
+                // On a slow network or an overloaded peer, equally short attempts would all fail and add to the load.
+                let doublings = self.connect_timeouts.load(Ordering::Relaxed).min(CONNECT_DOUBLINGS_MAX);
+                let timeout = Duration::from_millis(self.settings.connect_ms_max << doublings);
+                let opened = tokio::time::timeout(timeout, self.open(address)).await;
+                self.connect_timeouts.store(if opened.is_ok() { 0 } else { doublings + 1 }, Ordering::Relaxed);
+                opened.unwrap_or_else(|_| Err("connecting took too long".to_owned()))
             }
         };
-        {
+        if address.is_some() && address != *self.address.lock() {
+            // The peer has moved meanwhile, and the state belongs to its new address.
+            outcome.iter().for_each(|connection| connection.close());
+        } else {
             let mut state = self.state.lock();
             *state = match outcome {
                 Ok(connection) => {
@@ -241,6 +296,7 @@ impl Link {
             queue,
             pending: Mutex::default(),
             heard: Mutex::new(Instant::now()),
+            called: Notify::new(),
             closed: watch::Sender::new(false),
             channel,
         });
@@ -284,28 +340,33 @@ impl Link {
 }
 
 /// Closes a connection whose peer is asked and says nothing: it is paused, cut off or gone without a word.
+///
+/// A call may rightly take long, as a watch does, so the peer is pinged first. An unused connection has no timer.
 async fn watch_silence(connection: Arc<Connection>, peer: NodeName, silence_ms_max: u64) {
     let limit = Duration::from_millis(silence_ms_max);
-    let mut closed = connection.closed.subscribe();
-    loop {
-        tokio::select! {
-            _ = closed.wait_for(|c| *c) => return,
-            _ = tokio::time::sleep(limit / 3) => {}
-        }
-        let waiting = !connection.pending.lock().calls.is_empty();
-        let silent = connection.heard.lock().elapsed();
-        if waiting && silent > limit / 3 {
-            // A call may rightly take long (a watch does): its peer still answers this.
+    let ping_timeout = limit * 2 / 3;
+    let watch = async {
+        loop {
+            connection.wait_until_ping_is_due(limit).await;
+            let sent_at = Instant::now();
             let ping = Message { id: 0, kind: Kind::Ping as u32, deadline_ms: 1_000, ..Message::default() };
             // A full queue is being sent, which is heard too.
             let _ = connection.queue.try_send(ping);
+            tokio::time::sleep(ping_timeout).await;
+            let is_waiting = !connection.pending.lock().calls.is_empty();
+            let heard = *connection.heard.lock();
+            if is_waiting && heard < sent_at {
+                return heard.elapsed();
+            }
         }
-        if waiting && silent > limit {
-            tracing::info!(%peer, silent_ms = silent.as_millis() as u64, "peer is silent, connection given up");
-            connection.close();
-            return;
-        }
-    }
+    };
+    let mut closed = connection.closed.subscribe();
+    let silent = tokio::select! {
+        _ = closed.wait_for(|c| *c) => return,
+        silent = watch => silent,
+    };
+    tracing::info!(%peer, silent_ms = silent.as_millis() as u64, "peer is silent, connection given up");
+    connection.close();
 }
 
 /// Takes a call out of the pending ones when its caller stops waiting.
@@ -317,5 +378,93 @@ struct Forget<'a> {
 impl Drop for Forget<'_> {
     fn drop(&mut self) {
         self.connection.pending.lock().calls.remove(&self.id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Handler, Inbound, Transport};
+    use breakwater_identity::{Ca, PeerIdentity, new_request};
+    use breakwater_net::Listener;
+    use breakwater_types::{NodeKind, Region, SystemClock};
+    use futures::future::BoxFuture;
+    use tokio::net::{TcpListener, TcpStream};
+
+    const LONG: Duration = Duration::from_secs(120);
+
+    struct NeverResponds;
+
+    impl Handler for NeverResponds {
+        fn handle(self: Arc<Self>, _call: Inbound) -> BoxFuture<'static, Result<Bytes, (Refusal, String)>> {
+            Box::pin(std::future::pending())
+        }
+    }
+
+    fn transport(ca: &Ca, name: &str) -> Arc<Transport> {
+        let region = Region::new("us-east-1").unwrap();
+        let identity = PeerIdentity { name: name.parse().unwrap(), kind: NodeKind::Control, zone: None, region };
+        let (key, request) = new_request().unwrap();
+        let certificate = ca.sign(&request, &identity, [127, 0, 0, 1].into()).unwrap();
+        let credentials = Credentials::new(ca.certificate_pem(), &certificate, &key, SystemClock::shared()).unwrap();
+        Transport::new(credentials, Settings::default())
+    }
+
+    /// Returns a client that has reached its peer through a proxy, and a switch that makes the proxy hang.
+    async fn connected(connect_delay: Duration) -> (Arc<Transport>, NodeName, watch::Sender<bool>) {
+        let ca = Ca::generate("us-east-1", SystemClock::shared()).unwrap();
+        let (client, server) = (transport(&ca, "control-node-a1"), transport(&ca, "control-node-b1"));
+        let listener = Listener::bind(([127, 0, 0, 1], 0).into()).await.unwrap();
+        let (peer, address) = (server.name().clone(), listener.local_addr().unwrap());
+        server.register(Kind::Meta, &NodeKind::ALL, Arc::new(NeverResponds));
+        tokio::spawn(server.serve(listener, Box::pin(std::future::pending())));
+        let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        client.set_address(&peer, proxy.local_addr().unwrap());
+        let (hang, hangs) = watch::channel(false);
+        tokio::spawn(async move {
+            while let Ok((mut from, _)) = proxy.accept().await {
+                let mut hangs = hangs.clone();
+                tokio::spawn(async move {
+                    tokio::time::sleep(connect_delay).await;
+                    let mut to = TcpStream::connect(address).await.unwrap();
+                    tokio::select! {
+                        _ = tokio::io::copy_bidirectional(&mut from, &mut to) => return,
+                        _ = hangs.changed() => {}
+                    }
+                    std::future::pending().await
+                });
+            }
+        });
+        let deadline = Instant::now() + LONG;
+        while client.call(&peer, Kind::Ping, 0, Bytes::new(), deadline).await.is_err() {
+            assert!(Instant::now() < deadline, "failed to connect");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        (client, peer, hang)
+    }
+
+    #[tokio::test]
+    async fn a_peer_is_reached_although_connecting_takes_longer_than_the_first_timeout() {
+        let (client, peer, _hang) = connected(Duration::from_millis(Settings::default().connect_ms_max + 100)).await;
+        assert!(client.is_connected(&peer));
+    }
+
+    #[tokio::test]
+    async fn a_call_on_an_unused_connection_ends_when_the_peer_hangs() {
+        let (client, peer, hang) = connected(Duration::ZERO).await;
+        tokio::time::sleep(Duration::from_millis(Settings::default().silence_ms_max)).await;
+        hang.send_replace(true);
+        let result = client.call(&peer, Kind::Meta, 0, Bytes::new(), Instant::now() + LONG).await;
+        assert!(matches!(result, Err(CallError::Unknown(_))) && !client.is_connected(&peer));
+    }
+
+    #[tokio::test]
+    async fn a_long_call_lasts_until_the_peer_hangs() {
+        let (client, peer, hang) = connected(Duration::ZERO).await;
+        let mut call = Box::pin(client.call(&peer, Kind::Meta, 0, Bytes::new(), Instant::now() + LONG));
+        let several_pings = Duration::from_millis(3 * Settings::default().silence_ms_max);
+        assert!(tokio::time::timeout(several_pings, &mut call).await.is_err());
+        hang.send_replace(true);
+        assert!(matches!(call.await, Err(CallError::Unknown(_))) && !client.is_connected(&peer));
     }
 }
