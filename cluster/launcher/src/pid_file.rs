@@ -46,6 +46,8 @@ pub fn lock_unless_running(file: &Path) -> Result<Option<fs::File>> {
 pub fn command(program: &OsStr) -> Command {
     let mut command = Command::new("/bin/sh");
     command.arg("-c").arg(EXEC_AFTER_LINE).arg(program).stdin(Stdio::piped());
+    // Otherwise the allocator touches two huge pages before `main` can disable them, which is 4 MB for each host.
+    command.env("MIMALLOC_ALLOW_THP", "0");
     command
 }
 

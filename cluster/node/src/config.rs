@@ -53,6 +53,11 @@ impl Common {
         Self::with_threads(source, threads, "worker threads; one fewer than cores, between 1 and 8")
     }
 
+    /// The same with one thread, for a process that mostly waits.
+    pub fn read_with_one_thread(source: &mut Source) -> Self {
+        Self::with_threads(source, 1, "worker threads")
+    }
+
     fn with_threads(source: &mut Source, usual: usize, help: &'static str) -> Self {
         let threads = source.or("threads", usual, help);
         source.check((1..=1_024).contains(&threads), "threads: not between 1 and 1024");

@@ -30,7 +30,8 @@ const PORT_WAIT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(100);
 
 fn read(source: &mut Source) -> (Common, ServiceSettings, Metadata, NodeKind, HostCommands) {
-    let (common, service, metadata) = (Common::read(source), ServiceSettings::read(source), Metadata::read(source));
+    let common = Common::read_with_one_thread(source);
+    let (service, metadata) = (ServiceSettings::read(source), Metadata::read(source));
     (common, service, metadata, connection::read_kind(source), HostCommands::read(source))
 }
 
