@@ -32,6 +32,7 @@ pub type Readiness = Arc<Mutex<Option<String>>>;
 pub struct Pages {
     registry: Arc<RwLock<Registry>>,
     status: Arc<RwLock<Option<Status>>>,
+    status_parts: Arc<RwLock<HashMap<&'static str, Status>>>,
     actions: Arc<RwLock<HashMap<String, Action>>>,
     facts: Arc<Value>,
     not_ready: Readiness,
@@ -48,6 +49,7 @@ impl Pages {
         Pages {
             registry: Arc::new(RwLock::new(registry)),
             status: Arc::default(),
+            status_parts: Arc::default(),
             actions: Arc::default(),
             facts: Arc::new(facts),
             not_ready: Arc::new(Mutex::new(Some("starting".to_owned()))),
@@ -62,6 +64,12 @@ impl Pages {
     /// From now on `/status` shows this too.
     pub fn set_status(&self, status: impl Fn() -> Value + Send + Sync + 'static) {
         *self.status.write() = Some(Arc::new(status));
+    }
+
+    /// From now on `/status?NAME` returns only this, for callers that poll often. Earlier releases ignore the query
+    /// and return the complete status, so it must have the same fields.
+    pub fn set_status_part(&self, name: &'static str, part: impl Fn() -> Value + Send + Sync + 'static) {
+        self.status_parts.write().insert(name, Arc::new(part));
     }
 
     pub fn ready(&self) {
@@ -100,7 +108,7 @@ impl Pages {
         status
     }
 
-    fn page(&self, path: &str) -> Response<Full<Bytes>> {
+    fn page(&self, path: &str, query: Option<&str>) -> Response<Full<Bytes>> {
         match path {
             "/metrics" => {
                 let mut text = String::new();
@@ -118,7 +126,11 @@ impl Pages {
                 None => answer(StatusCode::OK, "text/plain", "ready\n".into()),
                 Some(why) => answer(StatusCode::SERVICE_UNAVAILABLE, "text/plain", format!("{why}\n").into()),
             },
-            "/status" => answer(StatusCode::OK, "application/json", self.status().to_string().into()),
+            "/status" => {
+                let part = query.and_then(|name| self.status_parts.read().get(name).cloned());
+                let status = part.map_or_else(|| self.status(), |part| part());
+                answer(StatusCode::OK, "application/json", status.to_string().into())
+            }
             _ => answer(StatusCode::NOT_FOUND, "text/plain", "not found\n".into()),
         }
     }
@@ -208,7 +220,7 @@ impl Pages {
     async fn answer(&self, request: Request<Incoming>, admin: bool) -> Response<Full<Bytes>> {
         let path = request.uri().path().to_owned();
         match *request.method() {
-            Method::GET => self.page(&path),
+            Method::GET => self.page(&path, request.uri().query()),
             Method::POST if admin => match Limited::new(request.into_body(), BODY_BYTES_MAX).collect().await {
                 Ok(body) => self.act(&path, body.to_bytes()).await,
                 Err(e) => answer(StatusCode::BAD_REQUEST, "text/plain", format!("{e}\n").into()),

@@ -65,6 +65,10 @@ async fn health_and_status_follow_readiness() {
     assert_eq!(status["pid"], json!(std::process::id()));
     assert_eq!(status["groups"][0]["group"], json!(1));
 
+    pages.set_status_part("groups", || json!({"groups": []}));
+    assert_eq!(get(address, "/status?groups").await, (200, r#"{"groups":[]}"#.to_owned()));
+    assert!(get(address, "/status?other").await.1.contains(r#""group":1"#));
+
     pages.not_ready("waits for a quorum");
     assert_eq!(get(address, "/ready").await, (503, "waits for a quorum\n".to_owned()));
     let status: Value = serde_json::from_str(&get(address, "/status").await.1).unwrap();

@@ -32,10 +32,9 @@ impl Health {
         self.services.get_or_init(|| (platform.clone(), endpoints));
     }
 
-    /// Adds `problems`, which are this host's, `region_problems`, which several nodes may report, `tasks`, and the
-    /// routes to databases, caches and DNS names for the edge.
+    /// Adds `problems`, which are this host's, `region_problems`, which several nodes may report, `tasks`, and routes.
     pub fn describe(&self, status: &mut Value) {
-        let Some((platform, (rds, dax, caches, names))) = self.services.get() else {
+        let Some((platform, _)) = self.services.get() else {
             (status["problems"], status["region_problems"]) = (json!([]), crash_guard::problems().into());
             return;
         };
@@ -43,6 +42,12 @@ impl Health {
         status["problems"] = platform.blobs.problems().into();
         status["region_problems"] = [degraded, crash_guard::problems(), platform.tasks.problems()].concat().into();
         status["tasks"] = json!(platform.tasks.statuses());
+        self.describe_routes(status);
+    }
+
+    /// Adds the routes to databases, caches and DNS names, for the edge.
+    pub fn describe_routes(&self, status: &mut Value) {
+        let Some((platform, (rds, dax, caches, names))) = self.services.get() else { return };
         let mut routes = rds.hosts.routes(&rds.addresses);
         routes.extend(dax.hosts.routes(dax.endpoint.1));
         routes.extend(caches.hosts.routes(&caches.published));

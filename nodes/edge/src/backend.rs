@@ -1,6 +1,7 @@
 //! Front doors, and the probes that tell whether they are alive.
 
 use crate::liveness::{HUNG_MIN, Liveness, Observation, Reported, evaluate};
+use crate::probe;
 use breakwater_node::Named;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -10,8 +11,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(400);
@@ -23,8 +23,6 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 const EVALUATE_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a delay counts as recent.
 const DELAY_WINDOW: Duration = Duration::from_secs(10);
-const HEAD_BYTES_MAX: usize = 2_048;
-const QUESTION: &[u8] = b"GET /_breakwater/health HTTP/1.1\r\nHost: edge\r\nConnection: close\r\n\r\n";
 
 pub struct Backend {
     pub name: String,
@@ -137,49 +135,27 @@ impl Backend {
 pub struct Backends {
     all: RwLock<Vec<Arc<Backend>>>,
     turn: Mutex<usize>,
-}
-
-/// What a front door says of itself.
-struct Health {
-    ready: bool,
-    reads_proxy_header: bool,
-}
-
-async fn ask(address: SocketAddr) -> std::io::Result<Health> {
-    let mut stream = breakwater_net::connect(address).await?;
-    stream.write_all(QUESTION).await?;
-    let mut answer = Vec::with_capacity(HEAD_BYTES_MAX);
-    let mut rest = stream.take(HEAD_BYTES_MAX as u64);
-    while !answer.windows(4).any(|end| end == b"\r\n\r\n") && rest.read_buf(&mut answer).await? > 0 {}
-    Health::read(&answer).ok_or_else(|| std::io::ErrorKind::UnexpectedEof.into())
-}
-
-impl Health {
-    /// From an answer's head.
-    fn read(answer: &[u8]) -> Option<Health> {
-        let text = String::from_utf8_lossy(answer).to_ascii_lowercase();
-        let mut lines = text.split("\r\n");
-        let status = lines.next()?.split(' ').nth(1)?;
-        let accepted = format!("{}: 2", breakwater_net::proxy::ACCEPTED);
-        Some(Health { ready: status == "200", reads_proxy_header: lines.any(|line| line == accepted) })
-    }
+    /// It is notified when the result of [`Backends::any_alive`] may have changed.
+    pub changed: Notify,
 }
 
 async fn probe(backends: Arc<Backends>, backend: Arc<Backend>) {
     let mut outstanding = FuturesUnordered::new();
-    let (address, mut next) = (backend.address, Instant::now());
+    let (address, mut next, mut connection) = (backend.address, Instant::now(), None);
     while !backends.drop_if_unused(&backend) {
         let now = Instant::now();
         if now >= next {
             next = now + PROBE_INTERVAL;
             backend.probes.lock().waiting_since.get_or_insert(now);
-            outstanding.push(async move { (now, tokio::time::timeout(PROBE_TIMEOUT, ask(address)).await) });
+            let request = probe::request(address, connection.take());
+            outstanding.push(async move { (now, tokio::time::timeout(PROBE_TIMEOUT, request).await) });
         }
         let wake = if outstanding.is_empty() { next } else { next.min(now + EVALUATE_INTERVAL) };
         tokio::select! {
             biased;
             Some((sent, result)) = outstanding.next() => match result {
-                Ok(Ok(health)) => {
+                Ok(Ok((health, reusable))) => {
+                    connection = reusable;
                     backend.reads_proxy_header.store(health.reads_proxy_header, Ordering::Relaxed);
                     backend.is_suspect.store(false, Ordering::Relaxed);
                     backend.probes.lock().finish(sent, Some(health.ready), Instant::now());
@@ -198,7 +174,7 @@ async fn probe(backends: Arc<Backends>, backend: Arc<Backend>) {
 
 impl Backends {
     pub fn watch(named: &[Named]) -> Arc<Self> {
-        let backends = Arc::new(Backends { all: RwLock::default(), turn: Mutex::new(0) });
+        let backends = Arc::new(Backends { all: RwLock::default(), turn: Mutex::new(0), changed: Notify::new() });
         backends.set(named);
         backends
     }
@@ -233,6 +209,7 @@ impl Backends {
             all.retain(|other| !Arc::ptr_eq(other, backend));
             // A connection that has just chosen it must choose again.
             backend.liveness.send_replace(Liveness::Alive);
+            self.changed.notify_one();
         }
         is_unused
     }
@@ -246,6 +223,9 @@ impl Backends {
         for (index, backend) in all.iter().enumerate() {
             let new = evaluate(&observed, index);
             let changed = backend.liveness.send_if_modified(|old| std::mem::replace(old, new) != new);
+            if changed {
+                self.changed.notify_one();
+            }
             if changed && matches!(new, Liveness::Hung | Liveness::Down) {
                 tracing::warn!(backend = backend.name, state = ?new, "front door is gone");
             }
@@ -289,16 +269,6 @@ impl Backends {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_front_door_says_whether_it_is_ready_and_reads_headers() {
-        let read = |text: &str| Health::read(text.as_bytes()).map(|h| (h.ready, h.reads_proxy_header));
-        let head = format!("HTTP/1.1 200 OK\r\n{}: 2\r\n\r\n", breakwater_net::proxy::ACCEPTED);
-        assert_eq!(read(&head), Some((true, true)));
-        assert_eq!(read("HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n"), Some((true, false)));
-        assert_eq!(read("HTTP/1.1 503 Service Unavailable\r\n\r\n"), Some((false, false)));
-        assert_eq!(read(""), None);
-    }
 
     #[tokio::test]
     async fn a_front_door_that_is_taken_off_the_list_keeps_only_its_connections() {

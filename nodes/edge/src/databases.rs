@@ -55,7 +55,7 @@ pub struct Databases {
 
 /// Returns None if the control node doesn't respond.
 async fn fetch_status(control: SocketAddr) -> Option<Value> {
-    tokio::time::timeout(ATTEMPT_TIMEOUT, status_page::fetch(control)).await.ok()?.ok()
+    tokio::time::timeout(ATTEMPT_TIMEOUT, status_page::fetch(control, "/status?routes")).await.ok()?.ok()
 }
 
 fn read(status: &Value) -> Option<Vec<Route>> {

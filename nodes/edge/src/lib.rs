@@ -7,6 +7,7 @@ mod forward;
 mod handover;
 mod liveness;
 mod names;
+mod probe;
 mod status_page;
 
 use backend::Backends;
@@ -74,7 +75,7 @@ fn read_dynamos(source: &mut Source) -> Vec<Named> {
 /// Follows the setting `dynamos`, which changes when a data node is added or removed.
 async fn follow_dynamos(backends: Arc<Backends>) {
     loop {
-        tokio::time::sleep(RELOAD_INTERVAL).await;
+        tokio::time::sleep(breakwater_net::idle::aligned(RELOAD_INTERVAL)).await;
         let dynamos =
             tokio::task::spawn_blocking(|| read_dynamos(&mut Source::from_process())).await.unwrap_or_default();
         // The list is empty if the file can't be read.
@@ -140,7 +141,7 @@ pub fn main() -> ExitCode {
                 } else {
                     pages.not_ready("no front door is alive");
                 }
-                tokio::time::sleep(Duration::from_millis(50)).await;
+                futures::future::select_all(backends.iter().map(|b| Box::pin(b.changed.notified()))).await;
             }
         };
         tokio::select! {

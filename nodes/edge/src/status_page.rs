@@ -6,12 +6,11 @@ use std::net::SocketAddr;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const RESPONSE_BYTES_MAX: u64 = 4 << 20;
-const REQUEST: &[u8] = b"GET /status HTTP/1.1\r\nHost: control\r\nConnection: close\r\n\r\n";
 
 /// The caller bounds the time.
-pub async fn fetch(node: SocketAddr) -> io::Result<Value> {
+pub async fn fetch(node: SocketAddr, target: &str) -> io::Result<Value> {
     let mut stream = breakwater_net::connect(node).await?;
-    stream.write_all(REQUEST).await?;
+    stream.write_all(format!("GET {target} HTTP/1.1\r\nHost: control\r\nConnection: close\r\n\r\n").as_bytes()).await?;
     let mut response = Vec::new();
     stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response).await?;
     parse(&response).ok_or_else(|| ErrorKind::InvalidData.into())

@@ -138,6 +138,14 @@ impl Stores {
                 status
             }
         });
+        pages.set_status_part("routes", {
+            let health = health.clone();
+            move || {
+                let mut status = serde_json::json!({});
+                health.describe_routes(&mut status);
+                status
+            }
+        });
         MetaService::start(meta_group.clone(), machine, transport, clock.clone());
         let rpc = Listener::bind(common.at(common.rpc_port)).await.context("rpc port")?;
         tokio::spawn(transport.clone().serve(rpc, network.stopped()));

@@ -114,7 +114,9 @@ impl Hosts {
         let is_listed = || self.all.lock().get(&host.address).is_some_and(|listed| Arc::ptr_eq(listed, &host));
         while is_listed() {
             host.observed.lock().waiting_since.get_or_insert_with(Instant::now);
-            let page = tokio::time::timeout(LOST, status_page::fetch((host.address, self.status_port).into())).await;
+            let page =
+                tokio::time::timeout(LOST, status_page::fetch((host.address, self.status_port).into(), "/status"))
+                    .await;
             if self.record(&host, page.unwrap_or_else(|elapsed| Err(elapsed.into()))) {
                 host.lost.notify_waiters();
             }
