@@ -5,6 +5,7 @@ use crate::cold;
 use crate::machine::MetaMachine;
 use crate::model::{Command, LeaseId, Op, RangeRequest, RangeResponse, Reply, Request, Response, Txn, decode, encode};
 use breakwater_consensus::{Group, Lead, ProposeError, ReadError};
+use breakwater_net::idle;
 use breakwater_transport::{Handler, Inbound, Kind, Refusal, Transport};
 use breakwater_types::{NodeKind, SharedClock};
 use bytes::Bytes;
@@ -26,6 +27,7 @@ const COLD_DELETIONS_MAX: usize = 10_000;
 const NOTHING_NEW: Duration = Duration::from_millis(100);
 /// A watch answers a little before its caller gives up.
 const WATCH_MARGIN: Duration = Duration::from_millis(500);
+const LEASE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const LEASE_TTL_MS_MIN: u64 = 500;
 const LEASE_TTL_MS_MAX: u64 = 3_600_000;
 
@@ -264,9 +266,8 @@ impl MetaService {
 }
 
 async fn end_leases(service: std::sync::Weak<MetaService>) {
-    let mut every = tokio::time::interval(Duration::from_millis(200));
     loop {
-        every.tick().await;
+        tokio::time::sleep(idle::aligned(LEASE_CHECK_INTERVAL)).await;
         let Some(service) = service.upgrade() else { return };
         if !service.group.is_leader() || service.machine.leases().is_empty() {
             continue;

@@ -118,8 +118,8 @@ async fn collect(clock: SharedClock, measured: Arc<Minute>, pending: watch::Send
     let mut minute = clock.unix_ms().div_euclid(MINUTE_MS);
     loop {
         let left = MINUTE_MS - clock.unix_ms().rem_euclid(MINUTE_MS);
-        // Sleep in short steps, because the clock may be adjusted.
-        tokio::time::sleep(Duration::from_millis(u64::try_from(left).unwrap_or(1).clamp(1, 1_000))).await;
+        // Sleep in steps, because the clock may be adjusted.
+        tokio::time::sleep(Duration::from_millis(u64::try_from(left).unwrap_or(1).clamp(1, 10_000))).await;
         let now = clock.unix_ms().div_euclid(MINUTE_MS);
         if now == minute {
             continue;

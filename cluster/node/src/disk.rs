@@ -4,6 +4,7 @@
 
 use crate::Pages;
 use breakwater_build::boxed;
+use breakwater_net::idle;
 use std::fmt::Display;
 use std::path::Path;
 use std::time::Duration;
@@ -41,6 +42,6 @@ pub async fn failed<E: Display>(failure: impl Fn() -> Option<E>) -> anyhow::Erro
         if let Some(error) = failure() {
             return anyhow::anyhow!("storage failed, restarting: {error}");
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep(idle::aligned(POLL_INTERVAL)).await;
     }
 }

@@ -10,6 +10,7 @@ use breakwater_faults_contract::api::{self, ApiFault};
 use breakwater_faults_contract::hosts::{FaultController, Report};
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{NODES, NodeRecord, from_stored};
+use breakwater_net::idle;
 use breakwater_resources::Platform;
 use breakwater_types::formats::{Formats, RECOVERY};
 use breakwater_types::{GroupId, NodeName, SharedClock};
@@ -186,7 +187,7 @@ impl Observer {
         loop {
             self.tick(&mut progress);
             // Either outcome starts the next tick.
-            let _ = tokio::time::timeout(TICK, self.liveness.changed.notified()).await;
+            let _ = tokio::time::timeout(idle::aligned(TICK), self.liveness.changed.notified()).await;
         }
     }
 

@@ -2,6 +2,7 @@
 
 use crate::error::CacheError;
 use breakwater_cache_contract::servers::Engine;
+use breakwater_net::idle;
 use breakwater_supervisor::{Programs, User};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -78,7 +79,7 @@ impl Installed {
 
     async fn poll(self: Arc<Self>) {
         while self.versions().len() < self.packages.len() {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            tokio::time::sleep(idle::aligned(POLL_INTERVAL)).await;
             let installed = self.clone();
             // Fails only when the runtime stops.
             let _ = tokio::task::spawn_blocking(move || installed.detect()).await;

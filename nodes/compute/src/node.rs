@@ -12,6 +12,7 @@ use breakwater_compute_contract::{ControlRequest, NodeRequest, PREFIX, Response,
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{from_message, to_stored};
 use breakwater_metrics::{MetricSender, Minute, publish};
+use breakwater_net::idle;
 use breakwater_node::{Pages, Shutdown, raise_open_files_limit};
 use breakwater_supervisor::Peers;
 use breakwater_transport::{Handler, Inbound, Kind, Refusal};
@@ -72,6 +73,7 @@ async fn serve(
     parts.spawn(volumes::run(host.clone()));
     parts.spawn(snapshots::run(host.clone()));
     parts.spawn(images::run(host.clone()));
+    parts.spawn(follow_standby(host.clone()));
     joining.transport.register(Kind::Engines, &[NodeKind::Control], Arc::new(ControlHandler(host.clone())));
     sessions::register(&host);
     pages.set_status({
@@ -94,6 +96,18 @@ async fn serve(
         Some(ended) = parts.join_next() => ended?.and_then(|()| bail!("a part of the node stopped")),
         exited = host.sandbox.exited() => exited.and_then(|()| bail!("the sandbox was killed")),
         never = reported => never,
+    }
+}
+
+/// The node is on standby while it has neither instances nor load balancers.
+async fn follow_standby(host: Arc<Host>) -> Result<()> {
+    let (mut instances, mut balancers) = (host.running.subscribe(), host.balancers.has_nodes.subscribe());
+    loop {
+        idle::set_standby(instances.borrow().is_empty() && !*balancers.borrow());
+        tokio::select! {
+            changed = instances.changed() => changed?,
+            changed = balancers.changed() => changed?,
+        }
     }
 }
 

@@ -4,6 +4,7 @@
 use breakwater_consensus::Group;
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{NodeRecord, from_stored, node_key};
+use breakwater_net::idle;
 use breakwater_types::{NodeName, RaftNodeId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,7 +35,7 @@ pub async fn follow(group: Arc<Group>, nodes: Arc<Mirror>) {
         }
         tokio::select! {
             more = changed.changed() => if more.is_err() { return },
-            () = tokio::time::sleep(EVERY) => {}
+            () = tokio::time::sleep(idle::aligned(EVERY)) => {}
         }
     }
 }

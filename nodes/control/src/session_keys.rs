@@ -7,6 +7,7 @@ use anyhow::Result;
 use breakwater_consensus::Group;
 use breakwater_meta::model::Revision;
 use breakwater_meta::{Compare, MetaClient, Mirror, Op, RangeRequest, Txn, records};
+use breakwater_net::idle;
 use breakwater_signatures::{Credentials as _, SecretKeys};
 use breakwater_types::SharedClock;
 use breakwater_types::formats::{Formats, TRAILS};
@@ -192,7 +193,7 @@ impl Keeper {
             tokio::select! {
                 _ = keys.changed() => {}
                 _ = rotation.changed() => {}
-                () = tokio::time::sleep(LOOK_EVERY) => {}
+                () = tokio::time::sleep(idle::aligned(LOOK_EVERY)) => {}
             }
         }
     }

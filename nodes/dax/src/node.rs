@@ -12,6 +12,7 @@ use breakwater_dax_contract::{CLUSTERS, ClusterRecord, LISTS, NodeRequest};
 use breakwater_meta::Mirror;
 use breakwater_meta::records::{NODES, from_message, from_stored, to_stored};
 use breakwater_metrics::{MetricSender, Minute, publish};
+use breakwater_net::idle;
 use breakwater_node::{Pages, Shutdown, Source};
 use breakwater_transport::{Handler, Inbound, Kind, Refusal};
 use breakwater_types::{NodeKind, NodeName};
@@ -68,7 +69,7 @@ async fn follow_dynamos(dynamodb: &DynamoDb) {
         if !dynamos.is_empty() {
             dynamodb.set_fronts(dynamos);
         }
-        tokio::time::sleep(RELOAD_INTERVAL).await;
+        tokio::time::sleep(idle::aligned(RELOAD_INTERVAL)).await;
     }
 }
 
@@ -198,8 +199,9 @@ impl Clusters {
                 .flat_map(|(cluster, _)| cluster.borrow().nodes.clone())
                 .filter(|host| *host != self.me)
                 .collect();
+            idle::set_standby(tasks.is_empty());
             self.host.probe(others).await;
-            let _ = tokio::time::timeout(RECONCILE_INTERVAL, changed.changed()).await;
+            let _ = tokio::time::timeout(idle::aligned(RECONCILE_INTERVAL), changed.changed()).await;
         }
     }
 }

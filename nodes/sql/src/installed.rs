@@ -2,6 +2,7 @@
 //! runs it as the user `postgres`.
 
 use crate::node::Host;
+use breakwater_net::idle;
 use breakwater_supervisor::{Programs, User};
 use std::collections::BTreeMap;
 use std::fs;
@@ -62,7 +63,7 @@ impl Installed {
     /// Picks up versions that are installed or upgraded while the node runs.
     pub async fn watch(mut self, host: Arc<Host>) {
         loop {
-            tokio::time::sleep(SCAN_INTERVAL).await;
+            tokio::time::sleep(idle::aligned(SCAN_INTERVAL)).await;
             let Ok((found, installed)) = tokio::task::spawn_blocking(move || (self.scan(), self)).await else { return };
             self = installed;
             let mut programs = host.programs.lock();

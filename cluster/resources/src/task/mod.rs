@@ -12,6 +12,7 @@ pub use status::{TaskMetrics, TaskStatus};
 use crate::crash_guard;
 use breakwater_aws::AwsError;
 use breakwater_meta::{MetaClient, MetaError, Mirror};
+use breakwater_net::idle;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -19,10 +20,11 @@ use pass::Shared;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-const LEADERSHIP_INTERVAL: Duration = Duration::from_millis(100);
+const LEADERSHIP_INTERVAL: Duration = Duration::from_millis(250);
+const NEXT_TERM_DELAY: Duration = Duration::from_millis(100);
 /// The delay after the first failed pass. It doubles up to the task's interval, or up to [`RETRY_DELAY_MAX`] if that is
 /// longer.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
@@ -48,7 +50,8 @@ impl TaskError {
 pub trait Task: Send + Sync + 'static {
     /// As `rds.failover`. It appears in logs, `/status` and metrics.
     const NAME: &'static str;
-    /// The time from the end of one pass to the start of the next.
+    /// The time from the end of one pass to the start of the next. A multiple of 250 ms may be shortened by up to
+    /// 250 ms, so that tasks share wake-ups.
     const INTERVAL: Duration;
     /// The time before the first pass of a term, if the interval isn't shorter. With a long interval alone, a task
     /// would never run while leaders change often.
@@ -103,21 +106,29 @@ pub struct Tasks {
     leadership: Leadership,
     /// One poll of the leadership serves all tasks that wait for it.
     term: watch::Receiver<Option<u64>>,
+    leader_changed: Arc<Notify>,
     all: Arc<Mutex<Vec<Arc<Shared>>>>,
 }
 
 impl Tasks {
     pub fn start(meta: MetaClient, leadership: Leadership) -> Tasks {
         let (sender, term) = watch::channel(None);
-        let current = leadership.0.clone();
+        let (current, leader_changed) = (leadership.0.clone(), Arc::new(Notify::new()));
+        let changed = leader_changed.clone();
         tokio::spawn(async move {
             while !sender.is_closed() {
                 let now = current();
                 sender.send_if_modified(|term| std::mem::replace(term, now) != now);
-                tokio::time::sleep(LEADERSHIP_INTERVAL).await;
+                // Either outcome starts the next poll.
+                let _ = tokio::time::timeout(idle::aligned(LEADERSHIP_INTERVAL), changed.notified()).await;
             }
         });
-        Tasks { meta, leadership, term, all: Arc::default() }
+        Tasks { meta, leadership, term, leader_changed, all: Arc::default() }
+    }
+
+    /// Polls the leadership now instead of at the end of the interval.
+    pub fn notify_leader_changed(&self) {
+        self.leader_changed.notify_one();
     }
 
     pub fn leadership(&self) -> &Leadership {
@@ -186,7 +197,7 @@ impl Schedule {
             self.run_term(term, &mut *task, &shared).await;
             shared.status.lock().deactivate();
             task.reset();
-            tokio::time::sleep(LEADERSHIP_INTERVAL).await;
+            tokio::time::sleep(NEXT_TERM_DELAY).await;
         }
     }
 
@@ -221,7 +232,7 @@ impl Schedule {
             std::future::pending().await
         }
         tokio::select! {
-            () = tokio::time::sleep(delay) => {}
+            () = tokio::time::sleep(idle::aligned(delay)) => {}
             () = changed(self.term.as_mut()) => {}
             () = changed(self.changes.as_mut().filter(|_| wakes_on_changes)) => {}
         }

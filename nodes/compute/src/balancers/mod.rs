@@ -35,7 +35,6 @@ use std::net::SocketAddr;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::io::AsyncWriteExt;
 use tokio::net::UnixStream;
 use tokio::sync::watch;
@@ -47,7 +46,7 @@ pub struct State {
     serving: Mutex<BTreeMap<String, Serving>>,
     /// The nodes that [`recover`] has found and [`run`] has yet to start, by the same id.
     recovered: Mutex<BTreeMap<String, Node>>,
-    has_nodes: AtomicBool,
+    pub has_nodes: watch::Sender<bool>,
 }
 
 /// A node that takes requests.
@@ -88,7 +87,7 @@ pub async fn run(host: Arc<Host>) -> Result<()> {
     loop {
         changed.mark_unchanged();
         let mut plans = plan::read(&host);
-        host.balancers.has_nodes.store(!plans.is_empty(), Ordering::Relaxed);
+        host.balancers.has_nodes.send_replace(!plans.is_empty());
         let new: Vec<_> = plans.iter().filter(|(id, _)| !senders.contains_key(*id)).collect();
         let new = new.into_iter().filter(|(id, _)| !recovered.contains_key(*id));
         let new: Vec<_> = new.map(|(id, plan)| (id.clone(), Node::new(&host, plan.clone()))).collect();
@@ -109,7 +108,7 @@ pub async fn run(host: Arc<Host>) -> Result<()> {
 }
 
 pub fn status(host: &Host) -> HostStatus {
-    let has_nodes = host.balancers.has_nodes.load(Ordering::Relaxed);
+    let has_nodes = *host.balancers.has_nodes.borrow();
     let unavailable = has_nodes.then(process::program).and_then(Result::err).map(|error| error.to_string());
     let serving = host.balancers.serving.lock();
     let nodes = serving.values().map(|node| (node.balancer_id.clone(), node.sockets.clone())).collect();

@@ -91,7 +91,16 @@ async fn start_tasks(settings: &Settings, network: &Network, stores: &Stores, cl
     crash_guard::start(&markers, meta.clone(), crashes, clock.clone(), stores.formats.clone())
         .context("markers of tasks")?;
     let group = stores.meta_group.clone();
-    Ok(Tasks::start(meta, Leadership(Arc::new(move || group.is_leader().then(|| group.leader().term)))))
+    let tasks = Tasks::start(meta, Leadership(Arc::new(move || group.is_leader().then(|| group.leader().term))));
+    let (group, notified) = (stores.meta_group.clone(), tasks.clone());
+    tokio::spawn(async move {
+        let mut leader = group.leader();
+        loop {
+            leader = group.leader_changed(&leader).await;
+            notified.notify_leader_changed();
+        }
+    });
+    Ok(tasks)
 }
 
 async fn start_tables(
