@@ -7,15 +7,15 @@ const TICK_US: u64 = 250_000;
 /// A timer that fires just before its tick, because the wall clock was adjusted, must not fire for that tick again.
 const DELAY_MIN: Duration = Duration::from_millis(10);
 
-static IS_STANDBY: AtomicBool = AtomicBool::new(false);
+static IS_NODE_IDLE: AtomicBool = AtomicBool::new(false);
 
 /// Records whether this node has nothing to run. Such a node pings its peers less often while it waits for changes.
-pub fn set_standby(is_standby: bool) {
-    IS_STANDBY.store(is_standby, Ordering::Relaxed);
+pub fn set_node_idle(is_idle: bool) {
+    IS_NODE_IDLE.store(is_idle, Ordering::Relaxed);
 }
 
-pub fn is_standby() -> bool {
-    IS_STANDBY.load(Ordering::Relaxed)
+pub fn is_node_idle() -> bool {
+    IS_NODE_IDLE.load(Ordering::Relaxed)
 }
 
 /// Shortens the interval of a periodic task so that it ends on a tick of 250 ms, which lets the timers of a process

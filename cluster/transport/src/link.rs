@@ -23,7 +23,7 @@ type Answer = oneshot::Sender<Message>;
 /// After attempts to connect have timed out, the timeout doubles up to this many times.
 const CONNECT_DOUBLINGS_MAX: u32 = 3;
 /// A node that has nothing to run pings after this many times the silence limit while it only waits for changes.
-const STANDBY_PING_FACTOR: u32 = 5;
+const IDLE_PING_FACTOR: u32 = 5;
 
 /// An open stream.
 pub(crate) struct Connection {
@@ -68,10 +68,10 @@ impl Connection {
         loop {
             let due = {
                 let mut pending = self.pending.lock();
-                let delay = match (pending.has_new_call, idle::is_standby()) {
+                let delay = match (pending.has_new_call, idle::is_node_idle()) {
                     (true, _) => limit / 2,
                     (false, false) => limit * 2 / 3,
-                    (false, true) => limit * STANDBY_PING_FACTOR,
+                    (false, true) => limit * IDLE_PING_FACTOR,
                 };
                 let due = *self.heard.lock() + delay;
                 let is_due = due <= Instant::now() + tolerance;

@@ -73,7 +73,7 @@ async fn serve(
     parts.spawn(volumes::run(host.clone()));
     parts.spawn(snapshots::run(host.clone()));
     parts.spawn(images::run(host.clone()));
-    parts.spawn(follow_standby(host.clone()));
+    parts.spawn(follow_idleness(host.clone()));
     joining.transport.register(Kind::Engines, &[NodeKind::Control], Arc::new(ControlHandler(host.clone())));
     sessions::register(&host);
     pages.set_status({
@@ -99,11 +99,11 @@ async fn serve(
     }
 }
 
-/// The node is on standby while it has neither instances nor load balancers.
-async fn follow_standby(host: Arc<Host>) -> Result<()> {
+/// The node is idle while it has neither instances nor load balancers.
+async fn follow_idleness(host: Arc<Host>) -> Result<()> {
     let (mut instances, mut balancers) = (host.running.subscribe(), host.balancers.has_nodes.subscribe());
     loop {
-        idle::set_standby(instances.borrow().is_empty() && !*balancers.borrow());
+        idle::set_node_idle(instances.borrow().is_empty() && !*balancers.borrow());
         tokio::select! {
             changed = instances.changed() => changed?,
             changed = balancers.changed() => changed?,

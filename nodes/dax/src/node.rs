@@ -199,7 +199,7 @@ impl Clusters {
                 .flat_map(|(cluster, _)| cluster.borrow().nodes.clone())
                 .filter(|host| *host != self.me)
                 .collect();
-            idle::set_standby(tasks.is_empty());
+            idle::set_node_idle(tasks.is_empty());
             self.host.probe(others).await;
             let _ = tokio::time::timeout(idle::aligned(RECONCILE_INTERVAL), changed.changed()).await;
         }

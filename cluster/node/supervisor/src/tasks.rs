@@ -13,7 +13,7 @@ const RESCAN_INTERVAL: Duration = Duration::from_secs(5);
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 
 /// Keeps a task running for each desired key. Returns when this node is stopping and all tasks have finished.
-/// Without tasks, the node is on standby.
+/// Without tasks, the node is idle.
 pub async fn supervise_all<K, F>(
     mut changed: watch::Receiver<u64>,
     mut stopping: watch::Receiver<bool>,
@@ -32,7 +32,7 @@ pub async fn supervise_all<K, F>(
                 keys.insert(tasks.spawn(supervise(key.clone())).id(), key);
             }
         }
-        idle::set_standby(running.is_empty());
+        idle::set_node_idle(running.is_empty());
         tokio::select! {
             _ = changed.changed() => {}
             Some(finished) = tasks.join_next_with_id() => match finished {
