@@ -23,5 +23,7 @@ COPY scripts/docker/install-engines /usr/local/sbin/
 RUN install-engines
 COPY --from=binaries /out/ /usr/local/bin/
 COPY cluster/console/assets/uplot/NOTICE cluster/console/assets/uplot/LICENSE /usr/share/doc/breakwater/uplot/
+# Huge pages would add 4 MB to the agent.
+ENV MIMALLOC_ALLOW_THP=0
 ENTRYPOINT ["/usr/local/bin/host-agent"]
 CMD ["--config", "/var/lib/breakwater/agent.toml"]
