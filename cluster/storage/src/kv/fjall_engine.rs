@@ -3,6 +3,7 @@
 use super::batch::{Batch, BatchOp, Direction, KeyRange};
 use super::engine::{Engine, Scan, SnapshotView, delete_in_steps, guarded};
 use super::fjall_journal::{self, power_loss};
+use super::fjall_writeback::Writeback;
 use crate::error::StorageError;
 use bytes::Bytes;
 use fjall::compaction::Leveled;
@@ -12,6 +13,7 @@ use std::io;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 const NAME: &str = "fjall";
@@ -56,10 +58,18 @@ fn merging(memtable_bytes: u64) -> Arc<Leveled> {
     Arc::new(Leveled::default().with_table_target_size(TABLE_MEMTABLES * memtable_bytes))
 }
 
+/// The size at which the next memtable is flushed. It is random, because replicas get the same writes, and would otherwise
+/// all be busy at the same moment.
+fn next_flush_bytes(memtable_bytes: u64) -> u64 {
+    rand::random_range(memtable_bytes / 4 * 3..=memtable_bytes)
+}
+
 pub(super) struct FjallEngine {
+    writeback: Writeback,
     db: Database,
     data: Keyspace,
     memtable_bytes: u64,
+    flush_bytes: AtomicU64,
     /// Held by a writer that rotates the memtable or merges.
     tidying: Mutex<()>,
     /// For tests: where it is noted what is synced, so that a loss of power can be told from the end of the process.
@@ -99,12 +109,19 @@ impl FjallEngine {
                 power_loss::note(dir).map_err(|e| io_error("noting what is synced", e))?;
             }
             let noted = power_loss.map(|_| dir.to_owned());
-            Ok(FjallEngine { db, data, memtable_bytes, tidying: Mutex::default(), noted })
+            let is_writing_tables = {
+                let (db, data) = (db.clone(), data.clone());
+                move || data.tree.sealed_memtable_count() > 0 || db.active_compactions() > 0
+            };
+            let writeback = Writeback::start(dir, data.path().join("tables"), is_writing_tables)
+                .map_err(|e| StorageError::io("starting the store's writeback thread", e))?;
+            let flush_bytes = AtomicU64::new(next_flush_bytes(memtable_bytes));
+            Ok(FjallEngine { writeback, db, data, memtable_bytes, flush_bytes, tidying: Mutex::default(), noted })
         })
     }
 
     fn is_full(&self) -> bool {
-        self.data.tree.active_memtable().size() > self.memtable_bytes
+        self.data.tree.active_memtable().size() > self.flush_bytes.load(Ordering::Relaxed)
     }
 
     /// Rotates a full memtable, and merges if merges are behind. fjall leaves both to its worker, which can starve for the journal's lock
@@ -117,6 +134,8 @@ impl FjallEngine {
         guarded(NAME, || {
             if self.is_full() {
                 self.data.rotate_memtable().map_err(|e| error("rotating a memtable", e))?;
+                self.flush_bytes.store(next_flush_bytes(self.memtable_bytes), Ordering::Relaxed);
+                self.writeback.wake();
             }
             while self.data.tree.l0_run_count() >= RUNS_MERGED_HERE {
                 let before = self.data.tree.l0_run_count();
@@ -169,10 +188,12 @@ impl Engine for FjallEngine {
             }
         }
         guarded(NAME, || changes.commit().map_err(|e| error("writing", e)))?;
+        self.writeback.wrote(batch.bytes());
         self.tidy()
     }
 
     fn sync(&self) -> Result<(), StorageError> {
+        self.writeback.catch_up();
         guarded(NAME, || self.db.persist(PersistMode::SyncData).map_err(|e| error("syncing", e)))?;
         match &self.noted {
             Some(dir) => power_loss::note(dir).map_err(|e| io_error("noting what is synced", e)),

@@ -203,6 +203,8 @@ impl Writer {
                 tracing::warn!(error = %e, path = %segment.segment.path.display(), "an old log segment stays");
             }
         }
+        // Closing a removed file frees its pages and blocks, which takes milliseconds. Without a thread it happens here.
+        let _ = std::thread::Builder::new().name("raft-log-close".to_owned()).spawn(move || drop(gone));
     }
 }
 
