@@ -1,5 +1,6 @@
 //! One replica of one group, as its node sees it.
 
+use crate::heartbeats::Suspension;
 use crate::keys::KeyPrefix;
 use crate::log::GroupLog;
 use crate::machine::State;
@@ -155,6 +156,9 @@ pub struct Group {
     pub(crate) had_log: bool,
     /// Of all groups of the process.
     pub(crate) proposals: Arc<AtomicU64>,
+    pub(crate) suspension: Arc<Suspension>,
+    /// Starts the process's heartbeat timer.
+    pub(crate) woken: Arc<tokio::sync::Notify>,
 }
 
 /// How far a replica has applied its log, looked at from time to time.
@@ -259,22 +263,30 @@ impl Group {
                 acked().is_some_and(|ago| ago < recent)
                     || metrics.membership_config.membership().voter_ids().all(|id| id == metrics.id)
             }
-            (ServerState::Leader, false) => {
-                let membership = metrics.membership_config.membership();
-                let up = |id: &u64| {
-                    *id == metrics.id || membership.get_node(id).is_some_and(|member| self.answers(&member.name))
-                };
-                membership
-                    .get_joint_config()
-                    .iter()
-                    .all(|voters| voters.iter().filter(|id| up(id)).count() * 2 > voters.len())
-            }
+            (ServerState::Leader, false) => self.reaches_quorum(&metrics),
             (_, true) => {
                 let heard = self.heard_ms.load(Ordering::Relaxed);
                 heard != NEVER && self.born.elapsed() < Duration::from_millis(heard) + recent
             }
             (_, false) => self.rests_under.lock().as_ref().is_some_and(|leader| self.answers(leader)),
         }
+    }
+
+    /// Whether the nodes of a quorum have responded to anything lately.
+    fn reaches_quorum(&self, metrics: &RaftMetrics<TypeConfig>) -> bool {
+        let membership = metrics.membership_config.membership();
+        let up =
+            |id: &u64| *id == metrics.id || membership.get_node(id).is_some_and(|member| self.answers(&member.name));
+        let configs = membership.get_joint_config();
+        configs.iter().all(|voters| voters.iter().filter(|id| up(id)).count() * 2 > voters.len())
+    }
+
+    /// Whether this leader has no lease although the nodes of a quorum respond.
+    pub(crate) fn is_answered_late(&self) -> bool {
+        let metrics = self.metrics.borrow_watched();
+        let is_alone = metrics.membership_config.membership().voter_ids().all(|id| id == metrics.id);
+        let acked = metrics.last_quorum_acked.map(|acked| openraft::Instant::elapsed(&acked.into_inner()));
+        !is_alone && acked.is_none_or(|ago| ago >= self.lease) && self.reaches_quorum(&metrics)
     }
 
     /// The commands that this replica has in its log and hasn't applied: what they change may have been acknowledged. None
@@ -398,6 +410,7 @@ impl Group {
         if self.resting.swap(false, Ordering::SeqCst) {
             tracing::debug!(group = %self.id, "wakes");
             self.raft.runtime_config().tick(true);
+            self.woken.notify_one();
         }
     }
 

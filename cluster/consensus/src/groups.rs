@@ -1,6 +1,7 @@
 //! All groups of a process.
 
 use crate::group::{Group, NEVER, Progress};
+use crate::heartbeats::{Suspension, send_heartbeats};
 use crate::keys::{group_range, owner};
 use crate::log::{GroupLog, io_error};
 use crate::machine::{Machine, State, StateMachine};
@@ -21,6 +22,7 @@ use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// Between two looks at how long logs are.
@@ -31,6 +33,10 @@ const CHUNK_WAIT: Duration = Duration::from_secs(15);
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub heartbeat_ms: u64,
+    /// A later response to a heartbeat is ignored.
+    pub heartbeat_timeout_ms: u64,
+    /// How long a commit waits for an entry that takes it along to the followers.
+    pub commit_delay_ms: u64,
     /// A follower stands for election so long after the lease that it granted has ended, or up to the maximum.
     pub election_ms_min: u64,
     /// Also the length of the leader's lease, during which votes are refused.
@@ -62,6 +68,8 @@ impl Default for Settings {
     fn default() -> Self {
         Settings {
             heartbeat_ms: 100,
+            heartbeat_timeout_ms: 400,
+            commit_delay_ms: 10,
             election_ms_min: 200,
             election_ms_max: 500,
             snapshot_entries: 20_000,
@@ -103,6 +111,7 @@ pub struct Groups {
     pub(crate) settings: Settings,
     groups: RwLock<HashMap<GroupId, Arc<Group>>>,
     pub(crate) proposals: Arc<AtomicU64>,
+    woken: Arc<Notify>,
 }
 
 impl Groups {
@@ -123,11 +132,14 @@ impl Groups {
             settings,
             groups: RwLock::default(),
             proposals: Arc::default(),
+            woken: Arc::default(),
         });
         transport.register(Kind::Raft, peers, Arc::new(Messages(groups.clone())));
         transport.register_upload(Kind::Snapshot, peers, Arc::new(Messages(groups.clone())));
         tokio::spawn(groups.clone().watch_rest());
         tokio::spawn(shorten_logs(Arc::downgrade(&groups)));
+        let interval = Duration::from_millis(groups.settings.heartbeat_ms);
+        tokio::spawn(send_heartbeats(Arc::downgrade(&groups), groups.woken.clone(), interval));
         groups
     }
 
@@ -226,6 +238,9 @@ impl Groups {
         let config = openraft::Config {
             cluster_name: id.to_string(),
             heartbeat_interval: self.settings.heartbeat_ms,
+            enable_heartbeat: false,
+            // A follower that has just acknowledged entries needs no heartbeat.
+            heartbeat_min_interval: Some(self.settings.heartbeat_ms / 2),
             election_timeout_min: self.settings.election_ms_min,
             election_timeout_max: self.settings.election_ms_max,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot_entries),
@@ -241,20 +256,24 @@ impl Groups {
             // each waits for room that only the other can make, once a store has stalled.
             ..openraft::Config::default()
         };
-        let config = Arc::new(config.validate().map_err(|e| StartError::Raft(id, e.to_string()))?);
+        // It is validated with the interval at which heartbeats are really sent.
+        let config = config.validate().map_err(|e| StartError::Raft(id, e.to_string()))?;
+        let config = Arc::new(openraft::Config { heartbeat_interval: self.settings.heartbeat_timeout_ms, ..config });
+        let suspension = Arc::new(Suspension::default());
+        let network = Network {
+            group: id,
+            transport: self.transport.clone(),
+            uploads: state.uploads.clone(),
+            suspension: suspension.clone(),
+            commit_delay: Duration::from_millis(self.settings.commit_delay_ms),
+        };
         let bounds = self.log.bounds(id);
         // After a snapshot a log may be empty.
         let had_log = bounds.last.is_some() || bounds.purged > 0;
         let log = GroupLog::new(id, self.log.clone());
-        let raft = Raft::new(
-            member,
-            config,
-            Network { group: id, transport: self.transport.clone(), uploads: state.uploads.clone() },
-            log.clone(),
-            Machine { state: state.clone() },
-        )
-        .await
-        .map_err(|e| StartError::Raft(id, e.to_string()))?;
+        let raft = Raft::new(member, config, network, log.clone(), Machine { state: state.clone() })
+            .await
+            .map_err(|e| StartError::Raft(id, e.to_string()))?;
         if founders.contains_key(&member) {
             let members: BTreeMap<u64, Member> = founders.into_iter().map(|(id, name)| (id, Member { name })).collect();
             if !raft.is_initialized().await.map_err(|e| StartError::Raft(id, e.to_string()))?
@@ -286,6 +305,8 @@ impl Groups {
             rests_under: parking_lot::Mutex::new(None),
             had_log,
             proposals: self.proposals.clone(),
+            suspension,
+            woken: self.woken.clone(),
         });
         if had_log {
             // Nor does a replica that may have granted a lease stand for election while that may be alive.
@@ -299,6 +320,7 @@ impl Groups {
             });
         }
         self.groups.write().insert(id, group.clone());
+        self.woken.notify_one();
         Ok(group)
     }
 

@@ -19,6 +19,7 @@
 mod coalesce;
 mod group;
 mod groups;
+mod heartbeats;
 mod keys;
 mod log;
 mod machine;

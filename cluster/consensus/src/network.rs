@@ -1,6 +1,7 @@
 //! Raft's messages over the transport.
 
 use crate::coalesce::Coalesced;
+use crate::heartbeats::Suspension;
 use crate::snapshot::{Snapshot, chunks};
 use crate::types::{Member, SnapshotMeta, TypeConfig, Vote};
 use crate::upload::Uploads;
@@ -77,6 +78,8 @@ pub(crate) struct Network {
     pub(crate) group: GroupId,
     pub(crate) transport: Arc<Transport>,
     pub(crate) uploads: Arc<Uploads>,
+    pub(crate) suspension: Arc<Suspension>,
+    pub(crate) commit_delay: Duration,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -84,7 +87,16 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
     async fn new_client(&mut self, target: u64, member: &Member) -> Client {
         let (transport, uploads) = (self.transport.clone(), self.uploads.clone());
-        Client { group: self.group, to: target, target: member.name.clone(), transport, uploads }
+        let (suspension, commit_delay) = (self.suspension.clone(), self.commit_delay);
+        Client {
+            group: self.group,
+            to: target,
+            target: member.name.clone(),
+            transport,
+            uploads,
+            suspension,
+            commit_delay,
+        }
     }
 }
 
@@ -94,6 +106,8 @@ pub(crate) struct Client {
     target: NodeName,
     transport: Arc<Transport>,
     uploads: Arc<Uploads>,
+    suspension: Arc<Suspension>,
+    commit_delay: Duration,
 }
 
 impl Client {
@@ -121,6 +135,9 @@ impl RaftNetworkV2<TypeConfig> for Client {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+        if self.suspension.is_active() {
+            return Err(RPCError::Unreachable(Unreachable::new(&io::Error::other("this leader is giving way"))));
+        }
         self.ask(Request::Append(rpc), option.hard_ttl()).await
     }
 
@@ -138,7 +155,8 @@ impl RaftNetworkV2<TypeConfig> for Client {
         // openraft offers a heartbeat's time, in which entries don't get over an ordinary network. Heartbeats come here too;
         // openraft bounds those itself.
         let option = RPCOption::new(option.hard_ttl().max(ENTRIES_TTL));
-        stream_append_sequential(self, Coalesced::new(input), option)
+        let input = Coalesced::new(input, self.commit_delay);
+        stream_append_sequential(self, input, option)
     }
 
     async fn vote(

@@ -5,6 +5,8 @@ mod cluster;
 use breakwater_consensus::Settings;
 use cluster::{Cluster, until};
 use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -95,4 +97,54 @@ async fn a_member_that_is_cut_off_notices() {
         in_touch(&cluster, leads, false).await;
         cluster.stop().await;
     }
+}
+
+/// Starts a proxy to `to` that delays responses by the current value of `delay_ms`.
+async fn delayed(to: SocketAddr, delay_ms: Arc<AtomicU64>) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        while let Ok((client, _)) = listener.accept().await {
+            let Ok(server) = TcpStream::connect(to).await else { continue };
+            let ((mut from_client, mut to_client), (mut from_server, mut to_server)) =
+                (client.into_split(), server.into_split());
+            tokio::spawn(async move { tokio::io::copy(&mut from_client, &mut to_server).await });
+            let (held, mut due) = tokio::sync::mpsc::unbounded_channel();
+            let delay_ms = delay_ms.clone();
+            tokio::spawn(async move {
+                let mut buffer = vec![0; 16 << 10];
+                while let Ok(count @ 1..) = from_server.read(&mut buffer).await {
+                    let at = tokio::time::Instant::now() + Duration::from_millis(delay_ms.load(Ordering::Relaxed));
+                    let _ = held.send((at, buffer[..count].to_vec()));
+                }
+            });
+            tokio::spawn(async move {
+                while let Some((at, bytes)) = due.recv().await {
+                    tokio::time::sleep_until(at).await;
+                    let _ = to_client.write_all(&bytes).await;
+                }
+            });
+        }
+    });
+    address
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_keeps_working_while_its_leader_gets_late_responses() {
+    let cluster = Cluster::new(3, Settings::default()).await;
+    cluster.found(&[0, 1, 2]).await;
+    let (leader, delay_ms) = (cluster.leader().await, Arc::new(AtomicU64::new(0)));
+    for (node, address) in cluster.nodes.iter().zip(&cluster.addresses).filter(|(node, _)| node.name != leader.name) {
+        leader.transport.set_address(&node.name, delayed(*address, delay_ms.clone()).await);
+    }
+    cluster.put("before", b"1").await;
+    // Longer than the interval of heartbeats, and then longer than their timeout.
+    for delay in [150, 450] {
+        delay_ms.store(delay, Ordering::Relaxed);
+        // The lease from before ends meanwhile.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        cluster.put(&delay.to_string(), b"1").await;
+    }
+    assert!(cluster.nodes.iter().any(|node| node.name != leader.name && node.leads()));
+    cluster.stop().await;
 }

@@ -62,7 +62,9 @@ async fn a_replica_catches_up_after_its_store_stalled_over_a_thousand_entries() 
     const ENTRIES: usize = 1_000;
     let (stores, stalled) = stores(3);
     // Frequent ticks fill the queue of notifications within seconds.
-    let cluster = Cluster::with_stores(Settings { heartbeat_ms: 2, ..Settings::default() }, stores).await;
+    let cluster =
+        Cluster::with_stores(Settings { heartbeat_ms: 2, heartbeat_timeout_ms: 2, ..Settings::default() }, stores)
+            .await;
     cluster.found(&[0, 1, 2]).await;
     cluster.put("first", b"1").await;
     let leader = cluster.leader().await;
