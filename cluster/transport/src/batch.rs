@@ -55,7 +55,8 @@ impl Stream for Batches {
         }
         // A frame costs both nodes a system call and a wake-up: messages that other tasks are about to send share this one.
         if !std::mem::replace(&mut this.gathered, true) {
-            cx.waker().wake_by_ref();
+            // This schedules a wake-up for when the worker has run out of other tasks.
+            let _ = std::pin::pin!(tokio::task::yield_now()).poll(cx);
             return Poll::Pending;
         }
         let frame = this.frame();
