@@ -131,11 +131,19 @@ impl Connection {
 pub struct Noting<S> {
     stream: S,
     connection: Arc<Connection>,
+    /// Bytes that were put back, and are read first.
+    unread: Bytes,
 }
 
 impl<S> Noting<S> {
     pub fn new(stream: S, connection: Arc<Connection>) -> Self {
-        Noting { stream, connection }
+        Noting { stream, connection, unread: Bytes::new() }
+    }
+
+    /// Puts bytes back that were read and not used. Returns the stream if there are none.
+    pub fn into_stream(mut self, unread: Bytes) -> Result<S, Self> {
+        self.unread = unread;
+        if self.unread.is_empty() { Ok(self.stream) } else { Err(self) }
     }
 
     fn wrote(&self, done: bool) {
@@ -150,7 +158,10 @@ impl<S> Noting<S> {
 impl<S: AsyncRead + Unpin> AsyncRead for Noting<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
-        ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?;
+        match self.unread.len().min(buf.remaining()) {
+            0 => ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?,
+            count => buf.put_slice(&self.unread.split_to(count)),
+        }
         if buf.filled().len() > before && self.connection.phase() == Phase::Idle {
             self.connection.enter(Phase::Head);
         }

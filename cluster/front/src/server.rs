@@ -1,12 +1,13 @@
 //! HTTP/1.1 on a listener: connections within bounds, slow clients cut, a drain that ends.
 
 use crate::body::BodyError;
-use crate::connection::{Connection, Noting};
+use crate::connection::{Connection, Noting, Phase};
 use crate::front::Front;
 use breakwater_aws::audit::Tls;
 use breakwater_build::boxed;
-use breakwater_handover::{ConnectionReceiver, ReceivedConnection};
+use breakwater_handover::{ConnectionReceiver, ReceivedConnection, give_back};
 use breakwater_net::{Listener, Stream, proxy};
+use breakwater_types::NodeName;
 use http::{HeaderValue, header};
 use hyper::body::{Body, Incoming};
 use hyper::server::conn::http1;
@@ -17,7 +18,10 @@ use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
-use std::sync::Arc;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::task::Poll;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -33,7 +37,10 @@ enum Stage {
     Closing,
 }
 
+type PreferredNode = Box<dyn Fn() -> Option<NodeName> + Send + Sync>;
+
 struct Shared {
+    preferred_node: OnceLock<PreferredNode>,
     front: Arc<Front>,
     proxies: Vec<IpAddr>,
     tls: Option<TlsAcceptor>,
@@ -72,6 +79,7 @@ impl Server {
     ) -> io::Result<Server> {
         let local_addr = listener.local_addr()?;
         let shared = Arc::new(Shared {
+            preferred_node: OnceLock::new(),
             front,
             proxies,
             tls: tls.map(TlsAcceptor::from),
@@ -83,6 +91,12 @@ impl Server {
         let accepting = tokio::spawn(accept(Entrance { listener, taker }, shared.clone()));
         let watching = tokio::spawn(cut_the_slow(shared.clone()));
         Ok(Server { local_addr, shared, accepting, watching })
+    }
+
+    /// While `node` names another node, connections that a forwarder has handed over move there between two requests. Those
+    /// with TLS stay. The first call counts.
+    pub fn prefer_node(&self, node: impl Fn() -> Option<NodeName> + Send + Sync + 'static) {
+        self.shared.preferred_node.get_or_init(|| Box::new(node));
     }
 
     pub fn local_addr(&self) -> SocketAddr {
@@ -129,14 +143,15 @@ struct Accepted {
     source: SocketAddr,
     /// Closed together with a handed-over connection, so that the forwarder notices its end.
     lifeline: Option<OwnedFd>,
+    is_returnable: bool,
 }
 
 impl Entrance {
     async fn next(&self) -> io::Result<Accepted> {
         loop {
-            let ReceivedConnection { client, lifeline } = tokio::select! {
+            let ReceivedConnection { client, lifeline, is_returnable } = tokio::select! {
                 accepted = self.listener.accept() => {
-                    return accepted.map(|(stream, source)| Accepted { stream, source, lifeline: None });
+                    return accepted.map(|(stream, source)| Accepted { stream, source, lifeline: None, is_returnable: false });
                 }
                 taken = self.taker.recv() => taken?,
             };
@@ -144,7 +159,7 @@ impl Entrance {
             if let Ok(source) = client.peer_addr()
                 && let Ok(stream) = Stream::from_tcp(client)
             {
-                return Ok(Accepted { stream, source, lifeline: Some(lifeline) });
+                return Ok(Accepted { stream, source, lifeline: Some(lifeline), is_returnable });
             }
         }
     }
@@ -203,7 +218,7 @@ struct Entry {
     shared: Arc<Shared>,
     id: u64,
     _permit: OwnedSemaphorePermit,
-    _lifeline: Option<OwnedFd>,
+    lifeline: Option<OwnedFd>,
 }
 
 impl Drop for Entry {
@@ -214,12 +229,12 @@ impl Drop for Entry {
 }
 
 fn spawn_connection(shared: &Arc<Shared>, id: u64, accepted: Accepted, permit: OwnedSemaphorePermit) {
-    let Accepted { stream, source, lifeline } = accepted;
+    let Accepted { stream, source, lifeline, is_returnable } = accepted;
     let is_given = lifeline.is_some();
     let connection = Connection::new();
     shared.connections.lock().insert(id, connection.clone());
     shared.front.metrics().connections.inc();
-    let entry = Entry { shared: shared.clone(), id, _permit: permit, _lifeline: lifeline };
+    let entry = Entry { shared: shared.clone(), id, _permit: permit, lifeline };
     let task = tokio::spawn({
         let connection = connection.clone();
         async move {
@@ -232,12 +247,13 @@ fn spawn_connection(shared: &Arc<Shared>, id: u64, accepted: Accepted, permit: O
             };
             let Some(origin) = origin else { return };
             let source = origin.source;
+            let returnable = entry.lifeline.as_ref().filter(|_| is_returnable);
             match &shared.tls {
-                None => serve(shared, stream, origin, connection).await,
+                None => serve_plain(shared, stream, origin, connection, returnable).await,
                 Some(acceptor) => {
                     match first_byte(shared, &stream).await {
                         Some(HANDSHAKE_RECORD) => {}
-                        Some(_) => return serve(shared, stream, origin, connection).await,
+                        Some(_) => return serve_plain(shared, stream, origin, connection, returnable).await,
                         None => return,
                     }
                     let bound = shared.front.limits().tls_handshake_timeout;
@@ -245,7 +261,7 @@ fn spawn_connection(shared: &Arc<Shared>, id: u64, accepted: Accepted, permit: O
                         Ok(Ok(stream)) => {
                             // Fails only if it were set already.
                             let _ = connection.tls.set(tls_of(stream.get_ref().1));
-                            serve(shared, stream, origin, connection).await;
+                            serve(shared, Noting::new(stream, connection.clone()), origin, &connection, None).await;
                         }
                         Ok(Err(e)) => tracing::debug!(%source, error = %e, "TLS handshake failed"),
                         Err(_) => shared.front.metrics().cut("handshake"),
@@ -311,17 +327,53 @@ async fn first_byte(shared: &Shared, stream: &Stream) -> Option<u8> {
     first.ok()?
 }
 
-async fn serve<S>(shared: &Arc<Shared>, stream: S, origin: Origin, connection: Arc<Connection>)
+/// Serves a connection without TLS. With a `lifeline`, it is given back to the forwarder when another node is preferred.
+async fn serve_plain(
+    shared: &Arc<Shared>,
+    stream: Stream,
+    origin: Origin,
+    connection: Arc<Connection>,
+    lifeline: Option<&OwnedFd>,
+) {
+    let mut io = Noting::new(stream, connection.clone());
+    let mut preferred = shared.preferred_node.get().filter(|_| lifeline.is_some());
+    while let Some((node, stopped)) = serve(shared, io, origin, &connection, preferred.take()).await {
+        io = match stopped {
+            // The client pipelines its requests.
+            Err(io) => io,
+            Ok(stream) => {
+                let Ok(client) = stream.into_tcp() else { return };
+                if lifeline.is_some_and(|lifeline| give_back(lifeline, node.as_str()).is_ok()) {
+                    return;
+                }
+                let Ok(stream) = Stream::from_tcp(client) else { return };
+                Noting::new(stream, connection.clone())
+            }
+        };
+    }
+}
+
+/// Serves requests until the connection ends, or until it is idle and `preferred` names a node. Then it returns that node,
+/// and the stream unless a part of the next request has been read.
+async fn serve<S>(
+    shared: &Arc<Shared>,
+    io: Noting<S>,
+    origin: Origin,
+    connection: &Arc<Connection>,
+    preferred: Option<&PreferredNode>,
+) -> Option<(NodeName, Result<S, Noting<S>>)>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let front = &shared.front;
-    let io = TokioIo::new(Noting::new(stream, connection.clone()));
     let Origin { source, of_proxy } = origin;
+    // Each receiver serves at least one request, so a connection can't move in circles.
+    let has_served = AtomicBool::new(false);
     let service = service_fn(async |request: http::Request<Incoming>| {
+        has_served.store(true, Ordering::Relaxed);
         // hyper sends no `100 Continue` for an empty body. botocore then misreads the connection's next response.
         let is_last = request.body().is_end_stream() && request.headers().contains_key(header::EXPECT);
-        let mut response = front.serve(request, source, &connection).await?;
+        let mut response = front.serve(request, source, connection).await?;
         if is_last || connection.has_unread_body() {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
@@ -333,19 +385,27 @@ where
     let mut http = http1::Builder::new();
     // Phases bound the time, so hyper needs no timer of its own.
     http.header_read_timeout(None).max_header_size(front.limits().head_bytes_max);
-    let mut serving = std::pin::pin!(http.serve_connection(io, service));
+    let mut serving = http.serve_connection(TokioIo::new(io), service);
+    let is_between_requests = || connection.phase() == Phase::Idle && has_served.load(Ordering::Relaxed);
+    let ended_or_moves = std::future::poll_fn(|cx| match Pin::new(&mut serving).poll(cx) {
+        Poll::Ready(ended) => Poll::Ready(ended.map(|()| None)),
+        Poll::Pending => match preferred.filter(|_| is_between_requests()).and_then(|node| node()) {
+            Some(node) => Poll::Ready(Ok(Some(node))),
+            None => Poll::Pending,
+        },
+    });
     let mut stage = shared.stage.subscribe();
     let ended = tokio::select! {
         biased;
-        ended = serving.as_mut() => ended,
+        ended = ended_or_moves => ended,
         () = until(&mut stage, |s| s == Stage::Closing) => {
-            serving.as_mut().graceful_shutdown();
-            serving.await
+            Pin::new(&mut serving).graceful_shutdown();
+            (&mut serving).await.map(|()| None)
         }
     };
-    if let Err(e) = ended {
-        tracing::debug!(%source, error = %e, "connection ended");
-    }
+    let node = ended.inspect_err(|e| tracing::debug!(%source, error = %e, "connection ended")).ok()??;
+    let parts = serving.into_parts();
+    Some((node, parts.io.into_inner().into_stream(parts.read_buf)))
 }
 
 async fn cut_the_slow(shared: Arc<Shared>) {

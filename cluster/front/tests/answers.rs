@@ -257,3 +257,40 @@ async fn a_forwarder_can_hand_over_a_connection() {
     given.close();
     assert_eq!(client.closed().await, b"");
 }
+
+#[tokio::test]
+async fn a_connection_is_given_back_between_requests_and_loses_none() {
+    let (first, second) = (open(Limits::default()).await, open(Limits::default()).await);
+    first.server.prefer_node(|| "second".parse().ok());
+    let forwarder = breakwater_net::Listener::bind(([127, 0, 0, 1], 0).into()).await.unwrap();
+    let request = door::signed(&first.clock, "AKIAADMIN", "Echo", r#"{"Text":"hello"}"#);
+    let connect = async |sent: &str, is_returnable| {
+        let mut client = first.connect_to(forwarder.local_addr().unwrap()).await;
+        client.send(sent).await;
+        let accepted = forwarder.accept().await.unwrap().0;
+        accepted.first_byte().await.unwrap();
+        let (name, accepted) = (breakwater_handover::name(first.addr), accepted.into_tcp().unwrap());
+        (client, breakwater_handover::send_returnable(&name, accepted, is_returnable).await.unwrap())
+    };
+
+    let (mut client, mut given) = connect(&request, true).await;
+    assert_eq!(given.released().await.as_deref(), Some("second"));
+    let name = breakwater_handover::name(second.addr);
+    let _given = breakwater_handover::send_connection(&name, given.into_client()).await.unwrap();
+    assert_eq!(client.reply().await.status, 200);
+    let before = second.context.handled.load(Ordering::SeqCst);
+    assert_eq!(client.call("Echo", r#"{"Text":"hello"}"#).await.status, 200);
+    assert_eq!(second.context.handled.load(Ordering::SeqCst), before + 1);
+
+    // It stays if the forwarder wouldn't take it back.
+    let (mut client, _given) = connect(&request, false).await;
+    assert_eq!(client.reply().await.status, 200);
+    assert_eq!(client.call("Echo", r#"{"Text":"hello"}"#).await.status, 200);
+
+    // It stays if a part of the next request has been read.
+    let (start, rest) = request.split_at(20);
+    let (mut client, _given) = connect(&format!("{request}{start}"), true).await;
+    assert_eq!(client.reply().await.status, 200);
+    client.send(rest).await;
+    assert_eq!(client.reply().await.status, 200);
+}

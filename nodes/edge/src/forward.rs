@@ -2,7 +2,7 @@
 
 use crate::backend::{Backend, Backends};
 use crate::connections::{Activity, Connections, Full, Place};
-use crate::handover::{hand_over, idle, supervise};
+use crate::handover::{Outcome, idle, lend, supervise};
 use breakwater_handover::SentConnection;
 use breakwater_net::{Listener, Stream};
 use prometheus_client::metrics::counter::Counter;
@@ -37,6 +37,7 @@ pub struct Metrics {
     retried: Counter,
     failed: Counter,
     cut: Counter,
+    moved: Counter,
     silent: Counter,
     gave_way: Counter,
     refused: Counter,
@@ -49,6 +50,7 @@ impl Metrics {
         registry.register("edge_connect_retries", "Front doors that didn't take a connection", self.retried.clone());
         registry.register("edge_connect_failures", "Connections that no front door took", self.failed.clone());
         registry.register("edge_connections_cut", "Connections ended because their front door died", self.cut.clone());
+        registry.register("edge_connections_moved", "Connections moved to a partition's leader", self.moved.clone());
         registry.register("edge_connections_silent", "Connections on which nothing was said", self.silent.clone());
         registry.register("edge_connections_gave_way", "Silent connections ended to make room", self.gave_way.clone());
         let help = "Connections of an address that had too many, all of them busy";
@@ -94,11 +96,11 @@ enum Way {
 
 impl Way {
     /// Hands the connection over if the front door is on this host. Returns the connection if it isn't.
-    async fn hand_over(backend: &Backend, client: TcpStream, place: &Place) -> Result<Way, TcpStream> {
+    async fn hand_over(backend: &Backend, client: TcpStream, place: &Place, may_move: bool) -> Result<Way, TcpStream> {
         if !backend.takes_connections() || !place.reserve_handover() {
             return Err(client);
         }
-        hand_over(backend.address, client)
+        lend(backend.address, client, may_move)
             .await
             .map(Way::HandedOver)
             .inspect_err(|_| place.cancel_handover(Instant::now()))
@@ -158,13 +160,17 @@ impl Forwarder {
         }
     }
 
-    async fn connect(&self, mut client: TcpStream, place: &Place) -> Option<(Way, Open)> {
+    /// Tries the `preferred` front door first. A connection that doesn't get there stays where it ends up.
+    async fn connect(&self, mut client: TcpStream, place: &Place, preferred: Option<&str>) -> Option<(Way, Open)> {
         let deadline = tokio::time::Instant::now() + SEARCH_MAX;
         loop {
-            for backend in self.backends.order() {
+            let mut order = self.backends.order();
+            order.sort_by_key(|backend| Some(&*backend.name) != preferred);
+            for backend in order {
+                let may_move = preferred.is_none_or(|name| name == backend.name);
                 // Counted from the moment of the choice, so that a burst is spread.
                 let open = Open::new(&backend, &self.metrics.open);
-                client = match Way::hand_over(&backend, client, place).await {
+                client = match Way::hand_over(&backend, client, place, may_move).await {
                     Ok(given) => return Some((given, open)),
                     Err(client) => client,
                 };
@@ -201,38 +207,58 @@ impl Forwarder {
             }
         }
         let Ok(client) = client.into_tcp() else { return };
-        let Some((way, open)) = self.connect(client, place).await else {
+        let mut returned = self.serve(client, source, place, None).await;
+        while let Some((client, preferred)) = returned {
+            place.cancel_handover(Instant::now());
+            returned = self.serve(client, source, place, Some(&preferred)).await;
+        }
+    }
+
+    /// Connects a client to one front door. Returns the connection if that gives it back, with the name of a better one.
+    async fn serve(
+        &self,
+        client: TcpStream,
+        source: SocketAddr,
+        place: &Place,
+        preferred: Option<&str>,
+    ) -> Option<(TcpStream, String)> {
+        let Some((way, open)) = self.connect(client, place, preferred).await else {
             self.metrics.failed.inc();
-            return;
+            return None;
         };
-        let backend = &open.0;
+        let (backend, mut stopping) = (&open.0, self.stopping.clone());
+        let connected = if preferred.is_some() { &self.metrics.moved } else { &self.metrics.forwarded };
         match way {
             Way::HandedOver(mut given) => {
-                self.metrics.forwarded.inc();
+                connected.inc();
                 let socket = given.as_fd().as_raw_fd();
-                tokio::select! {
-                    closed = supervise(&mut given, source.ip(), backend.address.ip(), backend.lost(|| idle(socket))) => {
-                        self.metrics.cut.inc_by(closed.into());
-                    }
+                let outcome = tokio::select! {
+                    outcome = supervise(&mut given, source.ip(), backend.address.ip(), backend.lost(|| idle(socket))) => outcome,
                     // The connection stays open: the front door doesn't need this node for it.
-                    _ = stopping.wait_for(|stopping| *stopping) => {}
+                    _ = stopping.wait_for(|stopping| *stopping) => return None,
+                };
+                match outcome {
+                    Outcome::Ended => {}
+                    Outcome::Cut => _ = self.metrics.cut.inc(),
+                    Outcome::Returned(name) => return Some((given.into_client(), name)),
                 }
             }
             Way::Copied(client, mut server) => {
                 if let Err(e) = self.send_proxy_header(source, backend, &mut server).await {
                     tracing::debug!(error = %e, "a connection ended");
                     self.metrics.failed.inc();
-                    return;
+                    return None;
                 }
-                self.metrics.forwarded.inc();
+                connected.inc();
                 tokio::select! {
-                    () = relay(client, server, self.stopping.clone(), &place.activity) => {}
+                    () = relay(client, server, stopping, &place.activity) => {}
                     () = backend.lost(|| place.activity.silent_since().elapsed()) => {
                         self.metrics.cut.inc();
                     }
                 }
             }
         }
+        None
     }
 
     /// Sends the client's address to a front door that reads the PROXY protocol.

@@ -1,6 +1,6 @@
 //! Client connections that a server on this host handles itself, so that their bytes aren't copied here.
 
-use breakwater_handover::{SentConnection, name, send_connection};
+use breakwater_handover::{SentConnection, name, send_returnable};
 use breakwater_net::cuts;
 use std::future::Future;
 use std::net::{IpAddr, SocketAddr, TcpStream, UdpSocket};
@@ -9,30 +9,42 @@ use std::time::Duration;
 
 /// Hands a connection over to the server at this address. Returns the connection if the server can't take it.
 pub async fn hand_over(server: SocketAddr, client: TcpStream) -> Result<SentConnection, TcpStream> {
+    lend(server, client, false).await
+}
+
+/// Like [`hand_over`]. If `is_returnable`, the server may give the connection back.
+pub async fn lend(server: SocketAddr, client: TcpStream, is_returnable: bool) -> Result<SentConnection, TcpStream> {
     // Only an address of this host can be bound. For any other one, a local user could listen under the server's name.
     let is_local = UdpSocket::bind((server.ip(), 0)).is_ok();
     if !is_local || !cuts().allows(server.ip()) {
         return Err(client);
     }
-    send_connection(&name(server), client).await.map_err(|(_, client)| client)
+    send_returnable(&name(server), client, is_returnable).await.map_err(|(_, client)| client)
 }
 
-/// Returns when the connection has ended. Closes it when `must_end` resolves, or when the client or the server is cut off, and
-/// then returns true.
+pub enum Outcome {
+    Ended,
+    Cut,
+    /// The server gave the connection back, for the front door with this name.
+    Returned(String),
+}
+
+/// Returns when the server is done with the connection. Closes it when `must_end` resolves, or when the client or the server
+/// is cut off.
 pub async fn supervise(
     given: &mut SentConnection,
     client: IpAddr,
     server: IpAddr,
     must_end: impl Future<Output = ()>,
-) -> bool {
+) -> Outcome {
     tokio::select! {
-        () = given.closed() => return false,
+        name = given.released() => return name.map_or(Outcome::Ended, Outcome::Returned),
         () = must_end => {}
         () = cuts().cut_off(client) => {}
         () = cuts().cut_off(server) => {}
     }
     given.close();
-    true
+    Outcome::Cut
 }
 
 /// How long no data has passed on a TCP socket in either direction. Only the kernel knows this of a connection that was handed

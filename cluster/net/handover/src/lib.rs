@@ -6,6 +6,9 @@
 //! its own, so containers don't see each other's: where no receiver has the name, [`send_connection`] fails, and the
 //! caller forwards the connection by copying.
 //!
+//! A receiver may give a connection back between two requests, if the sender has allowed it, by writing the name of a better
+//! receiver to the lifeline.
+//!
 //! Third-party servers receive connections through a preloaded library ([`Preload`]).
 
 mod preload;
@@ -18,7 +21,7 @@ use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage, SendFlags,
     Shutdown,
 };
-use std::io::{self, IoSlice, IoSliceMut};
+use std::io::{self, IoSlice, IoSliceMut, PipeWriter, Write};
 use std::mem::MaybeUninit;
 use std::net::{SocketAddr, TcpStream};
 use std::os::fd::{AsFd, OwnedFd};
@@ -34,6 +37,9 @@ const SEND_TIMEOUT: Duration = Duration::from_millis(200);
 const RETRY_DELAY: Duration = Duration::from_millis(1);
 /// The connection and its lifeline.
 const DESCRIPTORS: usize = 2;
+/// The only byte of a message whose connection may be given back. Otherwise it is zero.
+const RETURNABLE: u8 = 1;
+const NAME_BYTES_MAX: usize = 256;
 
 /// The name of the receiver for connections to an address of this host.
 pub fn name(address: SocketAddr) -> String {
@@ -50,8 +56,20 @@ pub struct SentConnection {
 impl SentConnection {
     /// Returns when the other process has closed the connection.
     pub async fn closed(&mut self) {
-        // Nothing is ever written to the lifeline, so the read returns only at its end.
-        let _ = self.lifeline.read(&mut [0]).await;
+        self.released().await;
+    }
+
+    /// Returns when the other process has closed the connection, or has given it back and named a better receiver.
+    pub async fn released(&mut self) -> Option<String> {
+        // A short write to a pipe is atomic, so one read gets the whole name.
+        let mut name = [0; NAME_BYTES_MAX];
+        let count = self.lifeline.read(&mut name).await.ok().filter(|count| *count > 0)?;
+        String::from_utf8(name[..count].to_vec()).ok()
+    }
+
+    /// Takes a connection that was given back.
+    pub fn into_client(self) -> TcpStream {
+        self.client
     }
 
     /// Shuts the connection down for every process that holds it.
@@ -68,15 +86,24 @@ impl AsFd for SentConnection {
 }
 
 /// Passes a connection to the receiver with this name. Returns the connection with the error if that fails.
-#[boxed]
 pub async fn send_connection(name: &str, client: TcpStream) -> Result<SentConnection, (io::Error, TcpStream)> {
-    match send(name, &client).await {
+    send_returnable(name, client, false).await
+}
+
+/// Like [`send_connection`]. If `is_returnable`, the caller has to wait for [`SentConnection::released`].
+#[boxed]
+pub async fn send_returnable(
+    name: &str,
+    client: TcpStream,
+    is_returnable: bool,
+) -> Result<SentConnection, (io::Error, TcpStream)> {
+    match send(name, &client, if is_returnable { RETURNABLE } else { 0 }).await {
         Ok(lifeline) => Ok(SentConnection { client, lifeline }),
         Err(e) => Err((e, client)),
     }
 }
 
-async fn send(name: &str, client: &TcpStream) -> io::Result<pipe::Receiver> {
+async fn send(name: &str, client: &TcpStream, byte: u8) -> io::Result<pipe::Receiver> {
     let socket = Socket::unbound()?;
     socket.set_nonblocking(true)?;
     socket.connect_addr(&Name::from_abstract_name(name)?)?;
@@ -89,7 +116,7 @@ async fn send(name: &str, client: &TcpStream) -> io::Result<pipe::Receiver> {
             let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(DESCRIPTORS))];
             let mut control = SendAncillaryBuffer::new(&mut space);
             control.push(SendAncillaryMessage::ScmRights(&descriptors));
-            rustix::net::sendmsg(&socket, &[IoSlice::new(&[0])], &mut control, SendFlags::DONTWAIT)
+            rustix::net::sendmsg(&socket, &[IoSlice::new(&[byte])], &mut control, SendFlags::DONTWAIT)
         };
         match sent {
             Ok(_) => return pipe::Receiver::from_owned_fd(OwnedFd::from(ours)),
@@ -111,6 +138,14 @@ pub struct ConnectionReceiver(UnixDatagram);
 pub struct ReceivedConnection {
     pub client: TcpStream,
     pub lifeline: OwnedFd,
+    /// Whether the sender accepts [`give_back`].
+    pub is_returnable: bool,
+}
+
+/// Asks the sender to pass the connection to another receiver. The caller must not use it after a success, and must not have
+/// read any part of the next request. Fails if the sender has gone.
+pub fn give_back(lifeline: &OwnedFd, receiver: &str) -> io::Result<()> {
+    PipeWriter::from(lifeline.try_clone()?).write_all(receiver.as_bytes())
 }
 
 impl ConnectionReceiver {
@@ -144,7 +179,9 @@ fn receive(socket: &UnixDatagram) -> io::Result<ReceivedConnection> {
     };
     let mut descriptors = control.drain().filter_map(passed).flatten();
     match (descriptors.next(), descriptors.next()) {
-        (Some(client), Some(lifeline)) => Ok(ReceivedConnection { client: client.into(), lifeline }),
+        (Some(client), Some(lifeline)) => {
+            Ok(ReceivedConnection { client: client.into(), lifeline, is_returnable: byte == [RETURNABLE] })
+        }
         _ => Err(io::Error::new(io::ErrorKind::InvalidData, "a message without a connection")),
     }
 }
