@@ -290,6 +290,8 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
     let door = built.context("the front door was not built")?;
     breakwater_topology::samples::serve(&transport, &door, &groups);
     let server = Server::start_behind(common.trusted_proxies, listener, door, Some(certificate.front_server()?))?;
+    let routing = front.context();
+    server.prefer_node(move || routing.router.preferred_node());
     pages.ready();
     Ok(Running { groups, nodes: front.context().nodes.clone(), server, stop })
 }

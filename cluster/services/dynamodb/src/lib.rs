@@ -8,6 +8,7 @@
 //! Start reading at [`operations`] for the API, [`router`] for the way of a call, [`partition`] for what happens to an
 //! item; [`tables`] has what the control store keeps.
 
+mod affinity;
 pub mod backups;
 pub mod balancing;
 mod data_calls;

@@ -4,6 +4,7 @@
 //! So a router goes on until the deadline, and tells apart at its end what was certainly not done from what may have
 //! been.
 
+use crate::affinity::Affinity;
 use crate::node::Replicas;
 use crate::recent_writes::RecentWrites;
 use crate::rpc::{
@@ -40,6 +41,7 @@ pub struct Router {
     /// Nodes that didn't answer a read lately, and since when: asked last for a while.
     silent: RwLock<HashMap<NodeName, Instant>>,
     recent: RecentWrites,
+    affinity: Affinity,
 }
 
 /// Why there is no answer.
@@ -66,6 +68,7 @@ impl Router {
             learnt: RwLock::default(),
             silent: RwLock::default(),
             recent: RecentWrites::new(),
+            affinity: Affinity::default(),
         }
     }
 
@@ -121,6 +124,11 @@ impl Router {
         self.learnt.write().retain(|group, _| is_there(*group));
     }
 
+    /// Returns the other node to which this one is forwarding all requests of its clients, if they are many.
+    pub fn preferred_node(&self) -> Option<NodeName> {
+        self.affinity.preferred(Instant::now()).filter(|node| node != self.transport.name())
+    }
+
     /// The name of this node.
     pub(crate) fn node(&self) -> &NodeName {
         self.transport.name()
@@ -157,6 +165,9 @@ impl Router {
     ) -> Result<PartitionResponse, RouteError> {
         let mut call = PartitionCall { table_id: table.id, request };
         let response = self.ask_leader(partition, &mut call, deadline).await?;
+        if let Some(leader) = self.learnt.read().get(&partition.group) {
+            self.affinity.record(leader, Instant::now());
+        }
         self.recent.record(table, partition.group, &call.request);
         Ok(response)
     }

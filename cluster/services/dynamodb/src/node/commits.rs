@@ -1,11 +1,12 @@
 //! Group commit: writes that are evaluated while a log entry is on its way share the next one.
 //!
-//! Nobody waits for company: a write that finds nothing under way leaves at once, alone if need be. Under load each
+//! Nobody waits for company: a write that finds nothing under way on its node leaves at once, alone if need be. Under load each
 //! entry carries what came while the one before it was replicated, so the cost of an entry (three syncs, two
 //! messages, Raft's own work: about a millisecond of CPU, a hundred times what one more write adds) is divided among
 //! as many writes as there are waiting. One entry at a time: two halve the company and so double the cost.
 
 use super::replica::Replica;
+use super::rounds::Rounds;
 use crate::partition::command::Effects;
 use crate::partition::feed::Step;
 use crate::partition::{ApplyResult, Guard, closed};
@@ -70,9 +71,9 @@ struct Queue {
     under_way: bool,
 }
 
-#[derive(Default)]
 pub(super) struct Commits {
     queue: Mutex<Queue>,
+    rounds: Arc<Rounds>,
 }
 
 /// The right to have an entry under way, given back also when the task that has it ends badly.
@@ -109,6 +110,10 @@ impl Queue {
 }
 
 impl Commits {
+    pub(super) fn new(rounds: Arc<Rounds>) -> Self {
+        Commits { queue: Mutex::default(), rounds }
+    }
+
     /// Replicates a write with whatever others are there. From the call on it is done whether or not the answer is
     /// awaited.
     pub(super) fn commit(
@@ -142,18 +147,19 @@ fn is_refused(applied: &bytes::Bytes) -> bool {
 }
 
 async fn drain(mut turn: Turn) {
+    let commits = &turn.replica.commits;
     loop {
-        let entry = {
-            let mut queue = turn.replica.commits.queue.lock();
-            let entry = queue.next_entry();
-            if entry.is_empty() {
+        {
+            let mut queue = commits.queue.lock();
+            if queue.waiting.is_empty() {
                 // Under the same lock: whoever queues after this finds nothing under way.
                 queue.under_way = false;
                 turn.given_back = true;
                 return;
             }
-            entry
-        };
+        }
+        let _round = commits.rounds.join().await;
+        let entry = commits.queue.lock().next_entry();
         turn.replica.replicate(entry).await;
     }
 }

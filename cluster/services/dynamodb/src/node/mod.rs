@@ -17,6 +17,7 @@ mod rebuilding;
 mod repair;
 mod replica;
 mod replicas;
+mod rounds;
 mod serving;
 mod split_child;
 mod split_parent;

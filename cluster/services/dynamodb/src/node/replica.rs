@@ -4,6 +4,7 @@ use super::commits::{Commits, Evaluated, Work};
 use super::context::Context;
 use super::feeds::Feeds;
 use super::load::Load;
+use super::rounds::Rounds;
 use super::split_parent::Splits;
 use super::stale_reads::StaleSnapshots;
 use crate::partition::feed::Step;
@@ -62,7 +63,7 @@ pub(super) async fn blocking<T: Send + 'static>(
 }
 
 impl Replica {
-    pub fn new(partition: Partition, group: Arc<Group>, clock: SharedClock) -> Arc<Self> {
+    pub fn new(partition: Partition, group: Arc<Group>, clock: SharedClock, rounds: Arc<Rounds>) -> Arc<Self> {
         Arc::new(Replica {
             partition,
             group,
@@ -70,7 +71,7 @@ impl Replica {
             lead: Mutex::new(None),
             writes: Arc::new(Semaphore::new(WRITES_MAX)),
             write_bytes: Arc::new(Semaphore::new(WRITES_BYTES_MAX)),
-            commits: Commits::default(),
+            commits: Commits::new(rounds),
             reads: Semaphore::new(READS_MAX),
             past: Mutex::new(None),
             feeds: Feeds::default(),

@@ -4,6 +4,7 @@ use super::cache_invalidation::WritesHandler;
 use super::consumption::Consumption;
 use super::context::Context;
 use super::replica::Replica;
+use super::rounds::Rounds;
 use super::table_keys::TableKeys;
 use super::{feeder, load, repair, split_parent};
 use crate::partition::{Machine, Partition};
@@ -34,6 +35,7 @@ pub struct Replicas {
     pub(super) context: Weak<Context>,
     keys: TableKeys,
     replicas: RwLock<HashMap<GroupId, Arc<Replica>>>,
+    rounds: Arc<Rounds>,
     pub(super) consumption: Arc<Consumption>,
     pub(super) ended_moves: repair::EndedMoves,
 }
@@ -87,6 +89,7 @@ impl Replicas {
             context,
             keys,
             replicas,
+            rounds: Arc::default(),
             consumption,
             ended_moves: repair::EndedMoves::default(),
         });
@@ -348,7 +351,7 @@ impl Replicas {
         let group = self.groups.start_as(record.group, member, machine.clone(), founders).await;
         let group = group.map_err(|e| e.to_string())?;
         let partition = Partition::new(descriptor, machine, Replica::settings(), self.formats.clone());
-        let replica = Replica::new(partition, group.clone(), self.clock.clone());
+        let replica = Replica::new(partition, group.clone(), self.clock.clone(), self.rounds.clone());
         // Set once, at start.
         let _ = replica.context.set(self.context.clone());
         tokio::spawn(load::report(Arc::downgrade(&replica), self.context.clone()));
