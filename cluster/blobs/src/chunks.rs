@@ -1,5 +1,6 @@
 //! The chunks that this node holds. The files are the only list of them.
 
+use crate::bulk::{is_bulk, spawn_sized};
 use crate::model::{CHUNK_BYTES_MAX, ChunkId, ChunkRef, Digest};
 use crate::reserve::Reserve;
 use crate::upkeep::Backlog;
@@ -19,6 +20,8 @@ use tokio::time::Instant;
 const PLACES: usize = 64;
 /// Files that are read or written at the same time.
 const DISK_TOGETHER: usize = 8;
+/// Writes of large chunks have a limit of their own, so that reads and small writes don't wait behind their low priority.
+const BULK_WRITES_MAX: usize = 6;
 
 const SHARDS: usize = 256;
 
@@ -67,6 +70,7 @@ pub(crate) struct Chunks {
     damaged: Mutex<BTreeSet<ChunkId>>,
     places: Semaphore,
     disk: Arc<Semaphore>,
+    bulk_writes: Arc<Semaphore>,
     /// Something here is damaged.
     found_damage: Notify,
     pub(crate) counts: Counts,
@@ -118,6 +122,7 @@ impl Chunks {
             damaged: Mutex::default(),
             places: Semaphore::new(PLACES),
             disk: Arc::new(Semaphore::new(DISK_TOGETHER)),
+            bulk_writes: Arc::new(Semaphore::new(BULK_WRITES_MAX)),
             found_damage: Notify::new(),
             counts: Counts::default(),
         }
@@ -149,9 +154,19 @@ impl Chunks {
         self: &Arc<Self>,
         act: impl FnOnce(&Chunks) -> T + Send + 'static,
     ) -> Result<T, String> {
-        let permit = self.disk.clone().acquire_owned().await.map_err(|e| e.to_string())?;
+        self.on_disk_sized(0, act).await
+    }
+
+    /// The same for an action that writes `bytes`.
+    async fn on_disk_sized<T: Send + 'static>(
+        self: &Arc<Self>,
+        bytes: usize,
+        act: impl FnOnce(&Chunks) -> T + Send + 'static,
+    ) -> Result<T, String> {
+        let limit = if is_bulk(bytes) { &self.bulk_writes } else { &self.disk };
+        let permit = limit.clone().acquire_owned().await.map_err(|e| e.to_string())?;
         let chunks = self.clone();
-        let acted = tokio::task::spawn_blocking(move || {
+        let acted = spawn_sized(bytes, move || {
             let _permit = permit;
             act(&chunks)
         });
@@ -172,7 +187,9 @@ impl Chunks {
         let Ok(_place) = self.places.try_acquire() else {
             return Err(StoreError::Busy("too many chunks at once".to_owned()));
         };
-        self.on_disk(move |chunks| chunks.write(id, &digest, &data, blob)).await.map_err(StoreError::Busy)?
+        self.on_disk_sized(data.len(), move |chunks| chunks.write(id, &digest, &data, blob))
+            .await
+            .map_err(StoreError::Busy)?
     }
 
     fn write(&self, id: ChunkId, digest: &Digest, data: &[u8], blob: Option<Bytes>) -> Result<(), StoreError> {

@@ -24,6 +24,7 @@
 //! scenes.
 
 mod blobs;
+mod bulk;
 mod catalogue;
 mod chunks;
 mod collect;
@@ -46,6 +47,7 @@ mod upkeep;
 mod wire;
 
 pub use blobs::{Blobs, Parts, Settings};
+pub use bulk::spawn_sized;
 pub use delete::deletion;
 pub use error::BlobError;
 pub use get::OpenBlob;

@@ -1,6 +1,7 @@
 //! Keeping a blob: chunks first, then the catalogue.
 
 use crate::blobs::Blobs;
+use crate::bulk::spawn_sized;
 use crate::chunks::sha256;
 use crate::error::BlobError;
 use crate::in_use::Pin;
@@ -135,7 +136,7 @@ impl Blobs {
         let (pieces, sha256) = if content.len() <= INLINE_BYTES_MAX {
             cut(&content)
         } else {
-            let pieces = tokio::task::spawn_blocking(move || cut(&content)).await;
+            let pieces = spawn_sized(content.len(), move || cut(&content)).await;
             pieces.map_err(|e| BlobError::NotApplied(e.to_string()))?
         };
         let entry_key = Bytes::from(catalogue_key(key));

@@ -6,6 +6,7 @@ use crate::errors::invalid_request;
 use crate::record::Checksum;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use breakwater_aws::{AwsError, Call};
+use breakwater_blobs::spawn_sized;
 use breakwater_s3_checksums::{Algorithm, Hasher};
 use bytes::Bytes;
 
@@ -166,12 +167,12 @@ impl Verifier {
     }
 
     pub async fn update(mut self, data: Bytes) -> Result<Verifier, AwsError> {
-        let is_inline = data.len() <= INLINE_HASH_BYTES_MAX;
+        let (bytes, is_inline) = (data.len(), data.len() <= INLINE_HASH_BYTES_MAX);
         let update = move || {
             [&mut self.md5, &mut self.stored.1].into_iter().chain(&mut self.other).for_each(|one| one.update(&data));
             self
         };
-        if is_inline { Ok(update()) } else { tokio::task::spawn_blocking(update).await.map_err(AwsError::internal) }
+        if is_inline { Ok(update()) } else { spawn_sized(bytes, update).await.map_err(AwsError::internal) }
     }
 
     /// Compares the checksums with those in the request's headers and trailers.

@@ -122,7 +122,7 @@ impl Transfers {
         acquire(&[&self.copies], 1).await
     }
 
-    /// Only one blob of large uploads for each processor is hashed and stored at a time, which leaves time for other work.
+    /// Only one blob of large uploads for each processor is hashed and stored at a time.
     pub async fn store(&self) -> Result<Permit, AwsError> {
         acquire(&[&self.stores], 1).await
     }

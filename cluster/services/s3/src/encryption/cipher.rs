@@ -9,6 +9,7 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKe
 use aws_lc_rs::hmac;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use breakwater_aws::AwsError;
+use breakwater_blobs::spawn_sized;
 use breakwater_service_keys::DataKey;
 use bytes::Bytes;
 use std::ops::Range;
@@ -84,7 +85,7 @@ impl ObjectKey {
         if contents.len() <= INLINE_BYTES_MAX {
             return cipher.seal(&contents);
         }
-        tokio::task::spawn_blocking(move || cipher.seal(&contents)).await.map_err(AwsError::internal)?
+        spawn_sized(contents.len(), move || cipher.seal(&contents)).await.map_err(AwsError::internal)?
     }
 
     /// Decrypts the segment of a blob in which a range of the plaintext starts, and returns the part of the range in it.
