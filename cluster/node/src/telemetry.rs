@@ -24,7 +24,7 @@ pub struct Telemetry {
 pub fn start(program: &'static str, node: &str, zone: Option<&str>, filter: &str) -> anyhow::Result<Telemetry> {
     // Spans of requests are for traces alone: in the log they would cost every request their formatting.
     let filter = EnvFilter::try_new(format!("{filter},{REQUESTS}=off"))?;
-    let logs = tracing_subscriber::fmt::layer().json().with_writer(std::io::stderr).with_filter(filter);
+    let logs = tracing_subscriber::fmt::layer().json().with_writer(std::io::stderr);
     let wanted = ["OTEL_EXPORTER_OTLP_ENDPOINT", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"]
         .iter()
         .any(|name| std::env::var_os(name).is_some());
@@ -40,10 +40,15 @@ pub fn start(program: &'static str, node: &str, zone: Option<&str>, filter: &str
     } else {
         None
     };
-    let layer = traces.as_ref().map(|provider| {
-        tracing_opentelemetry::layer().with_tracer(provider.tracer(program)).with_filter(EnvFilter::new("info"))
-    });
-    tracing_subscriber::registry().with(layer).with(logs).try_init()?;
+    match &traces {
+        Some(provider) => {
+            let spans = tracing_opentelemetry::layer().with_tracer(provider.tracer(program));
+            let spans = spans.with_filter(EnvFilter::new("info"));
+            tracing_subscriber::registry().with(logs.with_filter(filter)).with(spans).try_init()?;
+        }
+        // Only a filter for the whole subscriber keeps a disabled span from being created at all.
+        None => tracing_subscriber::registry().with(logs).with(filter).try_init()?,
+    }
     Ok(Telemetry { traces })
 }
 
