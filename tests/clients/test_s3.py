@@ -139,7 +139,8 @@ def test_versions_are_kept_and_come_back(s3, bucket):
         assert "Errors" not in s3.delete_objects(Bucket=bucket, Delete={"Objects": gone})
     assert "Versions" not in s3.list_object_versions(Bucket=bucket, Prefix="many")
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Suspended"})
-    s3.put_object(Bucket=bucket, Key="k", Body=b"null again")
+    assert "VersionId" not in s3.put_object(Bucket=bucket, Key="k", Body=b"null again")
+    assert s3.copy_object(Bucket=bucket, Key="copy", CopySource=f"{bucket}/k")["VersionId"] == "null"
     assert (read(VersionId="null"), read(VersionId=first)) == (b"null again", b"first")
 
 

@@ -195,7 +195,9 @@ pub fn http_date(unix_ms: i64) -> Option<String> {
 pub fn write_response(bucket: &Bucket, key: &str, object: &Object) -> Value {
     let mut response = json!({"ETag": quoted(&object.etag)});
     add_encryption(&mut response, object.encryption.as_ref());
-    add_version(&mut response, bucket, object);
+    if !object.is_null {
+        add_version(&mut response, bucket, object);
+    }
     add_checksum(&mut response, object.checksum.as_ref());
     add_expiration(&mut response, bucket, key, object);
     response

@@ -1,7 +1,7 @@
 //! CopyObject.
 
 use crate::acl::AclHeaders;
-use crate::attributes::{REDIRECT, add_checksum, quoted, write_response};
+use crate::attributes::{REDIRECT, add_checksum, add_version, quoted, write_response};
 use crate::checksums::{Expected, member_of};
 use crate::conditions::{OBJECT_CREATION, set_keys};
 use crate::contents::Readable;
@@ -133,6 +133,8 @@ impl OnBucket for CopyObject {
         let source = Readable { account: &source_bucket.account, object: &original, key: source_key.as_ref() };
         let output = |object: &Object| {
             let mut response = write_response(&bucket, &input.key, object);
+            // Unlike other writes, a copy also names a null version.
+            add_version(&mut response, &bucket, object);
             add_context(&mut response, object.encryption.as_ref());
             request.new.encryption.customer_key.add_digest(&mut response);
             if let Value::Object(members) = &mut response {
