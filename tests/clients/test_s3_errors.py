@@ -122,3 +122,12 @@ def test_an_expired_url_says_when_it_expired(session, bucket):
     url = client.generate_presigned_url("get_object", {"Bucket": bucket, "Key": "k"}, ExpiresIn=1)
     response = until(lambda: requests.get(url, timeout=60), lambda response: response.status_code == 403, 60)
     assert all(f"<{element}>" in response.text for element in ("X-Amz-Expires", "Expires", "ServerTime"))
+
+
+def test_unreadable_signatures_get_errors_of_s3(session, bucket):
+    old, new = (session.client("s3", config=ONCE.merge(Config(signature_version=version))) for version in ("s3", "s3v4"))
+    assert "use AWS4-HMAC-SHA256" in error_of(old.get_object, Bucket=bucket, Key="k")["Message"]
+    url = new.generate_presigned_url("get_object", {"Bucket": bucket, "Key": "k"}, ExpiresIn=60)
+    for broken in (url.partition("&")[0], url.replace("Expires=60", "Expires=-60")):
+        response = requests.get(broken, timeout=60)
+        assert (response.status_code, "AuthorizationQueryParametersError" in response.text) == (400, True)

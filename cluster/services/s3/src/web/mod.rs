@@ -23,7 +23,9 @@ use breakwater_meta::records::from_stored;
 use breakwater_protocols::{Model, Protocol, Request, RestXml};
 use breakwater_signatures::{Verifier, is_legacy, is_unsigned, service_of};
 use futures::future::BoxFuture;
-use http::header::{CONTENT_LENGTH, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST, ORIGIN, REFERER, USER_AGENT};
+use http::header::{
+    AUTHORIZATION, CONTENT_LENGTH, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST, ORIGIN, REFERER, USER_AGENT,
+};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method};
 use http_body_util::BodyExt;
@@ -67,6 +69,20 @@ fn is_other_api(parts: &Parts) -> bool {
     has_action || parts.method == Method::POST && content_type.starts_with(b"application/x-www-form-urlencoded")
 }
 
+/// Returns S3's error for a signature from which the front door can't tell the service.
+fn unreadable_signature(parts: &Parts) -> Option<AwsError> {
+    let (headers, query) = (&parts.headers, parts.uri.query());
+    if let Some(authorization) = headers.get(AUTHORIZATION) {
+        let message = "The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256.";
+        return authorization.as_bytes().starts_with(b"AWS ").then(|| errors::invalid_request(message));
+    }
+    let is_presigned = query.is_some_and(|query| query.contains("X-Amz-Algorithm=")) && !is_legacy(query);
+    let message = "Query-string authentication version 4 requires valid X-Amz-Algorithm, X-Amz-Credential, \
+                   X-Amz-Signature, X-Amz-Date, X-Amz-SignedHeaders, and X-Amz-Expires parameters.";
+    (is_presigned && service_of(headers, query).is_none())
+        .then(|| AwsError::client("AuthorizationQueryParametersError", message))
+}
+
 impl WebHandler for Web {
     fn accepts(&self, parts: &Parts) -> bool {
         let (headers, query) = (&parts.headers, parts.uri.query());
@@ -82,6 +98,9 @@ impl WebHandler for Web {
         }
         if is_unsigned(headers, query) {
             return !(is_root && is_other_api(parts));
+        }
+        if !is_root && unreadable_signature(parts).is_some() {
+            return true;
         }
         (is_bucket_host || headers.contains_key(ORIGIN) || parts.method == Method::OPTIONS)
             && (is_legacy(query) || service_of(headers, query).is_some_and(|service| service == "s3"))
@@ -137,6 +156,9 @@ impl Exchange<'_> {
     }
 
     async fn serve_signed(&self, body: RouteBody) -> Result<HttpResponse, AwsError> {
+        if let Some(error) = unreadable_signature(&self.parts) {
+            return Err(error);
+        }
         let mut response = self.send(&self.parts, body).await?;
         // After an error the signature may have been invalid, so reading the bucket counts as anonymous work.
         let may_read =
