@@ -131,3 +131,10 @@ def test_unreadable_signatures_get_errors_of_s3(session, bucket):
     for broken in (url.partition("&")[0], url.replace("Expires=60", "Expires=-60")):
         response = requests.get(broken, timeout=60)
         assert (response.status_code, "AuthorizationQueryParametersError" in response.text) == (400, True)
+
+
+@pytest.mark.no_retry
+def test_a_missing_key_is_reported_only_under_a_prefix_that_the_caller_may_list(bucket, new_user):
+    arn, home = f"arn:aws:s3:::{bucket}", {"StringLike": {"s3:prefix": "home/*"}}
+    client = new_user(allow("s3:GetObject", f"{arn}/*"), allow("s3:ListBucket", arn, Condition=home)).client("s3")
+    assert [outcome(client.get_object, Bucket=bucket, Key=key) for key in ("home/a", "other/a")] == ["NoSuchKey", "AccessDenied"]

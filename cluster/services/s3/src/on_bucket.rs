@@ -288,6 +288,10 @@ impl<T: OnBucket> Adapter<T> {
             conditions::set_encryption_keys(keys, &input.loaded.upload_members);
             T::set_keys(&input.request, received_unix_ms, keys);
             conditions::set_bucket_tags(keys, &target.bucket);
+            // As at AWS, a caller who may list only a prefix learns which of its keys are missing.
+            if T::HIDES_MISSING_OBJECT && action == LIST_BUCKET {
+                keys.set("s3:prefix", input.key.as_str());
+            }
             let Some(ObjectName { version, if_match, .. }) = object else { return };
             for (key, value) in [(conditions::VERSION_ID, version), (conditions::IF_MATCH, if_match)] {
                 if let Some(value) = value.filter(|_| Self::KEYS.as_slice().contains(&key)) {
