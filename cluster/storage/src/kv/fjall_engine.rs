@@ -3,6 +3,7 @@
 use super::batch::{Batch, BatchOp, Direction, KeyRange};
 use super::engine::{Engine, Scan, SnapshotView, delete_in_steps, guarded};
 use super::fjall_journal::{self, power_loss};
+use super::fjall_pacing::Pacing;
 use super::fjall_writeback::Writeback;
 use crate::error::StorageError;
 use bytes::Bytes;
@@ -66,6 +67,7 @@ fn next_flush_bytes(memtable_bytes: u64) -> u64 {
 
 pub(super) struct FjallEngine {
     writeback: Writeback,
+    pacing: Pacing,
     db: Database,
     data: Keyspace,
     memtable_bytes: u64,
@@ -89,7 +91,10 @@ impl FjallEngine {
         }
         fjall_journal::repair(dir)?;
         guarded(NAME, || {
+            let pacing = Pacing::default();
+            let filter = Arc::new(pacing.clone());
             let db = Database::builder(dir)
+                .with_compaction_filter_factories(Arc::new(move |_| Some(filter.clone())))
                 .cache_size(cache_bytes)
                 .max_journaling_size(JOURNAL_BYTES_MAX)
                 .max_cached_files(Some(FILES_OPEN_MAX))
@@ -116,7 +121,16 @@ impl FjallEngine {
             let writeback = Writeback::start(dir, data.path().join("tables"), is_writing_tables)
                 .map_err(|e| StorageError::io("starting the store's writeback thread", e))?;
             let flush_bytes = AtomicU64::new(next_flush_bytes(memtable_bytes));
-            Ok(FjallEngine { writeback, db, data, memtable_bytes, flush_bytes, tidying: Mutex::default(), noted })
+            Ok(FjallEngine {
+                writeback,
+                pacing,
+                db,
+                data,
+                memtable_bytes,
+                flush_bytes,
+                tidying: Mutex::default(),
+                noted,
+            })
         })
     }
 
@@ -137,6 +151,8 @@ impl FjallEngine {
                 self.flush_bytes.store(next_flush_bytes(self.memtable_bytes), Ordering::Relaxed);
                 self.writeback.wake();
             }
+            let tree = &self.data.tree;
+            self.pacing.set_behind(tree.sealed_memtable_count() > 1 || tree.l0_run_count() + 2 >= RUNS_WAITING);
             while self.data.tree.l0_run_count() >= RUNS_MERGED_HERE {
                 let before = self.data.tree.l0_run_count();
                 // Keeps old versions, which snapshots may need. Merges by fjall's worker drop them.

@@ -3,11 +3,16 @@
 //! fjall syncs a file when it is complete. For the journal it holds the lock of all writers meanwhile, and for a table the
 //! disk is busy with megabytes while the Raft log waits for its own sync. Little is left to do for either if the pages are
 //! on the disk already. Durability never depends on this module: fjall's own syncs still report every error.
+//!
+//! The newest tables stay open here. fjall removes a table under the same lock, and the kernel frees a file's pages and
+//! blocks only when it is closed for the last time.
 
 use super::fjall_journal::journals;
 use parking_lot::{Condvar, Mutex};
+use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,6 +23,9 @@ use std::time::Duration;
 const STEP_BYTES: usize = 1 << 20;
 /// The pause between two syncs of a table that is being written.
 const TABLE_INTERVAL: Duration = Duration::from_millis(3);
+const OPEN_TABLES_MAX: usize = 16;
+/// A removed table occupies the disk for at most this long.
+const CLOSE_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 struct Requests {
@@ -90,25 +98,31 @@ impl Drop for Writeback {
 
 impl Shared {
     fn run(&self, is_writing_tables: &dyn Fn() -> bool) {
-        let mut synced_table = None;
-        // A compaction starts a moment after its flush has ended.
-        let mut was_writing = false;
-        while self.wait(was_writing) {
+        let mut tables = Tables::default();
+        while self.wait(!tables.open.is_empty()) {
             self.sync_journal(STEP_BYTES);
-            was_writing = is_writing_tables() || was_writing && self.pause() && is_writing_tables();
-            if was_writing && let Err(error) = sync_newest_table(&self.table_dir, &mut synced_table) {
-                tracing::debug!(%error, "failed to write back a table");
+            // The second look is for a compaction, which starts a moment after its flush has ended.
+            while is_writing_tables() || self.pause() && is_writing_tables() {
+                if let Err(error) = tables.sync_newest(&self.table_dir) {
+                    tracing::debug!(%error, "failed to write back a table");
+                }
+                self.sync_journal(STEP_BYTES);
+                if !self.pause() {
+                    return;
+                }
             }
+            tables.close_removed();
         }
     }
 
     /// Returns false when the store is being closed.
-    fn wait(&self, is_polling: bool) -> bool {
-        if is_polling {
-            return self.pause();
-        }
+    fn wait(&self, has_open_tables: bool) -> bool {
         let mut requests = self.requests.lock();
-        self.changed.wait_while(&mut requests, |requests| !requests.has_work && !requests.is_stopping);
+        let is_idle = |requests: &mut Requests| !requests.has_work && !requests.is_stopping;
+        match has_open_tables {
+            true => _ = self.changed.wait_while_for(&mut requests, is_idle, CLOSE_INTERVAL),
+            false => self.changed.wait_while(&mut requests, is_idle),
+        }
         requests.has_work = false;
         !requests.is_stopping
     }
@@ -130,23 +144,42 @@ impl Shared {
     }
 }
 
-/// Tables are numbered in the order of their creation. `synced` is the number and size of the one that was synced last.
-fn sync_newest_table(dir: &Path, synced: &mut Option<(u64, u64)>) -> io::Result<()> {
-    let size_of = |number: u64| Some(fs::metadata(dir.join(number.to_string())).ok()?.len());
-    let numbers = || -> io::Result<_> {
-        Ok(fs::read_dir(dir)?.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse::<u64>().ok()))
-    };
-    // A large store has hundreds of tables, so they are only listed when the last one has stopped growing.
-    let growing = synced.filter(|(number, size)| size_of(*number).is_some_and(|now| now > *size));
-    let newest = match growing {
-        Some((number, _)) => Some(number),
-        None => numbers()?.max(),
-    };
-    let Some(current) = newest.and_then(|number| Some((number, size_of(number)?))) else { return Ok(()) };
-    if synced.replace(current) != Some(current) {
-        File::open(dir.join(current.0.to_string()))?.sync_data()?;
+struct Table {
+    /// Tables are numbered in the order of their creation.
+    number: u64,
+    file: File,
+    synced_bytes: u64,
+}
+
+#[derive(Default)]
+struct Tables {
+    open: VecDeque<Table>,
+}
+
+impl Tables {
+    /// Syncs the table that is being written, if it has grown.
+    fn sync_newest(&mut self, dir: &Path) -> io::Result<()> {
+        if let Some(table) = self.open.back_mut() {
+            let bytes = table.file.metadata()?.len();
+            if bytes > std::mem::replace(&mut table.synced_bytes, bytes) {
+                return table.file.sync_data();
+            }
+        }
+        // A large store has hundreds of tables, so they are only listed when the last one has stopped growing.
+        let numbers = fs::read_dir(dir)?.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse::<u64>().ok());
+        if let Some(number) = numbers.max().filter(|number| self.open.back().is_none_or(|last| *number > last.number)) {
+            self.close_removed();
+            if self.open.len() == OPEN_TABLES_MAX {
+                self.open.pop_front();
+            }
+            self.open.push_back(Table { number, file: File::open(dir.join(number.to_string()))?, synced_bytes: 0 });
+        }
+        Ok(())
     }
-    Ok(())
+
+    fn close_removed(&mut self) {
+        self.open.retain(|table| table.file.metadata().is_ok_and(|metadata| metadata.nlink() > 0));
+    }
 }
 
 #[cfg(test)]
@@ -154,19 +187,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_is_followed_while_it_grows_and_then_the_newest_one() {
+    fn a_table_is_synced_while_it_grows_and_closed_once_it_is_removed() {
         let dir = std::env::temp_dir().join(format!("breakwater-writeback-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
-        let mut synced = None;
+        let mut tables = Tables::default();
         let mut after_writing = |files: &[(&str, usize)]| {
             files.iter().for_each(|(name, size)| fs::write(dir.join(name), vec![0; *size]).unwrap());
-            sync_newest_table(&dir, &mut synced).unwrap();
-            synced
+            tables.sync_newest(&dir).unwrap();
+            tables.open.iter().map(|table| (table.number, table.synced_bytes)).collect::<Vec<_>>()
         };
-        assert_eq!(after_writing(&[("other", 1)]), None);
-        assert_eq!(after_writing(&[("9", 5), ("10", 1)]), Some((10, 1)));
-        assert_eq!(after_writing(&[("10", 2), ("11", 3)]), Some((10, 2)));
-        assert_eq!(after_writing(&[]), Some((11, 3)));
+        assert_eq!(after_writing(&[("other", 1)]), []);
+        assert_eq!(after_writing(&[("9", 5), ("10", 1)]), [(10, 0)]);
+        assert_eq!(after_writing(&[("10", 2), ("11", 3)]), [(10, 2)]);
+        assert_eq!(after_writing(&[]), [(10, 2), (11, 0)]);
+        assert_eq!(after_writing(&[]), [(10, 2), (11, 3)]);
+        fs::remove_file(dir.join("10")).unwrap();
+        assert_eq!(after_writing(&[("12", 1)]), [(11, 3), (12, 0)]);
         fs::remove_dir_all(dir).unwrap();
     }
 }

@@ -4,6 +4,7 @@ mod batch;
 mod engine;
 mod fjall_engine;
 mod fjall_journal;
+mod fjall_pacing;
 mod fjall_writeback;
 mod held_back;
 mod memory;
