@@ -8,21 +8,22 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::time::Sleep;
 
+/// Followers apply so much later when nothing follows. They answer eventually consistent reads alone, and a new
+/// leader finds out by itself what was committed.
+const HELD: Duration = Duration::from_millis(10);
+
 /// A leader's requests to one follower, in order. A request without entries, which only says what is committed by
-/// now, is held until the next one says it too, or for `delay`.
+/// now, is held until the next one says it too, or for [`HELD`].
 pub(crate) struct Coalesced<S> {
     requests: S,
-    /// Followers apply so much later when nothing follows. They answer eventually consistent reads alone, and a new
-    /// leader finds out by itself what was committed.
-    delay: Duration,
     /// The first request of a stream asks where the follower stands: never held.
     first: bool,
     held: Option<(AppendEntriesRequest<TypeConfig>, Pin<Box<Sleep>>)>,
 }
 
 impl<S> Coalesced<S> {
-    pub(crate) fn new(requests: S, delay: Duration) -> Self {
-        Coalesced { requests, delay, first: true, held: None }
+    pub(crate) fn new(requests: S) -> Self {
+        Coalesced { requests, first: true, held: None }
     }
 }
 
@@ -43,7 +44,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> Stream for Coal
                     }
                     match &mut this.held {
                         Some((held, _)) => *held = request,
-                        None => this.held = Some((request, Box::pin(tokio::time::sleep(this.delay)))),
+                        None => this.held = Some((request, Box::pin(tokio::time::sleep(HELD)))),
                     }
                 }
                 Poll::Ready(None) => return Poll::Ready(this.held.take().map(|(held, _)| held)),
@@ -64,8 +65,6 @@ mod tests {
     use futures::channel::mpsc;
     use futures::{FutureExt, StreamExt};
     use openraft::entry::EntryPayload;
-
-    const HELD: Duration = Duration::from_millis(10);
 
     fn id(index: u64) -> LogId {
         LogId { leader_id: LeaderId { term: 1, node_id: 7 }, index }
@@ -92,7 +91,7 @@ mod tests {
     #[tokio::test]
     async fn a_commit_goes_with_what_follows_or_alone_after_a_while() {
         let (tx, rx) = mpsc::unbounded();
-        let mut requests = Coalesced::new(rx, HELD);
+        let mut requests = Coalesced::new(rx);
         tx.unbounded_send(request(4, 0, 4)).unwrap();
         assert_eq!(requests.next().await.as_ref().map(seen), Some((4, 0, 4)), "the first is never held");
 

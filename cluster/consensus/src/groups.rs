@@ -35,8 +35,6 @@ pub struct Settings {
     pub heartbeat_ms: u64,
     /// A later response to a heartbeat is ignored.
     pub heartbeat_timeout_ms: u64,
-    /// How long a commit waits for an entry that takes it along to the followers.
-    pub commit_delay_ms: u64,
     /// A follower stands for election so long after the lease that it granted has ended, or up to the maximum.
     pub election_ms_min: u64,
     /// Also the length of the leader's lease, during which votes are refused.
@@ -69,7 +67,6 @@ impl Default for Settings {
         Settings {
             heartbeat_ms: 100,
             heartbeat_timeout_ms: 400,
-            commit_delay_ms: 10,
             election_ms_min: 200,
             election_ms_max: 500,
             snapshot_entries: 20_000,
@@ -265,7 +262,6 @@ impl Groups {
             transport: self.transport.clone(),
             uploads: state.uploads.clone(),
             suspension: suspension.clone(),
-            commit_delay: Duration::from_millis(self.settings.commit_delay_ms),
         };
         let bounds = self.log.bounds(id);
         // After a snapshot a log may be empty.

@@ -79,7 +79,6 @@ pub(crate) struct Network {
     pub(crate) transport: Arc<Transport>,
     pub(crate) uploads: Arc<Uploads>,
     pub(crate) suspension: Arc<Suspension>,
-    pub(crate) commit_delay: Duration,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -87,16 +86,8 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
     async fn new_client(&mut self, target: u64, member: &Member) -> Client {
         let (transport, uploads) = (self.transport.clone(), self.uploads.clone());
-        let (suspension, commit_delay) = (self.suspension.clone(), self.commit_delay);
-        Client {
-            group: self.group,
-            to: target,
-            target: member.name.clone(),
-            transport,
-            uploads,
-            suspension,
-            commit_delay,
-        }
+        let suspension = self.suspension.clone();
+        Client { group: self.group, to: target, target: member.name.clone(), transport, uploads, suspension }
     }
 }
 
@@ -107,7 +98,6 @@ pub(crate) struct Client {
     transport: Arc<Transport>,
     uploads: Arc<Uploads>,
     suspension: Arc<Suspension>,
-    commit_delay: Duration,
 }
 
 impl Client {
@@ -155,8 +145,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         // openraft offers a heartbeat's time, in which entries don't get over an ordinary network. Heartbeats come here too;
         // openraft bounds those itself.
         let option = RPCOption::new(option.hard_ttl().max(ENTRIES_TTL));
-        let input = Coalesced::new(input, self.commit_delay);
-        stream_append_sequential(self, input, option)
+        stream_append_sequential(self, Coalesced::new(input), option)
     }
 
     async fn vote(
