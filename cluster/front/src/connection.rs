@@ -258,7 +258,8 @@ impl Drop for AnswerBody {
         if let AnswerBody::Route { connection, .. } = self
             && connection.phase() == Phase::Streaming
         {
-            connection.enter(Phase::Idle);
+            // The last chunk may still be in hyper's buffer. The next flush makes the connection idle.
+            connection.enter(Phase::Answering);
         }
     }
 }

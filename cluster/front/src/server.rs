@@ -341,6 +341,7 @@ async fn serve_plain(
         io = match stopped {
             // The client pipelines its requests.
             Err(io) => io,
+            Ok(stream) if stream.has_delayed_data() => Noting::new(stream, connection.clone()),
             Ok(stream) => {
                 let Ok(client) = stream.into_tcp() else { return };
                 if lifeline.is_some_and(|lifeline| give_back(lifeline, node.as_str()).is_ok()) {

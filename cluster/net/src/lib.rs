@@ -150,10 +150,14 @@ impl Stream {
 
     /// For another process. This one isn't woken by it any more, and has to heed [`Cuts::cut_off`] itself.
     pub fn into_tcp(self) -> io::Result<std::net::TcpStream> {
-        if self.delay_line.is_some_and(|line| !line.is_empty()) {
+        if self.has_delayed_data() {
             return Err(io::Error::other("the connection has data that is still delayed"));
         }
         self.tcp.into_std()
+    }
+
+    pub fn has_delayed_data(&self) -> bool {
+        self.delay_line.as_ref().is_some_and(|line| !line.is_empty())
     }
 
     pub fn peer_addr(&self) -> io::Result<SocketAddr> {
