@@ -263,7 +263,7 @@ impl Group {
                 acked().is_some_and(|ago| ago < recent)
                     || metrics.membership_config.membership().voter_ids().all(|id| id == metrics.id)
             }
-            (ServerState::Leader, false) => self.reaches_quorum(&metrics),
+            (ServerState::Leader, false) => self.reaches_quorum(&metrics, true),
             (_, true) => {
                 let heard = self.heard_ms.load(Ordering::Relaxed);
                 heard != NEVER && self.born.elapsed() < Duration::from_millis(heard) + recent
@@ -273,20 +273,21 @@ impl Group {
     }
 
     /// Whether the nodes of a quorum have responded to anything lately.
-    fn reaches_quorum(&self, metrics: &RaftMetrics<TypeConfig>) -> bool {
+    fn reaches_quorum(&self, metrics: &RaftMetrics<TypeConfig>, counts_itself: bool) -> bool {
         let membership = metrics.membership_config.membership();
-        let up =
-            |id: &u64| *id == metrics.id || membership.get_node(id).is_some_and(|member| self.answers(&member.name));
+        let up = |id: &u64| match *id == metrics.id {
+            true => counts_itself,
+            false => membership.get_node(id).is_some_and(|member| self.answers(&member.name)),
+        };
         let configs = membership.get_joint_config();
         configs.iter().all(|voters| voters.iter().filter(|id| up(id)).count() * 2 > voters.len())
     }
 
-    /// Whether this leader has no lease although the nodes of a quorum respond.
+    /// Whether this leader has no lease although enough other nodes respond to elect a successor without it.
     pub(crate) fn is_answered_late(&self) -> bool {
         let metrics = self.metrics.borrow_watched();
-        let is_alone = metrics.membership_config.membership().voter_ids().all(|id| id == metrics.id);
         let acked = metrics.last_quorum_acked.map(|acked| openraft::Instant::elapsed(&acked.into_inner()));
-        !is_alone && acked.is_none_or(|ago| ago >= self.lease) && self.reaches_quorum(&metrics)
+        acked.is_none_or(|ago| ago >= self.lease) && self.reaches_quorum(&metrics, false)
     }
 
     /// The commands that this replica has in its log and hasn't applied: what they change may have been acknowledged. None

@@ -21,7 +21,7 @@ use tonic::transport::Channel;
 type Answer = oneshot::Sender<Message>;
 
 /// After attempts to connect have timed out, the timeout doubles up to this many times.
-const CONNECT_DOUBLINGS_MAX: u32 = 3;
+const CONNECT_DOUBLINGS_MAX: u32 = 2;
 /// A node that has nothing to run pings after this many times the silence limit while it only waits for changes.
 const IDLE_PING_FACTOR: u32 = 5;
 
