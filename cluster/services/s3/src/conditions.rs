@@ -43,6 +43,7 @@ pub const fn keys_of<T: OnBucket>() -> Names {
         .with_if(true, &["aws:ResourceTag/${TagKey}", BUCKET_TAG])
         .with_if(true, REQUEST_KEYS)
         .with_if(T::LOADS_OBJECT, &[EXISTING_TAG])
+        .with_if(T::HIDES_MISSING_OBJECT, &["s3:prefix"])
         .with_if(matches!(T::SUBJECT, Subject::Version | Subject::Batch), &[VERSION_ID])
         .with_if(matches!(T::SUBJECT, Subject::Batch), &[IF_MATCH]);
     let mut groups = T::CONDITION_KEYS;
