@@ -132,6 +132,6 @@ def tag_cases(row: Row, fixtures: Fixtures) -> Iterator[Case]:
 def key_cases(row: Row, fixtures: Fixtures) -> Iterator[Case]:
     resources = resources_of(row, fixtures)
     for key in row.condition_keys:
-        if key not in exemptions.KEYS:
+        if key not in exemptions.KEYS and (row.operation, key) not in exemptions.KEYS_OF_OPERATIONS:
             candidates = [resource for resource in resources if key in resource.tag_keys] or resources
             yield Case(row, fixtures, next(iter(candidates), None), key)

@@ -44,6 +44,9 @@ KEYS = {
     "kms:ViaService": "It is set only when another service uses the key for the caller.",
 }
 
+# Keys that these operations set only if the object is missing. test_s3_errors.py tests that.
+KEYS_OF_OPERATIONS = {(operation, "s3:prefix") for operation in ("GetObject", "GetObjectAttributes", "HeadObject")}
+
 
 @dataclass
 class Operations:
