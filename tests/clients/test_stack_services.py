@@ -195,6 +195,8 @@ def test_every_update_is_made_in_place_and_can_be_rolled_back(own):
     stack, resources = Stack(own), {logical: one for logical, (one, _) in SERVICES.items()}
     secret = {"Fn::GetAtt": ["AccessKey", "SecretAccessKey"]}
     resources["Copy"] = resource("SNS::Topic", DisplayName=secret)
+    # The trail may deliver a file once it is logging, and a bucket with objects can't be deleted.
+    resources["Logs"] = resources["Logs"] | {"DeletionPolicy": "Retain"}
     outputs = {"Outputs": {"Secret": {"Value": secret}}}
     tags = [{"Key": "team", "Value": "shop"}]
     assert stack.create(of(**resources) | outputs, Tags=tags) == "CREATE_COMPLETE", stack.reasons()
