@@ -3,11 +3,12 @@
 ARG BINARIES=built
 
 FROM rust:1.95-bookworm AS built
-# The Cargo profile: dist has link-time optimization, and release builds faster.
+# The Cargo profile: dist has link-time and profile-guided optimization, and release builds faster.
 ARG PROFILE=dist
 WORKDIR /src
 COPY . .
 RUN CARGO_INCREMENTAL=0 cargo build --profile "$PROFILE" --locked --package=breakwater \
+ && if [ "$PROFILE" = dist ]; then scripts/pgo; fi \
  && mkdir /out \
  && cd "target/$PROFILE" \
  && cp breakwater host-agent edge-node control-node dynamo-node kms-node sql-node dax-node cache-node compute-node /out/
