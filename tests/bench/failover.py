@@ -41,7 +41,8 @@ class Writer(threading.Thread):
 def wait_ready():
     while True:
         groups = [g for h in hosts() for g in h["groups"] if g["what"].startswith("table failover")]
-        if all(h["ready"] for h in hosts()) and len({g["applied"] for g in groups}) <= 2 and len(groups) == 3:
+        has_leader = any(g["role"] == "leader" for g in groups)
+        if has_leader and all(h["ready"] for h in hosts()) and len({g["applied"] for g in groups}) <= 2 and len(groups) == 3:
             return
         time.sleep(0.1)
 
@@ -56,7 +57,8 @@ def main(out):
         leader = next(h["name"] for h in hosts() for g in h["groups"] if g["what"].startswith("table failover") and g["role"] == "leader")
         failed, begun = writer.failed, time.monotonic()
         breakwater("chaos", "kill", "dynamodb-leader:failover")
-        while not any(start > begun and failed < writer.failed or start > begun + 0.05 for start, _ in writer.done[-3:]):
+        killed = time.monotonic()
+        while writer.done[-1][0] < killed + 0.05:
             time.sleep(0.005)
         # The longest time without a success around the kill.
         ends = [end for _, end in writer.done if end > begun - 1]
