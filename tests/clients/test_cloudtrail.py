@@ -332,8 +332,15 @@ def test_no_dead_node_takes_an_event_with_it_and_none_is_invented(region, trail)
     assert len(done) >= CALLS
 
     def look():
+        try:
+            creations = records(trail, "EventName", "CreateUser")
+        except ClientError as error:
+            # The node that has just started refuses lookups until it has caught up.
+            if error.response["Error"]["Code"] != "ServiceUnavailable":
+                raise
+            return None
         found = {}
-        for record in records(trail, "EventName", "CreateUser"):
+        for record in creations:
             name = (record["requestParameters"] or {}).get("userName", "")
             if name.startswith(prefix) and "errorCode" not in record:
                 assert name not in found, f"two events of success of {name}"

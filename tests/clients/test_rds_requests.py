@@ -177,7 +177,8 @@ def test_a_master_user_name_is_as_long_as_postgresql_allows(rds, length, error):
 
 
 def test_a_modification_may_repeat_the_name_and_the_port(rds, instance):
-    port = describe(rds, instance)["Endpoint"]["Port"]
+    # An earlier test changes the instance's class.
+    port = describe(rds, available(rds, instance))["Endpoint"]["Port"]
     for change in ({"NewDBInstanceIdentifier": instance}, {"DBPortNumber": port}):
         modified = rds.modify_db_instance(DBInstanceIdentifier=instance, **change)["DBInstance"]
         assert (modified["DBInstanceStatus"], modified["Endpoint"]["Port"]) == ("available", port)

@@ -4,6 +4,7 @@ import contextlib
 import http.client
 import json
 import os
+import pathlib
 import signal
 import time
 import urllib.request
@@ -35,12 +36,22 @@ def region(started):
     return started
 
 
+def is_stopped(pid):
+    try:
+        return all("\nState:\tT" in path.read_text() for path in pathlib.Path(f"/proc/{pid}/task").glob("*/status"))
+    except (FileNotFoundError, ProcessLookupError):
+        # A thread has just ended.
+        return False
+
+
 @contextlib.contextmanager
 def stalled(pids):
     """To the edge, a process that gets no CPU time looks the same."""
     try:
         for pid in pids:
             os.kill(pid, signal.SIGSTOP)
+        # Threads keep running until one of them has received the signal.
+        wait_for("all threads have stopped", lambda: all(is_stopped(pid) for pid in pids))
         yield
     finally:
         for pid in pids:

@@ -12,7 +12,7 @@ from own_region import OwnRegion, all_keys, create, load, retried, wait_for
 from stack_templates import Stack
 from stack_templates import table as table_resource
 from table_load import partitions
-from transfers import enable_recovery
+from transfers import await_unusable_key, enable_recovery
 
 
 @pytest.fixture(scope="module")
@@ -163,6 +163,7 @@ def test_an_existing_table_gets_a_key(dynamodb, session, kms, key):
     assert restored_keys(dynamodb, dynamodb.restore_table_to_point_in_time, **latest) == before | after
 
     kms.disable_key(KeyId=key["KeyId"])
+    await_unusable_key(dynamodb, later_backup, existing_table=table)
     assert outcome(dynamodb.restore_table_from_backup, BackupArn=later_backup, TargetTableName="never") == "ValidationException"
     assert restored_keys(dynamodb, dynamodb.restore_table_from_backup, BackupArn=earlier_backup) == before
     kms.enable_key(KeyId=key["KeyId"])

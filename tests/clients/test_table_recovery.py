@@ -12,6 +12,7 @@ from ec2_lab import long_only
 from identities import Person, allow, name, policy
 from own_region import OwnRegion, retried, wait_for
 from table_load import partitions, steady_load
+from transfers import await_unusable_key
 
 ALL = {"ProjectionType": "ALL"}
 LATEST = {"UseLatestRestorableTime": True}
@@ -244,6 +245,7 @@ def test_restores_of_a_table_under_a_customers_key_need_that_key(dynamodb, sessi
 
     dynamodb.update_table(TableName=table, SSESpecification=under(new))
     kms.disable_key(KeyId=old)
+    await_unusable_key(dynamodb, backup, existing_table=table)
     assert outcome(tables.restore_backup, arn=backup) == "ValidationException"
     restored = tables.restore(table, **LATEST)
     assert active(dynamodb, restored)["SSEDescription"]["KMSMasterKeyArn"] == new and scan(dynamodb, restored) == items

@@ -3,6 +3,7 @@
 import uuid
 from typing import Any
 
+from calls import outcome, until
 from own_region import retried, wait_for
 
 KEYS = {
@@ -47,3 +48,9 @@ def enable_recovery(dynamodb: Any, table: str) -> str:
     """Returns the table's ARN."""
     dynamodb.update_continuous_backups(TableName=table, PointInTimeRecoverySpecification={"PointInTimeRecoveryEnabled": True})
     return dynamodb.describe_table(TableName=table)["Table"]["TableArn"]
+
+
+def await_unusable_key(dynamodb: Any, backup: str, existing_table: str) -> None:
+    """Waits until the client's node has learned that the backup's key is disabled. Until then, the table's name is refused."""
+    restore = {"BackupArn": backup, "TargetTableName": existing_table}
+    until(lambda: outcome(dynamodb.restore_table_from_backup, **restore), lambda code: code == "ValidationException")
