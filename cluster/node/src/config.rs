@@ -35,6 +35,9 @@ pub struct Common {
     pub trusted_proxies: Vec<IpAddr>,
 }
 
+/// At `info`, the core of openraft logs every heartbeat that it is asked to send.
+const DEFAULT_LOG: &str = "info,openraft::core::raft_core=warn";
+
 /// A node of a bigger machine uses more of it; but a region of many nodes on one laptop isn't to fight for it.
 const THREADS_MAX: usize = 8;
 
@@ -91,7 +94,7 @@ impl Common {
             ),
             clock_offset_s: source.or("clock_offset_s", 0, "tests: moves this node's clock"),
             faults: source.or("faults", String::new(), "tests: fault plan, see breakwater_types::faults"),
-            log: source.or("log", "info".to_owned(), "log filter, as info,openraft=warn"),
+            log: source.or("log", DEFAULT_LOG.to_owned(), "log filter, as info,openraft=warn"),
             drain_ms: source.or("drain_ms", 5_000, "bound of a graceful stop"),
         }
     }
