@@ -6,6 +6,7 @@ use crate::ballast;
 use crate::config::Primary;
 use crate::credentials;
 use crate::error::SqlError;
+use crate::files::remove_tree;
 use crate::pieces::read_piece;
 use crate::restore::Job;
 use crate::server::clean_up_stale_server;
@@ -18,7 +19,6 @@ use breakwater_sql_contract::{
 };
 use breakwater_supervisor::{Retry, SupervisorError};
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
@@ -46,7 +46,7 @@ struct Progress {
 pub fn remove_scratch(storage_root: &Path) {
     let scratch = storage_root.join(SCRATCH);
     clean_up_stale_server(&scratch.join("pg"), 0);
-    let _ = fs::remove_dir_all(scratch);
+    let _ = remove_tree(scratch);
 }
 
 /// Removes the scratch folder even if the task is aborted, as in a failover.

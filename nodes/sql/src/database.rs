@@ -28,6 +28,7 @@ use crate::ballast;
 use crate::config::{Primary, ServerConfig};
 use crate::diagnosis::RunLog;
 use crate::error::SqlError;
+use crate::files::remove_tree;
 use crate::limits::{Limits, StoredLimits};
 use crate::mount::{self, Mount};
 use crate::node::Host;
@@ -398,7 +399,7 @@ impl Database {
         clean_up_stale_server(&self.files, 0);
         remove_scratch(&self.folder);
         if self.folder.exists() {
-            fs::remove_dir_all(&self.folder)?;
+            remove_tree(&self.folder)?;
         }
         self.host.cpu.release(&self.id);
         self.host.reports.lock().remove(&self.id);

@@ -16,6 +16,7 @@ mod database;
 mod diagnosis;
 mod error;
 mod external_lag;
+mod files;
 mod handler;
 mod iam_auth;
 mod installed;

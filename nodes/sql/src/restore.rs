@@ -5,6 +5,7 @@ use crate::config::{Recovery, ServerConfig, configure};
 use crate::credentials;
 use crate::diagnosis::{RunLog, fatal_error};
 use crate::error::SqlError;
+use crate::files::remove_tree;
 use crate::limits;
 use crate::node::Host;
 use crate::server::Server;
@@ -77,7 +78,7 @@ impl Job<'_> {
     }
 
     async fn fetch_files(&self, backup: &CompleteBackup) -> Result<(), SqlError> {
-        let _ = fs::remove_dir_all(self.files);
+        let _ = remove_tree(self.files);
         fs::create_dir_all(self.files)?;
         fs::set_permissions(self.files, fs::Permissions::from_mode(0o700))?;
         self.programs.chown(self.files)?;
@@ -169,7 +170,7 @@ impl Job<'_> {
                 }
                 if self.is_primary().await {
                     server.stop().await;
-                    fs::remove_dir_all(self.files.join(WAL_FOLDER))?;
+                    remove_tree(self.files.join(WAL_FOLDER))?;
                     return Ok(());
                 }
             }

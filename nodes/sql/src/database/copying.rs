@@ -5,6 +5,7 @@ use crate::ballast;
 use crate::config::Primary;
 use crate::credentials;
 use crate::error::SqlError;
+use crate::files::remove_tree;
 use crate::node::Host;
 use crate::server::clean_up_stale_server;
 use breakwater_sql_contract::{DatabaseRecord, NodeRequest};
@@ -228,7 +229,7 @@ impl Database {
                 ),
             }
         }
-        let _ = fs::remove_dir_all(&self.files);
+        let _ = remove_tree(&self.files);
         self.fetch(programs, record, (source, primary)).await?;
         self.install()
     }
@@ -273,7 +274,7 @@ impl Database {
 
     /// Replaces this host's files with the fetched copy. The server must have stopped.
     fn install(&mut self) -> Result<(), SqlError> {
-        let _ = fs::remove_dir_all(&self.files);
+        let _ = remove_tree(&self.files);
         fs::rename(self.storage.root.join(STAGING).join(DATA), &self.files)?;
         self.remove_staging();
         self.config = None;
@@ -281,6 +282,6 @@ impl Database {
     }
 
     pub(super) fn remove_staging(&self) {
-        let _ = fs::remove_dir_all(self.storage.root.join(STAGING));
+        let _ = remove_tree(self.storage.root.join(STAGING));
     }
 }

@@ -7,6 +7,7 @@ use super::{
 use crate::archiver::Archiver;
 use crate::config::Primary;
 use crate::error::SqlError;
+use crate::files::remove_tree;
 use crate::restore;
 use crate::server::clean_up_stale_server;
 use crate::session::{SUPERUSER, position};
@@ -154,7 +155,7 @@ impl Database {
         };
         // The files are useless, and may be what fills the disk.
         clean_up_stale_server(&self.files, record.port());
-        let _ = fs::remove_dir_all(&self.files);
+        let _ = remove_tree(&self.files);
         self.backoff.attempted();
         match error.retry() {
             Retry::Soon | Retry::AfterChange => Err(SqlError::context("failed to restore the database", error)),
@@ -167,7 +168,7 @@ impl Database {
 
     /// Creates an empty database.
     async fn create(&mut self, programs: &Programs, version: &str) -> Result<(), SqlError> {
-        let _ = fs::remove_dir_all(&self.files);
+        let _ = remove_tree(&self.files);
         fs::create_dir_all(&self.files)?;
         programs.chown(&self.files)?;
         // Syncing each file through gocryptfs takes much longer than syncing the disk once.
