@@ -28,6 +28,8 @@ use tokio::time::Instant;
 
 /// Followed by the record's own key.
 pub const PREFIX: &[u8] = b"cluster/crashes/";
+/// The marker of [`blameless_fault_point`]. No record has this key.
+const INJECTED: &[u8] = b"injected fault";
 const CRASHES_MAX: u32 = 2;
 const SET_ASIDE_MS: i64 = 3_600_000;
 /// A node waits this long before it tries a record that has crashed, so that a crash on the previous leader is counted
@@ -115,6 +117,12 @@ pub(crate) fn fault_point(name: &'static str) {
     }
 }
 
+/// A fault point whose crash counts against no record, not even one that another thread is working on.
+pub fn blameless_fault_point(name: &'static str) -> Result<(), faults::Injected> {
+    let _marker = GUARD.get().and_then(|guard| guard.markers.set(INJECTED));
+    faults::point(name)
+}
+
 pub(crate) enum Guarded<T> {
     Done(T),
     Panicked,
@@ -192,7 +200,9 @@ pub fn start(
     let (markers, suspects) = Markers::open(markers)?;
     let (outcomes, receiver) = mpsc::unbounded_channel();
     let guard = GUARD.get_or_init(|| Guard { markers, crashes, clock, outcomes, retry_at: Mutex::default() });
-    suspects.iter().for_each(|key| guard.crashed(key));
+    if !suspects.iter().any(|key| key == INJECTED) {
+        suspects.iter().for_each(|key| guard.crashed(key));
+    }
     tokio::spawn(store_outcomes(guard, receiver, meta, formats));
     Ok(())
 }

@@ -11,9 +11,8 @@ use crate::resource_import::{IMPORTING, ROLLING_BACK};
 use crate::stacks::archive;
 use breakwater_meta::records::from_stored;
 use breakwater_meta::{Txn, prefix_end};
-use breakwater_resources::{Leadership, TaskError};
+use breakwater_resources::{Leadership, TaskError, crash_guard};
 use breakwater_templates::TemplateError;
-use breakwater_types::faults;
 use std::collections::BTreeSet;
 use tokio::time::Instant;
 
@@ -35,9 +34,8 @@ impl From<TemplateError> for Stop {
     }
 }
 
-/// The point is reached in a task of its own, so that a crash there doesn't count as one that the stack has caused.
-async fn fault_point(name: &'static str) -> Result<(), Stop> {
-    tokio::spawn(async move { faults::point(name).ok() }).await.ok().flatten().ok_or(Stop::Retry)
+fn fault_point(name: &'static str) -> Result<(), Stop> {
+    crash_guard::blameless_fault_point(name).map_err(|_| Stop::Retry)
 }
 
 pub struct Execution {
@@ -108,13 +106,13 @@ impl Execution {
     }
 
     async fn write(&mut self, ops: Vec<Op>) -> Result<(), Stop> {
-        fault_point(BEFORE_SAVE_POINT).await?;
+        fault_point(BEFORE_SAVE_POINT)?;
         let unchanged = Compare::ModRevision(self.key.clone(), self.revision);
         let txn = Txn { compares: vec![unchanged], success: ops, failure: vec![] };
         match self.ctx.meta.txn(txn, Instant::now() + STORE_TIMEOUT).await {
             Ok(outcome) if outcome.succeeded => {
                 self.revision = outcome.revision;
-                fault_point(AFTER_SAVE_POINT).await
+                fault_point(AFTER_SAVE_POINT)
             }
             _ => Err(Stop::Retry),
         }
