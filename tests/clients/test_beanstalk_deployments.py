@@ -41,6 +41,14 @@ def with_policy(policy):
 
 def assert_settled(environment):
     """Both instances run the environment's version, and the group is as the options describe it."""
+
+    def is_balanced():
+        instances = environment.instances()
+        zones = {one["AvailabilityZone"] for one in instances if one.get("Deployment", {}).get("Status") == "Deployed"}
+        return len(zones) == len(instances) == 2
+
+    # An immutable deployment launches both instances in the free zone. The group then replaces one of them in another.
+    poll("two instances in different zones", is_balanced)
     label = environment.describe()["VersionLabel"]
     assert [one["Deployment"]["VersionLabel"] for one in environment.instances()] == [label, label]
     names = [group["Name"] for group in environment.resources()["AutoScalingGroups"]]
