@@ -42,14 +42,43 @@ async fn pages(region: &Region, operation: &str, mut request: Value) -> Vec<Valu
     }
 }
 
-/// Returns the index's entries by table key.
-async fn held(region: &Region, table: &str, index: &str) -> BTreeMap<String, Value> {
+/// Repeats a query until it finds this many items. An index lags behind its table, and each query may reach a different
+/// replica.
+async fn until_found(region: &Region, query: Value, count: usize) -> Vec<Value> {
+    let until = Instant::now() + Duration::from_secs(20);
+    loop {
+        let found = pages(region, "Query", query.clone()).await;
+        if found.len() == count {
+            return found;
+        }
+        assert!(Instant::now() < until, "{query} finds {} items instead of {count}", found.len());
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Asserts that a query right after a write finds the item. The front door waits only 100 ms for the index and may then
+/// read a lagging replica, so slower attempts don't count, and a quick one is repeated up to twice.
+async fn assert_found_at_once(region: &Region, query: Value, mut item: Value) {
+    let (until, mut misses) = (Instant::now() + Duration::from_secs(20), 0);
+    for attempt in 0u32.. {
+        item["note"] = json!({"S": format!("attempt {attempt}")});
+        region.done("PutItem", json!({"TableName": query["TableName"], "Item": item})).await;
+        let written = Instant::now();
+        if pages(region, "Query", query.clone()).await.contains(&item) {
+            return;
+        }
+        misses += u32::from(written.elapsed() < Duration::from_millis(100));
+        assert!(misses < 3 && Instant::now() < until, "the index doesn't show a write at once");
+    }
+}
+
+/// Returns the index's entries by table key, and the number of entries that the scan found.
+async fn held(region: &Region, table: &str, index: &str) -> (BTreeMap<String, Value>, usize) {
     let items = pages(region, "Scan", json!({"TableName": table, "IndexName": index, "Limit": 7})).await;
     let count = items.len();
     let held: BTreeMap<String, Value> =
         items.into_iter().map(|item| (format!("{}/{}", item["pk"]["S"], item["sk"]["N"]), item)).collect();
-    assert_eq!(held.len(), count, "an item appears twice in {index}");
-    held
+    (held, count)
 }
 
 /// Returns the entries that an index should have: the items with all of its key attributes.
@@ -67,11 +96,14 @@ async fn expected(region: &Region, table: &str, keys: &[&str], shows: &[&str]) -
 async fn until_same(region: &Region, table: &str, index: &str, keys: &[&str], shows: &[&str]) {
     let until = Instant::now() + Duration::from_secs(20);
     loop {
-        let (is, should) = (held(region, table, index).await, expected(region, table, keys, shows).await);
-        if is == should {
+        let ((is, count), should) = (held(region, table, index).await, expected(region, table, keys, shows).await);
+        if is == should && count == is.len() {
             return;
         }
-        assert!(Instant::now() < until, "{index} has {} entries, and should have {}", is.len(), should.len());
+        // An entry that moves during the scan may be found in both places.
+        let has_time = Instant::now() < until;
+        assert!(has_time || count == is.len(), "an item appears twice in {index}");
+        assert!(has_time, "{index} has {} entries, and should have {}", is.len(), should.len());
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -113,15 +145,15 @@ async fn an_index_matches_its_table() {
     for n in 0..60 {
         region.done("PutItem", json!({"TableName": "orders", "Item": item(n)})).await;
     }
-    // An index immediately reflects writes made through the same front door.
     let query = json!({"TableName": "orders", "IndexName": "by-owner", "KeyConditionExpression": "#o = :o AND #a > :a",
         "ExpressionAttributeNames": {"#o": "owner", "#a": "at"},
         "ExpressionAttributeValues": {":o": {"S": "o1"}, ":a": {"N": "4"}}, "Limit": 3});
-    let found = pages(&region, "Query", query).await;
     let matching = (0..60u32).filter(|n| !n.is_multiple_of(4) && !n.is_multiple_of(7) && n % 3 == 1 && n % 10 > 4);
-    assert_eq!(found.len(), matching.count());
+    let found = until_found(&region, query.clone(), matching.count()).await;
     let times: Vec<i64> = found.iter().map(|item| item["at"]["N"].as_str().unwrap().parse().unwrap()).collect();
     assert!(times.is_sorted(), "{times:?}");
+    // An index immediately reflects writes made through the same front door. Item 25 is on the query's first page.
+    assert_found_at_once(&region, query, item(25)).await;
 
     for n in 0..60u32 {
         let key = json!({"pk": {"S": format!("p{}", n % 5)}, "sk": {"N": n.to_string()}});
@@ -171,7 +203,7 @@ async fn a_new_index_is_backfilled() {
     let query = json!({"TableName": "later", "IndexName": "by-kind", "KeyConditionExpression": "kind = :k",
         "ExpressionAttributeValues": {":k": {"S": "k1"}}});
     let fits = |n: &u32| !n.is_multiple_of(10) && n % 3 == 1;
-    assert_eq!(pages(&region, "Query", query.clone()).await.len(), (50..250).filter(fits).count() + 50);
+    until_found(&region, query.clone(), (50..250).filter(fits).count() + 50).await;
 
     region.done("UpdateTable", update(json!({"Delete": {"IndexName": "by-kind"}}))).await;
     until_index_is(&region, "later", "by-kind", None).await;
@@ -200,13 +232,12 @@ async fn multi_attribute_keys_and_their_capacity() {
     let query = |condition: &str, values: Value| json!({"TableName": "wide", "IndexName": "wide", "KeyConditionExpression": condition, "ExpressionAttributeValues": values});
     let (a, b) = (json!({"S": "a"}), json!({"S": "1"}));
     let both = json!({":a": a, ":b": b});
-    assert_eq!(pages(&region, "Query", query("a = :a AND b = :b", both.clone())).await.len(), 10);
+    until_found(&region, query("a = :a AND b = :b", both.clone()), 10).await;
     let mut more = both.clone();
     more[":c"] = json!({"N": "1"});
-    assert_eq!(pages(&region, "Query", query("a = :a AND b = :b AND c = :c", more.clone())).await.len(), 5);
+    until_found(&region, query("a = :a AND b = :b AND c = :c", more.clone()), 5).await;
     more[":d"] = json!({"S": "d3"});
-    let found = pages(&region, "Query", query("a = :a AND b = :b AND c = :c AND d >= :d", more.clone())).await;
-    assert_eq!(found.len(), 2, "{found:?}");
+    until_found(&region, query("a = :a AND b = :b AND c = :c AND d >= :d", more.clone()), 2).await;
     for (condition, values) in
         [("a = :a", json!({":a": a})), ("a = :a AND b = :b AND d = :d", json!({":a": a, ":b": b, ":d": a}))]
     {

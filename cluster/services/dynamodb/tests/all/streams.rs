@@ -50,6 +50,24 @@ async fn read(region: &Region, iterators: &mut Vec<Value>, limit: u32) -> Vec<Va
     records
 }
 
+/// Reads a stream from its start until it has this many records or more. A lagging replica returns only some of them.
+async fn read_at_least(region: &Region, stream: &str, count: usize) -> Vec<Value> {
+    let mut iterators = iterators(region, stream, "TRIM_HORIZON").await;
+    let (mut records, until) = (Vec::new(), Instant::now() + Duration::from_secs(10));
+    loop {
+        records.extend(read(region, &mut iterators, 100).await);
+        if records.len() >= count {
+            return records;
+        }
+        assert!(Instant::now() < until, "fewer than {count} records: {records:?}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+fn unix_s() -> u64 {
+    SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs()
+}
+
 /// Applies stream records to `state`, and checks each old image against the previous state.
 fn replay(records: &[Value], state: &mut BTreeMap<String, Value>) {
     for record in records {
@@ -128,8 +146,7 @@ async fn replaying_a_stream_rebuilds_the_table() {
     region.done("PutItem", json!({"TableName": "events", "Item": key(99, 1)})).await;
     let second = stream_of(&region, "events").await;
     assert_ne!(second, stream);
-    let mut iterators = iterators(&region, &second, "TRIM_HORIZON").await;
-    let records = read(&region, &mut iterators, 10).await;
+    let records = read_at_least(&region, &second, 1).await;
     assert_eq!(records.len(), 1);
     let change = records[0]["dynamodb"].as_object().unwrap();
     assert!(
@@ -144,7 +161,7 @@ async fn replaying_a_stream_rebuilds_the_table() {
 async fn items_expire_and_those_that_were_changed_stay() {
     let region = Region::start(2).await.unwrap();
     region.create(table("sessions", Some("OLD_IMAGE"))).await;
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs();
+    let now = unix_s();
     let put = |n: u32, expires: Value| {
         let mut item = key(n, 0);
         item["expires"] = expires;
@@ -159,9 +176,21 @@ async fn items_expire_and_those_that_were_changed_stay() {
     }
     let specification = |enabled| json!({"TableName": "sessions", "TimeToLiveSpecification": {"AttributeName": "expires", "Enabled": enabled}});
     region.done("UpdateTimeToLive", specification(true)).await;
-    region.done("PutItem", put(4, number(now + 2))).await;
-    region.done("PutItem", put(5, number(now + 2))).await;
-    region.done("PutItem", put(5, number(now + 3_600))).await;
+    // If the item expires before its extension is written, both writes are repeated.
+    let mut too_late = 0;
+    let soon = loop {
+        let soon = unix_s() + 2;
+        region.done("PutItem", put(5, number(soon))).await;
+        let mut extension = put(5, number(now + 3_600));
+        extension["ReturnValues"] = "ALL_OLD".into();
+        if region.done("PutItem", extension).await.get("Attributes").is_some() {
+            break soon;
+        }
+        assert!(unix_s() >= soon, "an item was deleted before it expired");
+        too_late += 1;
+        assert!(too_late < 10, "the extension is never written in time");
+    };
+    region.done("PutItem", put(4, number(soon))).await;
     let left = async || {
         let items = region.done("Scan", json!({"TableName": "sessions", "ConsistentRead": true})).await;
         let mut left: Vec<String> =
@@ -175,11 +204,11 @@ async fn items_expire_and_those_that_were_changed_stay() {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     let stream = stream_of(&region, "sessions").await;
-    let mut iterators = iterators(&region, &stream, "TRIM_HORIZON").await;
-    let records = read(&region, &mut iterators, 100).await;
+    // Seven writes and two deletions. A late extension adds two writes and a deletion.
+    let records = read_at_least(&region, &stream, 9 + 3 * too_late).await;
     let gone: Vec<&Value> = records.iter().filter(|record| record["eventName"] == "REMOVE").collect();
     let service = json!({"Type": "Service", "PrincipalId": "dynamodb.amazonaws.com"});
-    assert!(gone.len() == 2 && gone.iter().all(|record| record["userIdentity"] == service), "{gone:?}");
+    assert!(gone.len() == 2 + too_late && gone.iter().all(|record| record["userIdentity"] == service), "{gone:?}");
     assert!(records.iter().filter(|record| record["eventName"] != "REMOVE").all(|r| r.get("userIdentity").is_none()));
 
     let (_, message) = region.refused("UpdateTimeToLive", specification(true)).await;
