@@ -154,13 +154,13 @@ async fn of_concurrent_puts_of_one_key_one_wins() -> Result<()> {
 async fn a_node_that_was_down_during_a_put_gets_its_copies_when_it_is_back() -> Result<()> {
     let region = Region::start(ZONES, &quick()).await?;
     let [a, b, c] = &region.nodes[..] else { unreachable!() };
-    c.stop_blobs();
+    c.stop_blobs_and_wait().await;
     put(a, "k", content(1, 3 << 20)).await?;
     assert_eq!(get(b, "k").await?, Some(content(1, 3 << 20)));
     assert_eq!((a.chunk_files().len(), b.chunk_files().len(), c.chunk_files().len()), (3, 3, 0));
     c.start_blobs(&quick()).await;
     c.holds(3).await;
-    assert_eq!(c.metric("blob_chunks_repaired_total"), 3.0);
+    c.reports("blob_chunks_repaired_total", 3.0).await;
     // It alone is enough now.
     a.stop_blobs();
     b.stop_blobs();
@@ -251,7 +251,13 @@ async fn bad_messages_are_refused_and_only_control_nodes_are_heard() -> Result<(
     let ask = async |kind, name: &str, payload: Vec<u8>| -> Result<CallError> {
         let stranger = peer(&region.ca, &region.clock, name, kind).await?;
         stranger.transport.set_address(&node.name, node.address);
-        let answer = stranger.transport.call(&node.name, Kind::Blobs, 1, payload.into(), patience()).await;
+        let payload = Bytes::from(payload);
+        let answer = until("an answer", async || {
+            let answer = stranger.transport.call(&node.name, Kind::Blobs, 1, payload.clone(), patience()).await;
+            // On a stalled host, connecting times out or the connection is given up.
+            (!matches!(answer, Err(CallError::NotSent(_) | CallError::Unknown(_)))).then_some(answer)
+        })
+        .await;
         Ok(answer.expect_err("it is refused"))
     };
     let stored = |data: Vec<u8>| {

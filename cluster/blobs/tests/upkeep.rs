@@ -24,10 +24,22 @@ async fn put(node: &Node, key: &str, number: u8, bytes: usize) -> Result<(), Blo
 async fn filled(settings: &Settings, chunks: usize) -> Result<Region> {
     let region = Region::start(ZONES, settings).await?;
     put(&region.nodes[0], "k", 1, chunks << 20).await?;
+    restart_when_filled(&region, settings, chunks).await;
+    Ok(region)
+}
+
+/// A put's last copy is also made by a repair if it is slow. A restart waits for such repairs and resets the counters.
+async fn restart_when_filled(region: &Region, settings: &Settings, chunks: usize) {
     for node in &region.nodes {
         node.holds(chunks).await;
     }
-    Ok(region)
+    for node in &region.nodes {
+        node.stop_blobs();
+        node.start_blobs(settings).await;
+    }
+    for node in &region.nodes {
+        node.holds(chunks).await;
+    }
 }
 
 async fn gets(node: &Node, chunks: usize) -> Result<bool, BlobError> {
@@ -123,7 +135,7 @@ async fn a_node_whose_chunks_can_not_be_opened_gets_them_back() -> Result<()> {
     damage(&store.join("STORE"));
     node.start_blobs(&quick()).await;
     node.holds(2).await;
-    assert_eq!(node.metric("blob_chunks_repaired_total"), 2.0);
+    node.reports("blob_chunks_repaired_total", 2.0).await;
     let mut names = std::fs::read_dir(store.parent().expect("the node's"))?
         .filter_map(|entry| entry.ok()?.file_name().into_string().ok());
     assert!(names.any(|name| name.starts_with("blobs.damaged-")), "nothing is thrown away");
@@ -151,13 +163,12 @@ async fn no_whole_copy_is_damage_and_one_that_can_not_be_asked_is_not() -> Resul
 #[tokio::test(flavor = "multi_thread")]
 async fn what_no_blob_names_is_collected_and_what_one_names_stays() -> Result<()> {
     let settings = Settings { collect_after: Duration::from_millis(200), ..quick() };
-    let region = Region::start(ZONES, &settings).await?;
+    // The short period applies only after the puts: it would also remove the chunks of a put that takes longer.
+    let region = Region::start(ZONES, &quick()).await?;
     let [a, b, c] = &region.nodes[..] else { unreachable!() };
     put(a, "kept", 1, 2 << 20).await?;
     put(b, "gone", 2, 3 << 20).await?;
-    for node in &region.nodes {
-        node.holds(5).await;
-    }
+    restart_when_filled(&region, &settings, 5).await;
     assert!(c.blobs().delete("gone", patience()).await?);
     for node in &region.nodes {
         node.holds(2).await;
@@ -281,8 +292,8 @@ async fn puts_failed_puts_and_deletions_need_no_sweep() -> Result<()> {
     assert!(node.blobs().put("failed", content(3, 100), BTreeMap::new(), fails, patience()).await.is_err());
     assert!(node.blobs().delete("deleted", patience()).await?);
     node.holds(1).await;
+    node.reports("blob_chunk_bytes", 100.0).await;
     assert_eq!((node.metric("blob_sweeps_total"), node.metric("blobs")), (1.0, 1.0));
-    assert_eq!(node.metric("blob_chunk_bytes"), 100.0);
     region.stop().await;
     Ok(())
 }

@@ -9,7 +9,7 @@ use breakwater_meta::records::{NODES, NodeRecord, node_key, to_stored};
 use breakwater_meta::{MetaClient, MetaMachine, MetaService, Mirror, Op, Txn};
 use breakwater_net::Listener;
 use breakwater_storage::{DevKeyFile, Engine, EngineKind, LogOptions, LogStore, MemoryEngine, OsDisk, Store};
-use breakwater_storage::{KeyProvider, StorageError, StoreOptions};
+use breakwater_storage::{Disk, KeyProvider, StorageError, StoreOptions};
 use breakwater_transport::{Handler, Inbound, Kind, Refusal, Transport};
 use breakwater_types::formats::{NEWEST, TRAILS};
 use breakwater_types::{Formats, GroupId, NodeKind, NodeName, Region as RegionName, SharedClock, SystemClock, Zone};
@@ -132,9 +132,16 @@ impl Node {
         *self.blobs.lock() = None;
     }
 
+    /// Also waits for the background tasks, which outlive `stop_blobs` and may still write chunks.
+    pub async fn stop_blobs_and_wait(&self) {
+        self.stop_blobs();
+        let lock = self.dir.join("blobs/LOCK");
+        until("the chunks to be free", async || OsDisk.lock(&lock).ok().map(drop)).await;
+    }
+
     /// Its disk is another one.
     pub async fn wipe_blobs(&self) {
-        self.stop_blobs();
+        self.stop_blobs_and_wait().await;
         until("the chunks to be gone", async || {
             let _ = std::fs::remove_dir_all(self.dir.join("blobs"));
             (!self.dir.join("blobs").exists()).then_some(())
@@ -168,6 +175,11 @@ impl Node {
                 .then_some(())
         })
         .await;
+    }
+
+    /// Waits until a metric has this value. Counters change after the files do.
+    pub async fn reports(&self, name: &str, value: f64) {
+        until(&format!("{name} to be {value}"), async || (self.metric(name) == value).then_some(())).await;
     }
 }
 
