@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 struct Machine {
@@ -15,9 +16,14 @@ struct Machine {
 /// Of a region with the usual settings.
 const HOSTS: usize = 22;
 
+/// Concurrent tests start their search at different offsets: checking a port binds it, which would fail another's `up`.
 fn free_offset() -> u16 {
+    static CALLS: AtomicUsize = AtomicUsize::new(0);
+    let mut offsets: Vec<u16> = (21_000..24_000).step_by(7).collect();
+    let first = (std::process::id() as usize + CALLS.fetch_add(1, Ordering::Relaxed)) % offsets.len();
+    offsets.rotate_left(first);
     let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-    (21_000..24_000).step_by(7).find(|offset| is_free(4_566 + offset) && is_free(8_000 + offset)).unwrap()
+    offsets.into_iter().find(|offset| is_free(4_566 + offset) && is_free(8_000 + offset)).unwrap()
 }
 
 fn write_program(path: &Path, body: &str) {
@@ -158,7 +164,9 @@ fn up_again_starts_only_what_was_killed_and_keeps_the_secrets() {
     assert!(done.status.success(), "{done:?}");
     let old = std::fs::read(&victim).unwrap();
     let _up = machine.up(|_| {}, "breakwater");
-    until(5, "the killed host is started", || (std::fs::read(&victim).unwrap() != old).then_some(()));
+    // The file is empty for a moment while it is rewritten.
+    let is_new = |text: &Vec<u8>| *text != old && text.ends_with(b"\n");
+    until(5, "the killed host is started", || Some(std::fs::read(&victim).unwrap()).filter(is_new));
     let kept = machine.agents("breakwater").into_iter().filter(|pid| before.contains(pid)).count();
     assert_eq!(kept, HOSTS - 1);
     assert_eq!(std::fs::read(&credentials).unwrap(), secret);

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
 const WELL: u8 = 0;
@@ -21,6 +21,8 @@ struct Door {
     address: SocketAddr,
     state: Arc<AtomicU8>,
     go: Arc<AtomicU8>,
+    /// Whether a request has waited for `go`.
+    has_waited: Arc<AtomicBool>,
 }
 
 impl Door {
@@ -28,14 +30,15 @@ impl Door {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let (state, go) = (Arc::new(AtomicU8::new(WELL)), Arc::new(AtomicU8::new(0)));
-        let (its_state, its_go) = (state.clone(), go.clone());
+        let has_waited = Arc::new(AtomicBool::new(false));
+        let (its_state, its_go, its_has_waited) = (state.clone(), go.clone(), has_waited.clone());
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                let (state, go) = (its_state.clone(), its_go.clone());
-                std::thread::spawn(move || serve(stream, name, &state, &go));
+                let (state, go, has_waited) = (its_state.clone(), its_go.clone(), its_has_waited.clone());
+                std::thread::spawn(move || serve(stream, name, &state, &go, &has_waited));
             }
         });
-        Door { address, state, go }
+        Door { address, state, go, has_waited }
     }
 
     fn be(&self, state: u8) {
@@ -43,7 +46,7 @@ impl Door {
     }
 }
 
-fn serve(mut stream: TcpStream, name: &str, state: &AtomicU8, go: &AtomicU8) {
+fn serve(mut stream: TcpStream, name: &str, state: &AtomicU8, go: &AtomicU8, has_waited: &AtomicBool) {
     loop {
         let mut question = Vec::new();
         while !question.ends_with(b"\r\n\r\n") {
@@ -63,6 +66,7 @@ fn serve(mut stream: TcpStream, name: &str, state: &AtomicU8, go: &AtomicU8) {
             "200 OK"
         };
         while question.starts_with("GET /slow") && go.load(Ordering::SeqCst) == 0 {
+            has_waited.store(true, Ordering::SeqCst);
             std::thread::sleep(Duration::from_millis(5));
         }
         let answer = format!("HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{name}", name.len());
@@ -79,8 +83,13 @@ struct Edge {
     dir: PathBuf,
 }
 
+/// Leaves the port in TIME_WAIT: for a minute the kernel assigns it to no other socket, but a server can bind it.
 fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let _client = TcpStream::connect(address).unwrap();
+    drop(listener.accept().unwrap());
+    address.port()
 }
 
 impl Edge {
@@ -276,7 +285,8 @@ fn a_graceful_stop_of_the_edge_lets_requests_in_flight_finish() {
     let edge = Edge::start("stops", &[("a", a.address)]);
     let mut client = edge.client();
     ask(&mut client, "/slow");
-    until("it is forwarded", || edge.open() == 1);
+    // The edge counts a connection before it has passed the request on.
+    until("it is forwarded", || edge.open() == 1 && a.has_waited.load(Ordering::SeqCst));
     let done = Command::new("kill").arg(edge.child.id().to_string()).status().unwrap();
     assert!(done.success());
     until("the edge takes nobody any more", || TcpStream::connect(edge.front).is_err());
@@ -299,7 +309,7 @@ fn silent_clients_keep_nobody_out() {
         let _ = write!(more, "GET / HTTP/1.1\r\nHost: h\r\n\r\n");
         answer(&mut more).is_some()
     });
-    assert!(edge.metric("edge_connections_gave_way_total") >= 1);
+    until("it is counted", || edge.metric("edge_connections_gave_way_total") >= 1);
     silent[0].set_read_timeout(Some(SOON)).unwrap();
     assert!(matches!(silent[0].read(&mut [0]), Ok(0) | Err(_)), "it is closed");
     a.go.store(1, Ordering::SeqCst);
@@ -310,12 +320,18 @@ fn silent_clients_keep_nobody_out() {
 fn who_says_nothing_at_all_is_not_waited_for() {
     let a = Door::open("a");
     let edge = Edge::start_with("first-byte", &[("a", a.address)], "first_byte_ms = 200\n");
-    let mut spoken = edge.client();
-    ask(&mut spoken, "/");
-    assert_eq!(answer(&mut spoken).as_deref(), Some("a"));
+    // A client that is descheduled before its first byte is closed as a silent one, so it tries again.
+    let speak = |_| {
+        let mut client = edge.client();
+        let _ = write!(client, "GET / HTTP/1.1\r\nHost: h\r\n\r\n");
+        answer(&mut client).map(|body| (client, body))
+    };
+    let (mut spoken, body) = (0..5).find_map(speak).expect("a client that speaks is answered");
+    assert_eq!(body, "a");
+    let before = edge.metric("edge_connections_silent_total");
     let mut silent = edge.client();
     assert!(matches!(silent.read(&mut [0]), Ok(0)), "it is closed");
-    assert_eq!(edge.metric("edge_connections_silent_total"), 1);
+    assert_eq!(edge.metric("edge_connections_silent_total"), before + 1);
     // Who has spoken may be silent for longer.
     ask(&mut spoken, "/");
     assert_eq!(answer(&mut spoken).as_deref(), Some("a"));

@@ -44,11 +44,20 @@ fn write_program(path: &Path, body: &str) {
     std::fs::rename(part, path).unwrap();
 }
 
+/// Leaves the port in TIME_WAIT: for a minute the kernel assigns it to no other socket, but a server can bind it.
+fn free_port() -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let _client = TcpStream::connect(address).unwrap();
+    drop(listener.accept().unwrap());
+    address.port()
+}
+
 impl Host {
     fn new(test: &str) -> Host {
         let dir = std::env::temp_dir().join(format!("breakwater-agent-{test}-{}", std::process::id()));
         std::fs::create_dir_all(dir.join("run")).unwrap();
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let port = free_port();
         let at = dir.display();
         let settings = format!(
             "name = \"dynamo-node-a1\"\nzone = \"az-a\"\nregion = \"us-east-1\"\naccount = \"111122223333\"\n\

@@ -90,7 +90,7 @@ async fn a_member_that_is_cut_off_notices() {
         for member in 0..3 {
             in_touch(&cluster, member, true).await;
         }
-        let leads = cluster.nodes.iter().position(|node| node.leads()).unwrap();
+        let leads = until("a leader", async || cluster.nodes.iter().position(|node| node.leads())).await;
         cut(&cluster, (leads + 1) % 3);
         in_touch(&cluster, (leads + 1) % 3, false).await;
         cut(&cluster, leads);

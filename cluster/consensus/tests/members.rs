@@ -104,8 +104,8 @@ async fn nobody_is_replaced_while_another_member_is_down() {
     let wanted = cluster.members(&[0, 1, 2, 3, 4]);
     let refused = until("a refusal", async || {
         let group = cluster.leader().await.group()?;
-        // Lost leadership is another refusal.
-        group.settle(&wanted).await.err().filter(|why| why.contains("is down too"))
+        // Lost leadership is another refusal, and so is a member that has only stalled.
+        group.settle(&wanted).await.err().filter(|why| why.contains(&format!("{name} is down too")))
     })
     .await;
     assert!(refused.contains(cluster.nodes[down].name.as_str()), "{refused}");
@@ -159,7 +159,7 @@ async fn a_resting_group_wakes_for_its_repair() {
     cluster.found(&[0, 1, 2]).await;
     cluster.put("a", b"1").await;
     until("rest", async || cluster.nodes.iter().all(|n| n.group().is_some_and(|g| !g.is_awake())).then_some(())).await;
-    let led = cluster.nodes.iter().position(|n| n.leads()).unwrap();
+    let led = until("a leader", async || cluster.nodes.iter().position(|n| n.leads())).await;
     cluster.wipe(led).await;
     let wanted = cluster.members(&[0, 1, 2]);
     until("repair", async || {

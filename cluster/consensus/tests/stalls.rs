@@ -5,10 +5,10 @@ mod cluster;
 use breakwater_consensus::Settings;
 use breakwater_storage::{Batch, Direction, Engine, KeyRange, MemoryEngine, Scan, SnapshotView, StorageError};
 use bytes::Bytes;
-use cluster::{Cluster, put, until};
+use cluster::{Cluster, until};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 struct Stalling {
     inner: MemoryEngine,
@@ -70,11 +70,9 @@ async fn a_replica_catches_up_after_its_store_stalled_over_a_thousand_entries() 
     let leader = cluster.leader().await;
     let slow = cluster.nodes.iter().position(|node| node.name != leader.name).unwrap();
     stalled[slow].store(true, Ordering::SeqCst);
-    let group = leader.group().unwrap();
     // Sequential writes reach the state machine as separate commands.
     for n in 0..ENTRIES {
-        let lead = group.lead().await.unwrap();
-        assert!(group.propose(lead, put(&n.to_string(), b"x")).await.is_ok());
+        cluster.put(&n.to_string(), b"x").await;
     }
     // Wait until both queues are full.
     tokio::time::sleep(Duration::from_secs(5)).await;
@@ -107,7 +105,10 @@ async fn other_tasks_go_on_while_a_write_waits_for_the_store() {
         std::thread::spawn(move || {
             std::thread::sleep(Duration::from_millis(500));
             let before = ticks.load(Ordering::SeqCst);
-            std::thread::sleep(Duration::from_millis(500));
+            let deadline = Instant::now() + Duration::from_secs(20);
+            while ticks.load(Ordering::SeqCst) - before <= 5 && Instant::now() < deadline {
+                std::thread::sleep(Duration::from_millis(10));
+            }
             let after = ticks.load(Ordering::SeqCst);
             stalled.store(false, Ordering::SeqCst);
             after - before

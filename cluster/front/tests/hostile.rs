@@ -240,7 +240,8 @@ async fn slow_heads_bodies_and_idle_connections_are_cut() {
 
 #[tokio::test]
 async fn a_client_that_takes_no_answer_is_cut() {
-    let door = open(short()).await;
+    // The other timeouts stay long, because sending this body takes a while on a busy host.
+    let door = open(Limits { write_timeout: short().write_timeout, ..Limits::default() }).await;
     let body = format!(r#"{{"Text":"{}"}}"#, "a".repeat(12_000_000));
     let mut client = door.connect().await;
     client.send(signed(&door.clock, "AKIAADMIN", "Echo", &body)).await;
@@ -316,7 +317,8 @@ async fn tls_serves_and_a_client_that_never_shakes_hands_is_cut() {
         .with_no_client_auth()
         .with_single_cert(chain.clone(), key)
         .unwrap();
-    let door = open_with(short(), Some(Arc::new(config))).await;
+    let config = Arc::new(config);
+    let door = open_with(Limits::default(), Some(config.clone())).await;
 
     let mut roots = rustls::RootCertStore::empty();
     roots.add(chain[0].clone()).unwrap();
@@ -336,6 +338,9 @@ async fn tls_serves_and_a_client_that_never_shakes_hands_is_cut() {
     plain.send(&signed(&door.clock, "AKIAADMIN", "Echo", r#"{"Text":"p"}"#)).await;
     assert_eq!(plain.reply().await.body, r#"{"Text":"p"}"#);
 
+    // A separate door, because on a busy host the short timeout would cut a proper handshake too.
+    let limits = Limits { tls_handshake_timeout: short().tls_handshake_timeout, ..Limits::default() };
+    let door = open_with(limits, Some(config)).await;
     let mut silent = door.connect().await;
     silent.send("\x16").await;
     silent.closed().await;

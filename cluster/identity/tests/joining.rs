@@ -202,9 +202,11 @@ async fn a_host_joins_once_and_then_starts_without_the_control_node() {
 #[tokio::test]
 async fn a_host_that_starts_first_waits_for_a_control_node() {
     let place = Place::new();
-    let listener = Listener::bind((LOCAL, 0).into()).await.unwrap();
-    let address = listener.local_addr().unwrap();
-    drop(listener);
+    // A socket that is bound but doesn't listen refuses connections, and keeps other tests from getting its port.
+    let reserved = tokio::net::TcpSocket::new_v4().unwrap();
+    reserved.set_reuseaddr(true).unwrap();
+    reserved.bind((LOCAL, 0).into()).unwrap();
+    let address = reserved.local_addr().unwrap();
     let waiting = tokio::spawn(place.joining("dynamo-node-a1", Some(address)).credentials_owned());
     let control = place.joining("control-node-a1", None);
     let credentials = control.control_credentials(&load_ca(&control).unwrap()).unwrap();
