@@ -281,8 +281,9 @@ def test_exports_are_written_with_the_permissions_of_their_caller(own_session, i
     user = Person(iam, own_session)
     statements = {"Version": "2012-10-17", "Statement": [allow(["inspector2:*", "kms:*"], "*")]}
     iam.put_user_policy(UserName=user.name, PolicyName="no-s3", PolicyDocument=json.dumps(statements))
-    settles(user.client("inspector2").list_filters, "OK")
-    assert export("JSON", user.client("inspector2")) == "INVALID_PERMISSIONS"
+    without_s3 = user.client("inspector2")
+    settles(without_s3.list_filters, "OK")
+    assert export("JSON", without_s3) == "INVALID_PERMISSIONS"
 
 
 @long_only

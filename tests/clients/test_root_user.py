@@ -29,7 +29,9 @@ class Root:
         self.console.post("key/create")
         self.key = {"AccessKeyId": self.console.text("key"), "SecretAccessKey": self.console.text("secret")}
         self.iam, self.sts = self.client("iam", self.key), self.client("sts", self.key)
+        # The two clients may be connected to different nodes.
         settles(self.sts.get_caller_identity, "OK")
+        settles(self.iam.list_access_keys, "OK")
 
     def client(self, service, key):
         endpoint = self.session.client(service).meta.endpoint_url if service == "dynamodb" else self.endpoint
@@ -215,7 +217,8 @@ def test_the_operator_resets_each_credential_separately(root):
     assert root.sign_in(root.password).page == "sign-in"
     console = root.sign_in(password)
     assert console.page == "second-factor"
-    console.post("second-factor", code=device.code(1))
+    # If a step ended during the enrolment, the device counts as slow, and a later code isn't valid yet.
+    console.post("second-factor", code=device.code(0))
     assert console.is_signed_in()
 
     assert reset_root(root.id, "--mfa").returncode == 0

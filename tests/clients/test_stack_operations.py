@@ -5,7 +5,7 @@ import json
 import pytest
 from calls import outcome, until
 from derived.account import Account
-from identities import allow, name, policy
+from identities import allow, name, policy, settles
 from nested_stacks import BROKEN, CHILD, parameter, parent, upload
 from sessions import new_session
 from stack_templates import TIMEOUT_S, Stack, resource, role
@@ -91,6 +91,8 @@ def test_a_stack_has_the_permissions_of_its_role(account, stack, put_template):
     account.client("iam").put_role_policy(RoleName=deploying.split("/")[-1], PolicyName="p", PolicyDocument=permissions)
     passing = allow("iam:PassRole", "*", Condition={"StringEquals": {"iam:PassedToService": "cloudformation.amazonaws.com"}})
     plain, deployer = (account.create_user(allow("cloudformation:*", "*"), *more) for more in ([], [passing]))
+    for user in plain, deployer:
+        settles(user.client("cloudformation").list_stacks, "OK")
     template = of(A=parameter("a"), Child=resource("CloudFormation::Stack", TemplateURL=put_template(of(B=parameter("b")))))
     assert outcome(plain.client("cloudformation").create_stack, **stack.request(template, RoleARN=deploying)) == "AccessDenied"
     stack.client = deployer.client("cloudformation")
@@ -114,7 +116,9 @@ def test_a_stack_policy_protects_resources_until_it_is_overridden(account, stack
         assert stack.update(template) == "UPDATE_ROLLBACK_COMPLETE"
         assert f"does not allow [Update:{action}]" in stack.reasons() and value(account, stack, "A") == "2"
     override = stack.request(of(B=other), StackPolicyDuringUpdateBody=json.dumps({"Statement": [everything]}))
-    updater = account.create_user(allow(["cloudformation:UpdateStack", "ssm:*"], "*")).client("cloudformation")
+    actions = ["cloudformation:ListStacks", "cloudformation:UpdateStack", "ssm:*"]
+    updater = account.create_user(allow(actions, "*")).client("cloudformation")
+    settles(updater.list_stacks, "OK")
     assert outcome(updater.update_stack, **override) == "AccessDenied"
     stack.client.update_stack(**override)
     assert (stack.wait(), list(stack.ids())) == ("UPDATE_COMPLETE", ["B"])
@@ -166,6 +170,7 @@ def test_a_failed_rollback_of_a_nested_stack_is_continued(account, stack, put_te
     sns, topic, administrator = account.client("sns"), value(account, stack, "Setting"), stack.client
     # The update waits in its monitoring time, and is cancelled once the rollback is bound to fail.
     user = account.create_user(allow("*", "*"))
+    settles(user.client("cloudformation").list_stacks, "OK")
     account.client("cloudwatch").put_composite_alarm(AlarmName="calm", AlarmRule="FALSE")
     trigger = {"Arn": account.arn("cloudwatch", "alarm:calm"), "Type": "AWS::CloudWatch::CompositeAlarm"}
     monitored = {"RollbackTriggers": [trigger], "MonitoringTimeInMinutes": 60}
@@ -191,8 +196,11 @@ def test_a_failed_rollback_of_a_nested_stack_is_continued(account, stack, put_te
 
 
 def test_a_session_without_mfa_does_not_reach_iam_through_a_stack(account, stack):
-    credentials = account.create_user(allow("*", "*")).client("sts").get_session_token()["Credentials"]
+    sts = account.create_user(allow("*", "*")).client("sts")
+    settles(sts.get_caller_identity, "OK")
+    credentials = sts.get_session_token()["Credentials"]
     temporary = new_session(*(credentials[key] for key in ("AccessKeyId", "SecretAccessKey", "SessionToken")))
     client = temporary.client("cloudformation", endpoint_url=stack.client.meta.endpoint_url)
+    settles(client.list_stacks, "OK")
     stack.arn = client.create_stack(**stack.request(of(R=role("ec2"))))["StackId"]
     assert stack.wait() == "ROLLBACK_COMPLETE" and "security token" in stack.reasons()

@@ -7,8 +7,8 @@ import urllib.request
 
 import boto3
 import pytest
-from calls import outcome
-from identities import ONCE, Person, allow, name, policy, settles
+from calls import outcome, until
+from identities import EVERYWHERE, ONCE, Person, allow, name, policy, settles
 from own_region import BREAKWATER, wait_for
 from subscribers import Subscriber, subscribe
 
@@ -39,7 +39,9 @@ def other_account():
 def test_add_permission_lets_another_account_publish(sns, topic, other_account):
     subscriber, sts, client = Subscriber(), other_account.client("sts"), other_account.client("sns", config=ONCE)
     subscribe(sns, topic, subscriber, "/all")
+    # The two clients may be connected to different nodes.
     settles(sts.get_caller_identity, "OK")
+    settles(client.list_topics, "OK")
     assert outcome(client.publish, TopicArn=topic, Message="early") in DENIED
     sns.add_permission(TopicArn=topic, Label="partner", AWSAccountId=[sts.get_caller_identity()["Account"]],
                        ActionName=["Publish"])
@@ -66,7 +68,10 @@ def test_a_new_user_of_the_same_name_is_not_the_principal_of_a_policy(iam, sessi
     try:
         person.key = iam.create_access_key(UserName=person.name)["AccessKey"]
         settles(person.client("sts").get_caller_identity, "OK")
-        assert outcome(person.client("sns").publish, TopicArn=topic, Message="a") in DENIED
+        client = person.client("sns")
+        # Until its node has the new key, the error is about the key.
+        until(lambda: outcome(client.list_topics), DENIED.__contains__, EVERYWHERE)
+        assert outcome(client.publish, TopicArn=topic, Message="a") in DENIED
         stored = json.loads(sns.get_topic_attributes(TopicArn=topic)["Attributes"]["Policy"])
         assert stored["Statement"][0]["Principal"] == {"AWS": user_id}
     finally:
