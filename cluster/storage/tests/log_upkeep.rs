@@ -2,12 +2,13 @@
 
 mod support;
 
-use breakwater_storage::disk::HeldBackDisk;
+use breakwater_storage::disk::{DiskFaults, FaultDisk, HeldBackDisk};
 use breakwater_storage::{LogEntry, LogOptions, LogStore, StorageError};
 use breakwater_types::GroupId;
 use bytes::Bytes;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 use support::{Answer, TempDir, done};
 
 const BUSY: GroupId = GroupId(1);
@@ -148,12 +149,34 @@ fn an_entry_longer_than_a_segment_has_one_of_its_own() {
 }
 
 #[test]
-fn concurrent_appends_share_syncs() {
+fn concurrent_appends_are_all_kept() {
     let dir = TempDir::new();
+    append_concurrently(&open(&dir));
     let log = open(&dir);
+    for group in 1..=32 {
+        assert_eq!(log.read(GroupId(group), 1..21, usize::MAX).unwrap(), (1..21).map(entry).collect::<Vec<_>>());
+    }
+}
+
+/// The syncs are slowed down: on a busy host, a fast disk finishes one before the next writer is scheduled.
+#[test]
+fn concurrent_appends_share_syncs() {
+    let (dir, disk) = (TempDir::new(), FaultDisk::new(1));
+    let options = LogOptions {
+        disk: Arc::new(disk.clone()),
+        segment_bytes: SEGMENT_BYTES,
+        ..LogOptions::new(support::provider(&dir))
+    };
+    let log = LogStore::open(&dir.path().join("log"), options).unwrap();
+    disk.set_faults(DiskFaults { sync_delay: Some(Duration::from_millis(20)), ..DiskFaults::default() });
+    append_concurrently(&log);
+    let stats = log.stats();
+    assert!(stats.syncs < 320, "{} syncs for 640 appends of 32 writers", stats.syncs);
+}
+
+fn append_concurrently(log: &LogStore) {
     std::thread::scope(|scope| {
         for group in 1..=32 {
-            let log = &log;
             scope.spawn(move || {
                 for index in 1..=20 {
                     append(log, GroupId(group), index..index + 1).wait().unwrap();
@@ -161,13 +184,6 @@ fn concurrent_appends_share_syncs() {
             });
         }
     });
-    let stats = log.stats();
-    assert!(stats.syncs < 320, "{} syncs for 640 appends of 32 writers", stats.syncs);
-    drop(log);
-    let log = open(&dir);
-    for group in 1..=32 {
-        assert_eq!(log.read(GroupId(group), 1..21, usize::MAX).unwrap(), (1..21).map(entry).collect::<Vec<_>>());
-    }
 }
 
 #[test]
