@@ -34,9 +34,12 @@ const REQUIRED: [(&str, &str); 6] = [
     ("setpriv", "util-linux"),
     ("unshare", "util-linux"),
 ];
-/// File names are PostgreSQL's own, and hold no user data. The kernel's cache is valid because there is no other
-/// writer. Preallocation stays on, so that a full disk doesn't leave partial blocks.
-const OPTIONS: [&str; 5] = ["-fg", "-nosyslog", "-masterkey=stdin", "-plaintextnames", "-kernel_cache"];
+/// File names are PostgreSQL's own, and hold no user data. Preallocation stays on, so that a full disk doesn't leave
+/// partial blocks.
+///
+/// `-kernel_cache` must stay off. A read that races with a write can leave the old page in the kernel's cache. A standby
+/// then sees its WAL end early, and reopens the file, which must drop that page, or a promotion loses commits.
+const OPTIONS: [&str; 4] = ["-fg", "-nosyslog", "-masterkey=stdin", "-plaintextnames"];
 /// Lets the server's user in, whom only the namespace restricts. gocryptfs's own `-allow_other` changes the user of all
 /// its threads to create a file, so that concurrent requests fail with EACCES (version 2.3).
 const ALLOW_OTHER: &str = "-ko=allow_other";
