@@ -37,8 +37,8 @@ const REQUIRED: [(&str, &str); 6] = [
 /// File names are PostgreSQL's own, and hold no user data. Preallocation stays on, so that a full disk doesn't leave
 /// partial blocks.
 ///
-/// `-kernel_cache` must stay off. A read that races with a write can leave the old page in the kernel's cache. A standby
-/// then sees its WAL end early, and reopens the file, which must drop that page, or a promotion loses commits.
+/// `-kernel_cache` is off, so that opening a file drops its cached pages. A read that races with a write can return an
+/// old page, which is the suspected cause of a standby that saw its WAL end early (see `docs/limits.md`).
 const OPTIONS: [&str; 4] = ["-fg", "-nosyslog", "-masterkey=stdin", "-plaintextnames"];
 /// Lets the server's user in, whom only the namespace restricts. gocryptfs's own `-allow_other` changes the user of all
 /// its threads to create a file, so that concurrent requests fail with EACCES (version 2.3).
