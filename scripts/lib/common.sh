@@ -85,15 +85,15 @@ need_engines() {
   install_without_services "Databases and caches of these engines can't be created" "${missing[@]}"
 }
 
-# Installs the programs with which compute-nodes run EC2 instances and load balancers, and sql-nodes encrypt databases.
+# Installs the programs with which compute-nodes run EC2 instances and load balancers.
 need_instance_programs() {
   local pair missing=()
   for pair in nft:nftables ip:iproute2 newuidmap:uidmap mke2fs:e2fsprogs mkfs.btrfs:btrfs-progs mkfs.xfs:xfsprogs \
-    fusermount3:fuse3 fuse2fs:fuse2fs gocryptfs:gocryptfs mmdebstrap:mmdebstrap haproxy:haproxy; do
+    fusermount3:fuse3 fuse2fs:fuse2fs mmdebstrap:mmdebstrap haproxy:haproxy; do
     PATH="$PATH:/usr/sbin:/sbin" command -v "${pair%:*}" >/dev/null || missing+=("${pair#*:}")
   done
   [ -e /usr/share/keyrings/debian-archive-keyring.gpg ] || missing+=(debian-archive-keyring)
-  install_without_services "EC2 instances, load balancers and encrypted databases may not start" "${missing[@]}"
+  install_without_services "EC2 instances and load balancers may not start" "${missing[@]}"
 }
 
 # Compiler, linker and Rust.

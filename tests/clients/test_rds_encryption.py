@@ -50,12 +50,12 @@ def granted(kms, key):
 
 
 def mounts(resource_id):
-    """The pids of a database's gocryptfs processes."""
+    """The pids of the processes that serve a database's files."""
     pids = []
     for process in pathlib.Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
             command = (process / "cmdline").read_bytes()
-            if command.startswith(b"gocryptfs\0") and f"/{resource_id}/".encode() in command:
+            if command.startswith(b"encrypted-fs\0") and f"/{resource_id}\0".encode() in command:
                 pids.append(int(process.name))
     return pids
 
@@ -296,20 +296,20 @@ class TestInOwnRegion:
         region.up()
         assert self.query(rds, instance, "SELECT n FROM restarted") == [(2,)]
 
-    def test_a_host_without_gocryptfs_names_the_cause(self, region, database):
+    def test_a_host_without_nsenter_names_the_cause(self, region, database):
         rds, instance = database
         programs = region.directory / "bin"
         programs.mkdir()
         for program in pathlib.Path("/usr/bin").iterdir():
-            if program.name != "gocryptfs":
+            if program.name != "nsenter":
                 (programs / program.name).symlink_to(program)
         region.down()
         region.environment["PATH"] = f"{programs}:/usr/sbin"
         region.up()
-        with pytest.raises(ClientError, match=r"InsufficientDBInstanceCapacity.*gocryptfs isn't installed"):
+        with pytest.raises(ClientError, match=r"InsufficientDBInstanceCapacity.*nsenter isn't installed"):
             create(rds, StorageEncrypted=True)
-        wait_for("the cause", lambda: "gocryptfs isn't installed" in str(describe(rds, instance).get("StatusInfos")))
-        (programs / "gocryptfs").symlink_to("/usr/bin/gocryptfs")
+        wait_for("the cause", lambda: "nsenter isn't installed" in str(describe(rds, instance).get("StatusInfos")))
+        (programs / "nsenter").symlink_to("/usr/bin/nsenter")
         assert self.query(rds, instance, "SELECT 1") == [(1,)]
 
     def test_an_instance_whose_key_was_deleted_can_be_deleted(self, region, database, monkeypatch):

@@ -217,19 +217,19 @@ def fill(host: str, takes_more: bool, seconds: float) -> None:
         raise SystemExit("a client waits for ever")
 
 
-def gocryptfs_of(host: str) -> list[int]:
+def file_systems_of(host: str) -> list[int]:
     """The processes that serve the encrypted databases of one of this region's hosts."""
     pids = []
     for process in pathlib.Path("/proc").glob("[0-9]*"):
         with suppress(OSError):
             words = (process / "cmdline").read_bytes().split(b"\0")
-            if words[0] == b"gocryptfs" and any(word.startswith(bytes((HOSTS / host).resolve()) + b"/") for word in words):
+            if words[0] == b"encrypted-fs" and any(word.startswith(bytes((HOSTS / host).resolve()) + b"/") for word in words):
                 pids.append(int(process.name))
     return pids
 
 
-def kill_gocryptfs(host: str) -> None:
-    for pid in gocryptfs_of(host):
+def kill_file_systems(host: str) -> None:
+    for pid in file_systems_of(host):
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGKILL)
 
@@ -267,7 +267,7 @@ def faults(primary: str, standby: str, dice: random.Random, is_encrypted: bool) 
             lambda: fill(one, takes_more, long)))
     if is_encrypted:
         all_faults += [
-            (f"gocryptfs on {one} is killed", lambda: kill_gocryptfs(one)),
+            (f"encrypted-fs on {one} is killed", lambda: kill_file_systems(one)),
             (f"the sql-node on {one} is killed alone", lambda: breakwater("chaos", "kill-node", one)),
         ]
     return all_faults
@@ -384,7 +384,7 @@ def create(is_encrypted: bool) -> None:
 def delete() -> None:
     rds.delete_db_instance(DBInstanceIdentifier=NAME, SkipFinalSnapshot=True)
     wait_for("no instance is left", lambda: not rds.describe_db_instances()["DBInstances"])
-    wait_for("no mount is left", lambda: not any(gocryptfs_of(host.name) for host in HOSTS.glob("sql-node-*")))
+    wait_for("no mount is left", lambda: not any(file_systems_of(host.name) for host in HOSTS.glob("sql-node-*")))
 
 
 def main(first: int, last: int, encrypted: str) -> None:

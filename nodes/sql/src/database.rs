@@ -425,7 +425,7 @@ impl Database {
     /// Detects that the server has exited by itself, or has lost its encrypted storage.
     async fn detect_exit(&mut self) {
         if self.server.is_some() && self.mount.as_ref().is_some_and(Mount::has_exited) {
-            tracing::warn!(database = self.id, "gocryptfs exited unexpectedly, will restart it and the server");
+            tracing::warn!(database = self.id, "encrypted-fs exited unexpectedly, will restart it and the server");
             self.kill().await;
             self.exited_at = Some(Instant::now());
         }

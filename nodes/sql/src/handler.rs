@@ -23,7 +23,7 @@ impl EnginesHandler {
             }
             NodeRequest::Lags { ids } => NodeResponse::Lags(host.lags.request(ids)),
             NodeRequest::CheckEncryption => {
-                mount::check_support(&host.data).await?;
+                mount::check_support().await?;
                 NodeResponse::Done
             }
             NodeRequest::Reports => {

@@ -44,6 +44,9 @@ use std::process::ExitCode;
 /// Runs the node until it receives a signal to stop.
 #[must_use]
 pub fn main() -> ExitCode {
+    if std::env::args_os().next().is_some_and(|name| name == mount::process::NAME) {
+        return mount::process::main();
+    }
     let settings = match read_settings("sql-node", Settings::read) {
         Ok(settings) => settings,
         Err(code) => return code,

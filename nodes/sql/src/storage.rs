@@ -35,7 +35,7 @@ impl Storage {
     /// mount doesn't.
     pub fn programs(&self, programs: Programs) -> Programs {
         match self.namespace {
-            Some(pid) => programs.in_namespace_of(pid).killed_with_parent(),
+            Some(pid) => programs.in_namespace_of(pid),
             None => programs,
         }
     }

@@ -10,7 +10,7 @@ use super::step::{self, Destination, Driver, MountStep, Step};
 use super::store::{IMAGE, NEW_IMAGE, Store, create_private_directory, is_mount_point};
 use super::{IoCounters, blocking, encryption, loop_device};
 use crate::host::{Host, RunningInstance};
-use crate::sandbox::{OWN_PROGRAM, find_program, read_pid_file};
+use crate::sandbox::{find_program, read_pid_file};
 use anyhow::{Context, Result, bail, ensure};
 use breakwater_compute_contract::Failure;
 use breakwater_compute_contract::volumes::{Attachment, Volume};
@@ -152,10 +152,7 @@ impl Device {
         } else {
             drop(image);
             File::create(&node)?;
-            let serve = serde_json::to_string(&Step::ServeFile { image: path, node: node.clone(), owner })?;
-            let arguments = vec![step::STEP.into(), serve.into()];
-            let holder =
-                Step::Daemon { program: OWN_PROGRAM.into(), arguments, pid_file: pid_file.clone(), log: log.clone() };
+            let holder = Step::ServeFile { image: path, node: node.clone(), owner }.as_daemon(&pid_file, &log)?;
             step::run(host, &holder, Stdio::null()).await?;
             let deadline = Instant::now() + START_TIMEOUT;
             while !is_mount_point(&node) {

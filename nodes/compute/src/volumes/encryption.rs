@@ -1,16 +1,17 @@
-//! Encrypted volumes. Their directory is that of a gocryptfs file system, whose master key is the volume's data key.
+//! Encrypted volumes. Their directory is that of a [`breakwater_encrypted_fs`], whose key is the volume's data key.
 //!
-//! The key reaches gocryptfs through a pipe, and exists only in its memory while the volume is in use.
+//! The key reaches the file system's process through a pipe, and exists only in its memory while the volume is in use.
 
 use super::image_file::{POLL_INTERVAL, ignore_missing};
 use super::step::{self, Step};
 use super::store::{Store, create_private_directory, is_mount_point};
 use super::{blocking, copies};
 use crate::host::{CALL_TIMEOUT, Host};
-use crate::sandbox::{find_program, read_pid_file};
+use crate::sandbox::read_pid_file;
 use anyhow::{Context, Result, bail};
 use breakwater_compute_contract::ControlRequest;
 use breakwater_compute_contract::volumes::{Volume, VolumeRequest};
+use breakwater_encrypted_fs::READY_MESSAGE;
 use rustix::mount::{UnmountFlags, unmount};
 use std::fs;
 use std::io::Write;
@@ -20,10 +21,6 @@ use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(30);
-/// With plain names, a copy of an encrypted file is a valid file too, so a volume is copied without decrypting it.
-const OPTIONS: [&str; 6] = ["-fg", "-nosyslog", "-masterkey=stdin", "-plaintextnames", "-noprealloc", "-allow_other"];
-/// gocryptfs deadlocks if a file is created between its mount and this message.
-const READY_MESSAGE: &str = "Filesystem mounted and ready";
 
 /// Returns the directory in which a volume's files read as plaintext. The caller holds the volume's lock.
 pub async fn unlock(host: &Host, volume: &Volume) -> Result<PathBuf> {
@@ -39,17 +36,15 @@ pub async fn unlock(host: &Host, volume: &Volume) -> Result<PathBuf> {
         return Ok(plain);
     }
     lock(store, &volume.id).await?;
-    let program = find_program("gocryptfs", "gocryptfs")?;
     let request =
         ControlRequest::Volume(VolumeRequest::DataKey { account: volume.account.clone(), id: volume.id.clone() });
     let key = host.control.call::<[u8; 32]>(&request, CALL_TIMEOUT).await.map(Zeroizing::new);
-    let key = Zeroizing::new(hex::encode(key.context("failed to get the volume's key")?.as_slice()));
+    let key = key.context("failed to get the volume's key")?;
     let (reader, mut writer) = std::io::pipe()?;
-    writer.write_all(key.as_bytes())?;
+    writer.write_all(key.as_slice())?;
     drop(writer);
     create_private_directory(&plain)?;
-    let arguments = OPTIONS.map(PathBuf::from).into_iter().chain([directory, plain.clone()]).collect();
-    let daemon = Step::Daemon { program, arguments, pid_file: pid_file.clone(), log: log.clone() };
+    let daemon = Step::ServeEncrypted { directory, mount_point: plain.clone() }.as_daemon(&pid_file, &log)?;
     step::run(host, &daemon, reader.into()).await?;
     let deadline = Instant::now() + UNLOCK_TIMEOUT;
     while !is_ready() {
@@ -79,7 +74,7 @@ pub async fn lock_if_unused(host: &Host, id: &str) -> Result<()> {
 
 pub async fn lock(store: &Store, id: &str) -> Result<()> {
     let state = store.unlocked().join(id);
-    // gocryptfs caches no writes, so nothing is lost.
+    // The file system caches no writes, so nothing is lost.
     step::kill(&state.join("pid")).await?;
     blocking(move || {
         // This fails if nothing is mounted. If something stays mounted, the directory can't be removed.

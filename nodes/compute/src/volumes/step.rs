@@ -6,6 +6,7 @@ use super::{copies, device_file, mounting};
 use crate::host::Host;
 use crate::sandbox::{OWN_PROGRAM, open_process, read_pid_file, start_time, watch_readable};
 use anyhow::{Context, Result, bail, ensure};
+use breakwater_encrypted_fs::{Access, Server};
 use rustix::io::Errno;
 use rustix::process::{Signal, pidfd_send_signal};
 use serde::{Deserialize, Serialize};
@@ -49,6 +50,11 @@ pub enum Step {
         node: PathBuf,
         owner: u32,
     },
+    /// Serves the plaintext of an encrypted volume's directory. The key is on the standard input.
+    ServeEncrypted {
+        directory: PathBuf,
+        mount_point: PathBuf,
+    },
     /// Keeps a device's file system frozen until the standard input is closed.
     Freeze {
         node: PathBuf,
@@ -57,6 +63,14 @@ pub enum Step {
     Pause {
         pid_file: PathBuf,
     },
+}
+
+impl Step {
+    /// Returns the step that starts this one as a [`Step::Daemon`].
+    pub fn as_daemon(&self, pid_file: &Path, log: &Path) -> Result<Step> {
+        let arguments = vec![STEP.into(), serde_json::to_string(self)?.into()];
+        Ok(Step::Daemon { program: OWN_PROGRAM.into(), arguments, pid_file: pid_file.into(), log: log.into() })
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -95,6 +109,9 @@ pub fn run_step(arguments: &[String]) -> Result<()> {
         Step::RemoveDevice(device) => mounting::remove_device(&device),
         Step::Flush(device) => mounting::flush_fuse(&device),
         Step::ServeFile { image, node, owner } => device_file::serve(&image, &node, owner),
+        Step::ServeEncrypted { directory, mount_point } => {
+            Ok(Server::mount(&directory, &mount_point, "volume", Access::ByPermissions)?.run()?)
+        }
         Step::Freeze { node } => copies::freeze(&node),
         Step::Pause { pid_file } => copies::pause(&pid_file),
     }

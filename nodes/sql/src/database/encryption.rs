@@ -1,5 +1,5 @@
 //! Unlocks and locks the storage of an encrypted database. The data key exists only in the memory of this node and of
-//! gocryptfs, and only while the database should run.
+//! the file system's process, and only while the database should run.
 
 use super::Database;
 use crate::backup::remove_scratch;
@@ -21,7 +21,7 @@ impl Database {
             self.require_room()?;
             fs::create_dir_all(&self.folder)?;
         }
-        // The key outlasts a crash of gocryptfs, so that the recovery doesn't depend on KMS.
+        // The key outlasts a crash of the file system's process, so that the recovery doesn't depend on KMS.
         let key = match self.key.clone() {
             Some(key) => key,
             None => {

@@ -171,7 +171,7 @@ impl Database {
         let _ = remove_tree(&self.files);
         fs::create_dir_all(&self.files)?;
         programs.chown(&self.files)?;
-        // Syncing each file through gocryptfs takes much longer than syncing the disk once.
+        // Syncing each file through FUSE takes much longer than syncing the disk once.
         let is_encrypted = self.mount.is_some();
         // Unlike the locale en_US.UTF-8, ICU is installed wherever PostgreSQL is.
         let has_icu = version.split('.').next().and_then(|major| major.parse::<u32>().ok()) >= Some(ICU_VERSION_MIN);
