@@ -184,7 +184,8 @@ impl Store {
             snapshots::restore(host, volume, snapshot_id, &temporary).await?;
         }
         blocking(move || image_file::commit(&temporary, &temporary.with_file_name(IMAGE))).await?;
-        blocking(move || Ok(File::open(directory)?.sync_all()?)).await
+        // The parent of an encrypted volume's mount isn't that of its directory.
+        blocking(move || directory.ancestors().take(2).try_for_each(|path| Ok(File::open(path)?.sync_all()?))).await
     }
 
     async fn check_space(&self, host: &Host) -> Result<()> {

@@ -276,6 +276,7 @@ impl Database {
     fn install(&mut self) -> Result<(), SqlError> {
         let _ = remove_tree(&self.files);
         fs::rename(self.storage.root.join(STAGING).join(DATA), &self.files)?;
+        fs::File::open(&self.storage.root)?.sync_all()?;
         self.remove_staging();
         self.config = None;
         Ok(())

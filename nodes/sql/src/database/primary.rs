@@ -148,6 +148,8 @@ impl Database {
         let outcome = self.unless_superseded(record, record, job.run()).await;
         let error = match outcome {
             Ok(Ok(())) => {
+                // Neither tar nor a server that was stopped cleanly syncs the files.
+                self.sync_disk().await?;
                 tracing::info!(database = self.id, "restored database");
                 return self.save_state(State { is_primary: true, generation: 1, ..State::default() });
             }
@@ -164,6 +166,11 @@ impl Database {
                 self.write_record(revision, &DatabaseRecord { restore_failed: true, ..record.clone() }).await.map(drop)
             }
         }
+    }
+
+    async fn sync_disk(&self) -> Result<(), SqlError> {
+        let disk = fs::File::open(&self.folder)?;
+        Ok(tokio::task::spawn_blocking(move || rustix::fs::syncfs(disk)).await?.map_err(std::io::Error::from)?)
     }
 
     /// Creates an empty database.
@@ -194,8 +201,7 @@ impl Database {
         };
         programs.run(&self.files, "initdb", arguments, SLOW_OPERATION_TIMEOUT).await?;
         if is_encrypted {
-            let disk = fs::File::open(&self.folder)?;
-            tokio::task::spawn_blocking(move || rustix::fs::syncfs(disk)).await?.map_err(std::io::Error::from)?;
+            self.sync_disk().await?;
         }
         self.save_state(State { is_primary: true, generation: 1, ..State::default() })
     }
