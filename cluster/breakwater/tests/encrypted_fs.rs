@@ -158,8 +158,10 @@ fn a_stored_file_can_be_replaced_while_it_is_open() {
     let mount = folder.mount(KEY).unwrap();
     let mut old = File::create(mount.root.join("image")).unwrap();
     old.write_all(b"before").unwrap();
+    let replaced = File::options().write(true).open(folder.stored("image")).unwrap();
     fs::copy(folder.stored("image"), folder.stored("copy")).unwrap();
     fs::rename(folder.stored("copy"), folder.stored("image")).unwrap();
+    replaced.set_len(0).unwrap();
     old.write_all_at(b"after", 0).unwrap();
     assert_eq!(fs::read_to_string(mount.root.join("image")).unwrap(), "before");
 }
@@ -168,10 +170,11 @@ fn a_stored_file_can_be_replaced_while_it_is_open() {
 fn another_key_or_format_is_refused() {
     let Some(folder) = Folder::create("refusals") else { return };
     let mut mount = folder.mount(KEY).unwrap();
-    fs::write(mount.root.join("log"), "text").unwrap();
+    fs::create_dir(mount.root.join("pg")).unwrap();
+    fs::write(mount.root.join("pg/PG_VERSION"), "text").unwrap();
     // Waiting closes the standard input, as the node's death does.
     assert!(mount.process.wait().unwrap().success());
-    assert!(folder.mount([2; 32]).is_err_and(|message| message.contains("log: the file has another key")));
-    fs::write(folder.stored("log"), [2; 100]).unwrap();
-    assert!(folder.mount(KEY).is_err_and(|message| message.contains("log: the file has an unsupported format")));
+    assert!(folder.mount([2; 32]).is_err_and(|message| message.contains("PG_VERSION: the file has another key")));
+    fs::write(folder.stored("pg/PG_VERSION"), [2; 53]).unwrap();
+    assert!(folder.mount(KEY).is_err_and(|message| message.contains("PG_VERSION: the file has an unsupported format")));
 }

@@ -31,8 +31,8 @@ impl Storage {
         self.root.join("pg")
     }
 
-    /// Returns programs that can access the files. Those of an encrypted database can't outlive this node, because the
-    /// mount doesn't.
+    /// Returns programs that can access the files. If this node dies, the process of an encrypted database's mount
+    /// kills them, or else the next node does.
     pub fn programs(&self, programs: Programs) -> Programs {
         match self.namespace {
             Some(pid) => programs.in_namespace_of(pid),

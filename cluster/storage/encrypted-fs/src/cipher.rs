@@ -37,7 +37,9 @@ impl MasterKey {
 
     pub fn cipher(&self, header: &Header) -> io::Result<Cipher> {
         let invalid = |message| Err(io::Error::new(io::ErrorKind::InvalidData, message));
-        let Some(rest) = header.strip_prefix(MAGIC) else { return invalid("the file has an unsupported format") };
+        let Some(rest) = header.strip_prefix(MAGIC) else {
+            return invalid("the file has an unsupported format, or a damaged header");
+        };
         let salt = &rest[..SALT_BYTES];
         if self.header(salt) != *header {
             return invalid("the file has another key, or a damaged header");

@@ -11,15 +11,18 @@
 
 use crate::cipher::{BLOCK_BYTES, Cipher, Header, MasterKey, SECTOR_BYTES};
 use parking_lot::RwLock;
-use rustix::fs::{SeekFrom, seek};
+use rustix::fs::{FallocateFlags, SeekFrom, fallocate, seek};
 use rustix::io::Errno;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 const CONTENTS_OFFSET: u64 = SECTOR_BYTES as u64;
 const OVERHEAD_BYTES: u64 = CONTENTS_OFFSET + BLOCK_BYTES as u64;
+/// A header is synced before its file grows past this length. Syncing every header would slow down `initdb` and copies.
+const UNSYNCED_BYTES_MAX: u64 = 1 << 20;
 
 pub fn plaintext_length(stored_length: u64) -> u64 {
     stored_length.saturating_sub(OVERHEAD_BYTES)
@@ -37,17 +40,33 @@ pub struct EncryptedFile {
     key: Arc<MasterKey>,
     /// None until the file has a header. Writers hold the lock exclusively, so that no read sees part of a block.
     cipher: RwLock<Option<Cipher>>,
+    failed_syncs: AtomicU64,
 }
 
 impl EncryptedFile {
     pub fn open(stored: File, key: Arc<MasterKey>) -> io::Result<EncryptedFile> {
         let mut header: Header = [0; _];
-        if stored.metadata()?.len() > 0 {
-            stored.read_exact_at(&mut header, 0)?;
-        }
-        // A file that was never synced may lose its header in a power loss. It then reads as zeros.
-        let cipher = (header != [0; _]).then(|| key.cipher(&header)).transpose()?;
-        Ok(EncryptedFile { stored, key, cipher: RwLock::new(cipher) })
+        // A shorter file leaves zeros, and is then either empty or invalid.
+        let _ = stored.read_at(&mut header, 0)?;
+        // A small file that was never synced may lose its header in a power loss. It then reads as zeros.
+        let has_header = header != [0; _] || plaintext_length(stored.metadata()?.len()) > UNSYNCED_BYTES_MAX;
+        let cipher = has_header.then(|| key.cipher(&header)).transpose()?;
+        Ok(EncryptedFile { stored, key, cipher: RwLock::new(cipher), failed_syncs: AtomicU64::new(0) })
+    }
+
+    pub fn has_lost_contents(&self) -> bool {
+        self.cipher.read().is_none() && self.length().is_ok_and(|length| length > 0)
+    }
+
+    pub fn sync(&self, only_data: bool) -> io::Result<()> {
+        let result = if only_data { self.stored.sync_data() } else { self.stored.sync_all() };
+        self.failed_syncs.fetch_add(result.is_err().into(), Ordering::Relaxed);
+        result
+    }
+
+    /// The kernel reports a failed writeback once for each descriptor, and all users of this file share one.
+    pub fn failed_syncs(&self) -> u64 {
+        self.failed_syncs.load(Ordering::Relaxed)
     }
 
     fn length(&self) -> io::Result<u64> {
@@ -81,6 +100,7 @@ impl EncryptedFile {
         let mut cipher = self.cipher.write();
         let length = self.length()?;
         let cipher = self.ensure_header(&mut cipher, length)?;
+        self.sync_header_if_large(length, offset + data.len() as u64)?;
         if offset > length {
             self.clear_padding(cipher, length)?;
         }
@@ -117,10 +137,20 @@ impl EncryptedFile {
             // These contents were encrypted with a header that is lost.
             self.stored.set_len(0)?;
             self.set_stored_length(length)?;
-            self.stored.sync_all()?;
+            self.sync(false)?;
         }
         self.stored.write_all_at(&header, 0)?;
         Ok(cipher.insert(self.key.cipher(&header)?))
+    }
+
+    fn sync_header_if_large(&self, length: u64, new_length: u64) -> io::Result<()> {
+        if (length..new_length).contains(&UNSYNCED_BYTES_MAX) { self.sync(true) } else { Ok(()) }
+    }
+
+    /// Like `posix_fallocate`. The kernel sends no other change of the file meanwhile.
+    pub fn allocate(&self, offset: u64, count: u64) -> io::Result<()> {
+        fallocate(&self.stored, FallocateFlags::KEEP_SIZE, CONTENTS_OFFSET + offset, count + BLOCK_BYTES as u64)?;
+        if offset + count > self.length()? { self.set_length(offset + count) } else { Ok(()) }
     }
 
     pub fn set_length(&self, new_length: u64) -> io::Result<()> {
@@ -128,6 +158,7 @@ impl EncryptedFile {
         let length = self.length()?;
         if new_length > length {
             self.clear_padding(self.ensure_header(&mut cipher, length)?, length)?;
+            self.sync_header_if_large(length, new_length)?;
         }
         self.set_stored_length(new_length)?;
         if let Some(cipher) = cipher.as_ref().filter(|_| (1..length).contains(&new_length)) {

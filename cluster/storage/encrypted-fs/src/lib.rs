@@ -3,11 +3,12 @@
 //! Databases and journalling file systems rely on two properties of a disk, which it preserves:
 //! - An interrupted write changes no byte outside its range, and leaves each sector old or new. Formats that store a
 //!   nonce and a tag with each block, such as gocryptfs's, lose the entire block, with its synced contents.
-//! - A read returns every completed write. For that, the kernel must never invalidate its cached pages: a page that is
-//!   dropped during a write can be read back with its old contents, and then stays in the cache.
+//! - A read returns every completed write. For that, the kernel must not invalidate cached pages during a write:
+//!   such a page can be read back with its old contents, and then stays in the cache.
 //!
 //! Like a disk's encryption, it doesn't authenticate contents. Names, sizes and holes aren't hidden. A copy of a stored
-//! file is valid under any name. Stored files may be added, replaced or removed while mounted, but not modified.
+//! file is valid under any name. Stored files may be added, replaced or removed while mounted, but changes to
+//! their contents may not be seen through the mount.
 //!
 //! This crate must not: fetch keys, or start processes.
 //!

@@ -1,4 +1,4 @@
-//! Serves the kernel's requests from the stored files. Each request runs on its own thread, and may block it.
+//! Serves the kernel's requests from the stored files. A request blocks one of the server's threads.
 //!
 //! Symbolic links and devices can't be created, so no path leads out of the directory.
 
@@ -10,8 +10,8 @@ use fuser::asynchronous::{
     RequestContext, Result, SetAttr, StatfsResponse, WriteData,
 };
 use fuser::{
-    Errno, FileAttr, FileHandle, FileType, FopenFlags, Forget, Generation, INodeNo, InitFlags, KernelConfig, LockOwner,
-    Mode, OpenFlags, Owner, RenameFlags, TimeOrNow, Whence, WriteFlags,
+    Errno, FallocateFlags, FileAttr, FileHandle, FileType, FopenFlags, Forget, Generation, INodeNo, InitFlags,
+    KernelConfig, LockOwner, Mode, OpenFlags, Owner, RenameFlags, TimeOrNow, Whence, WriteFlags,
 };
 use parking_lot::Mutex;
 use rustix::fs::{AtFlags, CWD, OFlags, Timespec, Timestamps, UTIME_NOW, UTIME_OMIT};
@@ -34,9 +34,15 @@ pub struct FileSystem {
     key: Arc<MasterKey>,
     /// It is locked while a path is in use, so that no rename changes its meaning. Reads, writes and syncs don't need it.
     tree: Mutex<Tree>,
-    files: Mutex<HashMap<FileHandle, Arc<EncryptedFile>>>,
+    files: Mutex<HashMap<FileHandle, OpenFile>>,
     listings: Mutex<HashMap<FileHandle, Vec<(OsString, FileType)>>>,
     next_handle: AtomicU64,
+}
+
+struct OpenFile {
+    file: Arc<EncryptedFile>,
+    /// The file's count when this handle was opened or last synced.
+    failed_syncs: u64,
 }
 
 fn attributes(number: INodeNo, metadata: &Metadata) -> Result<FileAttr> {
@@ -91,7 +97,7 @@ impl FileSystem {
     }
 
     fn file(&self, handle: FileHandle) -> Result<Arc<EncryptedFile>> {
-        self.files.lock().get(&handle).cloned().ok_or(Errno::EBADF)
+        self.files.lock().get(&handle).map(|open| open.file.clone()).ok_or(Errno::EBADF)
     }
 
     fn open_inode(&self, number: INodeNo) -> Result<Arc<EncryptedFile>> {
@@ -108,13 +114,16 @@ impl FileSystem {
         let path = path?;
         let file = EncryptedFile::open(File::options().read(true).write(true).open(&path)?, self.key.clone());
         let file = Arc::new(file.inspect_err(|error| eprintln!("failed to open {}: {error}", path.display()))?);
+        if file.has_lost_contents() {
+            eprintln!("{} has no header, as after a power loss, and reads as zeros", path.display());
+        }
         inode.open_file = Arc::downgrade(&file);
         Ok(file)
     }
 
     fn open_handle(&self, number: INodeNo) -> Result<OpenResponse> {
         let (file, handle) = (self.open_inode(number)?, self.new_handle());
-        self.files.lock().insert(handle, file);
+        self.files.lock().insert(handle, OpenFile { failed_syncs: file.failed_syncs(), file });
         // Without this flag, each `open` invalidates the file's pages.
         Ok(OpenResponse::new(handle, FopenFlags::FOPEN_KEEP_CACHE))
     }
@@ -323,7 +332,24 @@ impl AsyncFilesystem for FileSystem {
 
     async fn fsync(&self, _: &RequestContext, _: INodeNo, handle: FileHandle, only_data: bool) -> Result<()> {
         let file = self.file(handle)?;
-        Ok(if only_data { file.stored.sync_data() } else { file.stored.sync_all() }?)
+        let result = file.sync(only_data);
+        let mut files = self.files.lock();
+        let open = files.get_mut(&handle).ok_or(Errno::EBADF)?;
+        let reported = std::mem::replace(&mut open.failed_syncs, file.failed_syncs());
+        result?;
+        if reported == open.failed_syncs { Ok(()) } else { Err(Errno::EIO) }
+    }
+
+    async fn fallocate(
+        &self,
+        _: &RequestContext,
+        _: INodeNo,
+        handle: FileHandle,
+        offset: u64,
+        count: u64,
+        flags: FallocateFlags,
+    ) -> Result<()> {
+        if flags.is_empty() { Ok(self.file(handle)?.allocate(offset, count)?) } else { Err(Errno::EOPNOTSUPP) }
     }
 
     async fn lseek(

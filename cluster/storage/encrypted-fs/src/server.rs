@@ -34,13 +34,22 @@ pub struct Server(Session<AsyncAdapter<FileSystem>>);
 
 impl Server {
     /// Mounts the files of `directory`, with the 32 bytes of the key from the standard input. `source` is the name in
-    /// the mount table.
-    pub fn mount(directory: &Path, mount_point: &Path, source: &str, access: Access) -> io::Result<Server> {
+    /// the mount table. If the file `sample` exists, a wrong key or format is detected there before anything is written.
+    pub fn mount(
+        directory: &Path,
+        sample: &str,
+        mount_point: &Path,
+        source: &str,
+        access: Access,
+    ) -> io::Result<Server> {
         prepare_process()?;
         let mut key = MasterKey([0; 32].into());
         io::stdin().read_exact(key.0.as_mut_slice())?;
         let key = Arc::new(key);
-        check_headers(directory, &key)?;
+        if let Ok(file) = File::open(directory.join(sample)) {
+            let opened = EncryptedFile::open(file, key.clone());
+            opened.map_err(|error| io::Error::other(format!("failed to open {sample}: {error}")))?;
+        }
         let device = File::options().read(true).write(true).open("/dev/fuse")?;
         let access = match access {
             Access::Owner => "",
@@ -67,26 +76,19 @@ impl Server {
 }
 
 fn prepare_process() -> io::Result<()> {
-    // A core dump would contain the key.
+    // The other threads must not continue with state that is half updated.
+    std::panic::set_hook(Box::new(|panic| {
+        let _ = writeln!(io::stderr(), "{panic}");
+        std::process::exit(1);
+    }));
+    // A core dump would contain the key. The limit doesn't apply to a dump that is piped to a program, and a kernel
+    // without core dumps has no filter.
+    let _ = fs::write("/proc/self/coredump_filter", "0");
     setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) })?;
     // This process has a descriptor for each file that any other has open.
     let maximum = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
     // The kernel has already applied the caller's umask.
     umask(rustix::fs::Mode::empty());
-    Ok(())
-}
-
-/// Checks the top-level files, so that a wrong key or format is reported before anything is written.
-fn check_headers(directory: &Path, key: &Arc<MasterKey>) -> io::Result<()> {
-    for entry in fs::read_dir(directory)? {
-        let entry = entry?;
-        if entry.file_type()?.is_file() {
-            let opened = File::open(entry.path()).and_then(|file| EncryptedFile::open(file, key.clone()));
-            opened.map_err(|error| {
-                io::Error::other(format!("failed to open {}: {error}", entry.file_name().display()))
-            })?;
-        }
-    }
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 use super::device::Device;
 use super::mount_options::MountOptions;
+use super::store::IMAGE;
 use super::{copies, device_file, mounting};
 use crate::host::Host;
 use crate::sandbox::{OWN_PROGRAM, open_process, read_pid_file, start_time, watch_readable};
@@ -110,7 +111,7 @@ pub fn run_step(arguments: &[String]) -> Result<()> {
         Step::Flush(device) => mounting::flush_fuse(&device),
         Step::ServeFile { image, node, owner } => device_file::serve(&image, &node, owner),
         Step::ServeEncrypted { directory, mount_point } => {
-            Ok(Server::mount(&directory, &mount_point, "volume", Access::ByPermissions)?.run()?)
+            Ok(Server::mount(&directory, IMAGE, &mount_point, "volume", Access::ByPermissions)?.run()?)
         }
         Step::Freeze { node } => copies::freeze(&node),
         Step::Pause { pid_file } => copies::pause(&pid_file),

@@ -45,7 +45,7 @@ fn serve(folder: &Path) -> io::Result<()> {
     // Under root, PostgreSQL has its own user, and only the namespace restricts access.
     let access = if geteuid().is_root() { Access::Everyone } else { Access::Owner };
     let source = source_name(folder);
-    let server = Server::mount(&folder.join(CIPHERTEXT), &folder.join(PLAINTEXT), &source, access)?;
+    let server = Server::mount(&folder.join(CIPHERTEXT), "pg/PG_VERSION", &folder.join(PLAINTEXT), &source, access)?;
     // The key must not outlive the node. A parent-death signal is unsuitable: it is sent when the thread that
     // started a process exits, and the node's runtime may retire threads that have blocked.
     std::thread::Builder::new().spawn(move || {

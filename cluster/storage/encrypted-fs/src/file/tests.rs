@@ -39,6 +39,11 @@ fn random_change(random: &mut StdRng, file: &EncryptedFile, model: &mut Vec<u8>)
     if random.random() {
         return random_write(random, file, model);
     }
+    if random.random_ratio(1, 4) {
+        let (offset, count) = (position(random), position(random));
+        model.resize(model.len().max(offset + count), 0);
+        return file.allocate(offset as u64, count as u64).unwrap();
+    }
     model.resize(position(random), 0);
     file.set_length(model.len() as u64).unwrap();
 }
@@ -100,6 +105,14 @@ fn the_stored_format_is_stable() {
     let rewritten = open(&bytes[..64]);
     rewritten.write(4_096, b"acknowledged commit").unwrap();
     assert!(stored(&rewritten) == bytes);
+}
+
+#[test]
+fn a_large_file_without_its_header_is_damaged_and_not_empty() {
+    let file = open(&[]);
+    file.write(UNSYNCED_BYTES_MAX, b"x").unwrap();
+    file.stored.write_all_at(&[0; DISK_SECTOR_BYTES], 0).unwrap();
+    assert!(EncryptedFile::open(file.stored, file.key).is_err_and(|error| error.kind() == io::ErrorKind::InvalidData));
 }
 
 #[test]
