@@ -134,6 +134,18 @@ def test_groups_are_listed_with_the_default_ones_which_stay(rds, group):
     assert outcome(rds.describe_db_parameter_groups, DBParameterGroupName="none") == "DBParameterGroupNotFound"
 
 
+def test_only_the_names_of_default_groups_are_reserved(rds):
+    [newest] = rds.describe_db_engine_versions(Engine="postgres", DefaultOnly=True)["DBEngineVersions"]
+    parameters = {"DBParameterGroupFamily": newest["DBParameterGroupFamily"], "Description": "for a test"}
+    subnets = {"SubnetIds": ["subnet-0a1b2c3d", "subnet-0a1b2c3e"], "DBSubnetGroupDescription": "for a test"}
+    allowed = name("default")
+    for group, code in ((allowed, "OK"), ("Default", "InvalidParameterValue"), ("default.mine", "InvalidParameterValue")):
+        assert outcome(rds.create_db_parameter_group, DBParameterGroupName=group, **parameters) == code
+        assert outcome(rds.create_db_subnet_group, DBSubnetGroupName=group, **subnets) == code
+    rds.delete_db_parameter_group(DBParameterGroupName=allowed)
+    rds.delete_db_subnet_group(DBSubnetGroupName=allowed)
+
+
 def test_a_subnet_group_is_made_changed_and_deleted(rds):
     group, subnets = name("subnets"), ["subnet-0a1b2c3d", "subnet-0a1b2c3e", "subnet-0a1b2c3f"]
 

@@ -47,11 +47,13 @@ pub fn group_name(parameter: &str, name: &str) -> Result<String, AwsError> {
     let is_valid = name.starts_with(|c: char| c.is_ascii_alphabetic())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || " ._-".contains(c))
         && name.len() <= GROUP_CHARS_MAX;
-    match is_valid && !name.to_lowercase().starts_with("default") {
-        true => Ok(name.to_lowercase()),
+    let name = name.to_lowercase();
+    match is_valid && name != "default" && !name.starts_with("default.") {
+        true => Ok(name),
         false => Err(invalid_parameter(format!(
             "The parameter {parameter} is not a valid identifier. Identifiers must begin with a letter, contain only \
-             ASCII letters, digits, hyphens, underscores, periods and spaces, and not begin with \"default\"."
+             ASCII letters, digits, hyphens, underscores, periods and spaces, and neither be \"default\" nor begin \
+             with \"default.\"."
         ))),
     }
 }
