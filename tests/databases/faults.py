@@ -244,7 +244,8 @@ def faults(primary: str, standby: str, dice: random.Random, is_encrypted: bool) 
             time.sleep(long)
 
     def fail_over() -> None:
-        rds.reboot_db_instance(DBInstanceIdentifier=NAME, ForceFailover=True)
+        # RDS refuses the request while an earlier reboot is in progress.
+        wait_for("a failover is accepted", lambda: rds.reboot_db_instance(DBInstanceIdentifier=NAME, ForceFailover=True))
 
     all_faults = [
         (f"{one} is killed for {short:.1f} s", lambda: kill([one], short)),
