@@ -24,6 +24,8 @@ const FOLLOWER_DELAY: Duration = Duration::from_secs(3);
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Two nodes notice the same broken link within this time.
 const DETECTION_SPREAD_MS: i64 = 10_000;
+/// A node whose outage has ended needs at most this long to reconnect to the others.
+const RECONNECT_MS: i64 = 1_000;
 
 /// New variants go at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -146,12 +148,12 @@ impl State {
         let unconfirmed = self.pending.iter().filter(|pending| pending.is_unconfirmed);
         let Some(first_unix_ms) = unconfirmed.map(|pending| pending.event.at_unix_ms).min() else { return };
         let subject = host_subject(me);
-        let is_own_outage = |event: &Arc<Event>| {
-            event.kind == EventKind::HostDown
-                && event.subject == subject
-                && event.at_unix_ms > first_unix_ms - DETECTION_SPREAD_MS
-        };
-        if self.stored().any(is_own_outage) {
+        let own_events: Vec<_> = self.stored().filter(|event| event.subject == subject).collect();
+        let times = |kind| own_events.iter().filter(move |event| event.kind == kind).map(|event| event.at_unix_ms);
+        // An outage that had already ended can't have caused the events.
+        let recoveries = times(EventKind::HostUp).filter(|at| *at < first_unix_ms - RECONNECT_MS);
+        let since_unix_ms = recoveries.fold(first_unix_ms - DETECTION_SPREAD_MS, i64::max);
+        if times(EventKind::HostDown).any(|at| at > since_unix_ms) {
             self.pending.retain(|pending| !pending.is_unconfirmed);
             self.merge();
         }
@@ -308,6 +310,16 @@ mod tests {
         }
         assert_eq!(texts(&survivor), ["c down", "c up", "a down", "b down"]);
         assert_eq!(texts(&isolated), ["c down"]);
+    }
+
+    #[test]
+    fn a_recent_outage_discards_events_only_if_it_had_not_ended() {
+        for (recovered_unix_ms, is_retained) in [(58_000, true), (59_900, false), (62_000, false)] {
+            let outage = vec![host(55_000, "c", "down"), host(recovered_unix_ms, "c", "up")];
+            let mut state = state(outage, vec![host(60_000, "b", "down")]);
+            state.discard_if_isolated(&"c".parse().unwrap());
+            assert_eq!(texts(&state).contains(&"b down"), is_retained, "recovered at {recovered_unix_ms}");
+        }
     }
 
     #[test]
