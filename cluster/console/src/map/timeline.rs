@@ -14,12 +14,13 @@ const NAMES_MAX: usize = 3;
 const PERIODS_MAX: usize = 200;
 /// Similar events share a row while they follow each other this closely.
 const GROUP_GAP_MS: i64 = 4_000;
+const ELECTIONS_KEY: (&str, &str) = ("elections", "");
 
 /// Events with the same key may share a row.
 fn group_key(event: &Event) -> Option<(&'static str, &str)> {
     match event.kind {
         EventKind::HostDown | EventKind::HostUp => Some(("hosts", &event.zone)),
-        EventKind::Election => Some(("elections", "")),
+        EventKind::Election => Some(ELECTIONS_KEY),
         EventKind::Split => Some(("splits", &event.resource)),
         _ => None,
     }
@@ -33,6 +34,10 @@ fn group<'a>(events: impl Iterator<Item = &'a Event>) -> Vec<Vec<&'a Event>> {
         match position.filter(|position| rows[*position].last().is_some_and(continues)) {
             Some(position) => rows[position].push(event),
             None => {
+                // A row has the time of its first event, and an election must not appear before its cause.
+                if matches!(event.kind, EventKind::Fault | EventKind::HostDown) {
+                    open.remove(&ELECTIONS_KEY);
+                }
                 open.extend(group_key(event).map(|key| (key, rows.len())));
                 rows.push(vec![event]);
             }
@@ -179,6 +184,17 @@ mod tests {
         assert_eq!(texts(rows(&events, &[], &[], true)), all);
         let own = Resource::new("t7".to_owned(), breakwater_topology::model::Category::Table, "t7".to_owned(), None);
         assert_eq!(texts(rows(&events, &[], &[&own], false)), ["Election t7"]);
+    }
+
+    #[test]
+    fn an_election_does_not_join_a_row_from_before_its_cause() {
+        for cause in [EventKind::Fault, EventKind::HostDown] {
+            let election = |at_unix_ms| event(at_unix_ms, EventKind::Election, &["t"]);
+            let events = [election(0), event(700, cause, &["x"]), election(1_400), election(1_500)];
+            let rows = group(events.iter().map(|event| &**event));
+            let rows: Vec<_> = rows.iter().map(|row| (row[0].at_unix_ms, row.len())).collect();
+            assert_eq!(rows, [(0, 1), (700, 1), (1_400, 2)]);
+        }
     }
 
     #[test]
