@@ -72,7 +72,7 @@ fn removal(entry: &Entry, account: &AccountId) -> Option<Result<Op, String>> {
         return Some(Ok(Op::Delete { key: entry.key.to_vec() }));
     }
     // A copy belongs to an export, which may be another account's.
-    if breakwater_dynamodb::recovery::copy::is_copy(&table.name) {
+    if breakwater_dynamodb::tables::is_copy(&table.name) {
         return None;
     }
     // The record must stay in this status until the table's replicas have been removed.

@@ -26,7 +26,7 @@ mod settings;
 mod signing_keys;
 mod topology;
 
-pub use services::SERVICES;
+pub use services::all_services;
 
 use breakwater_node::{run, settings as read_settings};
 use settings::Settings;

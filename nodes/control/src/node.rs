@@ -82,7 +82,7 @@ impl Node {
         let endpoints = services::start(&base.platform, settings, parts, pages)?;
         let observer = crate::topology::start(&base.platform, &stores.groups, &base.tables, &endpoints);
         health.watch(&base.platform, endpoints);
-        breakwater_dynamodb::throughput::serve(&base.tables, pages);
+        breakwater_dynamodb_management::throttling::serve(&base.tables, pages);
         serving::register_metrics(&base, &stores, &identities, pages);
         let (server, front) = serving::open_front(settings, &network, &base, &identities, observer, pages).await?;
         breakwater_topology::samples::serve(&network.transport, &front, &stores.groups);

@@ -24,32 +24,34 @@ use std::sync::Arc;
 
 /// Every service, for `tests/coverage.md` and the tests that are derived from it. A node that mounts another doesn't
 /// start.
-pub static SERVICES: &[&dyn Covered] = &[
-    &breakwater_iam::SERVICE,
-    &breakwater_sts::SERVICE,
-    &breakwater_cloudtrail::SERVICE,
-    &breakwater_kms::SERVICE,
-    &breakwater_secretsmanager::SERVICE,
-    &breakwater_ssm::SERVICE,
-    &breakwater_inspector2::SERVICE,
-    &breakwater_rds::SERVICE,
-    &breakwater_elasticache::SERVICE,
-    &breakwater_dax::SERVICE,
-    &breakwater_ec2::SERVICE,
-    &breakwater_elasticloadbalancing::SERVICE,
-    &breakwater_sns::SERVICE,
-    &breakwater_s3::SERVICE,
-    &breakwater_s3::CONTROL_SERVICE,
-    &breakwater_config::SERVICE,
-    &breakwater_cloudwatch::SERVICE,
-    &breakwater_autoscaling::SERVICE,
-    &breakwater_ec2_autoscaling::SERVICE,
-    &breakwater_cloudformation::SERVICE,
-    &breakwater_elasticbeanstalk::SERVICE,
-    &breakwater_fis::SERVICE,
-    &dynamodb::SERVICE,
-    &dynamodb::STREAMS,
-];
+pub fn all_services() -> Vec<&'static dyn Covered> {
+    vec![
+        breakwater_iam::service(),
+        breakwater_sts::service(),
+        breakwater_cloudtrail::service(),
+        breakwater_kms::service(),
+        breakwater_secretsmanager::service(),
+        breakwater_ssm::service(),
+        breakwater_inspector2::service(),
+        breakwater_rds::service(),
+        breakwater_elasticache::service(),
+        breakwater_dax::service(),
+        breakwater_ec2::service(),
+        breakwater_elasticloadbalancing::service(),
+        breakwater_sns::service(),
+        breakwater_s3::service(),
+        breakwater_s3::control_service(),
+        breakwater_config::service(),
+        breakwater_cloudwatch::service(),
+        breakwater_autoscaling::service(),
+        breakwater_ec2_autoscaling::service(),
+        breakwater_cloudformation::service(),
+        breakwater_elasticbeanstalk::service(),
+        breakwater_fis::service(),
+        breakwater_dynamodb_management::service(),
+        dynamodb::streams_service(),
+    ]
+}
 
 /// The parts of the node that only some services need.
 pub struct NodeParts {
@@ -67,15 +69,15 @@ pub type Endpoints =
 pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pages: &Pages) -> Result<Endpoints> {
     let common = &settings.common;
     // The front door counts requests for unknown services under the first service.
-    platform.mount(&dynamodb::SERVICE, &node.tables);
-    platform.mount(&dynamodb::STREAMS, &node.tables);
-    platform.mount(&breakwater_iam::SERVICE, &node.iam);
-    platform.mount(&breakwater_sts::SERVICE, &node.iam);
+    platform.mount(breakwater_dynamodb_management::service(), &node.tables);
+    platform.mount(dynamodb::streams_service(), &node.tables);
+    platform.mount(breakwater_iam::service(), &node.iam);
+    platform.mount(breakwater_sts::service(), &node.iam);
 
     let keys = breakwater_kms::start(platform, common.zone.clone());
     start_table_tasks(platform, settings, &node.tables, &keys);
-    dynamodb::balancing::start(&node.tables, &platform.tasks, pages);
-    dynamodb::splitting::start(&node.tables, &platform.tasks, pages);
+    breakwater_dynamodb_management::balancing::start(&node.tables, &platform.tasks, pages);
+    breakwater_dynamodb_management::splitting::start(&node.tables, &platform.tasks, pages);
     let front = common.at(settings.front_port);
     let secrets = breakwater_secretsmanager::start(platform, keys.clone(), settings.functions.clone(), front);
     let roles = Arc::new(InstanceRoles { platform: platform.clone(), iam: node.guard.mirror().clone() });
@@ -110,13 +112,13 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
     let (caches, cache_handler) = breakwater_elasticache::start(platform, settings.caches, keys.clone());
     let s3 = breakwater_s3::start(platform, keys.clone(), sns.clone());
     let readers = breakwater_config::Readers::default()
-        .with(&dynamodb::SERVICE, &node.tables)
-        .with(&breakwater_ec2::SERVICE, &ec2)
+        .with(breakwater_dynamodb_management::service(), &node.tables)
+        .with(breakwater_ec2::service(), &ec2)
         .with_launch_templates(breakwater_ec2::merge_launch_template)
-        .with(&breakwater_elasticache::SERVICE, &caches)
-        .with(&breakwater_rds::SERVICE, &rds)
-        .with(&breakwater_s3::SERVICE, &s3)
-        .with(&breakwater_sns::SERVICE, &sns);
+        .with(breakwater_elasticache::service(), &caches)
+        .with(breakwater_rds::service(), &rds)
+        .with(breakwater_s3::service(), &s3)
+        .with(breakwater_sns::service(), &sns);
     let (audit, history_interval) = (node.audit.clone(), settings.config_history_every);
     breakwater_config::start(platform, audit, s3.clone(), sns.clone(), keys.clone(), readers, history_interval);
     let instances = View { mirror: ec2.mirror() };
@@ -155,7 +157,10 @@ pub fn start(platform: &Arc<Platform>, settings: &Settings, node: NodeParts, pag
         EnginesHandler { sql: sql_handler, dax: dax_handler, caches: cache_handler, compute, instances, certificates };
     platform.transport.register(Kind::Engines, &engines::CALLERS, Arc::new(engines));
     for name in &platform.mounts.lock().service_names {
-        anyhow::ensure!(SERVICES.iter().any(|service| service.name() == *name), "{name} is missing from SERVICES");
+        anyhow::ensure!(
+            all_services().into_iter().any(|service| service.name() == *name),
+            "{name} is missing from all_services"
+        );
     }
     Ok((rds, dax, caches, names))
 }
@@ -186,6 +191,9 @@ fn start_table_tasks(
     let interval = settings.table_keys_every;
     platform.tasks.spawn(dynamodb::node::KeyStateTask { context: tables.clone(), keys: keys.clone(), interval });
     platform.tasks.spawn(dynamodb::node::EncryptionTask { context: tables.clone() });
-    dynamodb::transfers::start(platform, tables.clone());
-    platform.tasks.spawn(dynamodb::backups::BackupTask { context: tables.clone(), blobs: platform.blobs.clone() });
+    breakwater_dynamodb_management::transfers::start(platform, tables.clone());
+    platform.tasks.spawn(breakwater_dynamodb_management::backups::BackupTask {
+        context: tables.clone(),
+        blobs: platform.blobs.clone(),
+    });
 }

@@ -281,8 +281,8 @@ async fn start(settings: &Settings, pages: &Pages, opened: &OnceLock<Member>) ->
                 .ready(move || ready.is_ready())
                 .usage(usages)
                 .faults(faults)
-                .mount(&breakwater_dynamodb::SERVICE, front.context())
-                .mount(&breakwater_dynamodb::STREAMS, front.context())
+                .mount(breakwater_dynamodb_management::service(), front.context())
+                .mount(breakwater_dynamodb::streams_service(), front.context())
                 .others(relay, BY_CONTROL_NODES)
                 .build(),
         );

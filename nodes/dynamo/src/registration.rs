@@ -1,7 +1,7 @@
 //! Registers this node in the control store, unless an operator has removed it from the region.
 
 use anyhow::{Result, ensure};
-use breakwater_dynamodb::balancing::removed_key;
+use breakwater_dynamodb::tables::nodes::removed_key;
 use breakwater_meta::records::{self, NodeRecord};
 use breakwater_meta::{Compare, MetaClient, Mirror, Op, Txn};
 use breakwater_node::Pages;

@@ -1,6 +1,6 @@
 //! Fuzzes the readers of table imports. The first byte chooses the format and the compression.
 
-use breakwater_dynamodb::transfers::readers::{Compression, Content, Format, Keys, Rows};
+use breakwater_dynamodb::import_readers::{Compression, Content, Format, Keys, Rows};
 use breakwater_items::json::WireItemRef;
 use breakwater_items::{KeyAttribute, KeySchema, KeyType, TableSchema};
 use serde_json::json;

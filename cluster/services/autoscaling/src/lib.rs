@@ -26,7 +26,12 @@ pub use start::start;
 use breakwater_aws::{OperationEntry, Protocol, Service};
 use breakwater_resources::{AddTags, ListTags, RemoveTags, resource_entry};
 
-pub static SERVICE: Service<Context> = Service {
+#[inline(never)]
+pub fn service() -> &'static Service<Context> {
+    &SERVICE
+}
+
+const SERVICE: Service<Context> = Service {
     name: "application-autoscaling",
     global: false,
     target_prefix: "",
@@ -36,7 +41,7 @@ pub static SERVICE: Service<Context> = Service {
     missing: &[],
 };
 
-static OPERATIONS: &[OperationEntry<Context>] = &[
+const OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<policies::DeleteScalingPolicy>(),
     resource_entry::<scheduled_actions::DeleteScheduledAction>(),
     resource_entry::<targets::DeregisterScalableTarget>(),

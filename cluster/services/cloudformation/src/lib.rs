@@ -63,7 +63,12 @@ use breakwater_aws::{OperationEntry, Protocol, Service};
 use breakwater_resources::resource_entry;
 use context::invalid;
 
-pub static SERVICE: Service<Context> = Service {
+#[inline(never)]
+pub fn service() -> &'static Service<Context> {
+    &SERVICE
+}
+
+const SERVICE: Service<Context> = Service {
     name: "cloudformation",
     global: false,
     target_prefix: "",
@@ -73,7 +78,7 @@ pub static SERVICE: Service<Context> = Service {
     missing: &[],
 };
 
-static OPERATIONS: &[OperationEntry<Context>] = &[
+const OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<rollbacks::CancelUpdateStack>(),
     resource_entry::<rollbacks::ContinueUpdateRollback>(),
     // `cdk bootstrap` always sets `ImportExistingResources`. A resource that does exist fails its creation.

@@ -21,7 +21,12 @@ use breakwater_aws::{OperationEntry, Protocol, Service, entry};
 use context::resource;
 use tagged::WithTrailTags;
 
-pub static SERVICE: Service<Context> = Service {
+#[inline(never)]
+pub fn service() -> &'static Service<Context> {
+    &SERVICE
+}
+
+const SERVICE: Service<Context> = Service {
     name: "cloudtrail",
     global: false,
     target_prefix: "com.amazonaws.cloudtrail.v20131101.CloudTrail_20131101",
@@ -31,7 +36,7 @@ pub static SERVICE: Service<Context> = Service {
     missing: MISSING,
 };
 
-static OPERATIONS: &[OperationEntry<Context>] = &[
+const OPERATIONS: &[OperationEntry<Context>] = &[
     entry::<lookup_events::LookupEvents>(),
     entry::<WithTrailTags<tags::AddTags>>(),
     entry::<WithTrailTags<tags::ListTags>>(),

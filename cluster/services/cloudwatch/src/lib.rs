@@ -34,7 +34,12 @@ pub use start::start;
 use breakwater_aws::{AwsError, OperationEntry, Protocol, Service};
 use breakwater_resources::{AddTags, RemoveTags, resource_entry};
 
-pub static SERVICE: Service<Context> = Service {
+#[inline(never)]
+pub fn service() -> &'static Service<Context> {
+    &SERVICE
+}
+
+const SERVICE: Service<Context> = Service {
     name: "monitoring",
     global: false,
     target_prefix: "",
@@ -44,7 +49,7 @@ pub static SERVICE: Service<Context> = Service {
     missing: &[],
 };
 
-static OPERATIONS: &[OperationEntry<Context>] = &[
+const OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<alarms::change::DeleteAlarms>(),
     resource_entry::<dashboards::DeleteDashboards>(),
     resource_entry::<alarms::history::DescribeAlarmHistory>(),

@@ -33,7 +33,12 @@ pub use start::start;
 use breakwater_aws::{OperationEntry, Protocol, Service};
 use breakwater_resources::{ListTags, resource_entry};
 
-pub static SERVICE: Service<Context> = Service {
+#[inline(never)]
+pub fn service() -> &'static Service<Context> {
+    &SERVICE
+}
+
+const SERVICE: Service<Context> = Service {
     name: "config",
     global: false,
     target_prefix: "",
@@ -43,7 +48,7 @@ pub static SERVICE: Service<Context> = Service {
     missing: &[],
 };
 
-static OPERATIONS: &[OperationEntry<Context>] = &[
+const OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<items::BatchGetResourceConfig>(),
     resource_entry::<rules::DeleteConfigRule>(),
     resource_entry::<recorder::DeleteConfigurationRecorder>(),

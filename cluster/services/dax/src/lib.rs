@@ -27,7 +27,12 @@ pub use start::start;
 use breakwater_aws::{OperationEntry, Protocol, Service};
 use breakwater_resources::{AddTags, ListTags, RemoveTags, resource_entry};
 
-pub static SERVICE: Service<Context> = Service {
+#[inline(never)]
+pub fn service() -> &'static Service<Context> {
+    &SERVICE
+}
+
+const SERVICE: Service<Context> = Service {
     name: "dax",
     global: false,
     target_prefix: "",
@@ -37,7 +42,7 @@ pub static SERVICE: Service<Context> = Service {
     missing: &[],
 };
 
-static OPERATIONS: &[OperationEntry<Context>] = &[
+const OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<clusters::CreateCluster>(),
     resource_entry::<parameter_groups::CreateParameterGroup>(),
     resource_entry::<subnet_groups::CreateSubnetGroup>(),

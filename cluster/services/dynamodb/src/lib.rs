@@ -1,7 +1,7 @@
-//! DynamoDB: its operations, the router that finds a partition's leader, and what a partition's replica does.
+//! DynamoDB: its operations on items, the router that finds a partition's leader, and what a partition's replica does.
 //!
-//! Both kinds of front door mount [`SERVICE`]: control nodes beside every other service, data nodes alone, so that items
-//! stay reachable with every control node down.
+//! Both kinds of front door serve them: control nodes beside every other service, data nodes alone, so that items
+//! stay reachable with every control node down. Operations on tables are in `management/`.
 //!
 //! This crate must not: know HTTP (that is breakwater-aws) or openraft (that is breakwater-consensus).
 //!
@@ -9,26 +9,21 @@
 //! item; [`tables`] has what the control store keeps.
 
 mod affinity;
-pub mod backups;
-pub mod balancing;
 mod data_calls;
+pub mod import_readers;
 pub mod node;
-mod operations;
+pub mod operations;
 pub mod partition;
 mod planted;
 mod recent_writes;
-pub mod recovery;
 pub mod router;
 pub mod rpc;
-pub mod splitting;
 mod streams;
 pub mod tables;
 pub mod throughput;
 mod transactions;
-pub mod transfers;
 
-pub use operations::SERVICE;
-pub use streams::SERVICE as STREAMS;
+pub use streams::service as streams_service;
 
 /// How this was broken on purpose when it was built, for proving that tests catch it.
 pub const BROKEN: Option<&str> = if cfg!(feature = "broken-ack-before-quorum") {

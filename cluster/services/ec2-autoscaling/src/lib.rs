@@ -28,15 +28,21 @@ use breakwater_metrics::{Batcher, MetricSender};
 use breakwater_resources::{Platform, count_operations, join_operations};
 use std::sync::Arc;
 
-static OPERATIONS: [OperationEntry<Context>; count_operations(operations::ALL)] = join_operations(operations::ALL);
+const OPERATIONS: &[OperationEntry<Context>] =
+    &join_operations::<_, { count_operations(operations::ALL) }>(operations::ALL);
 
-pub static SERVICE: Service<Context> = Service {
+#[inline(never)]
+pub fn service() -> &'static Service<Context> {
+    &SERVICE
+}
+
+const SERVICE: Service<Context> = Service {
     name: "autoscaling",
     global: false,
     target_prefix: "",
     model_namespace: "",
     protocol: Protocol::Model("autoscaling"),
-    operations: &OPERATIONS,
+    operations: OPERATIONS,
     missing: &[],
 };
 

@@ -53,15 +53,20 @@ const GROUPS: &[Operations] = &[
     images::OPERATIONS,
 ];
 
-static OPERATIONS: [OperationEntry<Context>; count_operations(GROUPS)] = join_operations(GROUPS);
+const OPERATIONS: &[OperationEntry<Context>] = &join_operations::<_, { count_operations(GROUPS) }>(GROUPS);
 
-pub static SERVICE: Service<Context> = Service {
+#[inline(never)]
+pub fn service() -> &'static Service<Context> {
+    &SERVICE
+}
+
+const SERVICE: Service<Context> = Service {
     name: "ec2",
     global: false,
     target_prefix: "",
     model_namespace: "",
     protocol: Protocol::Model("ec2"),
-    operations: &OPERATIONS,
+    operations: OPERATIONS,
     missing: &[],
 };
 

@@ -56,7 +56,12 @@ use breakwater_aws::{OperationEntry, Protocol, Service};
 use breakwater_resources::{AddTags, ListTags, RemoveTags, resource_entry};
 use errors::invalid_combination;
 
-pub static SERVICE: Service<Context> = Service {
+#[inline(never)]
+pub fn service() -> &'static Service<Context> {
+    &SERVICE
+}
+
+const SERVICE: Service<Context> = Service {
     name: "elasticache",
     global: false,
     target_prefix: "",
@@ -66,7 +71,7 @@ pub static SERVICE: Service<Context> = Service {
     missing: &[],
 };
 
-static OPERATIONS: &[OperationEntry<Context>] = &[
+const OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<tags::WithOwningGroup<AddTags<Context>>>(),
     resource_entry::<snapshots::CopySnapshot>(),
     resource_entry::<clusters::CreateCacheCluster>().ignores(&[

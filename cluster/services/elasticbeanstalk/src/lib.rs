@@ -100,19 +100,24 @@ impl Context {
     }
 }
 
-pub static SERVICE: Service<Context> = Service {
+#[inline(never)]
+pub fn service() -> &'static Service<Context> {
+    &SERVICE
+}
+
+const SERVICE: Service<Context> = Service {
     name: "elasticbeanstalk",
     global: false,
     target_prefix: "",
     model_namespace: "",
     protocol: Protocol::Model("elasticbeanstalk"),
-    operations: &ALL_OPERATIONS,
+    operations: ALL_OPERATIONS,
     missing: &[],
 };
 
 const GROUPS: &[&[OperationEntry<Context>]] = &[OPERATIONS, environments::OPERATIONS];
 
-static ALL_OPERATIONS: [OperationEntry<Context>; count_operations(GROUPS)] = join_operations(GROUPS);
+const ALL_OPERATIONS: &[OperationEntry<Context>] = &join_operations::<_, { count_operations(GROUPS) }>(GROUPS);
 
 const OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<applications::CreateApplication>(),

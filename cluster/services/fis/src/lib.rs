@@ -145,20 +145,25 @@ impl ServiceContext for Context {
     }
 }
 
-pub static SERVICE: Service<Context> = Service {
+#[inline(never)]
+pub fn service() -> &'static Service<Context> {
+    &SERVICE
+}
+
+const SERVICE: Service<Context> = Service {
     name: "fis",
     global: false,
     target_prefix: "",
     model_namespace: "",
     protocol: Protocol::Model("fis"),
-    operations: &OPERATIONS,
+    operations: OPERATIONS,
     missing: &[],
 };
 
 const PARTS: &[&[OperationEntry<Context>]] =
     &[catalog::OPERATIONS, experiments::OPERATIONS, safety_lever::OPERATIONS, tags::OPERATIONS, templates::OPERATIONS];
 
-static OPERATIONS: [OperationEntry<Context>; count_operations(PARTS)] = join_operations(PARTS);
+const OPERATIONS: &[OperationEntry<Context>] = &join_operations::<_, { count_operations(PARTS) }>(PARTS);
 
 pub fn start(platform: &Arc<Platform>, parts: Parts) -> Arc<Context> {
     let accounts = platform.mirror(store::ACCOUNTS.as_bytes());

@@ -42,7 +42,12 @@ use breakwater_aws::{Arn, AwsError, Call, ConditionKeys, Identity, OperationEntr
 use breakwater_guard::records::{self, Kind, ManagedPolicy, User};
 use store::Versioned;
 
-pub static SERVICE: Service<Context> = Service {
+#[inline(never)]
+pub fn service() -> &'static Service<Context> {
+    &SERVICE
+}
+
+const SERVICE: Service<Context> = Service {
     name: "iam",
     global: true,
     target_prefix: "2010-05-08",
@@ -52,7 +57,7 @@ pub static SERVICE: Service<Context> = Service {
     missing: MISSING,
 };
 
-static OPERATIONS: &[OperationEntry<Context>] = &[
+const OPERATIONS: &[OperationEntry<Context>] = &[
     entry::<entity_policies::AttachPolicy<entity_policies::OfRole>>(),
     entry::<roles::CreateRole>(),
     entry::<roles::DeleteRole>(),

@@ -89,13 +89,18 @@ impl ServiceContext for Context {
     }
 }
 
-pub static SERVICE: Service<Context> = Service {
+#[inline(never)]
+pub fn service() -> &'static Service<Context> {
+    &SERVICE
+}
+
+const SERVICE: Service<Context> = Service {
     name: "inspector2",
     global: false,
     target_prefix: "",
     model_namespace: "",
     protocol: Protocol::Model("inspector2"),
-    operations: &OPERATIONS,
+    operations: OPERATIONS,
     missing: &[],
 };
 
@@ -109,7 +114,7 @@ const PARTS: &[&[OperationEntry<Context>]] = &[
     vulnerabilities::OPERATIONS,
 ];
 
-static OPERATIONS: [OperationEntry<Context>; count_operations(PARTS)] = join_operations(PARTS);
+const OPERATIONS: &[OperationEntry<Context>] = &join_operations::<_, { count_operations(PARTS) }>(PARTS);
 
 /// `ec2` is a mirror of EC2's records.
 pub fn start(platform: &Arc<Platform>, ec2: Arc<Mirror>, pages: &Pages) {

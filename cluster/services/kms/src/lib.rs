@@ -28,7 +28,12 @@ use breakwater_aws::{AwsError, OperationEntry, Protocol, Service, entry};
 use breakwater_resources::resource_entry;
 use on_key::On;
 
-pub static SERVICE: Service<Context> = Service {
+#[inline(never)]
+pub fn service() -> &'static Service<Context> {
+    &SERVICE
+}
+
+const SERVICE: Service<Context> = Service {
     name: "kms",
     global: false,
     target_prefix: "",
@@ -42,7 +47,7 @@ pub static SERVICE: Service<Context> = Service {
 const RECIPIENT: &[&str] = &["Recipient"];
 
 // Operations that don't use key material always see the latest grants, so grant tokens add nothing to them.
-static OPERATIONS: &[OperationEntry<Context>] = &[
+const OPERATIONS: &[OperationEntry<Context>] = &[
     entry::<On<deletion::CancelKeyDeletion>>(),
     entry::<aliases::CreateAlias>(),
     entry::<On<grants::CreateGrant>>().ignores(&["GrantTokens"]),

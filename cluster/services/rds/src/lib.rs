@@ -46,7 +46,12 @@ use breakwater_resources::{AddTags, ListTags, RemoveTags, resource_entry};
 use instances::{create, delete, describe, modify, power, replicas, restore};
 use parameter_groups::parameters;
 
-pub static SERVICE: Service<Context> = Service {
+#[inline(never)]
+pub fn service() -> &'static Service<Context> {
+    &SERVICE
+}
+
+const SERVICE: Service<Context> = Service {
     name: "rds",
     global: false,
     target_prefix: "",
@@ -59,7 +64,7 @@ pub static SERVICE: Service<Context> = Service {
 /// AWS documents this member as unsupported in the operations that ignore it.
 const FILTERS: &[&str] = &["Filters"];
 
-static OPERATIONS: &[OperationEntry<Context>] = &[
+const OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<subscriptions::AddSourceIdentifierToSubscription>(),
     resource_entry::<AddTags<Context>>(),
     resource_entry::<snapshots::copy::CopyDBSnapshot>().ignores(snapshots::copy::IGNORED),

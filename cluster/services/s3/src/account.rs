@@ -8,7 +8,12 @@ use breakwater_aws::{Protocol, Service, entry};
 use breakwater_types::AccountId;
 use serde::Serialize;
 
-pub static CONTROL_SERVICE: Service<Context> = Service {
+#[inline(never)]
+pub fn control_service() -> &'static Service<Context> {
+    &CONTROL_SERVICE
+}
+
+const CONTROL_SERVICE: Service<Context> = Service {
     name: "s3",
     global: false,
     target_prefix: "",

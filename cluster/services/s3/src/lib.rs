@@ -39,7 +39,7 @@ mod versions;
 mod web;
 mod website;
 
-pub use account::CONTROL_SERVICE;
+pub use account::control_service;
 pub use context::Context;
 pub use delivery::{File, PlannedDelivery, Sender};
 pub use post::fuzz;
@@ -51,7 +51,12 @@ use breakwater_aws::{OperationEntry, Protocol, Service, entry};
 use on_bucket::bucket_entry;
 use serde_json::{Map, Value, json};
 
-pub static SERVICE: Service<Context> = Service {
+#[inline(never)]
+pub fn service() -> &'static Service<Context> {
+    &SERVICE
+}
+
+const SERVICE: Service<Context> = Service {
     name: "s3",
     global: false,
     target_prefix: "",
@@ -61,7 +66,7 @@ pub static SERVICE: Service<Context> = Service {
     missing: &[],
 };
 
-static OPERATIONS: &[OperationEntry<Context>] = &[
+const OPERATIONS: &[OperationEntry<Context>] = &[
     bucket_entry::<multipart::completion::AbortMultipartUpload>(),
     bucket_entry::<multipart::completion::CompleteMultipartUpload>(),
     bucket_entry::<objects::copy::CopyObject>(),

@@ -3,7 +3,7 @@
 use crate::notifications::{Notifier, PublishEvents};
 use crate::tasks::{ApplyLifecycleRules, CollectGarbage};
 use crate::web::Web;
-use crate::{CONTROL_SERVICE, Context, SERVICE};
+use crate::{Context, SERVICE, control_service};
 use breakwater_resources::Platform;
 use breakwater_service_keys::{DataKeyCache, Keys, ServiceKeys};
 use breakwater_signatures::Verifier;
@@ -26,7 +26,7 @@ pub fn start(platform: &Platform, keys: Arc<Keys>, sns: Arc<breakwater_sns::Cont
     platform.tasks.spawn(ApplyLifecycleRules(context.clone()));
     platform.tasks.spawn(PublishEvents(context.clone()));
     platform.mount(&SERVICE, &context);
-    platform.mount(&CONTROL_SERVICE, &context);
+    platform.mount(control_service(), &context);
     let verifier = Verifier::new(platform.region.as_str(), platform.secret_keys.clone(), platform.clock.clone());
     platform.handle_web(Arc::new(Web::new(context.clone(), verifier)));
     context

@@ -34,7 +34,12 @@ use breakwater_resources::resource_entry;
 use errors::invalid_parameter;
 use on_secret::On;
 
-pub static SERVICE: Service<Context> = Service {
+#[inline(never)]
+pub fn service() -> &'static Service<Context> {
+    &SERVICE
+}
+
+const SERVICE: Service<Context> = Service {
     name: "secretsmanager",
     global: false,
     target_prefix: "",
@@ -44,7 +49,7 @@ pub static SERVICE: Service<Context> = Service {
     missing: &[],
 };
 
-static OPERATIONS: &[OperationEntry<Context>] = &[
+const OPERATIONS: &[OperationEntry<Context>] = &[
     entry::<batch::BatchGetSecretValue>(),
     entry::<On<rotation::CancelRotateSecret>>(),
     // Replicas are refused, so there is none to overwrite.

@@ -42,7 +42,12 @@ pub use undelivered::{Undelivered, decrypt_undelivered, undelivered};
 use breakwater_aws::{OperationEntry, Protocol, Service};
 use breakwater_resources::{AddTags, ListTags, RemoveTags, resource_entry};
 
-pub static SERVICE: Service<Context> = Service {
+#[inline(never)]
+pub fn service() -> &'static Service<Context> {
+    &SERVICE
+}
+
+const SERVICE: Service<Context> = Service {
     name: "sns",
     global: false,
     target_prefix: "",
@@ -52,7 +57,7 @@ pub static SERVICE: Service<Context> = Service {
     missing: &[],
 };
 
-static OPERATIONS: &[OperationEntry<Context>] = &[
+const OPERATIONS: &[OperationEntry<Context>] = &[
     resource_entry::<permissions::AddPermission>(),
     resource_entry::<confirmation::ConfirmSubscription>(),
     resource_entry::<topics::CreateTopic>().refuses(&["DataProtectionPolicy"], context::invalid),

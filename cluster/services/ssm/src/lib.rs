@@ -31,13 +31,18 @@ pub use start::{Parts, start};
 use breakwater_aws::{OperationEntry, Protocol, Service};
 use breakwater_resources::{count_operations, join_operations};
 
-pub static SERVICE: Service<Context> = Service {
+#[inline(never)]
+pub fn service() -> &'static Service<Context> {
+    &SERVICE
+}
+
+const SERVICE: Service<Context> = Service {
     name: "ssm",
     global: false,
     target_prefix: "",
     model_namespace: "",
     protocol: Protocol::Model("ssm"),
-    operations: &OPERATIONS,
+    operations: OPERATIONS,
     missing: &[],
 };
 
@@ -55,4 +60,4 @@ const PARTS: &[&[OperationEntry<Context>]] = &[
     tags::OPERATIONS,
 ];
 
-static OPERATIONS: [OperationEntry<Context>; count_operations(PARTS)] = join_operations(PARTS);
+const OPERATIONS: &[OperationEntry<Context>] = &join_operations::<_, { count_operations(PARTS) }>(PARTS);

@@ -18,7 +18,12 @@ use breakwater_guard::records::{Kind, Role, User, key, read};
 use breakwater_iam::Context;
 use breakwater_iam::issuers::invalid_token;
 
-pub static SERVICE: Service<Context> = Service {
+#[inline(never)]
+pub fn service() -> &'static Service<Context> {
+    &SERVICE
+}
+
+const SERVICE: Service<Context> = Service {
     name: "sts",
     global: true,
     target_prefix: "2011-06-15",
@@ -28,7 +33,7 @@ pub static SERVICE: Service<Context> = Service {
     missing: MISSING,
 };
 
-static OPERATIONS: &[OperationEntry<Context>] = &[
+const OPERATIONS: &[OperationEntry<Context>] = &[
     // A caller that asks for a restricting context must not get a session without it.
     entry::<assume_role::AssumeRole>().refuses(&["ProvidedContexts"], |_| {
         breakwater_iam::errors::validation("ProvidedContexts is not supported: this region knows no context providers.")

@@ -41,7 +41,7 @@ fn delete(fault: &ApiFault) -> Op {
 
 /// A misspelt name would silently match no call.
 fn check_names(fault: &ApiFault) -> Result<(), String> {
-    let services = crate::SERVICES.iter().filter(|service| service.name() != api::EXEMPT_SERVICE);
+    let services = crate::all_services().into_iter().filter(|service| service.name() != api::EXEMPT_SERVICE);
     let prefix = |name: &'static str| if name == "monitoring" { "cloudwatch" } else { name };
     let is_named =
         |pattern: &str, name: &'static str| api::matches(pattern, name) || api::matches(pattern, prefix(name));

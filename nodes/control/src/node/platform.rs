@@ -122,7 +122,7 @@ async fn start_tables(
     };
     let front = dynamodb::node::Front::start(front_settings, network.transport.clone(), network.meta.clone()).await;
     let group = stores.meta_group.clone();
-    tokio::spawn(dynamodb::node::reconcile(move || group.is_leader(), front.clone()));
+    tokio::spawn(breakwater_dynamodb_management::reconcile(move || group.is_leader(), front.clone()));
     front
 }
 

@@ -77,7 +77,7 @@ pub async fn open_front(
     let (common, platform) = (&settings.common, &base.platform);
     let console_keys = console::keys(&platform.meta, Instant::now() + START_TIMEOUT).await?;
     let tables = base.tables.clone();
-    let partitions = Box::new(move |arn: &str| breakwater_dynamodb::splitting::describe_table(&tables, arn));
+    let partitions = Box::new(move |arn: &str| breakwater_dynamodb_management::splitting::describe_table(&tables, arn));
     let map = console::Map { observer, first_account: common.account.clone() };
     let console =
         Console::new(identities.iam.clone(), base.spool.clone(), common.region.clone(), console_keys, partitions, map);

@@ -2,8 +2,8 @@
 //! request them from a control node.
 
 use super::context::Context;
-use crate::balancing::removed_key;
 use crate::partition::Cipher;
+use crate::tables::nodes::removed_key;
 use crate::tables::{self, EncryptionRecord, TableRecord};
 use breakwater_aws::AwsError;
 use breakwater_build::boxed;
@@ -36,7 +36,7 @@ pub fn context(scope: &Scope, table: &str) -> EncryptionContext {
 
 /// Returns the table that a data key was generated for. A hidden copy has the data key of its source.
 fn key_owner<'t>(scope: &Scope, table: &'t str) -> (Scope, &'t str) {
-    let (account, table) = crate::recovery::copy::source_of(table).unwrap_or((scope.account.clone(), table));
+    let (account, table) = tables::source_of_copy(table).unwrap_or((scope.account.clone(), table));
     (Scope { account, ..scope.clone() }, table)
 }
 

@@ -49,7 +49,7 @@ impl SseSpecification {
     }
 }
 
-pub(super) fn refused(e: AwsError) -> AwsError {
+pub fn refused(e: AwsError) -> AwsError {
     match &*e.code {
         "NotFoundException" | "DisabledException" | "KMSInvalidStateException" | "InvalidKeyUsageException" => {
             invalid(format!("KMS validation error: {}", e.message))

@@ -1,10 +1,10 @@
 //! Creates global indexes for CreateTable and UpdateTable, and describes them.
 
-use super::create_table::billing;
 use super::errors::invalid;
 use super::new_partitions::NewPartitions;
 use super::shapes::{projection, seconds};
 use super::table_schema::{Index, Throughput};
+use super::throughput::billing;
 use crate::node::Context;
 use crate::tables::limits::{ThroughputLimits, index_billing, initial_partitions};
 use crate::tables::record::SLOTS;

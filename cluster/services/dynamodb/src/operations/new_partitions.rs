@@ -1,8 +1,8 @@
 //! Places partitions for a new table or index, and numbers their groups.
 
 use super::errors::from_meta;
-use crate::balancing::nodes_for_new_replicas;
 use crate::node::Context;
+use crate::tables::nodes::nodes_for_new_replicas;
 use crate::tables::placement::{Candidate, place};
 use crate::tables::{NEXT_GROUP, PartitionRecord, Role};
 use breakwater_aws::AwsError;

@@ -2,6 +2,7 @@
 
 use super::errors::invalid;
 use super::global_indexes::check_for;
+use super::table_schema::Throughput;
 use crate::node::Context;
 use crate::tables::Billing;
 use crate::tables::limits::ThroughputLimits;
@@ -15,6 +16,7 @@ const INVALID: &str = "One or more parameter values were invalid: ";
 const ON_DEMAND_WARM_UNITS: [u64; 2] = [12_000, 4_000];
 /// AWS's default quota for a table, as in DescribeLimits.
 const TABLE_UNITS_MAX: u64 = 40_000;
+const UNITS_MAX: i64 = 1_000_000_000_000;
 /// In UpdateTable, this value removes a maximum.
 const REMOVE: i64 = -1;
 const USAGES: [&str; 2] = ["Read", "Write"];
@@ -53,6 +55,28 @@ fn above_quota(member: &str, usage: &str) -> AwsError {
         "LimitExceededException",
         format!("Subscriber limit exceeded: Requested {member} exceeds TableMax{usage}CapacityUnits of the account"),
     )
+}
+
+pub fn billing(mode: Option<&str>, throughput: Option<Throughput>) -> Result<Billing, AwsError> {
+    match (mode, throughput) {
+        (Some("PAY_PER_REQUEST"), None) => Ok(Billing::OnDemand),
+        (Some("PAY_PER_REQUEST"), Some(_)) => Err(invalid(
+            "One or more parameter values were invalid: Neither ReadCapacityUnits nor WriteCapacityUnits can be specified when BillingMode is PAY_PER_REQUEST",
+        )),
+        (_, Some(Throughput { read_capacity_units: units, .. })) if units > UNITS_MAX => {
+            Err(invalid(format!("Given value {units} for ReadCapacityUnits is out of bounds")))
+        }
+        (_, Some(Throughput { write_capacity_units: units, .. })) if units > UNITS_MAX => {
+            Err(invalid(format!("Given value {units} for WriteCapacityUnits is out of bounds")))
+        }
+        (_, Some(throughput)) => Ok(Billing::Provisioned {
+            read_units: throughput.read_capacity_units.unsigned_abs(),
+            write_units: throughput.write_capacity_units.unsigned_abs(),
+        }),
+        (_, None) => Err(invalid(
+            "One or more parameter values were invalid: ReadCapacityUnits and WriteCapacityUnits must both be specified when BillingMode is PROVISIONED",
+        )),
+    }
 }
 
 impl RequestedLimits {

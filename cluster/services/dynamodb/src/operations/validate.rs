@@ -188,7 +188,7 @@ fn is_foreign(scope: &Scope, given: &str) -> bool {
 pub fn own_table<'a>(scope: &Scope, given: Option<&'a str>) -> Result<&'a str, AwsError> {
     let given = given.unwrap_or("");
     let name = table_name(given);
-    if is_foreign(scope, given) || crate::recovery::copy::is_copy(name) { Err(no_table()) } else { Ok(name) }
+    if is_foreign(scope, given) || crate::tables::is_copy(name) { Err(no_table()) } else { Ok(name) }
 }
 
 pub fn table_arn(scope: &Scope, given: Option<&str>) -> Vec<Arn> {

@@ -11,7 +11,12 @@ mod shard;
 use crate::node::Context;
 use breakwater_aws::{Protocol, Service, entry};
 
-pub static SERVICE: Service<Context> = Service {
+#[inline(never)]
+pub fn service() -> &'static Service<Context> {
+    &SERVICE
+}
+
+const SERVICE: Service<Context> = Service {
     name: "dynamodb",
     global: false,
     target_prefix: "DynamoDBStreams_20120810",
@@ -21,7 +26,7 @@ pub static SERVICE: Service<Context> = Service {
     missing: &[],
 };
 
-static OPERATIONS: &[breakwater_aws::OperationEntry<Context>] = &[
+const OPERATIONS: &[breakwater_aws::OperationEntry<Context>] = &[
     entry::<describe_stream::DescribeStream>(),
     entry::<get_records::GetRecords>(),
     entry::<get_shard_iterator::GetShardIterator>(),

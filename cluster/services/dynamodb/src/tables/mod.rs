@@ -1,8 +1,9 @@
 //! Tables as the control store keeps them: descriptions, partitions, placement.
 
-pub(crate) mod extensible;
+pub mod extensible;
 mod layout_changes;
 pub mod limits;
+pub mod nodes;
 pub mod placement;
 pub mod record;
 
@@ -12,13 +13,26 @@ pub use record::{
     TableRecord, TableStatus,
 };
 
-use breakwater_types::{GroupId, Scope};
+use breakwater_types::{AccountId, GroupId, Scope};
 
 /// Counts groups of partitions; its value is the next free number.
 pub const NEXT_GROUP: &[u8] = b"cluster/next-group";
 
 /// All tables of all accounts stand under this.
 pub const ALL: &[u8] = b"aws/";
+
+/// The hidden copy that an export reads is named `copy:ACCOUNT:TABLE:ID`. No other table has a colon in its name.
+pub const COPY_PREFIX: &str = "copy:";
+
+pub fn is_copy(name: &str) -> bool {
+    name.starts_with(COPY_PREFIX)
+}
+
+/// Returns the account and the name of the table that a hidden copy was made of.
+pub fn source_of_copy(name: &str) -> Option<(AccountId, &str)> {
+    let mut parts = name.strip_prefix(COPY_PREFIX)?.split(':');
+    Some((AccountId::new(parts.next()?).ok()?, parts.next()?))
+}
 
 pub fn prefix(scope: &Scope) -> Vec<u8> {
     format!("{}/dynamodb/table/", scope.key_prefix()).into_bytes()

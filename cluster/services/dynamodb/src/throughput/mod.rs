@@ -8,7 +8,6 @@
 //! [`rules`] and [`buckets`] are pure. [`throttles`] runs them on a data node, and `node::admission` applies them to
 //! requests.
 
-mod admin;
 mod bucket;
 pub mod buckets;
 pub(crate) mod counted;
@@ -18,12 +17,3 @@ pub mod rules;
 pub(crate) mod throttles;
 
 pub use exceeded::Exceeded;
-
-use crate::node::Context;
-use breakwater_node::Pages;
-use std::sync::Arc;
-
-/// Serves the operator's action on a control node.
-pub fn serve(context: &Arc<Context>, pages: &Pages) {
-    crate::splitting::admin::serve(context, pages, "/dynamodb/throttle", admin::throttle);
-}
